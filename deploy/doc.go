@@ -1,3 +1,4 @@
-// Package deploy has what people install: packages, images, and manifests for Kubernetes. It is a
-// module of its own, so that programs that import coordd.dev do not get its dependencies.
+// Package deploy contains coordd's packaging: installable packages, container images and Kubernetes
+// manifests. It is a separate module so that programs that import coordd.dev do not inherit its
+// dependencies.
 package deploy

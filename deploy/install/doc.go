@@ -1,11 +1,11 @@
-// Package install tests each way of installing coordd by running the commands of docs/install.md.
-// `make test-packages` runs the tests.
+// Package install tests each installation method by running the commands in docs/install.md. Run the tests with `make
+// test-packages`.
 //
-// The tests of packages boot a small Debian with its own systemd. These machines are namespaces, so they need
-// neither a network nor a hypervisor: each has its own processes, mounts, loopback and hostname, and disappears
-// with its first process. They need root, mmdebstrap, and a Linux with cgroup2.
+// The package tests boot minimal Debian machines that run systemd. Each machine is a set of Linux namespaces, so no
+// network or hypervisor is required. A machine has its own processes, mounts, loopback interface and hostname, and
+// disappears when its init process exits. These tests require root, mmdebstrap and cgroup2.
 //
-// The tests of make install, go install and the clients need no machine. They install into empty directories, from
-// a git repository with the present files of the checkout. Go gets other modules from the module cache, and asks its
-// proxy only for those that no build has downloaded yet.
+// The tests for make install, go install and the clients run directly on the host. They copy the working tree into a
+// git repository and install from there into empty directories. Go reads dependencies from the module cache and
+// downloads only those that are missing.
 package install

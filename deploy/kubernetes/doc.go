@@ -1,7 +1,7 @@
-// Package kubernetes has the manifests for Kubernetes in its directories tls and plaintext, and their
-// tests. docs/kubernetes.md explains the manifests.
+// Package kubernetes tests the Kubernetes manifests in the tls and plaintext directories. See
+// docs/kubernetes.md for how to use the manifests.
 //
-// The tests need no Kubernetes. They decode the manifests as its API server does, and check what the
-// manifests say about each other and about coordd. TestNodes starts nodes as the kubelet would, with a
-// network namespace in place of each pod.
+// The tests do not require a Kubernetes cluster. They decode the manifests the way the API server
+// does, and check that they are consistent with each other and with coordd. TestNodes starts nodes as
+// the kubelet would, using a network namespace in place of each pod.
 package kubernetes

@@ -1,31 +1,36 @@
-// Command packages builds everything that people install, for `make packages`. Its parts are:
+// Command packages builds the release artifacts for `make packages`. The build consists of these parts:
 //
-//   - deb and rpm: packages for Debian and Ubuntu, and for Red Hat, Fedora and SUSE
+//   - deb and rpm: packages for Debian, Ubuntu, Red Hat, Fedora and SUSE
 //   - tarball: archives for Linux and macOS
-//   - image: container images as archives, which need no registry
-//   - goproxy: a directory from which Go gets the module coordd.dev
-//   - wheel and npm: the clients for Python and TypeScript
+//   - image: container image archives, which can be loaded without a registry
+//   - goproxy: a file-based Go module proxy that serves coordd.dev
+//   - wheel and npm: the Python and TypeScript clients
 //
-// SHA256SUMS has the checksums of all files. The same commit always gives the same files: times come from the
-// commit, and names are sorted. The directory files has what is added to the programs: the systemd unit, the
-// configuration, and the scripts that run when a package is installed or removed.
+// SHA256SUMS lists the checksum of every artifact. Builds are reproducible, because timestamps come from the commit
+// and file names are sorted.
 //
-// # Variables of make packages
+// The "files" directory contains the systemd unit, configuration, and install and removal scripts that ship with the
+// binaries.
 //
-//	VERSION=v1.2.0         the version; by default the tag of the commit, or else Go's pseudo-version
-//	PLATFORMS=linux/amd64  build for these of linux/amd64, linux/arm64, darwin/amd64 and darwin/arm64
-//	ONLY=deb,image         build these parts
-//	DIRTY=1                build although files differ from the commit; the version then ends in dirty
+// # Make variables
+//
+//	VERSION=v1.2.0         the version; defaults to the commit's tag, or a Go pseudo-version
+//	PLATFORMS=linux/amd64  any of linux/amd64, linux/arm64, darwin/amd64 and darwin/arm64
+//	ONLY=deb,image         build only these parts
+//	DIRTY=1                allow uncommitted changes; the version then ends in "dirty"
 //
 // # Tools
 //
-// Most parts need only Go and git, and none needs a container engine. The wheel needs Python with flit_core. The
-// package for npm needs Node.js 20 and npm, which downloads the TypeScript compiler. Both tools work on a copy of
-// the sources. A part whose tool is missing is left out with a message, unless ONLY names it: then the build fails.
+// Most parts require only Go and git, and none requires a container engine. The wheel requires Python with flit_core.
+// The npm package requires Node.js 20 and npm, which downloads the TypeScript compiler. Both are built from a copy of
+// the source tree.
+//
+// If a tool is missing, the parts that need it are skipped with a message. The build fails instead if such a part is
+// listed in ONLY.
 //
 // # Versions
 //
-// All files have the same version. For npm it has no v, and Python spells it in its own way:
+// All artifacts share one version. The npm package drops the leading v, and the wheel uses Python's version format:
 //
 //	v1.2.0                                1.2.0
 //	v1.2.0-rc.1, -alpha.1, -beta.1        1.2.0rc1, 1.2.0a1, 1.2.0b1
@@ -34,7 +39,7 @@
 //
 // # The manual
 //
-// Packages and archives contain the directory docs, README.md, and each page that these link to. Their links are
-// rewritten for the place where the files are installed. A link to a file that is not installed, such as a source
-// file, becomes text that names its path in the sources. The same holds for the READMEs of the two clients.
+// Packages and archives include the docs directory, README.md and every page they link to. Links are rewritten to
+// match the installed layout. A link to a file that is not installed, such as a source file, is replaced by the
+// file's path in the repository. The Python and TypeScript READMEs are processed the same way.
 package main

@@ -1,12 +1,12 @@
-// Breaker is a circuit breaker that several processes share. When it opens in one of them, all stop
-// calling the backend, and only one process tests whether the backend works again.
+// Breaker demonstrates a circuit breaker shared by several processes. When it opens in one process,
+// they all stop calling the backend, and only one of them probes for recovery.
 //
 //	go run ./examples/breaker
 //
-// Three frontends call a backend, frontend a most often. When the backend fails, the breaker of a
-// opens after three failures. Frontends b and c have seen fewer failures, but open theirs as soon
-// as they learn that a has. After a second one of them makes a test call. Once the backend works
-// again, this call closes all three breakers.
+// Three frontends call a backend, with frontend "a" sending the most traffic. When the backend goes
+// down, "a" opens its breaker after three failures. Frontends "b" and "c" have seen fewer failures,
+// but follow as soon as they are notified. After one second, a single frontend sends a probe. If the
+// backend has recovered, all three breakers close.
 //
 // The code to copy is in breaker.go.
 package main

@@ -1,12 +1,12 @@
-// Budget passes the remaining time of a caller through three processes, so that a request that
-// would be late is refused early.
+// Budget propagates a caller's deadline through three processes, so that a request that cannot finish
+// in time is rejected early.
 //
 //	go run ./examples/budget
 //
-// A user asks the shop, which asks for the price, which asks for the tax. Each of them works for
-// 150 ms and may wait 100 ms until the next one accepts the request. With 2 s the user gets an
-// answer. With 700 ms the last process sees that the time is too short and refuses, and with 300 ms
-// the first one does. No process works for a user who no longer waits.
+// A user calls the shop service, which calls the price service, which calls the tax service. Each
+// service does 150 ms of work and may wait up to 100 ms for the next to accept the request. With a 2
+// s budget, the request succeeds. With 700 ms, the last service rejects it for lack of time, and with
+// 300 ms the first service does. No work is wasted on a user who has already given up.
 //
 // The code to copy is in step.go.
 package main

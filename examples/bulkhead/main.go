@@ -1,11 +1,11 @@
-// Bulkhead limits the calls of all processes together to a backend, and rejects further calls at
-// once.
+// Bulkhead limits concurrent calls to a backend across all processes, and immediately rejects calls
+// over the limit.
 //
 //	go run ./examples/bulkhead
 //
-// Two frontends call a backend that handles three calls at a time. Frontend a makes three calls, so
-// the call of b is rejected at once, with an error that names a. Then a is killed with SIGKILL. Its
-// permits are free again when its lease of 4 s ends.
+// Two frontends share a backend that can handle three calls at a time. Frontend "a" starts three
+// calls, so a call from "b" is rejected with an error that identifies "a" as the holder. Frontend "a"
+// is then killed with SIGKILL, and its permits are released when its 4 s lease expires.
 //
 // The code to copy is in bulkhead.go.
 package main

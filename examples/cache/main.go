@@ -1,16 +1,16 @@
-// Cache keeps rows of a slow database in the memory of each process, and drops them when a process
-// changes them.
+// Cache keeps rows from a slow database in each process's memory, and invalidates them when any
+// process updates them.
 //
 //	go run ./examples/cache
 //
-// After a write to the database, the writer stores the new version of the row in a map of the
-// cluster. Each process watches the map and drops rows that are older. If it loses its session or
-// misses changes, it drops all rows and reads from the database until it can watch again. If many
-// processes need the same row at once, one of them reads it.
+// After updating the database, the writer publishes the row's new version in a shared map. Every
+// process watches the map and evicts outdated rows. A process that loses its session or misses
+// changes clears its cache and reads from the database until the watch is restored. If many processes
+// need the same row at once, only one of them queries the database.
 //
-// Between the write and the change of the map, other processes still return the old row. If that is
-// not acceptable, use a read lock instead of a cache. If the writer dies in between, the old row
-// stays until the next change; to limit that, give rows a lifetime.
+// Other processes can return a stale row between the database write and the map update. If that is
+// unacceptable, use a read lock instead of a cache. If the writer crashes between the two steps, the
+// stale row remains until the next update; give cached rows a TTL to bound the staleness.
 //
 // The code to copy is in cache.go and fill.go.
 package main

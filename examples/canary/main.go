@@ -1,13 +1,13 @@
-// Canary sends a small part of the traffic to a new version, then more, and withdraws the version
-// if it causes errors.
+// Canary gradually shifts traffic to a new version, and rolls back if that version causes errors.
 //
 //	go run ./examples/canary
 //
-// A map of the cluster says which part of the traffic goes to the new version. Each replica watches
-// it and reports how many requests fail. One of several operators leads, reads the reports, and
-// raises the part or sets it to zero. All data for its decisions is in the cluster, so if it is
-// killed, the next operator continues from there. A replica that has lost its connection serves the
-// old version, because it would not learn that the new one was withdrawn.
+// A shared map specifies the new version's share of the traffic. Each replica watches the map and
+// reports how many requests fail. The operator processes elect a leader, which reads the reports and
+// either increases the share or resets it to zero.
+//
+// All rollout state is stored in the cluster, so if the leader is killed, its successor resumes the
+// rollout. A disconnected replica serves the old version, because it would otherwise miss a rollback.
 //
 // The code to copy is in operator.go and replica.go.
 package main

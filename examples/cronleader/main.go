@@ -1,12 +1,15 @@
-// Cronleader runs a job at intervals in one of several replicas: in the one that leads.
+// Cronleader uses leader election to run a periodic job on only one of several replicas.
 //
-//	make run                          # a cluster
-//	go run ./examples/cronleader      # in two terminals or more
+//	make run                          # start a cluster
+//	go run ./examples/cronleader      # run in two or more terminals
 //
-// If you interrupt the leader with ^C or SIGTERM, it finishes its job and resigns, and another
-// replica leads at once. If you kill it with SIGKILL, another one leads when its lease ends, at
-// most 5 s later. If you stop it with SIGSTOP for longer than that and then continue it, the ctx of
-// its job ends. A write that it still sends has an old term as its fencing token.
+// Try stopping the leader in different ways:
+//
+//   - On Ctrl-C or SIGTERM, the leader finishes its job and resigns. Another replica takes over
+//     immediately.
+//   - After SIGKILL, another replica takes over when the lease expires, within 5 s.
+//   - If you suspend the leader with SIGSTOP until its lease expires, the job's context is cancelled
+//     when it resumes. Any late write carries the old term as its fencing token.
 //
 // The code to copy is in replica.go.
 package main

@@ -1,11 +1,12 @@
-// Daily writes the report of a day on one of three hosts, although the first one dies while it writes.
+// Daily writes a daily report on one of three hosts, and recovers when the first host crashes partway
+// through.
 //
 //	go run ./examples/daily
 //
-// Host h1 begins and is killed with SIGKILL. When its lease ends, one of the others begins again, with a
-// greater token. The third one learns that the report is written.
+// Host h1 starts the report and is killed with SIGKILL. When its lease expires, a second host starts
+// over with a higher fencing token. The third host sees that the report has already been written.
 //
-// The code to copy is writeReport. From the shell, coordctl once and coordctl cron do the same.
+// The code to copy is writeReport. The shell equivalents are coordctl once and coordctl cron.
 package main
 
 import (

@@ -1,10 +1,11 @@
-// Deadletter shows a work queue that survives a job which kills each worker that takes it.
+// Deadletter shows how a work queue survives a poison job that crashes every worker that receives it.
 //
 //	go run ./examples/deadletter
 //
-// Two workers die of job 1, by SIGKILL. The cluster counts both deaths as attempts, and moves the job
-// to the dead-letter channel. A third worker does the other jobs meanwhile; one of them fails once, and
-// is retried after a pause. Then job 1 is sent back, as if its bug had been fixed.
+// Two workers are killed with SIGKILL while processing job 1. The cluster counts each crash as an
+// attempt and moves the job to the dead-letter channel. Meanwhile, a third worker processes the
+// remaining jobs, one of which fails once and is retried with backoff. Finally, job 1 is returned to
+// the queue, as it would be after a bug fix.
 //
 // The code to copy is in queue.go.
 package main

@@ -1,16 +1,18 @@
-// Eventsourcing stores accounts as the list of events that changed them.
+// Eventsourcing stores accounts as a log of events.
 //
 //	go run ./examples/eventsourcing
 //
-// The log is a map from numbers to events. A process that appends an event names its number. If
-// another process has already used that number, it reads the new events and decides again. Three
-// tellers therefore never pay out more than an account has, without a lock. Each process computes
-// the balances from the log and follows the log from the revision at which it has read it. After a
-// restart it gets the same balances.
+// The log is a map from sequence numbers to events. To append an event, a process tries to store it
+// under the next number. If that number is already taken, the process reads the new events and
+// reevaluates its decision. This prevents three concurrent tellers from overdrawing an account, and
+// requires no lock.
 //
-// A map has at most 4,096 entries and 512 KiB, and each node keeps it in memory. A real system
-// stores its events in a table of a database, with the number as the primary key, so that an INSERT
-// fails if the number is used. The cluster then only tells the other processes the latest number.
+// Each process computes the balances by replaying the log, then watches for new events from that
+// revision onward. A restarted process arrives at the same balances.
+//
+// A map is limited to 4,096 entries and 512 KiB, and every node keeps it in memory. A production
+// system would store events in a database table with the sequence number as its primary key, so that
+// a conflicting INSERT fails. It would use the cluster only to announce the latest sequence number.
 //
 // The code to copy is in log.go and balances.go.
 package main

@@ -1,12 +1,12 @@
-// Fan distributes work to several processes, receives their results with Select, and puts them in
-// order.
+// Fan distributes work to several processes, collects their results with Select, and restores the
+// original order.
 //
 //	go run ./examples/fan
 //
-// Three workers of different speed have a channel each for their results, which therefore arrive in
-// any order. The program keeps a result until all earlier ones are there. It never hands out work
-// more than 8 numbers ahead of the first missing result, so that one slow worker does not let the
-// others fill the memory.
+// Three workers run at different speeds and send results on separate channels, so results arrive out
+// of order. The program buffers each result until all earlier results have arrived. To keep the
+// buffer bounded when a worker is slow, it never dispatches work more than 8 items ahead of the
+// oldest missing result.
 //
 // The code to copy is in fan.go.
 package main

@@ -1,14 +1,14 @@
-// Fencedsql shows how a fencing token protects a SQL database from a write that comes too late.
+// Fencedsql shows how a fencing token protects a SQL database from stale writes.
 //
 //	go run ./examples/fencedsql
 //	go run ./examples/fencedsql -unfenced    # what happens without the token
 //
-// The program starts a coordd and two writers, each in a process of its own. Writer A takes the
-// lock, checks that it holds it, and is then stopped with SIGSTOP until its lease has ended. Writer
-// B gets the lock and writes. When A continues it writes too, because it has already checked the
-// lock. Its token is lower than that of B, so the database refuses the write.
+// The program starts a coordd node and two writer processes. Writer A acquires the lock, checks that
+// it still holds it, and is then suspended with SIGSTOP until its lease expires. Writer B acquires
+// the lock and writes. When A resumes, it also attempts to write, unaware that it has lost the lock.
+// The database rejects the write because A's token is lower than B's.
 //
-// The code to copy is in writer.go. The example needs a C compiler, for SQLite.
+// The code to copy is in writer.go. The example requires a C compiler to build SQLite.
 package main
 
 import (

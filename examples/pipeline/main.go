@@ -1,11 +1,11 @@
-// Pipeline has three stages in three processes, connected by channels of limited capacity.
+// Pipeline runs three stages in separate processes, connected by bounded channels.
 //
 //	go run ./examples/pipeline
 //
-// The first stage generates numbers, the second squares them, and the last one adds them up slowly.
-// Both channels fill up and slow the other stages down: the first is never more than five numbers
-// ahead of the last. At the end the first stage closes its channel. The second receives the rest
-// and closes its own, and then the last one ends.
+// The first stage generates numbers, the second squares them, and the third slowly sums them. As the
+// channels fill up, backpressure keeps the first stage at most five numbers ahead of the third. When
+// the first stage finishes, it closes its output channel. The second stage drains that channel and
+// closes its own output, which lets the third stage exit.
 //
 // The code to copy is in stages.go.
 package main

@@ -2,12 +2,12 @@
 //
 //	go run ./examples/poller
 //
-// Three workers join. One is killed while a write of it is on its way, and one is stopped as by a deployment.
-// After each step the program prints the owners, and waits until each tenant was polled by its owner.
-// At the end it checks that the store has each page once.
+// Three workers join. One is killed with a write in flight, and another is shut down as it would be during a
+// deployment. After each step, the program prints the owners and waits until every tenant has been polled by its
+// owner. Finally, it checks that every page was stored exactly once.
 //
-// The tenants of a killed worker are not polled until its lease ends. A page that was fetched but not stored
-// is fetched again by the next owner.
+// A killed worker's tenants are not polled until its lease expires. If a page was fetched but not stored, the next
+// owner fetches it again.
 //
 // The code to copy is in worker.go.
 package main

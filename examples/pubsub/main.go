@@ -2,9 +2,9 @@
 //
 //	go run ./examples/pubsub
 //
-// Two publishers send messages on one topic to three subscribers. One subscriber is slow, but
-// delays neither the publishers nor the others. Another one subscribes late and first gets the
-// latest message.
+// Two publishers send messages on one topic to three subscribers. One subscriber is slow, but does
+// not delay the publishers or the other subscribers. Another joins late and starts with the most
+// recent message.
 //
 // The code to copy is in topic.go.
 package main

@@ -1,19 +1,21 @@
-// Refresh lets one replica spend a single-use refresh token, for all replicas that need a new access token.
+// Refresh lets one replica redeem a single-use refresh token on behalf of all replicas that need a new access token.
 //
 //	go run ./examples/refresh
 //
-// Three replicas find that the access tokens of three users have expired. The first replica begins all three
-// refreshes, and is killed:
+// Three replicas find that three users' access tokens have expired. The first replica starts all three refreshes and
+// is then killed, leaving each at a different stage:
 //
-//   - It has finished for user-1. All replicas get the new tokens.
-//   - It has not reached the provider for user-2. Another replica refreshes at the end of the lease.
-//   - It has spent the token of user-3, but not stored the answer. Another replica presents the token again,
-//     the provider refuses, and the user has to sign in.
+//   - The refresh for user-1 has completed. All replicas receive the new tokens.
+//   - The request for user-2 has not reached the provider. Another replica performs the refresh when the lease
+//     expires.
+//   - The token for user-3 has been redeemed, but the response was not stored. The provider rejects another replica's
+//     attempt to reuse the token, so the user must sign in again.
 //
-// No lock can prevent the last case, because the provider and the database share no transaction. Only a provider
-// that accepts a repeated request for longer than the lease can. An orderly stop loses nothing.
+// A lock cannot prevent the last case, because no transaction spans both the provider and the database. It can be
+// avoided only if the provider accepts retries for longer than the lease TTL. A graceful shutdown never loses a
+// token.
 //
-// The code to copy is in refresher.go, and the call of Shutdown in replicaRole.
+// The code to copy is in refresher.go. Also copy the Shutdown call in replicaRole.
 package main
 
 import (

@@ -3,13 +3,13 @@
 //
 //	go run ./examples/sagaevents
 //
-// After the order service has accepted an order, the payment service charges it, and then the stock
-// service takes the goods. If stock refuses, the payment service refunds the money, and then the
-// order service cancels the order. If a service is killed, another process of the same kind takes
-// over. It receives the events that were not acknowledged and finds out what was already done.
+// The order service accepts an order, the payment service charges for it, and the stock service takes
+// the goods from inventory. If the stock service rejects the order, the payment is refunded and the
+// order is cancelled. If a service is killed, another instance takes over: it receives the
+// unacknowledged events and checks which steps have already been completed.
 //
-// This needs less code than an orchestrator (examples/sagaorchestrated), but to learn the state of
-// an order you have to ask all services. Use it for short processes that seldom change.
+// This approach takes less code than an orchestrator (see examples/sagaorchestrated), but you must
+// query every service to determine an order's state. Use it for short workflows that rarely change.
 //
 // The code to copy is in service.go and rules.go.
 package main

@@ -1,15 +1,16 @@
-// Sagaorchestrated processes an order with three services and an orchestrator, which can be killed.
+// Sagaorchestrated processes an order with three services and a fault-tolerant orchestrator.
 //
 //	go run ./examples/sagaorchestrated
 //
-// One service accepts an order, one charges it, and one takes the goods from stock. No transaction
-// can undo what a service has done. If a later service refuses, the orchestrator therefore asks the
-// earlier ones to undo their part, in reverse order. The state of each order is in a map of the
-// cluster. One of two orchestrators leads. If it is killed, the other one continues from the map,
-// so that no step is lost or done twice.
+// One service accepts an order, a second charges for it, and a third takes the goods from inventory.
+// No transaction spans the services, so if one rejects the order, the orchestrator asks the earlier
+// services to undo their steps in reverse order.
 //
-// If OTEL_EXPORTER_OTLP_ENDPOINT is set, each order is one trace over all processes and the nodes
-// of the cluster.
+// Each order's state is stored in a shared map. Two orchestrators elect a leader. If the leader is
+// killed, the standby resumes from the map without skipping or repeating a step.
+//
+// If OTEL_EXPORTER_OTLP_ENDPOINT is set, each order produces a single trace that covers all processes
+// and cluster nodes.
 //
 // The code to copy is in orchestrator.go, service.go and trace.go.
 package main

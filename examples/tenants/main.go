@@ -1,10 +1,10 @@
-// Tenants shares two GPUs and one budget of tokens between the jobs of several tenants.
+// Tenants shares two GPUs and a token budget among jobs from several tenants.
 //
 //	go run ./examples/tenants
 //
-// A process takes both GPUs and hangs. Tenant "big" then queues eight jobs, and tenant "small" one. The
-// process that hangs is killed with SIGKILL. When its lease ends, each tenant gets one of its GPUs,
-// although small came last.
+// A process acquires both GPUs and hangs. Tenant "big" then queues eight jobs, and tenant "small"
+// queues one. The hung process is killed with SIGKILL. When its lease expires, each tenant gets one
+// GPU, even though "small" arrived last.
 //
 // The code to copy is in job.go.
 package main

@@ -1,11 +1,11 @@
-// Workerpool distributes the jobs of one channel to several processes, one of which dies.
+// Workerpool distributes jobs from one channel to several processes, one of which crashes.
 //
 //	go run ./examples/workerpool
 //
-// Three workers receive jobs and acknowledge each one when it is done. Worker w1, which would need
-// an hour for the first job, is killed with SIGKILL. When its lease of 4 s ends, the job returns to
-// the head of the channel and another worker does it. The channel is closed after the last job, and
-// the workers end when all jobs are acknowledged.
+// Three workers receive jobs and acknowledge each on completion. Worker w1 gets stuck on the first
+// job and is killed with SIGKILL. When its 4 s lease expires, the job returns to the front of the
+// channel and another worker processes it. The channel is closed after the last job is sent, and the
+// workers exit once all jobs have been acknowledged.
 //
 // The code to copy is in worker.go.
 package main

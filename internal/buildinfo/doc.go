@@ -1,3 +1,4 @@
-// Package buildinfo knows the version of the running program, however it was built. The linker may set
-// the version; otherwise Go has recorded it in the binary. The package depends only on Go's own packages.
+// Package buildinfo reports the version of the running program. It uses the version set at link time,
+// if any, and otherwise the build information that Go embeds in the binary. It has no third-party
+// dependencies.
 package buildinfo

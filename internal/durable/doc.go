@@ -1,6 +1,6 @@
-// Package durable creates files and directories that survive a crash or a power failure. When one
-// of its functions returns, the content is on disk and so is the name, which the operating system
-// stores in the parent directory and syncs separately.
+// Package durable creates files and directories that survive a crash or power failure. Its functions
+// sync both the contents and the parent directory before returning, because syncing a file does not
+// persist its directory entry.
 //
 // Only the owner can read the new files and directories.
 package durable

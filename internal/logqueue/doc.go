@@ -1,10 +1,12 @@
-// Package logqueue keeps a log from stopping the program that writes it. The reader of a log may stall, as a full
-// pipe or a hanging disk does, or it may be gone.
+// Package logqueue prevents logging from blocking a program when the log's destination stalls or disappears, for
+// example because a pipe is full or a disk hangs.
 //
-// A goroutine writes the lines in order, and runs only while there are some. As long as it keeps up, the
-// caller waits for its line, so that a crash loses none. Once a line has taken 20 ms, callers no longer wait
-// until the goroutine has caught up. Lines that find the queue full, or cannot be written, are counted, and
-// a line with their number follows when the log works again.
+// A background goroutine writes queued lines in order and exits when the queue is empty. Callers normally wait for
+// their line to be written, so no lines are lost in a crash. If a line takes more than 20 ms, callers stop waiting
+// until the goroutine catches up.
 //
-// Nothing can end a write that hangs, so the goroutine may outlive its owner.
+// A line is dropped if the queue is full or the write fails. The number of dropped lines is logged when the
+// destination recovers.
+//
+// A blocked write cannot be interrupted, so the goroutine may outlive its owner.
 package logqueue

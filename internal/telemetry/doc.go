@@ -1,18 +1,18 @@
-// Package telemetry defines every metric and trace span of coordd, and the encoding of a trace
-// context in messages. It uses only the API of OpenTelemetry: the program that passes the providers
-// decides where the data goes. docs/monitoring.md lists the metrics and spans for users.
+// Package telemetry defines coordd's metrics and trace spans, and how trace contexts are encoded in
+// messages. It depends only on the OpenTelemetry API; the caller supplies the providers that export
+// the data. See docs/monitoring.md for the list of metrics and spans.
 //
-// A [Log] records what the replicated log does, and a [Server] what the server of a node does. A
-// [Node] reports the state of a node from the start of its process, and [Refusals] count what a limit
-// refuses. A [Redis] records what the port for Redis clients does. None of them starts a goroutine.
+// [Log] instruments the replicated log, [Server] the node's server, and [Redis] the Redis port.
+// [Node] reports a node's state from process startup onward. [Refusals] counts requests rejected
+// because of a limit. None of these types starts a goroutine.
 //
 // Invariants:
 //
-//  1. Each collection has a bounded number of time series. Only a [Quota] and a [Queue] have a name that
-//     a user chose, and the server passes only a few. All other attributes are constants of this package.
-//  2. A node records what it does itself, such as applying an entry. What happens once in the whole
-//     cluster, such as the end of a wait, is recorded by the leader only. Otherwise every node would
-//     count it.
-//  3. A call that is not traced causes no allocation here.
-//  4. A span is created when the work is over, with its start and end time, so no span stays open.
+//  1. Metric cardinality is bounded. Only [Quota] and [Queue] carry user-chosen names, and the server
+//     reports just a few of each. All other attributes are constants defined in this package.
+//  2. Each node records its own activity, such as applying an entry. Cluster-wide events, such as a
+//     grant, are recorded only by the leader to avoid double counting.
+//  3. This package does not allocate for untraced calls.
+//  4. Spans are created after the work finishes, with explicit start and end times, so a span is
+//     never left open.
 package telemetry

@@ -1,8 +1,9 @@
-// Package testenv lets a test say what it needs from its machine, and so sorts the tests into two tiers.
+// Package testenv lets tests declare what they require from the host, which divides them into two
+// tiers.
 //
-// `make test` passes -short. It runs only tests that need nothing but Go and give the same result on any
-// machine, however busy: they start no program, open no port, and wait only in the virtual time of
-// testing/synctest. Every other test calls [System], and runs in `make test-system`.
+// `make test` passes -short and runs the tests that require only Go and are unaffected by system
+// load. These tests do not start processes or open ports, and they wait only in testing/synctest
+// virtual time. All other tests call [System] and run under `make test-system`.
 //
-// The packages below have fixtures that tests of the product share with the modules test and examples.
+// The subpackages provide fixtures shared by the main, test and examples modules.
 package testenv

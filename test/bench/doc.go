@@ -1,6 +1,6 @@
-// Command bench measures coordd on this machine, with real processes that sync their data, and compares it with other
-// lock services and with other builds. They take turns, because on a shared machine only the ratios within a run are
-// meaningful. Systems and libraries that are not installed are left out.
+// Command bench benchmarks coordd on the local machine against other lock services and other coordd builds. It uses
+// real processes that sync their data to disk. Measurements are interleaved, because on a shared machine only ratios
+// within a run are meaningful. Systems and libraries that are not installed are skipped.
 //
 //	make bench                                     # everything, in about half an hour
 //	go run ./test/bench -settings local -parts pairs -only 'coordd,|etcd'
@@ -10,64 +10,75 @@
 //
 // # Settings
 //
-// In the local setting, all processes share loopback and one disk. In the production setting, each round trip and each
-// sync takes 1 ms, and no process waits for the disk of another: the program runs itself under package latency. The
-// directory of -out gets a JSON file for each setting. A run replaces only the parts that it has measured.
+// In the local setting, all processes share the loopback interface and one disk. The production setting uses package
+// latency to simulate separate machines: every round trip and every sync takes 1 ms, and processes do not contend for
+// a disk.
+//
+// Results are written to the -out directory, one JSON file per setting. A run overwrites only the parts that it
+// measured.
 //
 // # Parts
 //
-// A pair is a Lock and its Unlock. These parts run in both settings:
+// A pair is one lock/unlock cycle. The following parts run in both settings:
 //
-//   - pairs: coordd, etcd, ZooKeeper, Redis and PostgreSQL through the Go clients that people use, with a lock for each
-//     caller or one for all. Only one system runs at a time. A lone Lock is also compared with its floor.
-//   - builds: the same workloads for coordd alone, and callers that pause for a random time between locks.
-//   - followers: Lock while the followers are healthy, while they stall in turn for 40 ms, and while one is down.
-//   - clients: Go, Python, TypeScript, and JSON on bare sockets, beside redis-py and ioredis with a redis-server. The
-//     callers share a client, but each bare socket has its own session.
-//   - failover: how long no lock is granted after the leader was lost, and where that time goes.
-//   - shards: how many shards move when workers come and go, and the time from the return of one function to the call of the
-//     next one. The workers are clients in this process, each with a connection of its own.
-//   - shards-start: 100 such workers that start together, beside a client that takes a lock every 5 ms.
-//   - flight: runs of Flight.Do a second, each with a new key.
-//   - redis-pairs: redsync with the Redis port, and with a redis-server.
+//   - pairs: compares coordd, etcd, ZooKeeper, Redis and PostgreSQL through their usual Go clients, with either one
+//     lock per caller or a single contended lock. Only one system runs at a time. Uncontended Lock latency is also
+//     compared with its theoretical minimum.
+//   - builds: runs the same workloads on coordd only, and adds callers that sleep for a random time between locks.
+//   - followers: measures Lock with healthy followers, with followers that alternately stall for 40 ms, and with one
+//     follower down.
+//   - clients: compares the Go, Python and TypeScript clients and JSON over raw sockets with redis-py and ioredis on
+//     redis-server. Callers share one client, except that each raw socket has its own session.
+//   - failover: measures how long locks are unavailable after the leader fails, broken down by phase.
+//   - shards: measures how many shards move when workers join and leave, and how long each handoff takes. The workers
+//     are in-process clients with separate connections.
+//   - shards-start: starts 100 shard workers at once while another client acquires a lock every 5 ms.
+//   - flight: measures Flight.Do calls per second, using a new key for each call.
+//   - redis-pairs: runs redsync against both coordd's Redis port and redis-server.
 //
-// These run in the production setting only if -settings names no other:
+// The remaining parts run in the local setting, unless -settings selects only production:
 //
-//   - delegation: what client.WithDelegation gains, and what it costs others.
-//   - hot: one lock that eight processes want all the time.
-//   - queue: how much one job that always fails delays the other jobs of a work queue.
-//   - worker: the jobs a second of Chan.Work beside loops over Deliveries, and its memory over a million jobs.
-//   - redis-fairness: how Redis clients that poll share a lock with each other and with native waiters,
-//     with and without --redis-queue. The Redis clients are redsync, with the same value for each try
-//     and a random pause. Each client holds the lock for 5 ms, and then pauses as long.
-//   - redis-polling: what 1,000 Redis clients that poll a held lock do to the log and to renewals.
-//     They are spread over the nodes and try about every 100 ms. Half of them are redsync, which also
-//     sends its release script after each refusal. Meanwhile the holder extends its key, and ten native
-//     sessions renew their leases, all with a TTL of 2 s. The measurement fails if one of them is lost.
+//   - delegation: measures the speedup from client.WithDelegation and its cost to other clients.
+//   - hot: runs eight processes that continuously contend for one lock.
+//   - queue: measures how much a permanently failing job delays the other jobs in a work queue.
+//   - worker: compares the throughput of Chan.Work with loops over Deliveries, and tracks memory use over a million
+//     jobs.
+//   - redis-fairness: measures how fairly polling Redis clients and native waiters share a lock, with and without
+//     --redis-queue. The Redis clients use redsync, retrying with the same value after a random delay. Each client
+//     holds the lock for 5 ms, then sleeps for 5 ms.
+//   - redis-polling: measures how the log and lease renewals are affected when 1,000 Redis clients poll a held lock.
+//     The clients are spread across the nodes and retry about every 100 ms. Half of them use redsync, which also
+//     sends its release script after each failed attempt. Meanwhile, the holder extends its key and ten native
+//     sessions renew their leases, all with a 2 s TTL. The benchmark fails if the key or any lease expires.
 //
-// With Go clients, a checker verifies that each lock has one holder at a time and that its tokens rise. If not, the
-// exit code is 1.
+// For Go clients, a checker verifies mutual exclusion and that fencing tokens increase. The command exits with status
+// 1 on a violation.
 //
 // # Comparing builds
 //
-// The parts builds, followers, clients and redis-pairs also measure the nodes of each -build, and the nodes and clients
-// of -release. All clusters stay up and take turns of 100 to 400 ms. Ratios are taken between neighbouring turns. The
-// interval of a ratio covers the noise between turns. But two clusters of one build also differ, and each round starts
-// new ones, except in the part clients. So raise -rounds to confirm a difference of a few percent.
+// The builds, followers, clients and redis-pairs parts can compare versions. Each -build flag adds that build's
+// nodes, and -release adds a release's nodes and clients. All clusters stay running and are measured in alternating
+// turns of 100 to 400 ms. Ratios are computed between adjacent turns.
+//
+// The interval reported for a ratio reflects the noise between turns, but even two clusters of the same build perform
+// differently. To confirm a difference of a few percent, increase -rounds. Each round starts new clusters, except in
+// the clients part.
 //
 // # Other measurements
 //
-// With -scale, it measures one node instead:
+// With -scale, bench measures the following on a single node:
 //
-//  1. The memory for a million locks, which are held by the sessions of another process.
-//  2. The latency of Lock during, after and between snapshots.
-//  3. The time of a restart, after which all locks must still be held.
-//  4. The memory and processor time for 100,000 sessions, and how soon their locks are free after
-//     their process was killed.
+//  1. Memory use with a million locks, held by sessions in another process.
+//  2. Lock latency during, after and between snapshots.
+//  3. Restart time. All locks must still be held after the restart.
+//  4. Memory and CPU use with 100,000 sessions, and how quickly their locks are released after the client process is
+//     killed.
 //
-// With -backup, it fills three nodes with values, saves them, restores them into three new nodes, and compares
-// every value. It reports the time and the peak memory of each step. The nodes inherit GOMEMLIMIT and GOGC.
+// With -backup, bench fills a three-node cluster with values, backs it up, restores it to three new nodes, and
+// verifies every value. It reports the duration and peak memory use of each step. The nodes inherit GOMEMLIMIT and
+// GOGC.
 //
-// With -teams, team A uses up its default share of each given resource in a new cluster, is refused in a tight loop,
-// and is cleaned up. It reports the latency of team B's lock and the memory of the nodes in each phase.
+// With -teams, bench measures isolation between tenants, using a new cluster for each listed resource. Team A
+// exhausts its default quota and retries in a tight loop, and then its resources are cleaned up. The report shows
+// team B's lock latency and the nodes' memory use in each phase.
 package main

@@ -1,11 +1,10 @@
-// Package crash kills nodes at the points that internal/failpoint names, in the middle of their
-// work, and starts them again. Each node must recover by itself, and the cluster must have
-// everything that it has acknowledged.
+// Package crash kills busy nodes at the failpoints defined in internal/failpoint and restarts them.
+// Each node must recover without intervention, and the cluster must not lose any acknowledged write.
 //
 //	go test ./test/crash                 some of the points
 //	go test ./test/crash -args -full     all points: make crash
 //
-// SIGKILL loses nothing that a process has written, synced or not. So these tests check the order
-// of steps, and that a node can continue after each of them. Package test/jepsen-lite/disk loses
-// data that were not synced.
+// SIGKILL does not discard unsynced writes, so these tests check only that steps happen in the right
+// order and that a node can recover after each one. Package test/jepsen-lite/disk simulates the loss
+// of unsynced data.
 package crash

@@ -8,6 +8,6 @@
 //
 // A test calls [StartForTest], which also builds coordd, stops the nodes and prints their logs after a failure.
 //
-// A cluster keeps its ports until Stop, so a node that is started again always gets its old ones.
-// The package does not restart a process that ends, and does not remove data.
+// A cluster's ports stay reserved until Stop, so a restarted node always gets the same ports. The package does not
+// automatically restart processes or delete their data.
 package daemons

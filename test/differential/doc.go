@@ -1,11 +1,11 @@
-// Package differential compares the Go client with Go itself.
+// Package differential checks that the Go client behaves like Go's own synchronization primitives.
 //
 // It generates random programs over Mutex, RWMutex, WaitGroup, Once, Cond, Map, channels and select. Each step of a
 // program is one call in a new goroutine. A program first runs on three clients in a synctest bubble, and then on the
 // standard library. After each step, the same calls must have returned or panicked, with the same results.
 //
-// If a select has several ready cases, the second run takes the one that the cluster chose, and fails unless it is
-// ready. Any other difference must be in the table "Differences from sync" of docs/go.md, which the tests cite.
+// If several cases of a select are ready, the standard library run takes the case that the cluster chose, and fails
+// if that case is not ready. Any other difference must be documented under "Differences from sync" in docs/go.md.
 //
 // To run more programs, or to repeat a failure:
 //

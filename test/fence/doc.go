@@ -1,7 +1,7 @@
-// Package fence tests coordd.dev/client/fence with SQLite, with PostgreSQL, and with a client that
-// is really stopped. It is a package of its own so that programs that import the client do not get
-// the drivers of these databases.
+// Package fence tests coordd.dev/client/fence with SQLite, PostgreSQL and a suspended client process.
+// The tests live in a separate package so that users of the client do not depend on the database
+// drivers.
 //
-// The tests start PostgreSQL themselves. Without PostgreSQL, or without a C compiler for SQLite,
-// they are skipped, or fail if CI is set.
+// The tests start their own PostgreSQL server. If PostgreSQL or the C compiler needed for SQLite is
+// missing, they are skipped, or fail if CI is set.
 package fence

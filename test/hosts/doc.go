@@ -1,16 +1,17 @@
-// Package hosts contains only tests. They run the samples of docs/frameworks.md in the programs that host the clients
-// for Python and TypeScript: web servers, Celery, multiprocessing and Vitest, some of them behind the proxies of
-// docs/proxies.md. Package clients tests the protocol.
+// Package hosts tests the Python and TypeScript clients inside host programs: web servers, Celery, multiprocessing
+// and Vitest. It runs the samples from docs/frameworks.md, some of them behind the proxies from docs/proxies.md. For
+// protocol tests, see package clients.
 //
-// Each host has two servers, and gets 16 requests at a time. A request takes the next number under a lock, uses one of
-// four slots, and writes both into a journal. Meanwhile a node is cut off, one server is restarted, and the
-// leader is killed. The test demands that:
+// Each host runs two servers and receives 16 concurrent requests. A request increments a counter under a lock,
+// occupies one of four slots, and records the counter value and slot in a journal. Meanwhile, the test partitions a
+// node, restarts a server and kills the leader. It checks that:
 //
-//   - each host goes on after each fault, and answers no request with an error;
-//   - the numbers are 1, 2, 3 and so on, and no slot has two users at a time;
-//   - a process that has stopped in order holds nothing. Each one keeps a shared lock until its end for this purpose.
+//   - every host keeps serving after each fault, and no request fails;
+//   - the counter values are consecutive, and no slot is used by two requests at once;
+//   - a graceful shutdown releases all holds. To verify this, every process holds a shared lock for its entire
+//     lifetime.
 //
-// All hosts share one cluster and run at the same time. After one `make test-hosts`, this runs some of them briefly:
+// All hosts run concurrently against one cluster. Once you have run `make test-hosts`, you can quickly test a subset:
 //
 //	go test -trimpath ./test/hosts -v -run TestHosts -args -full -hosts 'gevent|nginx' -duration 0
 package hosts

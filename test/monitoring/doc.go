@@ -1,4 +1,3 @@
-// Package monitoring contains only tests. They check what an operator watches: the alert rules and
-// the dashboard in deploy/monitoring, the metrics of a real node that these need, and that a log has
-// no errors if nothing is wrong.
+// Package monitoring tests the alert rules and dashboard in deploy/monitoring. It also checks that a
+// real node exports the metrics they use, and that a healthy node logs no errors.
 package monitoring

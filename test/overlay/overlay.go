@@ -1,12 +1,12 @@
-// Package overlay builds commands and tests of this module from edited sources, for example with a
-// known bug, an older version number or another clock. It does not change the source tree. The
-// edited files are written to another directory, from which `go build -overlay` takes them:
+// Package overlay builds commands and tests from patched source files, for example to introduce a
+// known bug, an older version number or a different clock. The source tree is not modified. Patched
+// files are written to a separate directory and passed to `go build -overlay`:
 //
 //	list, err := overlay.Write(root, t.TempDir(), edits)
 //	build := exec.Command("go", "build", "-overlay", list, "./cmd/coordd")
 //
-// If a file no longer has the text that an edit replaces, that is an error. Otherwise a test could
-// run with the present source without anybody noticing.
+// An edit fails if the text it replaces is no longer in the file. This prevents a test from silently
+// running against unpatched code.
 package overlay
 
 import (

@@ -1,4 +1,4 @@
-// Package quickstart contains only a test. It is the last step of `make test`, and the only one there that
-// starts programs: it does with coordd and coordctl what a newcomer tries first. It needs nothing but a shell,
-// and no assertion depends on the speed of the machine.
+// Package quickstart is a smoke test of the coordd and coordctl commands that a new user tries first. It is the last
+// step of `make test`, and the only step that starts real processes. It requires only a shell, and its assertions do
+// not depend on timing.
 package quickstart

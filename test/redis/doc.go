@@ -1,9 +1,9 @@
-// Package redis contains only tests of the port for Redis clients:
+// Package redis tests coordd's Redis-compatible port:
 //
-//   - The transcripts have the bytes that client libraries send, and compare the answers with those of a real
-//     redis-server. A property test does the same with random transactions.
-//   - TestClients runs the libraries themselves against three coordd processes, and kills the leader. It also
-//     cuts nodes off behind HAProxy. It needs the flag -full and some npm packages; `make test-redis` takes care of both.
+//   - Transcript tests replay the bytes sent by client libraries and compare the responses with those from a real
+//     redis-server. A property test makes the same comparison for random transactions.
+//   - TestClients runs the actual libraries against three coordd processes and kills the leader. It also partitions
+//     nodes behind HAProxy. It requires the -full flag and some npm packages; `make test-redis` provides both.
 //
-// A test whose program is missing is skipped, or fails if CI is set.
+// If a required program is missing, the test is skipped, or fails if CI is set.
 package redis

@@ -1,22 +1,22 @@
-// Package demo runs the examples that need several processes. It provides a cluster and starts the
-// processes.
+// Package demo provides the cluster and child processes for multi-process examples.
 //
-// A [Program] is an example. Its Scenario runs in the main process. It starts further processes of
-// the same program, each with one of the Roles, and can stop or kill them. The main process prints
-// their output, with the name of the process in front of each line. The cluster is the one in
-// COORD_ENDPOINTS. If that is not set, demo builds coordd, starts a node for the run, and stops it
-// at the end. This needs the Go toolchain and the source of the module.
+// A [Program] describes an example. Its Scenario runs in the main process, and can start, stop and
+// kill child processes. Each child runs the same binary in one of the program's Roles. The main
+// process prints the children's output, prefixing each line with the process name.
+//
+// Examples connect to the cluster at COORD_ENDPOINTS. If that variable is not set, demo builds coordd
+// and runs a temporary node, which requires the Go toolchain and the module's source.
 //
 // Tests run the roles as functions, with an [Env] and a coordtest cluster in a synctest bubble.
 // Package demotest runs a whole program.
 //
-// These rules hold:
+// Invariants:
 //
-//  1. The names of objects are different in each run (see [Env.Object]), so that two runs can use
-//     the same cluster. At the end the objects in Program.Cleanup are deleted.
-//  2. Run returns when all processes that it started have ended, and stops the cluster last, so
-//     that they can close their sessions.
-//  3. SIGINT and SIGTERM end the ctx of the scenario and of each role.
+//  1. Object names are unique to each run (see [Env.Object]), so runs can share a cluster. The
+//     objects in Program.Cleanup are deleted at the end of the run.
+//  2. Run waits for all child processes to exit. It stops the cluster last, so that they can close
+//     their sessions.
+//  3. SIGINT and SIGTERM cancel the contexts passed to the scenario and the roles.
 package demo
 
 import (

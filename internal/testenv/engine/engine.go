@@ -1,13 +1,13 @@
-// Package engine chooses the engine of a coordtest.Cluster from the environment variable
-// COORDD_ENGINE, as coordd does: raft, which is the default, or etcd. Use it in tests that run in
-// real time; a testing/synctest bubble only supports raft.
+// Package engine selects the engine for a coordtest.Cluster from the COORDD_ENGINE environment
+// variable. As with coordd, the value is raft (the default) or etcd. Use this package only in tests
+// that run in real time, because etcd cannot run in a testing/synctest bubble.
 //
-// etcd also needs the build tag onetcd, which `make test-etcd` sets:
+// The etcd engine also requires the onetcd build tag, which `make test-etcd` sets:
 //
 //	COORDD_ENGINE=etcd go test -tags onetcd ./client
 //
-// Without the tag, the test binaries of about twenty packages do not contain an etcd server and are
-// linked in two thirds of the time.
+// Omitting the tag keeps the etcd server out of about twenty test binaries, which cuts their link
+// time by a third.
 package engine
 
 import (

@@ -1,12 +1,12 @@
-// Package ports reserves ports on loopback for servers that tests stop and start again.
+// Package ports reserves loopback ports for servers that are restarted during a test.
 //
-// A port that the system has chosen (":0") only belongs to a server while it listens. Between a
-// stop and the next start, the system may give the port to another server or to an outgoing
-// connection. Reserved ports do not have this problem:
+// A server owns an ephemeral port (":0") only while it is listening. During a restart, the operating
+// system may assign the port to another server or an outgoing connection. Reserved ports avoid this
+// problem:
 //
-//   - They lie below the range from which the system chooses, which begins at 32768 on Linux.
-//   - No two open blocks share a port, even if they belong to different processes. The owner of a
-//     block listens on its first port, which is used for nothing else.
+//   - They are below the ephemeral port range, which starts at 32768 on Linux.
+//   - They are allocated in blocks that never overlap, even across processes. A process claims a
+//     block by listening on its first port, which is not used for anything else.
 package ports
 
 import (

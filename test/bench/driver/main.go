@@ -1,10 +1,11 @@
-// Command driver locks and unlocks with the Go client, as the benchmark tells it. It is a program of its own so that
-// it can be built with the client of a release, and so that its processor time can be measured.
+// Command driver runs lock/unlock cycles with the Go client on behalf of the benchmark. It is a separate program so
+// that it can be built against a released client and its CPU time can be measured.
 //
 //	driver awaited|not-awaited ENDPOINTS
 //
-// It answers each [loop.Request] on its standard input with a [loop.Sample], both as a line of JSON. driver.py and
-// driver.mjs do the same for other clients, but only with a lock for each caller and without pauses.
+// The driver reads one [loop.Request] per line from standard input and responds with a [loop.Sample], both encoded as
+// JSON. driver.py and driver.mjs do the same for the other clients, but always use one lock per caller and never
+// pause.
 package main
 
 import (

@@ -1,18 +1,19 @@
-// Package latency runs a program as if each of its processes had a machine of its own in a data centre: the
-// network and the disks take time, and no process waits for the disk of another. The processes need no changes, so
-// all systems that are compared pay the same.
+// Package latency runs a program as if each of its processes were on a separate machine in a data center. It adds
+// network and disk latency, and keeps processes from contending for a disk. The processes run unmodified, so every
+// system in a comparison sees the same delays.
 //
 //	the caller ── Command ──► supervisor ──► the program and its descendants
 //	                          │  ▲  ▲          │       │
 //	                          │  │  └─ fsync ──┘       │     seccomp holds the call
 //	                          │  └──── packets ────────┘     loopback is redirected to a TUN device
-//	                          └─► lets each go on when it is due
+//	                          └─► releases each after its delay
 //
-// The supervisor has a network and a mount namespace of its own, so no packet leaves it. It needs Linux 5.19 and
-// the programs ip and tc, but no netem, and no root if users may create namespaces.
+// The supervisor runs in its own network and mount namespaces, so no packets escape. It requires Linux 5.19 and the
+// ip and tc commands, but not netem. Root is not required if unprivileged users can create namespaces.
 //
-// The delays are constant, and bandwidth has no limit. The processes still share the processors, also with the
-// supervisor, whose wake-ups add to each delay. So measure the delays inside, and do not trust the Config.
+// Delays are constant and bandwidth is unlimited. The processes still share CPUs with each other and with the
+// supervisor, whose scheduling latency adds to every delay. Measure the actual delays from inside the program instead
+// of relying on the values in Config.
 package latency
 
 import "time"

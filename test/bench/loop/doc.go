@@ -1,6 +1,6 @@
-// Package loop lets goroutines lock and unlock in a loop, times them, and checks that the locks exclude each other
-// and that their tokens rise.
+// Package loop times goroutines that lock and unlock in a loop. It also verifies mutual exclusion and that fencing
+// tokens increase.
 //
-// The benchmark also compiles this package in the source trees of releases. So it imports only the standard library
-// and package client, and uses nothing that a release lacks.
+// The benchmark also compiles this package against older releases. It must therefore import only the standard library
+// and package client, and use only APIs that exist in every release.
 package loop

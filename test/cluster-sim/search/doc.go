@@ -1,6 +1,6 @@
-// Package search builds the simulated world with the overlay of package seeded, runs cases in it, and shrinks
+// Package search builds the simulation with the runtime overlay from package seeded, runs test cases, and shrinks
 // those that fail.
 //
-// Each case runs in a process of its own. So no case depends on those before it, and a panic or a hang is a
-// violation like any other.
+// Each case runs in its own process. This isolates cases from each other and allows a panic or hang to be reported
+// like any other violation.
 package search

@@ -1,18 +1,18 @@
-// Package seeded makes a testing/synctest bubble repeatable, by an overlay of Go's runtime.
+// Package seeded makes a testing/synctest bubble deterministic by patching the Go runtime with a build overlay.
 //
-// A bubble has virtual time, but four things in it are still random: which goroutine runs next, which case a
-// select takes, the order of maps, and package math/rand. In a program that is built with [Edits] and the tag
-// [Tag], all of them follow from the argument of [Seed]:
+// A bubble provides virtual time, but four sources of randomness remain: goroutine scheduling, select statements, map
+// iteration order and math/rand. In a program built with [Edits] and the build tag [Tag], the value passed to [Seed]
+// determines all four:
 //
-//   - One goroutine of the bubble runs at a time. When it blocks or ends, the seed chooses the next one. If Go
-//     preempts it, for example for the garbage collector, no other goroutine of the bubble runs meanwhile.
-//   - The seed can also make a goroutine give way or stall before it locks a mutex, which exposes races.
-//   - A goroutine that waits for a mutex counts as blocked, so time goes on while the holder sleeps. Time also goes
-//     on while one polls in a loop, as gRPC does.
-//   - A [Process] is a group of goroutines that can be paused, as by SIGSTOP.
+//   - Only one goroutine in the bubble runs at a time. When it blocks or exits, the seed determines which runs next.
+//     If the runtime preempts it, for example for garbage collection, the other goroutines keep waiting.
+//   - To expose races, a goroutine may be made to yield or stall before locking a mutex.
+//   - A goroutine waiting for a mutex counts as blocked, so time advances while the holder sleeps. Time also advances
+//     while a goroutine polls in a loop, as gRPC does.
+//   - A [Process] is a group of goroutines that can be paused to simulate SIGSTOP.
 //
-// Such a program must run with GOMAXPROCS=1, and has only one bubble. A map in it must have fewer than 7,000 keys
-// if these are pointers or interfaces.
+// The program must run with GOMAXPROCS=1 and use only one bubble. Maps keyed by pointers or interfaces must have
+// fewer than 7,000 entries.
 //
 // Without the overlay, [Enabled] is false and the functions do nothing.
 package seeded

@@ -1,2 +1,2 @@
-// Package trial has what the search and the simulated world tell each other: the case to run, and its result.
+// Package trial defines the messages exchanged by packages search and world: a test case and its result.
 package trial

@@ -1,29 +1,30 @@
-// Package world runs one case of the simulation: nodes, clients and an operator in one testing/synctest bubble.
+// Package world runs one simulation case, with nodes, clients and an operator in a single testing/synctest bubble.
 //
 // # What is real
 //
-// The nodes are those of package node, with hashicorp/raft and all guards of package hraft. They form their
-// cluster by themselves. The clients run the workloads of jepsen-lite with the Go client, with and without
-// delegation, over JSON without a stream, and over the Redis protocol.
+// The nodes run the production code in package node, including hashicorp/raft and the safeguards in package hraft,
+// and bootstrap their own cluster. The clients run the jepsen-lite workloads through the Go client (with and without
+// delegation), the non-streaming JSON API and the Redis protocol.
 //
-// The network and raft's disk are those of package hrafttest. So raft-wal, the files of snapshots, TLS and the
-// engine on etcd do not run, and all clocks have the same rate. jepsen-lite covers those.
+// Package hrafttest simulates the network and Raft storage. The simulation therefore does not cover raft-wal,
+// snapshot files, TLS or the etcd engine, and it has no clock drift. Those are left to jepsen-lite.
 //
 // # What a seed chooses
 //
-// The number of nodes and clients, the workloads, the latencies, the settings of snapshots, which kinds of faults
-// occur at all (plan.go), and each step. A step causes one fault (faults.go), after some time or at an event such
-// as a vote. A step that finds nothing to do is not counted.
+// The seed determines the number of nodes and clients, the workloads, latencies, snapshot settings, enabled fault
+// types (plan.go) and sequence of steps. Each step injects one fault (faults.go), either after a delay or on an event
+// such as a vote. Steps that have no effect are not counted.
 //
 // # What is checked
 //
-//   - At each write and each applied entry: the five safety properties of the Raft paper's figure 3, that a
-//     majority keeps what is committed, and that all nodes have the same state at the same index (ledger.go). No
-//     snapshot takes the place of a newer one.
-//   - After some steps, and at the end: if a majority can talk, calls succeed and members catch up within
-//     recoveryLimit, while the other faults last (progress.go).
-//   - A node ends only for a reason, changes of members come to an end, and no goroutine stays behind.
-//   - At the end: a lease ends on time, and the checkers of jepsen-lite accept what the clients have seen.
+//   - On every write and applied entry, the five safety properties in Figure 3 of the Raft paper must hold. A
+//     majority must retain committed entries, all nodes must have the same state at the same index, and a snapshot
+//     must never replace a newer one (ledger.go).
+//   - Liveness is checked after some steps and at the end. If a majority can communicate, calls must succeed and
+//     members must catch up within recoveryLimit, even while other faults are active (progress.go).
+//   - Nodes must not exit unexpectedly, membership changes must finish, and goroutines must not leak.
+//   - At the end of the run, a lease must expire on time, and the client histories must pass the jepsen-lite
+//     checkers.
 //
 // A run also counts the rare situations that it has reached (record.go).
 package world

@@ -1,5 +1,5 @@
-// Command behavior has the Go programs of TestBehavior in package compat, whose comment describes the protocol. It
-// must compile with every release.
+// Command behavior contains the Go programs run by TestBehavior in package compat. See that test's comment for the
+// protocol. This command must compile against every release.
 package main
 
 import (

@@ -1,6 +1,6 @@
-// Package disk provides a disk with injected faults for the data of one node. It is a FUSE file
-// system in front of a backing directory. It can lose unsynced data in a power failure, let
-// operations fail, hang or take longer, and silently damage files.
+// Package disk injects disk faults into a node's data directory, using a FUSE file system on top of a
+// backing directory. It can discard unsynced data to simulate a power failure, silently corrupt
+// files, and make operations fail, hang or slow down.
 //
 //	d, err := disk.Mount(backingDir, mountPoint, seed)
 //	remove := d.Inject(disk.NoSpace()) // every write fails with ENOSPC
@@ -10,18 +10,16 @@
 //
 // Invariants:
 //
-//  1. The backing directory always has the content that processes read. The package remembers in
-//     memory how to undo the unsynced changes, and Crash undoes them.
-//  2. Only fsync and fdatasync make changes durable. A sync of a file covers its content but not
-//     its name. A sync of a directory covers the names in it, but neither the content of these
-//     files nor the name of the directory itself. Real file systems usually do more than that.
-//  3. After a failed sync, the data that it should have written can still be read, but a later sync
-//     does not write it, although it succeeds: only writing the data again helps. Linux behaves in
-//     the same way.
-//  4. An operation that a fault delays ends when the fault is removed, when its process is being
-//     killed, and when the disk is unmounted.
+//  1. The backing directory always matches what processes read. Unsynced changes are tracked in an
+//     in-memory undo log, which Crash uses to roll them back.
+//  2. Only fsync and fdatasync make changes durable. Syncing a file persists its contents but not its
+//     directory entry. Syncing a directory persists its entries, but not the files' contents or its
+//     own entry in its parent. Real file systems are usually more forgiving.
+//  3. After a failed sync, the affected data is still readable, but later syncs succeed without
+//     persisting it. As on Linux, the data must be written again.
+//  4. An operation delayed by a fault returns when the fault is removed, its process is killed, or
+//     the disk is unmounted.
 //
-// Modes, owners and times are durable at once. The file system has no links and cannot rename a
-// file into another directory, because coordd needs neither. A sync does not cover writes through
-// shared memory.
+// Changes to modes, owners and timestamps are immediately durable. Links and cross-directory renames
+// are not supported, because coordd does not use them. A sync does not cover memory-mapped writes.
 package disk

@@ -1,5 +1,4 @@
-// Package history records the operations of the clients in a test run, and reads them back for the
-// checkers.
+// Package history records client operations during a test run and reads them back for the checkers.
 //
 // Each client process writes a file with one JSON line when it begins an operation and another
 // when the operation returns:
@@ -9,11 +8,12 @@
 //
 // Invariants:
 //
-//  1. Times are nanoseconds of CLOCK_MONOTONIC, which all processes of the machine share. The test
-//     changes only the clocks that the product reads, so these times stay comparable.
-//  2. An operation that never returned, because its process was killed, stays in the history. Its
-//     outcome is [Unknown] and its Return is [Never].
-//  3. A [Failed] operation certainly had no effect. If that is not certain, the outcome is Unknown.
-//  4. Each line is one write to a file opened for appending, so that the line survives if the
-//     process is killed right afterwards.
+//  1. Timestamps are CLOCK_MONOTONIC nanoseconds, so they are comparable across processes. Clock
+//     faults affect only the clocks read by the code under test.
+//  2. If a process is killed during an operation, the operation stays in the history. Its outcome is
+//     [Unknown] and its Return is [Never].
+//  3. A [Failed] operation is guaranteed to have had no effect. If there is any doubt, the outcome is
+//     Unknown.
+//  4. Each line is appended with a single write, so it survives even if the process is killed
+//     immediately afterward.
 package history

@@ -1,6 +1,5 @@
-// Package load has the workloads of the partition test: what the clients do while the test breaks the
-// cluster, and the checkers that prove from the history of their operations that the product kept
-// its promises.
+// Package load defines the workloads that jepsen-lite clients run during fault injection, and the
+// checkers that verify the resulting histories.
 //
 // A [Workload] uses one primitive, or one combination of them. Several client processes run it at the
 // same time, each with several workers. Afterwards its checkers read the merged history:
@@ -15,21 +14,22 @@
 //	                                 v
 //	Workload.Check  exclusion: c2.1 returned after c1.2 was called, so the check passes
 //
-// A client does not always know whether it still has a hold, because its lease may have run out
-// while the process was paused. So the checkers count only the time in which the client knew, from the
-// return of the lock until Err returned nil for the last time. A Redis client knows it until the TTL
-// has passed since it sent its command, less a margin for fast clocks.
+// A client cannot always be sure that it still holds a lock, because its lease may have expired while
+// the process was paused. The checkers therefore count a lock as held only from the moment the lock
+// call returns until the last time Err returns nil. For a Redis client, the interval ends one TTL
+// after the command was sent, minus a margin for clock drift.
 //
-// Some checkers search for an order of all operations that a simple model of the object can execute,
-// and that agrees with real time (linearizability). Porcupine does the search.
+// Some checkers use Porcupine to verify linearizability. It searches for an ordering of the
+// operations that is consistent with both real time and a simple model of the object.
 //
 // Invariants:
 //
-//  1. The checkers know what the documentation promises, and nothing about how the product works. The
-//     package imports clients, but no package of the server.
-//  2. Run returns soon after its context ends (shards within 20 s), and copes with a cluster that is down.
-//  3. Every call that may change something is in the history. If its error leaves open whether it had
-//     an effect, the outcome is Unknown.
-//  4. Each checker reports how much it has checked. A workload in which too little succeeded proves
-//     nothing, and that counts as a violation.
+//  1. The checkers rely only on documented guarantees. This package imports clients but no server
+//     packages.
+//  2. Run returns promptly when its context is cancelled (within 20 s for the shards workload), and
+//     tolerates an unavailable cluster.
+//  3. Every call that can modify state is recorded. If a failed call might have taken effect, its
+//     outcome is Unknown.
+//  4. Each checker reports how much it checked. A workload with too few successful operations proves
+//     nothing, so it counts as a violation.
 package load

@@ -1,21 +1,21 @@
-// Package report presents a run of jepsen-lite: as text for a terminal (WriteText), as a page with a
-// timeline (WriteHTML), and as JSON for programs (WriteJSON).
+// Package report formats jepsen-lite results as plain text (WriteText), an HTML page with a timeline
+// (WriteHTML), or JSON (WriteJSON).
 //
-// These always hold:
+// Invariants:
 //
 //   - Every figure is computed from the history or counted by a checker. Faults that were skipped or
-//     could not be made are listed, with the reason.
-//   - A run passes only if [Run.Problems] is empty, operations succeeded, and something was checked.
-//   - The page has less than 300 KB however long the run was, because the timeline is thinned until it
-//     fits. It keeps every fault and every violation. So only a run with hundreds of violations, each
-//     with its text, can have a larger page.
-//   - Names, values and errors of a run are escaped, so that they cannot become markup.
+//     could not be injected are listed with the reason.
+//   - A run passes only if [Run.Problems] is empty, some operations succeeded, and at least one check
+//     ran.
+//   - The timeline is downsampled to keep the page under 300 KB. Faults and violations are never
+//     omitted, so a run with hundreds of violations can exceed this size.
+//   - Names, values and errors are escaped in the HTML output.
 //
 // # Unavailability
 //
-// The unavailability of a fault is the longest time in which no client completed an operation that
-// needs a majority of the nodes. The measurement starts when the fault begins and ends
-// Run.RecoveryLimit after the fault has ended. If faults overlap, each of them counts the whole gap.
-// A fault after which no operation succeeds within the limit is a problem of the run, unless another
-// fault followed within that time.
+// For each fault, the report shows the longest period in which no client completed an operation that
+// requires a quorum. Measurement starts when the fault is injected and continues for
+// Run.RecoveryLimit after it is removed. If faults overlap, the entire outage is attributed to each.
+// The run fails if no operation succeeds within the limit, unless another fault was injected in the
+// meantime.
 package report

@@ -16,17 +16,17 @@
 //	this process  ---+  (drop, delay,  +--- rig0, host n3
 //	                     duplicate)
 //
-// All faults are thus made in one place and from one seed, and the kernel does not need netem.
-// Where namespaces are not available, the hosts are processes on loopback behind TCP proxies, which
-// support fewer faults.
+// Injecting all network faults in the switch lets a single seed control them and avoids a dependency
+// on netem. If namespaces are unavailable, hosts run on loopback behind TCP proxies, which support
+// fewer fault types.
 //
-// To make the clocks of processes wrong, build them with ClockEdits and give each a Clock.
+// To inject clock skew, build the programs with ClockEdits and give each process a Clock.
 //
 // Invariants:
 //
-//  1. No process, mount or network outlives this process, however it ends. Without namespaces, this
-//     holds only for processes, and only on Linux.
-//  2. No packet leaves the machine, because the namespaces have no other device.
-//  3. The links of this process itself are always healthy, so that the harness can ask a node for
-//     its status during a partition.
+//  1. No child process, mount or network outlives this process, however it exits. Without namespaces,
+//     this is guaranteed only for child processes on Linux.
+//  2. No packet leaves the machine, because the namespaces have no external interface.
+//  3. Faults never affect the harness's own links, so it can query a node's status during a
+//     partition.
 package rig

@@ -1,6 +1,5 @@
-// Package skew gives a process a wrong clock. Package rig builds coordd and its client so that they
-// call Now where they otherwise call time.Now. The process reads from a file how wrong its clock is, and
-// a test may rewrite that file at any time.
+// Package skew simulates clock skew. Package rig builds coordd and the client with calls to time.Now
+// replaced by Now. Each process reads its skew from a file, which a test may update at any time.
 package skew
 
 import (

@@ -1,4 +1,4 @@
-// Command passer passes one failpoint three times, and prints whether it was delayed there.
+// Command passer hits a failpoint three times and prints whether it was delayed.
 package main
 
 import (
