@@ -8,13 +8,15 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// backgroundDelay is how long a command of ProposeBackground waits for an entry of others.
+// backgroundDelay is how long a background command waits to share an entry with other commands.
 const backgroundDelay = 4 * time.Millisecond
 
-// ProposeBackground is Propose for a step of long work that should not delay other commands. Those would have to
-// wait for an entry of the step, so it joins their next one. It gets its own only if none comes within 4 ms.
+// ProposeBackground is like [Log.Propose], but is meant for one step of a long-running task that
+// should not delay other commands. The command is added to the next entry that the Log proposes
+// anyway. It gets its own entry only if none is proposed within 4 ms.
 //
-// An entry has at most one such command, beyond Config.MaxEntryBytes. Keep it small and quick to apply.
+// Each entry carries at most one background command, which does not count against
+// Config.MaxEntryBytes. Keep the command small and quick to apply.
 func (l *Log) ProposeBackground(ctx context.Context, cmd []byte) (index uint64, result any, err error) {
 	if ctx.Err() != nil {
 		return 0, nil, fmt.Errorf("propose: %w", context.Cause(ctx))

@@ -5,28 +5,31 @@ import (
 	"fmt"
 )
 
-// A Confirmer is an Engine that can confirm its leadership without an entry.
+// A Confirmer is an [Engine] that can confirm that it is still the leader without appending an entry.
 type Confirmer interface {
-	// Confirm returns nil if no later term had a leader when the call began. It relies only on answers to
-	// requests that it sends itself, never on a clock, and it writes nothing. It may wait for answers until
-	// ctx ends.
+	// Confirm returns nil if no leader had been elected for a later term when the call began. It must
+	// rely only on responses to requests sent during the call, never on a clock, and must not write
+	// anything. It may block until ctx is done.
 	//
-	// The caller must have seen that this node applied an entry as the leader of term.
+	// The caller must already have observed this node apply an entry as the leader of term.
 	Confirm(ctx context.Context, term uint64) error
 }
 
-// Confirm returns nil if this node still led in term at some moment after the call began, so that no other
-// leader can have committed anything before the call. This is the check of Raft's ReadIndex (Ongaro's
-// dissertation, section 6.4). A read is linearizable if it takes these steps in order:
+// Confirm returns nil if this node was still the leader of term at some point after the call began.
+// This proves that no newer leader committed an entry before the call. It is the leadership check in
+// Raft's ReadIndex protocol (Ongaro's dissertation, section 6.4).
 //
-//  1. See that Leadership is Leading, and keep its Term.
-//  2. Read the machine.
-//  3. Call Confirm with the term, and use what was read only if the result is nil.
+// To perform a linearizable read:
 //
-// The error wraps ErrNotLeader, ErrClosed, or the cause of the end of ctx.
+//  1. Call [Log.Leadership], check that Leading is true, and save Term.
+//  2. Read from the state machine.
+//  3. Call Confirm with the saved term. If it fails, discard the result of the read.
 //
-// Callers share rounds: one round is in flight, and all calls that begin meanwhile wait for the next. If the
-// engine is a Confirmer, a round takes one round trip and writes nothing. Otherwise it takes an entry.
+// Any error wraps [ErrNotLeader], [ErrClosed] or context.Cause(ctx).
+//
+// Concurrent calls are batched into rounds. Only one round is in flight at a time, and calls that
+// arrive in the meantime share the next one. If the engine is a [Confirmer], a round costs one network
+// round trip and no writes. Otherwise, it costs one log entry.
 func (l *Log) Confirm(ctx context.Context, term uint64) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("confirm leadership: %w", context.Cause(ctx))
@@ -46,7 +49,7 @@ func (l *Log) Confirm(ctx context.Context, term uint64) error {
 	return nil
 }
 
-// A round is one confirmation by the engine, for all calls of Confirm that began before it.
+// A round is a single leadership check, shared by the Confirm calls that were waiting when it started.
 type round struct {
 	done chan struct{}
 	err  error // set before done is closed
@@ -59,8 +62,8 @@ type roundQueue struct {
 	next *round        // has callers and has not begun; guarded by Log.mu
 }
 
-// joinRound returns the next round. A caller must never join the round in flight, whose answers may be older
-// than the call.
+// joinRound returns the next round. A caller must never join the round in flight, because that round's
+// responses may predate the call.
 func (l *Log) joinRound(term uint64) (*round, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -77,8 +80,8 @@ func (l *Log) joinRound(term uint64) (*round, error) {
 	return q.next, nil
 }
 
-// startRounds lets Confirm succeed for a leadership. stop fails the calls that wait, and waits for the goroutine
-// that runs the rounds.
+// startRounds starts serving Confirm calls for term. The returned function fails all pending calls and
+// waits for the serving goroutine to exit.
 func (l *Log) startRounds(ctx context.Context, term uint64) (stop func()) {
 	q := &roundQueue{term: term, wake: make(chan struct{}, 1)}
 	l.mu.Lock()
@@ -124,8 +127,8 @@ func (l *Log) takeRound(q *roundQueue) *round {
 	return r
 }
 
-// finishRound answers the callers of a round. Their error does not wrap the cause, which may be ErrUnknown or
-// the error of a context that is not theirs.
+// finishRound delivers a round's result to its callers. The error deliberately does not wrap cause,
+// which may be ErrUnknown or come from an unrelated context.
 func (l *Log) finishRound(r *round, cause error) {
 	defer close(r.done)
 	if cause == nil {
@@ -139,8 +142,8 @@ func (l *Log) finishRound(r *round, cause error) {
 	}
 }
 
-// askEngine has the engine confirm the leadership. For an engine that is no Confirmer, it waits for an entry
-// that is proposed after the call began.
+// askEngine asks the engine to confirm that it is the leader. If the engine is not a Confirmer,
+// askEngine waits for a newly proposed entry to commit instead.
 func (l *Log) askEngine(ctx context.Context, term uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, l.cfg.AppendTimeout)
 	defer cancel()

@@ -8,163 +8,168 @@ import (
 )
 
 var (
-	// ErrNotLeader is returned for a command that was not committed, and never will be, because
-	// this node is not the leader.
+	// ErrNotLeader means that a command was rejected because this node is not the leader. The command
+	// will never take effect.
 	ErrNotLeader = errors.New("not the leader")
 
-	// ErrUnknown is returned for a command that may have been committed, or may still be.
+	// ErrUnknown means that a command's outcome is unknown. It may already be committed, or may be
+	// committed later.
 	ErrUnknown = errors.New("outcome unknown")
 
-	// ErrOverloaded is returned for a command that would exceed Config.MaxUncommittedBytes. It was
-	// not written; try again later.
+	// ErrOverloaded means that accepting a command would exceed Config.MaxUncommittedBytes. The
+	// command was not written, and is safe to retry later.
 	ErrOverloaded = errors.New("too many uncommitted bytes")
 
-	// ErrNoVoter is returned by Engine.Transfer if the cluster has no such node, or the node has no vote.
+	// ErrNoVoter is returned by Engine.Transfer if the target is not a voting member of the cluster.
 	ErrNoVoter = errors.New("no voter of the cluster")
 
-	// ErrBehind is returned by Engine.Transfer if the node does not answer, or lacks too many entries. The
-	// leadership has not changed.
+	// ErrBehind is returned by Engine.Transfer if the target does not respond or its log is too far
+	// behind. The leader is unchanged.
 	ErrBehind = errors.New("the node does not answer, or is behind")
 
-	// ErrNewerFormat is returned for stored data, or messages of a peer, in a format that only a later
-	// version of coordd knows. The data are intact and must not be changed.
+	// ErrNewerFormat means that stored data or a message from a peer uses a format that requires a
+	// newer version of coordd. The data is intact and must not be modified.
 	ErrNewerFormat = errors.New("written by a later version of coordd: start a newer coordd here")
 
-	// ErrClosed is returned for a command that was not written because the log was closed.
+	// ErrClosed means that a command was not written because the Log is closed.
 	ErrClosed = errors.New("log closed")
 )
 
-// An Entry is one entry of the log: a batch of commands.
+// An Entry is a log entry, which holds a batch of commands.
 type Entry struct {
-	// Term is the term in which the leader proposed the entry. If it is stored in another term, all
-	// nodes skip it, because its increment would count the same time twice.
+	// Term is the term in which the leader proposed the entry. If the entry is stored in a different
+	// term, every node skips it, because its Increment could cover time that has already been counted.
 	Term uint64
 
-	// Increment is the time, by the leader's monotonic clock, since it proposed its previous entry of
-	// the term. It is 0 for the first entry of a term. The sum of all increments is the cluster clock.
+	// Increment is the time since the leader proposed its previous entry, measured on its monotonic
+	// clock. It is 0 for the first entry of a term. The cluster clock is the sum of all increments.
 	Increment time.Duration
 
 	Commands [][]byte
 }
 
-// A Machine is the replicated state machine to which an engine applies the log. The engine calls its
-// methods from one goroutine at a time. It applies entries in the order of the log, and between two
-// calls of Restore each entry once.
+// A Machine is the replicated state machine to which an engine applies committed entries. The engine
+// never calls its methods concurrently. Entries are applied in log order, and no entry is applied
+// twice unless Restore is called in between.
 type Machine interface {
-	// Apply executes an entry and returns one result for each command. An error means that this node
-	// cannot understand the entry and must stop. Apply has then changed nothing.
+	// Apply executes an entry and returns one result per command. If it cannot interpret the entry, it
+	// returns an error and leaves the state unchanged. The node must then stop.
 	Apply(index uint64, e Entry) (results []any, err error)
 
-	// Snapshot returns the present state in O(1). Apply may be called while the snapshot is written.
+	// Snapshot captures the current state in constant time. Apply may be called while the snapshot is
+	// being written.
 	Snapshot() Snapshot
 
-	// Restore replaces the state by one that Snapshot.Persist wrote. It reads and verifies everything
-	// first, so that an error leaves the state unchanged.
+	// Restore replaces the state with a snapshot written by Snapshot.Persist. It reads and verifies
+	// the entire snapshot first, so the state is unchanged if it returns an error.
 	Restore(r io.Reader) error
 }
 
-// A Loader is a Machine that at times collects a new state from many entries. A snapshot meanwhile would write
-// all of them again, and keep them in memory beside the finished state. So engines postpone the snapshots that
-// fall due.
+// A Loader is a [Machine] that can load a replacement state from a series of log entries. Engines
+// postpone automatic snapshots during a load. Such a snapshot would write the partially loaded data a
+// second time and keep it in memory alongside the finished state.
 type Loader interface {
-	// Loading reports whether the machine has a part of a new state. It does not block.
+	// Loading reports whether a load is in progress. It does not block.
 	Loading() bool
 }
 
-// IsLoading reports whether m is a [Loader] that has a part of a new state.
+// IsLoading reports whether m is a [Loader] with a load in progress.
 func IsLoading(m Machine) bool {
 	l, ok := m.(Loader)
 	return ok && l.Loading()
 }
 
-// A Snapshot is a state of the machine at one entry.
+// A Snapshot is the state of a [Machine] as of a particular log entry.
 type Snapshot interface {
-	// Persist writes the state. It may run while the machine applies further entries.
+	// Persist writes the snapshot to w. It may run concurrently with Machine.Apply.
 	Persist(w io.Writer) error
 }
 
-// An Engine replicates opaque entries. Package hraft implements it on hashicorp/raft and package
-// etcdlog on etcd. Package enginetest has the tests that every engine must pass. All methods may be
-// called by several goroutines. An engine should also be a [Confirmer].
+// An Engine replicates log entries without interpreting their commands. Its methods are safe for
+// concurrent use. Engines should also implement [Confirmer].
+//
+// Package hraft provides an Engine based on hashicorp/raft, and package etcdlog provides one based on
+// etcd. Every implementation must pass the conformance tests in package enginetest.
 type Engine interface {
-	// Append replicates data, which AppendEntry made, as one entry. It returns once this node has
-	// applied the entry, with the results of Machine.Apply. The engine keeps data.
+	// Append replicates one entry, which must have been encoded by AppendEntry. It blocks until this
+	// node has applied the entry, and returns the results of Machine.Apply. The engine retains data,
+	// so the caller must not modify it.
 	//
-	// The error wraps ErrNotLeader if the entry is not applied and never will be, and otherwise
-	// ErrUnknown, also if ctx ends.
+	// The error wraps ErrNotLeader if the entry is guaranteed never to be applied. All other errors,
+	// including those caused by cancelling ctx, wrap ErrUnknown.
 	Append(ctx context.Context, data []byte) (index uint64, results []any, err error)
 
-	// State returns the latest state, and a channel that is closed when the state changes.
+	// State returns the current state and a channel that is closed when the state changes.
 	State() (State, <-chan struct{})
 
-	// Members returns the configuration of the cluster as this node knows it.
+	// Members returns this node's view of the cluster configuration.
 	Members() []Member
 
-	// SetMember adds a node to the configuration. If the node is a member already, SetMember changes its
-	// address and can give it a vote, but never takes a vote away. RemoveMember removes a node, and
-	// succeeds if there is none.
+	// SetMember adds a node to the cluster configuration. For an existing member, it updates the
+	// address and can promote the member to a voter, but never demotes it. RemoveMember removes a
+	// node, and succeeds even if the node is not a member.
 	//
-	// Both return when the change is committed, and may be repeated. Only the leader can change the
-	// configuration; the errors are those of Append.
+	// Both methods are idempotent and block until the change is committed. They must be called on the
+	// leader, and return the same errors as Append.
 	SetMember(ctx context.Context, m Member) error
 	RemoveMember(ctx context.Context, id string) error
 
-	// Snapshot takes a snapshot now and truncates the log behind it.
+	// Snapshot takes a snapshot immediately and compacts the log.
 	Snapshot(ctx context.Context) error
 
-	// Transfer transfers the leadership from this node to a voter, or to any voter if id is empty. The error
-	// may wrap ErrNoVoter, ErrBehind, and those of Append.
+	// Transfer transfers leadership from this node to the given voter, or to any voter if id is empty.
+	// The error may wrap ErrNoVoter, ErrBehind or any error that Append can return.
 	Transfer(ctx context.Context, id string) error
 
 	// Name returns "raft" or "etcd".
 	Name() string
 
-	// Trouble returns a problem that may go away, such as an etcd that is down, or nil. After a problem
-	// that does not go away the engine has failed; see Failed.
+	// Trouble reports a transient problem, such as etcd being unavailable, or returns nil if there is
+	// none. Permanent failures are reported by Failed.
 	Trouble() error
 
-	// Stats returns figures about the log for people to read. It does not block.
+	// Stats returns log statistics for display. It does not block.
 	Stats() Stats
 
-	// Failed returns a channel that is closed when the engine has stopped for good, for example because
-	// the disk failed or an entry could not be applied. Err then returns the reason. The process
+	// Failed returns a channel that is closed when the engine fails permanently, for example because
+	// of a disk error or an entry that cannot be applied. Err then returns the cause, and the process
 	// should exit.
 	Failed() <-chan struct{}
 	Err() error
 
-	// Close stops the engine and waits for its goroutines.
+	// Close stops the engine and waits for its goroutines to exit.
 	Close() error
 }
 
-// A State is what an engine knows about the leadership.
+// A State is an engine's view of the current term and leader.
 type State struct {
 	Term     uint64
-	Leader   bool   // this node won the term; it may not have applied all earlier entries yet
+	Leader   bool   // this node won the election, but may still be applying earlier entries
 	LeaderID string // empty if no leader is known
 
-	// CaughtUp is true once this node has applied every entry that was committed when it started. It
-	// is false again after the process was suspended for some seconds. The node must not serve
-	// clients while it is false.
+	// CaughtUp becomes true once this node has applied every entry that was committed before it
+	// started. It is reset if the process is suspended for several seconds. The node must not serve
+	// clients while CaughtUp is false.
 	CaughtUp bool
 }
 
-// Stats describe the log, possibly as it was some seconds ago. Unknown values are zero.
+// Stats holds log statistics, which may be a few seconds out of date. Unknown values are zero.
 type Stats struct {
-	First, Last uint64 // the first and last entry in the log
-	Behind      uint64 // committed entries that this node has not applied yet, as far as it knows
-	Snapshot    uint64 // the last entry that the newest snapshot contains
-	Bytes       int64  // size of everything the engine stores, on this node's disk or in etcd
+	First, Last uint64 // indexes of the first and last log entries
+	Behind      uint64 // number of entries known to be committed but not yet applied on this node
+	Snapshot    uint64 // last index included in the latest snapshot
+	Bytes       int64  // total storage used, on this node's disk or in etcd
 
-	SnapshotBytes int64     // size of the newest snapshot
-	SnapshotTime  time.Time // when it was taken, or when this process first saw it in etcd
+	SnapshotBytes int64     // size of the latest snapshot
+	SnapshotTime  time.Time // when the snapshot was taken or, with etcd, first seen by this process
 
-	EtcdLeader string // the name of etcd's leader, for an engine on etcd
-	EtcdQuota  int64  // the size in bytes at which that etcd accepts no writes; etcd tells it since version 3.6
+	EtcdLeader string // name of the etcd leader (etcd engine only)
+	EtcdQuota  int64  // etcd's storage quota in bytes (reported by etcd 3.6 and later)
 }
 
-// A Member is a node in the configuration of the cluster.
+// A Member is a node in the cluster configuration.
 type Member struct {
 	ID      string
-	Address string // of its peer port
+	Address string // address of the node's peer port
 	Voter   bool
 }

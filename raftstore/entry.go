@@ -26,11 +26,11 @@ const (
 )
 
 var (
-	// ErrEntryVersion is returned for an entry of a version that this build does not know. If the
-	// version is a later one, the error also wraps ErrNewerFormat.
+	// ErrEntryVersion means that an entry's format version is not supported by this build. If the
+	// version is newer than the supported one, the error also wraps ErrNewerFormat.
 	ErrEntryVersion = errors.New("unknown version of log entry")
 
-	// ErrEntryDamaged is returned for an entry whose bytes are not the ones that were written.
+	// ErrEntryDamaged means that an entry is corrupt.
 	ErrEntryDamaged = errors.New("damaged log entry")
 )
 
@@ -38,7 +38,7 @@ func entryChecksum(body []byte) uint32 {
 	return crc32.Checksum(body, crc32.MakeTable(crc32.Castagnoli)) // the standard library caches the table
 }
 
-// AppendEntry appends the encoding of e to b.
+// AppendEntry appends the encoding of e to b and returns the extended buffer.
 func AppendEntry(b []byte, e Entry) []byte {
 	start := len(b)
 	b = append(b, entryVersion, 0, 0, 0, 0)
@@ -54,13 +54,13 @@ func AppendEntry(b []byte, e Entry) []byte {
 	return b
 }
 
-// maxEntrySize returns an upper bound for the encoding of n commands that have size bytes together.
+// maxEntrySize returns an upper bound on the encoded size of n commands totalling size bytes.
 func maxEntrySize(n, size int) int {
 	return entryHeader + 3*binary.MaxVarintLen64 + n*binary.MaxVarintLen32 + size
 }
 
-// DecodeEntry decodes what AppendEntry wrote. The commands share the memory of b. The error wraps
-// ErrEntryVersion or ErrEntryDamaged.
+// DecodeEntry decodes an entry encoded by [AppendEntry]. The returned commands are subslices of b. Any
+// error wraps [ErrEntryVersion] or [ErrEntryDamaged].
 func DecodeEntry(b []byte) (Entry, error) {
 	if err := CheckEntryVersion(b); err != nil {
 		return Entry{}, fmt.Errorf("decode entry: %w", err)
@@ -79,9 +79,9 @@ func DecodeEntry(b []byte) (Entry, error) {
 	return e, nil
 }
 
-// CheckEntryVersion checks only the first byte of an encoded entry, which is the version in all
-// versions. An engine calls it before it stores an entry that another node sent. The error wraps
-// ErrEntryVersion or ErrEntryDamaged.
+// CheckEntryVersion checks that this build supports an encoded entry's format. It reads only the first
+// byte, which always holds the format version. Engines call it before storing an entry received from
+// another node. Any error wraps [ErrEntryVersion] or [ErrEntryDamaged].
 func CheckEntryVersion(b []byte) error {
 	switch {
 	case len(b) == 0:

@@ -5,57 +5,66 @@ import (
 	"time"
 )
 
-// Callers often submit the next command as soon as the last one is answered. If entries never waited for them, they
-// would form two groups, each of which also waits for the entry of the other:
+// Many callers submit their next command as soon as the previous one completes. If the proposer never
+// waited for them, they would split into two alternating groups, each delayed by the other's entry:
 //
-//	two groups   │ a b │ c d │ a b │ c d │        a call takes two commits
-//	one group    │ a b c d │ ·· │ a b c d │       a call takes one commit, and the way to the caller and back
+//	two groups   │ a b │ c d │ a b │ c d │        latency: two commits
+//	one group    │ a b c d │ ·· │ a b c d │       latency: one commit plus a client round trip
 //
-// So waiting pays if the callers return within the time of a commit, and only delays those that pause. The log cannot
-// know which it has: after an Unlock, it is even another caller that returns. It therefore tries, and goes on while
-// the tries succeed. Between tries, an entry waits at most half a commit, for as many commands as the last one had:
-// smaller entries would cost busy nodes more time than they save.
+// Waiting pays off if callers submit again within one commit latency. Otherwise, it only adds delay.
+// The Log cannot predict which case applies, especially since the command that follows an Unlock comes
+// from a different caller. It therefore tries waiting for all active callers, and keeps doing so as
+// long as they arrive in time.
+//
+// Between these attempts, the proposer waits up to half a commit latency for the batch to reach the
+// size of the previous one. On a busy node, the overhead of smaller batches would outweigh the time
+// saved.
 const (
-	// A wait that succeeds earns one credit, up to maxCredit, and one that fails costs failureCost. If the credit does
-	// not cover that, some entries do not try. Their number doubles from minRest to maxRest, until waits succeed again.
+	// A successful wait earns one credit, up to maxCredit, and a failed wait costs failureCost. When
+	// the credit runs out, the gatherer backs off for a number of entries. That number starts at
+	// minRest and doubles up to maxRest until waits succeed again.
 	maxCredit   = 24
 	failureCost = 4
 	minRest     = 8
 	maxRest     = 256
 
-	// timePerCaller is added to a wait, because the callers get their answers one after the other.
+	// timePerCaller extends the wait for each caller, because responses are sent sequentially.
 	timePerCaller = 100 * time.Microsecond
 
-	// More than maxGroup callers are faster in several groups: the leader answers one while another is replicated.
+	// maxGroup is the largest number of callers to wait for. Beyond it, several groups are faster,
+	// because the leader can respond to one group while replicating another's entry.
 	maxGroup = 32
 
-	// maxGatherTime limits each wait, because a commit may have taken seconds on a disk that stalled.
+	// maxGatherTime caps the wait, because the previous commit may have taken seconds on a stalled
+	// disk.
 	maxGatherTime = 50 * time.Millisecond
 )
 
-// A gatherer decides for how many commands the next entry waits. The zero value is ready for a new leadership.
+// A gatherer decides how many commands to wait for before proposing the next entry. Each period of
+// leadership starts with a zero gatherer.
 type gatherer struct {
-	active   [8]int // the number of commands that were in flight or waited, at the end of each of the last entries
-	wanted   int    // for so many commands the last entry has waited; 0 if it did not try to join the callers
+	active   [8]int // commands in flight or queued when each recent entry completed
+	wanted   int    // target size of the last batch; 0 if it did not wait for all callers
 	credit   int
-	rest     int // entries until the next try
+	rest     int // entries until the next attempt
 	lastRest int
 }
 
-// next is called after each entry. It had size commands, its commit took so long, and missed commands arrived too late
-// for it. The next entry is due once it has want commands, or after limit.
+// next plans the next batch from the previous entry's command count (size), the number of commands
+// that arrived too late for it (missed), and its commit latency (took). The proposer should wait until
+// want commands are queued or limit has elapsed.
 func (g *gatherer) next(size, missed int, took time.Duration) (want int, limit time.Duration) {
 	g.score(size, missed)
 	copy(g.active[1:], g.active[:])
 	g.active[0], g.wanted = size+missed, 0
 	sorted := g.active
 	slices.Sort(sorted[:])
-	callers := sorted[len(sorted)/4] // the lower quartile leaves out those that come from a pause
+	callers := sorted[len(sorted)/4] // the lower quartile excludes occasional callers
 	switch {
 	case g.rest > 0:
 		g.rest--
 	case callers < 2 || callers > maxGroup:
-	case size+missed > callers: // one caller more has come from a pause, and must not wait for the others
+	case size+missed > callers: // an occasional caller has arrived; do not make it wait for the others
 		return 0, 0
 	default:
 		g.wanted = callers
@@ -64,8 +73,9 @@ func (g *gatherer) next(size, missed int, took time.Duration) (want int, limit t
 	return size, min(took/2, maxGatherTime)
 }
 
-// score judges the last wait. It has failed if too few commands came, or if many came after it: then they arrive at
-// their own pace, and not because others were answered.
+// score updates the credit after a wait. The wait counts as a failure if too few commands arrived
+// during it or too many arrived afterwards. Either suggests that callers are submitting at their own
+// pace rather than reacting to responses.
 func (g *gatherer) score(size, missed int) {
 	switch {
 	case g.wanted == 0:

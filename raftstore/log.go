@@ -13,30 +13,35 @@ import (
 	"coordd.dev/raftstore/internal/latest"
 )
 
-// Config configures a Log. Zero values are the defaults.
+// Config configures a [Log]. Fields left at zero use their defaults.
 type Config struct {
-	// MaxEntryBytes limits the size of an entry; default 512 KiB. A larger command gets an entry of its
-	// own. A command that is smaller than its weight counts with its weight; see Log.SubmitWeighted.
+	// MaxEntryBytes limits the size of an entry. Each command counts as its length or its weight,
+	// whichever is greater (see Log.SubmitWeighted). A command that exceeds the limit gets its own
+	// entry. The default is 512 KiB.
 	MaxEntryBytes int
 
-	// MaxUncommittedBytes limits the memory of all commands that wait or are in flight; default 64 MiB.
+	// MaxUncommittedBytes limits the memory used by queued and in-flight commands. The default is 64
+	// MiB.
 	MaxUncommittedBytes int
 
-	// AppendTimeout limits the time to replicate an entry; default 10 s. After it the outcome of the
-	// entry is unknown and the leadership ends. It also limits a round of Confirm.
+	// AppendTimeout is the timeout for replicating an entry. If it expires, the entry's outcome is
+	// unknown and the Log stops leading. The same timeout applies to the leadership check in
+	// Log.Confirm. The default is 10 s.
 	AppendTimeout time.Duration
 
-	// TracerProvider and MeterProvider default to the global ones of OpenTelemetry.
+	// TracerProvider and MeterProvider default to the global OpenTelemetry providers.
 	TracerProvider trace.TracerProvider
 	MeterProvider  metric.MeterProvider
 
-	// Barrier is optional.
+	// Barrier optionally supplies a command for a new leader's first entry.
 	Barrier Barrier
 }
 
-// A Barrier adds a command to the entry that begins a leadership, and so precedes all other commands.
+// A Barrier supplies a command for the barrier entry, which is the first entry that a new leader
+// appends. The command is therefore applied before any other command from that leader.
 type Barrier interface {
-	// Command returns the command, or nil. The leadership does not begin before it returns.
+	// Command returns the command, or nil to leave the entry empty. The Log does not start leading
+	// until Command returns.
 	Command(ctx context.Context) []byte
 }
 
@@ -53,52 +58,52 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// A Leadership is what the rest of the system needs to know about the leader.
+// Leadership describes the current leader, as seen by this node.
 type Leadership struct {
 	Term     uint64
 	LeaderID string // empty if no leader is known
 
-	// Leading is true if this node is the leader and has applied the barrier with which its leadership
-	// began. Its machine then has every command that was ever acknowledged.
+	// Leading is true if this node is the leader and has applied its barrier entry (see Barrier). At
+	// that point, its state machine reflects every acknowledged command.
 	Leading bool
 }
 
-// A Log replicates commands through an Engine, many in one entry. Only the Log may call
-// Engine.Append.
+// A Log batches commands into entries and replicates them through an [Engine]. It must be the only
+// caller of the engine's Append method.
 type Log struct {
 	engine          Engine
 	cfg             Config
 	telemetry       *telemetry.Log
 	leadership      *latest.Value[Leadership]
 	pendingProposes sync.Pool     // of *pendingPropose
-	wake            chan struct{} // wakes the proposer; holds one value
+	wake            chan struct{} // wakes the proposer; capacity 1
 	cancel          context.CancelFunc
-	done            chan struct{} // closed when the proposer has ended
+	done            chan struct{} // closed when the proposer exits
 
 	mu               sync.Mutex
 	phase            phase
-	asleep           bool  // the proposer waits for wake
-	wakeAt           int   // wake the proposer once queue has so many commands
-	tickRequested    bool  // propose an entry even if no command waits
-	ahead            queue // commands with the urgency Ahead
-	background       queue // commands of ProposeBackground
+	asleep           bool  // the proposer is blocked on wake
+	wakeAt           int   // queue length at which to wake the proposer
+	tickRequested    bool  // propose an entry even if no commands are queued
+	ahead            queue // commands with urgency Ahead
+	background       queue // commands from ProposeBackground
 	queue            fairQueue
-	uncommittedBytes int // of all commands that were accepted and not answered yet
+	uncommittedBytes int // total size of queued and in-flight commands
 
-	rounds      *roundQueue  // of Confirm; nil between two leaderships
-	entryWaiter chan<- error // gets the outcome of the next entry; may be nil
+	rounds      *roundQueue  // serves Confirm; nil when not leading
+	entryWaiter chan<- error // receives the outcome of the next entry; may be nil
 }
 
-// A phase decides whether the log accepts commands.
+// A phase determines whether the Log accepts commands.
 type phase uint8
 
 const (
-	phaseFollowing phase = iota + 1 // refused with ErrNotLeader
+	phaseFollowing phase = iota + 1 // rejected with ErrNotLeader
 	phaseLeading                    // accepted
-	phaseClosed                     // refused with ErrClosed
+	phaseClosed                     // rejected with ErrClosed
 )
 
-// NewLog starts a Log on the engine. Close the Log before the engine.
+// NewLog starts a Log that uses the given engine. Close the Log before closing the engine.
 func NewLog(engine Engine, cfg Config) *Log {
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &Log{
@@ -120,18 +125,19 @@ func NewLog(engine Engine, cfg Config) *Log {
 	return l
 }
 
-// Propose adds a command to the log and waits until this node has applied it. It returns the index of
-// the entry and the command's result. The log keeps cmd.
+// Propose appends a command to the log and blocks until this node has applied it. It returns the
+// entry's index and the command's result. The Log retains cmd, so the caller must not modify it.
 //
-// The command certainly has no effect if the error is ErrNotLeader, ErrOverloaded or ErrClosed, or if
-// ctx had ended before the call. The error is ErrUnknown if the command may have an effect, which
-// includes a ctx that ends during the call. If ctx has a trace span, Propose adds child spans as Submit
-// does.
+// The command is guaranteed not to take effect if the error is [ErrNotLeader], [ErrOverloaded] or
+// [ErrClosed], or if ctx was already done before the call. If the command might take effect, for
+// example because ctx was cancelled during the call, the error wraps [ErrUnknown].
+//
+// If ctx carries a trace span, Propose adds the child spans described in [Log.Submit].
 func (l *Log) Propose(ctx context.Context, cmd []byte) (index uint64, result any, err error) {
 	return l.ProposeWeighted(ctx, cmd, 0)
 }
 
-// ProposeWeighted is Propose for a command with a weight in bytes, as in SubmitWeighted.
+// ProposeWeighted is like [Log.Propose], but assigns the command a weight. See [Log.SubmitWeighted].
 func (l *Log) ProposeWeighted(ctx context.Context, cmd []byte, weight int) (index uint64, result any, err error) {
 	if ctx.Err() != nil {
 		return 0, nil, fmt.Errorf("propose: %w", context.Cause(ctx))
@@ -150,14 +156,14 @@ func (l *Log) ProposeWeighted(ctx context.Context, cmd []byte, weight int) (inde
 		l.pendingProposes.Put(p)
 		return index, result, err
 	case <-ctx.Done():
-		// The proposer still uses p, so p does not go back to the pool.
+		// The proposer is still using p, so do not return it to the pool.
 		return 0, nil, fmt.Errorf("propose: %w: %w", ErrUnknown, context.Cause(ctx))
 	}
 }
 
-// A pendingPropose is a call of Propose that waits for its result. The pool reuses it.
+// A pendingPropose receives the result of a Propose call. Instances are pooled.
 type pendingPropose struct {
-	ready  chan struct{} // holds one value, so that done does not block
+	ready  chan struct{} // buffered so that done never blocks
 	done   func(uint64, any, error)
 	index  uint64
 	result any
@@ -173,23 +179,30 @@ func newPendingPropose() *pendingPropose {
 	return p
 }
 
-// Submit is Propose without waiting. It calls done once with what Propose would return: from the
-// proposer's goroutine, or before Submit returns if the log refuses the command. done must not block,
-// and may be nil. The log keeps cmd.
+// Submit is the asynchronous form of [Log.Propose]. The Log retains cmd, so the caller must not modify
+// it.
 //
-// Commands that one goroutine submits for one source enter the log in that order, except for those with
-// the urgency Ahead. If one of them fails, all later ones of the same leadership fail too.
+// If done is not nil, it is called exactly once with the outcome, and must not block. It normally runs
+// on the Log's goroutine. If the command is rejected immediately, done is called before Submit
+// returns.
 //
-// parents are the trace spans that the command belongs to, usually none. Each parent that is sampled
-// gets a child span coord.propose, from Submit until done. It contains a span coord.commit for the time
-// in which the engine replicates the entry.
+// Commands that one goroutine submits for the same source are appended in order, unless their urgency
+// is [Ahead]. If a command fails, all subsequent commands also fail until the Log starts leading
+// again.
+//
+// The optional parents are the trace spans to which the command belongs. Each sampled parent gets a
+// coord.propose child span that lasts until done is called. A nested coord.commit span covers
+// replication.
 func (l *Log) Submit(cmd []byte, source Source, u Urgency, done func(index uint64, result any, err error), parents ...trace.SpanContext) {
 	l.SubmitWeighted(cmd, 0, source, u, done, parents...)
 }
 
-// SubmitWeighted is Submit for a command that may take long to apply. It takes up at least weight bytes of
-// Config.MaxEntryBytes and of the turn of its source, so that an entry has only few such commands. Keep the
-// weight well below MaxEntryBytes, because the command must fit beside those with the urgency Ahead.
+// SubmitWeighted is like [Log.Submit], but is meant for commands that may be slow to apply. The
+// command counts as at least weight bytes against Config.MaxEntryBytes and against its source's
+// round-robin share. This limits the number of expensive commands per entry.
+//
+// Keep weight well below MaxEntryBytes, so that the command fits in an entry alongside any [Ahead]
+// commands.
 func (l *Log) SubmitWeighted(
 	cmd []byte, weight int, source Source, u Urgency, done func(index uint64, result any, err error), parents ...trace.SpanContext,
 ) {
@@ -199,8 +212,8 @@ func (l *Log) SubmitWeighted(
 	}
 }
 
-// Tick proposes an entry even if no command waits, so that the cluster clock advances. Several calls
-// before the next entry have the effect of one.
+// Tick advances the cluster clock by requesting an entry, even if no commands are queued. Multiple
+// calls before the next entry are coalesced.
 func (l *Log) Tick() {
 	l.mu.Lock()
 	wake := false
@@ -212,14 +225,14 @@ func (l *Log) Tick() {
 	l.wakeProposer(wake)
 }
 
-// Leadership returns the latest leadership, and a channel that is closed when it changes.
+// Leadership returns the current leadership status and a channel that is closed when it changes.
 func (l *Log) Leadership() (Leadership, <-chan struct{}) { return l.leadership.Get() }
 
-// Engine returns the engine, for its state, members and snapshots.
+// Engine returns the underlying engine, which provides access to state, membership and snapshots.
 func (l *Log) Engine() Engine { return l.engine }
 
-// Close stops the log and waits for its goroutine. Commands that wait fail with ErrClosed, those in
-// flight with ErrUnknown.
+// Close stops the Log and waits for its goroutine to exit. Queued commands fail with [ErrClosed], and
+// in-flight commands fail with [ErrUnknown].
 func (l *Log) Close() error {
 	l.mu.Lock()
 	l.phase = phaseClosed
@@ -229,7 +242,7 @@ func (l *Log) Close() error {
 	return nil
 }
 
-// enqueue adds a command to its queue, or returns why the log refuses it.
+// enqueue adds a command to the appropriate queue, or returns an error if the command is rejected.
 func (l *Log) enqueue(c command, source Source, u Urgency) error {
 	l.mu.Lock()
 	err := l.admit(c, u)
@@ -251,7 +264,7 @@ func (l *Log) enqueue(c command, source Source, u Urgency) error {
 	return err
 }
 
-// admit returns an error if the log refuses a command now. It is called with mu held.
+// admit returns an error if the Log cannot currently accept c. The caller must hold l.mu.
 func (l *Log) admit(c command, u Urgency) error {
 	switch {
 	case l.phase == phaseClosed:
@@ -265,9 +278,9 @@ func (l *Log) admit(c command, u Urgency) error {
 	return nil
 }
 
-// shouldWake reports whether the caller has to wake the proposer. It returns true only once each time
-// that the proposer falls asleep: waking it for every command would cost more than all other work for
-// the command. It is called with mu held.
+// shouldWake reports whether the caller must wake the proposer. It returns true at most once each time
+// the proposer goes to sleep, because a wakeup costs more than the rest of a command's processing. The
+// caller must hold l.mu.
 func (l *Log) shouldWake() bool {
 	wake := l.asleep && l.queue.len() >= l.wakeAt
 	if wake {
@@ -282,6 +295,6 @@ func (l *Log) wakeProposer(wake bool) {
 	}
 	select {
 	case l.wake <- struct{}{}:
-	default: // the proposer has not received the last value yet, and will
+	default: // a wakeup is already pending
 	}
 }

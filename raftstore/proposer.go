@@ -11,27 +11,27 @@ import (
 	"coordd.dev/internal/telemetry"
 )
 
-// retryAfter is how long a leader waits after a failed entry before it begins another leadership in
-// the same term.
+// retryAfter is how long a leader waits after a failed entry before it resumes leading in the same
+// term.
 const retryAfter = 100 * time.Millisecond
 
-// A proposer turns the commands of a Log into entries. Its fields belong to its goroutine.
+// A proposer batches a Log's commands into entries. Only its own goroutine accesses its fields.
 type proposer struct {
 	log    *Log
 	engine Engine
 	cfg    Config
 
 	lastTerm     uint64    // the term of the last entry proposed
-	lastProposed time.Time // when that was, by the monotonic clock
+	lastProposed time.Time // when that entry was proposed (monotonic clock)
 
-	batch    []command // the commands of the entry in flight
-	commands [][]byte  // their data
-	calls    int       // how many of them are neither Ahead nor of ProposeBackground
+	batch    []command // commands in the in-flight entry
+	commands [][]byte  // payloads of those commands
+	calls    int       // batch size, excluding Ahead and background commands
 
 	entryWaiter chan<- error // Log.entryWaiter for the entry in flight
 }
 
-// run leads whenever the engine does, until ctx ends.
+// run proposes entries whenever this node is the leader. It returns when ctx is cancelled.
 func (p *proposer) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		state, changed := p.engine.State()
@@ -55,8 +55,9 @@ func (p *proposer) run(ctx context.Context) {
 	p.publish(state, false)
 }
 
-// lead proposes entries for one leadership. It returns nil if the engine lost the leadership or ctx
-// ended, and otherwise the error of the entry that failed. Commands may still wait when it returns.
+// lead appends a barrier and then proposes batches of commands. It returns nil when the node loses
+// leadership or ctx is cancelled, and an error when an entry fails. Commands may still be queued when
+// it returns.
 func (p *proposer) lead(ctx context.Context, state State, changed <-chan struct{}) error {
 	term := state.Term
 	if err := p.appendBarrier(ctx, term); err != nil {
@@ -116,8 +117,9 @@ func (p *proposer) appendBarrier(ctx context.Context, term uint64) error {
 	return err
 }
 
-// fillBatch moves waiting commands to the batch if an entry is due: Log.queue has at least atLeast commands, and any
-// command or tick waits. Otherwise it returns false, and the command or tick that makes an entry due wakes the proposer.
+// fillBatch moves queued commands into the batch and reports whether to propose an entry. An entry is
+// due when a command or tick is pending and Log.queue holds atLeast commands or more. If none is due,
+// fillBatch arranges for the proposer to be woken when that changes.
 func (p *proposer) fillBatch(atLeast int) bool {
 	l := p.log
 	l.mu.Lock()
@@ -138,13 +140,13 @@ func (p *proposer) fillBatch(atLeast int) bool {
 	return true
 }
 
-// commitBatch appends the batch as an entry and answers its commands. It returns how long the engine
-// took, and how many commands were in Log.queue then.
+// commitBatch appends the batch as one entry and delivers each command's result. It returns the commit
+// latency and the number of commands left in Log.queue when the commit finished.
 func (p *proposer) commitBatch(ctx context.Context, term uint64) (took time.Duration, missed int, err error) {
 	entry, results, err := p.appendEntry(ctx, term)
 	failpoint.Here(failpoint.EntryApplied)
 	if p.entryWaiter != nil {
-		p.entryWaiter <- err // it has room for one value
+		p.entryWaiter <- err // buffered, so this never blocks
 	}
 	size := 0
 	for i := range p.batch {
@@ -194,9 +196,9 @@ func (p *proposer) appendEntry(ctx context.Context, term uint64) (telemetry.Entr
 	return e, results, err
 }
 
-// increment returns the time since the previous entry of the term was proposed, or 0 for the first one.
-// If the previous entry was lost, the cluster clock loses its increment and falls behind, which is
-// harmless.
+// increment returns the time since the previous entry was proposed, or 0 for the first entry of a
+// term. If an entry is lost, its increment is never counted. The cluster clock then falls behind real
+// time, which is safe.
 func (p *proposer) increment(term uint64) time.Duration {
 	now := readClock()
 	since := now.Sub(p.lastProposed)
@@ -207,8 +209,8 @@ func (p *proposer) increment(term uint64) time.Duration {
 	return since
 }
 
-// readClock returns the time by which the leader advances the cluster clock. It is the only such call,
-// so that tests can build nodes with a wrong clock.
+// readClock is the leader's only time source for the cluster clock. It is a separate function so that
+// tests can build nodes with a faulty clock.
 func readClock() time.Time { return time.Now() }
 
 // startLeading makes the log accept commands. It returns false if the log is closed.
@@ -223,8 +225,8 @@ func (p *proposer) startLeading() bool {
 	return true
 }
 
-// stopLeading makes the log refuse commands, and answers all that wait with err. They were never
-// written.
+// stopLeading makes the Log reject new commands, and fails all queued commands with err. None of them
+// has been written.
 func (p *proposer) stopLeading(err error) {
 	l := p.log
 	l.mu.Lock()
@@ -243,10 +245,11 @@ func (p *proposer) stopLeading(err error) {
 	}
 }
 
-// handOver is called after an entry failed. Usually the engine has lost the term, or will notice soon.
-// If it still leads after an unknown outcome, handOver asks it to transfer the leadership: a disk that
-// stalls does not stop the heartbeats of a leader, so that no other node would take over by itself. If
-// that fails as well, run tries the same term again.
+// handOver gives another node the chance to take over after an entry fails. Usually this node has
+// already lost leadership or is about to step down. However, a leader with a stalled disk keeps
+// sending heartbeats, so no follower starts an election. If the entry's outcome is unknown, handOver
+// therefore requests a leadership transfer. If the transfer fails, run resumes leading in the same
+// term.
 func (p *proposer) handOver(ctx context.Context, term uint64, cause error) {
 	state, changed := p.engine.State()
 	if !state.Leader || state.Term != term {
@@ -254,7 +257,7 @@ func (p *proposer) handOver(ctx context.Context, term uint64, cause error) {
 	}
 	if errors.Is(cause, ErrUnknown) {
 		ctx, cancel := context.WithTimeout(ctx, p.cfg.AppendTimeout)
-		_ = p.engine.Transfer(ctx, "") // the state shows whether it succeeded
+		_ = p.engine.Transfer(ctx, "") // run learns the outcome from the engine's state
 		cancel()
 	}
 	retry := time.NewTimer(retryAfter)

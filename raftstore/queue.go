@@ -2,34 +2,35 @@ package raftstore
 
 import "coordd.dev/internal/telemetry"
 
-// An Urgency says what happens to a command if too many commands wait.
+// An Urgency determines how the Log treats a command under load.
 type Urgency uint8
 
 const (
-	// Ordinary commands are refused with ErrOverloaded.
+	// Ordinary commands are rejected with ErrOverloaded when the queue is full.
 	Ordinary Urgency = iota + 1
 
-	// Urgent commands are never refused for load.
+	// Urgent commands are accepted even when the queue is full.
 	Urgent
 
-	// Ahead commands are urgent and also overtake all other commands. Use it for commands whose order
-	// does not matter, such as renewals of leases. Behind a long queue a renewal would come too late,
-	// because each entry before it advances the cluster clock (rule A3).
+	// Ahead commands are like Urgent commands, but also skip to the front of the queue. Use Ahead only
+	// when ordering does not matter, as with lease renewals. Every entry advances the cluster clock,
+	// so a lease could otherwise expire while its renewal waits in a long queue (rule A3).
 	Ahead
 
-	// background commands are urgent, but cause no entry; see Log.ProposeBackground.
+	// background commands are like Urgent commands, but do not trigger an entry. See
+	// Log.ProposeBackground.
 	background
 )
 
-// A Source identifies the sender of a command, for example a session. The log keeps the order of the
-// commands of one source. Several sources take turns, so that one that submits many commands does not
-// make the others wait behind all of them. 0 is a source like any other.
+// A Source identifies the sender of a command, such as a session. The Log preserves the order of
+// commands from the same source. It serves different sources round-robin, so that a busy source cannot
+// starve the others. Zero is a valid Source with no special meaning.
 type Source uint64
 
-// quantum is how many bytes of one source go into an entry before the next source has its turn.
+// quantum is the number of bytes that a source may add to an entry per round-robin turn.
 const quantum = 8 << 10
 
-// A command waits in a queue and then in the batch of the proposer.
+// A command is a submitted command that is either queued or in the proposer's current batch.
 type command struct {
 	data   []byte
 	weight int                                       // see Log.SubmitWeighted
@@ -37,8 +38,8 @@ type command struct {
 	traced *telemetry.Proposal                       // nil unless the caller's trace is sampled
 }
 
-// answer ends the trace span of the command and calls done. e is the entry that contained the command,
-// nil if none did.
+// answer ends the command's trace span and calls done. The entry e is nil if the command was never
+// proposed.
 func (c *command) answer(e *telemetry.Entry, result any, err error) {
 	if c.traced != nil {
 		c.traced.End(e, err)
@@ -52,13 +53,13 @@ func (c *command) answer(e *telemetry.Entry, result any, err error) {
 	}
 }
 
-// size returns how much memory the command takes, including its fixed costs.
+// size estimates the command's memory usage, including fixed overhead.
 func (c command) size() int { return len(c.data) + 64 }
 
-// load returns how many bytes of an entry the command takes up.
+// load returns the number of bytes that the command counts against the entry size limit.
 func (c *command) load() int { return max(len(c.data), c.weight) }
 
-// A queue holds commands in the order in which they came. The zero value is empty.
+// A queue is a FIFO queue of commands. The zero value is an empty queue.
 type queue struct {
 	commands []command
 	head     int // index of the oldest command; the elements before it are empty
@@ -75,8 +76,9 @@ func (q *queue) push(c command) {
 	q.commands = append(q.commands, c)
 }
 
-// take moves the oldest commands to batch, which has size bytes, until it would have more than limit
-// bytes. It moves at least one command to an empty batch, however large that command is.
+// take moves commands from the front of the queue to batch, as long as the batch stays within limit
+// bytes. The size argument is the batch's initial size. An empty batch always accepts one command,
+// however large.
 func (q *queue) take(batch []command, size, limit int) []command {
 	n := 0
 	for _, c := range q.commands[q.head:] {
@@ -96,22 +98,21 @@ func (q *queue) take(batch []command, size, limit int) []command {
 	return batch
 }
 
-// A fairQueue holds commands of several sources, which take turns (round robin). The zero value is
-// empty.
+// A fairQueue holds one queue per source and serves them round-robin. The zero value is empty.
 //
-// Invariant: bySource and rotation have the same queues, and none of these is empty.
+// Invariant: bySource and rotation contain the same queues, all of which are non-empty.
 type fairQueue struct {
 	bySource map[Source]*sourceQueue
-	rotation []*sourceQueue // in the order of their turns, from head on
+	rotation []*sourceQueue // in round-robin order, starting at head
 	head     int
-	count    int            // commands of all sources
-	free     []*sourceQueue // empty queues for new sources, so that these need no new memory
+	count    int            // total number of queued commands
+	free     []*sourceQueue // empty queues kept for reuse, to avoid allocations
 }
 
 // maxFreeQueues limits fairQueue.free, and the capacity of each queue in it.
 const maxFreeQueues = 1 << 10
 
-// A sourceQueue holds the commands of one source.
+// A sourceQueue holds the commands from one source.
 type sourceQueue struct {
 	queue
 	source Source
@@ -148,8 +149,8 @@ func (f *fairQueue) addTurn(q *sourceQueue) {
 	f.rotation = append(f.rotation, q)
 }
 
-// take moves commands to batch until it would have more than limit bytes, one quantum of each source
-// after the other. It moves at least one command to an empty batch, however large that command is.
+// take moves one quantum of commands from each source in turn to batch, as long as the batch stays
+// within limit bytes. An empty batch always accepts one command, however large.
 func (f *fairQueue) take(batch []command, limit int) []command {
 	size := 0
 	for _, c := range batch {

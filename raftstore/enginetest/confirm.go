@@ -18,7 +18,7 @@ type delayingEngine struct {
 	delay     atomic.Pointer[func()] // called before the next result is returned
 }
 
-// Confirm is part of raftstore.Confirmer.
+// Confirm implements [raftstore.Confirmer].
 func (e *delayingEngine) Confirm(ctx context.Context, term uint64) error {
 	err := e.confirmer.Confirm(ctx, term)
 	if delay := e.delay.Swap(nil); delay != nil {

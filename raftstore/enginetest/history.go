@@ -38,7 +38,7 @@ type state struct {
 
 func newHistory() *history { return &history{length: latest.New(0), entries: latest.New(0)} }
 
-// Apply is part of raftstore.Machine. The result of a command is its place in the history, from 0.
+// Apply implements [raftstore.Machine]. The result of a command is its place in the history, from 0.
 func (h *history) Apply(index uint64, e raftstore.Entry) ([]any, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -63,7 +63,7 @@ func (h *history) Apply(index uint64, e raftstore.Entry) ([]any, error) {
 	return results, nil
 }
 
-// Snapshot is part of raftstore.Machine.
+// Snapshot implements [raftstore.Machine].
 func (h *history) Snapshot() raftstore.Snapshot { return h.current() }
 
 // current returns the present state. It shares the commands, because they are only appended to.
@@ -75,10 +75,10 @@ func (h *history) current() state {
 	return s
 }
 
-// Persist is part of raftstore.Snapshot.
+// Persist implements [raftstore.Snapshot].
 func (s state) Persist(w io.Writer) error { return gob.NewEncoder(w).Encode(s) }
 
-// Restore is part of raftstore.Machine.
+// Restore implements [raftstore.Machine].
 func (h *history) Restore(r io.Reader) error {
 	var s state
 	if err := gob.NewDecoder(r).Decode(&s); err != nil {

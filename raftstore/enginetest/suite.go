@@ -8,36 +8,39 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// A Cluster is a number of nodes that use the engine under test. They are numbered from 0 and are all
-// voters from the beginning.
+// A Cluster is a set of nodes running the engine under test. Nodes are numbered from 0, and all of
+// them start as voters.
 type Cluster interface {
-	// Start starts a node, for the first time, or after Kill or after its engine was closed.
+	// Start starts a node, or restarts one that was killed or whose engine was closed.
 	Start(node int, m raftstore.Machine) (raftstore.Engine, error)
 
-	// Kill ends a running node as if its process had been killed: data that were not synced are lost,
-	// and the other nodes get no message. The engine is closed when Kill returns.
+	// Kill simulates a crash of a running node: unsynced data is lost, and the other nodes are not
+	// notified. It closes the engine before returning.
 	Kill(node int)
 
-	// Partition divides the nodes into sides that cannot reach each other. A node on no side is alone.
+	// Partition splits the nodes into groups that cannot reach each other. Any node that is not listed
+	// is isolated.
 	Partition(sides ...[]int)
 
-	// Heal ends all partitions.
+	// Heal removes all network partitions.
 	Heal()
 }
 
-// A Suite describes an engine to Run.
+// A Suite configures the conformance tests for an engine.
 type Suite struct {
-	// New returns a cluster of n nodes that are not started yet. It registers its own cleanup.
+	// New returns a cluster of n nodes without starting them. It must register any cleanup with t.
 	New func(t *testing.T, n int) Cluster
 
-	// Bubble is true if the clusters are in memory, so that each test can run in a synctest bubble.
+	// Bubble runs each test in a testing/synctest bubble. Set it only if the clusters run entirely in
+	// memory.
 	Bubble bool
 
-	// Parallel is true if the clusters share nothing that a test could use up. All tests then run at
-	// once, because they mostly wait.
+	// Parallel runs all tests concurrently, which is faster because they spend most of their time
+	// waiting. Set it only if the clusters do not compete for a limited resource.
 	Parallel bool
 
-	// Uncut is true if the clusters cannot be partitioned. The tests that need partitions are skipped.
+	// Uncut skips the tests that require network partitions. Set it if the clusters cannot be
+	// partitioned.
 	Uncut bool
 }
 
@@ -82,7 +85,7 @@ func tests() []test {
 	}
 }
 
-// Run runs all tests of the suite.
+// Run runs the conformance tests as subtests of t.
 func (s Suite) Run(t *testing.T) {
 	var running sync.WaitGroup
 	defer running.Wait()

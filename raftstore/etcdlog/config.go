@@ -12,38 +12,42 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// Config configures an Engine. Zero values are the defaults.
+// Config configures an [Engine]. Optional fields left at zero use their defaults.
 type Config struct {
-	// Client is connected to etcd. Close it after the Engine.
+	// Client is the etcd client. Close it after closing the Engine.
 	Client *clientv3.Client
 
-	// Prefix begins all keys of this cluster; default "/coordd/". No other program may write below it.
+	// Prefix is the prefix for all of this cluster's keys. No other program may write keys under it.
+	// The default is "/coordd/".
 	Prefix string
 
-	// Self is this node: its id, the address of its peer port, and whether it may lead.
+	// Self specifies this node's ID, its peer address, and whether it may become the leader.
 	Self    raftstore.Member
 	Machine raftstore.Machine
 
-	// Embedded is coordd's own etcd. It is nil if the etcd is run by somebody else.
+	// Embedded is the etcd server embedded in coordd, or nil when using an external etcd cluster.
 	Embedded Embedded
 
-	Logger *slog.Logger // default: none
+	Logger *slog.Logger // nil disables logging
 
-	// TTL (2 s) is the time of the lease with which a node leads, in whole seconds. If a leader
-	// disappears, there is no leader for about that long. etcd grants a longer lease if its own
-	// elections take longer.
+	// TTL is the duration of the leader's etcd lease, in whole seconds. Failover takes about this long
+	// if the leader crashes. etcd grants a longer lease if its own election timeout requires it. The
+	// default is 2 s.
 	TTL time.Duration
 
-	// The leader takes a snapshot once the log has grown by SnapshotEntries (16,384) or SnapshotBytes
-	// (128 MiB). TrailingEntries (4,096) entries before the snapshot stay in the log, for followers
-	// that are slightly behind, but not more than half of SnapshotBytes.
+	// The leader takes a snapshot when the log has grown by SnapshotEntries (default 16,384) or
+	// SnapshotBytes (default 128 MiB).
+	//
+	// TrailingEntries (default 4,096) is the number of entries to retain after a snapshot, so that
+	// slightly lagging followers can catch up from the log. Their total size is capped at half of
+	// SnapshotBytes.
 	SnapshotEntries uint64
 	SnapshotBytes   int64
 	TrailingEntries uint64
 
-	// If Compact is true, the leader compacts the whole history of etcd each time that it has truncated
-	// the log. Otherwise etcd or its operator must do so, because deleted entries need space until
-	// then.
+	// Compact makes the leader compact etcd's entire revision history after each log truncation.
+	// Deleted entries occupy space until the history is compacted, so if Compact is false, the
+	// operator must enable auto-compaction or compact etcd manually.
 	Compact bool
 
 	// MinIndex is an index that the log is known to have reached. The engine fails if the log is shorter.

@@ -11,9 +11,9 @@ import (
 
 var _ raftstore.Confirmer = (*Engine)(nil)
 
-// Confirm is part of raftstore.Confirmer. It reads the key leader. etcd treats a transaction without writes as a
-// linearizable read, for which it logs nothing. Confirm does not use the goroutine of run, so that it does not
-// wait for an append.
+// Confirm implements [raftstore.Confirmer] with a linearizable read of the "leader" key, which adds
+// nothing to etcd's log. It runs on the caller's goroutine, so an append in progress does not delay
+// it.
 func (e *Engine) Confirm(ctx context.Context, term uint64) error {
 	res, err := e.commit(ctx, txn{then: []clientv3.Op{clientv3.OpGet(keyLeader)}})
 	if err != nil {

@@ -1,54 +1,60 @@
-// Package etcdlog implements raftstore.Engine on etcd. The log consists of keys in an etcd cluster, which
-// other programs may use as well. A node is a client of etcd and stores nothing itself.
+// Package etcdlog implements [raftstore.Engine] on top of etcd. The log is stored as keys in an etcd
+// cluster, which may be shared with other applications. Each node is an etcd client and keeps no local
+// copy of the log.
 //
 // # Keys
 //
-// All keys begin with Config.Prefix, so that several coordd clusters can share one etcd:
+// All keys start with Config.Prefix, so several coordd clusters can share one etcd cluster:
 //
-//	cluster           the id of the coordd cluster
+//	cluster           the coordd cluster ID
 //	entry/00..042     entry 42: the term in which it was appended, and its data
-//	first, tail       the first entry that is still there, and the last one
-//	heir              the node that should lead next, after a transfer of the leadership
-//	leader            the present leader; etcd deletes the key when the lease of that node ends
-//	member/ID         a running node; etcd deletes the key when its lease ends
-//	snapshot          the manifest: which snapshots exist
+//	first, tail       the indexes of the first and last entries in the log
+//	heir              the target of a leadership transfer
+//	leader            the current leader; deleted when its lease expires
+//	member/ID         a running node; deleted when its lease expires
+//	snapshot          the manifest, which lists the snapshots
 //	snapshot/NAME/N   the chunks of a snapshot
 //
-// A term is the revision at which the key leader was created. etcd never uses a revision twice.
+// The term number is the etcd revision at which the "leader" key was created. Terms are unique because
+// etcd never reuses a revision.
 //
 // # Protocol
 //
-//  1. A node becomes the leader by creating the key leader, if it does not exist. The same transaction
-//     reads tail, first and the manifest. Because of step 2 nobody else changes that tail.
-//  2. The leader appends entry i with a transaction on two conditions: the key leader is still that of its
-//     term, and tail is i-1. The transaction then sets tail to i. The second condition stops a duplicate
-//     of the transaction that arrives so late that entry i was appended, or even truncated, before.
-//  3. If an append gets no response, the leader repeats it until it gets one: the entry was written now or
-//     by an earlier attempt, or it can never be written. A read instead would prove nothing, because an
-//     entry that is missing now may still be written.
-//  4. All other writes of a leader have the first condition too: chunks, the manifest, and the truncation of
-//     the log. The truncation changes first and deletes the entries before it in one transaction. It
-//     keeps the previous snapshot for nodes that are still reading it.
-//  5. A follower reads everything at one revision and watches the keys from the next revision on. Each entry
-//     must have the index after the last one. If it has not, or if etcd has compacted the revisions
-//     that the follower needs, the follower reads everything again.
-//  6. The leader confirms its term for a read (Engine.Confirm) by a linearizable read of the key leader.
+//  1. A node becomes the leader by creating the "leader" key if it does not exist. The same
+//     transaction reads "tail", "first" and the manifest. From then on, step 2 prevents other nodes
+//     from changing "tail".
+//  2. The leader appends entry i and sets "tail" to i in one transaction. The transaction requires
+//     that the "leader" key still belongs to the leader's term and that "tail" is i-1. The second
+//     condition rejects a delayed duplicate of the transaction, even if entry i has since been
+//     truncated.
+//  3. If an append gets no response, the leader retries until etcd responds. The response shows either
+//     that the entry has been written or that it never can be. Reading the entry would not be enough,
+//     because a delayed request could still write it after the read.
+//  4. The leader's other writes (snapshot chunks, the manifest and log truncation) are also
+//     conditional on its term. Truncation advances "first" and deletes the preceding entries in one
+//     transaction. The previous snapshot is retained for nodes that are still reading it.
+//  5. A follower reads the log at a single revision and then watches for later changes. If it sees a
+//     gap in the entry indexes, or if etcd has compacted revisions that it needs, it starts over with
+//     a fresh read.
+//  6. Before serving a read, the leader confirms its term with a linearizable read of the "leader" key
+//     ([Engine.Confirm]).
 //
 // # Invariants
 //
-//  1. One goroutine, Engine.run, calls the Machine and is the only one that appends entries.
-//  2. The only decision that depends on a clock is when to stop leading: a leader that cannot renew its lease
-//     in time stops by its own clock before etcd deletes its key. If its clock is wrong, etcd still
-//     refuses its appends because of step 2.
-//  3. After an entry that cannot be applied, this node writes and applies nothing more.
+//  1. A single goroutine, Engine.run, calls the state machine and appends entries.
+//  2. Only the decision to step down depends on a clock. A leader that cannot renew its lease in time
+//     steps down before etcd deletes its key. Even if its clock is wrong, step 2 ensures that etcd
+//     rejects its appends once the key is gone.
+//  3. If a node cannot apply an entry, it permanently stops writing and applying entries.
 //
 // # Embedded etcd
 //
-// With coordd's own etcd (see [Embedded]) the members of the coordd cluster are those of etcd, and the node
-// whose member leads etcd also leads coordd.
+// When etcd is embedded in coordd (see [Embedded]), the two clusters have the same members, and the
+// node that hosts the etcd leader is also the coordd leader.
 //
-// # What this package does not notice
+// # Limitations
 //
-// An etcd that was restored from a backup may have lost entries. A node that has applied more entries than
-// the log has fails with an explanation. A node that starts after the restore notices it only by Config.MinIndex.
+// Restoring etcd from a backup can lose log entries. A running node fails with a descriptive error if
+// it has applied entries beyond the end of the restored log. A node that starts after the restore can
+// detect the loss only through Config.MinIndex.
 package etcdlog

@@ -12,31 +12,31 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// An Embedded is coordd's own etcd, which has a member in the process of each node. It differs from an
-// etcd that somebody else runs in two ways.
+// Embedded represents an etcd cluster that is embedded in coordd, with one etcd member in each node's
+// process.
 //
-// The members of the cluster are those of etcd. A node that is down stays a member.
+// With embedded etcd, the coordd cluster uses etcd's membership, so a node remains a member while it
+// is down.
 //
-// The node whose member leads etcd also leads coordd, so that the leader's entries take the shortest
-// way. When the leader dies, the next one does not wait until the lease ends, but takes over as soon as
-// etcd has elected its own leader, and deposes the old one. This is safe, because etcd refuses
-// everything that a deposed leader writes, whether that leader knows about it or not (steps 2 and 4 of
-// the protocol).
+// To minimize commit latency, the node that hosts the etcd leader is also the coordd leader. When etcd
+// elects a new leader, that node takes over immediately instead of waiting for the old leader's lease
+// to expire. This is safe because etcd rejects all writes from a deposed leader (see steps 2 and 4 of
+// the protocol in the package documentation).
 type Embedded interface {
-	// Members, SetMember and RemoveMember do what those of raftstore.Engine do, but on every node and
-	// not only on the leader.
+	// Members, SetMember and RemoveMember behave like the raftstore.Engine methods of the same names,
+	// but work on any node, not just the leader.
 	Members() []raftstore.Member
 	SetMember(ctx context.Context, m raftstore.Member) error
 	RemoveMember(ctx context.Context, id string) error
 
-	// Leads reports whether this node's member leads etcd, and returns a channel that is closed when
-	// that may have changed.
+	// Leads reports whether the local etcd member is the etcd leader. The returned channel is closed
+	// when the result may have changed.
 	Leads() (bool, <-chan struct{})
-	// Transfer makes the member of another node lead etcd, or that of any other node if id is empty.
+	// Transfer transfers etcd leadership to the given node, or to any other node if id is empty.
 	Transfer(ctx context.Context, id string) error
 
-	// Failed and Err do what those of raftstore.Engine do. If etcd has failed, this node cannot
-	// continue.
+	// Failed and Err behave like the raftstore.Engine methods of the same names. A failure of the
+	// local etcd member is fatal to the node.
 	Failed() <-chan struct{}
 	Err() error
 }

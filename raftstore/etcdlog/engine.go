@@ -24,7 +24,7 @@ var (
 	errNotOurs = errors.New("not what coordd writes")
 )
 
-// An Engine is one node of a cluster. It implements raftstore.Engine.
+// An Engine implements [raftstore.Engine] for one node, storing the log in etcd.
 type Engine struct {
 	cfg     Config
 	kv      clientv3.KV // adds the prefix to all keys, like watcher
@@ -63,7 +63,8 @@ var _ raftstore.Engine = (*Engine)(nil)
 // even if ctx has ended.
 type job func(ctx context.Context, l *leader)
 
-// Open starts a node of a cluster that Found has created. It does not wait for etcd.
+// Open starts a node in a cluster that was created by [Found]. It does not wait for etcd to become
+// available.
 func Open(cfg Config) (*Engine, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
@@ -97,19 +98,19 @@ func Open(cfg Config) (*Engine, error) {
 	return e, nil
 }
 
-// Name is part of raftstore.Engine.
+// Name implements [raftstore.Engine].
 func (e *Engine) Name() string { return "etcd" }
 
-// State is part of raftstore.Engine.
+// State implements [raftstore.Engine].
 func (e *Engine) State() (raftstore.State, <-chan struct{}) {
 	e.noticePause() // right after a pause, watchForPauses may not have noticed it yet
 	return e.state.Get()
 }
 
-// Failed is part of raftstore.Engine.
+// Failed implements [raftstore.Engine].
 func (e *Engine) Failed() <-chan struct{} { return e.failed }
 
-// Err is part of raftstore.Engine.
+// Err implements [raftstore.Engine].
 func (e *Engine) Err() error {
 	select {
 	case <-e.failed:
@@ -128,7 +129,7 @@ func (e *Engine) fail(err error) {
 	})
 }
 
-// Trouble is part of raftstore.Engine.
+// Trouble implements [raftstore.Engine].
 func (e *Engine) Trouble() error {
 	if why := e.trouble.Load(); why != nil {
 		return errors.New("etcd: " + *why)
@@ -136,8 +137,8 @@ func (e *Engine) Trouble() error {
 	return nil
 }
 
-// Close is part of raftstore.Engine. It revokes the lease if etcd can be reached, so that another node
-// can lead at once.
+// Close implements [raftstore.Engine]. If etcd is reachable, Close revokes the node's lease so that
+// another node can take over immediately.
 func (e *Engine) Close() error {
 	e.stop()
 	<-e.done
@@ -222,7 +223,7 @@ func (e *Engine) submitJob(ctx context.Context, j job) error {
 	}
 }
 
-// Append is part of raftstore.Engine.
+// Append implements [raftstore.Engine].
 func (e *Engine) Append(ctx context.Context, data []byte) (index uint64, results []any, err error) {
 	var out appendResult
 	err = e.runOnLeader(ctx, func(ctx context.Context, l *leader) error {
@@ -235,8 +236,8 @@ func (e *Engine) Append(ctx context.Context, data []byte) (index uint64, results
 	return out.index, out.results, nil
 }
 
-// Snapshot is part of raftstore.Engine. All nodes share one log, and only the leader takes snapshots of
-// it. On other nodes Snapshot does nothing.
+// Snapshot implements [raftstore.Engine]. Because all nodes share one log, only the leader takes
+// snapshots. On a follower, Snapshot does nothing.
 func (e *Engine) Snapshot(ctx context.Context) error {
 	taken := make(chan error, 1)
 	err := e.runOnLeader(ctx, func(_ context.Context, l *leader) error {
@@ -260,7 +261,7 @@ func (e *Engine) Snapshot(ctx context.Context) error {
 	return nil
 }
 
-// Transfer is part of raftstore.Engine.
+// Transfer implements [raftstore.Engine].
 func (e *Engine) Transfer(ctx context.Context, id string) error {
 	hand := e.transferEtcd
 	if e.cfg.Embedded == nil {

@@ -9,8 +9,9 @@ import (
 	"go.etcd.io/etcd/client/v3/namespace"
 )
 
-// Found creates an empty log below the prefix, with cluster as the id of its cluster, unless there is
-// one. It returns the id of the log that is there now. Several nodes may call it at the same time.
+// Found bootstraps a cluster by creating an empty log with the given cluster ID under prefix, unless a
+// log already exists there. It returns the cluster ID of the new or existing log. Multiple nodes may
+// call it concurrently.
 func Found(ctx context.Context, client *clientv3.Client, prefix, cluster string) (string, error) {
 	res, err := namespace.NewKV(client.KV, prefix).Txn(ctx).
 		If(clientv3.Compare(clientv3.CreateRevision(keyCluster), "=", 0)).
@@ -26,8 +27,8 @@ func Found(ctx context.Context, client *clientv3.Client, prefix, cluster string)
 	return string(res.Responses[0].GetResponseRange().Kvs[0].Value), nil
 }
 
-// FoundOnly is like Found for an etcd that must have only one log. It creates the log only if etcd has no keys at all,
-// and returns the prefix of the log that is there now.
+// FoundOnly is like [Found], but is meant for an etcd cluster dedicated to a single log. It creates
+// the log only if etcd is completely empty, and returns the prefix of the new or existing log.
 func FoundOnly(ctx context.Context, client *clientv3.Client, prefix, cluster string) (string, error) {
 	const all = "\x00" // as both ends of a range
 	reads := []clientv3.Op{clientv3.OpGet(prefix + keyCluster), clientv3.OpGet(all, clientv3.WithFromKey(), clientv3.WithLimit(1))}
@@ -55,13 +56,13 @@ func foundingOps(prefix, cluster string) []clientv3.Op {
 	}
 }
 
-// A Founding describes the log below a prefix. The zero value means that there is none.
+// A Founding records the creation of a log. The zero value means that no log exists.
 type Founding struct {
-	Cluster  string // the id of the log's cluster
-	Revision int64  // of etcd, at which Found created it
+	Cluster  string // the cluster ID
+	Revision int64  // the etcd revision at which the log was created
 }
 
-// FindFounding returns the Founding of the log below the prefix.
+// FindFounding returns the cluster ID and creation revision of the log under prefix.
 func FindFounding(ctx context.Context, client *clientv3.Client, prefix string) (Founding, error) {
 	res, err := client.Get(ctx, prefix+keyCluster)
 	if err != nil {
@@ -73,14 +74,14 @@ func FindFounding(ctx context.Context, client *clientv3.Client, prefix string) (
 	return Founding{}, nil
 }
 
-// Cluster returns the id of the cluster whose log is below the prefix, or "" if there is none.
+// Cluster returns the cluster ID of the log under prefix, or "" if no log exists there.
 func Cluster(ctx context.Context, client *clientv3.Client, prefix string) (string, error) {
 	f, err := FindFounding(ctx, client, prefix)
 	return f.Cluster, err
 }
 
-// Known reports whether there is a log below the prefix, according to the one member of etcd that gets
-// the request. It works without a majority of etcd's members, but may be out of date.
+// Known reports whether a log exists under prefix. It reads from a single etcd member, so it works
+// without a quorum but may return a stale result.
 func Known(ctx context.Context, client *clientv3.Client, prefix string) (bool, error) {
 	res, err := client.Get(ctx, prefix+keyCluster, clientv3.WithSerializable())
 	if err != nil {

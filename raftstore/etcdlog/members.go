@@ -15,7 +15,7 @@ import (
 // deletes when the lease of the node ends. A node becomes a member by starting. If the leader removes
 // it, it is no member until its process is restarted or the leader adds it again.
 
-// Members is part of raftstore.Engine.
+// Members implements [raftstore.Engine].
 func (e *Engine) Members() []raftstore.Member {
 	if e.cfg.Embedded != nil {
 		return e.cfg.Embedded.Members()
@@ -88,7 +88,7 @@ func (v *leadershipView) followOwnRecord(ctx context.Context, events []*clientv3
 	return nil
 }
 
-// SetMember is part of raftstore.Engine.
+// SetMember implements [raftstore.Engine].
 func (e *Engine) SetMember(ctx context.Context, m raftstore.Member) error {
 	if e.cfg.Embedded != nil {
 		return e.changeEtcdMembers(func() error { return e.cfg.Embedded.SetMember(ctx, m) })
@@ -106,7 +106,7 @@ func (e *Engine) SetMember(ctx context.Context, m raftstore.Member) error {
 	return nil
 }
 
-// RemoveMember is part of raftstore.Engine.
+// RemoveMember implements [raftstore.Engine].
 func (e *Engine) RemoveMember(ctx context.Context, id string) error {
 	if e.cfg.Embedded != nil {
 		return e.changeEtcdMembers(func() error { return e.cfg.Embedded.RemoveMember(ctx, id) })

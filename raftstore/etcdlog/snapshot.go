@@ -194,7 +194,7 @@ type chunkWriter struct {
 	buf []byte
 }
 
-// Write is part of io.Writer.
+// Write implements [io.Writer].
 func (w *chunkWriter) Write(b []byte) (int, error) {
 	n := len(b)
 	for len(b) > 0 {
@@ -257,7 +257,7 @@ type chunkReader struct {
 	err      error // why there are no more chunks; io.EOF at the end
 }
 
-// Read is part of io.Reader.
+// Read implements [io.Reader].
 func (r *chunkReader) Read(b []byte) (int, error) {
 	for len(r.chunk) == 0 && r.err == nil {
 		r.err = r.fill()

@@ -24,14 +24,14 @@ const (
 	maxHistory = 500_000
 )
 
-// ErrNeverCompacted is returned for an etcd that has many revisions and has never compacted its
+// ErrNeverCompacted means that etcd has accumulated many revisions without ever compacting its
 // history.
 var ErrNeverCompacted = errors.New("this etcd has never compacted its history, and would grow until it is full: start its members " +
 	"with --auto-compaction-mode=periodic --auto-compaction-retention=5m, and compact it once by hand (etcdctl compaction), " +
 	"or have coordd do it (--etcd-compact)")
 
-// CheckCompaction returns ErrNeverCompacted if etcd has many revisions and still has the first one. A
-// client cannot find out more about whether etcd's history is compacted.
+// CheckCompaction returns [ErrNeverCompacted] if etcd has more than 10,000 revisions and still retains
+// the first one. This is a heuristic, because clients cannot read etcd's compaction settings.
 func CheckCompaction(ctx context.Context, client *clientv3.Client, prefix string) error {
 	res, err := client.Get(ctx, prefix+keyCluster, clientv3.WithRev(1))
 	switch {
@@ -45,13 +45,13 @@ func CheckCompaction(ctx context.Context, client *clientv3.Client, prefix string
 	return ErrNeverCompacted
 }
 
-// ErrMayNotCompact is returned if etcd does not let the user compact its history.
+// ErrMayNotCompact means that the etcd user lacks permission to compact etcd's history.
 var ErrMayNotCompact = errors.New("this etcd lets only users with the role root compact its history: leave --etcd-compact away and start " +
 	"etcd's members with --auto-compaction-mode=periodic --auto-compaction-retention=5m, or give the user that role " +
 	"(etcdctl user grant-role USER root)")
 
-// CheckMayCompact returns ErrMayNotCompact if the client's user may not compact etcd's history. It
-// tries to compact the first revision, which deletes nothing.
+// CheckMayCompact returns [ErrMayNotCompact] if the client lacks permission to compact etcd's history.
+// It checks by requesting a compaction at revision 1, which deletes nothing.
 func CheckMayCompact(ctx context.Context, client *clientv3.Client, _ string) error {
 	_, err := client.Compact(ctx, 1)
 	switch {
@@ -108,7 +108,7 @@ func (h *historyMonitor) check(ctx context.Context, e *Engine, revision int64) {
 // statsEvery is the interval between two updates of Stats.
 const statsEvery = 5 * time.Second
 
-// Stats is part of raftstore.Engine.
+// Stats implements [raftstore.Engine].
 func (e *Engine) Stats() raftstore.Stats {
 	latest := e.stats.Load()
 	if latest == nil {

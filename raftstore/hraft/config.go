@@ -11,58 +11,64 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// Config configures an Engine. Zero values are the defaults.
+// Config configures an [Engine]. Optional fields left at zero use their defaults.
 type Config struct {
-	// LocalID is this node's id. A node whose data directory was deleted needs a new id.
+	// LocalID is this node's ID. A node must use a new ID if its data directory has been deleted.
 	LocalID string
 	Machine raftstore.Machine
 
-	// Stream is the network between the nodes. The Engine closes it, also if Open fails. If the process of
-	// a leader ends, the other nodes notice this at once and elect another one within milliseconds.
+	// Stream provides the connections between nodes. Using it enables fast failover: if the leader's
+	// process exits, the other nodes notice immediately and elect a new leader within milliseconds.
+	// The Engine closes Stream, even if Open fails.
 	Stream raft.StreamLayer
 
-	// Transport is used if Stream is nil. It is the result of NewTransport, or another one that can ask for
-	// pre-votes. The Engine closes it, also if Open fails. The other nodes notice the end of a leader only
-	// after HeartbeatTimeout.
+	// Transport is used if Stream is nil. It must support pre-vote, as the transport returned by
+	// NewTransport does. With Transport, followers detect a failed leader only after HeartbeatTimeout.
+	// The Engine closes Transport, even if Open fails.
 	Transport raft.Transport
 
-	// The stores are those of OpenDisk, or others; LogStore must be a raft.MonotonicLogStore, or raft keeps
-	// stale entries below a snapshot that it installs. Close the stores after the Engine.
+	// The stores usually come from OpenDisk. Close them after closing the Engine. A custom LogStore
+	// must implement raft.MonotonicLogStore; otherwise, raft keeps stale entries after installing a
+	// snapshot.
 	LogStore      raft.LogStore
 	StableStore   raft.StableStore
 	SnapshotStore raft.SnapshotStore
 
-	// Size returns how many bytes the stores take, for Stats. It may be nil.
+	// Size, if not nil, returns the total size of the stores in bytes. It is used by Engine.Stats.
 	Size func() int64
 
-	// Bootstrap is the first configuration of the cluster, and must be the same on every node. It is
-	// ignored if the stores have data.
+	// Bootstrap is the initial cluster configuration, which must be the same on every node. It is
+	// ignored if the stores already contain data.
 	Bootstrap []raftstore.Member
 
-	Logger *slog.Logger // default: none
+	Logger *slog.Logger // nil disables logging
 
-	// A follower that hears no leader for HeartbeatTimeout (300 ms) starts an election, and another one
-	// after each ElectionTimeout (300 ms). A leader that does not reach a majority for LeaseTimeout
-	// (200 ms) steps down. The defaults are for a LAN. ElectionTimeout must be at least
-	// HeartbeatTimeout, and HeartbeatTimeout at least LeaseTimeout.
+	// A follower starts an election if it does not hear from a leader for HeartbeatTimeout (default
+	// 300 ms). A candidate starts a new election after ElectionTimeout (default 300 ms). A leader
+	// steps down if it cannot reach a majority for LeaseTimeout (default 200 ms).
+	//
+	// The defaults suit a LAN. The values must satisfy LeaseTimeout <= HeartbeatTimeout <=
+	// ElectionTimeout.
 	HeartbeatTimeout time.Duration
 	ElectionTimeout  time.Duration
 	LeaseTimeout     time.Duration
 
-	// CommitTimeout (20 ms) is the interval in which an idle leader tells its followers what is
-	// committed. A follower learns up to twice as late that its last entry is committed, which delays
-	// only stale reads. Half of the interval would cost three idle nodes 1.5% of a processor core.
+	// CommitTimeout is how often an idle leader sends its commit index to followers. A follower can
+	// take up to twice this long to learn that an entry is committed, which affects only stale reads.
+	// The default is 20 ms. Halving it would cost an idle three-node cluster 1.5% of a CPU core.
 	CommitTimeout time.Duration
 
-	// StallLimit (2 s) is how long one write of the log or of the stable store may take. If a write
-	// takes longer, the node fails, because a leader whose disk hangs would keep its leadership. With
-	// fewer than three voters it only logs that.
+	// StallLimit is the timeout for a single write to the log store or stable store. If a write takes
+	// longer, the node fails, so that a node with a hung disk cannot remain the leader. In a cluster
+	// with fewer than three voters, the node logs a warning instead. The default is 2 s.
 	StallLimit time.Duration
 
-	// The engine takes a snapshot once the log has grown by SnapshotEntries (16,384) or SnapshotBytes
-	// (128 MiB). It checks the entries every SnapshotInterval (30 s, randomly up to twice as long), and
-	// the bytes after every entry. TrailingEntries (4,096) entries before the snapshot stay in the log,
-	// for followers that are slightly behind.
+	// The engine takes a snapshot when the log has grown by SnapshotEntries (default 16,384) or
+	// SnapshotBytes (default 128 MiB). It checks the size after every entry, and the entry count every
+	// SnapshotInterval (default 30 s, plus up to 100% jitter).
+	//
+	// TrailingEntries (default 4,096) is the number of entries to retain after a snapshot, so that
+	// slightly lagging followers can catch up from the log.
 	SnapshotEntries  uint64
 	SnapshotBytes    int64
 	SnapshotInterval time.Duration

@@ -16,11 +16,13 @@ const confirmRetryDelay = 10 * time.Millisecond
 
 var _ raftstore.Confirmer = (*Engine)(nil)
 
-// Confirm is part of raftstore.Confirmer. It sends a heartbeat to each other voter, and waits until a majority
-// is known to be still in the term. A later leader needs the vote of one of these nodes.
+// Confirm implements [raftstore.Confirmer]. It sends a heartbeat to every other voter and waits for a
+// majority to confirm that they are still in the given term. A newer leader could not have been
+// elected without a vote from one of them.
 //
-// raft's VerifyLeader cannot be used: it also counts answers to heartbeats that were sent before the call. A
-// leader that was suspended finds such answers in its connections, although another node has led since.
+// Confirm avoids raft's VerifyLeader, which also counts responses to heartbeats sent before the call.
+// A leader that resumes after being suspended can receive such stale responses even though another
+// node has taken over.
 func (e *Engine) Confirm(ctx context.Context, term uint64) error {
 	members := servers(e.raft)
 	if !leadsIn(e.raft, term) { // checked afterwards, so that the configuration is one of this term

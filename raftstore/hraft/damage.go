@@ -14,9 +14,11 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// ErrDamaged is returned if the data of this node are not those that it wrote: some are missing, or
-// differ. The node must not vote or serve with the rest. An error of the disk itself (EIO, no space,
-// read-only, no permission) is not ErrDamaged, because the data may be intact.
+// ErrDamaged means that some of this node's data is missing or corrupt. The node must not vote or
+// serve requests with the remaining data.
+//
+// Operating system errors, such as EIO, a full disk, a read-only file system or denied permission, are
+// not reported as ErrDamaged, because the data may be intact.
 var ErrDamaged = errors.New("data are damaged")
 
 // wrapDamage wraps an error of a store in ErrDamaged, unless it comes from the operating system.

@@ -25,8 +25,8 @@ import (
 // before it is for manual recovery if the newest is damaged.
 const keptSnapshots = 2
 
-// A Disk has the stores of a node in a directory: a log and a stable store of raft-wal, and snapshots
-// as files.
+// A Disk holds a node's persistent Raft state in a directory. It uses raft-wal for the log store and
+// stable store, and plain files for snapshots.
 type Disk struct {
 	LogStore      raft.LogStore
 	StableStore   raft.StableStore
@@ -38,12 +38,13 @@ type Disk struct {
 	lock    *os.File
 }
 
-// OpenDisk opens a directory, or creates it. The log is in wal/, the snapshots are in snapshots/, and
-// the file named written has the end of the log. logger may be nil.
+// OpenDisk opens the stores in dir, creating the directory if necessary. The log is stored in wal/ and
+// snapshots in snapshots/. A file named "written" records the position of the last log entry. The
+// logger may be nil.
 //
-// OpenDisk fails immediately if another process has the directory open. It returns ErrDamaged if the
-// data are not those that were written. If a later version of coordd wrote any of them, the error wraps
-// raftstore.ErrNewerFormat and OpenDisk has changed nothing.
+// OpenDisk fails immediately if another process has the directory open. It returns [ErrDamaged] if
+// data is missing or corrupt. If any data requires a newer version of coordd, OpenDisk leaves the
+// directory unchanged and returns an error wrapping [raftstore.ErrNewerFormat].
 func OpenDisk(dir string, logger *slog.Logger) (_ *Disk, err error) {
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
@@ -82,8 +83,8 @@ func OpenDisk(dir string, logger *slog.Logger) (_ *Disk, err error) {
 	return d, nil
 }
 
-// NewDisk returns a Disk without files, on stores such as those of package hrafttest. Like OpenDisk, it writes
-// a vote in one step.
+// NewDisk returns a Disk backed by the given stores, such as the in-memory stores from package
+// hrafttest. Like [OpenDisk], it wraps the stable store so that votes are written atomically.
 func NewDisk(log raft.LogStore, stable raft.StableStore, snapshots raft.SnapshotStore) (*Disk, error) {
 	votes, err := openVoteStore(stable, false)
 	if err != nil {
@@ -140,7 +141,7 @@ func (d *Disk) openLog(dir, walDir string, logger *slog.Logger) error {
 	return err
 }
 
-// LastIndex returns the last entry of the log, or of the newest snapshot if that is later.
+// LastIndex returns the last index in the log or in the latest snapshot, whichever is greater.
 func (d *Disk) LastIndex() (uint64, error) {
 	last, err := d.LogStore.LastIndex()
 	if err != nil {
@@ -153,7 +154,7 @@ func (d *Disk) LastIndex() (uint64, error) {
 	return max(last, snapshot.index), nil
 }
 
-// Size returns the size of all files in the directory.
+// Size returns the total size in bytes of the files in the directory.
 func (d *Disk) Size() int64 {
 	var size int64
 	_ = filepath.WalkDir(d.dir, func(_ string, e fs.DirEntry, err error) error {
@@ -168,7 +169,8 @@ func (d *Disk) Size() int64 {
 	return size
 }
 
-// Close closes the files. Close the Engine first. All data are already synced.
+// Close closes the Disk's files. There is nothing to flush, because all data has already been synced.
+// Close the Engine before closing its Disk.
 func (d *Disk) Close() error {
 	var errs []error
 	if d.wal != nil {

@@ -28,7 +28,7 @@ type diskLog struct {
 	createFailure *failure // see segmentFS
 }
 
-// GetLog is part of raft.LogStore.
+// GetLog implements [raft.LogStore].
 func (d *diskLog) GetLog(index uint64, l *raft.Log) error {
 	read := func() error { return d.WAL.GetLog(index, l) }
 	err := recoverDamage(read)
@@ -38,10 +38,10 @@ func (d *diskLog) GetLog(index uint64, l *raft.Log) error {
 	return wrapLogDamage(err)
 }
 
-// StoreLog is part of raft.LogStore.
+// StoreLog implements [raft.LogStore].
 func (d *diskLog) StoreLog(l *raft.Log) error { return d.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs is part of raft.LogStore.
+// StoreLogs implements [raft.LogStore].
 func (d *diskLog) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
@@ -62,7 +62,7 @@ func (d *diskLog) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// DeleteRange is part of raft.LogStore.
+// DeleteRange implements [raft.LogStore].
 func (d *diskLog) DeleteRange(first, last uint64) error {
 	end, err := d.LastIndex()
 	if err != nil {

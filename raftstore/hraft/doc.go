@@ -1,7 +1,8 @@
-// Package hraft implements raftstore.Engine on hashicorp/raft, with raft-wal for the log on disk.
+// Package hraft implements [raftstore.Engine] using hashicorp/raft, with raft-wal as the on-disk log.
+// In this documentation, lowercase "raft" refers to the library.
 //
-// The libraries have known faults that can lose data or stop a cluster. This package therefore never
-// gives them the plain transport and stores, but wraps each in types that prevent the faults:
+// Both libraries have known bugs that can lose data or make a cluster unavailable. This package guards
+// against them by wrapping the transport and every store:
 //
 //	Engine.Append ─► raft ─┬─ transport      checkedTransport ─► raft.NetworkTransport ─► trackedStream
 //	                       ├─ log store      overlappedLog ─► failStopLog ─► checksumLog ─► cachedLog ─► diskLog (raft-wal)
@@ -9,152 +10,165 @@
 //	                       ├─ snapshot store positionedStore ─► snapshotFileStore ─► raft's files
 //	                       └─ state machine  fsm ─► raftstore.Machine
 //
-// The leader sends an entry to the followers while it stores it. Once a majority has stored it, raft gives
-// it to the fsm of every node. The fsm of the leader returns the results to Engine.Append.
+// The leader replicates an entry to its followers in parallel with writing it to disk. Once a majority
+// has stored the entry, it is committed and every node applies it. On the leader, [Engine.Append] then
+// returns the results. The package decodes entries but does not interpret their commands.
 //
-// On Windows, the package has no Disk and does not import raft-wal. The Engine works there with other stores,
-// which is all that package coordtest needs.
+// On Windows, [Disk] is unavailable and raft-wal is not imported. The Engine still works with other
+// stores, which is sufficient for package coordtest.
 //
 // # Invariants
 //
-//  1. An entry is verified before any of its commands is applied. It is applied only if it was stored in
-//     the term in which it was proposed.
-//  2. After an entry that cannot be applied, and after the first error of the log store or the stable
-//     store, this node no longer writes, applies, snapshots or restores anything. Failed is closed and
-//     raft is shut down. Nothing is retried, because an fsync that succeeds after a failed one proves
-//     nothing. An error of the snapshot store is less serious: the snapshot is abandoned, the previous
-//     one stays, and a later one starts from the beginning.
-//  3. raft never waits for this package. Its notifications go into channels of one element, or into
-//     values of which only the newest counts.
-//  4. No caller waits for a future of raft without a limit, because raft never completes the futures that
-//     are queued when it shuts down.
-//  5. Every byte of a snapshot that reaches the Machine has passed a checksum that was stored and sent
-//     with it.
-//  6. The leader adds a checksum over index, term, type and data to each entry. Every node verifies it
-//     before it stores the entry, and whenever it reads the entry from disk or from memory.
-//  7. A log is opened only if it is complete: it must reach as far as endMark says, join on to the newest
-//     snapshot, and each of its entries must pass its checksum. Otherwise OpenDisk returns ErrDamaged.
-//     Errors of the operating system (EIO, no space, read-only) are not damage, because the data may
-//     be intact.
-//  8. A write that takes longer than Config.StallLimit counts as failed (invariant 2), unless the other
-//     voters are too few to go on alone. A node that has failed closes its connections first, so that it
-//     sends nothing more.
-//  9. Data of a later version of coordd are not damage. OpenDisk checks the versions of all data before it
-//     changes anything (checkFormats), and checkedTransport those of all messages before raft stores
-//     them. Both errors wrap raftstore.ErrNewerFormat. Each new format needs such a check.
-//  10. An entry that this node has applied is never overwritten. If a leader names another entry at its
-//     index, the node fails with ErrDamaged before raft gets the request (checkApplied).
+//  1. An entry is verified before any of its commands are applied. It is applied only if it was stored
+//     in the term in which it was proposed.
+//  2. A node fails permanently if it cannot apply an entry, or if the log store or stable store
+//     returns an error. It closes the Failed channel, shuts down raft, and no longer writes, applies,
+//     snapshots or restores anything. Writes are never retried, because a successful fsync after a
+//     failed one does not guarantee durability. Snapshot store errors are not fatal: the node abandons
+//     the snapshot, keeps the previous one, and starts over later.
+//  3. Notifications from raft never block. They are delivered through single-element channels or
+//     through variables that keep only the latest value.
+//  4. No caller waits indefinitely for a raft future, because raft abandons queued futures when it
+//     shuts down.
+//  5. Snapshots are stored and sent with checksums. Every byte is verified before it reaches the state
+//     machine.
+//  6. The leader adds a checksum to each entry, covering its index, term, type and data. Every node
+//     verifies the checksum before storing the entry and whenever it reads the entry from disk or
+//     memory.
+//  7. [OpenDisk] returns [ErrDamaged] unless the log is complete. The log must extend to the position
+//     recorded by endMark, there must be no gap between it and the latest snapshot, and every entry
+//     must match its checksum. Operating system errors do not count as corruption, because the data
+//     may be intact.
+//  8. A write that takes longer than Config.StallLimit is treated as a store error (invariant 2),
+//     unless the other voters cannot form a quorum without this node. A failed node closes its
+//     connections first, so that it sends no further messages.
+//  9. Data from a newer version of coordd is reported as [raftstore.ErrNewerFormat], not as
+//     corruption. OpenDisk checks all format versions before modifying anything (checkFormats), and
+//     checkedTransport checks incoming messages before raft stores them. Every new format needs such a
+//     check.
+//  10. An applied entry is never overwritten. If a leader's request conflicts with an applied entry,
+//     the node fails with ErrDamaged before the request reaches raft (checkApplied).
 //
-// # Faults of the libraries, and the guards against them
+// # Library bugs and their guards
 //
-// Each guard is a wrapper, so that a test can leave it out. A test with a number in its name shows the
-// fault without the guard, and that the guard prevents it. Each guard is also a bug in
-// test/planted/raftbugs.go, except the syncs of directories. raftstore/hraft/RULES.md compares the
-// library with the Raft algorithm, rule by rule.
+// Comments and test names refer to the following bugs by number, as in "fault 3". RULES.md in this
+// directory compares the library with the Raft algorithm rule by rule.
 //
-//	    fault                                     guard                   test
-//	 1  a late InstallSnapshot deletes a newer    checkedTransport        TestFault1LateSnapshot
-//	    log
-//	 2  a crash between the two writes of a vote  voteStore               TestFault2TornVote
-//	    leaves half of it
-//	 3  entries are refused if the one before     corrected; if only a    TestFault3SnapshotLivelock,
-//	    them is only in a snapshot                restart helps,          TestEntriesBeforeASnapshot (2)
-//	                                              errStaleLogEnd
-//	 4  a leader whose disk hangs keeps leading   stallTimer              TestFault4StalledDisk
-//	 4  a pipeline hangs after a bad response     checkedTransport has    (1)
-//	                                              no pipelines
-//	 5  a failed write is retried, or panics      failStopLog,            TestFault5WriteError
-//	                                              failStopStable
-//	 6  a failed proposal may be on disk          translateError          conformance: Deposed, LostBatch (2)
-//	 7  some futures never complete               Engine.await, drain,    TestFault7LostFuture,
-//	                                              Engine.result           TestCloseEndsAbandonedCalls (2)
-//	 8  after a transfer that fails, a leader     Engine.Transfer does    TestFault8StuckTransfer,
-//	    refuses all entries, also in later terms  not use raft's          TestFailedTransfersLeaveNothing (2)
-//	 9  the channel that reports leadership       updateState: uses       conformance: Flapping (2)
-//	    blocks raft                               observations, which
-//	                                              raft may drop
-//	10  a snapshot is not verified when it is     frames, fsm.Restore     TestFramesDamaged, TestFSMRestore (2)
-//	    sent, and an older one is used if the     positionedStore         TestDamagedSnapshot (2)
-//	    newest is damaged
-//	 -  a leader keeps sending a damaged          positionedStore         TestDamagedSnapshotOfALeader (2)
-//	    snapshot, which nobody can install
-//	11  entries are not verified when they are    checksumLog,            TestFault11DamagedEntry
-//	    read, nor when they arrive                checkedTransport
-//	11  a damaged log is cut at the damage        endMark,                TestFault11DamagedFiles
-//	                                              diskLog.verify
-//	12  timeouts out of order, no pre-vote        Config.validate         TestConfig (2)
-//	13  heartbeats are handled beside the main    checkedTransport,       TestFault13TermGoesBack,
-//	    loop: terms go back, a node votes twice   voteStore               TestVotesKeepOrder (2)
-//	14  for the same reason a deposed leader      checkedTransport        TestFault14DeposedLeaderWrites
-//	    writes an entry in its successor's term
-//	15  VerifyLeader counts answers to            Engine.Confirm sends    TestFault15LateAnswers
-//	    heartbeats from before the call, and      its own heartbeats      TestConfirmNeedsVoters (2)
-//	    answers of nodes without a vote
-//	16  a follower commits entries of its own     corrected               TestFault16StaleCommit
-//	    that the leader does not have
-//	17  a follower that returns gets no entries   probe, extend           TestReturningFollowerGetsEntries,
-//	    for up to 10 s, and then 64 at a time                             TestCatchUpInLargeSteps (2)
-//	18  a snapshot that is finished late takes    machineSnapshot         TestOwnSnapshotEndsLate (2)
-//	    the place of a newer, installed one
-//	19  a deposed leader sends a mixture of its   send                    TestFault19TornRequest
-//	    own log and that of its successor
-//	20  a candidate that installs a snapshot      RequestVote             TestFault20ElectedByMinority
-//	    counts votes by its old configuration                             TestRemovedCandidate (2)
-//	21  a node that has missed a new voter        asVoter                 TestFault21UnknownCandidate
-//	    refuses to vote for it
-//	22  a node whose removal is not committed     awaitRemoval            TestLeaderFailsWhileItRemovesANode (2)
-//	    neither campaigns nor votes for others
-//	23  a late request to campaign is obeyed      mayCampaign             TestFault23LateTimeoutNow
-//	24  a candidate that has heard from a leader  formerLeader            TestFault24CandidateKnowsLeader
-//	    never votes for another node
-//	25  a node without a vote that has the        awaitFirstCommit        TestLeadersFailWhileTheyPromoteANode (2)
-//	    newest log blocks all elections
-//	 -  a dead connection in the pool costs an    skipDeadConns           TestTransferAfterRestarts (2)
-//	    election
-//	 -  a follower waits for minutes for the      acceptedConn            TestLeaderLostWithinSnapshot
-//	    rest of a snapshot whose leader is gone
-//	 -  a crash after a snapshot was installed    deleteStaleLog          TestCrashWithinInstall
-//	    and before the log was deleted
-//	 -  an unfinished snapshot is never removed   OpenDisk, syncingSink   TestOpenDiskRemovesUnfinishedSnapshots
-//	 -  the names of new files are not synced     OpenDisk, Create        TestNodes in test/jepsen-lite/disk
-//	 -  after a failed sync, the next process     repairTail,             TestNodes, TestTermSurvives there
-//	    builds on data that are only in memory    openVoteStore           and TestLastWriteIsRepeated,
-//	                                                                      TestBallotIsWrittenAgain (2)
-//	 -  the rest of a torn write is taken for     repairTail              TestTornWrite
-//	    entries once another write overlaps it
-//	 -  after a crash between a full segment and  repairTail              TestFullSegment
-//	    the next one, no write succeeds
-//	 -  a crash within the bootstrap              finishBootstrap         TestBootstrapCutShort
-//	 -  the log's cache has a limit only for the  cachedLog               TestCacheBounds
-//	    number of entries, not for their size
-//	 -  deleted entries can still be read         cachedLog               TestCacheOnDisk
+// Each guard is a wrapper that tests can omit. Tests named TestFaultN reproduce the bug without the
+// guard and then verify that the guard prevents it. Tests marked with an asterisk cover only the
+// guard. In addition, the mutation tests in test/planted/raftbugs.go disable each guard in turn,
+// except for the directory syncs.
 //
-// (1) There is no test: the bad response would have to arrive exactly while the next request is written.
-// (2) The test covers the guard, but does not show the fault without it.
+//  1. A delayed InstallSnapshot request deletes newer log entries. Guard: checkedTransport
+//     (TestFault1LateSnapshot).
+//  2. A vote is persisted in two writes, so a crash can leave it half written. Guard: voteStore
+//     (TestFault2TornVote).
+//  3. A follower rejects entries if the preceding entry exists only in a snapshot. Guard: the
+//     "corrected" method, or errStaleLogEnd if a restart is required (TestFault3SnapshotLivelock,
+//     TestEntriesBeforeASnapshot*).
+//  4. A leader with a hung disk does not step down. Guard: stallTimer (TestFault4StalledDisk). A
+//     replication pipeline can also hang after a bad response, so checkedTransport disables
+//     pipelining. That case has no test, because the response must arrive just as the next request is
+//     being written.
+//  5. A failed write is retried or causes a panic. Guards: failStopLog and failStopStable
+//     (TestFault5WriteError).
+//  6. A proposal that returns an error may still have been written to disk. Guard: translateError
+//     (conformance tests Deposed* and LostBatch*).
+//  7. Some futures never complete. Guards: Engine.await, Engine.drain and Engine.result
+//     (TestFault7LostFuture, TestCloseEndsAbandonedCalls*).
+//  8. After a failed leadership transfer, a leader rejects all proposals, even in later terms. Guard:
+//     [Engine.Transfer] implements the transfer itself (TestFault8StuckTransfer,
+//     TestFailedTransfersLeaveNothing*).
+//  9. The leadership notification channel can block raft. Guard: updateState uses a non-blocking
+//     observer instead (conformance test Flapping*).
+//  10. Snapshots are not verified in transit. Guards: checksummed frames and fsm.Restore
+//     (TestFramesDamaged*, TestFSMRestore*). In addition, raft falls back to an older snapshot if the
+//     latest is corrupt. Guard: positionedStore (TestDamagedSnapshot*).
+//  11. Entries are not verified when they are read or received. Guards: checksumLog and
+//     checkedTransport (TestFault11DamagedEntry). In addition, a corrupt log is truncated at the
+//     point of corruption. Guards: endMark and diskLog.verify (TestFault11DamagedFiles).
+//  12. A node can be configured with inconsistent timeouts or without pre-vote. Guard: Config.validate
+//     (TestConfig*).
+//  13. Heartbeats are handled concurrently with the main loop, so a node's term can decrease and it
+//     can vote twice. Guards: checkedTransport and voteStore (TestFault13TermGoesBack,
+//     TestVotesKeepOrder*).
+//  14. Concurrent heartbeat handling also lets a deposed leader write an entry in its successor's
+//     term. Guard: checkedTransport (TestFault14DeposedLeaderWrites).
+//  15. VerifyLeader counts responses from non-voters and responses to heartbeats sent before the call.
+//     Guard: [Engine.Confirm] sends its own heartbeats (TestFault15LateAnswers,
+//     TestConfirmNeedsVoters*).
+//  16. A follower can commit entries that are not in the leader's log. Guard: the "corrected" method
+//     (TestFault16StaleCommit).
+//  17. A follower that reconnects receives no entries for up to 10 s, and then only 64 at a time.
+//     Guards: probe and extend (TestReturningFollowerGetsEntries*, TestCatchUpInLargeSteps*).
+//  18. A slow local snapshot can replace a newer snapshot installed by the leader. Guard:
+//     machineSnapshot (TestOwnSnapshotEndsLate*).
+//  19. A deposed leader can send a mix of its own entries and its successor's. Guard: send
+//     (TestFault19TornRequest).
+//  20. A candidate that installs a snapshot still counts votes using its old configuration. Guard:
+//     RequestVote (TestFault20ElectedByMinority, TestRemovedCandidate*).
+//  21. A node that has not yet learned of a new voter refuses to vote for it. Guard: asVoter
+//     (TestFault21UnknownCandidate).
+//  22. A node whose removal is not yet committed neither starts elections nor votes for other nodes.
+//     Guard: awaitRemoval (TestLeaderFailsWhileItRemovesANode*).
+//  23. A stale TimeoutNow request still triggers an election. Guard: mayCampaign
+//     (TestFault23LateTimeoutNow).
+//  24. A candidate that has heard from a leader never votes for another node. Guard: formerLeader
+//     (TestFault24CandidateKnowsLeader).
+//  25. A non-voter with the most up-to-date log can block all elections. Guard: awaitFirstCommit
+//     (TestLeadersFailWhileTheyPromoteANode*).
 //
-// # Slow disks and long snapshots
+// The remaining bugs are not numbered:
 //
-// While raft is busy with a write or a snapshot, checkedTransport answers the heartbeats of the leader
-// (see answerHeartbeat). A disk that answers within Config.StallLimit therefore does not cost a leader
-// its lease of Config.LeaseTimeout, and neither does a snapshot that takes minutes to install
-// (TestSlowDisksKeepTheLeader, TestLongInstallKeepsTheLeader). The follower does not campaign meanwhile:
-// raft checks its election timeout only between two calls, and each successful call of a leader resets
-// it. Entries wait for the disks of a majority.
+//   - A leader keeps sending a corrupt snapshot that no follower can install. Guard: positionedStore
+//     (TestDamagedSnapshotOfALeader*).
+//   - A dead connection in the pool causes an election to fail. Guard: skipDeadConns
+//     (TestTransferAfterRestarts*).
+//   - If the leader disappears while sending a snapshot, the follower waits minutes for the rest.
+//     Guard: acceptedConn (TestLeaderLostWithinSnapshot).
+//   - A crash just after installing a snapshot leaves the stale log in place. Guard: deleteStaleLog
+//     (TestCrashWithinInstall).
+//   - Incomplete snapshots are never removed. Guards: OpenDisk and syncingSink
+//     (TestOpenDiskRemovesUnfinishedSnapshots).
+//   - Directories are not synced after files are created. Guards: OpenDisk and Create (TestNodes in
+//     test/jepsen-lite/disk).
+//   - After a failed sync, the restarted process relies on data that exists only in the page cache.
+//     Guards: repairTail and openVoteStore (TestLastWriteIsRepeated*, TestBallotIsWrittenAgain*;
+//     TestNodes and TestTermSurvives in test/jepsen-lite/disk).
+//   - The remains of a torn write are mistaken for entries after a later write partly overwrites them.
+//     Guard: repairTail (TestTornWrite).
+//   - If a node crashes after filling a log segment but before creating the next, all later writes
+//     fail. Guard: repairTail (TestFullSegment).
+//   - A crash during bootstrap leaves the node partially initialized. Guard: finishBootstrap
+//     (TestBootstrapCutShort).
+//   - The log cache limits the number of entries but not their size. Guard: cachedLog
+//     (TestCacheBounds).
+//   - Deleted entries can still be read. Guard: cachedLog (TestCacheOnDisk).
+//
+// # Slow disks and large snapshots
+//
+// While a follower is busy writing entries or installing a snapshot, checkedTransport responds to
+// heartbeats on raft's behalf (see answerHeartbeat). The leader therefore does not step down after
+// Config.LeaseTimeout, even if a write takes up to Config.StallLimit or a snapshot takes minutes to
+// install (TestSlowDisksKeepTheLeader, TestLongInstallKeepsTheLeader). Commits must still wait for a
+// majority of nodes to write each entry.
+//
+// The busy follower does not start an election either. raft checks the election timeout only between
+// RPCs, and every successful RPC from the leader resets it.
 //
 // # A data race in raft
 //
-// When the address of a member changes, raft writes the record of the peer under a lock but reads the
-// id in it without the lock (startStopReplication, updateLastAppended). The id stays the same, so the
-// race is harmless, but the race detector reports it.
+// When a member's address changes, raft updates the peer record under a lock (startStopReplication)
+// but reads the record's ID without that lock (updateLastAppended). The race detector reports this,
+// but it is harmless because the ID never changes.
 //
-// # What this package does not notice
+// # Limitations
 //
-//   - A directory that was replaced by an old copy of itself. The copy is consistent, but the node lacks
-//     entries that it had acknowledged, and may vote for a candidate that lacks them too
-//     (TestOldCopyLosesEntries). Package peer keeps such a node away from raft if one of the nodes that
-//     it meets remembers a later entry of it.
-//   - A list of segments that is damaged but still valid, because it has no checksum. Such a log is
-//     usually too short, begins too late, or has an entry in the wrong place, which invariant 7 covers.
+// This package cannot detect that a data directory has been replaced with an older copy. Such a node
+// is missing entries that it acknowledged, and may vote for a candidate that is also missing them
+// (TestOldCopyLosesEntries). Package peer keeps the node out of the cluster if any peer that it
+// contacts remembers it having a longer log.
 //
-// The package knows nothing about the commands in an entry, only about its encoding by raftstore.
+// raft-wal's segment list has no checksum, so corruption that leaves the list well formed is not
+// detected directly. It usually results in missing or misplaced entries, which invariant 7 catches.
 package hraft

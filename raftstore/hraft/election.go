@@ -17,7 +17,7 @@ var (
 	errNoCampaign = errors.New("refuse to campaign: this node is no voter that follows the sender")
 )
 
-// RequestPreVote is part of raft.WithPreVote.
+// RequestPreVote implements [raft.WithPreVote].
 func (t *checkedTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, a *raft.RequestPreVoteRequest, r *raft.RequestPreVoteResponse) error {
 	if !isConsentRequest(a) {
 		t.preVoted.Store(&position{a.LastLogIndex, a.LastLogTerm})
@@ -25,7 +25,7 @@ func (t *checkedTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddres
 	return skipDeadConns(func() error { return t.WithPreVote.RequestPreVote(id, to, a, r) })
 }
 
-// RequestVote is part of raft.Transport. It asks for no vote if the log has changed since the pre-vote. raft
+// RequestVote implements [raft.Transport]. It asks for no vote if the log has changed since the pre-vote. raft
 // computes the size of a majority before the pre-vote, and remains a candidate when it installs a snapshot of its
 // leader. With the larger configuration of that snapshot, it would be elected by a minority (fault 20). If the
 // snapshot removes it, it would go on campaigning.
@@ -40,7 +40,7 @@ func (t *checkedTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, 
 	return skipDeadConns(func() error { return t.Transport.RequestVote(id, to, a, r) })
 }
 
-// TimeoutNow is part of raft.Transport.
+// TimeoutNow implements [raft.Transport].
 func (t *checkedTransport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, a *raft.TimeoutNowRequest, r *raft.TimeoutNowResponse) error {
 	return skipDeadConns(func() error { return t.Transport.TimeoutNow(id, to, a, r) })
 }

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// enqueueTimeout limits the wait until raft's main loop accepts an entry.
+	// enqueueTimeout is how long to wait for raft's main loop to accept an entry.
 	enqueueTimeout = time.Second
 
 	// closeGrace is how long Close waits for entries in flight. A leader that cannot reach a majority
@@ -30,7 +30,7 @@ var (
 	errOtherTerm   = errors.New("logged in a later term than it was proposed in")
 )
 
-// An Engine is one node of a cluster. It implements raftstore.Engine.
+// An Engine implements [raftstore.Engine] for one node of a Raft cluster.
 type Engine struct {
 	cfg       Config
 	raft      *raft.Raft
@@ -73,7 +73,8 @@ type Engine struct {
 
 var _ raftstore.Engine = (*Engine)(nil)
 
-// Open starts a node. It returns once the data on disk are loaded, and does not wait for a leader.
+// Open starts a node. It returns once the persistent state has been loaded, without waiting for a
+// leader to be elected.
 func Open(cfg Config) (*Engine, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
@@ -195,10 +196,10 @@ func (e *Engine) toleratesStall(stall error) bool {
 	return true
 }
 
-// Name is part of raftstore.Engine.
+// Name implements [raftstore.Engine].
 func (e *Engine) Name() string { return "raft" }
 
-// Append is part of raftstore.Engine.
+// Append implements [raftstore.Engine].
 func (e *Engine) Append(ctx context.Context, data []byte) (uint64, []any, error) {
 	var future raft.ApplyFuture
 	err := e.propose(ctx, func() raft.Future {
@@ -220,7 +221,8 @@ func (e *Engine) Append(ctx context.Context, data []byte) (uint64, []any, error)
 	return future.Index(), applied.results, nil
 }
 
-// Snapshot is part of raftstore.Engine. Config.TrailingEntries stay in the log.
+// Snapshot implements [raftstore.Engine]. Log compaction retains the number of entries set by
+// Config.TrailingEntries.
 func (e *Engine) Snapshot(ctx context.Context) error {
 	err := e.await(ctx, func() raft.Future {
 		// raft.Snapshot itself blocks while another snapshot is taken.
@@ -232,7 +234,7 @@ func (e *Engine) Snapshot(ctx context.Context) error {
 	return nil
 }
 
-// propose is await for a call that adds an entry to the log.
+// propose wraps await for calls that append to the log. It rejects them during a leadership transfer.
 func (e *Engine) propose(ctx context.Context, call func() raft.Future) error {
 	if !e.proposals.enter() {
 		return fmt.Errorf("%w: %w", raftstore.ErrNotLeader, errTransferring)
@@ -241,8 +243,8 @@ func (e *Engine) propose(ctx context.Context, call func() raft.Future) error {
 	return e.await(ctx, call)
 }
 
-// await calls raft and waits for the result, until ctx ends or this node fails. raft never completes
-// some futures.
+// await invokes call and waits for the future that it returns. Because raft never completes some
+// futures, await also returns when ctx is done or the node fails.
 func (e *Engine) await(ctx context.Context, call func() raft.Future) error {
 	if !e.calls.enter() {
 		return fmt.Errorf("%w: %w", raftstore.ErrNotLeader, errClosed)
@@ -265,12 +267,12 @@ func (e *Engine) await(ctx context.Context, call func() raft.Future) error {
 	}
 }
 
-// result waits for a future, but not beyond the end of raft, which abandons the futures in its queues (fault 7).
-// Each future has an exported field for that purpose. raft sets it only for its own calls, and does not export
-// the type.
+// result waits until a future completes or raft shuts down. On shutdown, raft abandons queued futures
+// (fault 7). A future's ShutdownCh field would unblock the wait, but raft sets it only for internal
+// calls. The future types are unexported, so result sets the field by reflection.
 func (e *Engine) result(f raft.Future) error {
 	v := reflect.ValueOf(f)
-	if v.Kind() != reflect.Pointer { // it has failed already, or is a futureFunc
+	if v.Kind() != reflect.Pointer { // f has already failed or is a futureFunc
 		return f.Error()
 	}
 	index, ok := e.shutdownFields.Load(v.Type())
@@ -284,13 +286,13 @@ func (e *Engine) result(f raft.Future) error {
 	return f.Error()
 }
 
-// A futureFunc is a raft.Future whose function is called when somebody waits for it.
+// A futureFunc adapts a function to raft.Future. The function runs when Error is called.
 type futureFunc func() error
 
 func (f futureFunc) Error() error { return f() }
 
-// translateError wraps an error of raft in ErrNotLeader if the call certainly had no effect, and in
-// ErrUnknown otherwise. A proposal that failed with any other error may be on the disk of a node.
+// translateError wraps a raft error in ErrNotLeader if the call is guaranteed to have had no effect.
+// It wraps all other errors in ErrUnknown, because the entry may already be on some node's disk.
 func translateError(err error) error {
 	switch {
 	case err == nil:
@@ -311,13 +313,13 @@ func (e *Engine) spawn(f func()) bool {
 	return true
 }
 
-// Failed is part of raftstore.Engine.
+// Failed implements [raftstore.Engine].
 func (e *Engine) Failed() <-chan struct{} { return e.failure.failed }
 
-// Err is part of raftstore.Engine.
+// Err implements [raftstore.Engine].
 func (e *Engine) Err() error { return e.failure.get() }
 
-// Close is part of raftstore.Engine. It does not close the stores.
+// Close implements [raftstore.Engine]. It does not close the stores.
 func (e *Engine) Close() error {
 	var err error
 	e.closing.Do(func() { err = e.close() })

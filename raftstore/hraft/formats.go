@@ -73,10 +73,12 @@ func newestSnapshotDir(dir string) (path string, newest raft.SnapshotMeta, err e
 	return path, newest, nil
 }
 
-// CheckSnapshot calls check with the content of the newest snapshot in a directory, as Machine.Restore
-// would get it, and returns its error. Use it to check the format of the machine's state before
-// OpenDisk, which changes the directory. CheckSnapshot returns nil if there is no snapshot that it can
-// read.
+// CheckSnapshot passes the latest snapshot in dir to check and returns the result. The reader yields
+// the same data that Machine.Restore would receive. If there is no readable snapshot, CheckSnapshot
+// returns nil.
+//
+// Use it to validate the state machine's snapshot format before calling [OpenDisk], which modifies the
+// directory.
 func CheckSnapshot(dir string, check func(io.Reader) error) error {
 	path, _, err := newestSnapshotDir(dir)
 	if err != nil || path == "" {

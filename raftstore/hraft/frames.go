@@ -170,7 +170,7 @@ type throttledWriter struct {
 	busySince   time.Time // when the last rest ended
 }
 
-// Write is part of io.Writer.
+// Write implements [io.Writer].
 func (p *throttledWriter) Write(b []byte) (int, error) {
 	n, err := p.w.Write(b)
 	if err != nil {

@@ -14,23 +14,24 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// A position identifies an entry of the log.
+// A position identifies a log entry.
 type position struct{ index, term uint64 }
 
-// An fsm applies the log to the Machine. raft calls its methods from one goroutine.
+// An fsm applies committed entries to the state machine. raft calls its methods from a single
+// goroutine.
 //
-// It implements raft.BatchingFSM only because raft gives configuration entries to no other kind. Without
-// them, raft would not know on an idle cluster that it can take a snapshot that contains them.
+// It implements raft.BatchingFSM only in order to receive configuration entries. Otherwise, raft would
+// not count them as applied, and an idle cluster could not take a snapshot that includes them.
 type fsm struct {
 	machine      raftstore.Machine
 	failure      *failure
-	onApplied    func(int64)     // gets the size of the entries that were applied
+	onApplied    func(int64)     // called with the size of the applied entries
 	unthrottled  <-chan struct{} // closed when snapshots must be written at full speed
-	onUnreadable func(error)     // gets the reason if a snapshot cannot be restored
+	onUnreadable func(error)     // called if a snapshot cannot be restored
 
-	// finishing holds a value while raft makes a snapshot of this node the newest one. Restore waits for that.
+	// finishing is a semaphore that blocks Restore while raft finalizes a local snapshot.
 	finishing chan struct{}
-	restores  atomic.Uint64 // the number of calls of Restore
+	restores  atomic.Uint64 // number of Restore calls
 
 	mu   sync.Mutex
 	last position // the last entry that was applied or skipped
@@ -40,7 +41,7 @@ func newFSM(machine raftstore.Machine, f *failure) *fsm {
 	return &fsm{machine: machine, failure: f, onApplied: func(int64) {}, onUnreadable: func(error) {}, finishing: make(chan struct{}, 1)}
 }
 
-// An applyResult is what the proposer of an entry gets.
+// An applyResult carries the outcome of applying an entry back to Engine.Append.
 type applyResult struct {
 	results []any
 	err     error
@@ -59,10 +60,10 @@ func (f *fsm) setPosition(last position, size int64) {
 	f.onApplied(size)
 }
 
-// Apply is part of raft.FSM.
+// Apply implements [raft.FSM].
 func (f *fsm) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l})[0] }
 
-// ApplyBatch is part of raft.BatchingFSM. After a failure it applies no entry.
+// ApplyBatch implements [raft.BatchingFSM]. Once the node has failed, it applies no more entries.
 func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	results := make([]any, len(logs))
 	var size int64
@@ -101,8 +102,8 @@ func (f *fsm) apply(l *raft.Log) applyResult {
 	return applyResult{results: results}
 }
 
-// Snapshot is part of raft.FSM. It fails after a failure, because raft then believes that the Machine has
-// applied more than it has.
+// Snapshot implements [raft.FSM]. It returns an error once the node has failed, because raft's applied
+// index may then be ahead of the state machine.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if err := f.failure.get(); err != nil {
 		return nil, err
@@ -113,8 +114,8 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	return &machineSnapshot{fsm: f, state: f.machine.Snapshot(), restores: f.restores.Load()}, nil
 }
 
-// Restore is part of raft.FSM. If the Machine finds an error it keeps its old state, with which raft
-// continues.
+// Restore implements [raft.FSM]. If the state machine rejects the snapshot, raft continues with the
+// old state.
 func (f *fsm) Restore(source io.ReadCloser) error {
 	if err := f.failure.get(); err != nil {
 		return err
@@ -149,7 +150,7 @@ type machineSnapshot struct {
 	written  bool   // and fsm.finishing has the value of this snapshot
 }
 
-// Persist is part of raft.FSMSnapshot. raft closes the sink, or cancels it after an error.
+// Persist implements [raft.FSMSnapshot]. raft closes the sink, or cancels it after an error.
 func (s *machineSnapshot) Persist(sink raft.SnapshotSink) error {
 	w := newFrameWriter(&throttledWriter{w: sink, unthrottled: s.fsm.unthrottled, busySince: time.Now()})
 	if err := s.state.Persist(w); err != nil {
@@ -166,7 +167,7 @@ func (s *machineSnapshot) Persist(sink raft.SnapshotSink) error {
 	return nil
 }
 
-// Release is part of raft.FSMSnapshot. raft calls it after it has recorded the snapshot and truncated the log.
+// Release implements [raft.FSMSnapshot]. raft calls it after it has recorded the snapshot and truncated the log.
 func (s *machineSnapshot) Release() {
 	if s.written {
 		<-s.fsm.finishing

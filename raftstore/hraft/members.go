@@ -11,7 +11,7 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// Members is part of raftstore.Engine.
+// Members implements [raftstore.Engine].
 func (e *Engine) Members() []raftstore.Member {
 	all := servers(e.raft)
 	members := make([]raftstore.Member, len(all))
@@ -25,7 +25,7 @@ func (e *Engine) Members() []raftstore.Member {
 	return members
 }
 
-// SetMember is part of raftstore.Engine.
+// SetMember implements [raftstore.Engine].
 func (e *Engine) SetMember(ctx context.Context, m raftstore.Member) error {
 	change := e.raft.AddNonvoter
 	if m.Voter {
@@ -42,7 +42,7 @@ func (e *Engine) SetMember(ctx context.Context, m raftstore.Member) error {
 	return nil
 }
 
-// RemoveMember is part of raftstore.Engine.
+// RemoveMember implements [raftstore.Engine].
 func (e *Engine) RemoveMember(ctx context.Context, id string) error {
 	err := e.propose(ctx, func() raft.Future {
 		return futureFunc(func() error { return e.result(e.raft.RemoveServer(raft.ServerID(id), 0, enqueueTimeout)) })

@@ -7,32 +7,32 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// An overlappedLog writes the entries of a leader to disk while raft sends them to the followers, so that
-// a commit waits for the slower of both and not for their sum (Ongaro's dissertation, section 10.2.1).
+// An overlappedLog lets the leader write entries to its disk in parallel with replicating them to
+// followers, which reduces commit latency (Ongaro's dissertation, section 10.2.1).
 //
-// raft writes an entry before it sends it, and counts the leader among the nodes that have stored the
-// entry as soon as StoreLogs returns. Here StoreLogs returns before that is true. Nothing is committed too
-// early nevertheless:
+// raft counts the leader toward an entry's majority as soon as StoreLogs returns, but this
+// implementation returns before the write is durable. Three rules prevent an entry from being
+// committed too early:
 //
-//   - With two voters or more, an entry needs the answer of a follower to be committed. checkedTransport
-//     passes it to raft only after the leader has written the entry too (awaitWritten).
-//   - With one voter, and for changes of the configuration, the entry is written before StoreLogs returns.
-//     So everything is on disk when the number of voters changes.
-//   - Before a node answers another one, it writes what is in its log (awaitAllWritten).
+//   - With two or more voters, a commit requires a follower's response. checkedTransport withholds
+//     that response from raft until the leader's own write completes (awaitWritten).
+//   - Writes are synchronous if there is only one voter or the entry is a configuration change. The
+//     whole log is therefore on disk whenever the number of voters changes.
+//   - A node completes its pending writes before responding to another node (awaitAllWritten).
 type overlappedLog struct {
 	raft.LogStore
-	failure   *failure   // of the node; a failed write reports it
+	failure   *failure   // the node's fatal error; set if a write fails
 	numVoters func() int // in the latest configuration
 
-	writes chan []*raft.Log // to the goroutine that writes
-	ended  chan struct{}    // closed when that goroutine has ended
+	writes chan []*raft.Log // feeds the writer goroutine
+	ended  chan struct{}    // closed when the writer goroutine exits
 
 	mu      sync.Mutex
-	pending []*raft.Log   // being written, in their order; they stay after a failure
+	pending []*raft.Log   // entries being written, in log order; retained after a failure
 	written chan struct{} // closed when pending is written
 }
 
-// newOverlappedLog returns an overlappedLog, which close ends.
+// newOverlappedLog returns an overlappedLog and starts its writer goroutine. Call close to stop it.
 func newOverlappedLog(log raft.LogStore, f *failure, numVoters func() int) *overlappedLog {
 	o := &overlappedLog{LogStore: log, failure: f, numVoters: numVoters, writes: make(chan []*raft.Log), ended: make(chan struct{})}
 	go o.write()
@@ -52,17 +52,17 @@ func (o *overlappedLog) write() {
 	}
 }
 
-// close waits until the last write has ended. It is called after raft has ended.
+// close waits for the last write to finish. It must be called after raft has shut down.
 func (o *overlappedLog) close() {
 	close(o.writes)
 	<-o.ended
 }
 
-// awaitAllWritten returns once nothing is being written, or the error with which the node has failed.
+// awaitAllWritten is like awaitWritten, but waits for all pending entries.
 func (o *overlappedLog) awaitAllWritten() error { return o.awaitWritten(math.MaxUint64) }
 
-// awaitWritten returns once the entries up to index are on disk, or the error with which the node has
-// failed.
+// awaitWritten blocks until all entries up to index are on disk. It returns an error if the node fails
+// first.
 func (o *overlappedLog) awaitWritten(index uint64) error {
 	o.mu.Lock()
 	isPending, written := len(o.pending) > 0 && o.pending[0].Index <= index, o.written
@@ -78,10 +78,10 @@ func (o *overlappedLog) awaitWritten(index uint64) error {
 	}
 }
 
-// IsMonotonic is part of raft.MonotonicLogStore.
+// IsMonotonic implements [raft.MonotonicLogStore].
 func (o *overlappedLog) IsMonotonic() bool { return isMonotonic(o.LogStore) }
 
-// GetLog is part of raft.LogStore.
+// GetLog implements [raft.LogStore].
 func (o *overlappedLog) GetLog(index uint64, l *raft.Log) error {
 	o.mu.Lock()
 	if len(o.pending) > 0 && index >= o.pending[0].Index && index-o.pending[0].Index < uint64(len(o.pending)) {
@@ -93,16 +93,16 @@ func (o *overlappedLog) GetLog(index uint64, l *raft.Log) error {
 	return o.LogStore.GetLog(index, l)
 }
 
-// StoreLog is part of raft.LogStore.
+// StoreLog implements [raft.LogStore].
 func (o *overlappedLog) StoreLog(l *raft.Log) error { return o.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs is part of raft.LogStore.
+// StoreLogs implements [raft.LogStore].
 func (o *overlappedLog) StoreLogs(logs []*raft.Log) error {
 	if err := o.awaitAllWritten(); err != nil {
 		return err
 	}
 	for _, l := range logs {
-		if l.Type != raft.LogCommand || len(l.Extensions) > 0 { // with a checksum, it comes from another leader
+		if l.Type != raft.LogCommand || len(l.Extensions) > 0 { // an entry that already has a checksum came from another node
 			return o.LogStore.StoreLogs(logs)
 		}
 	}
@@ -117,7 +117,7 @@ func (o *overlappedLog) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// DeleteRange is part of raft.LogStore.
+// DeleteRange implements [raft.LogStore].
 func (o *overlappedLog) DeleteRange(first, last uint64) error {
 	if err := o.awaitAllWritten(); err != nil {
 		return err
@@ -125,7 +125,7 @@ func (o *overlappedLog) DeleteRange(first, last uint64) error {
 	return o.LogStore.DeleteRange(first, last)
 }
 
-// LastIndex is part of raft.LogStore.
+// LastIndex implements [raft.LogStore].
 func (o *overlappedLog) LastIndex() (uint64, error) {
 	if err := o.awaitAllWritten(); err != nil {
 		return 0, err

@@ -10,12 +10,14 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// Replay applies everything on a disk to a new machine, first the newest snapshot and then the whole log.
-// It returns the index and the term of the last entry. Use it to recover the data of a node whose cluster
-// is lost. The last entries may be ones that the cluster never committed, whose callers were told that the
-// outcome is unknown.
+// Replay rebuilds a node's state in a new state machine by restoring the latest snapshot and applying
+// the rest of the log. It returns the index and term of the last entry. Use it for disaster recovery
+// when the rest of the cluster is lost.
 //
-// No Engine may be open on the disk.
+// Replay also applies any uncommitted entries at the end of the log. The callers that proposed them
+// saw an unknown outcome.
+//
+// The disk must not be in use by an Engine.
 func Replay(disk *Disk, machine raftstore.Machine) (index, term uint64, err error) {
 	failure := newFailure()
 	f := newFSM(machine, failure)

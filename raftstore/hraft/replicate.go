@@ -10,15 +10,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The methods of checkedTransport by which a leader sends its log. raft calls them from one goroutine for each
-// follower, and from another one for the heartbeats to it.
+// This file contains the checkedTransport methods for log replication. raft calls them from two
+// goroutines per follower: one for entries and one for heartbeats.
 
 const (
-	// The pauses between two probes of a follower grow from minResendPause to maxResendPause.
+	// The backoff between probes of a follower grows from minResendPause to maxResendPause.
 	minResendPause = time.Millisecond
 	maxResendPause = 100 * time.Millisecond
 
-	// A request to a follower that is far behind grows until it reaches one of these limits.
+	// These limits bound the size of a request to a follower that is far behind.
 	catchUpEntries = 4 << 10
 	catchUpBytes   = 1 << 20
 )
@@ -28,10 +28,10 @@ var (
 	errNotCommitted = errors.New("the removal of the node was not committed")
 )
 
-// AppendEntries is part of raft.Transport. It may change the entries of the request, from which raft
-// concludes afterwards how far the follower has got.
+// AppendEntries implements [raft.Transport]. It may modify a.Entries, which raft reads afterwards to
+// update the follower's match index.
 //
-// It returns a success only once this node has written the entries too, see overlappedLog.
+// It reports success only after the entries are also on the leader's disk. See overlappedLog.
 func (t *checkedTransport) AppendEntries(id raft.ServerID, address raft.ServerAddress, a *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
 	<-t.serving
 	to := raft.Server{ID: id, Address: address}
@@ -46,9 +46,9 @@ func (t *checkedTransport) AppendEntries(id raft.ServerID, address raft.ServerAd
 		return errNotCommitted
 	}
 	err := t.send(to, a, r)
-	if err != nil && r.Term == 0 { // a response has a term, also one with an error
-		// raft would pause for up to 10 s after an error, even if the follower returns meanwhile (fault 17).
-		// So it gets the response to a request without entries instead, as soon as there is one.
+	if err != nil && r.Term == 0 { // no response: even an error response carries a term
+		// After an error, raft backs off for up to 10 s, even if the follower recovers sooner (fault
+		// 17). To avoid that, probe the follower with empty requests and return its first response.
 		a.Entries, a.LeaderCommitIndex = nil, 0
 		return t.probe(to, a, r)
 	}
@@ -58,8 +58,8 @@ func (t *checkedTransport) AppendEntries(id raft.ServerID, address raft.ServerAd
 	return t.log.awaitWritten(a.Entries[len(a.Entries)-1].Index)
 }
 
-// InstallSnapshot is part of raft.Transport. After an error it waits until the follower answers again, as
-// AppendEntries does. The follower may have the snapshot by then, if it was only slow.
+// InstallSnapshot implements [raft.Transport]. After an error, it probes the follower until it
+// responds. A follower that was merely slow may have installed the snapshot by then.
 func (t *checkedTransport) InstallSnapshot(id raft.ServerID, address raft.ServerAddress, a *raft.InstallSnapshotRequest,
 	r *raft.InstallSnapshotResponse, data io.Reader,
 ) error {
@@ -80,16 +80,18 @@ func (t *checkedTransport) InstallSnapshot(id raft.ServerID, address raft.Server
 	return nil
 }
 
-// AppendEntriesPipeline is part of raft.Transport. Without a pipeline, raft calls AppendEntries. If a response
-// is bad while the next request is sent, raft's pipeline hangs, and with it the follower and the shutdown.
-// raftstore has only one entry in flight and gains nothing from pipelines.
+// AppendEntriesPipeline implements [raft.Transport]. It disables pipelining, so raft falls back to
+// AppendEntries. raft's pipeline hangs if a bad response arrives while the next request is being sent,
+// which blocks both replication and shutdown. Pipelining would not help anyway, because raftstore has
+// only one entry in flight.
 func (t *checkedTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-// send sends a request once, unless this node has lost its term. raft goes on reading the log for a follower
-// while the next leader overwrites it, and would send a mixture of both logs (fault 19). A node that still leads
-// has not deleted the end of its log since the term began.
+// send sends a request once, provided that this node is still the leader of the request's term. On a
+// deposed leader, raft keeps reading the log while the new leader overwrites it, so a request could
+// mix entries from both logs (fault 19). The check is sufficient because a leader never overwrites its
+// own log.
 func (t *checkedTransport) send(to raft.Server, a *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
 	*r = raft.AppendEntriesResponse{}
 	if !leadsIn(t.state.raft, a.Term) {
@@ -98,8 +100,8 @@ func (t *checkedTransport) send(to raft.Server, a *raft.AppendEntriesRequest, r 
 	return t.Transport.AppendEntries(to.ID, to.Address, a, r)
 }
 
-// probe sends a request without entries until the follower responds. It returns the last error if the term
-// ends, or if the follower leaves the configuration or gets another address.
+// probe sends empty requests until the follower responds. It gives up and returns the last error if
+// the term ends, the follower is removed, or the follower's address changes.
 func (t *checkedTransport) probe(to raft.Server, a *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) (err error) {
 	t.repeat(a.Term, func() bool {
 		err = t.send(to, a, r)
@@ -110,8 +112,8 @@ func (t *checkedTransport) probe(to raft.Server, a *raft.AppendEntriesRequest, r
 	return err
 }
 
-// awaitLog reports whether a follower confirms, before ctx ends, that it has all entries that are now in the
-// log. a is a heartbeat, which awaitLog turns into that question.
+// awaitLog waits for a follower to confirm that it has every entry currently in the log, and reports
+// whether it did so before ctx was done. It builds its request by modifying the heartbeat a.
 func (t *checkedTransport) awaitLog(ctx context.Context, to raft.Server, a *raft.AppendEntriesRequest) bool {
 	a.PrevLogEntry = t.state.raft.LastIndex()
 	if t.log.awaitWritten(a.PrevLogEntry) != nil {
@@ -125,9 +127,10 @@ func (t *checkedTransport) awaitLog(ctx context.Context, to raft.Server, a *raft
 	return r.Success
 }
 
-// awaitRemoval holds back an entry that removes the follower until it is committed, and reports whether the
-// request may be sent. raft never campaigns once it has such an entry. The follower would still refuse its vote
-// to all nodes that lack the entry, and they may need that vote if the leader fails (fault 22).
+// awaitRemoval withholds a follower's own removal entry until that entry is committed, and reports
+// whether the request may be sent. A follower that has the entry never starts an election, but still
+// denies its vote to candidates that lack the entry. If the leader failed before the commit, this
+// could block all elections (fault 22).
 func (t *checkedTransport) awaitRemoval(id raft.ServerID, a *raft.AppendEntriesRequest) bool {
 	for _, l := range slices.Backward(a.Entries) {
 		if l.Type == raft.LogConfiguration && l.Term == a.Term { // a node that an earlier leader removed gets no entries
@@ -138,16 +141,19 @@ func (t *checkedTransport) awaitRemoval(id raft.ServerID, a *raft.AppendEntriesR
 	return true
 }
 
-// awaitFirstCommit waits until an entry of the term is committed, and reports whether this node has led until then.
-// A node without a vote gets no entries before that. Its log could otherwise be newer than that of every voter that
-// survives this leader. It would neither campaign nor vote for the others. One of them needs that vote if it has
-// an uncommitted entry that promotes the node (fault 25).
+// awaitFirstCommit blocks until an entry from term is committed. It returns false if this node loses
+// leadership first.
+//
+// Non-voters receive no entries until then. Otherwise, if the leader failed, a non-voter's log could
+// be more up-to-date than that of every surviving voter, and it would neither start an election nor
+// grant its vote. A candidate may need that vote if its log contains an uncommitted entry that
+// promotes the non-voter (fault 25).
 func (t *checkedTransport) awaitFirstCommit(term uint64) bool {
 	return t.repeat(term, func() bool { return t.state.termAt(t.state.raft.CommitIndex()) == term })
 }
 
-// repeat calls done, with growing pauses, until it returns true. It returns false if this node stops leading in
-// the term before that.
+// repeat polls done with exponential backoff until it returns true. If this node stops being the
+// leader of term first, repeat returns false.
 func (t *checkedTransport) repeat(term uint64, done func() bool) bool {
 	for pause := minResendPause; !done(); pause = min(2*pause, maxResendPause) {
 		if !leadsIn(t.state.raft, term) {
@@ -162,9 +168,9 @@ func (t *checkedTransport) repeat(term uint64, done func() bool) bool {
 	return true
 }
 
-// extend adds further entries to a request that raft has filled. Each request costs the follower a sync of its
-// disk. A higher maxAppendEntries would not limit the size, and raft would allocate room for so many entries for
-// each commit.
+// extend adds more entries to a full request. This speeds up catch-up, because each request costs the
+// follower a disk sync. Raising maxAppendEntries instead would not bound the request's size in bytes,
+// and would make raft allocate a larger slice for every commit.
 func (t *checkedTransport) extend(a *raft.AppendEntriesRequest) {
 	if len(a.Entries) < maxAppendEntries {
 		return

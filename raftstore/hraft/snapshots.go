@@ -22,7 +22,7 @@ type positionedStore struct {
 	onUnreadable func(error) // gets the reason if a snapshot cannot be opened
 }
 
-// List is part of raft.SnapshotStore. It returns only the newest snapshot. If that one is damaged, raft
+// List implements [raft.SnapshotStore]. It returns only the newest snapshot. If that one is damaged, raft
 // would start from an older one, but the log may not go back that far. The node would then lack entries
 // that it had acknowledged, and vote as if it had never had them.
 func (s positionedStore) List() ([]*raft.SnapshotMeta, error) {
@@ -33,7 +33,7 @@ func (s positionedStore) List() ([]*raft.SnapshotMeta, error) {
 	return metas[:min(1, len(metas))], nil
 }
 
-// Open is part of raft.SnapshotStore.
+// Open implements [raft.SnapshotStore].
 func (s positionedStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta, source, err := s.SnapshotStore.Open(id)
 	if err != nil {
@@ -119,7 +119,7 @@ type snapshotFileStore struct {
 	dir string
 }
 
-// Create is part of raft.SnapshotStore. While a snapshot is written, it is a directory with a temporary
+// Create implements [raft.SnapshotStore]. While a snapshot is written, it is a directory with a temporary
 // name and two files.
 func (s snapshotFileStore) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration,
 	configurationIndex uint64, trans raft.Transport,
@@ -186,7 +186,7 @@ type syncingSink struct {
 	unsynced int      // bytes since the last sync
 }
 
-// Write is part of raft.SnapshotSink.
+// Write implements [raft.SnapshotSink].
 func (s *syncingSink) Write(b []byte) (int, error) {
 	n, err := s.SnapshotSink.Write(b)
 	if err != nil {
@@ -202,7 +202,7 @@ func (s *syncingSink) Write(b []byte) (int, error) {
 	return n, nil
 }
 
-// Close is part of raft.SnapshotSink.
+// Close implements [raft.SnapshotSink].
 func (s *syncingSink) Close() error {
 	_ = s.file.Close() // it fails if raft calls both Close and Cancel, which is harmless
 	failpoint.Here(failpoint.SnapshotWritten)
@@ -211,7 +211,7 @@ func (s *syncingSink) Close() error {
 	return err
 }
 
-// Cancel is part of raft.SnapshotSink.
+// Cancel implements [raft.SnapshotSink].
 func (s *syncingSink) Cancel() error {
 	_ = s.file.Close()
 	return s.removeOnError(s.SnapshotSink.Cancel())

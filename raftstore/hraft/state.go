@@ -23,7 +23,7 @@ const (
 	staleMessageWindow = 300 * time.Millisecond
 )
 
-// State is part of raftstore.Engine.
+// State implements [raftstore.Engine].
 func (e *Engine) State() (raftstore.State, <-chan struct{}) {
 	state, changed := e.state.Get()
 	if !state.Leader && e.catchUp.mayBeBehind() {
@@ -33,8 +33,9 @@ func (e *Engine) State() (raftstore.State, <-chan struct{}) {
 	return state, changed
 }
 
-// Trouble is part of raftstore.Engine. A process that was suspended still knows its leader, but not what
-// was committed meanwhile.
+// Trouble implements [raftstore.Engine]. It returns an error if this node is a follower that has not
+// heard from its leader recently. For example, a process that was suspended still remembers its leader
+// but may have missed commits.
 func (e *Engine) Trouble() error {
 	_, leader := e.raft.LeaderWithID()
 	contact := e.raft.LastContact()
@@ -44,7 +45,7 @@ func (e *Engine) Trouble() error {
 	return fmt.Errorf("the last message of the leader came %v ago", time.Since(contact).Round(time.Second))
 }
 
-// Stats is part of raftstore.Engine.
+// Stats implements [raftstore.Engine].
 func (e *Engine) Stats() raftstore.Stats {
 	s := raftstore.Stats{Last: e.raft.LastIndex()}
 	s.First, _ = e.cfg.LogStore.FirstIndex() // an error fails the node when raft reads the log

@@ -24,7 +24,7 @@ type failStopLog struct {
 	storeWriter
 }
 
-// IsMonotonic is part of raft.MonotonicLogStore.
+// IsMonotonic implements [raft.MonotonicLogStore].
 func (s failStopLog) IsMonotonic() bool { return isMonotonic(s.LogStore) }
 
 func isMonotonic(s raft.LogStore) bool {
@@ -32,7 +32,7 @@ func isMonotonic(s raft.LogStore) bool {
 	return ok && m.IsMonotonic()
 }
 
-// GetLog is part of raft.LogStore. On an error it ends the calling goroutine, because raft would panic.
+// GetLog implements [raft.LogStore]. On an error it ends the calling goroutine, because raft would panic.
 // raft.ErrLogNotFound is no failure.
 func (s failStopLog) GetLog(index uint64, l *raft.Log) error {
 	err := s.LogStore.GetLog(index, l)
@@ -44,15 +44,15 @@ func (s failStopLog) GetLog(index uint64, l *raft.Log) error {
 	return err
 }
 
-// StoreLog is part of raft.LogStore.
+// StoreLog implements [raft.LogStore].
 func (s failStopLog) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs is part of raft.LogStore.
+// StoreLogs implements [raft.LogStore].
 func (s failStopLog) StoreLogs(logs []*raft.Log) error {
 	return s.write("write log", func() error { return s.LogStore.StoreLogs(logs) })
 }
 
-// DeleteRange is part of raft.LogStore.
+// DeleteRange implements [raft.LogStore].
 func (s failStopLog) DeleteRange(first, last uint64) error {
 	return s.write("truncate log", func() error { return s.LogStore.DeleteRange(first, last) })
 }
@@ -65,14 +65,14 @@ type failStopStable struct {
 	storeWriter
 }
 
-// Set is part of raft.StableStore.
+// Set implements [raft.StableStore].
 func (s failStopStable) Set(key, value []byte) error {
 	return s.exitOnError(s.write("write stable store", func() error {
 		return s.StableStore.Set(key, value)
 	}))
 }
 
-// SetUint64 is part of raft.StableStore.
+// SetUint64 implements [raft.StableStore].
 func (s failStopStable) SetUint64(key []byte, value uint64) error {
 	return s.exitOnError(s.write("write stable store", func() error {
 		return s.StableStore.SetUint64(key, value)
@@ -248,10 +248,10 @@ func checkEntryFormat(l *raft.Log) error {
 // whether the disk or the memory damaged it.
 type checksumLog struct{ raft.LogStore }
 
-// IsMonotonic is part of raft.MonotonicLogStore.
+// IsMonotonic implements [raft.MonotonicLogStore].
 func (s checksumLog) IsMonotonic() bool { return isMonotonic(s.LogStore) }
 
-// GetLog is part of raft.LogStore. The entry keeps its checksum, which raft sends to the followers.
+// GetLog implements [raft.LogStore]. The entry keeps its checksum, which raft sends to the followers.
 func (s checksumLog) GetLog(index uint64, l *raft.Log) error {
 	if err := s.LogStore.GetLog(index, l); err != nil {
 		return err // failStopLog adds the context
@@ -259,10 +259,10 @@ func (s checksumLog) GetLog(index uint64, l *raft.Log) error {
 	return verifyEntry(index, l)
 }
 
-// StoreLog is part of raft.LogStore.
+// StoreLog implements [raft.LogStore].
 func (s checksumLog) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs is part of raft.LogStore. It does not change the entries in logs, which belong to raft.
+// StoreLogs implements [raft.LogStore]. It does not change the entries in logs, which belong to raft.
 func (s checksumLog) StoreLogs(logs []*raft.Log) error {
 	for _, l := range logs {
 		if len(l.Extensions) == 0 {
@@ -319,10 +319,10 @@ func newCachedLog(store raft.LogStore, entries, maxBytes int) (*cachedLog, error
 	return &cachedLog{LogStore: store, firstStored: first, ring: make([]*raft.Log, entries), maxBytes: maxBytes}, nil
 }
 
-// IsMonotonic is part of raft.MonotonicLogStore.
+// IsMonotonic implements [raft.MonotonicLogStore].
 func (c *cachedLog) IsMonotonic() bool { return isMonotonic(c.LogStore) }
 
-// GetLog is part of raft.LogStore.
+// GetLog implements [raft.LogStore].
 func (c *cachedLog) GetLog(index uint64, l *raft.Log) error {
 	c.mu.RLock()
 	hit, gone := index >= c.first && index < c.next, index < c.firstStored
@@ -339,10 +339,10 @@ func (c *cachedLog) GetLog(index uint64, l *raft.Log) error {
 	return c.LogStore.GetLog(index, l)
 }
 
-// StoreLog is part of raft.LogStore.
+// StoreLog implements [raft.LogStore].
 func (c *cachedLog) StoreLog(l *raft.Log) error { return c.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs is part of raft.LogStore. It caches the entries only after they are written.
+// StoreLogs implements [raft.LogStore]. It caches the entries only after they are written.
 func (c *cachedLog) StoreLogs(logs []*raft.Log) error {
 	if err := c.LogStore.StoreLogs(logs); err != nil {
 		return err
@@ -368,7 +368,7 @@ func (c *cachedLog) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// DeleteRange is part of raft.LogStore. It removes the entries from the cache first, so that no reader
+// DeleteRange implements [raft.LogStore]. It removes the entries from the cache first, so that no reader
 // finds an entry there that the store no longer has.
 func (c *cachedLog) DeleteRange(first, last uint64) error {
 	c.mu.Lock()

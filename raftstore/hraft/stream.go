@@ -19,8 +19,8 @@ const (
 	poolSize = 3
 )
 
-// NewTransport returns raft's transport on a stream layer. Closing the transport closes the stream layer
-// and all its connections. logger may be nil.
+// NewTransport returns a Raft transport that uses the given stream layer. Closing the transport closes
+// the stream layer and all its connections. The logger may be nil.
 func NewTransport(stream raft.StreamLayer, logger *slog.Logger) *raft.NetworkTransport {
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
@@ -51,7 +51,7 @@ type trackedStream struct {
 	closed bool
 }
 
-// Accept is part of net.Listener.
+// Accept implements [net.Listener].
 func (s *trackedStream) Accept() (net.Conn, error) {
 	c, err := s.track(s.StreamLayer.Accept())
 	if err != nil {
@@ -60,12 +60,12 @@ func (s *trackedStream) Accept() (net.Conn, error) {
 	return &acceptedConn{Conn: c, onClosed: s.onClosed}, nil
 }
 
-// Dial is part of raft.StreamLayer.
+// Dial implements [raft.StreamLayer].
 func (s *trackedStream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	return s.track(s.StreamLayer.Dial(to, timeout))
 }
 
-// Close is part of net.Listener.
+// Close implements [net.Listener].
 func (s *trackedStream) Close() error {
 	err := s.StreamLayer.Close()
 	s.mu.Lock()
@@ -98,7 +98,7 @@ type trackedConn struct {
 	stream *trackedStream
 }
 
-// Close is part of net.Conn.
+// Close implements [net.Conn].
 func (c *trackedConn) Close() error {
 	c.stream.mu.Lock()
 	delete(c.stream.conns, c.Conn)
@@ -119,7 +119,7 @@ type acceptedConn struct {
 	inRequest bool
 }
 
-// Read is part of net.Conn.
+// Read implements [net.Conn].
 func (c *acceptedConn) Read(b []byte) (int, error) {
 	if !c.inRequest { // the next request may come at any time
 		n, err := c.Conn.Read(b)
@@ -140,7 +140,7 @@ func (c *acceptedConn) Read(b []byte) (int, error) {
 	return n, c.SetReadDeadline(time.Time{})
 }
 
-// Write is part of net.Conn.
+// Write implements [net.Conn].
 func (c *acceptedConn) Write(b []byte) (int, error) {
 	c.inRequest = false
 	return c.Conn.Write(b)

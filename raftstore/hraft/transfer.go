@@ -17,13 +17,16 @@ var (
 	errNoTakeover   = errors.New("the node has not taken over")
 )
 
-// Transfer is part of raftstore.Engine. It follows section 3.10 of Ongaro's dissertation: the leader stops
-// proposing, waits until the target has its whole log, and tells the target to campaign. Each step may take
-// Config.ElectionTimeout. Before all that, the target must show that it has the present log, so that a
-// transfer to a node that is down or far behind delays no entry.
+// Transfer implements [raftstore.Engine], following section 3.10 of Ongaro's dissertation. The leader
+// stops accepting proposals, waits for the target's log to match its own, and tells the target to
+// start an election. Each step may take up to Config.ElectionTimeout.
 //
-// raft's LeadershipTransfer cannot be used: a transfer that fails can leave its flag set, and the node then
-// refuses all entries whenever it leads (fault 8).
+// Transfer first checks that the target has caught up, so that proposals are not interrupted for a
+// target that is down or far behind.
+//
+// Transfer avoids raft's LeadershipTransfer, which can leave its in-progress flag set after a failure.
+// The node would then reject all proposals whenever it is the leader (fault 8 in the package
+// documentation).
 func (e *Engine) Transfer(ctx context.Context, id string) error {
 	if err := e.transfer(ctx, raft.ServerID(id)); err != nil {
 		return fmt.Errorf("transfer leadership: %w", err)

@@ -90,7 +90,7 @@ func (t *checkedTransport) serve(s raftState, fail func(error), consents func(*r
 	go t.run() // Close stops it
 }
 
-// SetHeartbeatHandler is part of raft.Transport. It ignores raft's handler, which would handle heartbeats
+// SetHeartbeatHandler implements [raft.Transport]. It ignores raft's handler, which would handle heartbeats
 // beside raft's main loop.
 func (t *checkedTransport) SetHeartbeatHandler(func(raft.RPC)) {}
 
@@ -272,10 +272,10 @@ func verifyEntries(a *raft.AppendEntriesRequest) error {
 	return nil
 }
 
-// Consumer is part of raft.Transport.
+// Consumer implements [raft.Transport].
 func (t *checkedTransport) Consumer() <-chan raft.RPC { return t.rpcs }
 
-// Close is part of raft.WithClose. It must not be called before serve. raft calls it too.
+// Close implements [raft.WithClose]. It must not be called before serve. raft calls it too.
 func (t *checkedTransport) Close() error {
 	t.closing.Do(func() { close(t.stop) })
 	err := closeTransport(t.Transport) // handle may be reading from one of its connections

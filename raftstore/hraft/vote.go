@@ -138,7 +138,7 @@ func (v *voteStore) save(b ballot) error {
 	return nil
 }
 
-// SetUint64 is part of raft.StableStore. It keeps the term of a vote in memory until Set is called with
+// SetUint64 implements [raft.StableStore]. It keeps the term of a vote in memory until Set is called with
 // the candidate. raft does not send the vote before that.
 func (v *voteStore) SetUint64(key []byte, value uint64) error {
 	v.mu.Lock()
@@ -155,7 +155,7 @@ func (v *voteStore) SetUint64(key []byte, value uint64) error {
 	return v.StableStore.SetUint64(key, value)
 }
 
-// Set is part of raft.StableStore.
+// Set implements [raft.StableStore].
 func (v *voteStore) Set(key, value []byte) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -171,7 +171,7 @@ func (v *voteStore) Set(key, value []byte) error {
 	return nil
 }
 
-// GetUint64 is part of raft.StableStore.
+// GetUint64 implements [raft.StableStore].
 func (v *voteStore) GetUint64(key []byte) (uint64, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -184,7 +184,7 @@ func (v *voteStore) GetUint64(key []byte) (uint64, error) {
 	return v.StableStore.GetUint64(key)
 }
 
-// Get is part of raft.StableStore.
+// Get implements [raft.StableStore].
 func (v *voteStore) Get(key []byte) ([]byte, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

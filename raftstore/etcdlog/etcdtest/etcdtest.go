@@ -1,5 +1,6 @@
-// Package etcdtest runs a real etcd server with one member inside a test. Its files are in a temporary
-// directory of the test. Clients reach the server over links that the test can cut.
+// Package etcdtest runs a real single-member etcd cluster inside a test, storing its data in a
+// temporary directory. Each client connects through a [Link], which the test can cut to simulate a
+// network partition.
 package etcdtest
 
 import (
@@ -20,17 +21,18 @@ import (
 	"google.golang.org/grpc"
 )
 
-// A Server is an etcd cluster of one member.
+// A Server is a single-member etcd cluster.
 type Server struct {
 	t      testing.TB
 	etcd   *embed.Etcd
 	socket string
 }
 
-// Start starts a server and waits until it leads. The server stops at the end of the test.
+// Start starts a server and waits for it to become the leader. The server is stopped when the test
+// finishes.
 //
-// Its elections take a tenth of the usual time, because etcd grants no leases that are shorter than an
-// election. It does not sync its files, because they need not survive the test.
+// The server uses one tenth of the default election timeout, which allows it to grant short leases. It
+// also disables fsync, because its data does not need to outlive the test.
 func Start(t testing.TB) *Server {
 	t.Helper()
 	dir := t.TempDir()
@@ -58,10 +60,10 @@ func Start(t testing.TB) *Server {
 	return &Server{t: t, etcd: e, socket: socket}
 }
 
-// Endpoint returns the address of the server for other clients, as --etcd-endpoints expects it.
+// Endpoint returns the server's address in the format accepted by --etcd-endpoints.
 func (s *Server) Endpoint() string { return "unix:" + s.socket }
 
-// Client returns a client that uses a link. It is closed at the end of the test.
+// Client returns an etcd client that connects through l. The client is closed when the test finishes.
 func (s *Server) Client(l *Link) *clientv3.Client {
 	s.t.Helper()
 	c, err := clientv3.New(clientv3.Config{
@@ -76,22 +78,23 @@ func (s *Server) Client(l *Link) *clientv3.Client {
 	return c
 }
 
-// A Link is the network between one client and etcd. While it is cut, no data arrive on either side,
-// but connections stay open; the data arrive when the link is mended. Create it with NewLink.
+// A Link simulates the network between one client and etcd. While the link is cut, connections stay
+// open, but traffic in both directions is delayed until [Link.Mend] is called. Use [NewLink] to create
+// a Link.
 type Link struct {
 	mu        sync.Mutex
 	connected chan struct{} // closed while the link is not cut
 	conns     map[*conn]struct{}
 }
 
-// NewLink returns a link that is not cut.
+// NewLink returns a connected link.
 func NewLink() *Link {
 	l := &Link{connected: make(chan struct{}), conns: make(map[*conn]struct{})}
 	close(l.connected)
 	return l
 }
 
-// Cut cuts the link until Mend is called.
+// Cut blocks all traffic on the link until [Link.Mend] is called.
 func (l *Link) Cut() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -102,7 +105,7 @@ func (l *Link) Cut() {
 	}
 }
 
-// Mend ends a Cut.
+// Mend restores the link after a call to [Link.Cut].
 func (l *Link) Mend() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -113,7 +116,7 @@ func (l *Link) Mend() {
 	}
 }
 
-// Reset closes all connections. Data that have not arrived are lost.
+// Reset closes all connections on the link, discarding any undelivered data.
 func (l *Link) Reset() {
 	l.mu.Lock()
 	conns := slices.Collect(maps.Keys(l.conns))
@@ -123,7 +126,8 @@ func (l *Link) Reset() {
 	}
 }
 
-// Whole returns a channel that is closed while the link is not cut.
+// Whole returns a channel that is closed once the link is connected. Unless the link is currently cut,
+// the channel is already closed.
 func (l *Link) Whole() <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -165,7 +169,7 @@ func (c *conn) wait() error {
 	}
 }
 
-// Read is part of net.Conn. It also delays data that arrived before the cut.
+// Read implements [net.Conn]. It also delays data that arrived before the cut.
 func (c *conn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if held := c.wait(); held != nil {
@@ -174,7 +178,7 @@ func (c *conn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Write is part of net.Conn.
+// Write implements [net.Conn].
 func (c *conn) Write(b []byte) (int, error) {
 	if err := c.wait(); err != nil {
 		return 0, err
@@ -182,7 +186,7 @@ func (c *conn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// Close is part of net.Conn.
+// Close implements [net.Conn].
 func (c *conn) Close() error {
 	c.once.Do(func() {
 		close(c.closed)

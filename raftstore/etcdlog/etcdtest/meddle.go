@@ -10,14 +10,15 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// ErrLost is what a caller gets if a request or its response was lost.
+// ErrLost is returned when a simulated fault drops a request or its response.
 var ErrLost = errors.New("lost on the way")
 
-// A Commit sends a transaction. It may be called several times, and after the caller got a response.
+// A Commit sends an intercepted transaction to etcd. It may be called more than once, even after the
+// original caller has received a response.
 type Commit func(context.Context) (*clientv3.TxnResponse, error)
 
-// Meddle passes every transaction of a client to with, which decides what to send and what the caller
-// gets.
+// Meddle installs an interceptor for all of c's transactions. The interceptor decides whether and when
+// to send each transaction, and what to return to the caller.
 func Meddle(c *clientv3.Client, with func(context.Context, Commit) (*clientv3.TxnResponse, error)) {
 	c.KV = &interceptedKV{c.KV, with}
 }
@@ -57,8 +58,8 @@ func (t *txn) Commit() (*clientv3.TxnResponse, error) {
 // faultRate is how rare each of the three faults of Lossy is: one transaction in so many has it.
 const faultRate = 50
 
-// Lossy adds faults to the transactions of a client: some requests are lost, some responses are lost,
-// and some transactions arrive a second time later. wait waits for these.
+// Lossy injects random faults into c's transactions: dropped requests, dropped responses and delayed
+// duplicates. The returned function waits for all duplicates to complete.
 func Lossy(c *clientv3.Client) (wait func()) {
 	late := new(sync.WaitGroup)
 	Meddle(c, func(ctx context.Context, commit Commit) (*clientv3.TxnResponse, error) {

@@ -28,10 +28,10 @@ type conn struct {
 
 var _ net.Conn = (*conn)(nil)
 
-// Read is part of net.Conn.
+// Read implements [net.Conn].
 func (c *conn) Read(p []byte) (int, error) { return c.in.read(p) }
 
-// Write is part of net.Conn.
+// Write implements [net.Conn].
 func (c *conn) Write(p []byte) (int, error) {
 	written := 0
 	for {
@@ -44,7 +44,7 @@ func (c *conn) Write(p []byte) (int, error) {
 	}
 }
 
-// Close is part of net.Conn. Data that were written before still arrive.
+// Close implements [net.Conn]. Data that were written before still arrive.
 func (c *conn) Close() error {
 	c.network.mu.Lock()
 	delete(c.network.conns, c.dialler)
@@ -59,23 +59,23 @@ func (c *conn) reset() {
 	c.out.closeWriter(syscall.ECONNRESET)
 }
 
-// LocalAddr is part of net.Conn.
+// LocalAddr implements [net.Conn].
 func (c *conn) LocalAddr() net.Addr { return addr(c.local) }
 
-// RemoteAddr is part of net.Conn.
+// RemoteAddr implements [net.Conn].
 func (c *conn) RemoteAddr() net.Addr { return addr(c.remote) }
 
-// SetDeadline is part of net.Conn.
+// SetDeadline implements [net.Conn].
 func (c *conn) SetDeadline(t time.Time) error {
 	c.in.reader.set(c.in, t)
 	c.out.writer.set(c.out, t)
 	return nil
 }
 
-// SetReadDeadline is part of net.Conn.
+// SetReadDeadline implements [net.Conn].
 func (c *conn) SetReadDeadline(t time.Time) error { c.in.reader.set(c.in, t); return nil }
 
-// SetWriteDeadline is part of net.Conn.
+// SetWriteDeadline implements [net.Conn].
 func (c *conn) SetWriteDeadline(t time.Time) error { c.out.writer.set(c.out, t); return nil }
 
 // A pipe is one direction of a connection. During a partition neither end notices what the other end

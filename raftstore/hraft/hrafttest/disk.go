@@ -16,8 +16,8 @@ import (
 
 var errCrashed = errors.New("disk: the node that wrote has crashed")
 
-// A Disk has what survives the death of a node: its log, its stable store and its snapshots. The zero
-// value is empty.
+// A Disk holds the state that survives a node crash: the log, the stable store and the snapshots. The
+// zero value is an empty disk.
 type Disk struct {
 	mu           sync.Mutex
 	current      *Stores // the stores of the present node, the only ones that can write
@@ -32,10 +32,12 @@ type snapshot struct {
 	data []byte
 }
 
-// Stores are the log store, the stable store and the snapshot store on a Disk, for one run of a node.
+// Stores implements raft's log store, stable store and snapshot store on a [Disk]. A node uses a new
+// Stores each time it starts.
 type Stores struct{ disk *Disk }
 
-// Open returns stores for a node. What earlier stores still write is ignored.
+// Open returns new stores for a node. Any further writes through previously opened stores are
+// discarded.
 func (d *Disk) Open() *Stores {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -43,15 +45,14 @@ func (d *Disk) Open() *Stores {
 	return d.current
 }
 
-// Crash makes the disk ignore everything that the present node writes from now on, as if its process
-// had been killed.
+// Crash discards all further writes from the current node, as if its process had been killed.
 func (d *Disk) Crash() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.current = nil
 }
 
-// Copy returns a disk with the present content of this one.
+// Copy returns a new Disk with a copy of d's current contents.
 func (d *Disk) Copy() *Disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -74,10 +75,10 @@ func (s *Stores) readDisk(f func(d *Disk) error) error {
 	return f(s.disk)
 }
 
-// IsMonotonic is part of raft.MonotonicLogStore. Like that of raft-wal, the log has no gaps.
+// IsMonotonic implements [raft.MonotonicLogStore]. As in raft-wal, the log cannot contain gaps.
 func (s *Stores) IsMonotonic() bool { return true }
 
-// FirstIndex is part of raft.LogStore.
+// FirstIndex implements [raft.LogStore].
 func (s *Stores) FirstIndex() (index uint64, err error) {
 	err = s.readDisk(func(d *Disk) error {
 		if len(d.logs) > 0 {
@@ -88,7 +89,7 @@ func (s *Stores) FirstIndex() (index uint64, err error) {
 	return index, err
 }
 
-// LastIndex is part of raft.LogStore.
+// LastIndex implements [raft.LogStore].
 func (s *Stores) LastIndex() (index uint64, err error) {
 	err = s.readDisk(func(d *Disk) error {
 		if n := len(d.logs); n > 0 {
@@ -99,7 +100,7 @@ func (s *Stores) LastIndex() (index uint64, err error) {
 	return index, err
 }
 
-// GetLog is part of raft.LogStore.
+// GetLog implements [raft.LogStore].
 func (s *Stores) GetLog(index uint64, l *raft.Log) error {
 	return s.readDisk(func(d *Disk) error {
 		if len(d.logs) == 0 || index < d.logs[0].Index || index-d.logs[0].Index >= uint64(len(d.logs)) {
@@ -117,10 +118,10 @@ func clone(l *raft.Log) raft.Log {
 	return c
 }
 
-// StoreLog is part of raft.LogStore.
+// StoreLog implements [raft.LogStore].
 func (s *Stores) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs is part of raft.LogStore. The entries survive a crash once it has returned.
+// StoreLogs implements [raft.LogStore]. The entries are durable once it returns.
 func (s *Stores) StoreLogs(logs []*raft.Log) error {
 	return s.writeDisk(func(d *Disk) error {
 		for _, l := range logs {
@@ -134,7 +135,7 @@ func (s *Stores) StoreLogs(logs []*raft.Log) error {
 	})
 }
 
-// DeleteRange is part of raft.LogStore. The range must be at the beginning or the end of the log.
+// DeleteRange implements [raft.LogStore]. The range must be at the beginning or the end of the log.
 func (s *Stores) DeleteRange(first, last uint64) error {
 	return s.writeDisk(func(d *Disk) error {
 		from, _ := slices.BinarySearchFunc(d.logs, first, byIndex)
@@ -157,8 +158,9 @@ func byIndex(l *raft.Log, index uint64) int {
 	return 0
 }
 
-// Set is part of raft.StableStore. After a crash it returns no error, because raft panics if it cannot
-// write its term, and the node can no longer reach other nodes anyway.
+// Set implements [raft.StableStore]. After [Disk.Crash], it discards the write but returns nil,
+// because raft panics if it cannot persist its term. This is safe because a crashed node can no longer
+// reach its peers.
 func (s *Stores) Set(key, value []byte) error {
 	err := s.writeDisk(func(d *Disk) error {
 		if d.stable == nil {
@@ -173,7 +175,7 @@ func (s *Stores) Set(key, value []byte) error {
 	return err
 }
 
-// Get is part of raft.StableStore.
+// Get implements [raft.StableStore].
 func (s *Stores) Get(key []byte) (value []byte, err error) {
 	err = s.readDisk(func(d *Disk) error {
 		value = bytes.Clone(d.stable[string(key)])
@@ -182,12 +184,12 @@ func (s *Stores) Get(key []byte) (value []byte, err error) {
 	return value, err
 }
 
-// SetUint64 is part of raft.StableStore.
+// SetUint64 implements [raft.StableStore].
 func (s *Stores) SetUint64(key []byte, value uint64) error {
 	return s.Set(key, strconv.AppendUint(nil, value, 10))
 }
 
-// GetUint64 is part of raft.StableStore.
+// GetUint64 implements [raft.StableStore].
 func (s *Stores) GetUint64(key []byte) (uint64, error) {
 	value, err := s.Get(key)
 	if err != nil || len(value) == 0 {
@@ -196,7 +198,7 @@ func (s *Stores) GetUint64(key []byte) (uint64, error) {
 	return strconv.ParseUint(string(value), 10, 64)
 }
 
-// List is part of raft.SnapshotStore. The newest snapshot comes first.
+// List implements [raft.SnapshotStore]. The newest snapshot comes first.
 func (s *Stores) List() (metas []*raft.SnapshotMeta, err error) {
 	err = s.readDisk(func(d *Disk) error {
 		for i := len(d.snapshots) - 1; i >= 0; i-- {
@@ -208,7 +210,7 @@ func (s *Stores) List() (metas []*raft.SnapshotMeta, err error) {
 	return metas, err
 }
 
-// Open is part of raft.SnapshotStore.
+// Open implements [raft.SnapshotStore].
 func (s *Stores) Open(id string) (meta *raft.SnapshotMeta, data io.ReadCloser, err error) {
 	err = s.readDisk(func(d *Disk) error {
 		for _, snap := range d.snapshots {
@@ -223,7 +225,7 @@ func (s *Stores) Open(id string) (meta *raft.SnapshotMeta, data io.ReadCloser, e
 	return meta, data, err
 }
 
-// Create is part of raft.SnapshotStore.
+// Create implements [raft.SnapshotStore].
 func (s *Stores) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration,
 	configurationIndex uint64, _ raft.Transport,
 ) (raft.SnapshotSink, error) {
@@ -253,19 +255,19 @@ type sink struct {
 	closed bool
 }
 
-// ID is part of raft.SnapshotSink.
+// ID implements [raft.SnapshotSink].
 func (k *sink) ID() string { return k.meta.ID }
 
-// Write is part of raft.SnapshotSink.
+// Write implements [raft.SnapshotSink].
 func (k *sink) Write(p []byte) (int, error) { return k.buf.Write(p) }
 
-// Cancel is part of raft.SnapshotSink.
+// Cancel implements [raft.SnapshotSink].
 func (k *sink) Cancel() error {
 	k.closed = true
 	return nil
 }
 
-// Close is part of raft.SnapshotSink. The disk keeps the two newest snapshots.
+// Close implements [raft.SnapshotSink]. The disk keeps the two newest snapshots.
 func (k *sink) Close() error {
 	if k.closed {
 		return nil

@@ -1,10 +1,9 @@
-// Package hrafttest simulates networks and disks in memory, with the faults that tests of package hraft
-// need. It works in a testing/synctest bubble.
+// Package hrafttest provides in-memory networks and disks with fault injection, for testing package
+// hraft. It works inside a testing/synctest bubble.
 //
-// A [Network] carries connections between hosts. The host is the part of an address before the colon. A
-// partition loses no data: as in TCP, the bytes arrive late. If a host is killed, its connections are
-// reset.
+// A [Network] carries connections between hosts, which use addresses of the form "host:port". As with
+// TCP, a partition delays data rather than dropping it. Killing a host resets its connections.
 //
-// A [Disk] survives the node that uses it. After Crash, or after the next Open, it ignores everything
-// that the earlier node still writes.
+// A [Disk] outlives the node that uses it. After [Disk.Crash] or the next [Disk.Open], it discards any
+// further writes from that node.
 package hrafttest

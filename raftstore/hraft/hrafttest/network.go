@@ -13,10 +13,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A Network connects hosts. Create it with NewNetwork.
+// A Network is an in-memory network of simulated hosts. Use [NewNetwork] to create one.
 type Network struct {
-	// Latency returns how long data take from one host to another. It is called for each write, and data
-	// arrive in their order. The default is no latency. Set it before the first connection.
+	// Latency returns the one-way delay between two hosts. It is called for each write, but data is
+	// always delivered in order. If Latency is nil, there is no delay. Set it before making the first
+	// connection.
 	Latency func(from, to string) time.Duration
 
 	mu        sync.Mutex
@@ -30,7 +31,7 @@ type Network struct {
 	changed   chan struct{}        // closed when sides or cut change
 }
 
-// NewNetwork returns a network in which all hosts reach each other.
+// NewNetwork returns a fully connected network.
 func NewNetwork() *Network {
 	return &Network{
 		sides:     make(map[string]int),
@@ -51,8 +52,8 @@ func host(address string) string {
 	return address
 }
 
-// Partition divides the hosts into sides that cannot reach each other. All hosts on no side form
-// another side. It replaces the previous partition.
+// Partition splits the hosts into groups that cannot reach each other, replacing any previous
+// partition. Hosts that are not listed form one additional group.
 func (n *Network) Partition(sides ...[]string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -65,7 +66,7 @@ func (n *Network) Partition(sides ...[]string) {
 	n.change()
 }
 
-// Isolate cuts one host off from all others, in addition to the present partition.
+// Isolate disconnects a host from all others. Any existing partition remains in effect.
 func (n *Network) Isolate(host string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -77,14 +78,14 @@ func (n *Network) Isolate(host string) {
 	n.change()
 }
 
-// Cut holds back all data from one host to another, but not those in the other direction.
+// Cut blocks traffic from one host to another. The opposite direction is unaffected.
 func (n *Network) Cut(from, to string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.cut[[2]string{from, to}] = true
 }
 
-// Mend ends the effects of Cut and Refuse from one host to another.
+// Mend undoes Cut and Refuse for traffic in the given direction.
 func (n *Network) Mend(from, to string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -93,7 +94,7 @@ func (n *Network) Mend(from, to string) {
 	n.change()
 }
 
-// Heal ends the effects of Partition, Isolate, Cut and Refuse.
+// Heal undoes all calls to Partition, Isolate, Cut and Refuse.
 func (n *Network) Heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -108,13 +109,14 @@ func (n *Network) change() {
 	n.changed = make(chan struct{})
 }
 
-// Kill closes all listeners and connections of a host, as the death of its process does.
+// Kill closes all of a host's listeners and connections, as if its process had been killed.
 func (n *Network) Kill(name string) {
 	n.kill(name, func(p *pipe) { p.closeWriter(syscall.ECONNRESET) })
 }
 
-// PowerOff is Kill without a word to the other hosts. They learn that a connection is gone when they use it, or
-// after 15 s. Cut the host off for as long as it has no power.
+// PowerOff is like [Network.Kill], but does not notify the other hosts. They discover that a
+// connection is dead when they next use it, or after 15 s. The caller should also isolate the host for
+// the duration of the simulated outage.
 func (n *Network) PowerOff(name string) { n.kill(name, (*pipe).vanish) }
 
 // connsOf returns the connections of a host, oldest first.
@@ -161,8 +163,8 @@ func (n *Network) kill(name string, closeWriter func(*pipe)) {
 	}
 }
 
-// KillSlowly is Kill for a process that needs the time d to end. Until then the operating system still accepts
-// connections for it, and resets them at once.
+// KillSlowly is like [Network.Kill], but simulates a process that takes a duration d to exit. During
+// that time, new connections are accepted and then immediately reset.
 func (n *Network) KillSlowly(name string, d time.Duration) {
 	n.mu.Lock()
 	n.exits[name] = time.Now().Add(d)
@@ -170,15 +172,15 @@ func (n *Network) KillSlowly(name string, d time.Duration) {
 	n.Kill(name)
 }
 
-// Reset resets all connections of a host, whose process goes on.
+// Reset resets all of a host's connections but leaves its listeners open.
 func (n *Network) Reset(name string) {
 	for _, c := range n.connsOf(name) {
 		c.reset()
 	}
 }
 
-// Refuse resets the connections between two hosts, and refuses new ones in both directions, as a firewall
-// does that rejects them.
+// Refuse simulates a firewall between two hosts. It resets their existing connections and refuses new
+// ones in both directions.
 func (n *Network) Refuse(a, b string) {
 	n.mu.Lock()
 	n.refused[[2]string{a, b}], n.refused[[2]string{b, a}] = true, true
@@ -190,7 +192,7 @@ func (n *Network) Refuse(a, b string) {
 	}
 }
 
-// Listen listens at an address of the form "host:port".
+// Listen listens on an address of the form "host:port".
 func (n *Network) Listen(address string) (net.Listener, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -287,7 +289,8 @@ func (n *Network) link(from, to string) (up bool, changed <-chan struct{}) {
 	return n.reaches(from, to), n.changed
 }
 
-// Stream returns a stream layer for raft's transport, which listens at an address and dials from it.
+// Stream returns a Raft stream layer that uses address both for listening and as the source of
+// outgoing connections.
 func (n *Network) Stream(address string) (raft.StreamLayer, error) {
 	l, err := n.Listen(address)
 	if err != nil {
@@ -301,7 +304,7 @@ type stream struct {
 	network *Network
 }
 
-// Dial is part of raft.StreamLayer.
+// Dial implements [raft.StreamLayer].
 func (s stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -316,7 +319,7 @@ type listener struct {
 	closed   chan struct{}
 }
 
-// Accept is part of net.Listener.
+// Accept implements [net.Listener].
 func (l *listener) Accept() (net.Conn, error) {
 	select {
 	case <-l.closed:
@@ -331,7 +334,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	}
 }
 
-// Close is part of net.Listener. Connections that were not accepted are reset.
+// Close implements [net.Listener]. Connections that were not accepted are reset.
 func (l *listener) Close() error {
 	l.once.Do(func() {
 		close(l.closed)
@@ -352,13 +355,13 @@ func (l *listener) Close() error {
 	return nil
 }
 
-// Addr is part of net.Listener.
+// Addr implements [net.Listener].
 func (l *listener) Addr() net.Addr { return addr(l.address) }
 
 type addr string
 
-// Network is part of net.Addr.
+// Network implements [net.Addr].
 func (addr) Network() string { return "mem" }
 
-// String is part of net.Addr.
+// String implements [net.Addr].
 func (a addr) String() string { return string(a) }

@@ -1,23 +1,24 @@
-// Package latest holds a value of which only the newest version matters, for one or more writers and
-// any number of readers.
+// Package latest provides a watchable value for readers that need only its most recent version. It
+// supports any number of concurrent readers and writers.
 //
 // Invariants:
 //
-//  1. A writer never waits for a reader.
-//  2. Get returns a value together with its channel, which is closed when the value is replaced. A
-//     reader that waits for the channel and calls Get again may skip values, but never misses the newest.
+//  1. A writer never waits for a reader to consume a value.
+//  2. Get returns the value and a channel that is closed when the value changes. A reader that waits
+//     on the channel and then calls Get again may skip intermediate values, but never misses the
+//     latest one.
 package latest
 
 import "sync"
 
-// A Value is the newest of a sequence of values. Create it with New.
+// A Value holds a value that readers can watch for changes. Use [New] to create one.
 type Value[T comparable] struct {
 	mu      sync.Mutex
 	value   T
 	changed chan struct{} // closed when value is replaced
 }
 
-// New returns a Value that starts with v.
+// New returns a Value initialized to v.
 func New[T comparable](v T) *Value[T] {
 	return &Value[T]{value: v, changed: make(chan struct{})}
 }
@@ -29,11 +30,11 @@ func (l *Value[T]) Get() (T, <-chan struct{}) {
 	return l.value, l.changed
 }
 
-// Set replaces the value. It wakes nobody if v equals the present value.
+// Set replaces the value. Readers are not notified if v equals the current value.
 func (l *Value[T]) Set(v T) { l.Update(func(T) T { return v }) }
 
-// Update replaces the value by the result of change, so that several writers do not overwrite each
-// other. change must not call methods of l.
+// Update atomically replaces the value with the result of calling change on it. The change function
+// must not call any of l's methods.
 func (l *Value[T]) Update(change func(T) T) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
