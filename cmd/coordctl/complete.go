@@ -63,7 +63,7 @@ func registerCompletions(a *app.App, root *cobra.Command) {
 		}
 	}
 	registerFlagCompletions(a, root)
-	completion.ImproveScripts(root, "commands, flags, files, and the\nnames of locks, channels and so on that the cluster has now")
+	completion.ImproveScripts(root, "commands, flags, files, and the\nnames of the cluster's locks, channels and other objects")
 }
 
 // completeArgument returns the function that completes the arguments of a command.

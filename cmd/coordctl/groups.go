@@ -14,9 +14,9 @@ func groupCommands(root *cobra.Command) {
 		title    string
 		commands []string
 	}{
-		{"Run a command when it is its turn:", []string{"lock", "sem", "limit", "elect", "shards", "once", "cron"}},
+		{"Run commands under coordination:", []string{"lock", "sem", "limit", "elect", "shards", "once", "cron"}},
 		{"Share work and data:", []string{"send", "recv", "close", "retry-policy", "redrive", "waitgroup", "map"}},
-		{"See who holds what, and who waits:", []string{"get", "describe", "explain", "top"}},
+		{"Inspect holders and waiters:", []string{"get", "describe", "explain", "top"}},
 		{"Operate a cluster:", []string{"status", "usage", "debug", "member", "session", "unlock", "delete", "purge", "snapshot", "upgrade", "cert", "token", "can-i", "bench"}},
 	} {
 		root.AddGroup(&cobra.Group{ID: g.title, Title: g.title})

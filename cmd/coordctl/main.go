@@ -32,24 +32,24 @@ func main() {
 func rootCommand(a *app.App) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "coordctl",
-		Short: "Run commands under locks that many machines share",
-		Long: `coordctl runs a command while it holds a lock, permits of a semaphore, or the leadership
-of an election in a coordd cluster. It also uses the rate limiters, channels, wait groups
-and maps of the cluster, and shows who holds what and who waits.
+		Short: "Run commands under distributed locks and manage a coordd cluster",
+		Long: `coordctl runs a command while holding a lock, semaphore permits or an election's
+leadership in a coordd cluster. It also provides access to the cluster's rate limiters,
+channels, wait groups and maps, and shows who is holding or waiting for each object.
 
-Exit codes of lock, sem, limit, elect, shards, once, recv --ack and waitgroup run are
-those of the command that they run, and these:
+The lock, sem, limit, elect, shards, once, recv --ack and waitgroup run subcommands exit
+with the code of the command they run, or with one of the following:
 
    75  not acquired            125  coordctl failed
    79  the lock was lost       126  the command cannot be run
-  124  --max-run is over       127  the command was not found
+  124  --max-run exceeded      127  the command was not found
 
-Exit codes of all other commands:
+Exit codes for all other subcommands:
 
-  0  success                   4  held by someone else
-  1  failure                   5  refused by the cluster
-  2  wrong command line        6  no node answers
-  3  not found               124  timeout`,
+  0  success                   4  held by another client
+  1  failure                   5  rejected by the cluster
+  2  invalid usage             6  cluster unavailable
+  3  not found               124  timed out`,
 		Example: `  coordctl lock deploy -- echo "deploying"
   coordctl lock -w 1s deploy -- echo "deploying"
   coordctl sem --limit 4 build -- echo "building"

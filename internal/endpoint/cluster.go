@@ -37,7 +37,7 @@ func ParseCluster(text string) (Cluster, error) {
 	id, engine, _ := strings.Cut(text, "/")
 	invalid := func(r rune) bool { return r <= ' ' || r > '~' }
 	if text != "" && id == "" || len(text) > maxClusterText || strings.ContainsFunc(text, invalid) {
-		return Cluster{}, errors.New("it is not the id of a cluster; coordctl status -o json shows the ids")
+		return Cluster{}, errors.New("not a valid cluster ID; find the ID with coordctl status -o json")
 	}
 	return Cluster{ID: id, Engine: engine}, nil
 }
@@ -85,7 +85,7 @@ type NodeStatus struct {
 func CheckSameCluster(nodes []NodeStatus, getStatus func(endpoint string) (*coordv1.StatusResponse, error)) error {
 	if groups := groupByCluster(nodes); len(groups) > 1 {
 		return operror.New("", fmt.Sprintf("the endpoints belong to %d clusters: %s", len(groups), listClusters(groups)),
-			"name the endpoints of one cluster only, or its id in COORD_CLUSTER; nodes form one cluster if they are started with --join")
+			"list only one cluster's endpoints, or set COORD_CLUSTER to its ID; to form a single cluster, start the nodes with --join")
 	}
 	for _, suspects := range findCopies(nodes) {
 		var again []NodeStatus
@@ -112,7 +112,7 @@ func MismatchError(want Cluster, nodes []NodeStatus) error {
 			return operror.New("", text, fmt.Sprintf("cluster %s was restored from it: if the old cluster is gone for good, set COORD_CLUSTER=%[1]s", ClusterOf(n.Status)))
 		}
 	}
-	return operror.New("", text, "correct the endpoints, or the id in COORD_CLUSTER")
+	return operror.New("", text, "check the endpoints and the ID in COORD_CLUSTER")
 }
 
 // Successor returns the cluster that was restored from a backup of old, or the zero Cluster if
@@ -131,8 +131,8 @@ func Successor(old Cluster, nodes []NodeStatus) (Cluster, error) {
 	case 1:
 		return groups[0].cluster, nil
 	}
-	return Cluster{}, fmt.Errorf("cluster %s does not answer, and several clusters may have been restored from it: %s; "+
-		"name the right one in COORD_CLUSTER and start again", old, listClusters(groups))
+	return Cluster{}, fmt.Errorf("cluster %s is not responding, and several clusters may have been restored from it: %s; "+
+		"set COORD_CLUSTER to the correct one and restart", old, listClusters(groups))
 }
 
 // A clusterNodes has the nodes of one cluster.

@@ -47,19 +47,19 @@ func certCommand(a *app.App) *cobra.Command {
 	c := &certIssuer{App: a, lifetime: app.Duration(certLifetime)}
 	group := &cobra.Command{
 		Use:   "cert",
-		Short: "Make certificates for development",
-		Long: `Make certificates for development and for small clusters. A directory has the CA with
-its key, and all certificates that it signs. No file is overwritten: to replace a
-certificate, move the old one away first. Programs that use it read the new one by
-themselves.`,
+		Short: "Generate TLS certificates for development",
+		Long: `Generate TLS certificates for development and small clusters. The CA, its key and the
+certificates it signs are stored in one directory. Existing files are never overwritten,
+so to rotate a certificate, move the old files aside first. Running programs reload the
+certificate automatically.`,
 		Example: `  coordctl cert init --hosts n1.example,10.0.0.1
   coordctl cert client --lifetime 30d alice
   coordctl cert node n4.example 10.0.0.4`,
 		Args: app.UnknownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	group.PersistentFlags().StringVar(&c.dir, "dir", defaultCertDir, "`directory` of the CA and its certificates")
-	group.PersistentFlags().Var(&c.lifetime, "lifetime", "lifetime of the certificates of nodes and clients, such as 90d or 12h; the CA is valid for ten years")
+	group.PersistentFlags().StringVar(&c.dir, "dir", defaultCertDir, "`directory` for the CA and its certificates")
+	group.PersistentFlags().Var(&c.lifetime, "lifetime", "lifetime of node and client certificates, such as 90d or 12h; the CA is valid for ten years")
 	group.AddCommand(c.initCommand(), c.nodeCommand(), c.clientCommand())
 	for _, cmd := range append(group.Commands(), group) {
 		cmd.Annotations = map[string]string{app.NeedsNoCluster: ""}
@@ -71,13 +71,13 @@ func (c *certIssuer) initCommand() *cobra.Command {
 	var hosts []string
 	cmd := &cobra.Command{
 		Use:   "init [--hosts HOST,...]",
-		Short: "Make a CA, and certificates for the nodes and a client",
-		Long: `Make a CA (ca.pem), a certificate for the nodes (node.pem) and one for the client
-"` + firstClient + `" (client-` + firstClient + `.pem), each with its key, and print how to use them.
+		Short: "Create a CA, a node certificate and a client certificate",
+		Long: `Create a CA (ca.pem), a node certificate (node.pem) and a certificate for the client
+"` + firstClient + `" (client-` + firstClient + `.pem), each with its key, and print setup instructions.
 
-The certificate of the nodes is valid for the loopback addresses of this machine and for
---hosts. All nodes can share it, or each can have its own (coordctl cert node). The host
-*.example stands for all names with one more part, such as n1.example.`,
+The node certificate is valid for the loopback addresses and any hosts given with --hosts.
+Wildcards match a single label: *.example matches n1.example. All nodes can share this
+certificate, or you can issue one per node with "coordctl cert node".`,
 		Example: `  coordctl cert init
   coordctl cert init --dir certs --hosts n1.example,n2.example,n3.example`,
 		Args: app.ArgRange(0, 0),
@@ -93,21 +93,21 @@ The certificate of the nodes is valid for the loopback addresses of this machine
 			return c.init(hosts)
 		},
 	}
-	cmd.Flags().Var((*input.ListFlag)(&hosts), "hosts", "names and addresses of the nodes, in addition to loopback")
+	cmd.Flags().Var((*input.ListFlag)(&hosts), "hosts", "host names and IP addresses of the nodes, in addition to loopback")
 	return cmd
 }
 
 func (c *certIssuer) nodeCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "node HOST...",
-		Short: "Make a certificate for a node",
-		Long: `Make a certificate for a node. HOST are the names and addresses at which clients and
-other nodes reach it, as in --advertise-client and --advertise-peer. All but the first
-may be wildcards such as *.example.`,
+		Short: "Issue a node certificate",
+		Long: `Issue a node certificate. Each HOST is a name or address that clients or peers use to
+reach the node, as set by --advertise-client and --advertise-peer. Any HOST except the
+first may be a wildcard such as *.example.`,
 		Example: `  coordctl cert node n4.example 10.0.0.4`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return app.UsageError(cmd, "HOST is missing: the name or address of the node")
+				return app.UsageError(cmd, "HOST is missing: specify the node's name or address")
 			}
 			// The first host is also the name of the file.
 			if err := c.validate(cmd, append(args[:1:1], withoutWildcards(args[1:])...)); err != nil {
@@ -122,7 +122,7 @@ func (c *certIssuer) clientCommand() *cobra.Command {
 	var uri string
 	cmd := &cobra.Command{
 		Use:   "client NAME",
-		Short: "Make a certificate for a client",
+		Short: "Issue a client certificate",
 		Example: `  coordctl cert client alice
   coordctl cert client billing --uri spiffe://example.org/billing`,
 		Args: app.ArgRange(1, 1),
@@ -133,7 +133,7 @@ func (c *certIssuer) clientCommand() *cobra.Command {
 			return c.issue("client-"+args[0], certs.Subject{Name: args[0], URI: uri})
 		},
 	}
-	cmd.Flags().StringVar(&uri, "uri", "", "`URI` that names the principal instead of NAME, such as spiffe://example.org/billing")
+	cmd.Flags().StringVar(&uri, "uri", "", "`URI` that identifies the principal instead of NAME, such as spiffe://example.org/billing")
 	return cmd
 }
 
@@ -141,14 +141,14 @@ func (c *certIssuer) clientCommand() *cobra.Command {
 func (c *certIssuer) validate(cmd *cobra.Command, names []string) error {
 	c.action, c.now = strings.TrimPrefix(cmd.CommandPath(), "coordctl "), time.Now()
 	if life := time.Duration(c.lifetime); life == 0 || life > caLifetime {
-		return app.UsageError(cmd, "--lifetime "+c.lifetime.String()+" is out of range: more than 0, and at most the ten years of the CA")
+		return app.UsageError(cmd, "--lifetime "+c.lifetime.String()+" is out of range: must be positive and at most ten years, the CA's lifetime")
 	}
 	for _, name := range names {
 		if !isFileName(name) {
 			return app.UsageError(cmd, humanize.Quote(name)+" is invalid: use letters, digits and . _ - @")
 		}
 		if _, port, err := net.SplitHostPort(name); err == nil && net.ParseIP(name) == nil {
-			return app.UsageError(cmd, humanize.Quote(name)+" is invalid: leave out the port "+port)
+			return app.UsageError(cmd, humanize.Quote(name)+" is invalid: omit the port "+port)
 		}
 	}
 	return nil
@@ -173,7 +173,7 @@ func (c *certIssuer) init(hosts []string) error {
 	for _, name := range []string{"ca", "node", client} {
 		for _, path := range []string{c.path(name), c.keyPath(name)} {
 			if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
-				return c.failure(fmt.Errorf("%s exists already", path), "choose another --dir, or move it away")
+				return c.failure(fmt.Errorf("%s already exists", path), "choose another --dir, or move the file aside")
 			}
 		}
 	}
@@ -198,7 +198,7 @@ func (c *certIssuer) issue(name string, s certs.Subject) error {
 	ca, err := certs.ReadAuthority(c.path("ca"), c.keyPath("ca"))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return c.failure(fmt.Errorf("there is no CA in %s", c.dir), "make one: coordctl cert init --dir "+shell.Quote(c.dir))
+		return c.failure(fmt.Errorf("there is no CA in %s", c.dir), "create one: coordctl cert init --dir "+shell.Quote(c.dir))
 	case err != nil:
 		return c.failure(err, "")
 	}
@@ -222,7 +222,7 @@ func (c *certIssuer) sign(ca *certs.Authority, name string, s certs.Subject) err
 	}
 	hint := ""
 	if errors.Is(err, fs.ErrExist) {
-		hint = "move it away first: no file is overwritten"
+		hint = "move it aside first: existing files are never overwritten"
 	}
 	if err != nil {
 		return c.failure(err, hint)
@@ -253,9 +253,9 @@ func (c *certIssuer) printInstructions(hosts []string, client string) error {
 	}
 	nodeFiles, clientFiles := quoted(files.Node), quoted(files.Client)
 	return c.PrintText(fmt.Sprintf(`Made in %s: a CA, a certificate for nodes at %s, and one for the client %q.
-Keep ca-key.pem secret: with it, anyone can make certificates for nodes and clients.
+Keep ca-key.pem secret: anyone who has it can issue node and client certificates.
 
-On each node, add these flags to its addresses:
+Start each node with these flags, in addition to its address flags:
 
   coordd --cert-file %s --key-file %s --trusted-ca-file %s --client-cert-auth \
     --peer-cert-file %s --peer-key-file %s --peer-trusted-ca-file %s

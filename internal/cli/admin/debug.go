@@ -25,34 +25,33 @@ func debugCommand(a *app.App) *cobra.Command {
 	var names bool
 	cmd := &cobra.Command{
 		Use:   "debug [--names] [FILE]",
-		Short: "Collect what a maintainer needs to understand a fault",
-		Long: `Collect what a maintainer of coordd needs to understand a fault, from all nodes, into
-one archive. FILE is its name, such as fault.tar.gz. The default is coordd-debug-, the
-cluster and the time, in the present directory. A file that exists is not replaced.
+		Short: "Collect diagnostics for a bug report",
+		Long: `Collect diagnostics from all nodes into an archive that you can attach to a bug report.
+FILE defaults to coordd-debug-CLUSTER-TIME.tar.gz in the current directory. An existing
+file is never overwritten.
 
-For each node, the archive has: status and version; the settings in force, with the
-paths of files; readiness checks; metrics; the last lines of the log; what each goroutine
-does, and a memory profile; figures of the log engine; subjects and expiry of
-certificates; processors, memory, free disk space, kernel and limits; the number of
-objects by kind, and the longest waits. For nodes that do not answer, it has the errors.
+The archive contains each node's status, version, effective settings (including file
+paths), readiness checks, metrics, recent logs, goroutine stacks and heap profile. It also
+includes log engine statistics, certificate subjects and expiry dates, host information,
+object counts and the longest waits. If a node does not respond, the error is recorded.
 
-It has no passwords, tokens or keys, and nothing that you store in maps and channels.
-Hashes replace the names of objects and clients, also in the log as far as coordctl
-recognizes them; --names includes the names. Names and addresses of nodes are always in
-it. Look through the archive before you send it; README.txt in it explains each file.
+The archive contains no passwords, tokens, keys, or data stored in maps and channels.
+Unless you pass --names, object and client names are hashed, although some may remain in
+the logs. Node names and addresses are always included. Review the archive before sharing
+it; its README.txt describes each file.
 
-It works without a leader, and while nodes are down. You need the right to administer
-the cluster. --timeout limits the whole command; its default here is 30s.
+This command requires admin permission on the cluster. It works even if nodes are down or
+there is no leader. --timeout applies to the whole command and defaults to 30s.
 
 Exit codes:
 
-  0  written, although nodes may be missing
-  1  not written
-  2  wrong command line
-  5  refused by the cluster
-  6  no node answers`,
+  0  archive written (some nodes may be missing)
+  1  archive not written
+  2  invalid usage
+  5  rejected by the cluster
+  6  cluster unavailable`,
 		Example: `  coordctl debug
-  coordctl debug --timeout 2m fault.tar.gz`,
+  coordctl debug --timeout 2m report.tar.gz`,
 		DisableFlagsInUseLine: true,
 		Args:                  app.ArgRange(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -70,7 +69,7 @@ Exit codes:
 			return a.Interruptible(cmd.Context(), c.run)
 		},
 	}
-	cmd.Flags().BoolVar(&names, "names", false, "include the names of objects and clients")
+	cmd.Flags().BoolVar(&names, "names", false, "include object and client names instead of hashes")
 	return cmd
 }
 
@@ -151,7 +150,7 @@ func shortCluster(nodes []nodeJSON) string {
 func debugFailure(path string, err error) *app.Failure {
 	f := &app.Failure{Action: "debug " + humanize.Quote(path), Reason: humanize.Sanitize(err.Error()), Code: app.ExitFailed}
 	if errors.Is(err, fs.ErrExist) {
-		f.Reason, f.Hint = "the file exists already", "choose another name"
+		f.Reason, f.Hint = "the file already exists", "choose another name"
 	}
 	return f
 }
@@ -221,6 +220,6 @@ func (c *debugCollector) report(result debugJSON) error {
 			complete--
 		}
 	}
-	return c.PrintText(fmt.Sprintf("%s: %s, complete for %d of %s\nLook through it before you send it to anybody: tar -xzf %s\n",
+	return c.PrintText(fmt.Sprintf("%s: %s, complete for %d of %s\nReview the archive before sharing it: tar -xzf %s\n",
 		humanize.QuoteFull(c.path), humanize.Size(result.Bytes), complete, humanize.Plural(len(result.Nodes), "node"), humanize.QuoteFull(c.path)))
 }

@@ -119,46 +119,46 @@ func (d *debugArchive) addOwnFiles(a *app.App, status *statusJSON, nodes []debug
 	}
 	var text bytes.Buffer
 	_ = app.WriteTable(&text, func(t *app.Table) { writeStatus(t, status) }) // a buffer accepts everything
-	hashes := "Hashes such as name-0123456789ab replace the names of objects and clients. The same name has the\n" +
-		"same hash in all files of this archive, and another one in every other archive. In log.txt, names are\n" +
-		"replaced where they stand in quotation marks or were in use; others may remain."
+	hashes := "Object and client names are replaced with hashes such as name-0123456789ab. Hashes are consistent\n" +
+		"within this archive but differ between archives. In log.txt, a name is replaced only if it is quoted\n" +
+		"or was in use when the archive was created, so some names may remain."
 	if names {
-		hashes = "The names of objects and clients are included, because coordctl debug ran with --names."
+		hashes = "Object and client names are included because coordctl debug was run with --names."
 	}
 	return errors.Join(d.add("coordctl.json", append(view, '\n')), d.add("status.json", append(machine, '\n')),
 		d.add("status.txt", text.Bytes()), d.add("README.txt", fmt.Appendf(nil, debugReadme, hashes)))
 }
 
-const debugReadme = `This archive describes a coordd cluster, to help its maintainers to understand a fault.
-"coordctl debug" made it. Look through it before you send it to anybody.
+const debugReadme = `This archive contains diagnostics from a coordd cluster, for use in a bug report.
+It was created by "coordctl debug". Review it before sharing it.
 
-WHAT IS NOT IN IT
+WHAT IS EXCLUDED
 
-Passwords, tokens, private keys, the content of the files that the settings name, and everything
-that is stored in maps, channels and elections.
+Passwords, tokens, private keys, the contents of files referenced by the settings, and all data
+stored in maps, channels and elections.
 
 %s
 
-Names and addresses of nodes, paths of files, and host names in certificates are in it.
+Node names and addresses, file paths, and host names in certificates are not redacted.
 
-WHAT IS IN IT
+WHAT IS INCLUDED
 
 status.txt         the output of "coordctl status"; status.json has more details
-coordctl.json      errors of nodes that did not answer, round-trip times, differences between clocks
+coordctl.json      connection errors, round-trip times and clock skew
 
-For each node that answered, in a folder with its name:
+Each node that responded has its own directory, which contains:
 
 clock.txt          the time on the node's clock
 objects.json       the number of objects of each kind, and the calls that have waited longest
-version.json       the version of coordd, of Go and of the libraries
-settings.json      the settings in force, and variables of the environment for Go and OpenTelemetry
-readiness.txt      the checks of /readyz
+version.json       coordd, Go and library versions
+settings.json      effective settings, and Go and OpenTelemetry environment variables
+readiness.txt      results of the /readyz checks
 engine.json        the state of the replicated log
 certificates.json  subject, hosts and expiry of each certificate
-machine.json       processors, memory, free disk space, kernel and limits
-metrics.txt        the metrics, in the format of Prometheus
-log.txt            the last lines of the log, at most 1 MiB
-goroutines.txt     what each goroutine of the process does
-heap.pprof         which functions have allocated how much memory; open it with "go tool pprof"
-status.json        the answer of the node to "coordctl status"
+machine.json       CPUs, memory, free disk space, kernel and limits
+metrics.txt        metrics in Prometheus format
+log.txt            the most recent log output, up to 1 MiB
+goroutines.txt     stack traces of all goroutines
+heap.pprof         a heap profile; open it with "go tool pprof"
+status.json        the node's response to "coordctl status"
 `

@@ -41,7 +41,7 @@ func (c *debugCollector) collectNode(ctx context.Context, v *nodeJSON) (result d
 	result.err = err
 	switch {
 	case status.Code(err) == codes.Unimplemented:
-		result.Error = "this node runs " + humanize.Quote(v.Version) + ", which cannot collect; copy its log"
+		result.Error = "this node runs " + humanize.Quote(v.Version) + ", which cannot collect diagnostics; copy its log manually"
 	case err != nil:
 		result.Error = app.CallError("debug", target, err).Reason
 	}
@@ -90,7 +90,7 @@ func (c *debugCollector) receiveFiles(ctx context.Context, service coordv1.Clust
 		if err == nil && part.GetFile() == file {
 			data.Write(part.GetData())
 			if data.Len() > maxDebugFile {
-				return fmt.Errorf("the node sends more than %s in %s", humanize.Size(maxDebugFile), humanize.Quote(file))
+				return fmt.Errorf("the node sent more than %s in %s", humanize.Size(maxDebugFile), humanize.Quote(file))
 			}
 			continue
 		}
@@ -104,7 +104,7 @@ func (c *debugCollector) receiveFiles(ctx context.Context, service coordv1.Clust
 			return cmp.Or(failed, err)
 		}
 		if result.Files == maxDebugFiles {
-			return fmt.Errorf("the node sends more than %d files", maxDebugFiles)
+			return fmt.Errorf("the node sent more than %d files", maxDebugFiles)
 		}
 		file = part.GetFile()
 		data.Write(part.GetData())

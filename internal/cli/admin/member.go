@@ -18,12 +18,12 @@ import (
 func memberCommand(a *app.App) *cobra.Command {
 	group := &cobra.Command{
 		Use:   "member",
-		Short: "List, add, remove and replace nodes, or move the leadership",
-		Long: `List, add, remove and replace nodes, or move the leadership.
+		Short: "List, add, remove or replace nodes, or transfer leadership",
+		Long: `List, add, remove or replace nodes, or transfer leadership.
 
-To add a node, start it with --join and the peer addresses of the cluster, and then call
-member add. It gets a vote when it has caught up. Name a node by its id, its peer address
-or its name, which member ls shows.`,
+To add a node, start it with --join set to the cluster's peer addresses, then run
+"coordctl member add". The node becomes a voter once it catches up. You can refer to a
+member by its ID, peer address or name, as shown by "coordctl member ls".`,
 		Example: `  coordctl member ls
   coordctl member add 10.0.0.4:7601
   coordctl member replace 3f6a09c1d2e4b587 10.0.0.4:7601`,
@@ -37,7 +37,7 @@ or its name, which member ls shows.`,
 func memberListCommand(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:     "ls",
-		Short:   "List the nodes",
+		Short:   "List cluster members",
 		Example: `  coordctl member ls -o json`,
 		Args:    app.ArgRange(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -82,36 +82,36 @@ func memberAddCommand(a *app.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add [-w DUR] PEER-ADDRESS",
 		Short: "Add a new node",
-		Long: `Add the node at a peer address, and wait until it has caught up and has a vote. Start
-the node first:
+		Long: `Add the node at PEER-ADDRESS to the cluster, and wait for it to catch up and become a
+voter. Start the node first:
 
   coordd --join 10.0.0.1:7601,10.0.0.2:7601,10.0.0.3:7601 --listen-peer 10.0.0.4:7601 ...
 
-You can repeat the command: it does not change a node that is a member already.
+The command is idempotent: adding an existing member has no effect.
 
 Exit codes:
 
-    0  the node has a vote
-    5  refused by the cluster
-    6  no node answers
-  124  the node was added, but has no vote after -w`,
+    0  the node is a voter
+    5  rejected by the cluster
+    6  cluster unavailable
+  124  timed out (-w); the node was added but is not a voter yet`,
 		Example: `  coordctl member add 10.0.0.4:7601`,
 		Args:    app.ArgRange(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return addMember(cmd.Context(), a, args[0], time.Duration(wait))
 		},
 	}
-	cmd.Flags().VarP(&wait, "wait", "w", "how long to wait for its vote; 0 does not wait")
+	cmd.Flags().VarP(&wait, "wait", "w", "how long to wait for the node to become a voter; 0 disables waiting")
 	return cmd
 }
 
 func memberRemoveCommand(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "rm NODE",
-		Short: "Remove a node for good",
-		Long: `Remove a node. To come back, it needs an empty data directory and has to be added as a
-new node. A leader hands over first. The cluster refuses if too few of the other nodes
-answer.`,
+		Short: "Permanently remove a node",
+		Long: `Permanently remove a node. If the node is the leader, it transfers leadership first. The
+request is rejected if too few of the other nodes are reachable. To bring a removed node
+back, empty its data directory and add it as a new node.`,
 		Example: `  coordctl member rm n3
   coordctl member rm 3f6a09c1d2e4b587
   coordctl member rm 10.0.0.3:7601`,
@@ -130,24 +130,24 @@ func memberReplaceCommand(a *app.App) *cobra.Command {
 	wait := app.Duration(5 * time.Minute)
 	cmd := &cobra.Command{
 		Use:   "replace [-w DUR] NODE PEER-ADDRESS",
-		Short: "Replace a node by a new one",
-		Long: `Add the new node at PEER-ADDRESS, wait until it has a vote, and remove the old one. If
-the new node has the address of the old one, because the old one lost its data, the old
-one is removed first. If the command is interrupted, repeat it.`,
+		Short: "Replace a node with a new one",
+		Long: `Add the node at PEER-ADDRESS, wait for it to become a voter, then remove NODE. If both
+nodes have the same address, as when a node is rebuilt after losing its data, NODE is
+removed first. If the command is interrupted, run it again.`,
 		Example: `  coordctl member replace n3 10.0.0.4:7601`,
 		Args:    app.ArgRange(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return replaceMember(cmd.Context(), a, args[0], args[1], time.Duration(wait))
 		},
 	}
-	cmd.Flags().VarP(&wait, "wait", "w", "how long to wait for its vote")
+	cmd.Flags().VarP(&wait, "wait", "w", "how long to wait for the new node to become a voter")
 	return cmd
 }
 
 func memberTransferCommand(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "transfer [NODE]",
-		Short: "Move the leadership to another node",
+		Short: "Transfer leadership to another node",
 		Example: `  coordctl member transfer
   coordctl member transfer n2`,
 		Args: app.ArgRange(0, 1),
@@ -207,10 +207,10 @@ func findMemberByName(ctx context.Context, a *app.App, action, name, replacement
 	if len(named) > 1 {
 		named = slices.DeleteFunc(named, func(m *coordv1.Member) bool { return m.GetPeerAddress() == replacement })
 	}
-	fail := &app.Failure{Action: action, Code: app.ExitRefused, Hint: "give the id of the one that you mean; see coordctl member ls"}
+	fail := &app.Failure{Action: action, Code: app.ExitRefused, Hint: "specify the member by ID; see coordctl member ls"}
 	switch {
 	case len(named) == 0 && len(nameless) > 0:
-		fail.Reason = "no member is known by this name, but nobody knows the name of " + memberIDs(nameless)
+		fail.Reason = "no member is known by this name, but coordctl cannot determine the name of " + memberIDs(nameless)
 		return nil, fail
 	case len(named) == 0:
 		return nil, &app.Failure{Action: action, Reason: "there is no such member", Hint: "see coordctl member ls", Code: app.ExitNotFound}
@@ -218,7 +218,7 @@ func findMemberByName(ctx context.Context, a *app.App, action, name, replacement
 		fail.Reason = fmt.Sprintf("%d members have this name: %s", len(named), memberIDs(named))
 		return nil, fail
 	case len(nameless) > 0:
-		fail.Reason = fmt.Sprintf("%s has this name, but may not be the only one: nobody knows the name of %s", named[0].GetId(), memberIDs(nameless))
+		fail.Reason = fmt.Sprintf("%s has this name, but may not be the only one: coordctl cannot determine the name of %s", named[0].GetId(), memberIDs(nameless))
 		return nil, fail
 	}
 	return named[0], nil

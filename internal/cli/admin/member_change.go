@@ -32,7 +32,7 @@ func addMember(ctx context.Context, a *app.App, address string, wait time.Durati
 	}
 	id := added.GetId()
 	if !added.GetVoter() {
-		fmt.Fprintf(a.Stderr, "coordctl: %s: node %s is added, and has to catch up\n", action, id)
+		fmt.Fprintf(a.Stderr, "coordctl: %s: node %s was added and is catching up\n", action, id)
 	}
 	if wait > 0 && !added.GetVoter() {
 		if err := awaitVote(ctx, a, action, id, wait); err != nil {
@@ -55,8 +55,8 @@ func awaitVote(ctx context.Context, a *app.App, action, id string, wait time.Dur
 		case <-time.After(memberPollInterval):
 		case <-limit.C:
 			return &app.Failure{
-				Action: action, Reason: "the node is added, but has not caught up within " + humanize.Duration(wait),
-				Hint: "it gets its vote when it has; its log says what it does", Code: app.ExitTimeout,
+				Action: action, Reason: "the node was added but did not catch up within " + humanize.Duration(wait),
+				Hint: "it becomes a voter once it catches up; see its log", Code: app.ExitTimeout,
 			}
 		case <-ctx.Done():
 			return ctx.Err()

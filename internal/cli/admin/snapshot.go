@@ -39,12 +39,11 @@ const stdio = "-"
 func snapshotInspectCommand(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "inspect FILE",
-		Short: "Verify a backup, and show what it contains",
-		Long: `Verify the backup in FILE, and show which cluster it is from and what it contains. If
-FILE is -, read the standard input.
+		Short: "Verify a backup and summarize its contents",
+		Long: `Verify the backup in FILE, then print the cluster it came from and a summary of its
+contents. If FILE is -, read from standard input.
 
-Exit codes: 0 the backup is complete, 1 it is damaged or cannot be read, 2 wrong command
-line.`,
+Exit codes: 0 valid backup, 1 corrupt or unreadable backup, 2 invalid usage.`,
 		Example: `  coordctl snapshot inspect coordd.backup
   coordctl snapshot inspect -o json coordd.backup`,
 		Args:                  app.ArgRange(1, 1),
@@ -155,23 +154,22 @@ func snapshotSaveCommand(a *app.App) *cobra.Command {
 	var force bool
 	cmd := &cobra.Command{
 		Use:   "save [--force] FILE",
-		Short: "Save the whole state of the cluster to a file",
-		Long: `Save the whole state of the cluster to FILE, or to the standard output if FILE is -. The
-backup has everything that the cluster confirmed before the command began. You can take
-it at any time; clients are not interrupted.
+		Short: "Back up the cluster's state to a file",
+		Long: `Back up the cluster's entire state to FILE, or to standard output if FILE is -. The backup
+includes every change acknowledged before the command started. You can take a backup at
+any time without interrupting clients. For scheduled backups, see coordd --backup-dir.
 
-coordctl writes FILE.partial first, and renames it when the backup is complete, verified
-and on disk. --timeout limits how long the cluster may send nothing. Nodes can also
-write backups on a schedule, with coordd --backup-dir.
+coordctl writes to FILE.partial and renames it once the backup has been verified and
+synced to disk. --timeout limits each wait for data, not the whole transfer.
 
 Exit codes:
 
     0  saved
-    1  not written, or damaged on the way
-    2  wrong command line
-    5  refused by the cluster
-    6  no node answers
-  124  timeout`,
+    1  the backup could not be written or was corrupted in transit
+    2  invalid usage
+    5  rejected by the cluster
+    6  cluster unavailable
+  124  timed out`,
 		Example: `  coordctl snapshot save coordd.backup
   coordctl snapshot save --force coordd.backup
   coordctl snapshot save - | gzip > coordd.backup.gz`,
@@ -184,7 +182,7 @@ Exit codes:
 			return saveToFile(cmd.Context(), a, args[0], force)
 		},
 	}
-	cmd.Flags().BoolVar(&force, "force", false, "replace FILE if it exists")
+	cmd.Flags().BoolVar(&force, "force", false, "overwrite FILE if it exists")
 	return cmd
 }
 
@@ -201,7 +199,7 @@ func saveToStdout(ctx context.Context, a *app.App) error {
 
 func saveToFile(ctx context.Context, a *app.App, path string, force bool) error {
 	if _, err := os.Lstat(path); err == nil && !force {
-		return &app.Failure{Action: "snapshot save " + humanize.Quote(path), Reason: "the file exists already", Hint: "choose another name, or give --force", Code: app.ExitFailed}
+		return &app.Failure{Action: "snapshot save " + humanize.Quote(path), Reason: "the file already exists", Hint: "choose another name, or pass --force", Code: app.ExitFailed}
 	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return writeFailure(path, err)
 	}
@@ -247,7 +245,7 @@ func receiveBackup(ctx context.Context, a *app.App, path string, save func(io.Re
 	}
 	err := a.WithNodes(func(n *app.Nodes) error { return n.Stream(ctx, "snapshot save "+humanize.Quote(path), receive) })
 	if f, ok := errors.AsType[*app.Failure](err); ok && app.ReasonOf(f.Err) == coordv1.Reason_REASON_NO_LEADER {
-		f.Hint = "try again; if most nodes are gone for good, make a backup from the data directory of another one with coordd snapshot"
+		f.Hint = "try again; if a majority of nodes is permanently lost, back up a surviving node's data directory with coordd snapshot"
 	}
 	return err
 }

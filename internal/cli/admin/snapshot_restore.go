@@ -27,32 +27,30 @@ func snapshotRestoreCommand(a *app.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore [--old-cluster-gone] FILE",
 		Short: "Restore a backup into a new cluster",
-		Long: `Restore the backup in FILE into a new, empty cluster. coordctl verifies the backup
-first. Either all of it is restored, or nothing.
+		Long: `Verify the backup in FILE and restore it atomically into a new, empty cluster. A cluster
+no longer counts as new once a client has opened a session. To keep clients out until the
+restore, start the nodes with coordd --await-restore.
 
-The new cluster has all objects and their content. The sessions of the backup have
-ended, and everything that they held is free. New fencing tokens are higher than all old
-ones.
+All objects and their contents are restored. The sessions in the backup are closed and
+everything they held is released. New fencing tokens are higher than all previous ones.
 
-Clients of the old cluster may still believe that they hold a lock. The new cluster
-therefore opens no sessions until the longest lease in the backup must be over; clients
-wait by themselves. If no node and no client of the old cluster is running any more,
---old-cluster-gone opens sessions at once. You can also do that later, with coordctl
-snapshot skip-wait.
+Clients of the old cluster may still believe they hold locks, so the new cluster accepts
+no sessions until the longest lease in the backup has expired. New clients wait
+automatically. If all of the old cluster's nodes and clients have stopped, you can skip
+this wait by passing --old-cluster-gone, or later by running "coordctl snapshot
+skip-wait".
 
-A cluster is no longer new once a session was opened. To prevent that before the
-restore, start the nodes with coordd --await-restore. --timeout limits how long the
-cluster may be silent. After it has received the backup, it has at least a minute, and
-four more for each GiB.
+--timeout limits how long the upload may stall. After the upload, coordctl allows at least
+one minute, plus four minutes per GiB, for the cluster to load the backup.
 
 Exit codes:
 
     0  restored
-    1  the file is damaged, or the outcome is unknown
-    2  wrong command line
-    5  the cluster is not empty, has no room, or its clock is behind that of the backup
-    6  no node answers
-  124  timeout`,
+    1  the file is corrupt, or the outcome is unknown
+    2  invalid usage
+    5  rejected by the cluster: not empty, out of space, or clock behind the backup's
+    6  cluster unavailable
+  124  timed out`,
 		Example: `  coordctl snapshot restore coordd.backup
   coordctl snapshot restore --old-cluster-gone coordd.backup`,
 		Args:                  app.ArgRange(1, 1),
@@ -64,27 +62,27 @@ Exit codes:
 			return restoreFile(cmd.Context(), a, args[0], gone)
 		},
 	}
-	cmd.Flags().BoolVar(&gone, "old-cluster-gone", false, "open sessions at once, because no node and no client of the old cluster is running any more")
+	cmd.Flags().BoolVar(&gone, "old-cluster-gone", false, "accept sessions immediately; safe only if all of the old cluster's nodes and clients have stopped")
 	return cmd
 }
 
 func snapshotSkipWaitCommand(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "skip-wait",
-		Short: "Open sessions at once after a restore",
-		Long: `Open sessions at once after a restore, instead of waiting until the longest lease in the
-backup must be over.
+		Short: "Accept sessions immediately after a restore",
+		Long: `Make a restored cluster accept sessions immediately, instead of waiting for the longest
+lease in the backup to expire.
 
-Do this only if no node and no client of the old cluster is running any more. Otherwise
-a client of the old cluster and one of the new cluster may both believe that they hold
-the same lock, and only the fencing token protects the data.
+Use this command only if all of the old cluster's nodes and clients have stopped.
+Otherwise, clients of the old and new clusters may both believe they hold the same lock,
+leaving only fencing tokens to protect your data.
 
 Exit codes:
 
-    0  sessions are open
-    5  refused, because a member runs an older coordd
-    6  no node answers
-  124  timeout`,
+    0  the cluster accepts sessions
+    5  rejected by the cluster: a member is running an older coordd
+    6  cluster unavailable
+  124  timed out`,
 		Example: `  coordctl snapshot skip-wait`,
 		Args:    app.ArgRange(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -195,7 +193,7 @@ func tryRestore(ctx context.Context, a *app.App, try *app.Attempt, f *io.Section
 		sent += int64(n)
 		progress.Add(int64(n))
 	}
-	progress.Show("the nodes load the backup")
+	progress.Show("the nodes are loading the backup")
 	try.Idle.Reset(max(time.Duration(a.Timeout), minRestoreTimeout+time.Duration(f.Size()/slowestLoad)*time.Second))
 	out, err := stream.CloseAndRecv()
 	try.Final = sent == f.Size() && app.ReasonOf(err) == coordv1.Reason_REASON_UNSPECIFIED

@@ -20,32 +20,32 @@ func statusCommand(a *app.App) *cobra.Command {
 	interval := app.Duration(time.Second)
 	cmd := &cobra.Command{
 		Use:   "status [-w] [--interval DUR]",
-		Short: "Show each node, and whether the cluster works",
-		Long: `Say whether the cluster works and what to do if not, and show each node.
+		Short: "Show the health of the cluster and its nodes",
+		Long: `Show the health of the cluster and its nodes, and suggest fixes for any problems.
 
-One endpoint is enough: coordctl also asks the members that its answer names. Over a
-network without TLS, it does so only with --insecure-allow-remote and without a token.
-A member that does not answer is shown by its name, and with the address that was tried.
-"unknown" in the column READY means that other nodes hear from the member, but this
-machine does not reach it.
+One endpoint is enough, because coordctl discovers the other members from it. Without TLS,
+remote members are queried only if you pass --insecure-allow-remote and use no token. A
+member that does not respond is listed with its name and the address that was tried. The
+READY column shows "unknown" if other nodes can reach the member but this machine cannot.
 
-In the second table, BEHIND is the number of entries that a node has not applied yet,
-LOG the entries that it stores, SNAPSHOT the last entry in its newest snapshot, and SIZE
-the disk space of both. If etcd stores the log, SIZE is that of all its data. These
-values may be some seconds old.
+The second table describes each node's log, and may be a few seconds out of date:
 
-If a client or the cluster has used 80% of a limit, the state is DEGRADED, and a warning
-names the command that helps. coordctl usage shows more.
+  BEHIND     the number of entries not yet applied
+  LOG        the range of stored entries
+  SNAPSHOT   the last entry in the latest snapshot
+  SIZE       disk usage of the log and snapshot (with the etcd engine, of all etcd data)
 
-With -w, show the state again every second until you interrupt it. With -o json, each
-state is one line.
+If a client or the cluster reaches 80% of a limit, the status is DEGRADED and a warning
+suggests a command to run. See "coordctl usage" for details.
+
+With -w, refresh the status until interrupted. Add -o json to get one line per update.
 
 Exit codes:
 
-  0  a node is ready
-  1  nodes answer, but none is ready
-  5  the endpoints belong to several clusters
-  6  no node answers`,
+  0  at least one node is ready
+  1  nodes are responding, but none is ready
+  5  the endpoints belong to different clusters
+  6  cluster unavailable`,
 		Example: `  coordctl status
   coordctl status -w
   coordctl --endpoints 10.0.0.1:7600,10.0.0.2:7600 --cacert ca.pem status -o json`,
@@ -65,8 +65,8 @@ Exit codes:
 			return showStatus(cmd.Context(), a, targets)
 		},
 	}
-	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "go on, and show the state again every --interval")
-	cmd.Flags().Var(&interval, "interval", "time between two states with -w")
+	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "refresh the status until interrupted")
+	cmd.Flags().Var(&interval, "interval", "refresh interval for -w")
 	return cmd
 }
 
@@ -133,7 +133,7 @@ func diagnoseCluster(a *app.App, nodes []nodeJSON) statusJSON {
 	}
 	if len(clusters) > 1 {
 		result.State, result.Problems = stateDegraded, nil
-		result.Summary = fmt.Sprintf("the endpoints belong to %d clusters; name one with --cluster", len(clusters))
+		result.Summary = fmt.Sprintf("the endpoints belong to %d clusters; select one with --cluster", len(clusters))
 	}
 	return result
 }

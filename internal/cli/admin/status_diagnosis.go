@@ -61,8 +61,8 @@ func diagnose(nodes []nodeJSON) (result statusJSON) {
 	switch {
 	case ready == 0 && voters > 0 && answering < voters/2+1:
 		result.State = stateDown
-		result.Summary = fmt.Sprintf("the cluster needs %d of its %s, and %d %s", voters/2+1, humanize.Plural(voters, "voter"), answering, answers(answering))
-		result.Problems = append(result.Problems, `member replace needs a majority: if most nodes have lost their data, see "Recover from quorum loss" in docs/recovery.md`)
+		result.Summary = fmt.Sprintf("the cluster needs %d of its %s, but %d %s responding", voters/2+1, humanize.Plural(voters, "voter"), answering, app.IsAre(answering))
+		result.Problems = append(result.Problems, `member replace needs a majority: if most nodes have lost their data, see "The way back from one survivor" in docs/recovery.md`)
 	case ready == 0:
 		result.State, result.Summary = stateDown, "no node is ready"
 	case degraded:
@@ -96,13 +96,6 @@ func (v *nodeJSON) isDown() bool {
 	return v.response != nil && !v.Ready || v.response == nil && v.member != nil && !v.heardByLeader
 }
 
-func answers(n int) string {
-	if n == 1 {
-		return "answers"
-	}
-	return "answer"
-}
-
 func leads(leader string) string {
 	if leader == "" {
 		return ""
@@ -117,22 +110,22 @@ func (v *nodeJSON) label() string { return humanize.Quote(cmp.Or(v.Node, v.NodeI
 func (v *nodeJSON) problem() string {
 	switch {
 	case v.response == nil && v.member == nil:
-		return v.Endpoint + " leads to no member of the cluster: correct the endpoints, or start coordd there"
+		return v.Endpoint + " does not point to a cluster member: check the endpoints, or start coordd there"
 	case v.response == nil && v.heardByLeader:
-		return fmt.Sprintf("%s works according to %s, which heard from it %s ago, but this machine does not reach it: check the network, its --advertise-client and your flags",
+		return fmt.Sprintf("%s is up according to %s, which heard from it %s ago, but this machine cannot reach it: check the network, its --advertise-client and your flags",
 			v.label(), humanize.Quote(v.HeardBy), v.HeardAgo)
 	case v.response == nil && v.HeardAgo != "":
-		return fmt.Sprintf("%s does not answer, although %s heard from it %s ago: check whether coordd runs there, and whether this machine reaches it",
+		return fmt.Sprintf("%s is not responding, although %s heard from it %s ago: check that coordd is running there and is reachable from this machine",
 			v.label(), humanize.Quote(v.HeardBy), v.HeardAgo)
 	case v.response == nil:
-		return fmt.Sprintf("%s does not answer: start coordd there, and read its log if it ends. If its data are lost: coordctl member replace %s NEW-PEER-ADDRESS",
+		return fmt.Sprintf("%s is not responding: start coordd there, and check its log if it exits. If its data is lost: coordctl member replace %s NEW-PEER-ADDRESS",
 			v.label(), shell.Operand(v.NodeID))
 	case !v.Ready:
 		return v.label() + " is not ready: " + v.NotReady
 	case v.member != nil && !v.member.GetVoter():
-		return v.label() + " has no vote yet: it gets one when it has caught up"
+		return v.label() + " is not a voter yet: it will be promoted once it catches up"
 	case v.BackupError != "":
-		return "the backups of " + v.label() + " fail: " + humanize.Sanitize(v.BackupError) + "; make room in its --backup-dir, or let it write there"
+		return "scheduled backups on " + v.label() + " are failing: " + humanize.Sanitize(v.BackupError) + "; check that its --backup-dir is writable and has free space"
 	}
 	return ""
 }

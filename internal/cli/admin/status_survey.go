@@ -109,7 +109,7 @@ func (s *survey) askMember(ctx context.Context, m *coordv1.Member) {
 	s.asked[address] = true
 	node := nodeJSON{Endpoint: address, Discovered: true, member: m}
 	if err := s.CheckEndpoint(address); err != nil {
-		node.Error, node.err = "not asked: it "+err.Error(), err
+		node.Error, node.err = "not queried: it "+err.Error(), err
 		s.members = append(s.members, node)
 		return
 	}
@@ -120,7 +120,7 @@ func (s *survey) askMember(ctx context.Context, m *coordv1.Member) {
 // machine, the address can lead to an unrelated cluster.
 func (v *nodeJSON) checkMember() {
 	if v.response != nil && v.NodeID != v.member.GetId() {
-		*v = nodeJSON{Endpoint: v.Endpoint, Discovered: true, member: v.member, Error: "another node answers there: " + v.label()}
+		*v = nodeJSON{Endpoint: v.Endpoint, Discovered: true, member: v.member, Error: "a different node responded at this address: " + v.label()}
 	}
 }
 
@@ -157,7 +157,7 @@ func (s *survey) result() []nodeJSON {
 			s.endpoints[i].fillSilent(m)
 			continue
 		}
-		v := nodeJSON{Endpoint: m.GetClientAddress(), Discovered: true, Error: "no other node knows its address for clients"}
+		v := nodeJSON{Endpoint: m.GetClientAddress(), Discovered: true, Error: "no other node knows its client address"}
 		if i := slices.IndexFunc(s.members, func(v nodeJSON) bool { return v.Endpoint == m.GetClientAddress() }); i >= 0 {
 			v = s.members[i]
 		}

@@ -30,6 +30,6 @@ func (s *statusJSON) addWarnings(ctx context.Context, a *app.App) {
 	})
 	if err == nil && len(s.Warnings) > 0 { // older nodes refuse the call
 		s.State = stateDegraded
-		s.Summary += "; a limit is reached or near"
+		s.Summary += "; usage is at or near a limit"
 	}
 }

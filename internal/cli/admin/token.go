@@ -21,23 +21,23 @@ const tokenBytes = 32
 func tokenCommand(a *app.App) *cobra.Command {
 	group := &cobra.Command{
 		Use:     "token",
-		Short:   "Make a token that authenticates a program",
+		Short:   "Generate authentication tokens",
 		Example: `  coordctl token new deployer.token`,
 		Args:    app.UnknownCommand,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	group.AddCommand(&cobra.Command{
 		Use:   "new FILE",
-		Short: "Write a new token to a file, and print its SHA-256",
-		Long: `Write a new random token to FILE, which must not exist, and print its SHA-256 for the
-credentials file of coordd. FILE is the only place that has the token. Give it to the
-program that needs it:
+		Short: "Write a new token to a file and print its SHA-256 hash",
+		Long: `Write a random token to FILE, which must not exist, and print the SHA-256 hash to add to
+coordd's credentials file. FILE contains the only copy of the token. Pass it to the
+client as follows:
 
   coordctl      --token-file FILE, or COORD_TOKEN_FILE=FILE
   Go programs   client.WithCredentialsFile
   curl          -H "Authorization: Bearer $(cat FILE)"
 
-An example of the credentials file:
+Example credentials file:
 
   {"principals": [{"name": "deployer",
      "tokens": [{"sha256": "9f86d0...", "expires": "2027-01-31T12:00:00Z"}],

@@ -16,27 +16,28 @@ import (
 func upgradeCommand(a *app.App) *cobra.Command {
 	group := &cobra.Command{
 		Use:     "upgrade",
-		Short:   "Finish an upgrade of nodes that run with --manual-upgrade",
+		Short:   "Finish upgrading a cluster that uses --manual-upgrade",
 		Example: `  coordctl upgrade finish`,
 		Args:    app.UnknownCommand,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	group.AddCommand(&cobra.Command{
 		Use:   "finish",
-		Short: "Switch the cluster to the new version of its state machine",
-		Long: `Switch the cluster to the latest version of its state machine that all members know.
+		Short: "Switch the cluster to the new state machine version",
+		Long: `Switch the cluster to the latest state machine version that all members support.
 
-While a node runs with coordd --manual-upgrade, the cluster keeps its old version, so
-that you can return to the old program. coordctl status says if a switch is pending.
-The switch turns the new features on. It cannot be taken back: an older coordd no
-longer runs in the cluster, and cannot restore its backups. So save a backup first.
+As long as any node runs with --manual-upgrade, the cluster stays on its old version so
+that you can roll back. "coordctl status" reports whether a switch is pending.
+
+The switch enables the new features and cannot be undone, so save a backup first.
+Afterwards, older coordd releases cannot run in the cluster or restore its new backups.
 
 Exit codes:
 
     0  switched, or no switch was pending
-    5  refused: a member is down or not upgraded, or you are not an administrator
-    6  no node answers
-  124  timeout`,
+    5  rejected by the cluster: a member is down or not upgraded, or permission denied
+    6  cluster unavailable
+  124  timed out`,
 		Example: `  coordctl snapshot save before-upgrade.backup && coordctl upgrade finish`,
 		Args:    app.ArgRange(0, 0),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return finishUpgrade(cmd.Context(), a) },
@@ -65,7 +66,7 @@ func finishUpgrade(ctx context.Context, a *app.App) error {
 		return err
 	}
 	if tooOld {
-		return &app.Failure{Action: action, Reason: "a node still runs an older coordd", Hint: "start the new coordd there first; see coordctl status", Code: app.ExitRefused}
+		return &app.Failure{Action: action, Reason: "a node is still running an older coordd", Hint: "upgrade that node first; see coordctl status", Code: app.ExitRefused}
 	}
 	text := fmt.Sprintf("the cluster has switched from version %d to version %d of the state machine", v.Previous, v.Version)
 	if v.Previous == v.Version {
@@ -86,6 +87,6 @@ func pendingUpgrade(nodes []nodeJSON) string {
 	if inUse <= 1 || latest <= inUse { // a new cluster leaves version 1 by itself
 		return ""
 	}
-	return fmt.Sprintf("the switch from version %d to version %d of the state machine is pending, so you can still return to the old coordd. "+
-		"Once all nodes run the new one: coordctl upgrade finish", inUse, latest)
+	return fmt.Sprintf("the switch from version %d to version %d of the state machine is pending, so you can still roll back. "+
+		"Once all nodes are upgraded, run: coordctl upgrade finish", inUse, latest)
 }

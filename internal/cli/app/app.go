@@ -46,12 +46,12 @@ type App struct {
 func (a *App) RegisterFlags(root *cobra.Command) {
 	a.Timeout = Duration(5 * time.Second)
 	flags := root.PersistentFlags()
-	flags.StringVar(&a.Endpoints, "endpoints", "", "addresses of the nodes, as `host:port,...` (default $COORD_ENDPOINTS, else "+defaultEndpoint+")")
-	flags.StringVarP(&a.Output, "output", "o", FormatTable, "output `format`: table or json; get, describe and explain also have wide. With json, errors are JSON too")
-	flags.Var(&a.Timeout, "timeout", "how long to wait for an answer of the cluster; commands that run another one wait 10s")
+	flags.StringVar(&a.Endpoints, "endpoints", "", "node addresses, as `host:port,...` (default $COORD_ENDPOINTS or "+defaultEndpoint+")")
+	flags.StringVarP(&a.Output, "output", "o", FormatTable, "output `format`: table or json (which also applies to errors); get, describe and explain also support wide")
+	flags.Var(&a.Timeout, "timeout", "how long to wait for the cluster to respond; subcommands that run a command default to 10s")
 	a.tls.register(flags)
-	flags.BoolVar(&a.Insecure, "insecure-allow-remote", false, "connect to other machines without TLS; only for networks that you trust")
-	flags.StringVar(&a.tokenFile, "token-file", "", "`file` with the token that authenticates you (default $COORD_TOKEN_FILE)")
+	flags.BoolVar(&a.Insecure, "insecure-allow-remote", false, "allow connections to remote hosts without TLS; use only on trusted networks")
+	flags.StringVar(&a.tokenFile, "token-file", "", "read the authentication token from `file` (default $COORD_TOKEN_FILE)")
 	root.PersistentPreRunE = a.prepare
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return FlagError(cmd, err) })
 }
@@ -92,7 +92,7 @@ func (a *App) Log() io.Writer {
 		signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // children would inherit signal.Ignore
 	}
 	a.log = logqueue.NewWriter(a.Stderr, func(w io.Writer, n int64) error {
-		_, err := fmt.Fprintf(w, "coordctl: %s dropped, because standard error did not take them\n", humanize.Plural(int(n), "message"))
+		_, err := fmt.Fprintf(w, "coordctl: %s dropped because standard error was not accepting writes\n", humanize.Plural(int(n), "message"))
 		return err
 	})
 	return a.log
@@ -134,7 +134,7 @@ func (a *App) prepareConnection(cmd *cobra.Command) error {
 	}
 	if _, err := client.TokenFile(a.tokenPath()); err != nil {
 		fail := UsageError(cmd, err.Error())
-		fail.Hint = "make one: coordctl token new FILE"
+		fail.Hint = "create one: coordctl token new FILE"
 		return fail
 	}
 	return nil

@@ -40,7 +40,7 @@ func (a *App) Targets() ([]string, error) {
 	}
 	for _, target := range targets {
 		if err := a.CheckEndpoint(target); err != nil {
-			return nil, &Failure{Action: fmt.Sprintf("%s: %s %v", from, humanize.Quote(target), err), Hint: "write host:port[,host:port...]", Code: ExitUsage}
+			return nil, &Failure{Action: fmt.Sprintf("%s: %s %v", from, humanize.Quote(target), err), Hint: "use host:port[,host:port...]", Code: ExitUsage}
 		}
 	}
 	return targets, nil
@@ -54,16 +54,16 @@ func (a *App) CheckEndpoint(address string) error {
 		return errors.New("is not host:port")
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-		return errors.New("has a port that is not 1 to 65535")
+		return errors.New("has a port outside the range 1 to 65535")
 	}
 	if a.UsesTLS() || endpoint.IsLoopback(host) {
 		return nil
 	}
 	if !a.Insecure {
-		return errors.New("is on another machine, and there is no TLS: give --cacert, or --insecure-allow-remote in a network that you trust")
+		return errors.New("is on another machine, and TLS is not configured: pass --cacert, or --insecure-allow-remote on a trusted network")
 	}
 	if a.UsesToken() {
-		return errors.New("is on another machine, and a token must not be sent there without TLS: give --cacert")
+		return errors.New("is on another machine, and a token must not be sent there without TLS: pass --cacert")
 	}
 	return nil
 }
@@ -77,11 +77,11 @@ type tlsFlags struct {
 }
 
 func (s *tlsFlags) register(f *pflag.FlagSet) {
-	f.StringVar(&s.files.CA, "cacert", "", "use TLS, and trust the CA certificate in `file` (default $"+endpoint.EnvCA+")")
-	f.StringVar(&s.files.Cert, "cert", "", "`file` with your client certificate (default $"+endpoint.EnvCert+")")
-	f.StringVar(&s.files.Key, "key", "", "`file` with the key of the client certificate (default $"+endpoint.EnvKey+")")
-	f.StringVar(&s.cluster, "cluster", "", "`id` of the cluster; endpoints of other clusters are ignored (default $"+endpoint.EnvCluster+")")
-	f.StringVar(&s.serverName, "server-name", "", "`name` in the certificates of the nodes, if it differs from the endpoints")
+	f.StringVar(&s.files.CA, "cacert", "", "enable TLS and trust the CA certificate in `file` (default $"+endpoint.EnvCA+")")
+	f.StringVar(&s.files.Cert, "cert", "", "client certificate `file` (default $"+endpoint.EnvCert+")")
+	f.StringVar(&s.files.Key, "key", "", "client private key `file` (default $"+endpoint.EnvKey+")")
+	f.StringVar(&s.cluster, "cluster", "", "expected cluster `id`; endpoints in other clusters are ignored (default $"+endpoint.EnvCluster+")")
+	f.StringVar(&s.serverName, "server-name", "", "host `name` to verify in node certificates, if different from the endpoint's")
 }
 
 // LoadTLS reads the certificates, if there are any. Flags have priority over the environment.
@@ -174,7 +174,7 @@ func (a *App) addToken(options []grpc.DialOption) ([]grpc.DialOption, error) {
 	}
 	token, err := client.TokenFile(path)
 	if err != nil {
-		return nil, &Failure{Action: err.Error(), Hint: "make one: coordctl token new FILE", Code: ExitUsage}
+		return nil, &Failure{Action: err.Error(), Hint: "create one: coordctl token new FILE", Code: ExitUsage}
 	}
 	return append(options, grpc.WithPerRPCCredentials(token)), nil
 }

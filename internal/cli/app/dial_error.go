@@ -22,7 +22,7 @@ func DialError(action string, targets []string, err error, limit time.Duration, 
 	switch {
 	case !errors.Is(err, client.ErrUnavailable):
 	case dial != nil && dial.Err == nil:
-		f.Action, f.Reason = "no coordd at "+strings.Join(targets, ","), "no answer in "+humanize.Duration(limit)
+		f.Action, f.Reason = "no coordd at "+strings.Join(targets, ","), "no response within "+humanize.Duration(limit)
 		f.Hint, f.Unreachable = StartClusterHint, true
 	case dial != nil && dial.Refused:
 		if f.Reason = DialReason(err); errors.Is(err, client.ErrNoLeader) {
@@ -49,7 +49,7 @@ func DialReason(err error) string {
 	case !ok || !dial.Refused:
 		return err.Error()
 	case errors.Is(err, client.ErrNoLeader):
-		return "no leader answers"
+		return "no leader is responding"
 	}
 	return operror.Strip(dial.Err).Error()
 }

@@ -36,7 +36,7 @@ type IdleTimeout struct{ Duration }
 func (t *IdleTimeout) Set(s string) error {
 	err := t.Duration.Set(s)
 	if d := time.Duration(t.Duration); err == nil && (d < core.MinIdleTimeout || d > core.MaxKeep) {
-		return errors.New("choose 1s to 3660d")
+		return errors.New("must be between 1s and 3660d")
 	}
 	return err
 }

@@ -120,11 +120,11 @@ const (
 	AskAdminHint       = "ask the administrator of the credentials file for this right"
 	StartClusterHint   = "start one: coordd dev"
 	UpgradeHint        = "upgrade all nodes; coordctl status shows their versions"
-	OutcomeUnknownHint = "it may have happened or not: check before you repeat it"
+	OutcomeUnknownHint = "the operation may have taken effect: check before retrying"
 )
 
 // NotUpgraded is why a cluster refuses what a later release has added.
-const NotUpgraded = "the cluster has a node that is too old for this"
+const NotUpgraded = "the cluster has a node that is too old for this operation"
 
 // WithEndpointsHint extends the failure that no coordd answers, if the user named no endpoints:
 // services and cron jobs often lack an environment variable that a shell has.
@@ -133,6 +133,6 @@ func (a *App) WithEndpointsHint(f *Failure) *Failure {
 		return f
 	}
 	f.Action = endpoint.EnvEndpoints + " is not set, and " + f.Action
-	f.Hint = "set it, give --endpoints, or " + f.Hint
+	f.Hint = "set it, pass --endpoints, or " + f.Hint
 	return f
 }

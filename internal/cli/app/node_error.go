@@ -21,7 +21,7 @@ func CallError(action, targets string, err error) *Failure {
 		return f // the call was not even made
 	}
 	if errors.Is(err, ErrNotMember) {
-		return &Failure{Action: action, Reason: "the node at " + targets + " " + err.Error(), Hint: "name a member in --endpoints", Code: ExitUnavailable}
+		return &Failure{Action: action, Reason: "the node at " + targets + " " + err.Error(), Hint: "specify an existing member in --endpoints", Code: ExitUnavailable}
 	}
 	f := &Failure{Action: action, Code: ExitFailed, Err: err}
 	f.Reason, f.Hint = Explain(operror.FromStatus(err))
@@ -56,7 +56,7 @@ func (f *Failure) explainTransport(targets string) {
 		f.Action, f.Code, f.Unreachable = "no coordd at "+targets, ExitUnavailable, true
 		f.Reason, f.Hint = humanize.Sanitize(transportReason(s.Message())), connectionHint(certs.ParseFault(s.Message()))
 	case codes.DeadlineExceeded:
-		f.Reason, f.Code = "no answer from "+targets+" in time", ExitTimeout
+		f.Reason, f.Code = "no response from "+targets+" in time", ExitTimeout
 	case codes.NotFound:
 		f.Code = ExitNotFound
 	case codes.InvalidArgument, codes.PermissionDenied, codes.Unauthenticated, codes.FailedPrecondition, codes.ResourceExhausted:
@@ -77,7 +77,7 @@ func WithOutcomeHint(err error) error {
 	}
 	switch f.Code {
 	case ExitNotFound:
-		f.Hint = "or an earlier attempt that was not answered has done it already"
+		f.Hint = "an earlier attempt that got no response may have succeeded"
 	case ExitUnavailable, ExitTimeout:
 		f.Hint = OutcomeUnknownHint
 	}
@@ -104,21 +104,21 @@ func connectionHint(fault certs.Fault) string {
 	case "":
 		return StartClusterHint
 	case certs.FaultUntrustedCA:
-		return "give the CA of the nodes with --cacert FILE"
+		return "pass the nodes' CA certificate with --cacert FILE"
 	case certs.FaultExpired:
-		return "make a new one with coordctl cert node, which the node reads by itself, or correct the clock of this machine"
+		return "issue a new one with coordctl cert node (the node reloads it automatically), or check this machine's clock"
 	case certs.FaultPlaintext:
-		return "leave out --cacert and --cert, or start the node with --cert-file"
+		return "omit --cacert and --cert, or start the node with --cert-file"
 	case certs.FaultClientCertRequired:
-		return "give one with --cert FILE --key FILE"
+		return "pass one with --cert FILE --key FILE"
 	case certs.FaultClientCAUntrusted, certs.FaultClientCertRefused:
-		return "give a certificate of the CA in the node's --trusted-ca-file with --cert FILE --key FILE"
+		return "use --cert FILE --key FILE with a certificate signed by a CA in the node's --trusted-ca-file"
 	case certs.FaultClientCertExpired:
-		return "make a new one with coordctl cert client"
+		return "issue a new one with coordctl cert client"
 	case certs.FaultTLSVersion:
-		return "check which program listens there"
+		return "check which program is listening on that port"
 	case certs.FaultConnectionClosed:
-		return "check the node's /readyz; if it uses TLS, give --cacert FILE"
+		return "check the node's /readyz; if it uses TLS, pass --cacert FILE"
 	default: // the certificate is for other hosts, which the message names
 		return "use one of its names in --endpoints, or as --server-name"
 	}

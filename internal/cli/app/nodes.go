@@ -29,7 +29,7 @@ type Nodes struct {
 
 // ErrNotMember is returned for a node that does not belong to a cluster yet, so that the next one is
 // called.
-var ErrNotMember = errors.New("waits to be added to its cluster")
+var ErrNotMember = errors.New("is waiting to be added to its cluster")
 
 // OpenNodes returns the nodes of the command line. The caller must close them.
 func (a *App) OpenNodes() (*Nodes, error) {

@@ -52,7 +52,7 @@ func (w *watcher) run(ctx context.Context) error {
 		case !ok, !w.started:
 			return err
 		case w.clusterReplaced(fail.Err):
-			fmt.Fprintf(w.app.Stderr, "coordctl: %s: the cluster is a new one, whose revisions begin at 1; watching it from the start\n", w.action)
+			fmt.Fprintf(w.app.Stderr, "coordctl: %s: the cluster was replaced and its revisions start at 1; restarting the watch\n", w.action)
 			w.req.After, w.clusterSelected = nil, false
 			continue
 		case !fail.IsOutage() && !AnotherNodeMayHelp(fail.Err):

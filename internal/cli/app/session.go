@@ -66,7 +66,7 @@ func (limitLog) Enabled(_ context.Context, level slog.Level) bool { return level
 func (l limitLog) Handle(_ context.Context, r slog.Record) error {
 	for attr := range r.Attrs {
 		if err, ok := attr.Value.Any().(error); ok && errors.Is(err, client.ErrLimit) {
-			fmt.Fprintln(l.stderr, "coordctl: waiting, because a limit is reached: "+humanize.Sanitize(operror.Strip(err).Error()))
+			fmt.Fprintln(l.stderr, "coordctl: waiting because a limit was reached: "+humanize.Sanitize(operror.Strip(err).Error()))
 		}
 	}
 	return nil
@@ -79,7 +79,7 @@ func (a *App) WithAnswerTimeout(ctx context.Context) (context.Context, context.C
 }
 
 // ErrNoAnswer is the cause of a context that ended because of --timeout.
-var ErrNoAnswer = errors.New("no answer in time")
+var ErrNoAnswer = errors.New("no response in time")
 
 // SessionError returns the failure of a call in a session, with its exit code, or nil if err is nil.
 func SessionError(action string, err error) error {
@@ -103,7 +103,7 @@ func SessionError(action string, err error) error {
 		{client.ErrLimit, ExitRefused, ""},
 		{client.ErrForbidden, ExitRefused, ""},
 		{client.ErrUnavailable, ExitUnavailable, "try again"},
-		{client.ErrCutShort, ExitFailed, "a process ended before its work was done"},
+		{client.ErrCutShort, ExitFailed, "a process exited before its work was done"},
 		{ErrNoAnswer, ExitTimeout, ""},
 	} {
 		if errors.Is(err, known.is) {
@@ -129,7 +129,7 @@ func WithMismatchHint(err error, kind, name string) error {
 // codec.
 func MismatchHint(err error, kind, name string) string {
 	if m, ok := errors.AsType[*client.MismatchError](err); ok && m.Resizable {
-		return "give that, or change it with coordctl send --resize N " + shell.Operand(name)
+		return "use the existing capacity, or change it with coordctl send --resize N " + shell.Operand(name)
 	}
-	return "coordctl describe " + kind + " " + shell.Operand(name) + " shows what to give"
+	return "coordctl describe " + kind + " " + shell.Operand(name) + " shows the existing settings"
 }

@@ -78,19 +78,19 @@ func FlagError(cmd *cobra.Command, err error) *Failure {
 	if _, runs := cmd.Annotations[RunsCommand]; runs {
 		switch flag {
 		case "c", "command":
-			f.Hint = "coordctl runs the command without a shell: write -- sh -c 'COMMAND'"
+			f.Hint = "coordctl runs the command without a shell: use -- sh -c 'COMMAND'"
 		case "count", "tokens", "cost":
 			if cmd.Flags().Lookup("weight") != nil {
-				f.Hint = "write --weight N"
+				f.Hint = "use --weight N"
 			}
 		case "k":
-			f.Hint = "write --kill-after DUR"
+			f.Hint = "use --kill-after DUR"
 		case "u", "unlock":
-			f.Hint = "leave it out: the lock is released when the command ends"
+			f.Hint = "omit it: the lock is released when the command exits"
 		case "try":
-			f.Hint = "write -w DUR to wait that long, or -n not to wait"
+			f.Hint = "use -w DUR to limit the wait, or -n to fail immediately"
 		case "child-exit-code", "pass-stdin":
-			f.Hint = "leave it out: coordctl always does that"
+			f.Hint = "omit it: coordctl always does that"
 		}
 		if f.Hint != UsageError(cmd, "").Hint {
 			return f
@@ -123,7 +123,7 @@ func ArgRange(least, most int) cobra.PositionalArgs {
 		f := UsageError(cmd, "expected "+expected+", got "+got)
 		if most > 0 {
 			usage, _, _ := strings.Cut(cmd.Use, "\n")
-			f.Hint = "write " + cmd.Parent().CommandPath() + " " + usage
+			f.Hint = "usage: " + cmd.Parent().CommandPath() + " " + usage
 		}
 		return f
 	}
@@ -138,12 +138,12 @@ func KindAndNameArgs(likely string) cobra.PositionalArgs {
 		}
 		if t, err := ParseResource(args[0]); err == nil {
 			f := UsageError(cmd, "the NAME after the kind "+t.Name+" is missing")
-			f.Hint = "write " + cmd.CommandPath() + " " + t.Name + " NAME"
+			f.Hint = "usage: " + cmd.CommandPath() + " " + t.Name + " NAME"
 			return f
 		}
 		name := shell.Operand(args[0])
 		f := UsageError(cmd, "the KIND before the name "+humanize.Quote(args[0])+" is missing")
-		f.Hint = "write " + cmd.CommandPath() + " " + likely + " " + name + " if it is a " + likely + "; coordctl get all " + name + " shows its kind"
+		f.Hint = "use " + cmd.CommandPath() + " " + likely + " " + name + " if it is a " + likely + "; coordctl get all " + name + " shows its kind"
 		return f
 	}
 }

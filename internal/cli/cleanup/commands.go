@@ -50,7 +50,7 @@ func (c *clientFlags) check(cmd *cobra.Command) error {
 	_, err := netip.ParseAddr(c.host)
 	switch principal, host := cmd.Flags().Changed("principal"), cmd.Flags().Changed("host"); {
 	case principal && host:
-		return errors.New("give --principal or --host, not both")
+		return errors.New("pass --principal or --host, not both")
 	case principal && c.principal == "":
 		return errors.New("--principal is empty")
 	case host && err != nil:

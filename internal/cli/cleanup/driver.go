@@ -71,7 +71,7 @@ type driver struct {
 // newDriver gives cmd the flags that all cleanups have.
 func newDriver(a *app.App, cmd *cobra.Command) *driver {
 	d := &driver{App: a}
-	cmd.Flags().BoolVar(&d.dryRun, "dry-run", false, "only show what would be removed")
+	cmd.Flags().BoolVar(&d.dryRun, "dry-run", false, "show what would be removed without changing anything")
 	cmd.Flags().BoolVarP(&d.yes, "yes", "y", false, "do not ask for confirmation")
 	return d
 }
@@ -157,7 +157,7 @@ func (d *driver) asks() bool {
 func (d *driver) confirm(ctx context.Context) error {
 	switch {
 	case d.asks() && d.plannedWork() > 0:
-		fmt.Fprint(d.Stderr, "This cannot be undone. Go on? [y/N] ")
+		fmt.Fprint(d.Stderr, "This cannot be undone. Continue? [y/N] ")
 		line, err := bufio.NewReader(d.ReadStdin(ctx)).ReadString('\n')
 		if err != nil {
 			fmt.Fprintln(d.Stderr)
@@ -166,7 +166,7 @@ func (d *driver) confirm(ctx context.Context) error {
 			return &app.Failure{Action: d.action, Reason: "not confirmed, so nothing was changed", Code: app.ExitFailed}
 		}
 	case !d.asks() && !d.yes && !d.unattended:
-		return &app.Failure{Action: d.action, Reason: "nothing was changed, because there is no terminal to confirm it on", Hint: "add --yes", Code: app.ExitUsage}
+		return &app.Failure{Action: d.action, Reason: "nothing was changed, because confirmation requires a terminal", Hint: "add --yes", Code: app.ExitUsage}
 	}
 	return nil
 }

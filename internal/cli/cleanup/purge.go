@@ -13,35 +13,35 @@ import (
 func purgeCommand(a *app.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "purge [--delayed] [--dry-run] [--yes] CHANNEL | --prefix PREFIX",
-		Short: "Delete the elements of a channel, also while it is in use",
-		Long: `Delete the elements that a channel has now, or all channels with a prefix. Senders and
-receivers go on. The retry policy stays, and so do elements that a receiver works on.
+		Short: "Delete a channel's elements, even while it is in use",
+		Long: `Delete the elements currently in CHANNEL, or in every channel matching --prefix. Senders
+and receivers are not interrupted. The retry policy and elements being processed are kept.
 To delete dead letters, purge the dead-letter channel.
 
 ` + Help + `
 
-A single CHANNEL needs no --yes without a terminal.`,
+Purging a single CHANNEL does not require --yes, even without a terminal.`,
 		Example: `  coordctl purge mail
-  coordctl purge --delayed mail      # only elements whose time has not come
+  coordctl purge --delayed mail      # only elements that are not due yet
   coordctl purge --prefix team-a/ --dry-run
   coordctl purge --prefix team-a/ --yes`,
 		DisableFlagsInUseLine: true,
 		Args:                  app.ArgRange(0, 1),
 	}
 	prefix := cmd.Flags().String("prefix", "", "purge all channels whose names begin with `PREFIX`")
-	delayed := cmd.Flags().Bool("delayed", false, "delete only the elements whose time has not come")
+	delayed := cmd.Flags().Bool("delayed", false, "delete only delayed elements that are not due yet")
 	d := newDriver(a, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		t := task{
 			action: "purge", verb: "delete", past: "deleted", noun: "element",
-			whyLeft: "held by receivers; purge again if they give any back",
+			whyLeft: "held by receivers; purge again if any are requeued",
 		}
 		if *delayed {
-			t.whyLeft = "whose time has come; purge without --delayed to delete all that no receiver holds"
+			t.whyLeft = "already due; omit --delayed to delete every element not held by a receiver"
 		}
 		switch byPrefix := cmd.Flags().Changed("prefix"); {
 		case byPrefix == (len(args) == 1):
-			return app.UsageError(cmd, "give either a CHANNEL or --prefix")
+			return app.UsageError(cmd, "specify either a CHANNEL or --prefix")
 		case byPrefix && *prefix == "":
 			return app.UsageError(cmd, emptyPrefix)
 		case byPrefix:

@@ -62,13 +62,13 @@ func (d *driver) planText() string {
 func (d *driver) doneText() string {
 	text := d.past + " " + count(d.done.Removed, d.noun)
 	if d.done.AtLeast {
-		text += ", and perhaps more in a call that was not answered"
+		text += ", and possibly more in a request that got no response"
 	}
 	if d.done.Left > 0 {
 		text += "\n" + d.leftText("left", "revoked", d.done.Left)
 	}
 	if !d.done.Complete {
-		text += "\nstopped before the end; run the command again for the rest"
+		text += "\nstopped early; run the command again to finish"
 	}
 	return text
 }

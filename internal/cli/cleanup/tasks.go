@@ -15,10 +15,10 @@ import (
 )
 
 // Help is the part of a help text that holds for all cleanups.
-const Help = `coordctl first shows what it would remove, and asks you. Without a terminal, give --yes.
-It works in steps that do not delay other clients, and waits 30s or --timeout for a new
-leader. If you interrupt it, it says what it has done. The exit code is 0 also if nothing
-was found, or something was left.`
+const Help = `coordctl previews what it will remove and asks for confirmation. If there is no terminal,
+pass --yes. Removal runs in batches to avoid delaying other clients, and waits up to
+--timeout (default 30s) for a new leader after a failover. If interrupted, coordctl
+reports its progress. The exit code is 0 even if nothing matched or some items remain.`
 
 // addForm makes cmd call run in place of its own functions if the command line has one of some flags.
 func (d *driver) addForm(cmd *cobra.Command, flags []string, run func(args []string) error) {
@@ -61,8 +61,8 @@ func WithDeleteByPrefix(a *app.App, cmd *cobra.Command) *cobra.Command {
 			return app.ArgError(cmd, err)
 		}
 		if !core.Kind(kind.Kind).Stored() {
-			f := app.UsageError(cmd, "the cluster keeps no "+kind.Name+" that nobody uses, so there is nothing to delete")
-			f.Hint = "end the sessions that use them with coordctl session revoke --principal NAME"
+			f := app.UsageError(cmd, "an unused "+kind.Name+" is removed automatically, so there is nothing to delete")
+			f.Hint = "to release those in use, run coordctl session revoke --principal NAME"
 			return f
 		}
 		return d.run(cmd.Context(), deleteTask(kind.Plural, kind.Name, []app.Resource{kind}, *prefix))
@@ -113,11 +113,11 @@ func WithRevokeByClient(a *app.App, cmd *cobra.Command, now *bool) *cobra.Comman
 			return app.ArgError(cmd, err)
 		}
 		if len(args) > 0 {
-			return app.UsageError(cmd, "give only one of ID, --principal and --host")
+			return app.UsageError(cmd, "specify only one of ID, --principal and --host")
 		}
 		return d.run(cmd.Context(), task{
 			action: "revoke sessions", verb: "end", past: "ended", noun: "session", changesLeft: true, countsLeft: true,
-			whyLeft: "with holds or tasks; such a session ends with its lease at the latest, or at once with " +
+			whyLeft: "with holds or tasks; each ends by the time its lease expires, or immediately with " +
 				"`coordctl session revoke --now " + client.flag() + "`, even if its client is still writing",
 			parts: []*part{{
 				noun: "session", scope: "of " + client.name(),

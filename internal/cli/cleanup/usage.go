@@ -17,14 +17,15 @@ import (
 func usageCommand(a *app.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "usage [PREFIX] [--principal NAME | --host IP]",
-		Short: "Show who uses how much of the limits of the cluster",
-		Long: `Show how much of each limit is used: by the whole cluster, by each client, and under each
-prefix. A client is a principal, or a host if the cluster has no credentials file. The
-fullest come first. From 80% of a limit, a warning names the command that helps.
+		Short: "Show resource usage against cluster limits and quotas",
+		Long: `Show resource usage for the whole cluster, per client and per name prefix, highest first.
+Clients are identified by principal, or by host if the cluster has no credentials file.
+When usage reaches 80% of a limit, a warning suggests a command to run.
 
-A prefix ends with the first slash or colon. Give a PREFIX to see the next level below it.
-If you may not read the cluster, you see no other clients. The leader reads its whole
-state for this command, so --timeout is 30s unless you give it.`,
+Names are grouped up to their first slash or colon. Pass PREFIX to drill down one level.
+
+Viewing other clients requires read permission on the cluster. Because the leader scans
+its entire state for this command, --timeout defaults to 30s.`,
 		Example: `  coordctl usage
   coordctl usage team-a/
   coordctl usage --principal team-a -o json`,
@@ -32,7 +33,7 @@ state for this command, so --timeout is 30s unless you give it.`,
 		Args:                  app.ArgRange(0, 1),
 	}
 	var client clientFlags
-	client.register(cmd, "count only")
+	client.register(cmd, "show usage only for")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := client.check(cmd); err != nil {
 			return app.ArgError(cmd, err)
@@ -126,7 +127,7 @@ func (u *usageJSON) write(t *app.Table, prefix string) {
 		writeResources(t, c.Resources, humanize.Sanitize(c.Name))
 	}
 	if u.MoreClients > 0 {
-		t.Row("and " + count(u.MoreClients, "smaller client") + "; name one with --principal or --host")
+		t.Row("and " + count(u.MoreClients, "smaller client") + "; select one with --principal or --host")
 	}
 	if len(u.Prefixes) > 0 {
 		t.Row("\nPREFIX", "RESOURCE", "USED", "CLUSTER LIMIT", "USE%")
@@ -141,10 +142,10 @@ func (u *usageJSON) write(t *app.Table, prefix string) {
 		writeResources(t, p.Resources, label)
 	}
 	if u.MorePrefixes > 0 {
-		t.Row("and " + humanize.Count(u.MorePrefixes) + " more; give a longer PREFIX")
+		t.Row("and " + humanize.Count(u.MorePrefixes) + " more; use a longer PREFIX")
 	}
 	if !u.QuotasApply {
-		t.Row("\nQuotas do not apply, and clients are not told apart, until the cluster is upgraded; see coordctl status")
+		t.Row("\nQuotas do not apply, and usage is not tracked per client, until the cluster is upgraded; see coordctl status")
 	}
 	if len(u.Warnings) > 0 {
 		t.Row()

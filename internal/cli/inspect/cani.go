@@ -14,23 +14,23 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-const canIHelp = `Say whether you have a right, and which rule of the leader's credentials file decides that.
-The first line is yes or no.
+const canIHelp = `Check whether you are allowed to perform an action. The output is "yes" or "no", followed
+by the deciding rule from the leader's credentials file.
 
-VERB is read, acquire or admin. KIND is a kind of object, session, cluster, or * for all
-kinds of objects. NAME may be a prefix that ends with *. Without it, the question is about
-all names. KIND/NAME works too, as errors write it.
+VERB is read, acquire or admin. KIND is an object kind, "session", "cluster", or * for all
+object kinds. NAME may be a prefix ending in *, and defaults to all names. The KIND/NAME
+form used in error messages is also accepted.
 
---as needs the right admin for the cluster. For a file that is not deployed yet, use
-coordd can-i.
+--as requires admin permission on the cluster. To test a credentials file before deploying
+it, use "coordd can-i".
 
-Exit codes: 0 yes, 1 no, 2 the question is invalid, 5 you may not ask it.`
+Exit codes: 0 yes, 1 no, 2 invalid usage, 5 rejected by the cluster.`
 
 func canICommand(a *app.App) *cobra.Command {
 	req := new(coordv1.CheckRightRequest)
 	cmd := &cobra.Command{
 		Use:   "can-i [--as PRINCIPAL] VERB KIND [NAME]",
-		Short: "Say whether a principal has a right, and by which rule",
+		Short: "Check whether an action is allowed",
 		Long:  canIHelp,
 		Example: `  coordctl can-i acquire lock deploy/prod
   coordctl can-i read map 'billing/*'
@@ -48,7 +48,7 @@ func canICommand(a *app.App) *cobra.Command {
 			return checkRight(a, cmd, req)
 		},
 	}
-	cmd.Flags().StringVar(&req.Principal, "as", "", "ask about this `PRINCIPAL` instead of yourself")
+	cmd.Flags().StringVar(&req.Principal, "as", "", "check the permissions of `PRINCIPAL` instead of your own")
 	return cmd
 }
 

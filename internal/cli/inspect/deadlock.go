@@ -131,12 +131,12 @@ func (d deadlock) release(a *app.App, object int32) string {
 
 // note describes the deadlock below a graph.
 func (d deadlock) note(a *app.App) string {
-	s := "DEADLOCK: these clients wait for each other in a cycle, unless a time limit or another thread ends it"
+	s := "DEADLOCK: these clients wait for each other in a cycle, and will block unless a call times out or another thread releases a hold"
 	for _, w := range d.waits() {
 		s += "\n  " + w.Text
 	}
 	if command := d.release(a, -1); command != "" {
-		s += "\n  to end it, take one hold away: " + command
+		s += "\n  to break the cycle, revoke one hold: " + command
 	}
 	return s
 }
@@ -147,15 +147,15 @@ func (e *explainer) addDeadlock(x *explanation, of *coordv1.Description, d *dead
 	if slices.ContainsFunc(d.calls(false), func(e *coordv1.ContentionEdge) bool { return e.GetObject() == object }) {
 		x.addf("It is part of a deadlock: clients wait for each other in a cycle.")
 	} else {
-		x.addf("A holder is held up by a deadlock: clients wait for each other in a cycle.")
+		x.addf("A holder is blocked by a deadlock: clients wait for each other in a cycle.")
 	}
 	x.Deadlock = d.waits()
 	for _, w := range x.Deadlock {
 		x.addf("%s.", w.Text)
 	}
-	x.addf("Waiting does not end the cycle, unless one of its calls has a time limit or another thread releases a hold.")
+	x.addf("The deadlock will persist unless one of these calls times out or another thread releases a hold.")
 	if x.Command = d.release(e.App, object); x.Command != "" {
-		x.addf("Stop one of these clients, or take one hold away: %s", x.Command)
+		x.addf("Stop one of these clients, or revoke one hold: %s", x.Command)
 	}
-	x.addf("To prevent it, let all programs acquire these objects in the same order, or together in one call.")
+	x.addf("To prevent it, make all programs acquire these objects in the same order, or together in one call.")
 }

@@ -23,22 +23,24 @@ func describeCommand(a *app.App) *cobra.Command {
 	var watch, stale bool
 	cmd := &cobra.Command{
 		Use:   "describe KIND NAME [-w] [--stale] [-o table|wide|json]",
-		Short: "Show who holds an object, who waits for it, and who had it",
-		Long: `Show who holds an object, who waits for it in which order, and how its last holds ended.
-For a semaphore, this includes slots and groups; for a limiter its rate and tokens; for a
-channel its elements, senders, receivers, retry policy, and the reasons of its first ten
-dead letters; for a waitgroup the count; for a once who runs it, or when it expires; and
-for a map the number of entries. At most 100 holders and 100 waiters are shown. Empty
-columns are left out.
+		Short: "Show an object's holders, waiters and recent history",
+		Long: `Show an object's holders, its waiters in queue order, and how its recent holds ended. Up
+to 100 holders and 100 waiters are listed. Empty columns are omitted. Also shown are:
 
-With --stale, show the state of one node, which may be old, with its log index. This
-works without a leader, and shows no past holds.
+  semaphore   slots and groups
+  limiter     rate and tokens
+  channel     elements, senders, receivers, retry policy and the first ten dead letters
+  waitgroup   the count
+  once        the client running it, or its expiry time
+  map         the number of entries
 
-With -w, show the object again after each change of its holders, until you interrupt it.
-On a terminal, the screen is also updated every five seconds. With -o json, each state
-is one line.
+With --stale, show one node's local state and log index, which may be out of date. This
+works without a leader, but omits the history.
 
-Exit codes: 0 ok, 3 there is no such object.`,
+With -w, show the object again whenever its holders change, until interrupted. On a
+terminal, it also refreshes every five seconds. Add -o json to get one line per update.
+
+Exit codes: 0 success, 3 object not found.`,
 		Example: `  coordctl describe lock deploy
   coordctl describe semaphore build -w
   coordctl describe channel jobs
@@ -61,8 +63,8 @@ Exit codes: 0 ok, 3 there is no such object.`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.BoolVarP(&watch, "watch", "w", false, "go on, and show it again after each change")
-	flags.BoolVar(&stale, "stale", false, "show the state of one node, which may be old")
+	flags.BoolVarP(&watch, "watch", "w", false, "watch the object and show it again after each change")
+	flags.BoolVar(&stale, "stale", false, "show one node's local state, which may be out of date")
 	return cmd
 }
 

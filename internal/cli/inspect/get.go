@@ -25,27 +25,25 @@ func getCommand(a *app.App) *cobra.Command {
 	var watch, graph bool
 	cmd := &cobra.Command{
 		Use:   "get KINDS [NAME|PREFIX*] [-w] [-o table|wide|json]\n  coordctl get --graph [KIND NAME] [-o table|dot|json]",
-		Short: "List objects, sessions or members, or show who waits for whom",
-		Long: `List locks, semaphores, elections, channels, waitgroups, onces, conds, maps and limiters
-that are held, waited for or stored; or sessions; or members. KINDS is one of these words,
-several kinds of objects with commas between them, or all for all objects. Short forms
-such as sem, chan and wg work too.
+		Short: "List objects, sessions or members, or show the wait graph",
+		Long: `List objects that are held, waited for or stored. KINDS is "all" or a comma-separated list
+of object kinds: locks, semaphores, elections, channels, waitgroups, onces, conds, maps
+and limiters. Abbreviations such as sem, chan and wg are accepted. To list sessions or
+cluster members instead, use "sessions" or "members".
 
-The list is sorted by kind and name. A long list is printed page by page, and the pages
-show different moments. Tables cut long names; -o wide and -o json do not.
+Objects are sorted by kind and name. Long lists are fetched in pages, so they are not a
+consistent snapshot. Long names are truncated unless you pass -o wide or -o json.
 
-With -w, print the present objects and then each change, until you interrupt it. A
-change is a grant, the end of a hold, or another limit or value; clients that begin or
-stop to wait, tokens that are taken, and elements that are sent or received, are not
-reported. If changes were missed, for example during an outage, standard error says so,
-and the present objects are printed again. With -o json each line is an object; those of
-present objects have the type "present".
+With -w, list the current objects and then print changes until interrupted. Grants,
+releases, and new limits or values are reported. Changes to waiters, limiter tokens and
+channel contents are not. If changes are missed, for example during an outage, coordctl
+warns on standard error and lists the objects again. With -o json, each line is a JSON
+object, and lines that list current objects have the type "present".
 
-With --graph, show who waits for whom. A client that holds one lock while it waits for
-another keeps the first until it gets the second, and the graph shows that too. -o dot
-is for Graphviz.
+With --graph, show which clients are waiting for each other, including clients that hold
+one lock while waiting for another. Use -o dot for Graphviz output.
 
-Exit codes: 0 ok, also if the list is empty; 3 there is no object with that NAME.`,
+Exit codes: 0 success (even if the list is empty), 3 NAME not found.`,
 		Example: `  coordctl get locks
   coordctl get locks 'orders/*' -o wide
   coordctl get sem,elections -o json
@@ -82,8 +80,8 @@ Exit codes: 0 ok, also if the list is empty; 3 there is no object with that NAME
 			return g.run(cmd.Context(), watch)
 		},
 	}
-	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "go on, and print each change")
-	cmd.Flags().BoolVar(&graph, "graph", false, "show who waits for whom")
+	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "after listing the objects, watch for changes")
+	cmd.Flags().BoolVar(&graph, "graph", false, "show which clients are waiting for each other")
 	return cmd
 }
 

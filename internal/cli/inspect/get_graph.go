@@ -159,7 +159,7 @@ func (g *graphPrinter) writeWait(b *strings.Builder, graph waitGraph, c *coordv1
 // graphNotes returns what the graph does not show.
 func graphNotes(r *coordv1.GetWaitGraphResponse) (notes []string) {
 	if r.GetCut() {
-		notes = append(notes, "the graph is too large to be shown in full: ask for one object")
+		notes = append(notes, "the graph is too large to be shown in full: specify a single object")
 	}
 	if n := r.GetUnsearched(); n > 0 {
 		notes = append(notes, humanize.Plural(int(n), "wait")+" may be deadlocked: the graph was too large to be searched")

@@ -46,7 +46,7 @@ func (g *getter) handle(ctx context.Context, r *coordv1.WatchResponse, restarted
 
 // reportSkipped tells the user that up to n changes were missed.
 func (g *getter) reportSkipped(n uint64) error {
-	fmt.Fprintf(g.Stderr, "coordctl: %s: up to %d changes were missed; the present objects follow\n", g.action, n)
+	fmt.Fprintf(g.Stderr, "coordctl: %s: up to %d changes were missed; the current objects follow\n", g.action, n)
 	if g.Output != app.FormatJSON {
 		return nil
 	}
@@ -204,7 +204,7 @@ func delayText(c *coordv1.ObjectChange) string {
 	case r == coordv1.EndReason_END_REASON_RELEASED, r == coordv1.EndReason_END_REASON_LEFT:
 		return "; it stays locked until its minimum hold is over"
 	}
-	return "; its lock-delay begins, or its minimum hold goes on"
+	return "; its lock-delay begins, or its minimum hold continues"
 }
 
 func resizeText(c *coordv1.ObjectChange) string {

@@ -34,13 +34,13 @@ func (x *explanation) explainLimiter(r *coordv1.ExplainObjectResponse) {
 	x.addQueue(d)
 	switch {
 	case rate >= math.MaxFloat64, d.GetTokens() >= 1 && d.GetWaiting() == 0:
-		x.addf("You can have a token at once.")
+		x.addf("A token is available now.")
 	case d.GetBucket().GetBurst() == 0:
-		x.addf("It refuses all calls until you raise its burst: coordctl limit --set --burst N %s", name)
+		x.addf("It rejects all calls until you raise its burst: coordctl limit --set --burst N %s", name)
 	case rate == 0:
 		x.addf("It gets no new tokens until you raise its rate: coordctl limit --set --rate RATE %s", name)
 	default:
-		x.addf("At this rate, %s.", expectedWaitsText(r, "goes on"))
+		x.addf("At this rate, %s.", expectedWaitsText(r, "proceeds"))
 		x.addf("Wait, or raise the rate: coordctl limit --set --rate RATE %s", name)
 	}
 }

@@ -36,14 +36,14 @@ func renewedCell(p *coordv1.Party) string {
 func (e *explainer) addKeyAdvice(x *explanation, p *coordv1.Party) {
 	switch {
 	case p.GetPolling():
-		x.addf("Wait: the lock is taken or passed on within a second.")
+		x.addf("Wait: the lock will be acquired or passed to the next waiter within a second.")
 	case !humanize.HasLease(p):
 		x.Command = withNow(e.revokeCommand(p.GetSessionId()))
-		x.addf("Wait until the client frees the key, or end it at once, even if the holder is still writing: %s", x.Command)
+		x.addf("Wait for the client to release the key, or delete it immediately, even if the holder is still writing: %s", x.Command)
 	default:
 		x.Command = e.revokeCommand(p.GetSessionId())
 		x.addf("Wait, or revoke the key: %s", x.Command)
-		x.addf("The client then cannot extend it, and the lock is free when the key expires. --now frees it at once, even if the holder is still writing.")
+		x.addf("The client then cannot extend it, and the lock is released when the key expires. --now releases it immediately, even if the holder is still writing.")
 	}
 }
 

@@ -30,21 +30,22 @@ func sessionCommand(a *app.App) *cobra.Command {
 	var now bool
 	revoke := &cobra.Command{
 		Use:   "revoke [--now] ID\n  coordctl session revoke [--now] --principal NAME | --host IP [--dry-run] [--yes]",
-		Short: "End a session, with all that it holds",
-		Long: `Revoke a session. Its client is told to stop and cannot renew the lease, so the session
-ends with its lease at the latest. With --now it ends at once. Then the client may still
-be running, and only the fencing token protects the data that it writes.
+		Short: "Revoke a session and release everything it holds",
+		Long: `Revoke a session. The client is told to stop and can no longer renew its lease, so the
+session ends by the time the lease expires. With --now, the session ends immediately. The
+client may then still be running, leaving only fencing tokens to protect your data.
 
-coordctl session ls, describe and COORD_SESSION_ID show the ID, which has 16 hexadecimal
-digits. A number with more or fewer digits is taken as decimal, as the HTTP API shows
-it.
+ID is the 16-digit hexadecimal session ID found in "coordctl session ls", "coordctl
+describe" and COORD_SESSION_ID. An ID of any other length is parsed as decimal, the format
+used by the HTTP API.
 
-The key of a Redis client has a session of its own, which describe and explain show, but
-not session ls. That client is not told, but cannot extend a revoked key. A key without
-a TTL ends only with --now.
+Each Redis lock key has its own session, which appears in "describe" and "explain" but not
+in "session ls". A Redis client is not notified when its key is revoked, but can no longer
+extend it. Removing a key that has no TTL requires --now.
 
-With --principal or --host, revoke all sessions and keys of a client. Sessions without holds
-and tasks end at once. A program that still runs can open new ones.
+With --principal or --host, revoke all of a client's sessions and keys. Sessions with no
+holds or tasks end immediately. A program that is still running can open new sessions.
+
 ` + cleanup.Help,
 		Example: `  coordctl session revoke 000000000000002a
   coordctl session revoke --now 000000000000002a
@@ -61,7 +62,7 @@ and tasks end at once. A program that still runs can open new ones.
 			return revokeSession(cmd.Context(), a, id, now)
 		},
 	}
-	revoke.Flags().BoolVar(&now, "now", false, "end the session at once, even if its client is still running")
+	revoke.Flags().BoolVar(&now, "now", false, "end the session immediately, even if its client is still running")
 	group.AddCommand(sessionListCommand(a), cleanup.WithRevokeByClient(a, revoke, &now))
 	return group
 }
@@ -70,9 +71,9 @@ func sessionListCommand(a *app.App) *cobra.Command {
 	var principal string
 	cmd := &cobra.Command{
 		Use:   "ls",
-		Short: "List the sessions",
-		Long: `List the sessions, with the principals that opened them. If you may not read all sessions,
-the list has those of your own principal.`,
+		Short: "List sessions",
+		Long: `List sessions and the principals that opened them. If you lack permission to read all
+sessions, only your own principal's sessions are listed.`,
 		Example: `  coordctl session ls -o json
   coordctl session ls --principal billing`,
 		Annotations: map[string]string{app.SupportsWide: ""},
@@ -84,7 +85,7 @@ the list has those of your own principal.`,
 			return listSessions(cmd.Context(), a, "session ls", principal, app.ParsePattern(nil))
 		},
 	}
-	cmd.Flags().StringVar(&principal, "principal", "", "list only the sessions of the principal with this `NAME`")
+	cmd.Flags().StringVar(&principal, "principal", "", "list only sessions opened by principal `NAME`")
 	return cmd
 }
 
@@ -107,7 +108,7 @@ func listSessions(ctx context.Context, a *app.App, action, principal string, nam
 		return err
 	}
 	if own {
-		fmt.Fprintln(a.Stderr, "coordctl: only the sessions of your principal are listed; the others need the right read of session/*")
+		fmt.Fprintln(a.Stderr, "coordctl: showing only your principal's sessions; listing others requires read permission on session/*")
 	}
 	sessions := make([]sessionJSON, 0, len(list.GetSessions()))
 	for _, s := range list.GetSessions() {
@@ -217,14 +218,14 @@ func revokeSession(ctx context.Context, a *app.App, id uint64, now bool) error {
 		return app.WithOutcomeHint(err)
 	}
 	if redis {
-		fmt.Fprintf(a.Stderr, "coordctl: session %[1]s revoked; its Redis client is not told, but cannot extend the key, which ends with its TTL; "+
-			"to end it at once, or if it has no TTL: %[2]ssession revoke --now %[1]s\n", humanize.SessionID(id), a.CommandPrefix())
+		fmt.Fprintf(a.Stderr, "coordctl: session %[1]s revoked; its Redis client is not notified, but cannot extend the key, which expires after its TTL; "+
+			"to delete it immediately, or if it has no TTL: %[2]ssession revoke --now %[1]s\n", humanize.SessionID(id), a.CommandPrefix())
 		return nil
 	}
 	if now {
-		fmt.Fprintf(a.Stderr, "coordctl: session %s ended; its client may still run, and only the fencing token protects the data that it writes\n", humanize.SessionID(id))
+		fmt.Fprintf(a.Stderr, "coordctl: session %s ended; its client may still be running, and only the fencing token protects the data that it writes\n", humanize.SessionID(id))
 		return nil
 	}
-	fmt.Fprintf(a.Stderr, "coordctl: session %s revoked; its client is told to stop, and it ends with its lease at the latest\n", humanize.SessionID(id))
+	fmt.Fprintf(a.Stderr, "coordctl: session %s revoked; its client is told to stop, and the session will end by the time its lease expires\n", humanize.SessionID(id))
 	return nil
 }

@@ -18,21 +18,21 @@ import (
 // minTopInterval keeps coordctl top from loading a node.
 const minTopInterval = 100 * time.Millisecond
 
-const topHelp = `Show live who holds what and who waits, as the console does: objects with the longest
-wait first, who waits for whom, limiters, queues, sessions, members, and the last hour.
-You can also revoke a session, release a hold, and send dead letters back; each asks
-first. The keys are at the bottom of the screen, and ? explains them. q quits.
+const topHelp = `Show a live view of the cluster, similar to the web console. Views include objects sorted
+by longest wait, the wait graph, limiters, queues, sessions, members and the last hour's
+activity. You can also revoke sessions, release holds and redrive dead letters, after a
+confirmation prompt. Keys are listed at the bottom; press ? for help or q to quit.
 
-PREFIX* and --kind limit the views to some objects. Give both if you may read only those.
+PREFIX* and --kind filter the objects shown. Pass both if your read access is restricted.
 
-Over ssh, ask for a terminal: ssh -t HOST coordctl top. Without a terminal, or with
---once, top prints one report with the first 20 rows of each list, and exits.
+The live view requires a terminal; over SSH, use "ssh -t HOST coordctl top". Without a
+terminal, or with --once, top prints the first 20 rows of each list and exits.
 
 Exit codes:
 
-  0  done, also if some views are forbidden
-  5  the nodes are too old, or refuse the credentials
-  6  no node answers at the start; later, top says so and keeps trying`
+  0  success, even if you lack permission for some views
+  5  rejected by the cluster: the nodes are too old or the credentials are invalid
+  6  cluster unavailable at startup (during later outages, top keeps retrying)`
 
 func topCommand(a *app.App) *cobra.Command {
 	var kind string
@@ -40,7 +40,7 @@ func topCommand(a *app.App) *cobra.Command {
 	interval := app.Duration(top.DefaultInterval)
 	cmd := &cobra.Command{
 		Use:   "top [--kind KIND] [--interval DUR] [--once] [PREFIX*]",
-		Short: "Show holds, waits and members live, in the terminal",
+		Short: "Show a live view of holders, waiters and members",
 		Long:  topHelp,
 		Example: `  coordctl top
   coordctl top --kind lock 'deploy/*'
@@ -56,7 +56,7 @@ func topCommand(a *app.App) *cobra.Command {
 		config := top.Config{Prefix: app.ParsePattern(args).Text, Interval: time.Duration(interval), ASCII: !localeIsUTF8(a)}
 		switch {
 		case a.Output == app.FormatJSON:
-			return app.UsageError(cmd, "top has no -o json: use coordctl get all -o json")
+			return app.UsageError(cmd, "top does not support -o json: use coordctl get all -o json")
 		case config.Interval < minTopInterval:
 			return app.UsageError(cmd, "--interval must be at least "+minTopInterval.String())
 		case cmd.Flags().Changed("kind"):
@@ -117,7 +117,7 @@ func topFailure(err error) error {
 		return err
 	}
 	if errors.Is(err, top.ErrTooOld) {
-		return &app.Failure{Action: "top", Reason: "the nodes are too old for it", Hint: app.UpgradeHint + ". Until then, use coordctl get all -w", Code: app.ExitRefused}
+		return &app.Failure{Action: "top", Reason: "the nodes are too old for this command", Hint: app.UpgradeHint + ". Until then, use coordctl get all -w", Code: app.ExitRefused}
 	}
 	return &app.Failure{Action: "top", Reason: err.Error(), Hint: "coordctl top --once needs no terminal", Code: app.ExitFailed}
 }

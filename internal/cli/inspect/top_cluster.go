@@ -65,7 +65,7 @@ func (c *topCluster) Redrive(ctx context.Context, channel, deadLetter string, co
 		return 0, actionError(app.SessionError("", err), false)
 	}
 	if d.RetryPolicy.DeadLetter != deadLetter {
-		return 0, errors.New("it has another dead-letter channel now; look at it again")
+		return 0, errors.New("its dead-letter channel has changed; review it and try again")
 	}
 	moved, err := client.NewChan[[]byte](session, channel, client.AnyCapacity).Redrive(ctx, int(count))
 	return int64(moved), actionError(app.SessionError("", err), errors.Is(err, client.ErrUnknown) || ctx.Err() != nil)

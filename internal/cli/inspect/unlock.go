@@ -18,31 +18,32 @@ import (
 	"coordd.dev/internal/shell"
 )
 
-const unlockHelp = `Take one hold away from its client: a lock or, with KIND, permits of a semaphore, the
-leadership of an election, the run of a once, or an unacknowledged element of a channel.
-Objects that the client acquired in the same call are freed too. It needs the right admin.
+const unlockHelp = `Revoke a client's hold on a lock. Specify KIND to revoke semaphore permits, an election's
+leadership, a running once or an unacknowledged channel element instead. Any objects
+acquired in the same call are also released. This command requires admin permission.
 
-The client is told to stop, and unlock waits until it has given the hold back. Its other
-holds stay. If it still has the hold after its TTL, its whole session is revoked and ends
-with its lease. So two clients never believe that they hold the lock at the same time.
-Clients that use HTTP, such as those for Python and TypeScript, cannot be told about one
-hold: their session is revoked at once. A Redis key ends with its TTL.
+The client is told to stop, and unlock waits for it to release the hold. Its other holds
+are unaffected. If the client does not comply within its TTL, its whole session is revoked
+and ends when the lease expires. Two clients thus never believe they both hold the lock.
 
-With --now, the hold ends at once, even if its client is still writing. Only fencing tokens
-protect the data then. --now also ends a lock-delay, a minimum hold, and a Redis key
-without a TTL.
+HTTP clients, including Python and TypeScript, cannot be notified about a single hold, so
+their session is revoked right away. A Redis key is released when its TTL expires.
 
-If there are several holds, unlock lists them. Choose one with --session, and also with
---seq if that session has several.
+With --now, the hold ends immediately, even if the client is still writing, leaving only
+fencing tokens to protect your data. --now also overrides a lock-delay or minimum hold,
+and can delete a Redis key that has no TTL.
 
-Exit codes: 0 the hold has ended, 2 --force or a choice is missing, 3 there is no such
-hold, 5 refused, 124 the hold is revoked but has not ended within -w.`
+If the object has several holds, unlock lists them. Select one with --session, adding
+--seq if that session has more than one.
+
+Exit codes: 0 released, 2 invalid usage (missing --force or ambiguous hold), 3 hold not
+found, 5 rejected by the cluster, 124 timed out (revoked but not yet released).`
 
 func unlockCommand(a *app.App) *cobra.Command {
 	u := &unlocker{App: a}
 	cmd := &cobra.Command{
 		Use:   "unlock --force [--now] [--session ID [--seq N]] [-w DUR] [KIND] NAME",
-		Short: "Take a lock away from its holder",
+		Short: "Forcibly release another client's lock",
 		Long:  unlockHelp,
 		Example: `  coordctl unlock --force deploy
   coordctl unlock --force --now deploy
@@ -61,11 +62,11 @@ func unlockCommand(a *app.App) *cobra.Command {
 		},
 	}
 	flags := cmd.Flags()
-	flags.BoolVar(&u.force, "force", false, "confirm that the holder is to be interrupted; required")
-	flags.BoolVar(&u.now, "now", false, "end the hold at once, even if its client is still running")
-	flags.StringVar(&u.sessionText, "session", "", "take only a hold of the session `ID`")
-	flags.Uint64Var(&u.seq, "seq", 0, "take only the hold with the number `N` in that session")
-	flags.VarP(&u.wait, "wait", "w", "stop waiting for the end of the hold after `DUR`; it stays revoked")
+	flags.BoolVar(&u.force, "force", false, "confirm that you want to interrupt the holder (required)")
+	flags.BoolVar(&u.now, "now", false, "end the hold immediately, even if its client is still running")
+	flags.StringVar(&u.sessionText, "session", "", "revoke the hold that belongs to session `ID`")
+	flags.Uint64Var(&u.seq, "seq", 0, "revoke the hold with sequence number `N`; requires --session")
+	flags.VarP(&u.wait, "wait", "w", "wait up to `DUR` for the release; the hold stays revoked after a timeout")
 	return cmd
 }
 
@@ -106,10 +107,10 @@ func (u *unlocker) parse(cmd *cobra.Command, args []string) (err error) {
 	case u.name == "":
 		return app.UsageError(cmd, "NAME is empty")
 	case cmd.Flags().Changed("seq") && (u.seq == 0 || u.session == 0):
-		return app.UsageError(cmd, "--seq needs a number from 1, and --session")
+		return app.UsageError(cmd, "--seq must be at least 1 and requires --session")
 	case !u.force:
-		f := app.UsageError(cmd, "only its holder releases a hold; taking it away interrupts the work of another client")
-		f.Hint = "see who that is with coordctl explain " + humanize.Kind(u.kind) + " " + shell.Operand(u.name) + ", then add --force"
+		f := app.UsageError(cmd, "revoking a hold interrupts another client's work")
+		f.Hint = "identify the holder with coordctl explain " + humanize.Kind(u.kind) + " " + shell.Operand(u.name) + ", then add --force"
 		return f
 	}
 	return nil
@@ -187,7 +188,7 @@ func (u *unlocker) choose(holders []*coordv1.Party) (*coordv1.Party, error) {
 	case holders[0].GetSeq() == 0: // the leader does not number holds
 		return nil, u.notUpgradedError(holders[0])
 	case len(chosen) == 0:
-		f := &app.Failure{Action: u.action, Reason: "that hold has ended or never existed", Hint: "leave out --session and --seq only if you mean the present holder", Code: app.ExitNotFound}
+		f := &app.Failure{Action: u.action, Reason: "that hold has ended or never existed", Hint: "omit --session and --seq only if you mean the current holder", Code: app.ExitNotFound}
 		if len(holders) >= minHoldersListed {
 			f.Reason, f.Hint = fmt.Sprintf("that hold is not among the %d that the cluster lists", len(holders)), "if it exists, revoke its session: coordctl session revoke "+humanize.SessionID(u.session)
 		}
@@ -242,11 +243,11 @@ func (u *unlocker) revokeError(p *coordv1.Party, err error) error {
 	case status.Code(f.Err) == codes.Unimplemented:
 		return u.notUpgradedError(p)
 	case app.ReasonOf(f.Err) == coordv1.Reason_REASON_UNFIT && !humanize.HasLease(p) && !u.now:
-		f.Hint = "end it at once with --now"
+		f.Hint = "end it immediately with --now"
 	case f.Code == app.ExitNotFound && !f.MaybeDone:
 		f.Reason, f.Hint = "the hold of "+humanize.Party(p)+" has just ended, and nothing was revoked", ""
 	case f.Code == app.ExitNotFound:
-		f.Reason = "the hold of " + humanize.Party(p) + " has ended by itself"
+		f.Reason = "the hold of " + humanize.Party(p) + " has already ended"
 	}
 	return app.WithOutcomeHint(f)
 }
@@ -269,20 +270,20 @@ func (u *unlocker) revokedText(p *coordv1.Party, r *coordv1.RevokeHoldResponse) 
 	}
 	switch ended := r.GetEndsWithin().AsDuration() == 0; {
 	case p.GetDelayed() != nil && !ended:
-		return s + "; its client has given it up already, and only --now ends its lock-delay or minimum hold"
+		return s + "; its client has already released it, and only --now ends its lock-delay or minimum hold"
 	case p.GetDelayed() != nil:
-		return s + "; its client had given it up, and it stayed for its lock-delay or minimum hold"
+		return s + "; its client had already released it, but it was retained by its lock-delay or minimum hold"
 	case p.GetPolling():
 		return s + "; its client has lost its turn"
 	case ended:
-		s += "; its client may still run, and only the fencing token protects the data that it writes"
+		s += "; its client may still be running, and only the fencing token protects the data that it writes"
 	case p.GetRedis():
-		s += "; its client is not told, but cannot extend the key"
+		s += "; its client is not notified, but cannot extend the key"
 	case !r.GetSessionRevoked():
 		s += "; its client is told to stop, and loses its whole session if it keeps the hold for " + humanize.Duration(p.GetTtl().AsDuration())
 	}
 	if r.GetSessionRevoked() && !p.GetRedis() {
-		s += "; the whole session is revoked, and its other holds end with its lease"
+		s += "; the whole session is revoked, and its other holds end when its lease expires"
 	}
 	return s
 }

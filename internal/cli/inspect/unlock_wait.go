@@ -43,7 +43,7 @@ func (u *unlocker) awaitEnd(ctx context.Context, p *coordv1.Party, within time.D
 		case expired:
 			return &app.Failure{
 				Action: u.action, Reason: "the hold is revoked, but has not ended yet: " + obstacleOf(present) + "; " + remainingText(within-waited),
-				Hint: "--now ends it at once", Code: app.ExitTimeout,
+				Hint: "--now ends it immediately", Code: app.ExitTimeout,
 			}
 		case err == nil:
 			if answered = time.Now(); waited >= app.QuietPeriod && obstacleOf(present) != reported {
@@ -87,17 +87,17 @@ func (u *unlocker) findHold(ctx context.Context, hold *coordv1.Party) (*coordv1.
 func obstacleOf(p *coordv1.Party) string {
 	switch {
 	case p.GetDelayed() != nil:
-		return "it stays for its lock-delay or minimum hold"
+		return "its lock-delay or minimum hold has not elapsed"
 	case p.GetRedis():
 		return "the key has not expired"
 	}
-	return "its client has not given it back"
+	return "its client has not released it"
 }
 
 // remainingText says when the hold ends. The cluster's clock is behind ours if there was no leader for a while.
 func remainingText(left time.Duration) string {
 	if left <= 0 {
-		return "its end is overdue"
+		return "it should have ended by now"
 	}
 	return "it ends within " + humanize.Duration((left + time.Second - 1).Truncate(time.Second))
 }

@@ -60,18 +60,18 @@ complete -c PROGRAM -n 'contains -- -- (commandline -opc)' -f -a '(__PROGRAM_com
 `
 
 const (
-	bashHelp = `bash needs the package bash-completion. For the present shell, and for all new ones:
+	bashHelp = `Install the bash-completion package, then enable completion in this and future shells:
 
   source <(PROGRAM completion bash)
   mkdir -p ~/.local/share/bash-completion/completions
   PROGRAM completion bash > ~/.local/share/bash-completion/completions/PROGRAM`
 
-	zshHelp = `For the present shell, and for all new ones, if ~/.zfunc is in your fpath and compinit runs:
+	zshHelp = `To enable completion in this and future shells (requires compinit, and ~/.zfunc in fpath):
 
   source <(PROGRAM completion zsh)
   PROGRAM completion zsh > ~/.zfunc/_PROGRAM`
 
-	fishHelp = `For the present shell, and for all new ones:
+	fishHelp = `To enable completion in this and future shells:
 
   PROGRAM completion fish | source
   PROGRAM completion fish > ~/.config/fish/completions/PROGRAM.fish`
@@ -93,7 +93,7 @@ type script struct {
 func ImproveScripts(root *cobra.Command, completes string) {
 	root.InitDefaultCompletionCmd()
 	if group, _, err := root.Find([]string{"completion"}); err == nil {
-		group.Short = "Print a script that lets your shell complete names with TAB"
+		group.Short = "Generate a shell completion script"
 		group.Long = group.Short + "."
 	}
 	program := root.Name()
@@ -111,8 +111,8 @@ func ImproveScripts(root *cobra.Command, completes string) {
 		if err != nil {
 			continue
 		}
-		cmd.Short = "Print the script for " + s.shell
-		cmd.Long = fmt.Sprintf("Print a script with which %s completes %s. Packages install it.\n\n", s.shell, completes) + s.named(s.install)
+		cmd.Short = "Generate the completion script for " + s.shell
+		cmd.Long = fmt.Sprintf("Generate a %s script that completes %s.\nIf you installed coordd from a package, the script is already installed.\n\n", s.shell, completes) + s.named(s.install)
 		cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 			noDescriptions, err := cmd.Flags().GetBool("no-descriptions")
 			if err != nil {
