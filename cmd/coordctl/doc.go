@@ -1,20 +1,23 @@
-// Coordctl is the command line of coordd. It runs commands under locks, semaphores and elections, uses
-// channels, wait groups and maps, and shows and manages a cluster.
+// Coordctl is the command-line client for coordd. It runs commands under locks, semaphores and
+// elections, and provides access to channels, wait groups and maps. Operators also use it to inspect
+// and manage a cluster.
 //
 //	coordctl lock deploy -- ./deploy.sh
 //	coordctl recv --ack jobs -- ./work.sh
 //	coordctl explain deploy
 //	coordctl status
 //
-// This package has the tree of commands, its help, and completion. The commands are below internal/cli:
+// This package assembles the command tree, help and shell completion. The commands are implemented
+// under internal/cli:
 //
-//	app       one invocation: streams, global flags, failures, output, connections
-//	process   a child process, its keeper and its supervisor
-//	run       lock, sem, limit, elect, once, cron; the runner that recv --ack and waitgroup run use too
+//	app       shared infrastructure: global flags, connections, errors, output
+//	process   child process supervision
+//	run       lock, sem, limit, elect, shards, once, cron; the runner for recv --ack and waitgroup run
 //	data      send, recv, close, retry-policy, redrive, waitgroup, map, delete
-//	inspect   get, describe, explain, top, session, unlock
-//	admin     status, debug, member, snapshot, cert, token
+//	inspect   get, describe, explain, top, session, unlock, can-i
+//	admin     status, debug, member, snapshot, upgrade, cert, token
+//	cleanup   usage, purge; the bulk forms of delete and session revoke
 //	bench     bench
 //
-// The tests of this package run coordctl as a user does. Most of them are the scripts in testdata.
+// The tests in this package run coordctl the way a user would. Most are scripts in testdata.
 package main

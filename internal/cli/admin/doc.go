@@ -1,6 +1,7 @@
-// Package admin has the commands of coordctl that operate a cluster: status, debug, member, snapshot, cert
-// and token.
+// Package admin implements coordctl's cluster administration commands: status, debug, member,
+// snapshot, upgrade, cert and token.
 //
-// They call the nodes directly, without a session; cert, token and snapshot inspect need no cluster. If a
-// node may have carried out a change without answering, the failure says that the outcome is unknown.
+// These commands call the nodes directly, without a session. The exceptions are cert, token and
+// "snapshot inspect", which work offline. If a node may have applied a change without responding, the
+// command reports that the outcome is unknown.
 package admin

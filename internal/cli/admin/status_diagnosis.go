@@ -62,7 +62,7 @@ func diagnose(nodes []nodeJSON) (result statusJSON) {
 	case ready == 0 && voters > 0 && answering < voters/2+1:
 		result.State = stateDown
 		result.Summary = fmt.Sprintf("the cluster needs %d of its %s, but %d %s responding", voters/2+1, humanize.Plural(voters, "voter"), answering, app.IsAre(answering))
-		result.Problems = append(result.Problems, `member replace needs a majority: if most nodes have lost their data, see "The way back from one survivor" in docs/recovery.md`)
+		result.Problems = append(result.Problems, `member replace needs a majority: if most nodes have lost their data, see "Recover from quorum loss" in docs/recovery.md`)
 	case ready == 0:
 		result.State, result.Summary = stateDown, "no node is ready"
 	case degraded:

@@ -18,21 +18,20 @@ import (
 	"coordd.dev/internal/logqueue"
 )
 
-// An App is one invocation of coordctl: its streams, its environment, and the flags that all commands
-// have.
+// An App holds the standard streams, environment and global flags of one coordctl invocation.
 type App struct {
-	Args           []string // without the name of the program
+	Args           []string // excludes the program name
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
 	Environ        []string
-	Version        string // of coordctl
+	Version        string // coordctl's version
 
 	// [App.RegisterFlags] binds the other fields to the flags.
 
 	Endpoints  string
 	Output     string // one of the Format constants
 	Timeout    Duration
-	TimeoutSet bool // whether the command line has --timeout
+	TimeoutSet bool // whether --timeout was passed explicitly
 
 	Insecure  bool
 	tls       tlsFlags
@@ -41,8 +40,8 @@ type App struct {
 	log *logqueue.Writer // nil until Log is called
 }
 
-// RegisterFlags gives the root command the flags that all commands have, and lets it check them before a
-// command runs.
+// RegisterFlags adds the global flags to root and arranges for them to be validated before any command
+// runs.
 func (a *App) RegisterFlags(root *cobra.Command) {
 	a.Timeout = Duration(5 * time.Second)
 	flags := root.PersistentFlags()
@@ -56,7 +55,7 @@ func (a *App) RegisterFlags(root *cobra.Command) {
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return FlagError(cmd, err) })
 }
 
-// Execute runs the command line with the commands of root, reports a failure, and returns the exit code.
+// Execute runs root with the App's arguments, prints any error, and returns the exit code.
 func (a *App) Execute(ctx context.Context, root *cobra.Command) int {
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.SetArgs(a.Args)
@@ -82,8 +81,9 @@ func (a *App) Execute(ctx context.Context, root *cobra.Command) int {
 	return f.Code
 }
 
-// Log returns standard error for a command that holds something or runs as a service. A reader that stalls or
-// exits neither blocks coordctl nor ends it. The first call must not be concurrent with another one.
+// Log returns a non-blocking writer to standard error, for commands that hold a lock or run as a
+// service. coordctl keeps running even if the reader stalls or exits. The first call to Log must not
+// be concurrent with any other.
 func (a *App) Log() io.Writer {
 	if a.log != nil {
 		return a.log
@@ -101,7 +101,7 @@ func (a *App) Log() io.Writer {
 // prepare checks the global flags before a command runs.
 func (a *App) prepare(cmd *cobra.Command, _ []string) error {
 	if isCompletion(cmd) {
-		return nil // it reads the flags of the line that is being typed
+		return nil // completion parses the flags of the partial command line itself
 	}
 	_, wide := cmd.Annotations[SupportsWide]
 	_, graph := cmd.Annotations[SupportsDot]
@@ -114,7 +114,7 @@ func (a *App) prepare(cmd *cobra.Command, _ []string) error {
 	return UsageError(cmd, "unknown format -o "+humanize.Quote(a.Output)+": use table or json")
 }
 
-// isCompletion reports whether a command prints a completion script, or what to offer.
+// isCompletion reports whether cmd prints a completion script or completion candidates.
 func isCompletion(cmd *cobra.Command) bool {
 	return cmd.Name() == cobra.ShellCompRequestCmd || cmd.HasParent() && cmd.Parent().Name() == "completion"
 }
@@ -130,7 +130,7 @@ func (a *App) prepareConnection(cmd *cobra.Command) error {
 		return err
 	}
 	if _, err := a.Targets(); err != nil || a.tokenPath() == "" {
-		return nil // the command itself reports wrong endpoints, with its own exit code
+		return nil // the command reports invalid endpoints with its own exit code
 	}
 	if _, err := client.TokenFile(a.tokenPath()); err != nil {
 		fail := UsageError(cmd, err.Error())
@@ -140,15 +140,16 @@ func (a *App) prepareConnection(cmd *cobra.Command) error {
 	return nil
 }
 
-// Annotations of commands.
+// Keys for cobra.Command.Annotations.
 const (
-	SupportsWide   = "supports wide"    // the command has -o wide
-	SupportsDot    = "supports dot"     // the command has -o dot
-	NeedsNoCluster = "needs no cluster" // the command works without certificates, token and nodes
-	RunsCommand    = "runs a command"   // the exit code is that of another command, and 125 for coordctl's own failures
+	SupportsWide   = "supports wide"    // the command supports -o wide
+	SupportsDot    = "supports dot"     // the command supports -o dot
+	NeedsNoCluster = "needs no cluster" // the command needs no certificates, token or nodes
+	RunsCommand    = "runs a command"   // the command exits with its child's code, or 125 if coordctl itself fails
 )
 
-// Getenv returns the value of an environment variable; of several with the same name, the last.
+// Getenv returns the value of an environment variable. If it is set more than once, the last value
+// wins.
 func (a *App) Getenv(key string) string {
 	for i := len(a.Environ) - 1; i >= 0; i-- {
 		if v, ok := strings.CutPrefix(a.Environ[i], key+"="); ok {
@@ -158,8 +159,8 @@ func (a *App) Getenv(key string) string {
 	return ""
 }
 
-// wantsJSON reports whether errors are printed as JSON. It looks at the arguments themselves, because
-// an error may come before all flags are parsed.
+// wantsJSON reports whether errors should be printed as JSON. It scans the raw arguments because an
+// error can occur before all flags have been parsed.
 func (a *App) wantsJSON() bool {
 	if a.Output == FormatJSON {
 		return true

@@ -24,8 +24,8 @@ import (
 
 const defaultEndpoint = endpoint.Default
 
-// Targets returns the addresses of the nodes, from the flag, the environment or the default. The error
-// names the first address that is wrong.
+// Targets returns the node addresses from --endpoints, falling back to the environment and then the
+// default. It fails on the first invalid address.
 func (a *App) Targets() ([]string, error) {
 	from, list := "--endpoints", a.Endpoints
 	if list == "" {
@@ -46,8 +46,8 @@ func (a *App) Targets() ([]string, error) {
 	return targets, nil
 }
 
-// CheckEndpoint returns an error if an address is malformed, or if the flags do not allow a connection to
-// it. The text of the error continues a sentence that begins with the address.
+// CheckEndpoint returns an error if address is malformed or the flags do not permit connecting to it.
+// The message is phrased to follow the address, as in "is not host:port".
 func (a *App) CheckEndpoint(address string) error {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || host == "" || strings.ContainsFunc(host, func(r rune) bool { return r <= ' ' || r == '/' || r == 0x7f }) {
@@ -68,12 +68,12 @@ func (a *App) CheckEndpoint(address string) error {
 	return nil
 }
 
-// tlsFlags are the flags that say how to connect, and to which cluster.
+// tlsFlags holds the TLS settings and the expected cluster ID.
 type tlsFlags struct {
 	files      certs.Files
 	serverName string
-	source     *certs.Source // of files, once they are read; nil: no TLS
-	cluster    string        // id of the cluster; "" accepts any
+	source     *certs.Source // loaded from files; nil without TLS
+	cluster    string        // expected cluster ID; "" accepts any
 }
 
 func (s *tlsFlags) register(f *pflag.FlagSet) {
@@ -84,7 +84,7 @@ func (s *tlsFlags) register(f *pflag.FlagSet) {
 	f.StringVar(&s.serverName, "server-name", "", "host `name` to verify in node certificates, if different from the endpoint's")
 }
 
-// LoadTLS reads the certificates, if there are any. Flags have priority over the environment.
+// LoadTLS loads the configured certificates, if any. Flags take precedence over environment variables.
 func (a *App) LoadTLS(cmd *cobra.Command) error {
 	s, env := &a.tls, endpoint.ReadEnvironment(a.Getenv)
 	s.cluster = cmp.Or(s.cluster, env.Cluster)
@@ -115,10 +115,10 @@ func (a *App) LoadTLS(cmd *cobra.Command) error {
 	return nil
 }
 
-// clientConfig returns the configuration for a new connection. It has the certificates as they are now.
+// clientConfig returns the TLS configuration for a new connection, using the current certificates.
 func (s *tlsFlags) clientConfig() *tls.Config { return s.source.ClientConfig(s.serverName) }
 
-// connectionOptions returns the options with which a client connects as the flags say.
+// connectionOptions translates the connection flags into client options.
 func (a *App) connectionOptions() (options []client.Option) {
 	options = append(options, client.WithCluster(a.tls.cluster))
 	switch {
@@ -136,9 +136,8 @@ func (a *App) connectionOptions() (options []client.Option) {
 	return options
 }
 
-// ConnectionFlags returns the flags for a command line that the user may run next, so that it connects
-// in the same way. Flags whose values come from the environment are left out. Each flag has a space
-// behind it.
+// ConnectionFlags formats this invocation's connection flags for use in a suggested command. Values
+// already set in the environment are omitted. Each flag is followed by a space.
 func (a *App) ConnectionFlags() (line string) {
 	for _, f := range []struct{ flag, value, env string }{
 		{"--cacert", a.tls.files.CA, a.Getenv(endpoint.EnvCA)},
@@ -158,7 +157,7 @@ func (a *App) ConnectionFlags() (line string) {
 	return line
 }
 
-// tokenPath returns the file with the token, or "" if there is none.
+// tokenPath returns the path of the token file, or "" if there is none.
 func (a *App) tokenPath() string {
 	if a.tokenFile != "" {
 		return a.tokenFile
@@ -166,7 +165,7 @@ func (a *App) tokenPath() string {
 	return a.Getenv(endpoint.EnvTokenFile)
 }
 
-// addToken returns the options with one that adds the token to each call.
+// addToken appends an option that sends the token with every call, if a token is configured.
 func (a *App) addToken(options []grpc.DialOption) ([]grpc.DialOption, error) {
 	path := a.tokenPath()
 	if path == "" {
@@ -185,14 +184,15 @@ func (a *App) UsesToken() bool { return a.tokenPath() != "" }
 // UsesTLS reports whether connections use TLS.
 func (a *App) UsesTLS() bool { return a.tls.source != nil }
 
-// NamedCluster returns the cluster that the user has named. It is zero if any cluster is accepted.
+// NamedCluster returns the cluster selected by --cluster or COORD_CLUSTER, or the zero value if
+// neither is set.
 func (a *App) NamedCluster() endpoint.Cluster {
 	own, _ := endpoint.ParseCluster(a.tls.cluster) // LoadTLS has checked it
 	return own
 }
 
-// CommandPrefix returns the start of a command line with the connection flags of this one, so that a suggested
-// command acts on the same cluster.
+// CommandPrefix returns "coordctl" followed by this invocation's connection flags, so that a suggested
+// command targets the same cluster.
 func (a *App) CommandPrefix() string {
 	s := "coordctl "
 	if a.Endpoints != "" {

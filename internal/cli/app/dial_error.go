@@ -11,8 +11,8 @@ import (
 	"coordd.dev/internal/operror"
 )
 
-// DialError returns the failure to open a session. If client.Dial had the time to find out, its error
-// names the nodes that it asked and what was wrong with each.
+// DialError converts an error from [client.Dial] into a Failure. The message lists each node that was
+// tried and why it failed, unless Dial timed out before getting any result.
 func DialError(action string, targets []string, err error, limit time.Duration, code int) *Failure {
 	if (errors.Is(err, client.ErrForbidden) || errors.Is(err, client.ErrWrongCluster) || errors.Is(err, client.ErrLimit)) && code == ExitUnavailable {
 		code = ExitRefused
@@ -41,8 +41,8 @@ func DialError(action string, targets []string, err error, limit time.Duration, 
 	return f
 }
 
-// DialReason returns why no session could be opened. If a node refused it because the leader is out of
-// reach, the leader may have just died, and the details would not help.
+// DialReason describes why a session could not be opened. If the leader was unreachable, it omits the
+// connection details, which are unhelpful when the leader has just crashed.
 func DialReason(err error) string {
 	dial, ok := errors.AsType[*client.DialError](err)
 	switch {

@@ -11,15 +11,16 @@ import (
 	"coordd.dev/internal/input"
 )
 
-// A Duration is a flag that takes what [input.ParseDuration] does or, as flock(1) does, a number of seconds.
+// A Duration is a flag value that accepts the syntax of [input.ParseDuration] or, like flock(1), a
+// plain number of seconds.
 type Duration time.Duration
 
 func (d *Duration) String() string { return (*input.DurationFlag)(d).String() }
 
-// Type returns the placeholder that help texts show for the value.
+// Type returns the value's placeholder in help text.
 func (d *Duration) Type() string { return "DUR" }
 
-// Set parses the value of the flag.
+// Set parses the flag value.
 func (d *Duration) Set(s string) error {
 	v, err := ParseDuration(s)
 	if err != nil {
@@ -29,10 +30,10 @@ func (d *Duration) Set(s string) error {
 	return nil
 }
 
-// An IdleTimeout is the flag --idle-timeout.
+// An IdleTimeout is the value of the --idle-timeout flag.
 type IdleTimeout struct{ Duration }
 
-// Set parses and checks the value of the flag.
+// Set parses and validates the flag value.
 func (t *IdleTimeout) Set(s string) error {
 	err := t.Duration.Set(s)
 	if d := time.Duration(t.Duration); err == nil && (d < core.MinIdleTimeout || d > core.MaxKeep) {
@@ -41,12 +42,12 @@ func (t *IdleTimeout) Set(s string) error {
 	return err
 }
 
-// Option returns the option for a semaphore or a map.
+// Option returns the timeout as an option for a semaphore or map.
 func (t *IdleTimeout) Option() client.HandleOption {
 	return client.WithIdleTimeout(time.Duration(t.Duration))
 }
 
-// ParseDuration reads the text of a [Duration].
+// ParseDuration parses s using the syntax of [Duration].
 func ParseDuration(s string) (time.Duration, error) {
 	if seconds, err := strconv.ParseFloat(strings.TrimSpace(s), 64); err == nil {
 		s = strconv.FormatFloat(seconds, 'f', -1, 64) + "s"

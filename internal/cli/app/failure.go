@@ -13,8 +13,8 @@ import (
 	"coordd.dev/internal/operror"
 )
 
-// Exit codes. The first block is for commands that only talk to the cluster. The second is for commands
-// that run another command, whose own exit codes are passed on.
+// Exit codes. The first group is for subcommands that only call the cluster. The second is for those
+// that run a child command and otherwise propagate its exit code.
 const (
 	ExitFailed      = 1
 	ExitUsage       = 2
@@ -25,20 +25,20 @@ const (
 
 	ExitNotAcquired = 75
 	ExitLost        = 79
-	ExitTimeout     = 124 // in both blocks
+	ExitTimeout     = 124 // used by both groups
 	ExitCoordctl    = 125
 	ExitCannotRun   = 126
 	ExitNoCommand   = 127
-	ExitSignal      = 128 // plus the number of the signal that ended the command
+	ExitSignal      = 128 // plus the number of the terminating signal
 )
 
-// An ExitCode is an error that ends coordctl without a message.
+// An ExitCode is an error that makes coordctl exit without printing a message.
 type ExitCode int
 
 func (c ExitCode) Error() string { return "exit " + strconv.Itoa(int(c)) }
 
-// A Failure is an error for the user: what was to be done, why it failed, and what to do next. Reason
-// and Hint may be empty.
+// A Failure is a user-facing error. It describes what was attempted (Action), why it failed (Reason)
+// and what to do next (Hint). Reason and Hint are optional.
 type Failure struct {
 	Action, Reason, Hint string
 	Code                 int
@@ -106,8 +106,7 @@ func (f *Failure) print(w io.Writer, asJSON bool) {
 	fmt.Fprintln(w, string(line))
 }
 
-// AsFailure returns err as a failure. Errors of other types come from cobra, which found a wrong
-// command line.
+// AsFailure converts err to a Failure. Any other error type is assumed to be a usage error from cobra.
 func AsFailure(err error) *Failure {
 	if f, ok := errors.AsType[*Failure](err); ok {
 		return f
@@ -123,11 +122,11 @@ const (
 	OutcomeUnknownHint = "the operation may have taken effect: check before retrying"
 )
 
-// NotUpgraded is why a cluster refuses what a later release has added.
+// NotUpgraded is the Reason reported when an operation requires a newer release on the nodes.
 const NotUpgraded = "the cluster has a node that is too old for this operation"
 
-// WithEndpointsHint extends the failure that no coordd answers, if the user named no endpoints:
-// services and cron jobs often lack an environment variable that a shell has.
+// WithEndpointsHint adds a reminder to set the endpoints if none were configured and the default is
+// unreachable. Services and cron jobs often lack variables that are set in an interactive shell.
 func (a *App) WithEndpointsHint(f *Failure) *Failure {
 	if !f.Unreachable || a.Endpoints != "" || a.Getenv(endpoint.EnvEndpoints) != "" {
 		return f

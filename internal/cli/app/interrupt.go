@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A SignalError is the cause of a context that ended because of a signal.
+// A SignalError is the cause of a context that was cancelled by a signal.
 type SignalError struct{ Sig syscall.Signal }
 
 func (e *SignalError) Error() string { return "interrupted by " + e.Sig.String() }
@@ -29,7 +29,7 @@ func (a *App) Interruptible(ctx context.Context, f func(context.Context) error, 
 	}
 	defer signal.Stop(signals)
 	done := make(chan struct{})
-	go func() { // ends with ctx
+	go func() { // exits when ctx is cancelled
 		defer close(done)
 		select {
 		case sig := <-signals:
@@ -48,7 +48,8 @@ func (a *App) Interruptible(ctx context.Context, f func(context.Context) error, 
 	return err
 }
 
-// UntilReaderGone runs f with a context that ends when nobody reads stdout any more.
+// UntilReaderGone runs f with a context that is cancelled when the reader of standard output goes
+// away.
 func (a *App) UntilReaderGone(ctx context.Context, f func(ctx context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -61,9 +62,8 @@ func (a *App) UntilReaderGone(ctx context.Context, f func(ctx context.Context) e
 	return err
 }
 
-// onReaderGone calls f when nobody reads w any more. It is for commands that may have nothing to write
-// for a long time, and would not notice otherwise. stop ends it, and waits for a call of f that has
-// begun.
+// onReaderGone calls f when the read end of w is closed. Without it, an idle command would not notice
+// until its next write. The stop function ends the monitoring and waits for any running call to f.
 func onReaderGone(w io.Writer, f func()) (stop func()) {
 	file, ok := w.(*os.File)
 	if !ok {
@@ -95,12 +95,12 @@ func onReaderGone(w io.Writer, f func()) (stop func()) {
 	}
 }
 
-// ReadStdin returns standard input as a reader that fails when ctx ends, so that a signal also ends a wait for
-// input. Call it once.
+// ReadStdin returns a reader for standard input that fails when ctx is cancelled, so that a signal can
+// interrupt a blocked read. Call it at most once.
 func (a *App) ReadStdin(ctx context.Context) io.Reader {
 	r, w := io.Pipe()
 	context.AfterFunc(ctx, func() { w.CloseWithError(context.Cause(ctx)) })
-	go func() { // ends with the input, or with the process
+	go func() { // runs until EOF or process exit
 		_, err := io.Copy(w, a.Stdin)
 		w.CloseWithError(err)
 	}()

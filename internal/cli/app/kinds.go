@@ -12,15 +12,14 @@ import (
 	"coordd.dev/internal/operror"
 )
 
-// A Resource is a kind of thing that get lists. Most are kinds of objects; describe and explain show
-// these too.
+// A Resource is something that "coordctl get" can list: an object kind, sessions or members.
 type Resource struct {
 	Name, Plural string
 	aliases      []string
 	Kind         coordv1.Kind // unspecified for sessions and members
 }
 
-// Resources returns all resources, in the order in which get all lists them.
+// Resources returns all resources in the order used by "coordctl get all".
 func Resources() []Resource {
 	return []Resource{
 		{Name: "lock", Plural: "locks", aliases: []string{"lk", "mutex"}, Kind: coordv1.Kind_KIND_LOCK},
@@ -42,10 +41,10 @@ func ObjectResources() []Resource {
 	return slices.DeleteFunc(Resources(), func(t Resource) bool { return !t.IsObject() })
 }
 
-// IsObject reports whether t is a kind of object, unlike sessions and members.
+// IsObject reports whether t is an object kind, as opposed to sessions or members.
 func (t Resource) IsObject() bool { return t.Kind != coordv1.Kind_KIND_UNSPECIFIED }
 
-// ParseResource returns the resource with a name, plural or alias.
+// ParseResource looks up a resource by name, plural or alias.
 func ParseResource(word string) (Resource, error) {
 	var known []string
 	for _, t := range Resources() {
@@ -61,8 +60,8 @@ func ParseResource(word string) (Resource, error) {
 	return Resource{}, fmt.Errorf("unknown kind %s: use %s", humanize.Quote(word), joinPlurals(Resources()))
 }
 
-// ParseResources returns the resources of a list with commas. Sessions and members have tables of their
-// own, and so cannot be listed with others.
+// ParseResources parses a comma-separated list of resources. Sessions and members use their own table
+// layouts, so they cannot be combined with other resources.
 func ParseResources(list string) ([]Resource, error) {
 	if list == "all" {
 		return ObjectResources(), nil
@@ -87,7 +86,7 @@ func ParseResources(list string) ([]Resource, error) {
 	return resources, nil
 }
 
-// ParseObjectKind returns the resource for a kind of object.
+// ParseObjectKind is like [ParseResource] but accepts only object kinds.
 func ParseObjectKind(word string) (Resource, error) {
 	t, err := ParseResource(word)
 	if err == nil && !t.IsObject() {
@@ -96,7 +95,7 @@ func ParseObjectKind(word string) (Resource, error) {
 	return t, err
 }
 
-// joinPlurals returns the names of resources as part of a sentence.
+// joinPlurals formats resources as a list, such as "locks, maps or limiters".
 func joinPlurals(resources []Resource) string {
 	var all []string
 	for _, t := range resources {
@@ -105,13 +104,14 @@ func joinPlurals(resources []Resource) string {
 	return strings.Join(all[:len(all)-1], ", ") + " or " + all[len(all)-1]
 }
 
-// A NamePattern is NAME, or PREFIX* for all names with that prefix. No argument matches all names.
+// A NamePattern matches either an exact NAME or, when written as PREFIX*, all names with that prefix.
 type NamePattern struct {
 	Text   string // without the star
 	Prefix bool
 }
 
-// ParsePattern returns the pattern of the first argument, if there is one.
+// ParsePattern parses the first argument as a pattern. If args is empty, the pattern matches all
+// names.
 func ParsePattern(args []string) NamePattern {
 	if len(args) == 0 {
 		return NamePattern{Prefix: true}
@@ -120,7 +120,7 @@ func ParsePattern(args []string) NamePattern {
 	return NamePattern{Text: text, Prefix: starred}
 }
 
-// Matches reports whether name fits the pattern.
+// Matches reports whether name matches the pattern.
 func (p NamePattern) Matches(name string) bool {
 	return name == p.Text || p.Prefix && strings.HasPrefix(name, p.Text)
 }

@@ -15,10 +15,10 @@ import (
 	"coordd.dev/internal/operror"
 )
 
-// CallError returns the failure of a call to a node, with its exit code.
+// CallError converts the error from a direct node call into a Failure with the appropriate exit code.
 func CallError(action, targets string, err error) *Failure {
 	if f, ok := errors.AsType[*Failure](err); ok {
-		return f // the call was not even made
+		return f // already converted
 	}
 	if errors.Is(err, ErrNotMember) {
 		return &Failure{Action: action, Reason: "the node at " + targets + " " + err.Error(), Hint: "specify an existing member in --endpoints", Code: ExitUnavailable}
@@ -68,8 +68,8 @@ func (f *Failure) explainTransport(targets string) {
 	}
 }
 
-// WithOutcomeHint adds a hint to the error of a call that changes something, if a node may have carried
-// out the call without an answer.
+// WithOutcomeHint adds a warning to err if the failed call may still have taken effect. Use it for
+// calls that modify state.
 func WithOutcomeHint(err error) error {
 	f, ok := errors.AsType[*Failure](err)
 	if !ok || !f.MaybeDone {
@@ -84,9 +84,8 @@ func WithOutcomeHint(err error) error {
 	return f
 }
 
-// transportReason returns the plainest part of an error of gRPC's transport, which is the last one:
-// "connection refused" of "connection error: desc = ... dial tcp 127.0.0.1:1: connect: connection
-// refused".
+// transportReason extracts the root cause from a gRPC transport error. For example, it reduces
+// "connection error: desc = ... connect: connection refused" to "connection refused".
 func transportReason(message string) string {
 	if f := certs.ParseFault(message); f != "" {
 		return string(f)
@@ -98,7 +97,7 @@ func transportReason(message string) string {
 	return strings.Trim(message, `"`)
 }
 
-// connectionHint returns what to do if no node can be used.
+// connectionHint suggests a fix for a connection failure.
 func connectionHint(fault certs.Fault) string {
 	switch fault {
 	case "":
@@ -119,7 +118,7 @@ func connectionHint(fault certs.Fault) string {
 		return "check which program is listening on that port"
 	case certs.FaultConnectionClosed:
 		return "check the node's /readyz; if it uses TLS, pass --cacert FILE"
-	default: // the certificate is for other hosts, which the message names
+	default: // host name mismatch; the message lists the valid names
 		return "use one of its names in --endpoints, or as --server-name"
 	}
 }
@@ -141,8 +140,8 @@ func MayHaveHappened(err error) bool {
 	}
 }
 
-// ErrorRank tells which of several nodes' errors says most: an answer of coordd, then an error of TLS,
-// then no answer in time, then a refused connection.
+// ErrorRank scores how informative err is, for choosing among errors from several nodes. From highest
+// to lowest, the order is: an error from coordd, a TLS error, a timeout, a refused connection.
 func ErrorRank(err error) int {
 	switch {
 	case ReasonOf(err) != coordv1.Reason_REASON_UNSPECIFIED:
@@ -171,7 +170,7 @@ func AnotherNodeMayHelp(err error) bool {
 	}
 }
 
-// ReasonOf returns the reason with which coordd refused a call. It is unspecified for other errors.
+// ReasonOf returns the reason why coordd rejected a call, or REASON_UNSPECIFIED for any other error.
 func ReasonOf(err error) coordv1.Reason {
 	return coordv1.Reason(coordv1.Reason_value["REASON_"+operror.Info(err).GetReason()])
 }

@@ -14,24 +14,24 @@ import (
 	"coordd.dev/internal/endpoint"
 )
 
-// Nodes are the endpoints that a command calls directly, without a session. A connection is made when
-// it is needed and then kept, because a long list takes many calls. Only one goroutine may use nodes.
+// Nodes calls the cluster's endpoints directly, without a session. It connects lazily and reuses the
+// connection, since a long listing takes many calls. It is not safe for concurrent use.
 type Nodes struct {
 	app     *App
 	targets []string
 	conn    *grpc.ClientConn // to the current target, or nil
-	current int              // index of the target to call next: the one that answered last
+	current int              // index of the target to call next; changes only on failure
 
 	clusterSelected bool             // selectCluster has run
-	cluster         endpoint.Cluster // the cluster that calls are for; zero: any
-	excludedSome    bool             // some endpoints are left out, because they belong to other clusters
+	cluster         endpoint.Cluster // the expected cluster; zero accepts any
+	excludedSome    bool             // endpoints in other clusters were dropped
 }
 
-// ErrNotMember is returned for a node that does not belong to a cluster yet, so that the next one is
-// called.
+// ErrNotMember indicates that a node has not joined a cluster yet. An [RPC] returns it to fail over to
+// the next node.
 var ErrNotMember = errors.New("is waiting to be added to its cluster")
 
-// OpenNodes returns the nodes of the command line. The caller must close them.
+// OpenNodes returns a Nodes for the configured endpoints. The caller must close it.
 func (a *App) OpenNodes() (*Nodes, error) {
 	targets, err := a.Targets()
 	if err != nil {
@@ -40,7 +40,7 @@ func (a *App) OpenNodes() (*Nodes, error) {
 	return &Nodes{app: a, targets: targets}, nil
 }
 
-// WithNodes calls f with the nodes of the command line and closes them afterwards.
+// WithNodes calls f with the result of [App.OpenNodes] and closes it afterwards.
 func (a *App) WithNodes(f func(*Nodes) error) error {
 	n, err := a.OpenNodes()
 	if err != nil {
@@ -68,7 +68,7 @@ func (n *Nodes) advance() {
 	n.current = (n.current + 1) % len(n.targets)
 }
 
-// String returns the endpoints for an error.
+// String formats the endpoints for an error message.
 func (n *Nodes) String() string {
 	s := strings.Join(n.targets, ",")
 	if n.excludedSome {
@@ -95,7 +95,7 @@ func (a *App) dialNode(target string) (*grpc.ClientConn, error) {
 	options, err := a.addToken([]grpc.DialOption{
 		grpc.WithTransportCredentials(creds),
 		grpc.WithNoProxy(),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)), // a list of many sessions
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)), // session lists can be large
 	})
 	if err != nil {
 		return nil, err

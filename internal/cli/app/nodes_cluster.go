@@ -12,8 +12,8 @@ import (
 	"coordd.dev/internal/endpoint"
 )
 
-// selectCluster runs before the first call. It checks that the endpoints belong to one cluster. If the
-// user named a cluster, it leaves out the endpoints of others.
+// selectCluster verifies, before the first call, that the endpoints belong to one cluster. If the user
+// specified a cluster, endpoints in other clusters are dropped.
 func (n *Nodes) selectCluster(ctx context.Context) error {
 	own := n.app.NamedCluster()
 	if n.clusterSelected || len(n.targets) == 1 && own.ID == "" {
@@ -42,9 +42,9 @@ func (n *Nodes) selectCluster(ctx context.Context) error {
 	return nil
 }
 
-// AnswersOfCluster returns the answers of the nodes of own, which is the cluster that the user named.
-// If it is zero, all nodes must belong to one cluster. It is also an error if all endpoints answered,
-// and none of them belongs to own. asked is the number of endpoints that were asked.
+// AnswersOfCluster filters answers down to the nodes in own, the cluster that the user specified. If
+// own is zero, all nodes must belong to the same cluster. asked is the number of endpoints queried; it
+// is an error if they all responded and none belongs to own.
 func (a *App) AnswersOfCluster(ctx context.Context, own endpoint.Cluster, answers []endpoint.NodeStatus, asked int) ([]endpoint.NodeStatus, error) {
 	ours := slices.DeleteFunc(slices.Clone(answers), func(x endpoint.NodeStatus) bool { return !own.Matches(endpoint.ClusterOf(x.Status)) })
 	if len(ours) == 0 && len(answers) == asked {
@@ -53,12 +53,11 @@ func (a *App) AnswersOfCluster(ctx context.Context, own endpoint.Cluster, answer
 	return ours, endpoint.CheckSameCluster(ours, func(target string) (*coordv1.StatusResponse, error) { return a.StatusOf(ctx, target) })
 }
 
-// minAnswerWait is the least time that other endpoints get to say which cluster they belong to, once
-// one has answered. They get more if the first answer took longer.
+// minAnswerWait is how long to wait for the remaining endpoints after the first one responds. If the
+// first response took longer than this, its latency is used instead.
 const minAnswerWait = 100 * time.Millisecond
 
-// askStatusOfAll asks all targets at the same time, and returns the answers in the order of the
-// targets.
+// askStatusOfAll queries all targets concurrently and returns the responses in target order.
 func (a *App) askStatusOfAll(ctx context.Context, targets []string) (answers []endpoint.NodeStatus) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -70,7 +69,7 @@ func (a *App) askStatusOfAll(ctx context.Context, targets []string) (answers []e
 	stopLimit := RunAfter(time.Duration(a.Timeout), cancel)
 	defer func() { stopLimit() }()
 	for _, target := range targets {
-		go func() { // ends with ctx
+		go func() { // exits when ctx is cancelled
 			s, err := a.StatusOf(ctx, target)
 			results <- result{endpoint.NodeStatus{Endpoint: target, Status: s}, err}
 		}()
@@ -99,7 +98,7 @@ func (a *App) StatusOf(ctx context.Context, target string) (s *coordv1.StatusRes
 	return s, err
 }
 
-// WrongClusterFailure returns the failure of a command whose endpoints do not belong to one cluster.
+// WrongClusterFailure converts a cluster mismatch error into a Failure.
 func WrongClusterFailure(action string, err error) *Failure {
 	reason, hint := Explain(err)
 	return &Failure{Action: action, Reason: "wrong cluster: " + reason, Hint: hint, Code: ExitRefused}

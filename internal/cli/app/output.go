@@ -10,7 +10,7 @@ import (
 	"golang.org/x/term"
 )
 
-// Formats of -o. SupportsWide and SupportsDot mark the commands that have more than table and json.
+// Output formats for -o. Commands opt in to wide and dot with [SupportsWide] and [SupportsDot].
 const (
 	FormatTable = "table"
 	FormatJSON  = "json"
@@ -28,17 +28,18 @@ func (a *App) PrintResult(v any, fill func(*Table)) error {
 	return WriteTable(a.Stdout, fill)
 }
 
-// PrintJSONLine writes v as one line. Commands that go on, such as get -w, print one a change.
+// PrintJSONLine writes v as one line of JSON. Streaming commands such as "get -w" print one line per
+// change.
 func (a *App) PrintJSONLine(v any) error { return WriteError(json.NewEncoder(a.Stdout).Encode(v)) }
 
-// PrintText writes text for people.
+// PrintText writes human-readable text to standard output.
 func (a *App) PrintText(s string) error {
 	_, err := io.WriteString(a.Stdout, s)
 	return WriteError(err)
 }
 
-// WriteError returns the failure to write a result. If the reader of a pipe has gone, as head(1) does,
-// coordctl ends without a message, as other programs do.
+// WriteError converts an output error into a Failure. A broken pipe, as caused by head(1), instead
+// makes coordctl exit silently, following Unix convention.
 func WriteError(err error) error {
 	switch {
 	case err == nil:
@@ -49,11 +50,11 @@ func WriteError(err error) error {
 	return &Failure{Action: "write output", Reason: err.Error(), Code: ExitFailed}
 }
 
-// ResultWriter returns standard output as a writer whose errors have passed through WriteError.
+// ResultWriter returns a writer to standard output that converts its errors with [WriteError].
 func (a *App) ResultWriter() io.Writer { return stdoutWriter{a.Stdout} }
 
-// A stdoutWriter reports its errors as WriteError does, so that they are not taken for errors of a
-// file.
+// A stdoutWriter converts its errors with WriteError so that callers do not mistake them for file
+// errors.
 type stdoutWriter struct{ w io.Writer }
 
 func (w stdoutWriter) Write(b []byte) (int, error) {
@@ -61,7 +62,7 @@ func (w stdoutWriter) Write(b []byte) (int, error) {
 	return n, WriteError(err)
 }
 
-// IsTerminal reports whether w is a terminal, on which a line can be written again.
+// IsTerminal reports whether w is a terminal.
 func IsTerminal(w io.Writer) bool {
 	f, ok := w.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// A Progress shows on a terminal how far a task has come, once it has taken longer than [QuietPeriod].
+// A Progress displays a progress bar on the terminal once a task has run for longer than
+// [QuietPeriod].
 type Progress struct {
 	Total int64 // 0 if it is unknown
 
@@ -15,15 +16,16 @@ type Progress struct {
 	verb   string
 	format func(int64) string
 	done   int64
-	next   time.Time // when the line is written again
+	next   time.Time // earliest time of the next redraw
 }
 
-// NewProgress begins a task. format writes an amount of its work.
+// NewProgress starts tracking a task. The format function renders amounts of work, such as byte
+// counts.
 func (a *App) NewProgress(verb string, total int64, format func(int64) string) *Progress {
 	return &Progress{Total: total, stderr: a.Stderr, verb: verb, format: format, next: time.Now().Add(QuietPeriod)}
 }
 
-// Add counts work that is done.
+// Add records n units of completed work.
 func (p *Progress) Add(n int64) {
 	if p.done += n; time.Now().Before(p.next) {
 		return
@@ -38,20 +40,20 @@ func (p *Progress) Add(n int64) {
 	p.Show(text)
 }
 
-// Write counts bytes.
+// Write records len(b) units of completed work.
 func (p *Progress) Write(b []byte) (int, error) {
 	p.Add(int64(len(b)))
 	return len(b), nil
 }
 
-// Show replaces the line.
+// Show replaces the progress line with text.
 func (p *Progress) Show(text string) {
 	if IsTerminal(p.stderr) {
 		fmt.Fprintf(p.stderr, "\rcoordctl: %s: %s\x1b[K", p.verb, text)
 	}
 }
 
-// End removes the line.
+// End clears the progress line.
 func (p *Progress) End() {
 	if IsTerminal(p.stderr) {
 		fmt.Fprint(p.stderr, "\r\x1b[K")

@@ -9,19 +9,19 @@ import (
 	"coordd.dev/internal/endpoint"
 )
 
-// maxRouteTargets limits the endpoints together with the members that [Nodes.Discover] adds. All of them
-// share the time of one call.
+// maxRouteTargets is the number of targets at which [Nodes.Discover] stops adding members. The limit
+// exists because a call's timeout is divided among all targets.
 const maxRouteTargets = 9
 
-// A Route leads to the nodes of one cluster. Unlike [Nodes], it may be used by several goroutines.
+// A Route holds the node addresses of one cluster. Unlike [Nodes], it is safe for concurrent use.
 type Route struct {
 	app     *App
 	cluster endpoint.Cluster
-	targets []string // the one that answered last comes first
+	targets []string // starts with the node that responded most recently
 }
 
-// Discover restricts n to the cluster of the node that has answered with s, and adds the other members to
-// which the flags allow a connection. It returns the route to all of them.
+// Discover pins n to the cluster described by s and adds its other members as targets, provided the
+// flags permit connecting to them. It returns a Route to all targets.
 func (n *Nodes) Discover(s *coordv1.StatusResponse) *Route {
 	if n.cluster.ID == "" {
 		n.cluster, n.clusterSelected = endpoint.ClusterOf(s), true
@@ -36,12 +36,12 @@ func (n *Nodes) Discover(s *coordv1.StatusResponse) *Route {
 	return &Route{n.app, n.cluster, slices.Concat(n.targets[n.current:], n.targets[:n.current])}
 }
 
-// OpenNodes returns the nodes of the route. The caller must close them.
+// OpenNodes returns a Nodes for the route. The caller must close it.
 func (r *Route) OpenNodes() *Nodes {
 	return &Nodes{app: r.app, targets: r.targets, cluster: r.cluster, clusterSelected: true}
 }
 
-// Dial opens a session in the cluster of the route.
+// Dial opens a session in the route's cluster.
 func (r *Route) Dial(ctx context.Context, action string) (*client.Client, error) {
 	a := *r.app
 	a.tls.cluster = r.cluster.String()

@@ -16,9 +16,9 @@ import (
 	"coordd.dev/internal/shell"
 )
 
-// WithSession runs f with a new session and closes it afterwards. send, recv, close, map, waitgroup and
-// delete use it: they make calls in a session, and run no command under it. A signal also closes the
-// session; the exit code is then 128 plus its number.
+// WithSession runs f with a new session and closes the session afterwards. It is intended for
+// subcommands such as send and map, which need a session but run no child command. On a signal, the
+// session is closed and the exit code is 128 plus the signal number.
 func (a *App) WithSession(ctx context.Context, action string, f func(ctx context.Context, c *client.Client) error) error {
 	targets, err := a.Targets()
 	if err != nil {
@@ -45,7 +45,8 @@ func (a *App) dialSession(ctx context.Context, action string, targets []string) 
 	return c, nil
 }
 
-// DialOptions returns the options for all sessions of coordctl. Others see name in lists and messages.
+// DialOptions returns the client options common to all coordctl sessions. name identifies the session
+// in listings and messages.
 func (a *App) DialOptions(name string, more ...client.Option) []client.Option {
 	opts := append([]client.Option{
 		client.WithName(strings.ToValidUTF8(name, "\uFFFD")),
@@ -54,8 +55,8 @@ func (a *App) DialOptions(name string, more ...client.Option) []client.Option {
 	return append(opts, a.connectionOptions()...)
 }
 
-// A limitLog discards the log of a client, except that it waits because of a limit. That happens when a quota
-// refuses to replace a lost session.
+// A limitLog discards all client log records except warnings about limits. The client logs those when
+// a quota prevents it from replacing a lost session.
 type limitLog struct {
 	slog.Handler
 	stderr io.Writer
@@ -72,16 +73,17 @@ func (l limitLog) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-// WithAnswerTimeout returns a context with the limit of --timeout, for calls that do not wait for other
-// clients.
+// WithAnswerTimeout returns a context that expires after --timeout. Use it for calls that do not block
+// on other clients.
 func (a *App) WithAnswerTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeoutCause(ctx, time.Duration(a.Timeout), ErrNoAnswer)
 }
 
-// ErrNoAnswer is the cause of a context that ended because of --timeout.
+// ErrNoAnswer is the cause of a context that was cancelled because --timeout expired.
 var ErrNoAnswer = errors.New("no response in time")
 
-// SessionError returns the failure of a call in a session, with its exit code, or nil if err is nil.
+// SessionError converts a Go client error into a Failure with the appropriate exit code. It returns
+// nil if err is nil.
 func SessionError(action string, err error) error {
 	if err == nil {
 		return nil
@@ -117,7 +119,8 @@ func SessionError(action string, err error) error {
 	return f
 }
 
-// WithMismatchHint adds a hint to a failure if the object has another capacity, limit or codec.
+// WithMismatchHint adds a hint to err if the object already exists with a different capacity, limit or
+// codec.
 func WithMismatchHint(err error, kind, name string) error {
 	if f, ok := errors.AsType[*Failure](err); ok && errors.Is(f.Err, client.ErrMismatch) {
 		f.Hint = MismatchHint(f.Err, kind, name)
@@ -125,8 +128,7 @@ func WithMismatchHint(err error, kind, name string) error {
 	return err
 }
 
-// MismatchHint returns what to do about the client's error that a channel or map has another capacity or
-// codec.
+// MismatchHint suggests how to resolve a capacity or codec mismatch on a channel or map.
 func MismatchHint(err error, kind, name string) string {
 	if m, ok := errors.AsType[*client.MismatchError](err); ok && m.Resizable {
 		return "use the existing capacity, or change it with coordctl send --resize N " + shell.Operand(name)

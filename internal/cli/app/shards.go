@@ -7,7 +7,8 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// ListShards returns the elections among which the shards of a set are.
+// ListShards returns all elections under the shard set's prefix. The result may include elections that
+// are not shards.
 func (n *Nodes) ListShards(ctx context.Context, action, set string) (elections []*coordv1.ObjectSummary, err error) {
 	req := &coordv1.ListObjectsRequest{Kind: coordv1.Kind_KIND_ELECTION, Prefix: set + "/", PageSize: 1_000}
 	for more := true; more; more = req.GetPageToken() != "" {
@@ -20,18 +21,19 @@ func (n *Nodes) ListShards(ctx context.Context, action, set string) (elections [
 	return elections, nil
 }
 
-// ShardSetJSON is a set of shards. What the user may not read is null.
+// ShardSetJSON is the JSON representation of a shard set. Fields that the user lacks permission to
+// read are null.
 type ShardSetJSON struct {
 	Name     string            `json:"name"`
 	Count    int               `json:"count"`
 	Workers  *int              `json:"workers"`
 	Standbys *int              `json:"standbys"`
 	Unowned  []int             `json:"unowned"`
-	Delayed  []int             `json:"in_lock_delay"` // a part of Unowned
+	Delayed  []int             `json:"in_lock_delay"` // a subset of Unowned
 	Members  []ShardMemberJSON `json:"members"`
 }
 
-// ShardMemberJSON is a client that takes part in a set of shards.
+// ShardMemberJSON describes a client participating in a shard set.
 type ShardMemberJSON struct {
 	Value     string             `json:"value"`
 	Role      humanize.ShardRole `json:"role"`
@@ -41,7 +43,7 @@ type ShardMemberJSON struct {
 	Shards    []int              `json:"shards"`
 }
 
-// NewShardSetJSON returns the form of s for JSON.
+// NewShardSetJSON converts s to its JSON representation.
 func NewShardSetJSON(s *humanize.ShardSet) *ShardSetJSON {
 	list := func(shards []int) []int {
 		if s.OwnersHidden {

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// didYouMean returns a question with all the words, each after the prefix.
+// didYouMean formats a "did you mean" hint, prepending prefix to each word.
 func didYouMean(prefix string, words []string) string {
 	var all []string
 	for _, word := range words {
@@ -16,7 +16,7 @@ func didYouMean(prefix string, words []string) string {
 	return "did you mean " + strings.Join(all, " or ") + "?"
 }
 
-// maxSuggestions is how many similar names a hint has.
+// maxSuggestions is the maximum number of similar names in a hint.
 const maxSuggestions = 3
 
 // Nearest returns the names that are similar to name, the most similar first.

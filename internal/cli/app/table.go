@@ -9,7 +9,7 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// Widths to which the cells of a table are cut, in characters. Wide tables are not cut.
+// Maximum table cell widths, in characters. They do not apply with -o wide.
 const (
 	MaxNameWidth = 40
 	maxTextWidth = 48
@@ -18,7 +18,7 @@ const (
 // A Table aligns the columns of a short result.
 type Table struct{ w *tabwriter.Writer }
 
-// WriteTable writes the table that fill makes.
+// WriteTable calls fill to populate a table, then writes the table to w.
 func WriteTable(w io.Writer, fill func(*Table)) error {
 	t := &Table{w: tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)}
 	fill(t)
@@ -30,8 +30,8 @@ func (t *Table) Row(cells ...string) {
 	fmt.Fprintln(t.w, strings.Join(cells, "\t"))
 }
 
-// ShortenName cuts the name of an object for a table, unless it is wide. The end stays, because similar
-// names usually differ there.
+// ShortenName truncates an object name to fit a table cell, except with -o wide. It elides the middle
+// because similar names usually differ at the end.
 func (a *App) ShortenName(name string) string {
 	s := humanize.QuoteFull(name)
 	runes := []rune(s)
@@ -42,7 +42,8 @@ func (a *App) ShortenName(name string) string {
 	return string(runes[:MaxNameWidth-tail-3]) + "..." + string(runes[len(runes)-tail:])
 }
 
-// ShortenText cuts a text that a client chose, such as a note, for a table, unless it is wide.
+// ShortenText sanitizes client-supplied text, such as a note, for a table cell. It also truncates the
+// text, except with -o wide.
 func (a *App) ShortenText(text string) string {
 	s := humanize.Sanitize(text)
 	runes := []rune(s)

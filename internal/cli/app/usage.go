@@ -14,7 +14,7 @@ import (
 	"coordd.dev/internal/shell"
 )
 
-// UsageError returns the failure for a wrong command line of cmd.
+// UsageError returns a Failure that reports invalid usage of cmd.
 func UsageError(cmd *cobra.Command, reason string) *Failure {
 	f := &Failure{Action: strings.TrimPrefix(cmd.CommandPath(), "coordctl "), Reason: reason, Code: ExitUsage}
 	f.Hint = "see " + cmd.CommandPath() + " --help"
@@ -27,7 +27,8 @@ func UsageError(cmd *cobra.Command, reason string) *Failure {
 	return f
 }
 
-// WithUsageCode is for commands that can run another command, but do not do so with these flags.
+// WithUsageCode sets f's exit code to [ExitUsage]. Use it when a [RunsCommand] subcommand is invoked
+// in a mode that runs no child command.
 func WithUsageCode(f *Failure) *Failure {
 	f.Code = ExitUsage
 	return f
@@ -61,12 +62,12 @@ func ArgError(cmd *cobra.Command, err error) *Failure {
 	return f
 }
 
-// FlagError returns the failure for flags that cobra could not parse. If the flag is mistyped, or
-// belongs to flock, timeout or consul lock, the hint names the flag to use instead.
+// FlagError converts a flag parsing error into a Failure. If the flag is misspelled or comes from
+// flock, timeout or consul lock, the hint suggests the coordctl equivalent.
 func FlagError(cmd *cobra.Command, err error) *Failure {
 	f := UsageError(cmd, err.Error())
 	if number, ok := errors.AsType[*strconv.NumError](err); ok {
-		f.Reason = strings.Replace(f.Reason, number.Error(), number.Err.Error(), 1) // leaves out the name of the Go function
+		f.Reason = strings.Replace(f.Reason, number.Error(), number.Err.Error(), 1) // drop the Go function name
 	}
 	flag, unknown := strings.CutPrefix(err.Error(), "unknown flag: --")
 	if !unknown {
@@ -104,7 +105,7 @@ func FlagError(cmd *cobra.Command, err error) *Failure {
 	return f
 }
 
-// ArgRange accepts from least to most arguments.
+// ArgRange returns a validator that requires the argument count to be in the range [least, most].
 func ArgRange(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if least <= len(args) && len(args) <= most {
@@ -129,8 +130,8 @@ func ArgRange(least, most int) cobra.PositionalArgs {
 	}
 }
 
-// KindAndNameArgs accepts KIND NAME. If one of them is missing, it says which. likely is the kind to
-// suggest.
+// KindAndNameArgs returns a validator for the arguments KIND NAME that reports which one is missing.
+// If KIND is missing, the hint suggests likely as the kind.
 func KindAndNameArgs(likely string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != 1 {

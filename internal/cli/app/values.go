@@ -7,13 +7,13 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// BytesJSON is a value in JSON: a string if it is UTF-8, otherwise base64.
+// BytesJSON represents bytes in JSON: as a string if they are valid UTF-8, and as base64 otherwise.
 type BytesJSON struct {
 	Text   *string `json:"value,omitempty"`
 	Base64 string  `json:"base64,omitempty"`
 }
 
-// NewBytesJSON returns the form of b for JSON.
+// NewBytesJSON converts b to its JSON representation.
 func NewBytesJSON(b []byte) BytesJSON {
 	if utf8.Valid(b) {
 		return BytesJSON{Text: new(string(b))}
@@ -21,7 +21,7 @@ func NewBytesJSON(b []byte) BytesJSON {
 	return BytesJSON{Base64: base64.StdEncoding.EncodeToString(b)}
 }
 
-// String returns the value for people.
+// String returns the value in human-readable form.
 func (b BytesJSON) String() string {
 	if b.Text != nil {
 		return *b.Text
@@ -29,7 +29,7 @@ func (b BytesJSON) String() string {
 	return "base64 " + b.Base64
 }
 
-// KeyText returns a key of a map for people.
+// KeyText formats a map key for display.
 func (a *App) KeyText(key []byte) string {
 	if len(key) == 0 {
 		return humanize.QuoteFull("")
@@ -37,14 +37,14 @@ func (a *App) KeyText(key []byte) string {
 	return a.ShortenText(string(key))
 }
 
-// DeadLetterJSON says where and why an element was given up.
+// DeadLetterJSON describes where a dead letter came from and why it failed.
 type DeadLetterJSON struct {
-	Channel  string `json:"channel"` // that gave the element up
+	Channel  string `json:"channel"` // the source channel
 	Attempts int64  `json:"attempts"`
 	Reason   string `json:"reason"`
 }
 
-// ReasonText returns why the last attempt at a dead letter failed, in a form that cannot act on the terminal.
+// ReasonText formats a dead letter's failure reason, sanitized for terminal output.
 func ReasonText(reason string) string {
 	if reason == "" {
 		return "no reason was given"
@@ -52,7 +52,7 @@ func ReasonText(reason string) string {
 	return humanize.Sanitize(reason)
 }
 
-// IsAre returns the verb for a subject that counts n things.
+// IsAre returns "is" if n is 1, and "are" otherwise.
 func IsAre(n int) string {
 	if n == 1 {
 		return "is"

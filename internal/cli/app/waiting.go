@@ -8,14 +8,15 @@ import (
 )
 
 const (
-	// QuietPeriod is how long a command waits before it tells the user what it waits for.
+	// QuietPeriod is how long a command waits silently before reporting what it is waiting for.
 	QuietPeriod = time.Second
 
-	// StatusTimeout limits the call that asks who holds an object. -w may last longer by this.
+	// StatusTimeout bounds the lookup of an object's holder. A command can overrun -w by this much.
 	StatusTimeout = time.Second
 )
 
-// TimeoutHint returns a hint for users who gave --timeout and meant -w, because flock(1) calls it so.
+// TimeoutHint returns a hint for users who passed --timeout but probably meant -w. The two are
+// synonyms in flock(1).
 func (a *App) TimeoutHint(limited bool) string {
 	if !a.TimeoutSet || limited {
 		return ""
@@ -37,13 +38,13 @@ func NewTimer(d time.Duration) *time.Timer {
 // RunAfter calls f after d. stop prevents the call, or waits for it if it has begun.
 func RunAfter(d time.Duration, f func()) (stop func()) { return runAfterSteps(1, d, f) }
 
-// RunAfterRunning is [RunAfter] for a short limit on the answer of a node. A stall of this process counts as
-// a tenth of d at most, so that an answer that has arrived in the meantime is still read.
+// RunAfterRunning is like [RunAfter], but a stall of this process counts as at most d/10. Use it for
+// short timeouts, so that a response that arrived during the stall is still read.
 func RunAfterRunning(d time.Duration, f func()) (stop func()) {
 	return runAfterSteps(10, d/10, f)
 }
 
-// runAfterSteps calls f after it has waited n times for step.
+// runAfterSteps calls f after n consecutive waits of length step.
 func runAfterSteps(n int, step time.Duration, f func()) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -61,7 +62,7 @@ func runAfterSteps(n int, step time.Duration, f func()) (stop func()) {
 	return func() { cancel(); <-done }
 }
 
-// Sleep waits for d, or returns the error of ctx.
+// Sleep waits for d. If ctx is cancelled first, it returns ctx.Err().
 func Sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):

@@ -1,6 +1,9 @@
-// Package cleanup has the commands of coordctl that show who uses the limits of the cluster, and free them: usage,
-// purge, and the forms of delete and session revoke that work on many things.
+// Package cleanup implements the coordctl commands that report resource usage and reclaim resources:
+// usage, purge, and the bulk forms of delete and "session revoke".
 //
-// None of them opens a session, so they work when no session is left. A cleanup shows its whole plan before it
-// changes anything, and says what it has done however it ends. The scripts in cmd/coordctl/testdata test the commands.
+// These commands do not open a session, so they work even when the session limit has been reached.
+// Each cleanup previews its plan before changing anything, and reports what it removed even if it
+// fails or is interrupted.
+//
+// The commands are tested by the scripts in cmd/coordctl/testdata.
 package cleanup

@@ -1,6 +1,6 @@
-// Package clitest has fixtures for the tests of coordctl and its packages: gRPC servers that stand in for
-// nodes, and process namespaces. All of them skip the test under -short.
+// Package clitest provides test fixtures for coordctl and its packages: fake gRPC nodes and PID
+// namespaces. Every fixture skips the test in -short mode.
 //
-// It imports neither the server nor a package of coordctl, so each of these packages can use it in its tests
-// without linking a server.
+// The package imports neither the server nor any coordctl package, so tests can use it without
+// creating an import cycle or linking the server.
 package clitest

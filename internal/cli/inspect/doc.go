@@ -1,12 +1,15 @@
-// Package inspect has the commands of coordctl that show who holds what and who waits, and those that take
-// a hold away: get, describe, explain, top, session and unlock.
+// Package inspect implements the coordctl commands that inspect holders, waiters and permissions or
+// revoke holds: get, describe, explain, top, can-i, session and unlock.
 //
-// They call the nodes directly, so they also work if no session can be opened. Package humanize has the
-// words for the state of an object, and package top draws the screen of top.
+// These commands call the nodes directly, so they work even when no session can be opened. Package
+// humanize formats object state as text, and package top renders the live view.
 //
-//  1. Results go to standard output, and everything else to standard error. Strings that clients choose
-//     cannot act on the terminal. JSON has them unchanged, with ids and tokens as strings.
-//  2. Memory does not grow with the length of a list.
-//  3. With -w, a command continues after an outage from the last revision. If changes were missed, it
-//     says so and shows the present state again.
+// The commands follow these rules:
+//
+//  1. Results go to standard output; everything else goes to standard error. Client-supplied strings
+//     are sanitized for the terminal but appear unchanged in JSON. JSON encodes IDs and tokens as
+//     strings.
+//  2. Memory use is independent of the number of objects listed.
+//  3. With -w, a command resumes from the last revision after an outage. If it has missed changes, it
+//     prints the current state again, and get also prints a warning.
 package inspect

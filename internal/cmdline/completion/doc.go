@@ -1,4 +1,6 @@
-// Package completion writes the scripts with which shells complete the words of a command. They are cobra's,
-// with two changes: the words after -- are completed as those of another command, and a line that contains
-// commands, such as $(...), is not completed, because cobra's scripts evaluate the line and would run them.
+// Package completion generates shell completion scripts. It makes two changes to cobra's scripts:
+//
+//   - Arguments after -- are completed as a separate command.
+//   - Lines containing command substitutions, such as $(...), are not completed. Cobra's scripts
+//     evaluate the line and would otherwise execute them.
 package completion

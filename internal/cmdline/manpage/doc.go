@@ -1,4 +1,4 @@
-// Package manpage writes the manual pages of a command and its subcommands. They have the texts of --help,
-// because both come from the same cobra.Command. The texts are plain: lines that begin with a space are
-// tables and examples, and stay as they are; all others are paragraphs.
+// Package manpage generates manual pages for a cobra command and its subcommands from their --help
+// text. Indented lines, such as tables and examples, are reproduced verbatim. All other lines are
+// formatted as paragraphs.
 package manpage

@@ -1,4 +1,4 @@
-// Package manpagetest checks the manual pages of a command with the programs that will read them.
+// Package manpagetest validates generated manual pages by running man and lexgrog on them.
 package manpagetest
 
 import (
