@@ -57,7 +57,7 @@ func TestDebug(t *testing.T) {
 	if !strings.Contains(files["fault/coordctl.json"], "connection refused") || !strings.Contains(files["fault/README.txt"], "Hashes such as") {
 		t.Errorf("coordctl's own files are %s%s", files["fault/coordctl.json"], files["fault/README.txt"])
 	}
-	if code, out := debug(); code != app.ExitFailed || !strings.Contains(out, "the file exists already; choose another name") {
+	if code, out := debug(); code != app.ExitFailed || !strings.Contains(out, "the file already exists; choose another name") {
 		t.Errorf("the second time: exit code %d: %s", code, out)
 	}
 }

@@ -90,7 +90,7 @@ func TestStatusFindsAllMembers(t *testing.T) {
 			t.Errorf("%s: exit code %d, nodes %v, want %v", endpoints, code, names, want)
 		}
 		if result.State != stateDegraded || !strings.HasPrefix(result.Summary, "3 of 4 nodes are ready, n1 leads") ||
-			len(result.Problems) != 1 || !strings.HasPrefix(result.Problems[0], "n4 does not answer: start coordd there") {
+			len(result.Problems) != 1 || !strings.HasPrefix(result.Problems[0], "n4 is not responding: start coordd there") {
 			t.Errorf("%s: %s: %s: %q", endpoints, result.State, result.Summary, result.Problems)
 		}
 	}
@@ -113,7 +113,7 @@ func TestStatusOfUnrelatedNode(t *testing.T) {
 		ClusterId: "aaa", NodeId: "id1", NodeName: "n1", Ready: true, Members: []*coordv1.Member{{Id: "id1"}, {Id: "id2", Name: "n2", ClientAddress: unrelated}},
 	}}
 	result, _ := runStatus(t, clitest.Serve(t, func(s *grpc.Server) { coordv1.RegisterClusterServiceServer(s, node) }))
-	if len(result.Nodes) != 2 || result.Nodes[1].Node != "n2" || result.Nodes[1].Error != "another node answers there: node-bbb" {
+	if len(result.Nodes) != 2 || result.Nodes[1].Node != "n2" || result.Nodes[1].Error != "a different node responded at this address: node-bbb" {
 		t.Errorf("%+v", result)
 	}
 }
@@ -133,10 +133,10 @@ func TestStatusDoesNotAskForeignAddresses(t *testing.T) {
 		t.Fatalf("exit code %d, %+v", code, result)
 	}
 	v := result.Nodes[1]
-	if v.Node != "n2" || v.HeardAgo != "2s" || v.HeardBy != "n1" || !strings.HasPrefix(v.Error, "not asked: it is on another machine, and there is no TLS") {
+	if v.Node != "n2" || v.HeardAgo != "2s" || v.HeardBy != "n1" || !strings.HasPrefix(v.Error, "not queried: it is on another machine, and TLS is not configured") {
 		t.Errorf("the node that cannot be asked is %+v", v)
 	}
-	if v := result.Nodes[2]; v.Node != "n3" || v.Error != "no other node knows its address for clients" {
+	if v := result.Nodes[2]; v.Node != "n3" || v.Error != "no other node knows its client address" {
 		t.Errorf("the node without an address is %+v", v)
 	}
 }
@@ -234,7 +234,7 @@ func TestPendingUpgrade(t *testing.T) {
 func TestStatusOfFailingBackups(t *testing.T) {
 	var v nodeJSON
 	v.fill(&coordv1.StatusResponse{NodeName: "n1", Ready: true, ScheduledBackups: &coordv1.ScheduledBackups{Error: "disk full"}})
-	if got := diagnose([]nodeJSON{v}); got.State != stateDegraded || !strings.Contains(got.text(), "the backups of n1 fail: disk full") {
+	if got := diagnose([]nodeJSON{v}); got.State != stateDegraded || !strings.Contains(got.text(), "scheduled backups on n1 are failing: disk full") {
 		t.Errorf("status says %s", got.text())
 	}
 }

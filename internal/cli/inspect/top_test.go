@@ -120,7 +120,7 @@ func TestTopAsksToUpgradeOldNodes(t *testing.T) {
 	addr := clitest.Serve(t, func(s *grpc.Server) { coordv1.RegisterClusterServiceServer(s, oldNode{}) })
 	var out, errs strings.Builder
 	code := execute(t.Context(), []string{"top", "--timeout", "60", "--endpoints", addr}, nil, &out, &errs, nil)
-	if code != app.ExitRefused || out.Len() > 0 || !strings.Contains(errs.String(), "too old for it; "+app.UpgradeHint) {
+	if code != app.ExitRefused || out.Len() > 0 || !strings.Contains(errs.String(), "too old for this command; "+app.UpgradeHint) {
 		t.Errorf("exit code %d\n%s%s", code, &out, &errs)
 	}
 }

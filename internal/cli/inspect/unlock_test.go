@@ -33,7 +33,7 @@ func (l *failingLeader) RevokeHold(context.Context, *coordv1.RevokeHoldRequest) 
 }
 
 func TestUnlockFails(t *testing.T) {
-	const oldLeader = "too old for this; upgrade all nodes, or revoke a whole session: coordctl session revoke 000000000000002a"
+	const oldLeader = "too old for this operation; upgrade all nodes, or revoke a whole session: coordctl session revoke 000000000000002a"
 	for name, test := range map[string]struct {
 		leader *failingLeader
 		code   int

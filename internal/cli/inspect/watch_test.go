@@ -17,7 +17,7 @@ import (
 )
 
 // After a lost connection, a watch continues from the last revision. If changes were missed, it says so
-// and lists the present objects again. If the cluster is a new one, it begins at the start.
+// and lists the present objects again. If the cluster was replaced, it begins at the start.
 func TestWatchResumes(t *testing.T) {
 	noLeader := apierror.New(coordv1.Reason_REASON_NO_LEADER, "watch", "no leader", "", nil)
 	lost := status.Error(codes.Unavailable, "error reading from server: EOF")
@@ -65,7 +65,7 @@ func TestWatchResumes(t *testing.T) {
 	if d := cmp.Diff([]string{"none", "0", "3", "3", "9", "21", "none"}, afters); d != "" {
 		t.Error(d)
 	}
-	for _, text := range []string{"up to 11 changes were missed", "the cluster is a new one", "the end"} {
+	for _, text := range []string{"up to 11 changes were missed", "the cluster was replaced", "the end"} {
 		if !strings.Contains(errs, text) {
 			t.Errorf("%q is missing in\n%s", text, errs)
 		}
