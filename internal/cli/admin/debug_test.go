@@ -54,7 +54,7 @@ func TestDebug(t *testing.T) {
 	if got := files["fault/n_1/_.._etc_passwd"]; got != "one two" {
 		t.Errorf("the files are %v", files)
 	}
-	if !strings.Contains(files["fault/coordctl.json"], "connection refused") || !strings.Contains(files["fault/README.txt"], "Hashes such as") {
+	if !strings.Contains(files["fault/coordctl.json"], "connection refused") || !strings.Contains(files["fault/README.txt"], "hashes such as") {
 		t.Errorf("coordctl's own files are %s%s", files["fault/coordctl.json"], files["fault/README.txt"])
 	}
 	if code, out := debug(); code != app.ExitFailed || !strings.Contains(out, "the file already exists; choose another name") {

@@ -29,7 +29,7 @@ func TestPlacesOfRedisClients(t *testing.T) {
 		`The client is polling and will acquire the lock on its next attempt. It loses its turn unless it retries within 1s \(session 0+1, through node n2\).`,
 		`1 client is waiting: Redis client 10.0.0.2:4711, which has waited 0s.`,
 		`That client is polling. It keeps its place in the queue as long as it retries at least once per second, .*`,
-		`Wait: the lock is taken or passed on within a second.`,
+		`Wait: the lock will be acquired or passed to the next waiter within a second.`,
 		`lock deploy: reserved for a polling Redis client.*`,
 		`Redis client 10.0.0.1:4711 +0s +17 +reserved +1s +0+1`,
 		`1 +Redis client 10.0.0.2:4711 +0s +polling +0+2`,
