@@ -1,6 +1,6 @@
 #!/bin/sh
-# `make install` and `make uninstall` run this script in the root of the checkout. They set DESTDIR, bindir,
-# datadir, mandir, VERSION and MAKE. It uses only what Linux and macOS have in common.
+# `make install` and `make uninstall` run this script from the repository root, with DESTDIR, bindir, datadir,
+# mandir, VERSION and MAKE set. The script must work on both Linux and macOS.
 set -eu
 umask 022
 
@@ -9,7 +9,8 @@ fail() {
 	exit 1
 }
 
-# destination prints where the files of a directory go. Some shells do not expand the ~ of PREFIX=~/.local.
+# destination prints the installation path for a directory. It handles a leading ~, which some shells do not
+# expand in PREFIX=~/.local.
 destination() {
 	case $1 in
 	/*) printf '%s' "$DESTDIR$1" ;;
@@ -18,14 +19,14 @@ destination() {
 	esac
 }
 
-# is_current succeeds if a program in bin is newer than its sources, and has the version that was asked for.
+# is_current succeeds if a program in bin is newer than its sources and has the requested version.
 is_current() {
 	[ -x "bin/$1" ] || return 1
 	[ -z "$(find . -type f \( -name '*.go' -o -name go.mod -o -path './internal/*' \) -newer "bin/$1" 2>/dev/null)" ] || return 1
 	[ -z "$VERSION" ] || "bin/$1" version | tr ' ' '\n' | grep -qxF -e "$VERSION"
 }
 
-# build_if_needed builds only for the owner of the checkout, so that sudo leaves no files of root there.
+# build_if_needed builds only when run by the checkout's owner, so that sudo leaves no root-owned files behind.
 build_if_needed() {
 	if is_current coordd && is_current coordctl; then
 		return
@@ -34,7 +35,7 @@ build_if_needed() {
 	"$MAKE" build
 }
 
-# completion_file prints where a shell looks for the completion of a program.
+# completion_file prints the path where a shell looks for a program's completion script.
 completion_file() {
 	case $1 in
 	bash) printf '%s' "$data/bash-completion/completions/$2" ;;
@@ -49,7 +50,7 @@ put() {
 		fail "cannot write $3; use sudo, or install for yourself with PREFIX=\"\$HOME/.local\""
 }
 
-# install_program NAME SECTION installs a program with the manual pages and completions that it writes.
+# install_program NAME SECTION installs a program along with its generated man pages and completions.
 install_program() {
 	put 755 "bin/$1" "$bin/$1"
 	"bin/$1" man "$work/$1"
@@ -63,8 +64,8 @@ install_program() {
 	printf 'installed %s with its manual pages and completions\n' "$bin/$1"
 }
 
-# uninstall_program NAME SECTION removes the files of any version. It keeps the directories, which other
-# programs share, and manual pages of other programs whose names begin in the same way.
+# uninstall_program NAME SECTION removes a program's files, whichever version installed them. It leaves shared
+# directories in place, as well as other programs' man pages that have the same prefix.
 uninstall_program() {
 	if [ ! -e "$bin/$1" ]; then
 		printf '%s is not installed\n' "$bin/$1"

@@ -1,11 +1,12 @@
 # Tests of coordd.rules.yml. Run them with: promtool test rules coordd.rules.test.yml
 #
-# Each alert fires for what is just beyond its threshold. It is silent for the node or cluster named
-# "below", which is just within it, and before its "for" is over.
+# Each alert must fire just past its threshold, but only after its "for" duration has elapsed. It must not fire
+# for the node or cluster named "below", which stays just within the threshold.
 rule_files: [coordd.rules.yml]
 evaluation_interval: 1m
 tests:
-  # In "prod" no node is ready, and in "gone" none can be scraped. In "below" one node is ready. The single node of coordd-test has no label for its cluster.
+  # No node is ready in "prod", none can be scraped in "gone", and one is ready in "below". The single node in
+  # coordd-test has no cluster label.
   - name: CoorddUnavailable
     interval: 1m
     input_series:
@@ -22,21 +23,21 @@ tests:
         exp_alerts:
           - exp_labels: {cluster: gone, job: coordd, severity: critical}
             exp_annotations:
-              summary: 'No node of coordd cluster gone serves clients'
-              description: 'None of the nodes of cluster gone in coordd is ready. Nobody can take a lock, or renew a lease.'
+              summary: 'coordd cluster gone is unavailable'
+              description: 'None of the nodes of cluster gone in job coordd is ready. Clients cannot acquire locks or renew leases.'
               runbook: 'docs/monitoring.md#coorddunavailable'
           - exp_labels: {cluster: prod, job: coordd, severity: critical}
             exp_annotations:
-              summary: 'No node of coordd cluster prod serves clients'
-              description: 'None of the nodes of cluster prod in coordd is ready. Nobody can take a lock, or renew a lease.'
+              summary: 'coordd cluster prod is unavailable'
+              description: 'None of the nodes of cluster prod in job coordd is ready. Clients cannot acquire locks or renew leases.'
               runbook: 'docs/monitoring.md#coorddunavailable'
           - exp_labels: {job: "coordd-test", severity: critical}
             exp_annotations:
-              summary: 'No node of coordd serves clients'
-              description: 'None of the nodes in coordd-test is ready. Nobody can take a lock, or renew a lease.'
+              summary: 'coordd is unavailable'
+              description: 'None of the nodes in job coordd-test is ready. Clients cannot acquire locks or renew leases.'
               runbook: 'docs/monitoring.md#coorddunavailable'
 
-  # All pods of "prod" vanish, while "below" keeps one.
+  # All pods in "prod" disappear, while one remains in "below".
   - name: CoorddAbsent
     interval: 1m
     input_series:
@@ -50,8 +51,8 @@ tests:
         exp_alerts:
           - exp_labels: {cluster: prod, job: coordd, severity: critical}
             exp_annotations:
-              summary: 'All nodes of coordd cluster prod are gone'
-              description: 'Prometheus finds no node of cluster prod to scrape. Either none runs, or nobody monitors them.'
+              summary: 'coordd cluster prod has no scrape targets'
+              description: 'Prometheus cannot find any nodes of cluster prod to scrape. They are either not running or not being monitored.'
               runbook: 'docs/monitoring.md#coorddabsent'
 
   - name: no target at all
@@ -62,11 +63,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:
-              summary: 'All nodes of coordd are gone'
-              description: 'Prometheus finds no node to scrape. Either none runs, or nobody monitors them.'
+              summary: 'coordd has no scrape targets'
+              description: 'Prometheus cannot find any nodes to scrape. They are either not running or not being monitored.'
               runbook: 'docs/monitoring.md#coorddabsent'
 
-  # In "below" one of two nodes has a backup that is just new enough. "off" has no schedule.
+  # In "below", one of two nodes has a backup that is just recent enough. "off" has no backup schedule.
   - name: CoorddBackupOld
     interval: 1m
     input_series:
@@ -86,10 +87,10 @@ tests:
           - exp_labels: {cluster: prod, job: coordd, severity: warning}
             exp_annotations:
               summary: 'coordd cluster prod has no recent backup'
-              description: 'No node of cluster prod in coordd has written a good backup for more than twice its --backup-interval.'
+              description: 'No node of cluster prod in job coordd has completed a backup within the last two backup intervals (--backup-interval).'
               runbook: 'docs/monitoring.md#coorddbackupold'
 
-  # A later attempt of node "below" succeeds.
+  # Node "below" succeeds on a later attempt.
   - name: CoorddBackupFails
     interval: 1m
     input_series:
@@ -102,8 +103,8 @@ tests:
         exp_alerts:
           - exp_labels: {cluster: prod, instance: "n1:7602", job: coordd, severity: warning}
             exp_annotations:
-              summary: 'The backups of coordd node n1:7602 fail'
-              description: 'The scheduled backups of n1:7602 have failed for 15 minutes. coordctl status says why.'
+              summary: 'Backups are failing on coordd node n1:7602'
+              description: 'Scheduled backups on n1:7602 have been failing for 15 minutes. Run "coordctl status" to see the error.'
               runbook: 'docs/monitoring.md#coorddbackupfails'
 
   # Node "below" comes back after almost five minutes.
@@ -120,7 +121,7 @@ tests:
           - exp_labels: {cluster: prod, instance: "n1:7602", job: coordd, severity: warning}
             exp_annotations:
               summary: 'coordd node n1:7602 is down'
-              description: 'Prometheus has not reached n1:7602 for 5 minutes. The cluster works only while most of its nodes run.'
+              description: 'Prometheus has been unable to scrape n1:7602 for 5 minutes. The cluster needs a majority of its nodes to remain available.'
               runbook: 'docs/monitoring.md#coorddnodedown'
 
   - name: CoorddNodeNotReady
@@ -136,7 +137,7 @@ tests:
           - exp_labels: {cluster: prod, instance: "n1:7602", job: coordd, severity: warning}
             exp_annotations:
               summary: 'coordd node n1:7602 is not ready'
-              description: 'n1:7602 runs, but clients have not been able to use it for 5 minutes. Its /readyz says why.'
+              description: 'n1:7602 is running but has been unable to serve clients for 5 minutes. Check its /readyz endpoint for the reason.'
               runbook: 'docs/monitoring.md#coorddnodenotready'
 
   # In "below" Prometheus cannot reach the member either, so CoorddNodeDown is enough.
@@ -155,7 +156,7 @@ tests:
           - exp_labels: {cluster: prod, instance: "n1:7602", job: coordd, severity: warning}
             exp_annotations:
               summary: 'The coordd leader n1:7602 cannot reach a member'
-              description: 'Members that have not answered the leader n1:7602 for 5 minutes: 1. Prometheus reaches all nodes that it knows.'
+              description: 'Leader n1:7602 has been unable to reach 1 member(s) for 5 minutes, although Prometheus can scrape all of its coordd targets.'
               runbook: 'docs/monitoring.md#coorddmemberunreachable'
 
   - name: CoorddNodeBehind
@@ -171,7 +172,7 @@ tests:
           - exp_labels: {cluster: prod, instance: "n1:7602", job: coordd, severity: warning}
             exp_annotations:
               summary: 'coordd node n1:7602 is behind the leader'
-              description: 'n1:7602 is 1001 log entries behind, and has been more than 1000 behind for 5 minutes. If the leader fails, it cannot take over before it has caught up.'
+              description: 'n1:7602 has lagged by more than 1000 log entries for 5 minutes (currently 1001). It must catch up before it can take over from a failed leader.'
               runbook: 'docs/monitoring.md#coorddnodebehind'
 
   - name: CoorddLeaderChanges
@@ -186,11 +187,11 @@ tests:
         exp_alerts:
           - exp_labels: {cluster: prod, job: coordd, severity: warning}
             exp_annotations:
-              summary: 'coordd cluster prod often changes its leader'
-              description: 'The nodes of cluster prod in coordd have seen 7 new leaders in 15 minutes. All calls wait during a change.'
+              summary: 'coordd cluster prod has frequent leader changes'
+              description: 'The nodes of cluster prod in job coordd have seen 7 leader changes in the last 15 minutes. All calls block during a leader change.'
               runbook: 'docs/monitoring.md#coorddleaderchanges'
 
-  # Two of a hundred commits take longer than 250 ms, and on "below" one.
+  # 2% of commits take longer than 250 ms, compared with 1% on "below".
   - name: CoorddSlowCommits
     interval: 1m
     input_series:
@@ -207,11 +208,11 @@ tests:
         exp_alerts:
           - exp_labels: {cluster: prod, instance: "n1:7602", job: coordd, severity: warning}
             exp_annotations:
-              summary: 'coordd commits slowly: 375ms on leader n1:7602'
-              description: 'One of a hundred commits on the leader n1:7602 takes 375ms or longer. Every lock waits for a commit, which waits for the disks of a majority.'
+              summary: 'coordd commit latency is high: 375ms on leader n1:7602'
+              description: 'The 99th percentile commit latency on leader n1:7602 is 375ms. Acquiring a lock requires a commit, which waits for disk writes on a quorum of nodes.'
               runbook: 'docs/monitoring.md#coorddslowcommits'
 
-  # The log of "below" is as long, but its snapshot is not old enough.
+  # The log on "below" is equally long, but its snapshot is more recent.
   - name: CoorddLogGrows
     interval: 1m
     input_series:
@@ -228,11 +229,11 @@ tests:
         exp_alerts:
           - exp_labels: {cluster: prod, instance: "n1:7602", job: coordd, severity: warning}
             exp_annotations:
-              summary: 'The log of coordd node n1:7602 grows without a snapshot'
-              description: 'The log of n1:7602 has 100001 entries, and the newest snapshot is more than an hour old. The log fills the disk, and the next start takes long.'
+              summary: 'coordd node n1:7602 is not compacting its log'
+              description: 'The log on n1:7602 has 100001 entries, and the latest snapshot is more than an hour old. A growing log fills the disk and slows down restarts.'
               runbook: 'docs/monitoring.md#coorddloggrows'
 
-  # n1 has 29% left and loses 1.25% in an hour, "below" 1.1%.
+  # n1 has 29% free and loses 1.25% per hour. "below" loses 1.1% per hour.
   - name: CoorddDiskFills
     interval: 1m
     input_series:
@@ -247,8 +248,8 @@ tests:
         exp_alerts:
           - exp_labels: {cluster: prod, instance: "n1:7602", job: coordd, severity: warning}
             exp_annotations:
-              summary: 'The disk of coordd node n1:7602 will be full within a day'
-              description: 'The file system with the data of n1:7602 has 25.26GiB left, and shrinks so fast that nothing is left tomorrow.'
+              summary: 'The disk on coordd node n1:7602 is predicted to fill up within a day'
+              description: 'The data file system on n1:7602 has 25.26GiB free. At the current rate, it will be full within 24 hours.'
               runbook: 'docs/monitoring.md#coordddiskfills'
 
   - name: CoorddDiskAlmostFull
@@ -265,8 +266,8 @@ tests:
         exp_alerts:
           - exp_labels: {cluster: prod, instance: "n1:7602", job: coordd, severity: critical}
             exp_annotations:
-              summary: 'The disk of coordd node n1:7602 is almost full'
-              description: 'The file system with the data of n1:7602 has only 4.9% left. The node stops when it cannot write its log.'
+              summary: 'The disk on coordd node n1:7602 is almost full'
+              description: 'The data file system on n1:7602 has only 4.9% free. The node will exit if it cannot write its log.'
               runbook: 'docs/monitoring.md#coordddiskalmostfull'
 
   # The certificate of "below" is valid for another 14 days after the last evaluation.
@@ -282,8 +283,8 @@ tests:
         exp_alerts:
           - exp_labels: {cluster: prod, coord_port: client, instance: "n1:7602", job: coordd, severity: warning}
             exp_annotations:
-              summary: 'A certificate of coordd node n1:7602 expires in 13d 22h 50m 0s'
-              description: 'The certificate of the client port of n1:7602, or its CA, expires in 13d 22h 50m 0s.'
+              summary: 'A certificate on coordd node n1:7602 expires in 13d 22h 50m 0s'
+              description: 'The client port certificate on n1:7602, or its CA, expires in 13d 22h 50m 0s.'
               runbook: 'docs/monitoring.md#coorddcertificateexpires'
 
   - name: CoorddCertificateExpiresSoon
@@ -298,8 +299,8 @@ tests:
         exp_alerts:
           - exp_labels: {cluster: prod, coord_port: peer, instance: "n1:7602", job: coordd, severity: critical}
             exp_annotations:
-              summary: 'A certificate of coordd node n1:7602 expires in less than two days, or has expired'
-              description: 'The certificate of the peer port of n1:7602, or its CA, expires in 1d 23h 45m 0s. After that nobody can connect to the port.'
+              summary: 'A certificate on coordd node n1:7602 has expired or will expire within two days'
+              description: 'The peer port certificate on n1:7602, or its CA, expires in 1d 23h 45m 0s. New connections to the port will then fail.'
               runbook: 'docs/monitoring.md#coorddcertificateexpiressoon'
 
   - name: CoorddRefusals
@@ -314,8 +315,8 @@ tests:
         exp_alerts:
           - exp_labels: {cluster: prod, coord_limit: streams, instance: "n1:7602", job: coordd, severity: warning}
             exp_annotations:
-              summary: 'coordd node n1:7602 refuses clients because of the limit "streams"'
-              description: 'n1:7602 has refused 20 connections, streams or calls in 10 minutes because of the limit "streams".'
+              summary: 'coordd node n1:7602 is rejecting clients because of the "streams" limit'
+              description: 'n1:7602 has rejected 20 connections, streams or calls in the last 10 minutes because of the "streams" limit.'
               runbook: 'docs/monitoring.md#coorddrefusals'
 
   - name: CoorddSessionsExpire
@@ -330,11 +331,11 @@ tests:
         exp_alerts:
           - exp_labels: {cluster: prod, job: coordd, severity: warning}
             exp_annotations:
-              summary: 'Many clients of coordd cluster prod lose their sessions'
-              description: 'The leases of 30 sessions of cluster prod in coordd have run out in 10 minutes. Their locks went to others.'
+              summary: 'Many sessions are expiring in coordd cluster prod'
+              description: '30 sessions of cluster prod in job coordd have expired in the last 10 minutes. Their locks were released.'
               runbook: 'docs/monitoring.md#coorddsessionsexpire'
 
-  # Two of ten locks are granted after more than a minute, and in "below" one.
+  # 20% of lock waits take more than a minute, compared with 10% in "below".
   - name: CoorddLongWaits
     interval: 1m
     input_series:
@@ -351,11 +352,11 @@ tests:
         exp_alerts:
           - exp_labels: {cluster: prod, job: coordd, severity: warning}
             exp_annotations:
-              summary: 'Clients of coordd cluster prod wait long for locks'
-              description: 'One of ten locks of cluster prod in coordd is granted only after 3m 0s or longer.'
+              summary: 'Lock wait times are high in coordd cluster prod'
+              description: 'The 90th percentile lock wait time of cluster prod in job coordd is 3m 0s.'
               runbook: 'docs/monitoring.md#coorddlongwaits'
 
-  # The upgrade of "below" ends before six hours are over.
+  # The upgrade of "below" finishes within six hours.
   - name: CoorddVersionsDiffer
     interval: 5m
     input_series:
@@ -371,8 +372,8 @@ tests:
         exp_alerts:
           - exp_labels: {cluster: prod, job: coordd, severity: warning}
             exp_annotations:
-              summary: 'The nodes of coordd cluster prod have different versions'
-              description: 'The nodes of cluster prod in coordd have run 2 versions of coordd for 6 hours. An upgrade was probably not finished.'
+              summary: 'coordd cluster prod is running mixed versions'
+              description: 'The nodes of cluster prod in job coordd have been running 2 different coordd versions for 6 hours. An upgrade may be incomplete.'
               runbook: 'docs/monitoring.md#coorddversionsdiffer'
 
   - name: CoorddQuotaHigh
@@ -391,11 +392,11 @@ tests:
         exp_alerts:
           - exp_labels: {cluster: prod, job: coordd, severity: warning, client: principal team-a, resource: maps}
             exp_annotations:
-              summary: 'coordd cluster prod: "principal team-a" uses 80% of its limit maps'
-              description: 'Calls that add to maps are refused at the limit. Run "coordctl usage": it shows who uses how much, and the command that cleans up.'
+              summary: 'coordd cluster prod: "principal team-a" is using 80% of its maps limit'
+              description: 'Once the maps limit is reached, calls that increase usage are rejected. Run "coordctl usage" to see usage per client and a suggested cleanup command.'
               runbook: 'docs/monitoring.md#coorddquotahigh'
 
-  # The leader of "prod" changes meanwhile.
+  # "prod" has a leader change during the test.
   - name: CoorddQueueAlmostFull
     interval: 1m
     input_series:
@@ -409,11 +410,11 @@ tests:
         exp_alerts:
           - exp_labels: {cluster: prod, job: coordd, severity: warning, channel: jobs}
             exp_annotations:
-              summary: 'Channel jobs of coordd cluster prod is 80% full'
-              description: 'Senders wait when jobs is full. Add receivers, or make room with "coordctl send --resize" or "coordctl purge".'
+              summary: 'Channel jobs in coordd cluster prod is 80% full'
+              description: 'Senders block when jobs is full. Add receivers, or make room with "coordctl send --resize" or "coordctl purge".'
               runbook: 'docs/monitoring.md#coorddqueuealmostfull'
 
-  # The leader of "prod" changes meanwhile.
+  # "prod" has a leader change during the test.
   - name: CoorddQueueElementOld
     interval: 1m
     input_series:
@@ -427,11 +428,11 @@ tests:
         exp_alerts:
           - exp_labels: {cluster: prod, job: coordd, severity: warning, channel: jobs}
             exp_annotations:
-              summary: 'An element in channel jobs of coordd cluster prod has waited for 1h 0m 1s'
-              description: 'The receivers of jobs are gone or too slow. "coordctl describe channel" shows them.'
+              summary: 'coordd cluster prod: an element in channel jobs has been waiting for 1h 0m 1s'
+              description: 'Channel jobs has no receivers, or they are not keeping up. Run "coordctl describe channel" to list them.'
               runbook: 'docs/monitoring.md#coorddqueueelementold'
 
-  # The leader of "prod" changes meanwhile.
+  # "prod" has a leader change during the test.
   - name: CoorddDeadLetters
     interval: 1m
     input_series:
@@ -445,13 +446,13 @@ tests:
         exp_alerts:
           - exp_labels: {cluster: prod, job: coordd, severity: warning, channel: jobs.dead}
             exp_annotations:
-              summary: 'Channel jobs.dead of coordd cluster prod has dead letters'
-              description: 'Dead letters in jobs.dead: 1. Read them in the console, and send them back with "coordctl redrive".'
+              summary: 'Channel jobs.dead in coordd cluster prod has dead letters'
+              description: 'Channel jobs.dead contains 1 dead letter(s). Inspect them in the console, and retry them with "coordctl redrive".'
               runbook: 'docs/monitoring.md#coordddeadletters'
 
-  # An upgrade restarts three nodes one after the other, and the node of another cluster, each within two
-  # minutes. Leadership moves each time, and a node first has to catch up. No alert fires, neither meanwhile
-  # nor afterwards.
+  # A rolling upgrade restarts a three-node cluster and a single-node cluster. Each restart takes up to two
+  # minutes, causes a leader change, and leaves the node briefly lagging. No alert should fire during or after
+  # the upgrade.
   - name: rolling upgrade
     interval: 1m
     input_series:

@@ -1,7 +1,7 @@
-# Alerts for coordd. docs/monitoring.md says how to scrape the nodes, and what to do about each alert.
+# Alerting rules for coordd. See docs/monitoring.md for scrape configuration and runbooks.
 #
-# The rules expect a job whose name begins with "coordd". If one Prometheus scrapes several clusters,
-# they also need a label "cluster". Text and thresholds are meant to be changed.
+# The rules expect a job name that starts with "coordd". If Prometheus scrapes several clusters, add a "cluster"
+# label to each target. Adjust the text and thresholds to suit your deployment.
 groups:
   - name: coordd
     rules:
@@ -10,18 +10,18 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: 'No node of coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }} serves clients'
-          description: 'None of the nodes{{ with $labels.cluster }} of cluster {{ . }}{{ end }} in {{ $labels.job }} is ready. Nobody can take a lock, or renew a lease.'
+          summary: 'coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }} is unavailable'
+          description: 'None of the nodes{{ with $labels.cluster }} of cluster {{ . }}{{ end }} in job {{ $labels.job }} is ready. Clients cannot acquire locks or renew leases.'
           runbook: docs/monitoring.md#coorddunavailable
 
-      # A pod that is gone is no target, so its "up" ends instead of becoming 0.
+      # A deleted pod is no longer a scrape target, so its "up" series disappears instead of dropping to 0.
       - alert: CoorddAbsent
         expr: (max by (job, cluster) (max_over_time(up{job=~"coordd.*"}[1d])) unless on (job, cluster) up{job=~"coordd.*"}) or on () absent(up{job=~"coordd.*"})
         for: 3m
         labels: {severity: critical}
         annotations:
-          summary: 'All nodes of coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }} are gone'
-          description: 'Prometheus finds no node{{ with $labels.cluster }} of cluster {{ . }}{{ end }} to scrape. Either none runs, or nobody monitors them.'
+          summary: 'coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }} has no scrape targets'
+          description: 'Prometheus cannot find any nodes{{ with $labels.cluster }} of cluster {{ . }}{{ end }} to scrape. They are either not running or not being monitored.'
           runbook: docs/monitoring.md#coorddabsent
 
       - alert: CoorddNodeDown
@@ -30,7 +30,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'coordd node {{ $labels.instance }} is down'
-          description: 'Prometheus has not reached {{ $labels.instance }} for 5 minutes. The cluster works only while most of its nodes run.'
+          description: 'Prometheus has been unable to scrape {{ $labels.instance }} for 5 minutes. The cluster needs a majority of its nodes to remain available.'
           runbook: docs/monitoring.md#coorddnodedown
 
       - alert: CoorddNodeNotReady
@@ -39,7 +39,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'coordd node {{ $labels.instance }} is not ready'
-          description: '{{ $labels.instance }} runs, but clients have not been able to use it for 5 minutes. Its /readyz says why.'
+          description: '{{ $labels.instance }} is running but has been unable to serve clients for 5 minutes. Check its /readyz endpoint for the reason.'
           runbook: docs/monitoring.md#coorddnodenotready
 
       - alert: CoorddMemberUnreachable
@@ -48,7 +48,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The coordd leader {{ $labels.instance }} cannot reach a member'
-          description: 'Members that have not answered the leader {{ $labels.instance }} for 5 minutes: {{ $value }}. Prometheus reaches all nodes that it knows.'
+          description: 'Leader {{ $labels.instance }} has been unable to reach {{ $value }} member(s) for 5 minutes, although Prometheus can scrape all of its coordd targets.'
           runbook: docs/monitoring.md#coorddmemberunreachable
 
       - alert: CoorddNodeBehind
@@ -57,7 +57,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'coordd node {{ $labels.instance }} is behind the leader'
-          description: '{{ $labels.instance }} is {{ $value }} log entries behind, and has been more than 1000 behind for 5 minutes. If the leader fails, it cannot take over before it has caught up.'
+          description: '{{ $labels.instance }} has lagged by more than 1000 log entries for 5 minutes (currently {{ $value }}). It must catch up before it can take over from a failed leader.'
           runbook: docs/monitoring.md#coorddnodebehind
 
       - alert: CoorddLeaderChanges
@@ -65,8 +65,8 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: 'coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }} often changes its leader'
-          description: 'The nodes{{ with $labels.cluster }} of cluster {{ . }}{{ end }} in {{ $labels.job }} have seen {{ $value | printf "%.0f" }} new leaders in 15 minutes. All calls wait during a change.'
+          summary: 'coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }} has frequent leader changes'
+          description: 'The nodes{{ with $labels.cluster }} of cluster {{ . }}{{ end }} in job {{ $labels.job }} have seen {{ $value | printf "%.0f" }} leader changes in the last 15 minutes. All calls block during a leader change.'
           runbook: docs/monitoring.md#coorddleaderchanges
 
       - alert: CoorddSlowCommits
@@ -74,8 +74,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: 'coordd commits slowly: {{ $value | humanizeDuration }} on leader {{ $labels.instance }}'
-          description: 'One of a hundred commits on the leader {{ $labels.instance }} takes {{ $value | humanizeDuration }} or longer. Every lock waits for a commit, which waits for the disks of a majority.'
+          summary: 'coordd commit latency is high: {{ $value | humanizeDuration }} on leader {{ $labels.instance }}'
+          description: 'The 99th percentile commit latency on leader {{ $labels.instance }} is {{ $value | humanizeDuration }}. Acquiring a lock requires a commit, which waits for disk writes on a quorum of nodes.'
           runbook: docs/monitoring.md#coorddslowcommits
 
       - alert: CoorddLogGrows
@@ -83,8 +83,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: 'The log of coordd node {{ $labels.instance }} grows without a snapshot'
-          description: 'The log of {{ $labels.instance }} has {{ $value }} entries, and the newest snapshot is more than an hour old. The log fills the disk, and the next start takes long.'
+          summary: 'coordd node {{ $labels.instance }} is not compacting its log'
+          description: 'The log on {{ $labels.instance }} has {{ $value }} entries, and the latest snapshot is more than an hour old. A growing log fills the disk and slows down restarts.'
           runbook: docs/monitoring.md#coorddloggrows
 
       - alert: CoorddDiskFills
@@ -92,8 +92,8 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: 'The disk of coordd node {{ $labels.instance }} will be full within a day'
-          description: 'The file system with the data of {{ $labels.instance }} has {{ $value | humanize1024 }}B left, and shrinks so fast that nothing is left tomorrow.'
+          summary: 'The disk on coordd node {{ $labels.instance }} is predicted to fill up within a day'
+          description: 'The data file system on {{ $labels.instance }} has {{ $value | humanize1024 }}B free. At the current rate, it will be full within 24 hours.'
           runbook: docs/monitoring.md#coordddiskfills
 
       - alert: CoorddDiskAlmostFull
@@ -101,8 +101,8 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: 'The disk of coordd node {{ $labels.instance }} is almost full'
-          description: 'The file system with the data of {{ $labels.instance }} has only {{ $value | humanizePercentage }} left. The node stops when it cannot write its log.'
+          summary: 'The disk on coordd node {{ $labels.instance }} is almost full'
+          description: 'The data file system on {{ $labels.instance }} has only {{ $value | humanizePercentage }} free. The node will exit if it cannot write its log.'
           runbook: docs/monitoring.md#coordddiskalmostfull
 
       - alert: CoorddBackupOld
@@ -111,7 +111,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }} has no recent backup'
-          description: 'No node{{ with $labels.cluster }} of cluster {{ . }}{{ end }} in {{ $labels.job }} has written a good backup for more than twice its --backup-interval.'
+          description: 'No node{{ with $labels.cluster }} of cluster {{ . }}{{ end }} in job {{ $labels.job }} has completed a backup within the last two backup intervals (--backup-interval).'
           runbook: docs/monitoring.md#coorddbackupold
 
       - alert: CoorddBackupFails
@@ -119,8 +119,8 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: 'The backups of coordd node {{ $labels.instance }} fail'
-          description: 'The scheduled backups of {{ $labels.instance }} have failed for 15 minutes. coordctl status says why.'
+          summary: 'Backups are failing on coordd node {{ $labels.instance }}'
+          description: 'Scheduled backups on {{ $labels.instance }} have been failing for 15 minutes. Run "coordctl status" to see the error.'
           runbook: docs/monitoring.md#coorddbackupfails
 
       - alert: CoorddCertificateExpires
@@ -128,8 +128,8 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: 'A certificate of coordd node {{ $labels.instance }} expires in {{ $value | humanizeDuration }}'
-          description: 'The certificate of the {{ $labels.coord_port }} port of {{ $labels.instance }}, or its CA, expires in {{ $value | humanizeDuration }}.'
+          summary: 'A certificate on coordd node {{ $labels.instance }} expires in {{ $value | humanizeDuration }}'
+          description: 'The {{ $labels.coord_port }} port certificate on {{ $labels.instance }}, or its CA, expires in {{ $value | humanizeDuration }}.'
           runbook: docs/monitoring.md#coorddcertificateexpires
 
       - alert: CoorddCertificateExpiresSoon
@@ -137,8 +137,8 @@ groups:
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: 'A certificate of coordd node {{ $labels.instance }} expires in less than two days, or has expired'
-          description: 'The certificate of the {{ $labels.coord_port }} port of {{ $labels.instance }}, or its CA, expires in {{ $value | humanizeDuration }}. After that nobody can connect to the port.'
+          summary: 'A certificate on coordd node {{ $labels.instance }} has expired or will expire within two days'
+          description: 'The {{ $labels.coord_port }} port certificate on {{ $labels.instance }}, or its CA, expires in {{ $value | humanizeDuration }}. New connections to the port will then fail.'
           runbook: docs/monitoring.md#coorddcertificateexpiressoon
 
       - alert: CoorddRefusals
@@ -146,8 +146,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: 'coordd node {{ $labels.instance }} refuses clients because of the limit "{{ $labels.coord_limit }}"'
-          description: '{{ $labels.instance }} has refused {{ $value | printf "%.0f" }} connections, streams or calls in 10 minutes because of the limit "{{ $labels.coord_limit }}".'
+          summary: 'coordd node {{ $labels.instance }} is rejecting clients because of the "{{ $labels.coord_limit }}" limit'
+          description: '{{ $labels.instance }} has rejected {{ $value | printf "%.0f" }} connections, streams or calls in the last 10 minutes because of the "{{ $labels.coord_limit }}" limit.'
           runbook: docs/monitoring.md#coorddrefusals
 
       - alert: CoorddQuotaHigh
@@ -155,18 +155,18 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: 'coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }}: "{{ $labels.client }}" uses {{ $value | humanizePercentage }} of its limit {{ $labels.resource }}'
-          description: 'Calls that add to {{ $labels.resource }} are refused at the limit. Run "coordctl usage": it shows who uses how much, and the command that cleans up.'
+          summary: 'coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }}: "{{ $labels.client }}" is using {{ $value | humanizePercentage }} of its {{ $labels.resource }} limit'
+          description: 'Once the {{ $labels.resource }} limit is reached, calls that increase usage are rejected. Run "coordctl usage" to see usage per client and a suggested cleanup command.'
           runbook: docs/monitoring.md#coorddquotahigh
 
-      # Only the leader reports queues. last_over_time keeps these alerts firing while the leader changes.
+      # Only the leader reports queue metrics. last_over_time keeps these alerts firing during a leader change.
       - alert: CoorddQueueAlmostFull
         expr: max by (job, cluster, channel) (last_over_time(coord_queue_utilization_ratio[2m])) >= 0.8
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: 'Channel {{ $labels.channel }} of coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }} is {{ $value | humanizePercentage }} full'
-          description: 'Senders wait when {{ $labels.channel }} is full. Add receivers, or make room with "coordctl send --resize" or "coordctl purge".'
+          summary: 'Channel {{ $labels.channel }} in coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }} is {{ $value | humanizePercentage }} full'
+          description: 'Senders block when {{ $labels.channel }} is full. Add receivers, or make room with "coordctl send --resize" or "coordctl purge".'
           runbook: docs/monitoring.md#coorddqueuealmostfull
 
       - alert: CoorddQueueElementOld
@@ -174,8 +174,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: 'An element in channel {{ $labels.channel }} of coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }} has waited for {{ $value | humanizeDuration }}'
-          description: 'The receivers of {{ $labels.channel }} are gone or too slow. "coordctl describe channel" shows them.'
+          summary: 'coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }}: an element in channel {{ $labels.channel }} has been waiting for {{ $value | humanizeDuration }}'
+          description: 'Channel {{ $labels.channel }} has no receivers, or they are not keeping up. Run "coordctl describe channel" to list them.'
           runbook: docs/monitoring.md#coorddqueueelementold
 
       - alert: CoorddDeadLetters
@@ -183,8 +183,8 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: 'Channel {{ $labels.channel }} of coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }} has dead letters'
-          description: 'Dead letters in {{ $labels.channel }}: {{ $value }}. Read them in the console, and send them back with "coordctl redrive".'
+          summary: 'Channel {{ $labels.channel }} in coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }} has dead letters'
+          description: 'Channel {{ $labels.channel }} contains {{ $value }} dead letter(s). Inspect them in the console, and retry them with "coordctl redrive".'
           runbook: docs/monitoring.md#coordddeadletters
 
       - alert: CoorddSessionsExpire
@@ -192,8 +192,8 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: 'Many clients of coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }} lose their sessions'
-          description: 'The leases of {{ $value | printf "%.0f" }} sessions{{ with $labels.cluster }} of cluster {{ . }}{{ end }} in {{ $labels.job }} have run out in 10 minutes. Their locks went to others.'
+          summary: 'Many sessions are expiring in coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }}'
+          description: '{{ $value | printf "%.0f" }} sessions{{ with $labels.cluster }} of cluster {{ . }}{{ end }} in job {{ $labels.job }} have expired in the last 10 minutes. Their locks were released.'
           runbook: docs/monitoring.md#coorddsessionsexpire
 
       - alert: CoorddLongWaits
@@ -201,8 +201,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: 'Clients of coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }} wait long for locks'
-          description: 'One of ten locks{{ with $labels.cluster }} of cluster {{ . }}{{ end }} in {{ $labels.job }} is granted only after {{ $value | humanizeDuration }} or longer.'
+          summary: 'Lock wait times are high in coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }}'
+          description: 'The 90th percentile lock wait time{{ with $labels.cluster }} of cluster {{ . }}{{ end }} in job {{ $labels.job }} is {{ $value | humanizeDuration }}.'
           runbook: docs/monitoring.md#coorddlongwaits
 
       - alert: CoorddVersionsDiffer
@@ -210,6 +210,6 @@ groups:
         for: 6h
         labels: {severity: warning}
         annotations:
-          summary: 'The nodes of coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }} have different versions'
-          description: 'The nodes{{ with $labels.cluster }} of cluster {{ . }}{{ end }} in {{ $labels.job }} have run {{ $value }} versions of coordd for 6 hours. An upgrade was probably not finished.'
+          summary: 'coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }} is running mixed versions'
+          description: 'The nodes{{ with $labels.cluster }} of cluster {{ . }}{{ end }} in job {{ $labels.job }} have been running {{ $value }} different coordd versions for 6 hours. An upgrade may be incomplete.'
           runbook: docs/monitoring.md#coorddversionsdiffer

@@ -64,40 +64,40 @@ func NewNode(mp metric.MeterProvider, read func() NodeState) *Node {
 		all = append(all, g)
 		observe = append(observe, func(o metric.Observer, s *NodeState) { o.ObserveInt64(g, value(s)) })
 	}
-	gauge("coord.node.ready", "{node}", "1 if clients can use this node, otherwise 0.",
+	gauge("coord.node.ready", "{node}", "1 if this node is ready to serve clients, otherwise 0.",
 		func(s *NodeState) int64 { return oneIf(s.Ready) })
-	gauge("coord.raft.leader.known", "{node}", "1 if this node knows a leader, otherwise 0.",
+	gauge("coord.raft.leader.known", "{node}", "1 if this node has a known leader, otherwise 0.",
 		func(s *NodeState) int64 { return oneIf(s.LeaderKnown) })
-	gauge("coord.members", "{member}", "Members of the cluster, as this node knows them.",
+	gauge("coord.members", "{member}", "Number of cluster members, as seen by this node.",
 		func(s *NodeState) int64 { return s.Members })
-	gauge("coord.members.voting", "{member}", "Members of the cluster that have a vote, as this node knows them.",
+	gauge("coord.members.voting", "{member}", "Number of voting members, as seen by this node.",
 		func(s *NodeState) int64 { return s.Voters })
-	gauge("coord.members.unreachable", "{member}", "Members that do not answer this node. Only the leader asks them; others report 0.",
+	gauge("coord.members.unreachable", "{member}", "Number of members that the leader cannot reach. Other nodes report 0.",
 		func(s *NodeState) int64 { return s.Unreachable })
-	gauge("coord.raft.behind", "{entry}", "Committed log entries that this node has not applied yet, as far as it knows.",
+	gauge("coord.raft.behind", "{entry}", "Number of log entries that are known to be committed but not yet applied on this node.",
 		func(s *NodeState) int64 { return s.EntriesBehind })
-	gauge("coord.raft.log.entries", "{entry}", "Entries in the log.",
+	gauge("coord.raft.log.entries", "{entry}", "Number of entries in the replicated log.",
 		func(s *NodeState) int64 { return s.LogEntries })
-	gauge("coord.raft.storage.size", "By", "Size of the log and the snapshots on this node's disk, or of etcd's database.",
+	gauge("coord.raft.storage.size", "By", "Disk space used by this node's log and snapshots, or by the etcd database.",
 		func(s *NodeState) int64 { return s.StorageBytes })
-	gauge("coord.raft.snapshot.size", "By", "Size of the newest snapshot.",
+	gauge("coord.raft.snapshot.size", "By", "Size of the latest snapshot.",
 		func(s *NodeState) int64 { return s.SnapshotBytes })
-	gauge("coord.raft.snapshot.timestamp", "s", "When the newest snapshot was taken, as Unix time; 0 if there is none.",
+	gauge("coord.raft.snapshot.timestamp", "s", "Unix time of the latest snapshot, or 0 if there is none.",
 		func(s *NodeState) int64 { return unixTime(s.SnapshotTime) })
-	gauge("coord.disk.available", "By", "Free space of the file system with the data directory.",
+	gauge("coord.disk.available", "By", "Free space on the file system that contains the data directory.",
 		func(s *NodeState) int64 { return s.DiskAvailable })
-	gauge("coord.disk.size", "By", "Size of the file system with the data directory.",
+	gauge("coord.disk.size", "By", "Total size of the file system that contains the data directory.",
 		func(s *NodeState) int64 { return s.DiskSize })
-	gauge("coord.backup.interval", "s", "Time between the scheduled backups of this node; 0 if it writes none.",
+	gauge("coord.backup.interval", "s", "Interval between this node's scheduled backups, or 0 if they are disabled.",
 		func(s *NodeState) int64 { return int64(s.BackupInterval / time.Second) })
-	gauge("coord.backup.timestamp", "s", "When the last good scheduled backup of this node was taken, as Unix time; 0 if there is none.",
+	gauge("coord.backup.timestamp", "s", "Unix time of this node's last successful scheduled backup, or 0 if there is none.",
 		func(s *NodeState) int64 { return unixTime(s.BackupTime) })
-	gauge("coord.backup.failing", "{node}", "1 if the last scheduled backup of this node failed, otherwise 0.",
+	gauge("coord.backup.failing", "{node}", "1 if this node's last scheduled backup failed, otherwise 0.",
 		func(s *NodeState) int64 { return oneIf(s.BackupFailing) })
 	dropped := instrument(m.Int64ObservableCounter("coord.log.dropped", metric.WithUnit("{line}"),
-		metric.WithDescription("Lines of this node's own log that were dropped, because its reader stalled or was gone.")))
+		metric.WithDescription("Number of log lines dropped because the log destination was blocked or unavailable.")))
 	expiry := instrument(m.Int64ObservableGauge("coord.certificate.expiry.timestamp", metric.WithUnit("s"),
-		metric.WithDescription("When the certificate of a port expires, or its CA if that is earlier, as Unix time.")))
+		metric.WithDescription("Unix time at which a port's certificate or its CA expires, whichever comes first.")))
 	return &Node{gauges: instrument(m.RegisterCallback(func(_ context.Context, o metric.Observer) error {
 		s := read()
 		for _, f := range observe {

@@ -68,10 +68,10 @@ func NewRedis(mp metric.MeterProvider) *Redis {
 	r := &Redis{
 		connections: instrument(m.Int64UpDownCounter("coord.redis.connections",
 			metric.WithUnit("{connection}"),
-			metric.WithDescription("Open connections to the Redis port of this node."))),
+			metric.WithDescription("Number of open connections to this node's Redis port."))),
 		duration: instrument(m.Float64Histogram("coord.redis.command.duration",
 			metric.WithUnit("s"),
-			metric.WithDescription("Time from reading a command of a Redis client until its reply is ready."),
+			metric.WithDescription("Time from reading a Redis command until its reply is ready."),
 			metric.WithExplicitBucketBoundaries(commitSeconds()...))),
 		Refusals: NewRefusals(mp),
 	}

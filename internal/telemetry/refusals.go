@@ -39,7 +39,7 @@ type Refusals struct {
 func NewRefusals(mp metric.MeterProvider) *Refusals {
 	r := &Refusals{counter: instrument(meter(mp).Int64Counter("coord.refusals",
 		metric.WithUnit("{refusal}"),
-		metric.WithDescription("Connections, streams and calls that this node refused because of a limit.")))}
+		metric.WithDescription("Number of connections, streams and calls that this node rejected because a limit was reached.")))}
 	for l := Limit(1); l < limits; l++ {
 		r.attributes[l] = metric.WithAttributeSet(attribute.NewSet(keyLimit.String(l.String())))
 		r.counter.Add(context.Background(), 0, r.attributes[l]) // so that the first refusal is an increase

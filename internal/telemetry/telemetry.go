@@ -57,11 +57,11 @@ func NewLog(tp trace.TracerProvider, mp metric.MeterProvider) *Log {
 		tracer: tracer(tp),
 		commit: instrument(m.Float64Histogram("coord.raft.commit.duration",
 			metric.WithUnit("s"),
-			metric.WithDescription("Time from proposing an entry to the engine until this node has applied it."),
+			metric.WithDescription("Time from proposing a log entry until it is applied on this node."),
 			metric.WithExplicitBucketBoundaries(commitSeconds()...))),
 		batch: instrument(m.Int64Histogram("coord.raft.batch.commands",
 			metric.WithUnit("{command}"),
-			metric.WithDescription("Commands in an entry; 0 if the entry only advances the cluster's clock."),
+			metric.WithDescription("Number of commands per log entry. An entry that only advances the cluster clock has 0."),
 			metric.WithExplicitBucketBoundaries(batchCommands()...))),
 		Refusals: NewRefusals(mp),
 	}
@@ -175,22 +175,22 @@ func NewServer(tp trace.TracerProvider, mp metric.MeterProvider, read func() Gau
 		Refusals:   NewRefusals(mp),
 		wait: instrument(m.Float64Histogram("coord.lock.wait.duration",
 			metric.WithUnit("s"),
-			metric.WithDescription("Time from the log entry of a wait until its grant, by the cluster's clock. Only the leader records it."),
+			metric.WithDescription("Time that a call waited for its grant, measured by the cluster clock. Recorded only by the leader."),
 			metric.WithExplicitBucketBoundaries(lockSeconds()...))),
 		hold: instrument(m.Float64Histogram("coord.lock.hold.duration",
 			metric.WithUnit("s"),
-			metric.WithDescription("Time from a grant until the hold ends, by the cluster's clock. Only the leader records it."),
+			metric.WithDescription("Time from a grant until the hold ends, measured by the cluster clock. Recorded only by the leader."),
 			metric.WithExplicitBucketBoundaries(lockSeconds()...))),
 		apply: instrument(m.Float64Histogram("coord.raft.apply.duration",
 			metric.WithUnit("s"),
-			metric.WithDescription("Time to apply an entry and to pass its results to the session streams."),
+			metric.WithDescription("Time taken to apply a log entry and pass its results to the session streams."),
 			metric.WithExplicitBucketBoundaries(applySeconds()...))),
 		expired: instrument(m.Int64Counter("coord.sessions.expired",
 			metric.WithUnit("{session}"),
-			metric.WithDescription("Sessions whose lease expired. Only the leader counts them."))),
+			metric.WithDescription("Number of sessions whose lease expired. Counted only by the leader."))),
 		changes: instrument(m.Int64Counter("coord.raft.leader.changes",
 			metric.WithUnit("{change}"),
-			metric.WithDescription("Times that this node learned of a new leader."))),
+			metric.WithDescription("Number of leader changes seen by this node."))),
 	}
 	s.gauges = s.observe(m, read)
 	// Without a first value the two counters would not be exported, and their first increase would be
@@ -203,13 +203,13 @@ func NewServer(tp trace.TracerProvider, mp metric.MeterProvider, read func() Gau
 // observe registers the gauges with one callback, so that all values are of the same moment.
 func (s *Server) observe(m metric.Meter, read func() Gauges) metric.Registration {
 	sessions := instrument(m.Int64ObservableGauge("coord.sessions",
-		metric.WithUnit("{session}"), metric.WithDescription("Live sessions in the state of this node.")))
+		metric.WithUnit("{session}"), metric.WithDescription("Number of live sessions in the cluster, as seen by this node.")))
 	holds := instrument(m.Int64ObservableGauge("coord.holds",
-		metric.WithUnit("{hold}"), metric.WithDescription("Holds in the state of this node.")))
+		metric.WithUnit("{hold}"), metric.WithDescription("Number of holds in the cluster, as seen by this node.")))
 	waiters := instrument(m.Int64ObservableGauge("coord.waiters",
-		metric.WithUnit("{waiter}"), metric.WithDescription("Waiting calls in the state of this node.")))
+		metric.WithUnit("{waiter}"), metric.WithDescription("Number of waiting calls in the cluster, as seen by this node.")))
 	streams := instrument(m.Int64ObservableUpDownCounter("coord.streams",
-		metric.WithUnit("{stream}"), metric.WithDescription("Session streams that this node serves.")))
+		metric.WithUnit("{stream}"), metric.WithDescription("Number of session streams served by this node.")))
 	leading := instrument(m.Int64ObservableGauge("coord.raft.leading",
 		metric.WithUnit("{node}"), metric.WithDescription("1 if this node is the leader, otherwise 0.")))
 	usage, observeUsage := usageGauges(m)

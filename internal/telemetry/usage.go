@@ -42,15 +42,15 @@ func usageGauges(m metric.Meter) (all []metric.Observable, observe func(metric.O
 		all = append(all, g)
 		return g
 	}
-	used := gauge("coord.quota.used", "{unit}", "How much of a resource the cluster uses, or one of the clients that are nearest to their quotas.")
-	limit := gauge("coord.quota.limit", "{unit}", "How much of a resource the cluster or the client may use.")
-	depth := gauge("coord.queue.depth", "{element}", "Elements in a channel, with delayed, unacknowledged and dead ones. The leader reports the worst channels.")
-	age := gauge("coord.queue.oldest.age", "s", "How long the oldest element of a channel has waited for a receiver.")
-	dead := gauge("coord.queue.dead_letters", "{element}", "Dead letters that are in a channel or set aside in it.")
-	allDepth := gauge("coord.elements", "{element}", "Elements in all channels. Only the leader reports them.")
-	allDead := gauge("coord.dead_letters", "{element}", "Dead letters in all channels. Only the leader reports them.")
+	used := gauge("coord.quota.used", "{unit}", "Resource usage, reported for the whole cluster and for the clients closest to their quotas.")
+	limit := gauge("coord.quota.limit", "{unit}", "Resource limit for the cluster or client.")
+	depth := gauge("coord.queue.depth", "{element}", "Number of elements in a channel, including delayed and unacknowledged elements and dead letters. Reported by the leader for the most backlogged channels.")
+	age := gauge("coord.queue.oldest.age", "s", "Time that a channel's oldest element has been waiting for a receiver.")
+	dead := gauge("coord.queue.dead_letters", "{element}", "Number of dead letters queued or set aside in a channel.")
+	allDepth := gauge("coord.elements", "{element}", "Total number of elements in all channels. Reported only by the leader.")
+	allDead := gauge("coord.dead_letters", "{element}", "Total number of dead letters in all channels. Reported only by the leader.")
 	utilization := instrument(m.Float64ObservableGauge("coord.queue.utilization", metric.WithUnit("1"),
-		metric.WithDescription("How full a channel is, by its elements or by its bytes, whichever is more.")))
+		metric.WithDescription("Fraction of a channel's element capacity or byte limit in use, whichever is higher.")))
 	return append(all, utilization), func(o metric.Observer, g Gauges) {
 		for _, q := range g.Quotas {
 			of := metric.WithAttributes(keyClient.String(q.Client), keyResource.String(q.Resource))

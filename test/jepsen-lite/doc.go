@@ -22,9 +22,8 @@
 // standard coordd build with two additions: failpoints and adjustable clocks.
 //
 // Nodes start at an older state machine version and are upgraded early in the run. Workloads that
-// require the current version start after the upgrade. The upgrade is skipped if -faults excludes it
-// or all selected workloads require the current version. The nodes then start at the current version.
-// These exceptions apply only without -release.
+// require the current version start after the upgrade. Without -release, the nodes start at the
+// current version if -faults excludes the upgrade or all selected workloads require that version.
 //
 // # Schedule
 //

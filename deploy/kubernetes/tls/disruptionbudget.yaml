@@ -1,5 +1,4 @@
-# When machines are drained, one node at a time goes, because the cluster works as long as a majority of
-# its nodes runs.
+# Evict only one pod at a time when draining machines, so that the cluster keeps its quorum.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

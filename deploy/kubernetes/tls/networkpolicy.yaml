@@ -1,5 +1,4 @@
-# Only works if the network plugin of the cluster enforces policies. The probes of the kubelet are
-# always allowed.
+# This policy requires a network plugin that enforces network policies. Kubelet probes are always allowed.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -14,7 +13,7 @@ spec:
       app.kubernetes.io/instance: coordd
   policyTypes: [Ingress]
   ingress:
-    # The nodes talk to each other.
+    # Allow traffic between coordd nodes.
     - from:
         - podSelector:
             matchLabels:
@@ -22,8 +21,8 @@ spec:
               app.kubernetes.io/instance: coordd
       ports:
         - port: 7601
-    # Programs in this namespace use the cluster. Another namespace, such as that of Prometheus, needs a
-    # label: kubectl label namespace NAME coordd.dev/client=true
+    # Allow clients in this namespace. To allow another namespace, such as the one that runs Prometheus, label
+    # it: kubectl label namespace NAME coordd.dev/client=true
     - from:
         - podSelector: {}
         - namespaceSelector:

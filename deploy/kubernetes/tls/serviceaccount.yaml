@@ -1,5 +1,5 @@
-# coordd does not use the API of Kubernetes. With an account of its own it has no token, and no
-# rights that somebody gives to the account "default".
+# coordd does not use the Kubernetes API. This dedicated service account mounts no token and keeps coordd from
+# inheriting permissions granted to the "default" account.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -1,5 +1,5 @@
-# For programs: COORD_ENDPOINTS=coordd:7600. It leads to any node that is ready. From there the client
-# learns the addresses of all nodes, and connects to the leader.
+# Clients connect to this service with COORD_ENDPOINTS=coordd:7600. It routes to any ready node. The client then
+# discovers the other nodes and connects to the leader.
 apiVersion: v1
 kind: Service
 metadata:
@@ -22,7 +22,7 @@ spec:
       port: 7603
       targetPort: redis
 ---
-# Gives each node a name that stays when its pod gets another address: coordd-0.coordd-nodes and so on.
+# This headless service gives each node a stable DNS name, such as coordd-0.coordd-nodes.
 apiVersion: v1
 kind: Service
 metadata:
@@ -32,7 +32,7 @@ metadata:
     app.kubernetes.io/instance: coordd
 spec:
   clusterIP: None
-  # Nodes become ready only after they have found each other.
+  # Nodes must be able to find each other before they can become ready.
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: coordd

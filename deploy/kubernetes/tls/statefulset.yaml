@@ -6,12 +6,12 @@ metadata:
     app.kubernetes.io/name: coordd
     app.kubernetes.io/instance: coordd
 spec:
-  # To change this number, read docs/kubernetes.md first: the members of the cluster change with it.
+  # Scaling changes the cluster's membership. Read docs/kubernetes.md before editing this value.
   replicas: 3
   serviceName: coordd-nodes
-  # All nodes start at once, because none is ready before it has found the others.
+  # Start all nodes in parallel, because a node is not ready until it has found its peers.
   podManagementPolicy: Parallel
-  # An update restarts one node after the other, each when all are ready again.
+  # A rolling update restarts one node at a time and waits for all nodes to be ready in between.
   updateStrategy:
     type: RollingUpdate
     rollingUpdate:
@@ -29,9 +29,10 @@ spec:
     spec:
       serviceAccountName: coordd
       automountServiceAccountToken: false
-      # Without this, Kubernetes sets COORDD_PORT and others, which coordd takes for unknown settings.
+      # Keep Kubernetes from injecting variables such as COORDD_PORT, which coordd would treat as unknown
+      # settings.
       enableServiceLinks: false
-      # coordd hands over its leadership, and ends after 20 s at the latest.
+      # On SIGTERM, coordd transfers leadership and exits within 20 s.
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
@@ -71,7 +72,7 @@ spec:
             - --listen-redis=:7603
             - --advertise-client=$(POD_NAME).coordd-nodes.$(POD_NAMESPACE).svc:7600
             - --advertise-peer=$(POD_NAME).coordd-nodes.$(POD_NAMESPACE).svc:7601
-            # These two have effect only until the cluster has formed.
+            # The next two settings apply only while the cluster is bootstrapping.
             - --join=coordd-0.coordd-nodes.$(POD_NAMESPACE).svc:7601,coordd-1.coordd-nodes.$(POD_NAMESPACE).svc:7601,coordd-2.coordd-nodes.$(POD_NAMESPACE).svc:7601
             - --bootstrap-expect=3
             - --log-format=json
@@ -84,7 +85,7 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
-            # Nine tenths of the memory limit below: Go then frees memory in time.
+            # Set to 90% of the memory limit below, so that Go collects garbage before reaching the limit.
             - name: GOMEMLIMIT
               value: 460MiB
             - name: COORDD_CERT_FILE
@@ -117,8 +118,8 @@ spec:
               containerPort: 7602
             - name: redis
               containerPort: 7603
-          # Only /readyz depends on the other nodes. So no node is restarted because it waits for them, for
-          # example after all machines were off.
+          # Only /readyz depends on other nodes. A node is therefore never restarted just because it is waiting
+          # for its peers, for example after a full outage.
           startupProbe:
             httpGet:
               path: /livez
@@ -143,7 +144,7 @@ spec:
             periodSeconds: 3
             timeoutSeconds: 2
             failureThreshold: 3
-          # There is no limit for processors: a node that has to pause renews no leases.
+          # There is no CPU limit, because a throttled node cannot renew leases.
           resources:
             requests:
               cpu: 250m
@@ -162,7 +163,7 @@ spec:
               mountPath: /etc/coordd/tls
               readOnly: true
       volumes:
-        # The files ca.crt, tls.crt and tls.key, as cert-manager names them too.
+        # Contains ca.crt, tls.crt and tls.key, the file names that cert-manager uses.
         - name: tls
           secret:
             secretName: coordd-tls
