@@ -1,8 +1,8 @@
-// Package input reads what people type and save: text files, JSON with comments, durations, rates and lists.
-// All flags and settings of coordd and coordctl use it, so that one form works everywhere.
+// Package input parses user input: text files, JSON with comments, durations, rates and lists. All coordd and
+// coordctl flags and settings use it, so the same syntax works everywhere.
 //
-// An ordinary variant gives the result of the clean form: a byte order mark, UTF-16, a trailing comma, "5min".
-// An ambiguous one, such as "5M" or "1,5s", is an error that says what to write.
+// Common variations are accepted, such as a byte order mark, UTF-16, a trailing comma, or "5min" for "5m".
+// Ambiguous input, such as "5M" or "1,5s", is rejected with an error that suggests a valid form.
 //
-// The package does not know what a value means, and checks no ranges.
+// The package checks syntax only. Callers interpret the values and check their ranges.
 package input

@@ -13,7 +13,7 @@ import (
 // Day is 24 hours.
 const Day = 24 * time.Hour
 
-var errNoDuration = errors.New("not a duration: write a time such as 500ms, 90s, 5m or 1d12h")
+var errNoDuration = errors.New("not a duration: use a value such as 500ms, 90s, 5m or 1d12h")
 
 // ParseDuration reads a time that is not negative: one or more numbers with units from ns to weeks, such as
 // "1m30s", "5min", "1d12h" or "2 hours". Only 0 needs no unit.
@@ -41,7 +41,7 @@ func sumTerms(s string) (sum time.Duration, err error) {
 			return 0, errNoDuration
 		}
 		if m[2] == "M" {
-			return 0, errors.New("M may mean minutes or months: write m for minutes, or a number of days such as 30d")
+			return 0, errors.New("M may mean minutes or months: use m for minutes, or a number of days such as 30d")
 		}
 		n, _ := strconv.ParseFloat(m[1], 64) // too great a number is infinite
 		length := math.Round(n * float64(unit(m[2])))
@@ -91,13 +91,13 @@ func ParseRate(s string) (float64, error) {
 	n, err := strconv.ParseFloat(strings.TrimSuffix(count, "r"), 64) // nginx writes 10r/s
 	switch {
 	case err != nil || math.IsNaN(n):
-		return 0, errors.New("not a rate: write 10/s, 100/m, 5000/h, 300/15m or unlimited")
+		return 0, errors.New("not a rate: use 10/s, 100/m, 5000/h, 300/15m or unlimited")
 	case math.Signbit(n):
 		return 0, errors.New("must not be negative")
 	case !hasPeriod && n == 0:
 		return 0, nil
 	case !hasPeriod: // a guess could be 60 times too fast
-		return 0, errors.New("the period is missing: write " + count + "/s, " + count + "/m or " + count + "/h")
+		return 0, errors.New("the period is missing: use " + count + "/s, " + count + "/m or " + count + "/h")
 	}
 	if strings.IndexFunc(per, unicode.IsLetter) == 0 {
 		per = "1" + per

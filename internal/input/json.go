@@ -63,7 +63,7 @@ func ParseJSON(data []byte) (*Document, error) {
 	tokens.UseNumber()
 	d.Root = d.readValue(tokens)
 	if rest := bytes.TrimSpace(text[tokens.InputOffset():]); len(rest) > 0 {
-		err := d.errorf(bytes.LastIndex(text, rest), "the file continues after the end of the object")
+		err := d.errorf(bytes.LastIndex(text, rest), "unexpected data after the end of the object")
 		if tokens.More() {
 			return nil, err
 		}
@@ -84,11 +84,11 @@ func (d *Document) Decode(v any) error {
 	case isWrong && wrong.Field != "":
 		return d.errorf(int(wrong.Offset)-1, "%s cannot be a JSON %s", wrong.Field, wrong.Value)
 	case isWrong:
-		return d.errorf(int(wrong.Offset)-1, "the file has a JSON %s, but must have an object", wrong.Value)
+		return d.errorf(int(wrong.Offset)-1, "the file must contain an object, not a JSON %s", wrong.Value)
 	case errors.Is(err, io.EOF):
 		return d.errorf(0, "the file is empty")
 	case errors.Is(err, io.ErrUnexpectedEOF):
-		return d.errorf(len(bytes.TrimRight(d.text, " \t\r\n")), "the file ends too early")
+		return d.errorf(len(bytes.TrimRight(d.text, " \t\r\n")), "unexpected end of file")
 	}
 	return err
 }
@@ -131,7 +131,7 @@ func commentLength(text []byte) (int, error) {
 		if end := bytes.Index(text[2:], []byte("*/")); end >= 0 {
 			return end + 4, nil
 		}
-		return 0, errors.New("a comment begins with /*, but does not end")
+		return 0, errors.New("unterminated /* comment")
 	}
 	return 0, nil
 }
@@ -168,7 +168,7 @@ func (d *Document) readValue(in *json.Decoder) *Node {
 		key, _ := token.(string)
 		line, folded := d.line(int(in.InputOffset())-1), strings.ToLower(strings.ToUpper(key))
 		if earlier, ok := lines[folded]; ok {
-			d.Doubts = append(d.Doubts, fmt.Errorf("line %d: the object has the key %q twice, also in line %d", line, key, earlier))
+			d.Doubts = append(d.Doubts, fmt.Errorf("line %d: duplicate key %q, also on line %d", line, key, earlier))
 		}
 		lines[folded] = line
 		member := d.readValue(in)

@@ -29,7 +29,7 @@ func NewReader(r io.Reader) io.Reader {
 func Text(data []byte) ([]byte, error) {
 	text, err := io.ReadAll(NewReader(bytes.NewReader(data)))
 	if err == nil && len(text) >= 2 && (text[0] == 0 || text[1] == 0) {
-		return nil, errors.New("line 1: the file has NUL bytes, as UTF-16 without a byte order mark has; save it as UTF-8")
+		return nil, errors.New("line 1: the file contains NUL bytes and may be UTF-16 without a byte order mark; save it as UTF-8")
 	}
 	return text, err
 }

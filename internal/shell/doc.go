@@ -1,5 +1,6 @@
-// Package shell quotes the arguments of the commands that messages suggest. People paste such commands, and
-// the names in them may come from other users. The result means the same in sh, bash, zsh and fish.
+// Package shell quotes arguments for the commands suggested in hints and error messages. Quoting matters because
+// users paste these commands into a shell, and the arguments may include names chosen by other users. The quoted
+// form has the same meaning in sh, bash, zsh and fish.
 //
-// The package runs nothing.
+// The package does not run commands.
 package shell

@@ -46,37 +46,37 @@ func benchCommand(a *app.App) *cobra.Command {
 	o := options{duration: app.Duration(10 * time.Second)}
 	cmd := &cobra.Command{
 		Use:   "bench",
-		Short: "Measure how fast the cluster is",
-		Long: `Lock and unlock as fast as the cluster allows, and print how many pairs of Lock and Unlock
-it commits in a second, and how long Lock takes from this machine. Half of the calls of
-Lock took at most P50, and 99.9% of them at most P99.9.
+		Short: "Measure lock throughput and latency",
+		Long: `Acquire and release locks as fast as the cluster allows. The report shows committed
+lock/unlock cycles (pairs) per second, and Lock latency percentiles as measured from this
+machine.
 
-Without flags, 16 goroutines have a lock each and share one session. That is a heavy load
-for a cluster in production: other clients wait longer, and the history of their locks,
-which coordctl describe shows, is soon displaced. Use --rate there.
+By default, 16 goroutines share one session, and each uses its own lock. This is a heavy
+load: it slows down other clients and quickly evicts their lock history, as shown by
+coordctl describe. Use --rate on a production cluster.
 
-The names of the locks begin with coordctl-bench/ and a random id, so coordctl touches
-nothing else, and leaves nothing behind. If you have no right to acquire such locks,
-choose other names with --prefix.
+Lock names start with coordctl-bench/ and a random ID, so the benchmark touches no other
+objects and leaves nothing behind. If you lack permission to acquire these locks, pass a
+different --prefix.
 
-Ctrl-C ends the load early, and coordctl prints what it has measured. A second Ctrl-C ends
-coordctl at once; then the locks are free when their lease ends, after 10s.
+Press Ctrl-C to stop early and print the results so far. A second Ctrl-C exits
+immediately, and the locks are released when their lease expires after 10s.
 
-coordctl also checks that no two goroutines have the same lock at the same time, and that
-fencing tokens rise.
+The benchmark also verifies that no two goroutines hold the same lock at the same time and
+that fencing tokens increase.
 
 Exit codes:
 
-    0  measured, without an error
+    0  success
     1  a call or a check failed
-    2  wrong command line
-    5  refused by the cluster
-    6  no node answers
-  124  timeout
-  130  ended by Ctrl-C`,
+    2  invalid usage
+    5  rejected by the cluster
+    6  cluster unavailable
+  124  timed out
+  130  interrupted by Ctrl-C`,
 		Example: `  coordctl bench
-  coordctl bench --goroutines 1   # what a lock costs while nobody else uses the cluster
-  coordctl bench --rate 50        # beside production
+  coordctl bench --goroutines 1   # measure latency without concurrent load
+  coordctl bench --rate 50        # limit the load on a production cluster
   coordctl bench --goroutines 64 --sessions 8 --one-lock
   coordctl bench --prefix team/bench/ -o json`,
 		Args: app.ArgRange(0, 0),
@@ -88,13 +88,13 @@ Exit codes:
 		},
 	}
 	flags := cmd.Flags()
-	flags.Var(&o.duration, "duration", "how long to measure; calls that have begun by then are measured to their end")
+	flags.Var(&o.duration, "duration", "how long to run; calls still in flight at the end are included in the results")
 	flags.IntVar(&o.goroutines, "goroutines", 16, "`number` of goroutines that lock and unlock")
-	flags.IntVar(&o.sessions, "sessions", 1, "`number` of sessions that the goroutines share, as if they were in so many programs")
-	flags.BoolVar(&o.oneLock, "one-lock", false, "let all goroutines compete for one lock")
-	flags.BoolVar(&o.delegation, "delegation", false, "keep locks that nobody else wants, as client.WithDelegation does. Most passes are then local, without a commit")
-	flags.IntVar(&o.rate, "rate", 0, "lock at most `number` times a second, all goroutines together")
-	flags.StringVar(&o.prefix, "prefix", "coordctl-bench/", "`text` with which the names of the locks begin")
+	flags.IntVar(&o.sessions, "sessions", 1, "`number` of sessions to spread the goroutines over, simulating separate clients")
+	flags.BoolVar(&o.oneLock, "one-lock", false, "make all goroutines contend for a single lock")
+	flags.BoolVar(&o.delegation, "delegation", false, "cache uncontended locks, as client.WithDelegation does, so that most cycles need no commit")
+	flags.IntVar(&o.rate, "rate", 0, "maximum `number` of lock/unlock cycles per second across all goroutines")
+	flags.StringVar(&o.prefix, "prefix", "coordctl-bench/", "`text` to prepend to lock names")
 	return cmd
 }
 
@@ -116,10 +116,10 @@ func (o *options) validate() error {
 		}
 	}
 	if o.sessions > o.goroutines {
-		return fmt.Errorf("--sessions %d needs as many --goroutines, or more; there are %d", o.sessions, o.goroutines)
+		return fmt.Errorf("--sessions %d must not exceed --goroutines %d", o.sessions, o.goroutines)
 	}
 	if !core.ValidName(o.prefix) || len(o.prefix) > maxBenchPrefix {
-		return fmt.Errorf("--prefix %s cannot begin the name of a lock: use 1 to %d bytes of UTF-8 without control characters", humanize.Quote(o.prefix), maxBenchPrefix)
+		return fmt.Errorf("--prefix %s is not a valid lock name prefix: use 1 to %d bytes of UTF-8 without control characters", humanize.Quote(o.prefix), maxBenchPrefix)
 	}
 	return nil
 }
@@ -215,9 +215,9 @@ func checkLocks(ctx context.Context, a *app.App, sessions []*client.Client, name
 		case !failed:
 			return nil
 		case errors.Is(err, client.ErrBusy):
-			f.Reason, f.Hint = "somebody else uses the lock "+humanize.Quote(names[i]), "try again: the names change with each run"
+			f.Reason, f.Hint = "another client is using the lock "+humanize.Quote(names[i]), "try again: the names change with each run"
 		case errors.Is(err, client.ErrForbidden):
-			f.Reason = "no right to acquire the lock " + humanize.Quote(names[i])
+			f.Reason = "no permission to acquire the lock " + humanize.Quote(names[i])
 			f.Hint = "choose other names with --prefix, or " + f.Hint
 		}
 		return f

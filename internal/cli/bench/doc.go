@@ -1,5 +1,5 @@
-// Package bench has coordctl bench, which locks and unlocks in a loop to measure a cluster.
+// Package bench implements coordctl bench, which measures a cluster by acquiring and releasing locks in a loop.
 //
-// A run uses locks with random names, so it does not disturb other clients' locks. It also checks that no two
-// goroutines held a lock at the same time. Its memory does not grow with its duration.
+// The benchmark uses random lock names to avoid conflicts with other clients. It also verifies that no two
+// goroutines hold the same lock at the same time. Memory use is independent of how long it runs.
 package bench

@@ -52,12 +52,12 @@ func (o *options) progressText(elapsed time.Duration, rate float64, interrupted 
 	total := time.Duration(o.duration)
 	switch {
 	case interrupted:
-		return "waiting for the last calls; Ctrl-C ends coordctl at once"
+		return "waiting for the last calls; press Ctrl-C to exit now"
 	case elapsed > total+benchRefresh:
 		return "waiting for the last calls"
 	}
 	elapsed = min(elapsed, total)
 	full := int(benchBarSize * elapsed.Seconds() / total.Seconds()) // a product of durations could overflow
-	return fmt.Sprintf("[%s%s] %s of %s, %s locks a second", strings.Repeat("#", full), strings.Repeat("-", benchBarSize-full),
+	return fmt.Sprintf("[%s%s] %s of %s, %s locks per second", strings.Repeat("#", full), strings.Repeat("-", benchBarSize-full),
 		humanize.Duration(elapsed.Truncate(time.Second)), humanize.Duration(total), formatRate(rate))
 }

@@ -128,13 +128,13 @@ func (r *loadResult) failure() error {
 	case r.violations > 0:
 		return &app.Failure{
 			Action: "LOCKS ARE NOT EXCLUSIVE",
-			Reason: "two goroutines had the same lock at the same time, or a fencing token did not rise (at least " + humanize.Plural(int(r.violations), "time") + ")",
+			Reason: "two goroutines held the same lock at the same time, or a fencing token did not increase (at least " + humanize.Plural(int(r.violations), "time") + ")",
 			Hint:   "do not rely on this cluster, and report this with the logs of all nodes",
 			Code:   app.ExitFailed,
 		}
 	case r.unanswered > 0:
 		return &app.Failure{
-			Action: benchAction, Reason: "no answer to " + humanize.Plural(int(r.unanswered), "call"),
+			Action: benchAction, Reason: "no response to " + humanize.Plural(int(r.unanswered), "call"),
 			Hint: "see coordctl status", Code: app.ExitTimeout,
 		}
 	}

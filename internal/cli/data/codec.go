@@ -13,4 +13,4 @@ func (n rawCodec) Name() string { return n.name }
 // newRawCodec returns a rawCodec with a name.
 func newRawCodec(name string) client.Codec { return rawCodec{client.Raw(), name} }
 
-const codecHelp = "`name` of the codec with which the values are encoded, such as json, the default of Go programs; coordctl itself leaves the bytes as they are"
+const codecHelp = "`name` of the codec that the values use, such as json (the Go client's default); coordctl passes the bytes through unchanged"

@@ -16,15 +16,23 @@ import (
 func deleteCommand(a *app.App) *cobra.Command {
 	return cleanup.WithDeleteByPrefix(a, &cobra.Command{
 		Use:   "delete KIND NAME\n  coordctl delete KIND|all --prefix PREFIX [--dry-run] [--yes]",
-		Short: "Delete objects that nobody uses",
-		Long: `Delete an object that the cluster keeps although nobody uses it: a channel with its
-elements and its retry policy, a map with its entries, the result of a once, a wait group
-that was cut short, the limit of a semaphore, or a limiter, which is full at its next use.
-An object that is held or waited for is not deleted; coordctl purge empties such a channel.
+		Short: "Delete unused objects",
+		Long: `Delete an object that persists in the cluster while unused:
 
-Exit codes: 0 deleted, 3 there is no such object, 4 it is held or waited for.
+  channel    including its elements and retry policy
+  map        including its entries
+  once       including its stored result
+  waitgroup  if it was cut short by a process that exited early
+  semaphore  including its stored limit
+  limiter    its next use starts with a full bucket
 
-With --prefix, delete all such objects of a kind, or of all kinds, whose names begin with it.
+An object that has holders or waiters cannot be deleted. To empty a channel that is in
+use, run coordctl purge.
+
+Exit codes: 0 deleted, 3 object not found, 4 the object has holders or waiters.
+
+With --prefix, delete every unused object of the given kind (or of all kinds) whose name
+starts with PREFIX.
 ` + cleanup.Help,
 		Example: `  coordctl delete channel jobs
   coordctl delete map config
@@ -42,8 +50,8 @@ With --prefix, delete all such objects of a kind, or of all kinds, whose names b
 			case args[1] == "":
 				return app.UsageError(cmd, "NAME is empty")
 			case t.Name == "lock", t.Name == "election", t.Name == "cond":
-				f := app.UsageError(cmd, "the cluster keeps no "+t.Name+" that nobody uses, so there is nothing to delete")
-				f.Hint = "coordctl explain " + t.Name + " " + shell.Operand(args[1]) + " shows who holds it, and how to take it away"
+				f := app.UsageError(cmd, "an unused "+t.Name+" is removed automatically, so there is nothing to delete")
+				f.Hint = "coordctl explain " + t.Name + " " + shell.Operand(args[1]) + " shows who holds it and how to revoke it"
 				return f
 			}
 			action := "delete " + t.Name + " " + humanize.Quote(args[1])

@@ -1,7 +1,9 @@
-// Package data has the commands of coordctl that share work and data: send, recv, close, retry-policy and
-// redrive for channels, waitgroup, map, and delete.
+// Package data implements the coordctl subcommands for sharing work and data: waitgroup, map, delete, and the
+// channel commands send, recv, close, retry-policy and redrive.
 //
-// Each opens a session and closes it before it ends. The commands do not decode values: they pass the bytes
-// on under the name of a codec. recv --ack and waitgroup run leave the rest to package run once they have
-// checked their flags. The scripts in cmd/coordctl/testdata test the commands.
+// Each subcommand opens a session and closes it before exiting. Values are never decoded; their bytes are passed
+// through unchanged, labelled with a codec name. "recv --ack" and "waitgroup run" validate their flags and then
+// delegate to package run.
+//
+// The subcommands are tested by the scripts in cmd/coordctl/testdata.
 package data

@@ -19,9 +19,9 @@ func mapCommand(a *app.App) *cobra.Command {
 	group := &cobra.Command{
 		Use:   "map",
 		Short: "Read, change and watch a map",
-		Long: `Read, change and watch a map: a small set of keys and values that all clients share. A
-value has at most 64 KiB, a map at most 4,096 entries and 512 KiB. A map stays until you
-delete it with coordctl delete, unless it was created with put --idle-timeout.`,
+		Long: `Read, change and watch a map: a small key-value store shared by all clients. Values are
+limited to 64 KiB, and each map to 4,096 entries and 512 KiB. A map persists until you
+remove it with coordctl delete, unless it was created with put --idle-timeout.`,
 		Example: `  coordctl map put config mode fast
   coordctl map get config mode
   coordctl map put --if slow config mode fast
@@ -71,9 +71,9 @@ func (m *mapRun) getCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "get MAP KEY",
 		Short: "Print the value of a key",
-		Long: `Print the value of a key, with a newline unless --raw is given.
+		Long: `Print the value of a key, followed by a newline unless you pass --raw.
 
-Exit codes: 0 ok, 3 the map has no such key.`,
+Exit codes: 0 success, 3 key not found.`,
 		Example:               `  coordctl map get config mode`,
 		DisableFlagsInUseLine: true,
 		Args:                  app.ArgRange(2, 2),
@@ -96,7 +96,7 @@ Exit codes: 0 ok, 3 the map has no such key.`,
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&raw, "raw", false, "print no newline after the value")
+	cmd.Flags().BoolVar(&raw, "raw", false, "do not print a trailing newline")
 	return cmd
 }
 
@@ -106,10 +106,12 @@ func (m *mapRun) putCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "put [--if-absent|--if OLD] [--idle-timeout DUR] MAP KEY VALUE",
 		Short: "Set the value of a key",
-		Long: `Set the value of a key. If VALUE is -, take all of the standard input. With --if-absent,
-do so only if the key does not exist; with --if, only if its value is OLD.
+		Long: `Set the value of a key. If VALUE is -, the value is read from standard input. Use
+--if-absent to set the key only if it does not exist, or --if to set it only if its
+current value is OLD.
 
-Exit codes: 0 ok, 1 the key exists, or its value is not OLD; 5 refused.`,
+Exit codes: 0 success, 1 the --if or --if-absent condition was not met,
+5 rejected by the cluster.`,
 		Example: `  coordctl map put config mode fast
   coordctl map put --if-absent claims job-7 "$(hostname)"
   coordctl map put --idle-timeout 1d uploads/42 state begun
@@ -117,9 +119,9 @@ Exit codes: 0 ok, 1 the key exists, or its value is not OLD; 5 refused.`,
 		DisableFlagsInUseLine: true,
 		Args:                  app.ArgRange(3, 3),
 	}
-	cmd.Flags().Var(&m.idle, "idle-timeout", "if this creates the map, delete it with its entries when nobody has read or changed it for so long")
-	cmd.Flags().BoolVar(&absent, "if-absent", false, "set it only if the key does not exist")
-	cmd.Flags().StringVar(&old, "if", "", "set it only if its value is `OLD`")
+	cmd.Flags().Var(&m.idle, "idle-timeout", "delete the map and its entries after this long without reads or writes; applies only on creation")
+	cmd.Flags().BoolVar(&absent, "if-absent", false, "set the key only if it does not exist")
+	cmd.Flags().StringVar(&old, "if", "", "set the key only if its current value is `OLD`")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		compare := cmd.Flags().Changed("if")
 		if absent && compare {
@@ -139,7 +141,7 @@ Exit codes: 0 ok, 1 the key exists, or its value is not OLD; 5 refused.`,
 			case absent:
 				_, exists, err := m.entries.LoadOrStoreContext(ctx, args[1], value)
 				if err == nil && exists {
-					return m.failure(app.ExitFailed, "the key exists already")
+					return m.failure(app.ExitFailed, "the key already exists")
 				}
 				return app.SessionError(m.action, err)
 			case compare:
@@ -160,15 +162,15 @@ func (m *mapRun) deleteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete [--if OLD] MAP KEY",
 		Short: "Delete a key",
-		Long: `Delete a key; with --if, only if its value is OLD. To delete the whole map, use coordctl
-delete map MAP.
+		Long: `Delete a key. With --if, the key is deleted only if its current value is OLD. To delete
+the whole map, use "coordctl delete map MAP".
 
-Exit codes: 0 deleted, 1 the value is not OLD, 3 the map has no such key.`,
+Exit codes: 0 deleted, 1 the value is not OLD, 3 key not found.`,
 		Example:               `  coordctl map delete config mode`,
 		DisableFlagsInUseLine: true,
 		Args:                  app.ArgRange(2, 2),
 	}
-	cmd.Flags().StringVar(&old, "if", "", "delete it only if its value is `OLD`")
+	cmd.Flags().StringVar(&old, "if", "", "delete the key only if its current value is `OLD`")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return m.withMap(cmd, args, func(ctx context.Context) error {
 			ctx, cancel := m.WithAnswerTimeout(ctx)
@@ -194,9 +196,9 @@ func (m *mapRun) listCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "list MAP",
 		Short: "Print all keys and values",
-		Long: `Print all keys and values of a map, as they are at one time, sorted by key.
+		Long: `Print a consistent snapshot of a map's keys and values, sorted by key.
 
-Exit codes: 0 ok, also if the map is empty.`,
+Exit codes: 0 success, even if the map is empty.`,
 		Example:               `  coordctl map list config -o json`,
 		DisableFlagsInUseLine: true,
 		Args:                  app.ArgRange(1, 1),
@@ -237,12 +239,15 @@ func newEntryJSON(e client.Entry[string, []byte]) entryJSON {
 func (m *mapRun) watchCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "watch MAP",
-		Short: "Print all keys and values, and then every change",
-		Long: `Print all keys and values, then a line with "synced", and then each change, until you
-interrupt it. A line has "stored" or "deleted", the revision, the key and the value; of
-a deleted key, the value that it had. With -o json it is an object. If changes were
-missed, for example during an outage, standard error says so, and all keys and values
-are printed again.`,
+		Short: "Print all keys and values, then watch for changes",
+		Long: `Print all keys and values, followed by a "synced" line, then print each change until
+interrupted.
+
+Each line contains "stored" or "deleted", the revision, the key and the value. A deleted
+key is shown with its last value. With -o json, each line is a JSON object.
+
+If changes were missed, for example during an outage, coordctl prints a warning to
+standard error and lists all keys and values again.`,
 		Example: `  coordctl map watch config
   coordctl map watch config -o json`,
 		DisableFlagsInUseLine: true,
@@ -258,7 +263,7 @@ func (m *mapRun) watch(ctx context.Context) error {
 		for e, err := range m.entries.Watch(ctx, 0) {
 			switch {
 			case errors.Is(err, client.ErrSkipped):
-				fmt.Fprintf(m.Log(), "coordctl: %s: some changes were missed; the present entries follow\n", m.action)
+				fmt.Fprintf(m.Log(), "coordctl: %s: some changes were missed; the current entries follow\n", m.action)
 			case ctx.Err() != nil:
 				return context.Cause(ctx)
 			case err != nil:

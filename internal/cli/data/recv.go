@@ -27,44 +27,56 @@ type recvFlags struct {
 	rejectCode       int
 }
 
-const recvHelp = `Receive an element from the channel and print it. --count receives several, and --follow
-all until the channel is closed and empty. An element is removed when it is received, so
-it is lost if coordctl fails to print it (at most once). --reasons is for dead-letter
-channels: it also prints why each element was given up, after a tab or as JSON, and
-removes the element only after that.
+const recvHelp = `Receive an element from a channel and print it. Use --count to receive several elements,
+or --follow to keep receiving until the channel is closed and empty. Delivery is
+at-most-once: an element is removed on receipt, so it is lost if coordctl fails to print
+it.
 
-With --ack, run COMMAND for an element, and remove the element only if COMMAND exits
-with 0 (at least once). Otherwise, also if this machine dies, the element is delivered
-again: the first time at its old place, later behind all others. The channel needs a
-capacity of 1 or more.
+Use --reasons to read a dead-letter channel, which holds elements that could not be
+processed. The failure reason is printed with each element, after a tab or as JSON. In
+this mode, an element is removed only after it has been printed.
 
-With --follow, COMMAND runs for one element after the other, also after a failure or an
-outage. From a failure until its next success, the worker pauses before each element, for
-100ms to 10s, and lets other workers go first. A signal ends coordctl together with the
-running COMMAND, or with --grace after it; an interrupted attempt does not count.
+With --ack, delivery is at-least-once: coordctl runs COMMAND for an element and removes
+the element only if COMMAND exits with 0. If COMMAND fails or this host crashes, the
+element is redelivered. It keeps its position for the first retry and moves to the back of
+the queue for later ones. The channel must have a capacity of at least 1.
 
-If an element can never succeed, let COMMAND exit with the code of --reject-exit-code.
-The element then becomes a dead letter at once, and the worker does not pause.
+With --ack --follow, coordctl acts as a worker: it processes elements one at a time and
+continues after failures and outages. After a failure, the worker backs off until its next
+success, waiting 100ms to 10s before each element and letting other workers go first.
 
-` + retryHelp + ` Without them, recv leaves the policy as it is.
-coordctl retry-policy --remove removes it, and coordctl redrive sends dead letters back.
-If there is no policy, attempts have no limit, and --max-run also ends the worker.
+A signal stops both the worker and the running COMMAND; use --grace to let COMMAND finish
+first. An interrupted attempt does not count against --max-attempts.
 
-COMMAND finds the element on its standard input and in COORD_ELEMENT, unless it contains
-a NUL byte. COORD_ATTEMPT counts its attempts. COORD_FENCING_TOKEN is higher in each
-attempt. For a dead letter, COORD_DEAD_CHANNEL, COORD_DEAD_ATTEMPTS and COORD_DEAD_REASON
-say where, when and why it was given up.
+To report a permanent failure, have COMMAND exit with the code set by --reject-exit-code.
+The element moves straight to the dead-letter channel, and the worker does not back off.
+
+` + retryHelp + `
+
+Without any retry flags, recv leaves the policy unchanged. If the channel has no policy,
+elements are retried indefinitely, and exceeding --max-run also stops the worker. Use
+"coordctl retry-policy --remove" to remove a policy and "coordctl redrive" to requeue dead
+letters.
+
+COMMAND receives the element on standard input, along with these environment variables:
+
+  COORD_ELEMENT        the element; not set if it contains a NUL byte
+  COORD_ATTEMPT        attempt number
+  COORD_FENCING_TOKEN  fencing token; increases with each attempt
+  COORD_DEAD_CHANNEL   for a dead letter, the channel it came from
+  COORD_DEAD_ATTEMPTS  for a dead letter, the number of attempts made
+  COORD_DEAD_REASON    for a dead letter, the reason it failed
 
 Exit codes without --ack:
 
     0  received; with --follow, the channel is closed and empty
     1  the channel is closed and empty
-    4  there is nothing to receive, and -n is set
-    5  refused by the cluster
-  124  --wait is over
+    4  nothing to receive (with -n)
+    5  rejected by the cluster
+  124  timed out (with -w)
 
-With --ack, the exit codes are those at the end. There, 75 also means that the channel is
-closed and empty; with --follow, that is 0.
+The rest of this description, including the exit codes below, applies to --ack. In that
+mode, coordctl exits with 75 if the channel is closed and empty, or with 0 under --follow.
 
 ` + run.Help
 
@@ -89,12 +101,12 @@ func recvCommand(a *app.App) *cobra.Command {
 	f.RegisterNonblock(cmd)
 	f.retry.register(cmd)
 	flags := cmd.Flags()
-	flags.BoolVar(&f.reasons, "reasons", false, "also print why a dead letter was given up")
-	flags.BoolVar(&f.ack, "ack", false, "run a command, and acknowledge the element if the command succeeds")
-	flags.BoolVar(&f.follow, "follow", false, "go on until the channel is closed and empty")
-	flags.BoolVar(&f.raw, "raw", false, "print no newline after an element")
+	flags.BoolVar(&f.reasons, "reasons", false, "print the failure reason with each dead letter")
+	flags.BoolVar(&f.ack, "ack", false, "run a command and acknowledge the element if the command succeeds")
+	flags.BoolVar(&f.follow, "follow", false, "keep receiving until the channel is closed and empty")
+	flags.BoolVar(&f.raw, "raw", false, "do not print a newline after each element")
 	flags.IntVar(&f.count, "count", 1, "number of elements to receive")
-	flags.IntVar(&f.rejectCode, "reject-exit-code", 0, "exit `CODE` with which the command makes its element a dead letter at once")
+	flags.IntVar(&f.rejectCode, "reject-exit-code", 0, "dead-letter the element immediately if the command exits with `CODE`")
 	flags.IntVar(&f.capacity, "capacity", client.AnyCapacity, capacityHelp)
 	flags.StringVar(&f.codec, "codec", "raw", codecHelp)
 	onFlagError := cmd.FlagErrorFunc()

@@ -17,23 +17,25 @@ func redriveCommand(a *app.App) *cobra.Command {
 	var count int
 	cmd := &cobra.Command{
 		Use:   "redrive [--count N] CHANNEL",
-		Short: "Send the dead letters of a channel back to it",
-		Long: `Send the elements that CHANNEL has given up back to it, and print their number. They
-begin again with their first attempt. Name the channel of the workers: its retry policy
-says where the dead letters are. Other elements of the dead-letter channel stay there.
+		Short: "Move dead letters back to their original channel",
+		Long: `Move dead letters (elements that could not be processed) back to CHANNEL, reset their
+attempt counts, and print how many were moved.
+
+CHANNEL is the channel that the workers receive from; its retry policy identifies the
+dead-letter channel. Elements that did not come from CHANNEL are left in place.
 
 Exit codes:
 
-  0  done, also if there were no dead letters
-  3  there is no such channel, or it has no dead-letter channel
-  4  the channel is full; standard error says how many were sent back
+  0  success, even if there were no dead letters
+  3  the channel does not exist or has no dead-letter channel
+  4  the channel is full; the number of elements moved is printed to standard error
   5  the channel is closed`,
 		Example: `  coordctl redrive jobs
   coordctl redrive --count 1 jobs      # try one first`,
 		DisableFlagsInUseLine: true,
 		Args:                  app.ArgRange(1, 1),
 	}
-	cmd.Flags().IntVar(&count, "count", 0, "send at most `N` back (default all)")
+	cmd.Flags().IntVar(&count, "count", 0, "move at most `N` elements (default all)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case args[0] == "":
@@ -64,7 +66,7 @@ func redrive(ctx context.Context, a *app.App, c *client.Client, action, name str
 	case errors.Is(err, client.ErrClosed):
 		f.Reason, f.Hint = "the channel is closed", "receive from its dead-letter channel instead"
 	case errors.Is(err, client.ErrNotFound):
-		f.Reason, f.Hint = "no channel of that name has a dead-letter channel", "name the channel of the workers; coordctl retry-policy restores a removed policy"
+		f.Reason, f.Hint = "no channel of that name has a dead-letter channel", "specify the channel that the workers receive from; coordctl retry-policy restores a removed policy"
 		if d, err := c.Describe(ctx, client.KindChan, name); err == nil && len(d.DeadLetters) > 0 {
 			f.Hint = "did you mean coordctl redrive " + shell.Operand(d.DeadLetters[0].Channel) + "?"
 		}

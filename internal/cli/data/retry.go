@@ -24,11 +24,11 @@ const (
 	deadSuffix         = ".dead"
 )
 
-const retryHelp = `A retry policy is stored with the channel, and applies to all its receivers. After a
-failed attempt, which includes a crash of the worker, the element pauses for --backoff,
-twice as long after the next one, and so on up to --max-backoff. After --max-attempts it
-moves to the channel --dead, with the reason. Any of these four flags replaces the whole
-policy; the others then have their defaults.`
+const retryHelp = `A retry policy is stored with the channel and applies to all its receivers. After a failed
+attempt or a worker crash, redelivery is delayed by --backoff. The delay doubles with each
+failure, up to --max-backoff. After --max-attempts attempts, the element moves to the
+dead-letter channel (--dead) along with the failure reason. Passing any of these four
+flags replaces the whole policy, and omitted flags revert to their defaults.`
 
 // retryFlags are the flags for a retry policy, of recv --ack and retry-policy.
 type retryFlags struct {
@@ -42,10 +42,10 @@ func retryFlagNames() []string { return []string{"max-attempts", "backoff", "max
 func (f *retryFlags) register(cmd *cobra.Command) {
 	f.backoff, f.maxBackoff = app.Duration(defaultBackoff), app.Duration(defaultMaxBackoff)
 	flags := cmd.Flags()
-	flags.IntVar(&f.maxAttempts, "max-attempts", defaultMaxAttempts, "retry policy: give an element up after `N` attempts; 0 is never")
-	flags.Var(&f.backoff, "backoff", "retry policy: pause of an element after its first attempt")
-	flags.Var(&f.maxBackoff, "max-backoff", "retry policy: longest pause")
-	flags.StringVar(&f.dead, "dead", "", "retry policy: `channel` for elements that are given up (default CHANNEL"+deadSuffix+")")
+	flags.IntVar(&f.maxAttempts, "max-attempts", defaultMaxAttempts, "retry policy: dead-letter an element after `N` attempts; 0 means no limit")
+	flags.Var(&f.backoff, "backoff", "retry policy: delay before the first retry")
+	flags.Var(&f.maxBackoff, "max-backoff", "retry policy: maximum delay between retries")
+	flags.StringVar(&f.dead, "dead", "", "retry policy: dead-letter `channel` (default CHANNEL"+deadSuffix+")")
 }
 
 // given reports whether the command line asks for a policy.
@@ -74,9 +74,9 @@ func (f *retryFlags) policy(cmd *cobra.Command, channel string) (client.RetryPol
 	case p.MaxBackoff > core.MaxDelay:
 		return p, app.UsageError(cmd, "--backoff and --max-backoff must be at most 366d")
 	case p.DeadLetter == channel:
-		return p, app.UsageError(cmd, "--dead must be another channel than "+humanize.Quote(channel))
+		return p, app.UsageError(cmd, "--dead must be different from "+humanize.Quote(channel))
 	case (changed("dead") || p.MaxAttempts > 0) && !core.ValidName(p.DeadLetter):
-		return p, app.UsageError(cmd, "--dead "+humanize.Quote(p.DeadLetter)+" is no valid name: give 1 to 256 bytes without control characters")
+		return p, app.UsageError(cmd, "--dead "+humanize.Quote(p.DeadLetter)+" is not a valid name: use 1 to 256 bytes without control characters")
 	}
 	return p, nil
 }
@@ -86,21 +86,22 @@ func retryPolicyCommand(a *app.App) *cobra.Command {
 	capacity, codec, remove := client.AnyCapacity, "raw", false
 	cmd := &cobra.Command{
 		Use:   "retry-policy [flags] CHANNEL\n  coordctl retry-policy --remove CHANNEL",
-		Short: "Set or remove the retry policy of a channel",
-		Long: `Set or remove the retry policy of a channel. coordctl describe channel shows it, and
-coordctl recv --ack can set it too. A channel with a policy stays until you delete it.
+		Short: "Set or remove a channel's retry policy",
+		Long: `Set or remove a channel's retry policy. You can also set the policy with
+"coordctl recv --ack" and view it with "coordctl describe channel". A channel with a
+policy persists until you delete it.
 
 ` + retryHelp + `
 
-Exit codes: 0 done, 3 there is no such channel, 5 refused by the cluster.`,
+Exit codes: 0 success, 3 channel not found, 5 rejected by the cluster.`,
 		Example: `  coordctl retry-policy --capacity 100 --max-attempts 10 --backoff 30s jobs
   coordctl retry-policy --remove jobs`,
 		DisableFlagsInUseLine: true,
 		Args:                  app.ArgRange(1, 1),
 	}
 	f.register(cmd)
-	cmd.Flags().BoolVar(&remove, "remove", false, "remove the policy: elements are delivered again at once, any number of times")
-	cmd.Flags().IntVar(&capacity, "capacity", capacity, "capacity of the channel, 1 to 65536, which creates it if necessary; -1 accepts any")
+	cmd.Flags().BoolVar(&remove, "remove", false, "remove the policy, so that elements are retried immediately and indefinitely")
+	cmd.Flags().IntVar(&capacity, "capacity", capacity, "channel capacity, 1 to 65536; creates the channel if needed; -1 accepts any capacity")
 	cmd.Flags().StringVar(&codec, "codec", codec, codecHelp)
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		var p client.RetryPolicy
@@ -108,7 +109,7 @@ Exit codes: 0 done, 3 there is no such channel, 5 refused by the cluster.`,
 		case args[0] == "":
 			return app.UsageError(cmd, "CHANNEL is empty")
 		case remove == f.given(cmd):
-			return app.UsageError(cmd, "give either a policy, such as --max-attempts 5, or --remove")
+			return app.UsageError(cmd, "pass either a policy, such as --max-attempts 5, or --remove")
 		case !remove:
 			if p, err = f.policy(cmd, args[0]); err != nil {
 				return err

@@ -31,33 +31,35 @@ type sendFlags struct {
 	codec              string
 }
 
-const sendHelp = `Send each VALUE to the channel, in order. With --lines, or if the only VALUE is -, send
-each line of the standard input, without its line end and without a byte order mark;
-UTF-16 becomes UTF-8. --raw sends all of the standard input unchanged, as one value.
+const sendHelp = `Send each VALUE to the channel, in order.
 
-A value has at most 64 KiB. If the buffer of the channel is full, send waits. If the
-channel has no buffer, because its capacity is 0, send waits for a receiver.
+With --lines, or if the only VALUE is -, send each line of standard input as a value. Line
+endings and any byte order mark are stripped, and UTF-16 is converted to UTF-8. With
+--raw, send all of standard input unchanged as a single value.
 
-The first command that gives --capacity creates the channel; all others must give the
-same capacity or none. Without --capacity, send waits until the channel exists. The
-cluster forgets a channel that is open, empty and not waited for.
+Values are limited to 64 KiB. send blocks while the channel's buffer is full. On an
+unbuffered channel (capacity 0), it blocks until a receiver is ready.
 
-With --after, send returns as usual, but nobody can receive the values until that time
-has passed. They count towards the capacity, which must be 1 or more.
+The first caller to pass --capacity creates the channel; later callers must pass the same
+capacity or omit the flag. Without --capacity, send waits until the channel exists. The
+cluster removes an open channel when it is empty and has no waiters.
 
---resize changes the capacity, and sends nothing. Elements in the channel stay, even if
-they are more than the new capacity. After it, any capacity but 0 is accepted, so that
-old and new versions of a program can run side by side, and the channel stays until you
-delete it.
+With --after, send returns as usual, but the values cannot be received until the delay has
+elapsed. Delayed values count against the capacity, which must be at least 1.
+
+--resize changes the capacity without sending anything. Buffered elements are kept, even
+if they exceed the new capacity. A resized channel persists until you delete it. It
+accepts any non-zero --capacity, so old and new versions of a program can run side by
+side.
 
 Exit codes:
 
     0  sent
-    4  it would have to wait, and -n is set
-    5  the channel is closed, or has another capacity or codec
-  124  --wait is over
+    4  the send would block (with -n)
+    5  the channel is closed, or has a different capacity or codec
+  124  timed out (with -w)
 
-Standard error says how many values were sent before a failure.`
+On failure, the number of values already sent is printed to standard error.`
 
 func sendCommand(a *app.App) *cobra.Command {
 	var f sendFlags
@@ -76,12 +78,12 @@ func sendCommand(a *app.App) *cobra.Command {
 	}
 	flags := cmd.Flags()
 	f.register(cmd)
-	flags.BoolVar(&f.lines, "lines", false, "send each line of the standard input")
-	flags.BoolVar(&f.raw, "raw", false, "send all of the standard input as one value, which may be binary")
+	flags.BoolVar(&f.lines, "lines", false, "send each line of standard input")
+	flags.BoolVar(&f.raw, "raw", false, "send all of standard input as one value, which may be binary")
 	flags.IntVar(&f.capacity, "capacity", client.AnyCapacity, capacityHelp)
 	flags.IntVar(&f.priority, "priority", 0, "elements with a higher priority are received first")
-	flags.Var(&f.after, "after", "the values can be received only after `DUR`, at most 366d")
-	flags.IntVar(&f.resize, "resize", 0, "set the capacity to `N`, 1 to 65536, and send nothing")
+	flags.Var(&f.after, "after", "delay delivery by `DUR`, up to 366d")
+	flags.IntVar(&f.resize, "resize", 0, "change the capacity to `N` (1 to 65536) without sending anything")
 	flags.StringVar(&f.codec, "codec", "raw", codecHelp)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if flags.Changed("resize") {
@@ -100,11 +102,11 @@ func sendCommand(a *app.App) *cobra.Command {
 		case f.after > 0 && f.capacity == 0:
 			return app.UsageError(cmd, "--after needs a capacity of 1 or more")
 		case f.raw && cmd.Flags().Changed("lines"), f.raw && !f.lines && len(values) > 0:
-			return app.UsageError(cmd, "--raw sends the standard input as one value, so it cannot be combined with VALUE or --lines")
+			return app.UsageError(cmd, "--raw sends standard input as one value, so it cannot be combined with VALUE or --lines")
 		case f.lines && len(values) > 0 && values[0] != "-":
 			return app.UsageError(cmd, "VALUE and --lines cannot be combined")
 		case !f.lines && !f.raw && len(values) == 0:
-			return app.UsageError(cmd, "VALUE is missing; write - or --lines to send the lines of the standard input")
+			return app.UsageError(cmd, "VALUE is missing; pass - or --lines to send lines from standard input")
 		}
 		s := &sender{App: a, sendFlags: &f, name: args[0], action: "send " + humanize.Quote(args[0])}
 		return a.WithSession(cmd.Context(), s.action, func(ctx context.Context, c *client.Client) error {
@@ -120,7 +122,7 @@ func sendCommand(a *app.App) *cobra.Command {
 	return cmd
 }
 
-const capacityHelp = "capacity of the channel, 0 to 65536; -1 accepts any"
+const capacityHelp = "channel capacity, 0 to 65536; -1 accepts any capacity"
 
 // resizeChannel carries out send --resize.
 func resizeChannel(a *app.App, cmd *cobra.Command, args []string, capacity int) error {
@@ -142,14 +144,14 @@ func resizeChannel(a *app.App, cmd *cobra.Command, args []string, capacity int) 
 		err := app.SessionError(action, client.NewChan[[]byte](c, args[0], client.AnyCapacity).Resize(ctx, capacity))
 		if f, ok := errors.AsType[*app.Failure](err); ok && f.Code == app.ExitNotFound {
 			f.Reason = noSuchChannel
-			f.Hint = "give --capacity when you use it next"
+			f.Hint = "pass --capacity the next time you use it"
 		}
 		return err
 	})
 }
 
 // noSuchChannel is why a channel that was used before is not found.
-const noSuchChannel = "there is no such channel: the cluster forgets an open channel when it is empty"
+const noSuchChannel = "there is no such channel: open channels are removed when empty"
 
 // A sender carries out send.
 type sender struct {
@@ -180,9 +182,9 @@ func (s *sender) sendLines(ctx context.Context, c *client.Client) error {
 				Hint: "save it as UTF-8, or send binary data with --raw", Code: app.ExitRefused,
 			}
 		}
-		if doubt := doubtAbout(in.Bytes()); doubt != "" && !warned[doubt] {
-			warned[doubt] = true
-			fmt.Fprintf(s.Log(), "coordctl: %s: line %d %s; such lines are sent as they are\n", s.action, s.sent+1, doubt)
+		if warning := lineWarning(in.Bytes()); warning != "" && !warned[warning] {
+			warned[warning] = true
+			fmt.Fprintf(s.Log(), "coordctl: %s: line %d %s; such lines are sent as they are\n", s.action, s.sent+1, warning)
 		}
 		if err := s.send(ctx, c, in.Bytes()); err != nil {
 			return err
@@ -190,22 +192,23 @@ func (s *sender) sendLines(ctx context.Context, c *client.Client) error {
 	}
 	switch err := in.Err(); {
 	case errors.Is(err, bufio.ErrTooLong):
-		return &app.Failure{Action: s.action, Reason: "line " + strconv.Itoa(s.sent+1) + " has more than 64 KiB", Code: app.ExitRefused}
+		return &app.Failure{Action: s.action, Reason: "line " + strconv.Itoa(s.sent+1) + " exceeds 64 KiB", Code: app.ExitRefused}
 	case err != nil:
 		return &app.Failure{Action: s.action, Reason: "read stdin: " + err.Error(), Code: app.ExitFailed}
 	}
 	return nil
 }
 
-// doubtAbout returns what the author of a line may not have seen in it, or "". A script may mean it, so it is no error.
-func doubtAbout(line []byte) string {
+// lineWarning describes suspicious whitespace in line, or returns "" if there is none. The whitespace may be
+// intentional, so it is not an error.
+func lineWarning(line []byte) string {
 	switch visible := bytes.TrimRight(line, " \t"); {
 	case len(visible) == 0:
 		return "is blank"
 	case bytes.ContainsRune(line, '\r'):
-		return "has a carriage return, which alone ends no line"
+		return "contains a carriage return without a line feed"
 	case len(visible) < len(line):
-		return "ends with white space"
+		return "has trailing whitespace"
 	}
 	return ""
 }
@@ -220,7 +223,7 @@ func (s *sender) sendRaw(ctx context.Context, c *client.Client) error {
 	case err != nil:
 		return &app.Failure{Action: s.action, Reason: "read stdin: " + err.Error(), Code: app.ExitFailed}
 	case len(value) > core.MaxElement:
-		return &app.Failure{Action: s.action, Reason: "the input has more than 64 KiB", Hint: "store it elsewhere, and send its name", Code: app.ExitRefused}
+		return &app.Failure{Action: s.action, Reason: "the input exceeds 64 KiB", Hint: "store it elsewhere and send a reference instead", Code: app.ExitRefused}
 	default:
 		return s.send(ctx, c, value)
 	}
@@ -259,7 +262,7 @@ func sendBlockedText(ctx context.Context, c *client.Client, name string) string 
 	case err != nil:
 		return ""
 	case d.Limit == 0:
-		return "nobody receives, and the channel has no buffer; if it is new, --capacity N gives it one"
+		return "the channel is unbuffered and has no receiver; pass --capacity N to create a new channel with a buffer"
 	}
 	s := fmt.Sprintf("the channel has %d of %s", d.Held, humanize.Plural(int(d.Limit), "element"))
 	if d.Unacked > 0 {
@@ -273,14 +276,14 @@ func closeCommand(a *app.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "close [--capacity N] CHANNEL",
 		Short: "Close a channel",
-		Long: `Close a channel. Nobody can send to it any more; receivers get the elements that are
-left, also the delayed ones. It stays closed until you delete it with coordctl delete.
+		Long: `Close a channel. Further sends fail, but receivers can still drain the remaining elements,
+including delayed ones. The channel stays closed until you remove it with coordctl delete.
 
-The cluster forgets an open channel when it is empty. If all elements may have been
-received already, give --capacity: it creates the channel if necessary.
+The cluster removes an open channel once it is empty. If the channel may already have been
+drained, pass --capacity to recreate it if necessary.
 
-Exit codes: 0 closed, 3 there is no such channel, 5 it is closed already, or has another
-capacity or codec.`,
+Exit codes: 0 closed, 3 channel not found, 5 the channel is already closed or has a
+different capacity or codec.`,
 		Example: `  coordctl close jobs
   coordctl close --capacity 100 jobs`,
 		DisableFlagsInUseLine: true,

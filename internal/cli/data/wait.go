@@ -20,8 +20,8 @@ type waitFlags struct {
 }
 
 func (f *waitFlags) register(cmd *cobra.Command) {
-	cmd.Flags().BoolVarP(&f.nonblock, "nonblock", "n", false, "give up at once if it has to wait")
-	cmd.Flags().VarP(&f.wait, "wait", "w", "give up after `DUR`")
+	cmd.Flags().BoolVarP(&f.nonblock, "nonblock", "n", false, "fail immediately instead of waiting")
+	cmd.Flags().VarP(&f.wait, "wait", "w", "give up after waiting for `DUR`")
 }
 
 func (f *waitFlags) validate(cmd *cobra.Command) error {
@@ -51,7 +51,7 @@ func (f *waitFlags) selectCase(ctx context.Context, a *app.App, c client.Case, o
 		if s := obstacle(ctx); s != "" {
 			return s
 		}
-		return "no answer from the cluster"
+		return "no response from the cluster"
 	}
 	stopNotice := func() {}
 	if !f.nonblock {

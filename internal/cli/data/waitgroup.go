@@ -15,15 +15,15 @@ import (
 	"coordd.dev/internal/shell"
 )
 
-const waitGroupHelp = `A wait group counts work that is not done yet. What a process adds belongs to its
-session. If the process or its machine dies before the work is done, the group is cut
-short, and everyone who waits gets an error. The process that adds must therefore live
-as long as the work:
+const waitGroupHelp = `A wait group counts outstanding work. Each increment is tied to the session of the process
+that made it. If that process or its host crashes before the work is done, the group is
+cut short: all waiters receive an error. Both ways of adding work therefore keep running
+until the work is done:
 
-  run   adds 1, runs a command, and takes the 1 off when the command ends, even if it fails
-  add   adds N, and stays until the count is 0, while others call done
+  run   adds 1, runs a command, and subtracts 1 when the command exits, even on failure
+  add   adds N and blocks until other processes bring the count to 0 with "done"
 
-Use a name only once. Give the next round of work another one.`
+Use a new name for each round of work.`
 
 func waitGroupCommand(a *app.App) *cobra.Command {
 	group := &cobra.Command{
@@ -44,9 +44,9 @@ func waitGroupCommand(a *app.App) *cobra.Command {
 func groupRunCommand(a *app.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run [flags] NAME -- COMMAND [ARG...]",
-		Short: "Run a command that the wait group counts",
-		Long: `Add 1 to the wait group NAME, run a command, and take the 1 off when the command has
-ended. If the lease is lost, the group is cut short, and the command is stopped.
+		Short: "Run a command as part of a wait group",
+		Long: `Add 1 to the wait group NAME, run a command, and subtract 1 when the command exits. If the
+lease is lost, coordctl stops the command and all waiters receive an error.
 
 ` + waitGroupHelp + "\n\n" + run.Help,
 		Example:     `  coordctl waitgroup run migration/7 -- echo migrating`,
@@ -61,7 +61,7 @@ ended. If the lease is lost, the group is cut short, and the command is stopped.
 		return run.Under(cmd.Context(), a, o, run.Claim{
 			Kind: client.KindWaitGroup, Name: name, Acquire: run.JoinGroup(name),
 			Exposure: func(client.Token) string {
-				return "the wait group is cut short, and does not count this command any more"
+				return "the wait group was cut short and no longer counts this command"
 			},
 		})
 	}
@@ -71,14 +71,14 @@ ended. If the lease is lost, the group is cut short, and the command is stopped.
 func groupAddCommand(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "add NAME [N]",
-		Short: "Add to a wait group, and stay until all is done",
-		Long: `Add N, or 1, to the wait group NAME, print the count, and stay until the count is 0. If
-this command ends earlier, the group is cut short.
+		Short: "Add to a wait group and block until the work is done",
+		Long: `Add N (default 1) to the wait group NAME, print the count, and block until the count
+reaches 0. If this command exits before then, all waiters receive an error.
 
 ` + waitGroupHelp + `
 
-Exit codes: 0 all is done, 1 the group was cut short, 128+n signal n ended it.`,
-		Example:               `  coordctl waitgroup add build/42 3      # ends after three times waitgroup done`,
+Exit codes: 0 all work is done, 1 the group was cut short, 128+n terminated by signal n.`,
+		Example:               `  coordctl waitgroup add build/42 3      # exits after three calls to waitgroup done`,
 		DisableFlagsInUseLine: true,
 		Args:                  app.ArgRange(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -98,10 +98,10 @@ func groupDoneCommand(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "done NAME [N]",
 		Short: "Report that work is done",
-		Long: `Take N, or 1, off the count of the wait group NAME. Use it for work that waitgroup add
-has added; waitgroup run does it by itself.
+		Long: `Subtract N (default 1) from the wait group NAME. Use this command for work added with
+"waitgroup add". It is not needed with "waitgroup run", which subtracts automatically.
 
-Exit codes: 0 ok, 5 the count is less than N.`,
+Exit codes: 0 success, 5 the count is less than N.`,
 		Example:               `  coordctl waitgroup done build/42`,
 		DisableFlagsInUseLine: true,
 		Args:                  app.ArgRange(1, 2),
@@ -129,15 +129,15 @@ func groupWaitCommand(a *app.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "wait [-n|-w DUR] NAME",
 		Short: "Wait until all work is done",
-		Long: `Wait until the count of the wait group NAME is 0. That is also the count of a group that
-nobody has used, so add before you tell others to wait.
+		Long: `Block until the count of the wait group NAME is 0. An unused group also has a count of 0,
+so add the work before anyone starts waiting.
 
 Exit codes:
 
-    0  all is done
-    1  the group was cut short, because a process ended before its work was done
-    4  the count is not 0, and -n is set
-  124  --wait is over`,
+    0  all work is done
+    1  the group was cut short because a process exited before its work was done
+    4  the count is not 0 (with -n)
+  124  timed out (with -w)`,
 		Example: `  coordctl waitgroup wait migration/7
   coordctl waitgroup wait -w 10m migration/7`,
 		DisableFlagsInUseLine: true,
@@ -166,7 +166,7 @@ func parseGroupCount(cmd *cobra.Command, args []string) (int, error) {
 	}
 	n, err := strconv.Atoi(args[1])
 	if err != nil || n < 1 {
-		return 0, app.UsageError(cmd, humanize.Quote(args[1])+" is not a number of 1 or more")
+		return 0, app.UsageError(cmd, humanize.Quote(args[1])+" is not a positive integer")
 	}
 	return n, nil
 }

@@ -122,7 +122,7 @@ func (c *Child) Outcome() string {
 	case c.overrun > 0:
 		return "could not be stopped in time, and ran for another " + humanize.Duration(max(c.overrun, time.Millisecond))
 	case c.endedBefore:
-		return "had ended by itself"
+		return "had already exited"
 	}
 	return "was stopped"
 }

@@ -1,24 +1,25 @@
-// Package process starts the command that coordctl runs, and watches over its job: the command and all
-// processes that it starts.
+// Package process starts and supervises the command that coordctl runs. The command and all its subprocesses are
+// called a job.
 //
-//	coordctl            has the session; a [Supervisor] passes signals on, and decides when the job is over
+//	coordctl            owns the session; its [Supervisor] forwards signals and decides when the job is finished
 //	├─ coord-keeper     starts the command and adopts its orphans; kills the job if coordctl dies
-//	│  └─ the command   in a process group of its own, or with a terminal in that of coordctl
-//	└─ coord-witness    only with a terminal: tells whether a signal went to the whole process group
+//	│  └─ the command   runs in its own process group, or in coordctl's if there is a terminal
+//	└─ coord-witness    detects signals sent to the whole process group (only if there is a terminal)
 //
-// Both helpers are the program of coordctl under another name; see [RunHelper]. The keeper is outside the process
-// group of coordctl, so it survives a KILL to that group.
+// Both helpers are the coordctl executable running under a different name; see [RunHelper]. The keeper runs
+// outside coordctl's process group, so it survives a SIGKILL sent to that group.
 //
 // A job ends in one of four ways:
 //
-//   - The command ends by itself. What it leaves behind is neither stopped nor waited for.
-//   - A signal cancels it. The supervisor waits for all its processes, however long they take.
-//   - The hold is lost, the command runs too long, or its grace period is over. The supervisor sends TERM and then KILL.
-//     It reports the processes that it cannot stop, and daemons, which it leaves alone.
-//   - coordctl dies. The keeper kills all its processes at once.
+//   - The command exits on its own. The supervisor neither stops nor waits for any remaining subprocesses.
+//   - A signal cancels the job. The supervisor waits indefinitely for all of the job's processes to exit.
+//   - The lock is lost, the command times out, or the grace period expires. The supervisor sends SIGTERM and then
+//     SIGKILL. It leaves daemons running and reports them, along with any processes that it cannot stop.
+//   - coordctl dies. The keeper immediately kills all of the job's processes.
 //
-// Several jobs can run side by side, each below its own keeper. [NewConfinedLauncher] has their stricter rules.
+// Several jobs can run concurrently, each under its own keeper. Stricter rules apply in that case; see
+// [NewConfinedLauncher].
 //
-// On Linux the package finds the processes of a job in /proc. On other systems it only knows the command, and
-// its process group if it has one. The package never calls the cluster.
+// On Linux, the package finds a job's processes through /proc. On other systems, it tracks only the command and,
+// if the command has its own process group, that group. The package never contacts the cluster.
 package process

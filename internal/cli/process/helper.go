@@ -45,7 +45,7 @@ type helper struct {
 func startHelper(name string, cmd *exec.Cmd) (*helper, error) {
 	path, err := ownProgram()
 	if err != nil {
-		return nil, fmt.Errorf("find own program: %w", err)
+		return nil, fmt.Errorf("find executable: %w", err)
 	}
 	// The helper inherits its end under the number that it has here. ExtraFiles would replace descriptor 3,
 	// which the caller of coordctl may have opened for the command.

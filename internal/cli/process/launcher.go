@@ -168,7 +168,7 @@ func (l *Launcher) send(c *Child, r request) (err error) {
 		r.Deadline = instantOf(l.deadline())
 	}
 	if err := c.keeper.out.Encode(r); err != nil {
-		return fmt.Errorf("ask %s: %w", keeperName, err)
+		return fmt.Errorf("send request to %s: %w", keeperName, err)
 	}
 	return nil
 }

@@ -38,17 +38,17 @@ const (
 func (s Survivors) String() string {
 	first := s.processes[0]
 	text := fmt.Sprintf("%s (process %d)", humanize.Sanitize(first.name), first.pid)
-	verb, object := "runs", "it"
+	verb, object := "is", "it"
 	if more := len(s.processes) - 1; more > 0 {
 		text += fmt.Sprintf(" and %d more", more)
-		verb, object = "run", "them"
+		verb, object = "are", "them"
 	}
-	text += " still " + verb
+	text += " " + verb + " still running"
 	switch s.cause {
 	case ofOtherUser:
-		return text + ", because this user may not stop " + object
+		return text + " because this user is not permitted to stop " + object
 	case notKilledYet:
-		return text + " after KILL"
+		return text + " after SIGKILL"
 	case inOwnSession:
 		return text + " as a daemon, which coordctl does not stop"
 	case stillEnding:

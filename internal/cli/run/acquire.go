@@ -16,7 +16,7 @@ import (
 )
 
 // errWaitOver is the cause of a context that ended because of -w.
-var errWaitOver = errors.New("--wait is over")
+var errWaitOver = errors.New("--wait timed out")
 
 // acquire waits until r.claim is held. It opens a session if c is nil, and returns the client also with
 // an error, so that the caller can close it. If a signal comes at the same time as the grant, the
@@ -114,7 +114,7 @@ func (r *runner) connect(ctx context.Context) (*client.Client, error) {
 // reportSlowDial tells the user that coordctl is still connecting, unless stop is called soon.
 func reportSlowDial(a *app.App, targets []string, limit time.Duration) (stop func()) {
 	return app.RunAfter(app.QuietPeriod, func() {
-		fmt.Fprintf(a.Log(), "coordctl: no answer from %s yet; trying for %s\n", strings.Join(targets, ","), humanize.Duration(limit))
+		fmt.Fprintf(a.Log(), "coordctl: no response from %s yet; trying for %s\n", strings.Join(targets, ","), humanize.Duration(limit))
 	})
 }
 
@@ -140,7 +140,7 @@ func worthRetrying(err error) bool {
 func (r *runner) waitForHold(ctx context.Context, cancel context.CancelCauseFunc, c *client.Client) (Hold, error) {
 	if r.nonblock {
 		limit := r.answerLimit(dialTimeout)
-		ctx, cancel := context.WithTimeoutCause(ctx, limit, errors.New("no answer in "+humanize.Duration(limit)))
+		ctx, cancel := context.WithTimeoutCause(ctx, limit, errors.New("no response within "+humanize.Duration(limit)))
 		defer cancel()
 		hold, err := r.claim.Acquire(ctx, c)
 		return hold, r.acquireError(err, "")

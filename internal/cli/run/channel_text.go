@@ -26,7 +26,7 @@ func EmptyChannelText(unacked int) string {
 
 func channelWording(name string) wording {
 	return wording{
-		question:     "what is in it",
+		question:     "its contents",
 		obstacle:     func(unacked []client.Holder) string { return EmptyChannelText(len(unacked)) },
 		mismatchHint: func(err error) string { return app.MismatchHint(err, client.KindChan.String(), name) },
 		status: func(d *client.Description, _ int) string {
@@ -42,8 +42,8 @@ func channelWording(name string) wording {
 func PolicyError(action, channel string, p client.RetryPolicy, err error) error {
 	if _, own := errors.AsType[*client.MismatchError](err); !own && errors.Is(err, client.ErrMismatch) {
 		return &app.Failure{
-			Action: action, Reason: "the dead-letter channel " + humanize.Quote(p.DeadLetter) + " is closed, has capacity 0 or has another codec",
-			Hint: "name another one with --dead, or receive its elements and then delete it", Code: app.ExitRefused,
+			Action: action, Reason: "the dead-letter channel " + humanize.Quote(p.DeadLetter) + " is closed, has capacity 0 or has a different codec",
+			Hint: "choose a different one with --dead, or drain and delete it", Code: app.ExitRefused,
 		}
 	}
 	return app.WithMismatchHint(app.SessionError(action, err), "channel", channel)

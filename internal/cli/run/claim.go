@@ -104,7 +104,7 @@ func holdersText(held string, holders []client.Holder) string {
 	case len(holders) > 1:
 		return s + fmt.Sprintf(" and %d more", len(holders)-1)
 	case first.Delayed > 0:
-		return s + ", whose hold stays for another " + humanize.Duration(first.Delayed)
+		return s + ", whose hold lasts for another " + humanize.Duration(first.Delayed)
 	case first.Redis:
 		return s + keyText(first)
 	}
@@ -115,7 +115,7 @@ func holdersText(held string, holders []client.Holder) string {
 func keyText(h client.Holder) string {
 	switch {
 	case h.Polling:
-		return ", which gets it with its next try"
+		return ", which will acquire it on its next attempt"
 	case h.TTL == 0:
 		return ", whose key has no TTL"
 	}

@@ -15,30 +15,36 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-const cronHelp = `Run a command at each tick of a schedule, on one of all replicas that run coordctl cron
-with the same NAME. coordctl goes on until it gets a signal, also while the cluster is out
-of reach. A new job, schedule or zone begins with its next tick.
+const cronHelp = `Run a command on a schedule. Start coordctl cron with the same NAME on several replicas;
+at each scheduled time (a tick), one of them runs COMMAND. coordctl runs until it receives
+a signal, even while the cluster is unreachable. A new job, or a job whose schedule or
+time zone has changed, first runs at its next tick.
+
+COMMAND is not run through a shell. For pipes, redirection or variable expansion, use
+sh -c 'COMMAND'.
 
 ` + scheduleHelp + `
 
-COMMAND runs under the lock cron/NAME, as with coordctl lock, so runs never overlap. The
-map cron/NAME records the last tick and how it ended. The rights read and acquire for a
-prefix such as billing/* are enough for the jobs whose NAME begins with it.
+COMMAND runs while holding the lock cron/NAME, so runs never overlap. The map cron/NAME
+records the last tick and its outcome. The read and acquire permissions on a prefix such
+as billing/* cover every job whose NAME starts with that prefix.
 
-  failed       COMMAND exited with another code than 0, or ran longer than --max-run.
-               coordctl reports that, and goes on with the next tick.
-  interrupted  The replica died or lost the lock, or COMMAND was killed. The tick begins
-               again, with a greater COORD_FENCING_TOKEN and COORD_ATTEMPT. If coordctl
-               was told to stop, the attempt does not count for --max-attempts.
-  missed       No replica or no cluster was there, or an earlier tick still ran. Of the
-               ticks that are at most --catch-up old, the latest runs, or with
-               --missed all each in turn. The others are reported.
+Unsuccessful ticks are handled as follows:
 
-A signal is passed on to COMMAND. With --grace, TERM first lets COMMAND finish for the
-grace period.
+  failed       COMMAND exited with a non-zero code or exceeded --max-run. coordctl
+               reports the failure and continues with the next tick.
+  interrupted  The replica crashed or lost the lock, or COMMAND was killed. The tick is
+               retried with a higher COORD_FENCING_TOKEN and COORD_ATTEMPT. An attempt
+               interrupted by stopping coordctl does not count against --max-attempts.
+  missed       No replica was running, the cluster was unavailable, or an earlier run was
+               still in progress. coordctl runs the latest tick within the --catch-up
+               window (with --missed all, each one in order) and reports skipped ticks.
 
-Exit codes: 0 after a signal, 125 coordctl failed, 126 COMMAND cannot be run, 127 COMMAND
-was not found.`
+Signals are forwarded to COMMAND. With --grace, SIGTERM is forwarded only after the grace
+period, which gives COMMAND time to finish.
+
+Exit codes: 0 stopped by a signal, 125 coordctl failed, 126 COMMAND cannot be run,
+127 COMMAND was not found.`
 
 // cronPrefix comes before NAME in the names of the lock and the map of a job. The rights of the server
 // know it too.
@@ -56,12 +62,12 @@ func cronCommand(a *app.App) *cobra.Command {
 	f := cronFlags{catchUp: app.Duration(time.Hour)}
 	cmd := &cobra.Command{
 		Use:   "cron [flags] SCHEDULE NAME -- COMMAND [ARG...]",
-		Short: "Run a command on a schedule, each tick on one replica",
+		Short: "Run a command on a schedule, on one replica at a time",
 		Long:  cronHelp,
 		Example: `  coordctl cron 2s demo -- echo "tick {tick}"
   coordctl cron --tz Europe/Berlin '30 3 * * *' backup -- echo "backup"
   coordctl cron --missed all --catch-up 7d @hourly invoices -- echo "invoices until {tick}"
-  coordctl cron --next 3 '0 9 * * mon-fri'   # only show the ticks`,
+  coordctl cron --next 3 '0 9 * * mon-fri'   # preview the schedule`,
 		Annotations: map[string]string{app.RunsCommand: ""},
 		RunE:        func(cmd *cobra.Command, args []string) error { return runCron(a, cmd, &f, args) },
 	}
@@ -69,10 +75,10 @@ func cronCommand(a *app.App) *cobra.Command {
 	cmd.SetFlagErrorFunc(nil) // --next needs no dashes
 	registerZone(cmd, &f.zone)
 	flags := cmd.Flags()
-	flags.StringVar(&f.missed, "missed", "latest", "`RULE` for several ticks that are due: run the latest, or all")
-	flags.Var(&f.catchUp, "catch-up", "skip a tick that could not begin within `DUR`")
-	flags.IntVar(&f.maxAttempts, "max-attempts", 3, "give up a tick that was interrupted `N` times")
-	flags.IntVar(&f.next, "next", 0, "print the next `N` ticks, and run nothing")
+	flags.StringVar(&f.missed, "missed", "latest", "`RULE` for which missed ticks to run: latest or all")
+	flags.Var(&f.catchUp, "catch-up", "skip ticks that are more than `DUR` overdue")
+	flags.IntVar(&f.maxAttempts, "max-attempts", 3, "abandon a tick after `N` interrupted attempts")
+	flags.IntVar(&f.next, "next", 0, "print the next `N` ticks and exit")
 	_ = cmd.RegisterFlagCompletionFunc("missed", cobra.FixedCompletions([]string{"latest", "all"}, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
@@ -91,7 +97,7 @@ func runCron(a *app.App, cmd *cobra.Command, f *cronFlags, args []string) error 
 	name := args[1]
 	switch {
 	case strings.Contains(name, tickPlaceholder):
-		return app.UsageError(cmd, "NAME is the same for all ticks: leave out {tick}")
+		return app.UsageError(cmd, "NAME is the same for all ticks: omit {tick}")
 	case name == "" || !core.ValidName(cronPrefix+name):
 		return app.UsageError(cmd, fmt.Sprintf("NAME must be text of 1 to %d bytes", core.MaxName-len(cronPrefix)))
 	}
@@ -112,7 +118,7 @@ func (f *cronFlags) check(cmd *cobra.Command, args []string) error {
 	case f.missed != "latest" && f.missed != "all":
 		return app.UsageError(cmd, "unknown rule --missed "+humanize.Quote(f.missed)+": use latest or all, or a short --catch-up to skip missed ticks")
 	case time.Duration(f.catchUp) < time.Second:
-		return app.UsageError(cmd, "--catch-up "+f.catchUp.String()+" leaves no time to begin a tick: give at least 1s")
+		return app.UsageError(cmd, "--catch-up "+f.catchUp.String()+" is too short: use at least 1s")
 	case f.maxAttempts < 1:
 		return app.UsageError(cmd, "--max-attempts must be at least 1")
 	case cmd.Flags().Changed("next") && (f.next < 1 || f.next > 10_000):
@@ -120,8 +126,8 @@ func (f *cronFlags) check(cmd *cobra.Command, args []string) error {
 	case f.next > 0 && len(args) == 1, cmd.ArgsLenAtDash() == 2 && len(args) > 2:
 		return nil
 	}
-	fail := app.UsageError(cmd, "it needs a SCHEDULE in quotes, a NAME, and a COMMAND after --")
-	fail.Hint = "write coordctl cron '30 3 * * *' NAME -- COMMAND"
+	fail := app.UsageError(cmd, "expected a quoted SCHEDULE, a NAME, and a COMMAND after --")
+	fail.Hint = "use coordctl cron '30 3 * * *' NAME -- COMMAND"
 	return fail
 }
 

@@ -90,8 +90,8 @@ const (
 )
 
 var (
-	errRecordChanged = errors.New("another client has changed the record of the job")
-	errNotARecord    = errors.New("its map has other data than the record of a job")
+	errRecordChanged = errors.New("another client has changed the job record")
+	errNotARecord    = errors.New("its map contains data that is not a cron job record")
 )
 
 func newCronStore(c *client.Client, name string) cronStore {

@@ -120,7 +120,7 @@ func (r *cronReplica) awaitTick(ctx context.Context) error {
 		}
 		r.checked = now
 		if ahead := last.Tick.Sub(now); ahead > maxClockDifference {
-			r.reportf("the last tick, %s, is %s ahead of this clock, and no tick before it will run; correct this clock, or if another one was wrong: %sdelete map %s",
+			r.reportf("the last tick, %s, is %s ahead of this clock, and no earlier tick will run; correct this clock or, if another host's clock was wrong, run: %sdelete map %s",
 				s.Format(last.Tick), humanize.Duration(ahead), r.CommandPrefix(), shell.Operand(r.claim.Name))
 		}
 		// Timers notice neither that the clock is set nor that the machine is suspended.
@@ -143,7 +143,7 @@ func (r *cronReplica) load(ctx context.Context) (cronRecord, error) {
 	}
 	if err == nil && r.trouble != "" {
 		r.trouble = ""
-		r.reportf("the cluster answers again")
+		r.reportf("the cluster is reachable again")
 	}
 	return last, err
 }
@@ -176,9 +176,9 @@ func (r *cronReplica) reportStep(last, next cronRecord) {
 	}
 	switch {
 	case next.State == tickAbandoned:
-		r.reportf("tick %s was interrupted on %s, and is given up after %s", s.Format(last.Tick), humanize.Quote(last.Host), humanize.Plural(last.Attempt, "attempt"))
+		r.reportf("tick %s was interrupted on %s; giving up after %s", s.Format(last.Tick), humanize.Quote(last.Host), humanize.Plural(last.Attempt, "attempt"))
 	case last.State == tickRunning:
-		r.reportf("tick %s was interrupted on %s; attempt %d begins", s.Format(last.Tick), humanize.Quote(last.Host), next.Attempt)
+		r.reportf("tick %s was interrupted on %s; starting attempt %d", s.Format(last.Tick), humanize.Quote(last.Host), next.Attempt)
 	case from.Equal(to):
 		r.reportf("skipped the missed tick %s", s.Format(from))
 	case from.Before(to):
@@ -250,7 +250,7 @@ func tickOutcome(c *process.Child, err error) (state tickState, code int) {
 // because the tick would otherwise run again.
 func (r *cronReplica) finish(ctx context.Context, running, ended cronRecord) {
 	err := r.untilSignal(ctx, r.answerLimit(releaseTimeout), func(ctx context.Context) error {
-		defer app.RunAfter(r.answerLimit(dialTimeout), func() { r.reportf("waiting for the cluster to record its end") })()
+		defer app.RunAfter(r.answerLimit(dialTimeout), func() { r.reportf("waiting for the cluster to record the outcome") })()
 		for {
 			_, err := r.store.replace(ctx, running, ended)
 			if err == nil || errors.Is(err, errRecordChanged) || r.permanent(err) != nil || app.Sleep(ctx, cronRetryPause) != nil {
@@ -259,7 +259,7 @@ func (r *cronReplica) finish(ctx context.Context, running, ended cronRecord) {
 		}
 	})
 	if err != nil {
-		r.reportf("%s has ended, but the cluster has not confirmed that; the tick may run twice", humanize.Quote(r.argv[0]))
+		r.reportf("%s has exited, but the cluster has not confirmed the outcome; the tick may run twice", humanize.Quote(r.argv[0]))
 	}
 }
 
@@ -294,7 +294,7 @@ func (r *cronReplica) permanent(err error) *app.Failure {
 	case errors.Is(err, errNotARecord), errors.Is(err, client.ErrMismatch):
 		return r.failure(errNotARecord.Error(), "choose another NAME, or run "+r.CommandPrefix()+"delete map "+shell.Operand(r.claim.Name), app.ExitCoordctl)
 	case errors.Is(err, client.ErrForbidden):
-		return r.failure(err.Error(), "it needs the rights read and acquire for the lock and the map "+humanize.Quote(r.claim.Name), app.ExitCoordctl)
+		return r.failure(err.Error(), "the job needs the read and acquire permissions on the lock and the map "+humanize.Quote(r.claim.Name), app.ExitCoordctl)
 	case errors.Is(err, client.ErrInvalid), errors.Is(err, client.ErrWrongCluster), errors.Is(err, client.ErrDeadlock):
 		return r.refusal(err, "")
 	}
@@ -312,11 +312,11 @@ func (r *cronReplica) reportTrouble(err error) {
 		}
 		text = fail.Error()
 	case errors.Is(err, app.ErrNoAnswer):
-		text = "no answer from " + strings.Join(r.targets, ",")
+		text = "no response from " + strings.Join(r.targets, ",")
 	}
 	if text != r.trouble {
 		r.trouble = text
-		r.reportf("%s; coordctl keeps trying", text)
+		r.reportf("%s; retrying", text)
 	}
 }
 

@@ -1,38 +1,37 @@
-// Package run has the commands of coordctl that run another command when it is its turn: lock, sem, limit,
-// elect, shards, once and cron. recv --ack and waitgroup run use its runner too.
+// Package run implements the coordctl subcommands that acquire an object and then run a user's command: lock, sem,
+// limit, elect, shards, once and cron. It also provides the runner for "recv --ack" and "waitgroup run".
 //
-// A command describes its object in a [Claim], so the runner does not depend on the kind of the object.
-// All commands take these steps:
+// Each subcommand describes what to acquire in a [Claim], which keeps the runner independent of the object's kind.
+// A run has these steps:
 //
-//	Flags.Parse   options.go   check the command line
-//	Under         run.go       find the command, refuse a run that would wait for itself
-//	acquire       acquire.go   open a session, wait for the lock, tell the user who holds it
-//	runCommand    run.go       start the command; pass signals on; if the lock is lost, stop the command
+//	Flags.Parse   options.go   validate the command line
+//	Under         run.go       look up the command; reject a nested run that would deadlock
+//	acquire       acquire.go   open a session, wait for the lock, report who holds it
+//	runCommand    run.go       start the command, forward signals, stop it if the lock is lost
 //	release       run.go       release the lock, close the session
 //
-// They keep these promises:
+// The runner guarantees the following:
 //
-//  1. There is no shell. The command has the standard streams of coordctl. coordctl itself writes only
-//     to standard error, one line at a time, and is silent as long as all goes well. It never waits for
-//     the reader of these lines.
-//  2. The exit code is that of the command, or 128+n if signal n ended it. Package app lists the
-//     other codes.
-//  3. The command has ended before the lease can end in the cluster. It gets TERM --kill-after before
-//     the deadline of the client, which is earlier than that of the cluster, and KILL at the deadline;
-//     so do the processes that it started. Processes that coordctl cannot or does not stop are named on
-//     standard error. If coordctl is killed, so are the command and these processes.
-//  4. A signal during the wait leaves nothing behind. Later signals are passed on to the command, TERM
-//     after the time of --grace, and the hold lasts until the processes that the command started have ended
-//     too. Work that such a signal interrupts is given back, and the attempt does not count.
-//  5. The session ends with the run, and the exit code does not depend on whether the cluster confirms
-//     that. Only an element of a channel must be acknowledged: if the cluster does not confirm that,
-//     the run has failed.
+//  1. The command runs without a shell and inherits the standard streams. coordctl writes its own messages
+//     to standard error, one line at a time, and never blocks on those writes. It is silent in normal operation.
+//  2. coordctl exits with the command's exit code, or 128+n if signal n terminated the command. Package app
+//     lists the other codes.
+//  3. The command exits before the lease can expire in the cluster. The command and its subprocesses receive
+//     SIGKILL at the client's lease deadline, which precedes the cluster's. SIGTERM is sent earlier, leaving
+//     them the --kill-after interval to exit. Surviving processes are listed on standard error. If coordctl
+//     is killed, the command and its subprocesses are killed too.
+//  4. A signal that arrives while coordctl is waiting leaves no state in the cluster. Once the command is
+//     running, signals are forwarded to it (SIGTERM only after the --grace period), and the lock is held until
+//     its subprocesses have also exited. Interrupted work is requeued without counting the attempt.
+//  5. The session is closed at the end of the run. The exit code is the same whether or not the cluster confirms
+//     the close. However, a run fails if the cluster does not confirm a channel element's acknowledgement.
 //
-// limit shares the path up to acquire. Its command holds nothing, so only --max-run stops it.
+// The limit subcommand follows these steps only as far as acquire. Its command has no lock to lose, so the runner
+// stops it only if it exceeds --max-run.
 //
-// shards leaves acquiring and releasing to the client, and runs the command once for each shard, side by side and
-// without standard input; see shards_worker.go.
+// The shards subcommand relies on the client library to acquire and release shards. It runs one instance of the
+// command per shard, concurrently and without standard input; see shards_worker.go.
 //
-// After a loss, only shards stops daemons that the command has started, and coordctl cannot stop a write that
-// is under way. The fencing token protects against both.
+// Writes can still occur after a lock is lost: coordctl cannot cancel a write that is in flight, and only the
+// shards subcommand stops daemons that the command has started. The fencing token protects against both cases.
 package run

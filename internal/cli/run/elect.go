@@ -17,17 +17,16 @@ func electCommand(a *app.App) *cobra.Command {
 	var observe bool
 	cmd := &cobra.Command{
 		Use:   "elect [flags] NAME -- COMMAND [ARG...]\n  coordctl elect --observe NAME",
-		Short: "Run a command while leading an election, or watch who leads",
-		Long: `Wait until you are elected the leader of the election NAME, and run a command while you
-lead.
+		Short: "Run a command as the elected leader, or watch an election",
+		Long: `Campaign in the election NAME and, once elected, run a command as the leader.
 
-Others see the value of the leader, for example its address. COORD_FENCING_TOKEN is the
-term of the leader, which is higher than all earlier ones.
+The leader publishes a value, such as its address, that other clients can read.
+COORD_FENCING_TOKEN is set to the leader's term, which increases with each new leader.
 
-With --observe, print who leads now and after each change, until you interrupt it. A
-line has "leader" or "vacant", the term, the value and the client; with -o json it is an
-object. If changes may have been missed, or the cluster cannot be reached for more than
-a second, standard error says so.
+With --observe, print the current leader and every leader change until interrupted. Each
+line contains "leader" or "vacant", the term, the value and the client. With -o json, each
+line is a JSON object. A warning is printed to standard error if changes may have been
+missed or the cluster is unreachable for more than a second.
 
 ` + Help,
 		Example: `  coordctl elect primary -- sh -c 'echo "leading in term $COORD_FENCING_TOKEN"'
@@ -39,9 +38,9 @@ a second, standard error says so.
 	f := NewFlags(a, cmd)
 	f.RegisterWait(cmd)
 	flags := cmd.Flags()
-	flags.StringVar(&value, "value", "", "what others see of this leader, at most 4 KiB (default: host and pid)")
-	flags.IntVar(&priority, "priority", 0, "a candidate with a higher priority is elected first")
-	flags.BoolVar(&observe, "observe", false, "run no command, and print who leads until interrupted")
+	flags.StringVar(&value, "value", "", "value to publish as the leader, up to 4 KiB (default: host and pid)")
+	flags.IntVar(&priority, "priority", 0, "candidate priority; higher priorities are elected first")
+	flags.BoolVar(&observe, "observe", false, "watch leader changes instead of running a command")
 	plainFlagErrors(a, cmd, "--observe")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if observe {
@@ -79,9 +78,9 @@ func processName() string {
 func electionClaim(name, value string, priority int) Claim {
 	return Claim{
 		Kind: client.KindElection, Name: name,
-		Exposure: exposedTo("another client may lead"),
+		Exposure: exposedTo("another client may become the leader"),
 		words: wording{
-			missed: "not elected", question: "who leads it", freed: "another candidate can lead",
+			missed: "not elected", question: "who the leader is", freed: "another candidate can lead",
 			obstacle: func(leaders []client.Holder) string { return holdersText("led", leaders) },
 		},
 		Acquire: func(ctx context.Context, c *client.Client) (Hold, error) {

@@ -58,7 +58,7 @@ func (w *elementWorker) survive(follow bool, element elementHold, err error) (go
 	if err == nil || !follow || isRevoked(element.Err()) {
 		return follow && err == nil, err
 	}
-	w.warnf("%s; coordctl goes on", err)
+	w.warnf("%s; continuing", err)
 	return true, nil
 }
 
@@ -86,9 +86,9 @@ func (w *elementWorker) reject(ctx context.Context, element elementHold, reason 
 	err := element.Reject(ctx, errors.New(reason))
 	switch {
 	case err == nil:
-		w.warnf("%s: %s; the element is rejected, and goes to the dead-letter channel", w.title(), reason)
+		w.warnf("%s: %s; the element was rejected and moved to the dead-letter channel", w.title(), reason)
 	case errors.Is(err, client.ErrInvalid):
-		w.warnf("%s: --reject-exit-code needs a dead-letter channel; give --max-attempts or --dead", w.title())
+		w.warnf("%s: --reject-exit-code needs a dead-letter channel; pass --max-attempts or --dead", w.title())
 	default:
 		w.warnf("%s: %s", w.title(), err)
 	}
@@ -115,7 +115,7 @@ func (w *elementWorker) giveBack(ctx context.Context, c *client.Client, element 
 
 // attemptText says which attempt has failed, and what becomes of the element.
 func attemptText(attempt int, dead bool, p client.RetryPolicy) string {
-	s := "in attempt " + strconv.Itoa(attempt)
+	s := "on attempt " + strconv.Itoa(attempt)
 	if p.MaxAttempts >= attempt {
 		s += " of " + strconv.Itoa(p.MaxAttempts)
 	}
@@ -123,9 +123,9 @@ func attemptText(attempt int, dead bool, p client.RetryPolicy) string {
 	case !dead:
 		return s + "; the element will be delivered again"
 	case p.DeadLetter == "":
-		return s + "; the element goes to the dead-letter channel"
+		return s + "; the element was moved to the dead-letter channel"
 	}
-	return s + "; the element goes to " + humanize.Quote(p.DeadLetter)
+	return s + "; the element was moved to " + humanize.Quote(p.DeadLetter)
 }
 
 // rest pauses after a failure, unless a signal comes.

@@ -15,36 +15,38 @@ import (
 	"coordd.dev/internal/shell"
 )
 
-const limitHelp = `Wait for a token of the rate limiter NAME, then run COMMAND. Without a COMMAND, only wait.
+const limitHelp = `Wait for a token from the rate limiter NAME, then run COMMAND. If COMMAND is omitted, exit
+as soon as the token is acquired.
 
-A limiter is a bucket that holds up to --burst tokens and refills at --rate, for all
-machines together. It begins full, and serves waiters in order. The first use stores
---rate and --burst; all others must give the same, or neither. The cluster forgets a
+A limiter is a token bucket shared by all machines. It holds up to --burst tokens, starts
+full, refills at --rate, and serves waiters in order. The first caller sets --rate and
+--burst; later callers must pass the same values or omit both. The cluster removes a
 limiter that has been full for a minute.
 
-RATE is a number for a period: 10/s, 100/m, 5000/hour, 1000/day or 300/15m. With 0 the
-bucket does not refill, and unlimited allows everything.
+RATE is a number of tokens per period, such as 10/s, 100/m, 5000/hour, 1000/day or
+300/15m. A rate of 0 never refills the bucket, and "unlimited" allows every request.
 
---set changes the rate, the burst or both, also for those who wait. After it, any --rate
-and --burst are accepted and ignored, so that old and new versions of a script can run
-side by side, and the limiter stays until you delete it.
+--set changes the rate, the burst or both, and also applies to callers that are already
+waiting. From then on, the limiter persists until you delete it. It also ignores the
+--rate and --burst that callers pass, so old and new versions of a script can run side by
+side.
 
---adjust corrects a --weight that was an estimate. It takes N more tokens at once, even if
-that leaves a debt. A negative N returns tokens.
+--adjust corrects an estimated --weight once the actual cost is known. It takes N more
+tokens immediately, even if the balance becomes negative. A negative N returns tokens.
 
-COMMAND runs without a shell, with the standard streams and the environment of coordctl,
-and gets its signals. It holds nothing, so it goes on if the cluster fails. Its tokens are
-spent even if it fails. To limit how many run at the same time, use coordctl sem.
+COMMAND runs without a shell and inherits coordctl's standard streams and environment.
+Signals are forwarded to it. COMMAND holds no lock, so it keeps running during a cluster
+outage. Tokens are not refunded if it fails. To limit concurrency, use coordctl sem.
 
-Exit codes: the code of COMMAND (0 if there is none), or 128+n if signal n ended it, and
+Exit codes: that of COMMAND (0 if omitted), 128+n if signal n terminated it, or:
 
-   75  not enough tokens, with -n or -w
+   75  not enough tokens (with -n or -w)
   124  COMMAND ran longer than --max-run
   125  coordctl failed
   126  COMMAND cannot be run
   127  COMMAND was not found
 
-With --set and --adjust: 0 done, 3 there is no such limiter, 5 refused by the cluster.`
+With --set or --adjust: 0 success, 3 limiter not found, 5 rejected by the cluster.`
 
 // storedBurst is the burst of a handle that uses the stored settings.
 const storedBurst = -1
@@ -63,13 +65,13 @@ func limitCommand(a *app.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "limit [--rate RATE [--burst N]] [flags] NAME [-- COMMAND [ARG...]]\n" +
 			"  coordctl limit --set [--rate RATE] [--burst N] NAME\n  coordctl limit [--rate RATE [--burst N]] --adjust N NAME",
-		Short: "Run a command when a rate limit allows it",
+		Short: "Run a command under a rate limit",
 		Long:  limitHelp,
 		Example: `  coordctl limit --rate 100/m --burst 10 api -- echo "calling"
-  coordctl limit --rate 1/h -n alerts -- echo "paging"      # exit with 75 if it is too early
-  coordctl limit --rate 5/s crawl                           # only wait, as in a loop
+  coordctl limit --rate 1/h -n alerts -- echo "paging"      # exit with 75 if rate limited
+  coordctl limit --rate 5/s crawl                           # just wait, e.g. in a loop
   coordctl limit --rate 90000/m --burst 90000 --weight 2000 llm -- echo "asking"
-  coordctl limit --rate 90000/m --burst 90000 --adjust -450 llm    # it took only 1550
+  coordctl limit --rate 90000/m --burst 90000 --adjust -450 llm    # actual cost was 1550
   coordctl limit --set --rate 500/m api`,
 		Annotations: map[string]string{app.RunsCommand: ""},
 	}
@@ -77,10 +79,10 @@ func limitCommand(a *app.App) *cobra.Command {
 	f.RegisterWait(cmd)
 	f.RegisterNonblock(cmd)
 	flags := cmd.Flags()
-	flags.Var(&f.rate, "rate", "how fast the limiter gets tokens, such as 100/m; without it, the limiter must exist")
-	flags.Int64Var(&f.burst, "burst", 1, "the limiter holds at most `N` tokens")
+	flags.Var(&f.rate, "rate", "refill rate, such as 100/m; required unless the limiter already exists")
+	flags.Int64Var(&f.burst, "burst", 1, "allow bursts of up to `N` tokens")
 	flags.Int64Var(&f.weight, "weight", 1, "take `N` tokens")
-	flags.BoolVar(&f.set, "set", false, "change --rate or --burst, and take no token")
+	flags.BoolVar(&f.set, "set", false, "change --rate or --burst without taking a token")
 	flags.IntVar(&f.adjust, "adjust", 0, "take `N` more tokens without waiting; a negative number returns tokens")
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		if flags.NArg() > 1 && !slices.Contains(a.Args, "--") {
@@ -168,7 +170,7 @@ func changeLimiter(a *app.App, cmd *cobra.Command, f *limitFlags, args []string)
 	case err != nil:
 		return err
 	case cmd.ArgsLenAtDash() >= 0:
-		return app.UsageError(cmd, mode+" runs no command: leave out -- and what follows")
+		return app.UsageError(cmd, mode+" runs no command: omit -- and what follows")
 	case len(args) != 1 || args[0] == "":
 		return app.UsageError(cmd, "expected one NAME")
 	case f.set && !flags.Changed("rate") && !flags.Changed("burst"):
@@ -203,7 +205,7 @@ func (t tokenRequest) explainRefusal(ctx context.Context, c *client.Client, caus
 		return fail
 	}
 	if errors.Is(cause, client.ErrNotFound) {
-		f.Reason, f.Hint = "there is no such limiter: the cluster forgets one that has been full for a minute", "give --rate, such as --rate 100/m"
+		f.Reason, f.Hint = "there is no such limiter: limiters are removed after being full for a minute", "pass --rate, such as --rate 100/m"
 	}
 	busy, mismatch := errors.Is(cause, client.ErrBusy), errors.Is(cause, client.ErrMismatch)
 	if !busy && !mismatch && !errors.Is(cause, client.ErrInvalid) {
@@ -219,10 +221,10 @@ func (t tokenRequest) explainRefusal(ctx context.Context, c *client.Client, caus
 			stored = fmt.Sprintf("%v/s", float64(d.Rate))
 		}
 		f.Reason = fmt.Sprintf("it exists with --rate %s --burst %d", stored, d.Burst)
-		f.Hint = fmt.Sprintf("give these or neither, or change them with coordctl limit --set --rate %s --burst %d %s", &t.rate, t.burst, shell.Operand(t.name))
+		f.Hint = fmt.Sprintf("pass these values, omit both flags, or change them with coordctl limit --set --rate %s --burst %d %s", &t.rate, t.burst, shell.Operand(t.name))
 	case t.weight > int64(d.Burst):
 		f.Reason = fmt.Sprintf("--weight %d is more than its burst of %d", t.weight, d.Burst)
-		f.Hint = fmt.Sprintf("take fewer tokens, or raise it with coordctl limit --set --burst %d %s", t.weight, shell.Operand(t.name))
+		f.Hint = fmt.Sprintf("take fewer tokens, or raise the burst with coordctl limit --set --burst %d %s", t.weight, shell.Operand(t.name))
 	}
 	return f
 }

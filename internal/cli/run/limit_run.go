@@ -56,7 +56,7 @@ func (r *runner) tokenClaim(t tokenRequest) Claim {
 		Kind: client.KindLimiter, Name: t.name,
 		Acquire: func(ctx context.Context, c *client.Client) (Hold, error) { return nil, r.takeTokens(ctx, c, t) },
 		words: wording{
-			question: "what is in it",
+			question: "its contents",
 			obstacle: func([]client.Holder) string { return "not enough tokens" },
 			status:   func(d *client.Description, ahead int) string { return tokensText(d, ahead) + tokenWaitText(d, ahead) },
 		},

@@ -166,7 +166,7 @@ func (r *runner) checkAncestors(ctx context.Context, c *client.Client) error {
 // checkNesting is checkAncestors for the ancestors that may hold, and those of them that certainly do.
 func (r *runner) checkNesting(possible, certain lineage) error {
 	if len(possible) >= core.MaxLineage {
-		return r.failure(fmt.Sprintf("%d runs of coordctl are nested already", len(possible)), "", app.ExitCoordctl)
+		return r.failure(fmt.Sprintf("too many nested coordctl commands (%d)", len(possible)), "", app.ExitCoordctl)
 	}
 	if reason := certain.conflict(r.claim.ancestor()); reason != "" {
 		return r.failure("would wait for itself: "+reason, "", app.ExitCoordctl)
@@ -203,15 +203,15 @@ func (l lineage) conflict(c ancestor) string {
 			mine += held.count
 		case c.kind == client.KindChan: // several elements can be held at the same time
 		case c.kind == client.KindElection:
-			return "an outer coordctl leads it"
+			return "an outer coordctl is the leader"
 		case !held.shared:
 			return "an outer coordctl holds it"
 		case !c.shared:
-			return "an outer coordctl shares it, and a shared lock cannot become exclusive"
+			return "an outer coordctl holds it in shared mode, and a shared lock cannot be upgraded"
 		}
 	}
 	if mine > 0 && c.count > c.limit-mine {
-		return fmt.Sprintf("outer runs of coordctl hold %d of its %s", mine, humanize.Plural(int(c.limit), "permit"))
+		return fmt.Sprintf("outer coordctl commands hold %d of its %s", mine, humanize.Plural(int(c.limit), "permit"))
 	}
 	return ""
 }

@@ -18,11 +18,11 @@ func lockCommand(a *app.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "lock [flags] NAME -- COMMAND [ARG...]",
 		Short: "Run a command under a lock",
-		Long:  "Run a command while holding the lock NAME. Without -s nobody else can hold it at the same time.\n\n" + Help,
+		Long:  "Run a command while holding the lock NAME. The lock is exclusive unless you pass -s.\n\n" + Help,
 		Example: `  coordctl lock deploy -- sleep 1
   coordctl lock -n backup -- echo "mine"           # exit with 75 if the lock is held
-  coordctl lock -w 30 -E 0 backup -- echo "mine"   # give up after 30 seconds, with 0
-  coordctl lock -s report -- echo "reading"        # hold it together with other readers
+  coordctl lock -w 30 -E 0 backup -- echo "mine"   # give up after 30s and exit with 0
+  coordctl lock -s report -- echo "reading"        # share the lock with other readers
   coordctl lock -n --hold-at-least 1m poll -- date # at most once a minute
   coordctl lock demo -- sh -c 'echo $COORD_FENCING_TOKEN'`,
 		Annotations: map[string]string{app.RunsCommand: ""},
@@ -31,9 +31,9 @@ func lockCommand(a *app.App) *cobra.Command {
 	f.RegisterWait(cmd)
 	f.RegisterNonblock(cmd)
 	flags := cmd.Flags()
-	flags.BoolVarP(&shared, "shared", "s", false, "share the lock with others that also use -s")
-	flags.BoolVarP(&exclusive, "exclusive", "x", false, "hold the lock alone (the default)")
-	flags.Var(&minHold, "hold-at-least", "the lock stays held until it is this old, also after coordctl has exited; up to 24h")
+	flags.BoolVarP(&shared, "shared", "s", false, "acquire a shared (read) lock")
+	flags.BoolVarP(&exclusive, "exclusive", "x", false, "acquire an exclusive (write) lock; this is the default")
+	flags.Var(&minHold, "hold-at-least", "hold the lock for at least this long, even after coordctl exits; up to 24h")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if shared && exclusive {
 			return app.UsageError(cmd, "-s and -x cannot be combined")

@@ -27,7 +27,7 @@ func observeCommand(a *app.App, cmd *cobra.Command, args []string, follow follow
 	case len(args) == 0 || args[0] == "":
 		return plainUsageError(cmd, "NAME is missing")
 	case cmd.ArgsLenAtDash() >= 0:
-		return plainUsageError(cmd, "--observe runs no command: leave out -- and what follows")
+		return plainUsageError(cmd, "--observe runs no command: omit -- and what follows")
 	case len(args) > 1:
 		return plainUsageError(cmd, "more than one NAME: "+strings.Join(humanize.QuoteAll(args), " "))
 	}
@@ -95,9 +95,9 @@ func (o *observer) warnf(format string, args ...any) {
 
 func (o *observer) reportConnection(connected bool) {
 	if connected {
-		o.warnf("in reach of the cluster again")
+		o.warnf("the cluster is reachable again")
 	} else {
-		o.warnf("out of reach of the cluster")
+		o.warnf("the cluster is unreachable")
 	}
 }
 

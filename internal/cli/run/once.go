@@ -18,13 +18,16 @@ import (
 	"coordd.dev/internal/shell"
 )
 
-const onceHelp = `Run a command on one of all hosts that ask for NAME. When COMMAND exits with 0, NAME is
-done. The other hosts wait for that, say so, and exit with 0, as do those that come later.
-If COMMAND fails or its host dies, the next host runs it, with a greater fencing token.
-NAME stays done for --keep, or until coordctl delete once NAME.
+const onceHelp = `Run a command once across all hosts that use the same NAME. One host runs COMMAND while
+the others wait. When COMMAND exits with 0, NAME is marked as done, and the other hosts
+print a notice and exit with 0. So does any host that starts later.
 
-With --every, it runs once for each tick of a schedule: {tick} in NAME stands for the latest
-tick. once does not wait for ticks. Start it from a crontab or a timer, or use coordctl cron.`
+If COMMAND fails or its host crashes, the next host runs it with a higher fencing token.
+NAME remains done until --keep expires or you run "coordctl delete once NAME".
+
+With --every, COMMAND runs once per scheduled time (a tick), and {tick} in NAME is
+replaced with the most recent tick. coordctl once does not wait for the next tick, so
+start it from a crontab or a timer, or use coordctl cron instead.`
 
 // onceFlags are the flags of once, before they are checked.
 type onceFlags struct {
@@ -38,7 +41,7 @@ func onceCommand(a *app.App) *cobra.Command {
 	f := onceFlags{tolerance: app.Duration(5 * time.Second)}
 	cmd := &cobra.Command{
 		Use:   "once [flags] NAME -- COMMAND [ARG...]",
-		Short: "Run a command on one of many hosts, once or once a tick",
+		Short: "Run a command once across many hosts, or once per period",
 		Long:  onceHelp + "\n\n" + scheduleHelp + "\n\n" + Help,
 		Example: `  coordctl once migrate/v42 -- echo "migrating"
   coordctl once 'backup/{tick}' --every day --keep 48h -- echo "backup of {tick}"
@@ -51,10 +54,10 @@ func onceCommand(a *app.App) *cobra.Command {
 	f.RegisterNonblock(cmd)
 	registerZone(cmd, &f.zone)
 	flags := cmd.Flags()
-	flags.StringVar(&f.every, "every", "", "run once for each tick of `SCHEDULE`")
-	flags.Var(&f.keep, "keep", "forget NAME this long after COMMAND succeeded (default never; with --every, twice the time between ticks, at least 1h)")
-	flags.Var(&f.tolerance, "tolerance", "a start this long before a tick counts for that tick")
-	flags.BoolVarP(&f.quiet, "quiet", "q", false, "do not say that another host runs COMMAND or has done so")
+	flags.StringVar(&f.every, "every", "", "run once per tick of `SCHEDULE`")
+	flags.Var(&f.keep, "keep", "how long NAME remains done (default forever; with --every, twice the interval between ticks, at least 1h)")
+	flags.Var(&f.tolerance, "tolerance", "use the upcoming tick if it is due within this time")
+	flags.BoolVarP(&f.quiet, "quiet", "q", false, "do not report that COMMAND is running elsewhere or is already done")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		name, o, err := f.Parse(cmd, args)
 		if err != nil {
@@ -108,7 +111,7 @@ func (f *onceFlags) applySchedule(cmd *cobra.Command, o *Options, job *onceJob, 
 	if job.keep < least {
 		fail := app.UsageError(cmd, fmt.Sprintf("with --keep %s a tick could run twice: ticks are up to %s apart, and clocks differ",
 			humanize.Duration(job.keep), humanize.Duration(gap)))
-		fail.Hint = "give at least " + strings.TrimSuffix(least.String(), "0s") + ", or leave out --keep"
+		fail.Hint = "use at least " + strings.TrimSuffix(least.String(), "0s") + ", or omit --keep"
 		return fail
 	}
 	name := s.Format(tick)
@@ -127,8 +130,8 @@ func (f *onceFlags) check(cmd *cobra.Command, name string) error {
 	case time.Duration(f.tolerance) > input.Day:
 		return app.UsageError(cmd, "--tolerance "+f.tolerance.String()+" is out of range: 0 to 24h")
 	case given("every") && !hasTick:
-		fail := app.UsageError(cmd, "--every needs {tick} in NAME, so that each tick has a name of its own")
-		fail.Hint = "write " + shell.Quote(name+"/"+tickPlaceholder)
+		fail := app.UsageError(cmd, "--every needs {tick} in NAME, so that each tick has its own name")
+		fail.Hint = "use " + shell.Quote(name+"/"+tickPlaceholder)
 		return fail
 	case !given("every") && (hasTick || given("tz") || given("tolerance")):
 		return app.UsageError(cmd, "{tick}, --tz and --tolerance need a schedule, such as --every day")
@@ -146,14 +149,14 @@ func (r *runner) runOnce(ctx context.Context, cmd *process.Command, startBy time
 	switch {
 	case errors.Is(err, errOnceDone):
 		if !r.quiet {
-			r.warnf("%s: done already", r.title())
+			r.warnf("%s: already done", r.title())
 		}
 		return nil
 	case err != nil || !ok:
 		return err
 	case !startBy.IsZero() && wallClock().After(startBy):
-		return r.failure("not started: the tick is so old by now that the cluster may have forgotten that it is done",
-			"give a --keep that is longer than hosts have to wait", app.ExitCoordctl)
+		return r.failure("not started: the tick is so old that its completion record may have expired",
+			"set --keep to more than the longest time a host may wait", app.ExitCoordctl)
 	}
 	if _, err := r.runCommand(c, once, cmd); err != nil {
 		return err

@@ -48,10 +48,10 @@ type Flags struct {
 func NewFlags(a *app.App, cmd *cobra.Command) *Flags {
 	f := &Flags{app: a, ttl: app.Duration(defaultTTL), conflictCode: app.ExitNotAcquired}
 	flags := cmd.Flags()
-	flags.Var(&f.ttl, "ttl", "lease: if this machine dies, others can go on after this time; 500ms to 24h")
-	flags.Var(&f.killAfter, "kill-after", "time between TERM and KILL, at most a third of --ttl (default a fifth of it)")
+	flags.Var(&f.ttl, "ttl", "lease duration: how long others must wait if this host crashes; 500ms to 24h")
+	flags.Var(&f.killAfter, "kill-after", "delay between SIGTERM and SIGKILL, up to 1/3 of --ttl (default 1/5 of --ttl)")
 	flags.Var(&f.maxRun, "max-run", "stop the command after `DUR`")
-	flags.Var(&f.grace, "grace", "after TERM, let the command finish for `DUR`, and stop it then (default: pass TERM on at once)")
+	flags.Var(&f.grace, "grace", "on SIGTERM, allow the command `DUR` to finish (default: forward SIGTERM immediately)")
 
 	cmd.DisableFlagsInUseLine = true
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
@@ -66,13 +66,13 @@ func NewFlags(a *app.App, cmd *cobra.Command) *Flags {
 // RegisterWait adds -w and -E, for a command that may have to wait for its claim.
 func (f *Flags) RegisterWait(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.VarP(&f.Wait, "wait", "w", "give up after `DUR`; without this flag, coordctl waits as long as it takes")
-	flags.IntVarP(&f.conflictCode, "conflict-exit-code", "E", app.ExitNotAcquired, "exit `CODE` if it is not acquired")
+	flags.VarP(&f.Wait, "wait", "w", "give up after waiting for `DUR` (default: wait indefinitely)")
+	flags.IntVarP(&f.conflictCode, "conflict-exit-code", "E", app.ExitNotAcquired, "exit `CODE` to use when giving up without running the command")
 }
 
 // RegisterNonblock adds -n. An election does not have it, because nobody is elected without waiting.
 func (f *Flags) RegisterNonblock(cmd *cobra.Command) {
-	cmd.Flags().BoolVarP(&f.Nonblock, "nonblock", "n", false, "give up at once if it has to wait")
+	cmd.Flags().BoolVarP(&f.Nonblock, "nonblock", "n", false, "fail immediately instead of waiting")
 }
 
 // Parse checks the flags and the arguments NAME -- COMMAND, so that a mistake is reported before coordctl
@@ -114,7 +114,7 @@ func (f *Flags) options(cmd *cobra.Command, argv []string) (*Options, error) {
 	case o.killAfter > o.ttl/3:
 		return nil, app.UsageError(cmd, fmt.Sprintf("--kill-after %s is more than a third of --ttl %s", humanize.Duration(o.killAfter), humanize.Duration(o.ttl)))
 	case cmd.Flags().Changed("timeout") && o.answerTimeout == 0:
-		return nil, app.UsageError(cmd, "--timeout 0 leaves no time to answer")
+		return nil, app.UsageError(cmd, "--timeout 0 leaves no time for a response")
 	case cmd.Flags().Changed("max-run") && o.maxRun == 0:
 		return nil, app.UsageError(cmd, "--max-run 0 leaves no time to run")
 	case o.conflictCode < 0 || o.conflictCode > 255:
@@ -149,41 +149,42 @@ func missingDashes(cmd *cobra.Command) *app.Failure {
 	if cmd.Flags().Lookup("ack") != nil {
 		form += " --ack" // without --ack, recv runs no command
 	}
-	f.Hint = "write " + form + " NAME -- COMMAND"
+	f.Hint = "use " + form + " NAME -- COMMAND"
 	return f
 }
 
 // Help ends the help of each command that runs another one under a claim.
-const Help = `COMMAND runs without a shell, with the standard input, output and error of coordctl. It
-gets the signals that coordctl gets, and its exit code becomes that of coordctl. Its
-environment has these variables:
+const Help = `COMMAND runs without a shell; for pipes, redirection or variable expansion, use
+sh -c 'COMMAND'. It inherits standard input, output and error. coordctl forwards signals
+to COMMAND and sets these environment variables:
 
-  COORD_FENCING_TOKEN  fencing token, unless others can hold the same at the same time
-  COORD_LOCK_NAME      the name
+  COORD_FENCING_TOKEN  fencing token; set only when access is exclusive
+  COORD_LOCK_NAME      object name
   COORD_LOCK_KIND      lock, semaphore, election, once, channel or waitgroup
-  COORD_SESSION_ID     session, for coordctl explain and coordctl session revoke
-  COORD_LINEAGE        lets a coordctl inside COMMAND detect deadlocks
+  COORD_SESSION_ID     session ID, for coordctl explain and coordctl session revoke
+  COORD_LINEAGE        used by nested coordctl commands to detect deadlocks
 
-With --grace, TERM stops coordctl in order: it takes no new work, and lets COMMAND finish
-for the grace period. Then it stops COMMAND with TERM, and with KILL after --kill-after,
-gives the work back, and exits. Other signals are passed on at once.
+With --grace, SIGTERM starts a graceful shutdown: coordctl stops accepting work and waits
+for COMMAND to finish. If the grace period expires, coordctl sends SIGTERM, followed by
+SIGKILL after --kill-after. It then releases the unfinished work and exits. Other signals
+are forwarded immediately.
 
-After a signal that ends COMMAND, coordctl keeps the lock until the processes that COMMAND
-started have ended too. If coordctl is killed, they are killed. What COMMAND leaves behind
-when it ends by itself goes on without the lock.
+If a signal terminates COMMAND, coordctl holds the lock until all of COMMAND's
+subprocesses have exited. If coordctl is killed, they are killed too. If COMMAND exits on
+its own, any remaining subprocesses keep running without the lock.
 
-coordctl can lose the lock, for example if it cannot reach the cluster or an operator
-revokes the session. It then stops COMMAND and all processes that it started: with TERM,
-and with KILL after --kill-after. Except for daemons and processes of other users, they
-are gone before another client can get the lock. It leaves daemons running, and
-cannot stop processes of another user, such as a command that sudo runs as root. It names
-these on standard error, and waits for those of another user. Only the fencing token
-protects the data that they write to.
+coordctl can lose the lock, for example if the cluster is unreachable or an operator
+revokes the session. It then sends SIGTERM to COMMAND and its subprocesses, followed by
+SIGKILL after --kill-after, so that they exit before another client can acquire the lock.
 
-Exit codes: the code of COMMAND, or 128+n if signal n ended it, and
+coordctl does not stop daemons, and it cannot stop another user's processes, such as those
+run with sudo. It lists both kinds on standard error and waits for the other user's
+processes to exit. Only the fencing token protects data from these surviving processes.
+
+Exit codes: that of COMMAND, 128+n if signal n terminated it, or:
 
    75  not acquired
-   79  lost, and COMMAND was stopped; if it could not be stopped, standard error says so
+   79  the lock was lost and COMMAND was stopped (a failure to stop it is reported)
   124  COMMAND ran longer than --max-run
   125  coordctl failed
   126  COMMAND cannot be run

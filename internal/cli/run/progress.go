@@ -80,7 +80,7 @@ func (p *waitProgress) run(ctx context.Context) {
 
 func (p *waitProgress) print(status string, rewrite bool) {
 	if status == "" {
-		status = "no answer from the cluster"
+		status = "no response from the cluster"
 	}
 	line := "coordctl: waiting for " + humanize.Quote(p.claim.Name) + ": " + status + p.TimeoutHint(p.wait > 0)
 	if rewrite {

@@ -34,7 +34,7 @@ func (r *runner) refusal(err error, status string) *app.Failure {
 		return r.failure("deadlock: "+deadlockText(dead), "acquire them in the same order everywhere", app.ExitCoordctl)
 	}
 	if errors.Is(err, errWaitOver) { // if the cluster refused it at the same time, that counts
-		status = cmp.Or(status, "the cluster did not say "+cmp.Or(r.claim.words.question, "who holds it"))
+		status = cmp.Or(status, "the cluster did not report "+cmp.Or(r.claim.words.question, "who holds it"))
 		return r.failure(cmp.Or(r.claim.words.missed, "not acquired")+" within "+humanize.Duration(r.wait)+": "+status, "", r.conflictCode)
 	}
 	reason, hint := app.Explain(err)

@@ -158,7 +158,7 @@ func (r *runner) release(ctx context.Context, c *client.Client, hold Hold) {
 	}
 	if err != nil && !known {
 		r.warnf("%s: the cluster has not confirmed the release; %s in %s at the latest",
-			r.title(), cmp.Or(r.claim.words.freed, "it is free"), humanize.Duration(max(r.ttl, r.claim.minHold)))
+			r.title(), cmp.Or(r.claim.words.freed, "it will be free"), humanize.Duration(max(r.ttl, r.claim.minHold)))
 	}
 }
 
@@ -209,7 +209,7 @@ func (r *runner) supervisor(hold holdState) process.Supervisor {
 // reportSurvivors tells the user at once that processes run on without the lock, or after --max-run.
 func (r *runner) reportSurvivors(hold holdState, reason process.StopReason, s process.Survivors) {
 	if reason != process.HoldLost {
-		r.warnf("%s: %s; %s; coordctl releases nothing until it ends", r.title(), r.timeUp(reason), s)
+		r.warnf("%s: %s; %s; nothing is released until the command exits", r.title(), r.timeUp(reason), s)
 		return
 	}
 	r.warnf("%s: %s; %s; %s", r.title(), lossReason(hold.Err()), s, r.claim.Exposure(hold.Token()))
@@ -218,7 +218,7 @@ func (r *runner) reportSurvivors(hold holdState, reason process.StopReason, s pr
 // timeUp says which time of the command is over.
 func (r *runner) timeUp(reason process.StopReason) string {
 	if reason == process.GraceOver {
-		return "the grace period is over"
+		return "the grace period expired"
 	}
 	return "ran longer than " + humanize.Duration(r.maxRun)
 }
@@ -230,10 +230,10 @@ func (r *runner) reportGrace() {
 
 // reportWaiting tells the user why coordctl goes on after a signal has ended the command.
 func (r *runner) reportWaiting(s process.Survivors) {
-	r.warnf("%s: waiting: %s has ended, but %s", r.title(), humanize.Quote(r.argv[0]), s)
+	r.warnf("%s: waiting: %s has exited, but %s", r.title(), humanize.Quote(r.argv[0]), s)
 }
 
 // reportLostSignal tells the user that the command did not get a signal.
 func (r *runner) reportLostSignal(sig syscall.Signal, err error) {
-	r.warnf("%s: cannot pass the signal %q on to %s: %s", r.title(), sig, humanize.Quote(r.argv[0]), err)
+	r.warnf("%s: cannot forward signal %q to %s: %s", r.title(), sig, humanize.Quote(r.argv[0]), err)
 }

@@ -15,27 +15,27 @@ import (
 	"coordd.dev/internal/shell"
 )
 
-const semHelp = `Run a command while holding permits of the semaphore NAME.
+const semHelp = `Run a command while holding permits from the semaphore NAME.
 
---limit is the number of permits of the semaphore. The first use stores it, and all
-others must give the same. Permits have no fencing token, because several clients hold
-some at the same time.
+--limit is the total number of permits. The first caller sets it, and later callers must
+pass the same value. Permits have no fencing token, because several clients can hold
+permits at the same time.
 
-COORD_SLOT has the number of the permit, from 0 to the limit minus 1, which no other
-command has at the same time: use it to choose a GPU, a port or a worker id. For several
-permits it is a list such as 0,2,3. It is not set for more than 4096 permits, or if a
-node of the cluster is too old.
+COORD_SLOT is set to the permit's number, from 0 to the limit minus 1. No two commands
+hold the same number at once, so you can use it to pick a GPU, a port or a worker ID. With
+several permits, it is a list such as 0,2,3. It is not set for more than 4096 permits, or
+if any node is too old to support it.
 
-With --group, waiters take turns by group, so that one tenant with many jobs does not
-delay the others. Waiters without --group are one group.
+With --group, groups of waiters are served round-robin, so a tenant with many jobs cannot
+starve the others. Waiters that omit --group form a single group.
 
-The cluster keeps a semaphore until you delete it. If you make one for each customer or
-request, give --idle-timeout. That of the first use counts, and --resize removes it.
+A semaphore persists until you delete it. If you create one per customer or request, pass
+--idle-timeout. The timeout is set when the semaphore is created, and --resize clears it.
 
---resize changes the limit, and runs no command. Permits that are held stay held, even
-if they are more than the new limit; requests that wait for more permits than that are
-refused. After it, any --limit is accepted, so that old and new versions of a program
-can run side by side.
+--resize changes the limit without running a command. Current holders keep their permits,
+even if the total exceeds the new limit. Waiting requests for more permits than the new
+limit are rejected. After a resize, any --limit is accepted, so old and new versions of a
+program can run side by side.
 
 ` + Help
 
@@ -45,7 +45,7 @@ func semCommand(a *app.App) *cobra.Command {
 	var idle app.IdleTimeout
 	cmd := &cobra.Command{
 		Use:   "sem --limit N [flags] NAME -- COMMAND [ARG...]\n  coordctl sem --resize N NAME",
-		Short: "Run a command with permits of a semaphore, or set its limit",
+		Short: "Run a command under a semaphore, or change its limit",
 		Long:  semHelp,
 		Example: `  coordctl sem --limit 4 build -- echo "one of four"
   coordctl sem --limit 10 --count 3 -n bandwidth -- echo "three of ten"
@@ -59,18 +59,18 @@ func semCommand(a *app.App) *cobra.Command {
 	f.RegisterWait(cmd)
 	f.RegisterNonblock(cmd)
 	flags := cmd.Flags()
-	flags.Int64Var(&limit, "limit", 0, "number of permits of the semaphore; required, and the same everywhere")
+	flags.Int64Var(&limit, "limit", 0, "total number of permits; required, and must be the same for all callers")
 	flags.Int64Var(&count, "count", 1, "number of permits to hold")
-	flags.StringVar(&group, "group", "", "take turns with other groups under this `name`, such as a tenant")
-	flags.Var(&idle, "idle-timeout", "if this creates the semaphore, delete it when nobody has used it for so long")
-	flags.Int64Var(&resize, "resize", 0, "set the limit to `N`, and run no command")
+	flags.StringVar(&group, "group", "", "group `name`, such as a tenant; groups are served round-robin")
+	flags.Var(&idle, "idle-timeout", "delete the semaphore after it has been idle this long; applies only on creation")
+	flags.Int64Var(&resize, "resize", 0, "change the limit to `N` without running a command")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if flags.Changed("resize") {
 			return resizeSemaphore(a, cmd, args, resize)
 		}
 		switch {
 		case limit < 1:
-			return app.UsageError(cmd, "--limit N is required: the number of permits of the semaphore, at least 1")
+			return app.UsageError(cmd, "--limit N is required: the total number of permits, at least 1")
 		case count < 1:
 			return app.UsageError(cmd, "--count must be at least 1")
 		case count > limit:
@@ -91,7 +91,7 @@ func semaphoreClaim(name string, permits share, nonblock bool, opts ...client.Ha
 		Kind: client.KindSemaphore, Name: name, share: permits,
 		Exposure: exposedTo("other clients may get its permits"),
 		words: wording{mismatchHint: func(error) string {
-			return fmt.Sprintf("give that limit, or change it with coordctl sem --resize %d %s", permits.limit, shell.Operand(name))
+			return fmt.Sprintf("pass that limit, or change it with coordctl sem --resize %d %s", permits.limit, shell.Operand(name))
 		}},
 		Acquire: func(ctx context.Context, c *client.Client) (Hold, error) {
 			semaphore := c.Semaphore(name, permits.limit, opts...)
@@ -131,7 +131,7 @@ func resizeSemaphore(a *app.App, cmd *cobra.Command, args []string, limit int64)
 	}
 	switch {
 	case cmd.ArgsLenAtDash() >= 0:
-		return app.WithUsageCode(app.UsageError(cmd, "--resize runs no command: leave out -- and what follows"))
+		return app.WithUsageCode(app.UsageError(cmd, "--resize runs no command: omit -- and what follows"))
 	case len(args) != 1 || args[0] == "":
 		return app.WithUsageCode(app.UsageError(cmd, "expected one NAME"))
 	case limit < 1:

@@ -12,41 +12,44 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-const shardsHelp = `Join the workers of the set NAME, which divide the shards 0 to N-1 evenly among them, and
-run COMMAND once for each shard that this worker owns. A shard has one owner at a time.
-Workers beyond N, or beyond 100, stand by. All must give the same --count.
+const shardsHelp = `Join the shard set NAME as a worker and run one instance of COMMAND per owned shard.
+Shards 0 to N-1 are divided evenly among the workers, and each shard has one owner at a
+time. Up to N workers are active (at most 100), and the rest are on standby. All workers
+must pass the same --count.
 
-COMMAND should run until it is stopped. It runs without a shell and without standard
-input, and has the standard output and error of coordctl, and these variables:
+COMMAND should run until it is stopped. It runs without a shell or standard input, and
+inherits standard output and error. coordctl sets these environment variables:
 
-  COORD_SHARD          number of the shard
+  COORD_SHARD          shard number
   COORD_SHARD_COUNT    N
-  COORD_FENCING_TOKEN  higher than that of all earlier owners of the shard
+  COORD_FENCING_TOKEN  fencing token; increases with each new owner of the shard
   COORD_LOCK_NAME      NAME/SHARD
   COORD_LOCK_KIND      election
-  COORD_SESSION_ID     session, for coordctl explain and coordctl session revoke
-  COORD_LINEAGE        lets a coordctl inside COMMAND detect deadlocks
+  COORD_SESSION_ID     session ID, for coordctl explain and coordctl session revoke
+  COORD_LINEAGE        used by nested coordctl commands to detect deadlocks
 
-If a shard must move to another worker, its command gets TERM. The shard moves when the
-command and all processes that it started have ended, daemons too. With --grace, TERM
-comes after the grace period, and KILL after --kill-after.
+When a shard is reassigned, its command receives SIGTERM. The shard is handed over once
+the command and all its subprocesses, including daemons, have exited. With --grace,
+SIGTERM is sent after the grace period, followed by SIGKILL after --kill-after.
 
-After TERM, or if one command ends by itself, the worker leaves the set and gives up all
-its shards in that way. Other signals are passed on at once. After INT and QUIT the worker
-leaves too; after HUP it stays as long as its commands go on.
+If coordctl receives SIGTERM or any command exits on its own, the worker hands over all
+its shards and leaves the set. Other signals are forwarded immediately. SIGINT and SIGQUIT
+also make the worker leave. After SIGHUP, it stays as long as its commands keep running.
 
-If a shard is lost, as in an outage, its processes get TERM, and KILL after --kill-after.
-The worker goes on. If coordctl is killed or suspended, they are killed before its lease
-ends. coordctl cannot stop processes of another user, as under sudo.
+If the worker loses a shard, for example during an outage, that shard's processes receive
+SIGTERM, followed by SIGKILL after --kill-after. The worker itself keeps running. If
+coordctl is killed or suspended, the processes are killed before its lease expires.
+coordctl cannot stop another user's processes, such as those run with sudo.
 
-With --observe, print the workers, their shards and the shards without an owner, now and
-after changes, until you interrupt it. With -o json, each state is one line.
+With --observe, print the workers, their shards and any unowned shards, then print updates
+until interrupted. With -o json, each update is one line.
 
-With --of, print the shard of KEY, as all clients compute it. That needs no cluster, and
-inside COMMAND no --count.
+With --of, print the shard that KEY maps to. All clients use the same mapping, and no
+cluster connection is needed. Inside COMMAND, you can omit --count.
 
-Exit codes: the code of the command that ended by itself, or 128+n if signal n ended it.
-After a signal to coordctl, the first code of its commands that is not 0. Also:
+Exit codes: that of the command that exited on its own, or 128+n if signal n terminated
+it. If coordctl is stopped by a signal, it returns the first non-zero exit code from its
+commands. Other codes:
 
   124  a command ran longer than --max-run
   125  coordctl failed
@@ -71,17 +74,17 @@ func shardsCommand(a *app.App) *cobra.Command {
 	}
 	f := NewFlags(a, cmd)
 	flags := cmd.Flags()
-	flags.IntVar(&count, "count", 0, "the set has `N` shards, 1 to 1024")
-	flags.StringVar(&value, "value", "", "what others see of this worker, at most 256 bytes (default: host and pid)")
-	flags.BoolVar(&observe, "observe", false, "run no command, and print who owns the shards until interrupted")
-	flags.StringVar(&key, "of", "", "run no command, and print the shard to which `KEY` belongs")
+	flags.IntVar(&count, "count", 0, "divide the work into `N` shards, 1 to 1024")
+	flags.StringVar(&value, "value", "", "value to publish for this worker, up to 256 bytes (default: host and pid)")
+	flags.BoolVar(&observe, "observe", false, "watch shard ownership instead of running a command")
+	flags.StringVar(&key, "of", "", "print the shard that `KEY` maps to and exit")
 	plainFlagErrors(a, cmd, "--observe", "--of")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case observe && flags.Changed("of"):
 			return plainUsageError(cmd, "--observe and --of cannot be combined")
 		case observe && flags.Changed("count"):
-			return plainUsageError(cmd, "--observe gets the count from the cluster: leave out --count")
+			return plainUsageError(cmd, "--observe gets the count from the cluster: omit --count")
 		case observe:
 			return observeCommand(a, cmd, args, (*observer).printShards)
 		case flags.Changed("of"):
@@ -107,7 +110,7 @@ func shardsCommand(a *app.App) *cobra.Command {
 func checkShardCount(cmd *cobra.Command, count int) *app.Failure {
 	switch {
 	case count == 0 && !cmd.Flags().Changed("count"):
-		return app.UsageError(cmd, "--count is missing: give the number of shards, the same for all workers")
+		return app.UsageError(cmd, "--count is missing: pass the number of shards, which must be the same for all workers")
 	case count < 1 || count > core.MaxShards:
 		return app.UsageError(cmd, fmt.Sprintf("--count %d is out of range: 1 to %d", count, core.MaxShards))
 	}
@@ -124,7 +127,7 @@ func printShardOf(a *app.App, cmd *cobra.Command, args []string, key string, cou
 	}
 	if inherited := a.Getenv(envShardCount); inherited != "" && !cmd.Flags().Changed("count") {
 		if count, _ = strconv.Atoi(inherited); count < 1 || count > core.MaxShards {
-			return plainUsageError(cmd, envShardCount+"="+humanize.Quote(inherited)+" is not a number of shards: give --count")
+			return plainUsageError(cmd, envShardCount+"="+humanize.Quote(inherited)+" is not a number of shards: pass --count")
 		}
 	}
 	if fail := checkShardCount(cmd, count); fail != nil {

@@ -87,7 +87,7 @@ func (w *shardWorker) work(ctx context.Context, value string, cmd *process.Comma
 func (w *shardWorker) joinError(err error) error {
 	if m, ok := errors.AsType[*client.MismatchError](err); ok {
 		return w.failure(fmt.Sprintf("the set has %s, not %d", humanize.Plural(int(m.Limit), "shard"), w.count),
-			fmt.Sprintf("give --count %d, or stop all workers and run %sdelete semaphore %s", m.Limit, w.CommandPrefix(), shell.Operand(w.claim.Name)), app.ExitCoordctl)
+			fmt.Sprintf("pass --count %d, or stop all workers and run %sdelete semaphore %s", m.Limit, w.CommandPrefix(), shell.Operand(w.claim.Name)), app.ExitCoordctl)
 	}
 	return w.refusal(err, "")
 }
@@ -164,9 +164,9 @@ func (w *shardWorker) runShard(ctx context.Context, shard int, term client.Token
 		w.finish(err, err != nil)
 	case !lost, reported, child == nil:
 	case hold.Err() == nil:
-		r.warnf("%s: %s was killed, because coordctl had stalled; if this repeats, raise --ttl", r.title(), humanize.Quote(r.argv[0]))
+		r.warnf("%s: %s was killed because coordctl stalled; if this happens again, raise --ttl", r.title(), humanize.Quote(r.argv[0]))
 	case isRevoked(hold.Err()):
-		r.warnf("%s; the worker goes on, and may get the shard again; to prevent that, stop coordctl", err)
+		r.warnf("%s; the worker keeps running and may reacquire the shard; to prevent that, stop coordctl", err)
 	}
 }
 
@@ -177,7 +177,7 @@ func isRevoked(err error) bool {
 	return ok && lost.Reason == client.ReasonRevoked
 }
 
-// startInTurn starts the command when no other one starts. It returns nil twice if ctx has ended by then.
+// startInTurn starts the command once no other command is starting. It returns nil, nil if ctx is done by then.
 func (w *shardWorker) startInTurn(ctx context.Context, r *runner, hold *shardHold, cmd *process.Command) (*process.Child, error) {
 	select {
 	case w.starting <- struct{}{}:
@@ -201,12 +201,12 @@ func (w *shardWorker) shardSupervisor(ctx context.Context, r *runner, hold *shar
 		}
 	}
 	s.OnSlowStop = func() {
-		r.warnf("%s: waiting: %s still runs after TERM, so no other worker gets the shard; --grace sets a limit", r.title(), humanize.Quote(r.argv[0]))
+		r.warnf("%s: waiting: %s is still running after SIGTERM, so the shard cannot be handed over; use --grace to limit the wait", r.title(), humanize.Quote(r.argv[0]))
 	}
 	s.OnEnded = func() {
 		exit := app.ExitCode(child.ExitStatus())
 		if ctx.Err() == nil && w.finish(exit, true) {
-			r.warnf("%s: %s; the worker stops its other commands, and leaves", r.title(), r.failureReason(child, exit))
+			r.warnf("%s: %s; stopping the other commands and leaving the set", r.title(), r.failureReason(child, exit))
 		}
 	}
 	return s
@@ -229,6 +229,6 @@ func (w *shardWorker) noteLoss(lost *client.LostError) {
 		if isRevoked(lost) {
 			hint = "; to prevent that, stop coordctl"
 		}
-		w.warnf("%s: %s; the worker stops its commands, and joins again%s", w.title(), lossReason(lost), hint)
+		w.warnf("%s: %s; stopping all commands and rejoining%s", w.title(), lossReason(lost), hint)
 	}
 }

@@ -25,18 +25,21 @@ const (
 	maxClockDifference = time.Minute
 )
 
-const scheduleHelp = `SCHEDULE is one of these:
+const scheduleHelp = `SCHEDULE takes one of these forms:
 
-  '30 3 * * 1-5'      the fields of a crontab: minute, hour, day, month, day of the week
-  '*/10 * * * * *'    six fields, of which the first is the second
+  '30 3 * * 1-5'      crontab fields: minute, hour, day of month, month, day of week
+  '*/10 * * * * *'    crontab fields preceded by a seconds field
   @daily              also @hourly, @weekly, @monthly and @yearly
   day                 the start of each second, minute, hour, day, week, month or year;
                       also hourly, daily and so on
-  10m, '@every 10m'   an interval, counted from the start of 1970 in UTC
+  10m, '@every 10m'   a fixed interval, counted from the Unix epoch
 
-Times are in UTC, or in the zone of --tz. If daylight saving skips a time of day, its tick
-is at the change; if it repeats one, only the first counts. A schedule for all hours keeps
-its pace. COMMAND finds its tick in COORD_TICK, and in place of {tick} in its arguments.`
+Times are in UTC unless you pass --tz. If a daylight saving change skips a scheduled time,
+the job runs at the moment of the change. If the time occurs twice, the job runs only the
+first time. Schedules that match every hour keep running at their usual interval.
+
+The scheduled time is passed to COMMAND in COORD_TICK and replaces {tick} in its
+arguments.`
 
 // wallClock returns the time that ticks are compared with. It has no monotonic reading, because ticks
 // follow the clock also if it is set.
@@ -60,7 +63,7 @@ func parseSchedule(a *app.App, cmd *cobra.Command, spec, zoneName string) (*sche
 			warnOfLocalZone(a, time.Now())
 		}
 	case zone != time.UTC:
-		err = errors.New("an interval has no time zone: leave out --tz, or write a unit such as day, or five fields")
+		err = errors.New("an interval has no time zone: omit --tz, or use crontab fields or a unit such as day")
 	default:
 		s, err = schedule.Every(interval)
 	}

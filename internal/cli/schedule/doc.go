@@ -1,17 +1,17 @@
-// Package schedule turns the schedule of a job into ticks: the moments at which the job is due.
+// Package schedule converts a job's schedule into ticks, the times at which the job is due.
 //
-// Ticks are whole seconds, and depend only on the schedule and its time zone. So all hosts compute the
-// same ones, whenever they were started.
+// Ticks fall on whole seconds and depend only on the schedule and its time zone, so all hosts compute the same
+// ticks regardless of when they started.
 //
-// When the time zone changes its offset, as for daylight saving:
+// Changes in the zone's UTC offset, such as daylight saving transitions, are handled as follows:
 //
-//   - A schedule that names hours has one tick for each time of day. If that time is skipped, the tick
-//     is at the moment of the change. If it is repeated, only the first one is a tick.
-//   - A schedule for all 24 hours keeps its pace: it has no ticks for a skipped hour, and ticks in both
-//     of two repeated hours.
+//   - A schedule restricted to certain hours fires once per scheduled time. If that time is skipped, it fires
+//     at the transition. If the time occurs twice, it fires only on the first occurrence.
+//   - A schedule that matches all 24 hours keeps firing at its usual interval. A skipped hour has no ticks,
+//     and a repeated hour has ticks both times.
 //
-// github.com/robfig/cron parses and matches the fields, but only ever sees UTC, because it drops skipped
-// times and matches repeated ones twice.
+// Fields are parsed and matched by github.com/robfig/cron. That library is only given UTC times, because in other
+// zones it drops skipped times and matches repeated times twice.
 //
-// The package has no clock and starts no jobs.
+// The package does not read the clock or start jobs.
 package schedule

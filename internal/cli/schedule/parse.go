@@ -18,7 +18,7 @@ import (
 func Zone(name string) (*time.Location, error) {
 	zone, err := time.LoadLocation(name)
 	if err != nil || name == "" || name == "Local" || name == "localtime" {
-		return nil, errors.New("not the name of a time zone: write one such as UTC or Europe/Berlin")
+		return nil, errors.New("unknown time zone: use a name such as UTC or Europe/Berlin")
 	}
 	return zone, nil
 }
@@ -44,13 +44,13 @@ func Parse(spec string, zone *time.Location) (*Schedule, error) {
 	fields := strings.Fields(expand(spec))
 	switch {
 	case strings.Contains(spec, "tz="): // the library would take it, or panic
-		return nil, errors.New("the time zone is not part of the schedule: give it with --tz")
+		return nil, errors.New("the time zone is not part of the schedule: use --tz")
 	case spec == "@reboot":
 		return nil, errors.New("hosts do not boot at the same time: use coordctl once without a schedule")
 	case len(fields) == 5:
 		fields = slices.Insert(fields, 0, "0")
 	case len(fields) != 6:
-		return nil, errors.New("not a schedule: write five fields such as '30 3 * * *', a unit such as hour or day, or an interval such as 10m")
+		return nil, errors.New("not a schedule: use five fields such as '30 3 * * *', a unit such as hour or day, or an interval such as 10m")
 	}
 	s.text = strings.Join(fields, " ") + " " + zone.String()
 	var err error
@@ -58,7 +58,7 @@ func Parse(spec string, zone *time.Location) (*Schedule, error) {
 		return nil, err
 	}
 	if _, ok := firstMatch(s.fields, 0); !ok {
-		return nil, errors.New("no year has such a date")
+		return nil, errors.New("this date never occurs")
 	}
 	return s, nil
 }
@@ -107,11 +107,11 @@ func parseFields(fields []string) (*cron.SpecSchedule, error) {
 		{cron.Dow, "day of the week", "0-7 or sun-sat"},
 	} {
 		if strings.Contains(fields[i], "?") && i != dayOfMonth && i != dayOfWeek {
-			return nil, fmt.Errorf("the %s is %q, but only the fields for days may have ?; six fields begin with the second, "+
-				"so leave out the year at the end of a schedule of AWS, and write its days of the week as names", f.name, fields[i])
+			return nil, fmt.Errorf("the %s is %q, but ? is only allowed in the day fields; a six-field schedule starts with seconds, "+
+				"so to convert an AWS schedule, omit the trailing year and use names for the days of the week", f.name, fields[i])
 		}
 		if _, err := cron.NewParser(f.option).Parse(texts[i]); err != nil || !fieldSyntax.MatchString(fields[i]+",") {
-			return nil, fmt.Errorf("the %s is %q: write *, or values, rising ranges and steps within %s", f.name, fields[i], f.values)
+			return nil, fmt.Errorf("the %s is %q: use *, or values, ascending ranges and steps within %s", f.name, fields[i], f.values)
 		}
 		all |= f.option
 	}
