@@ -104,12 +104,12 @@ func TestJSONErrorsNameTheLine(t *testing.T) {
 		"{\n\"a\": 1\n\"b\": 2\n}":           "line 3: invalid character",
 		"/* one\ntwo */ {\n\"a\": x\n\n}":    "line 3: invalid character",
 		"{\n\"a\": \"open\n}":                "line 2: invalid character",
-		"{\n\"a\": 1,\n\n":                   "line 2: the file ends too early",
-		"{}\n\n{}":                           "line 3: the file continues",
-		"{}\n}":                              "line 2: the file continues",
-		"{\n/* open\n}":                      "line 2: a comment begins",
+		"{\n\"a\": 1,\n\n":                   "line 2: unexpected end of file",
+		"{}\n\n{}":                           "line 3: unexpected data",
+		"{}\n}":                              "line 2: unexpected data",
+		"{\n/* open\n}":                      "line 2: unterminated /* comment",
 		"[,]":                                "line 1: invalid character",
-		"{\n\"a\": 1,\n\"A\": {\"a\": 2}\n}": `line 3: the object has the key "A" twice, also in line 2`,
+		"{\n\"a\": 1,\n\"A\": {\"a\": 2}\n}": `line 3: duplicate key "A", also on line 2`,
 		"{\n\"a\": \"\xe9\"}":                "line 2: the file is not UTF-8",
 	} {
 		d, err := input.ParseJSON([]byte(saved))

@@ -283,7 +283,7 @@ func TestBenchRefusesLocksInUse(t *testing.T) {
 		}
 		a := &app.App{Timeout: app.Duration(time.Minute)}
 		f, _ := errors.AsType[*app.Failure](checkLocks(t.Context(), a, []*client.Client{c}, []string{"free", "used"}))
-		if f == nil || f.Code != app.ExitHeld || !strings.Contains(f.Error(), "somebody else uses the lock used") || hold.Err() != nil {
+		if f == nil || f.Code != app.ExitHeld || !strings.Contains(f.Error(), "another client is using the lock used") || hold.Err() != nil {
 			t.Errorf("%v; the hold: %v", f, hold.Err())
 		}
 	})

@@ -207,7 +207,7 @@ func TestLossIsNoticedWhenCommandEnds(t *testing.T) {
 	c := startTestChild(t, "exit 0")
 	c.holdErr = &client.LostError{Reason: client.ReasonPaused, At: time.Now()}
 	c.superviseUntil(t, never, 0, HoldLost)
-	if got := c.Outcome(); got != "had ended by itself" {
+	if got := c.Outcome(); got != "had already exited" {
 		t.Errorf("the outcome is %q", got)
 	}
 }

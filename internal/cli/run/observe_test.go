@@ -57,7 +57,7 @@ func TestReachabilityLog(t *testing.T) {
 	log.Warn("session lost", "reason", "lease expired")
 	log.Debug("observer at ease")
 	log.Warn("any text", "connected", false)
-	if got := stderr.String(); got != "coordctl: elect cron: out of reach of the cluster\n" {
+	if got := stderr.String(); got != "coordctl: elect cron: the cluster is unreachable\n" {
 		t.Errorf("stderr is %q", got)
 	}
 }

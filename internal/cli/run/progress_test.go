@@ -33,7 +33,7 @@ func TestProgressNamesHolderOnceKnown(t *testing.T) {
 		time.Sleep(10 * app.QuietPeriod)
 		p.stop()
 		lines := strings.Split(stderr.String(), "\n")
-		if len(lines) != 3 || lines[0] != "coordctl: waiting for deploy: no answer from the cluster" ||
+		if len(lines) != 3 || lines[0] != "coordctl: waiting for deploy: no response from the cluster" ||
 			!strings.HasPrefix(lines[1], "coordctl: waiting for deploy: held ") {
 			t.Errorf("stderr is\n%s", &stderr)
 		}

@@ -40,7 +40,7 @@ func TestRefusalMessages(t *testing.T) {
 		},
 		{
 			name: "--wait is over, holder unknown", o: Options{wait: 90 * time.Second}, err: fmt.Errorf("x: %w", errWaitOver),
-			want: "lock deploy: not acquired within 1m30s: the cluster did not say who holds it", code: 75,
+			want: "lock deploy: not acquired within 1m30s: the cluster did not report who holds it", code: 75,
 		},
 		{
 			name: "not elected", o: Options{wait: time.Minute}, claim: election,
@@ -50,7 +50,7 @@ func TestRefusalMessages(t *testing.T) {
 		{
 			name: "not elected, leader unknown", o: Options{wait: time.Minute}, claim: election,
 			err:  fmt.Errorf("x: %w", errWaitOver),
-			want: "lock cron: not elected within 1m: the cluster did not say who leads it", code: 75,
+			want: "lock cron: not elected within 1m: the cluster did not report who the leader is", code: 75,
 		},
 		{
 			name: "busy", err: &client.BusyError{Holders: []client.Holder{hostA}},
@@ -68,7 +68,7 @@ func TestRefusalMessages(t *testing.T) {
 		{
 			name: "mismatch", claim: semaphoreClaim("build", share{count: 1, limit: 8}, false),
 			err:  &operror.Error{Op: "semaphore build", Cause: &client.MismatchError{Kind: client.KindSemaphore, Limit: 4, Resizable: true}},
-			want: "lock build: existing object differs: its limit is 4; give that limit, or change it with coordctl sem --resize 8 build", code: 125,
+			want: "lock build: existing object differs: its limit is 4; pass that limit, or change it with coordctl sem --resize 8 build", code: 125,
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -118,7 +118,7 @@ func TestRefusalOfOldCluster(t *testing.T) {
 func TestHolderTextOfRedisClient(t *testing.T) {
 	holder := client.Holder{Redis: true, Polling: true, Metadata: map[string]string{"address": "10.0.0.1:4711"}}
 	got := wording{}.obstacleText([]client.Holder{holder}, 1)
-	if want := "held for 0s by Redis client 10.0.0.1:4711, which gets it with its next try, 1 waiter ahead"; got != want {
+	if want := "held for 0s by Redis client 10.0.0.1:4711, which will acquire it on its next attempt, 1 waiter ahead"; got != want {
 		t.Errorf("a refused lock says %q, want %q", got, want)
 	}
 }

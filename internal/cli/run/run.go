@@ -209,7 +209,7 @@ func (r *runner) supervisor(hold holdState) process.Supervisor {
 // reportSurvivors tells the user at once that processes run on without the lock, or after --max-run.
 func (r *runner) reportSurvivors(hold holdState, reason process.StopReason, s process.Survivors) {
 	if reason != process.HoldLost {
-		r.warnf("%s: %s; %s; nothing is released until the command exits", r.title(), r.timeUp(reason), s)
+		r.warnf("%s: %s; %s; nothing is released until it exits", r.title(), r.timeUp(reason), s)
 		return
 	}
 	r.warnf("%s: %s; %s; %s", r.title(), lossReason(hold.Err()), s, r.claim.Exposure(hold.Token()))

@@ -119,7 +119,7 @@ func TestLongestGap(t *testing.T) {
 func TestErrors(t *testing.T) {
 	for spec, want := range map[string]string{
 		"": "not a schedule", "* * * *": "not a schedule", "@often": "not a schedule", "@reboot": "coordctl once",
-		"TZ=UTC": "--tz", "CRON_TZ=UTC 0 0 * * *": "--tz", "0 0 30 2 *": "no year",
+		"TZ=UTC": "--tz", "CRON_TZ=UTC 0 0 * * *": "--tz", "0 0 30 2 *": "never occurs",
 		", * * * * *": "the second", "60 * * * *": "the minute", "*/0 * * * *": "the minute", "*-5 * * * *": "the minute",
 		"0 22-2 * * *": "the hour", "0 0 L * *": "day of the month", "0 0 * 13 *": "the month",
 		"0 0 * * 8": "day of the week", "0 0 * * 9-7": "day of the week", "0 0 * * 1-7/0": "day of the week",
