@@ -70,7 +70,7 @@ func DecodeEntry(b []byte) (Entry, error) {
 	}
 	body := b[entryHeader:]
 	if entryChecksum(body) != binary.LittleEndian.Uint32(b[1:]) {
-		return Entry{}, fmt.Errorf("decode entry: %w: checksum differs", ErrEntryDamaged)
+		return Entry{}, fmt.Errorf("decode entry: %w: checksum mismatch", ErrEntryDamaged)
 	}
 	e, err := decodeBody(body)
 	if err != nil {
@@ -87,7 +87,7 @@ func CheckEntryVersion(b []byte) error {
 	case len(b) == 0:
 		return fmt.Errorf("%w: empty", ErrEntryDamaged)
 	case b[0] > entryVersion:
-		return fmt.Errorf("%w: %d, this coordd knows %d: %w", ErrEntryVersion, b[0], entryVersion, ErrNewerFormat)
+		return fmt.Errorf("%w: %d, but this coordd supports version %d: %w", ErrEntryVersion, b[0], entryVersion, ErrNewerFormat)
 	case b[0] < entryVersion:
 		return fmt.Errorf("%w: %d", ErrEntryVersion, b[0])
 	}

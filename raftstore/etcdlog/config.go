@@ -86,10 +86,10 @@ func (c Config) validate() error {
 	missing(c.Self.ID == "", "Self.ID")
 	missing(c.Machine == nil, "Machine")
 	if strings.Contains(c.Self.ID, "/") {
-		errs = append(errs, fmt.Errorf("Self.ID %q has a slash", c.Self.ID))
+		errs = append(errs, fmt.Errorf("Self.ID %q contains a slash", c.Self.ID))
 	}
 	if !strings.HasSuffix(c.Prefix, "/") {
-		errs = append(errs, fmt.Errorf("Prefix %q does not end in a slash, so that other keys could begin with it", c.Prefix))
+		errs = append(errs, fmt.Errorf("Prefix %q does not end in a slash, so it could match unrelated keys", c.Prefix))
 	}
 	if c.TTL < time.Second {
 		errs = append(errs, fmt.Errorf("TTL of %v: it must be at least a second", c.TTL))

@@ -80,7 +80,7 @@ func (v *leadershipView) deposeLeader(ctx context.Context) error {
 	if v.leader.NodeID == "" || v.leader.Lease == v.lease {
 		return nil
 	}
-	v.engine.cfg.Logger.Info("this node leads etcd and takes over the leadership", "from", v.leader.NodeID)
+	v.engine.cfg.Logger.Info("taking over leadership because this node is the etcd leader", "from", v.leader.NodeID)
 	_, err := v.engine.commit(ctx, txn{
 		when: []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(keyLeader), "=", int64(v.term))},
 		then: []clientv3.Op{clientv3.OpDelete(keyLeader)},

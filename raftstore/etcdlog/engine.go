@@ -21,7 +21,7 @@ var (
 	errReadAgain = errors.New("the log must be read again")
 
 	// errNotOurs is returned for a key that another program has written or deleted.
-	errNotOurs = errors.New("not what coordd writes")
+	errNotOurs = errors.New("unexpected data in etcd")
 )
 
 // An Engine implements [raftstore.Engine] for one node, storing the log in etcd.
@@ -177,14 +177,14 @@ func waitToRetry(ctx context.Context) {
 func (e *Engine) reportTrouble(err error) {
 	why := err.Error()
 	if before := e.trouble.Swap(&why); before == nil || *before != why {
-		e.cfg.Logger.Warn("a request to etcd failed and is repeated", "err", err)
+		e.cfg.Logger.Warn("etcd request failed; retrying", "err", err)
 	}
 }
 
 // clearTrouble is called after a successful request.
 func (e *Engine) clearTrouble() {
 	if e.trouble.Load() != nil && e.trouble.Swap(nil) != nil {
-		e.cfg.Logger.Info("requests to etcd succeed again")
+		e.cfg.Logger.Info("etcd requests are succeeding again")
 	}
 }
 

@@ -139,7 +139,7 @@ func logStateReads() []clientv3.Op {
 func (e *Engine) catchUp(ctx context.Context, s logState) error {
 	if seen := max(e.applied, e.cfg.MinIndex); s.tail < seen {
 		err := fmt.Errorf("the log ends at entry %d and this node has applied entry %d: etcd was restored from a backup, "+
-			"or its data were replaced, so held locks may appear free. Stop all nodes, start them with empty data directories, a new "+
+			"or its data was replaced, so held locks may appear free. Stop all nodes, start them with empty data directories, a new "+
 			"--etcd-prefix and --await-restore, wait until all clients have stopped or their leases have expired, and run "+
 			"coordctl snapshot restore. If you have no backup of coordd, see \"If your etcd was rolled back\" in docs/recovery.md", s.tail, seen)
 		e.fail(err)
@@ -225,7 +225,7 @@ func (e *Engine) recordApplied(r record) {
 func parseLogState(revision int64, responses []*pb.ResponseOp) (s logState, err error) {
 	first, tail := responses[0].GetResponseRange().Kvs, responses[1].GetResponseRange().Kvs
 	if len(first) == 0 || len(tail) == 0 {
-		return s, fmt.Errorf("%w: the keys of the log are missing; another client of etcd must have deleted them", errNotOurs)
+		return s, fmt.Errorf("%w: the log's keys are missing; another etcd client must have deleted them", errNotOurs)
 	}
 	s.revision = revision
 	if s.first, err = parseNumber(first[0]); err != nil {

@@ -19,7 +19,7 @@ func Found(ctx context.Context, client *clientv3.Client, prefix, cluster string)
 		Else(clientv3.OpGet(keyCluster)).
 		Commit()
 	if err != nil {
-		return "", fmt.Errorf("create a cluster in etcd below %s: %w", prefix, err)
+		return "", fmt.Errorf("create a cluster in etcd under %s: %w", prefix, err)
 	}
 	if res.Succeeded {
 		return cluster, nil
@@ -40,7 +40,7 @@ func FoundOnly(ctx context.Context, client *clientv3.Client, prefix, cluster str
 		}
 	}
 	if err != nil {
-		return "", fmt.Errorf("create a cluster in etcd below %s: %w", prefix, err)
+		return "", fmt.Errorf("create a cluster in etcd under %s: %w", prefix, err)
 	}
 	if res.Responses[0].GetResponseRange().Count > 0 {
 		return prefix, nil
@@ -66,7 +66,7 @@ type Founding struct {
 func FindFounding(ctx context.Context, client *clientv3.Client, prefix string) (Founding, error) {
 	res, err := client.Get(ctx, prefix+keyCluster)
 	if err != nil {
-		return Founding{}, fmt.Errorf("look for a cluster in etcd below %s: %w", prefix, err)
+		return Founding{}, fmt.Errorf("look for a cluster in etcd under %s: %w", prefix, err)
 	}
 	for _, kv := range res.Kvs {
 		return Founding{string(kv.Value), kv.CreateRevision}, nil
@@ -85,7 +85,7 @@ func Cluster(ctx context.Context, client *clientv3.Client, prefix string) (strin
 func Known(ctx context.Context, client *clientv3.Client, prefix string) (bool, error) {
 	res, err := client.Get(ctx, prefix+keyCluster, clientv3.WithSerializable())
 	if err != nil {
-		return false, fmt.Errorf("look for a log in etcd below %s: %w", prefix, err)
+		return false, fmt.Errorf("look for a log in etcd under %s: %w", prefix, err)
 	}
 	return len(res.Kvs) > 0, nil
 }

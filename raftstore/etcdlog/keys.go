@@ -36,7 +36,7 @@ func number(n uint64) string { return fmt.Sprintf("%020d", n) }
 func parseNumber(kv *mvccpb.KeyValue) (uint64, error) {
 	n, err := strconv.ParseUint(string(kv.Value), 10, 64)
 	if err != nil {
-		return 0, fmt.Errorf("%w: %s is no number: %w", errNotOurs, kv.Key, err)
+		return 0, fmt.Errorf("%w: %s is not a number: %w", errNotOurs, kv.Key, err)
 	}
 	return n, nil
 }

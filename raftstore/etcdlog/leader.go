@@ -74,7 +74,7 @@ func (l *leader) lead(ctx context.Context) error {
 		l.leadership.close()
 		l.abandonSnapshots()
 	}()
-	e.cfg.Logger.Info("this node leads", "term", l.term, "entry", l.tail)
+	e.cfg.Logger.Info("became the leader", "term", l.term, "entry", l.tail)
 	for l.ended == nil && e.Err() == nil {
 		l.view.publish(true)
 		if err := l.handleNext(ctx); err != nil {
@@ -187,7 +187,7 @@ func (l *leader) resolveAppend(index uint64, res *clientv3.TxnResponse) error {
 	}
 	firstIndex, err := parseNumber(first.Kvs[0])
 	if err != nil || index < firstIndex {
-		return fmt.Errorf("%w: %w, and the log was truncated behind the entry", raftstore.ErrUnknown, errors.Join(errDeposed, err))
+		return fmt.Errorf("%w: %w, and the log was truncated past the entry", raftstore.ErrUnknown, errors.Join(errDeposed, err))
 	}
 	return fmt.Errorf("%w: %w", raftstore.ErrNotLeader, errDeposed)
 }

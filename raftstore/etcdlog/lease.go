@@ -98,7 +98,7 @@ func (e *Engine) revokeLease(id clientv3.LeaseID) {
 	ctx, cancel := context.WithTimeout(context.Background(), revokeTimeout)
 	defer cancel()
 	if _, err := e.cfg.Client.Revoke(ctx, id); err != nil && !errors.Is(err, rpctypes.ErrLeaseNotFound) {
-		e.cfg.Logger.Debug("could not revoke the lease, which ends by itself", "err", err)
+		e.cfg.Logger.Debug("could not revoke the lease, which will expire on its own", "err", err)
 	}
 }
 

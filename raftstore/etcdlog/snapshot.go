@@ -84,7 +84,7 @@ func (l *leader) finishSnapshot() {
 	j := l.writing
 	l.writing = nil
 	if j.err != nil {
-		l.engine.cfg.Logger.Warn("the snapshot failed; a later one starts from the beginning", "err", j.err)
+		l.engine.cfg.Logger.Warn("snapshot failed; will retry later", "err", j.err)
 		if errors.Is(j.err, errDeposed) {
 			l.ended = j.err // or the manifest is not the one that this leader knows, and must be read again
 		}
@@ -273,7 +273,7 @@ func (r *chunkReader) Read(b []byte) (int, error) {
 func (r *chunkReader) fill() error {
 	if r.next == r.manifest.Chunks {
 		if r.sum != r.manifest.CRC32C {
-			err := fmt.Errorf("%w: the checksum of snapshot %s differs", errNotOurs, r.manifest.Name)
+			err := fmt.Errorf("%w: checksum mismatch in snapshot %s", errNotOurs, r.manifest.Name)
 			r.engine.fail(err)
 			return err
 		}

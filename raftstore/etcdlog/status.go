@@ -76,7 +76,7 @@ func (e *Engine) compact(ctx context.Context, revision int64) {
 	case errors.Is(err, rpctypes.ErrPermissionDenied):
 		err = ErrMayNotCompact
 	}
-	e.cfg.Logger.Error("could not compact etcd's history, so that its database grows", "err", err)
+	e.cfg.Logger.Error("could not compact etcd's history; its database will keep growing", "err", err)
 }
 
 // A historyMonitor notices that etcd's history is not compacted. It belongs to the goroutine of
@@ -100,7 +100,7 @@ func (h *historyMonitor) check(ctx context.Context, e *Engine, revision int64) {
 		*h = historyMonitor{since: revision}
 	case err == nil && !h.warned:
 		h.warned = true
-		e.cfg.Logger.Warn("etcd does not compact its history, and takes no writes when that has filled it: start etcd's members with "+
+		e.cfg.Logger.Warn("etcd is not compacting its history and will reject writes once it is full; start etcd's members with "+
 			"--auto-compaction-mode=periodic --auto-compaction-retention=5m", "revisions", revision-h.since)
 	}
 }

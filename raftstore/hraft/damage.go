@@ -39,7 +39,7 @@ func crc32c(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Ca
 
 // newerFormat returns the error for data that a later version of coordd wrote.
 func newerFormat(subject string, version, known byte) error {
-	return fmt.Errorf("%s of version %d, this coordd knows %d: %w", subject, version, known, raftstore.ErrNewerFormat)
+	return fmt.Errorf("%s in format version %d, but this coordd supports version %d: %w", subject, version, known, raftstore.ErrNewerFormat)
 }
 
 // checkMagic compares the beginning of a file with the magic that this build writes, whose last

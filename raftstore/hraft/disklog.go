@@ -137,7 +137,7 @@ func (d *diskLog) verify() error {
 			return err
 		}
 		if index == known.index && l.Term != known.term {
-			return fmt.Errorf("%w: entry %d is of term %d, and one of term %d was written",
+			return fmt.Errorf("%w: entry %d has term %d, but was written with term %d",
 				ErrDamaged, index, l.Term, known.term)
 		}
 	}

@@ -136,7 +136,7 @@ func TestFault11DamagedFiles(t *testing.T) {
 		last   uint64 // last entry that raft-wal alone has; 0 if it has none or does not open
 	}{
 		"a bit of a middle entry": {
-			func(l logDir) { l.change(segments, flip("command 5", 0)) }, "checksum of entry 5 differs", 10,
+			func(l logDir) { l.change(segments, flip("command 5", 0)) }, "checksum mismatch in entry 5", 10,
 		},
 		"the length of a middle entry": { // its second byte is 16 bytes before the text: 3 of the frame, 4 of the codec and 9 of the entry
 			func(l logDir) { l.change(segments, flip("command 5", -16)) }, "the log ends at entry", 4,
@@ -158,13 +158,13 @@ func TestFault11DamagedFiles(t *testing.T) {
 		"a cut list":     {func(l logDir) { l.change(metaFile, func(b []byte) []byte { return b[:9<<10] }) }, "", 0},
 		"an empty list":  {func(l logDir) { l.change(metaFile, func(b []byte) []byte { clear(b); return b }) }, "", 0},
 		"list, not JSON": {func(l logDir) { l.change(metaFile, everyFlipped(`{"NextSegmentID"`, 0)) }, "", 0},
-		"no vote":        {func(l logDir) { l.change(metaFile, everyFlipped(keyBallot, 0)) }, "no term and vote", 10},
+		"no vote":        {func(l logDir) { l.change(metaFile, everyFlipped(keyBallot, 0)) }, "term and vote are missing", 10},
 		"another vote": { // the vote follows its name
-			func(l logDir) { l.change(metaFile, everyFlipped(keyBallot, len(keyBallot)+6)) }, "term and vote differs", 10,
+			func(l logDir) { l.change(metaFile, everyFlipped(keyBallot, len(keyBallot)+6)) }, "mismatch in the stored term and vote", 10,
 		},
 		"no end mark":    {func(l logDir) { l.remove("written") }, "written is missing", 10},
 		"no record":      {func(l logDir) { l.change("written", func(b []byte) []byte { clear(b); return b }) }, "has no record", 10},
-		"another record": {func(l logDir) { l.change("written", recorded(position{10, 9})) }, "of term 9 was written", 10},
+		"another record": {func(l logDir) { l.change("written", recorded(position{10, 9})) }, "was written with term 9", 10},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := logDir{t, t.TempDir()}

@@ -13,8 +13,8 @@ import (
 
 var (
 	errLogChanged = errors.New("the log has changed since the pre-vote")
-	errNoVote     = errors.New("this node has no vote")
-	errNoCampaign = errors.New("refuse to campaign: this node is no voter that follows the sender")
+	errNoVote     = errors.New("this node is not a voter")
+	errNoCampaign = errors.New("refusing to start an election: this node is not a voting follower of the sender")
 )
 
 // RequestPreVote implements [raft.WithPreVote].

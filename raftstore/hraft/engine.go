@@ -26,7 +26,7 @@ const (
 
 var (
 	errClosed      = errors.New("engine closed")
-	errStaleLogEnd = errors.New("a snapshot replaced a log that was longer: start the node again, nothing is lost")
+	errStaleLogEnd = errors.New("a snapshot replaced a log that was longer; restart this node (no data was lost)")
 	errOtherTerm   = errors.New("logged in a later term than it was proposed in")
 )
 

@@ -264,7 +264,7 @@ func TestFault4StalledDisk(t *testing.T) {
 			began := time.Now()
 			withHangingLeader(t, 0, func(leader *hraft.Engine, others []*hraft.Engine) {
 				<-leader.Failed()
-				if err := leader.Err(); err == nil || !strings.Contains(err.Error(), "write log: the disk does not answer for 2s") {
+				if err := leader.Err(); err == nil || !strings.Contains(err.Error(), "write log: the disk has not responded for 2s") {
 					t.Errorf("the node failed with %v", err)
 				}
 				next := others[awaitLeader(others)]

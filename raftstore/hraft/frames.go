@@ -134,7 +134,7 @@ func (f *frameReader) fill() error {
 	}
 	f.sum = crc32.Update(f.sum, crc32.MakeTable(crc32.Castagnoli), content)
 	if f.sum != binary.LittleEndian.Uint32(header[4:]) {
-		return fmt.Errorf("%w: checksum differs", errSnapshotDamaged)
+		return fmt.Errorf("%w: checksum mismatch", errSnapshotDamaged)
 	}
 	if size == 0 {
 		return io.EOF

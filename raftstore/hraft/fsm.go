@@ -137,7 +137,7 @@ func (f *fsm) Restore(source io.ReadCloser) error {
 	return nil
 }
 
-var errSuperseded = errors.New("the leader has sent a newer one meanwhile")
+var errSuperseded = errors.New("superseded by a newer snapshot from the leader")
 
 // A machineSnapshot writes a snapshot of the Machine to raft's snapshot store.
 //

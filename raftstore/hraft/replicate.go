@@ -24,7 +24,7 @@ const (
 )
 
 var (
-	errDeposed      = errors.New("this node no longer leads in the term of the request")
+	errDeposed      = errors.New("this node is no longer the leader of the request's term")
 	errNotCommitted = errors.New("the removal of the node was not committed")
 )
 

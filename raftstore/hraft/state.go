@@ -42,7 +42,7 @@ func (e *Engine) Trouble() error {
 	if leader == "" || e.raft.State() != raft.Follower || contact.IsZero() || time.Since(contact) <= maxLeaderSilence {
 		return nil
 	}
-	return fmt.Errorf("the last message of the leader came %v ago", time.Since(contact).Round(time.Second))
+	return fmt.Errorf("last heard from the leader %v ago", time.Since(contact).Round(time.Second))
 }
 
 // Stats implements [raftstore.Engine].
@@ -94,7 +94,7 @@ func (e *Engine) updateState(ctx context.Context) {
 		case <-e.observations:
 		case <-e.progress:
 		case <-e.failure.failed:
-			e.cfg.Logger.Error("raft has failed and shuts down", "error", e.failure.get())
+			e.cfg.Logger.Error("raft failed; shutting down", "error", e.failure.get())
 			// Close the connections first: raft sends heartbeats even while its disk hangs, and another node
 			// can take over only when they stop.
 			if err := e.transport.Close(); err != nil {
@@ -161,7 +161,7 @@ func (e *Engine) snapshotBySize(ctx context.Context) {
 		case <-e.snapshotDue:
 			e.bytesSinceSnapshot.Store(0)
 			if err := e.Snapshot(ctx); err != nil {
-				e.cfg.Logger.Warn("take snapshot because of the log's size", "error", err)
+				e.cfg.Logger.Warn("size-triggered snapshot failed", "error", err)
 			}
 		case <-e.failure.failed:
 			return

@@ -140,7 +140,7 @@ func (f *failure) get() error {
 	return f.err
 }
 
-var errStalled = errors.New("the disk does not answer")
+var errStalled = errors.New("the disk has not responded")
 
 // stallSteps is the number of timers that must expire, one after the other, before a write counts as
 // stalled. If the process was suspended (SIGSTOP, or a virtual machine that moves), only one timer has
@@ -219,11 +219,11 @@ func entryChecksum(l *raft.Log) []byte {
 func verifyEntry(index uint64, l *raft.Log) error {
 	switch {
 	case l.Index != index:
-		return fmt.Errorf("%w: entry %d is in the place of entry %d", ErrDamaged, l.Index, index)
+		return fmt.Errorf("%w: found entry %d where entry %d was expected", ErrDamaged, l.Index, index)
 	case len(l.Extensions) != checksumSize || l.Extensions[0] != checksumVersion:
 		return fmt.Errorf("%w: entry %d has no checksum", ErrDamaged, index)
 	case string(l.Extensions) != string(entryChecksum(l)):
-		return fmt.Errorf("%w: checksum of entry %d differs", ErrDamaged, index)
+		return fmt.Errorf("%w: checksum mismatch in entry %d", ErrDamaged, index)
 	}
 	return nil
 }

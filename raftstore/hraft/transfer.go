@@ -13,7 +13,7 @@ import (
 )
 
 var (
-	errTransferring = errors.New("a transfer of the leadership is in progress")
+	errTransferring = errors.New("a leadership transfer is in progress")
 	errNoTakeover   = errors.New("the node has not taken over")
 )
 

@@ -197,7 +197,7 @@ func (t *checkedTransport) check(rpc raft.RPC) (_ raft.RPC, forRaft bool) {
 		}
 		var err error
 		if rpc.Reader, err = checkSnapshot(rpc.Reader); err != nil {
-			t.fail(fmt.Errorf("refuse the leader's snapshot: %w", err))
+			t.fail(fmt.Errorf("reject the leader's snapshot: %w", err))
 			return rpc, false
 		}
 		failpoint.Here(failpoint.InstallReceived)
@@ -266,7 +266,7 @@ func verifyEntries(a *raft.AppendEntriesRequest) error {
 			err = verifyEntry(a.PrevLogEntry+1+uint64(i), l)
 		}
 		if err != nil {
-			return fmt.Errorf("refuse the leader's entries: %w", err)
+			return fmt.Errorf("reject the leader's entries: %w", err)
 		}
 	}
 	return nil

@@ -35,7 +35,7 @@ const (
 
 // errVoteOrder is returned if raft writes a term or a vote that contradicts an earlier one of this
 // node.
-var errVoteOrder = errors.New("refuse to vote twice: nothing is lost, start this node again")
+var errVoteOrder = errors.New("refusing to vote twice; restart this node (no data was lost)")
 
 // A ballot is the present term, and the last vote of this node.
 type ballot struct {
@@ -52,7 +52,7 @@ func (b ballot) checkNext(next ballot) error {
 	case next.voteTerm < b.voteTerm:
 		return fmt.Errorf("%w: a vote in term %d would follow one in term %d", errVoteOrder, next.voteTerm, b.voteTerm)
 	case next.voteTerm == b.voteTerm && !bytes.Equal(next.voteFor, b.voteFor):
-		return fmt.Errorf("%w: %s would get the vote in term %d, which %s has", errVoteOrder, next.voteFor, b.voteTerm, b.voteFor)
+		return fmt.Errorf("%w: cannot vote for %s in term %d after voting for %s", errVoteOrder, next.voteFor, b.voteTerm, b.voteFor)
 	}
 	return nil
 }
@@ -81,7 +81,7 @@ func openVoteStore(store raft.StableStore, mustExist bool) (*voteStore, error) {
 	}
 	v := &voteStore{StableStore: store}
 	if len(b) == 0 && mustExist {
-		return nil, fmt.Errorf("%w: there is a log, and no term and vote", ErrDamaged)
+		return nil, fmt.Errorf("%w: the log exists, but the term and vote are missing", ErrDamaged)
 	}
 	if len(b) > 0 {
 		if v.current, err = decodeBallot(b); err != nil {
@@ -112,14 +112,14 @@ func decodeBallot(e []byte) (ballot, error) {
 		return ballot{}, newerFormat("the node's term and vote are", e[0], ballotVersion)
 	}
 	if len(e) < ballotHeader {
-		return ballot{}, fmt.Errorf("%w: term and vote are cut short", ErrDamaged)
+		return ballot{}, fmt.Errorf("%w: the stored term and vote are truncated", ErrDamaged)
 	}
 	b := ballot{term: binary.LittleEndian.Uint64(e[5:]), voteTerm: binary.LittleEndian.Uint64(e[13:])}
 	if b.voteTerm > 0 {
 		b.voteFor = append([]byte{}, e[ballotHeader:]...)
 	}
 	if string(b.encode()) != string(e) {
-		return ballot{}, fmt.Errorf("%w: checksum of term and vote differs", ErrDamaged)
+		return ballot{}, fmt.Errorf("%w: checksum mismatch in the stored term and vote", ErrDamaged)
 	}
 	return b, nil
 }
