@@ -116,7 +116,8 @@ func (r *callError) members() []string {
 	return nil
 }
 
-// index returns the log index at which the object was not found, or 0 if it is unknown.
+// index returns the log index at which the server failed to find the object, or 0 if the index is
+// unknown.
 func (r *callError) index() uint64 {
 	index, _ := strconv.ParseUint(r.metadata[metaIndex], 10, 64) // or 0
 	return index
@@ -244,8 +245,9 @@ func refFrom(r *coordv1.Ref) Ref {
 	return Ref{Kind: Kind(r.GetKind()), Name: r.GetName(), At: r.GetSite()}
 }
 
-// connectionFault briefly describes why an endpoint is unusable. err is gRPC's error. dialled is the
-// dialer's error, if any, which gRPC quotes but does not wrap.
+// connectionFault briefly describes why an endpoint is unusable. The err argument is the error from
+// gRPC, and dialled is the error from the dialer, if any. Both are needed because gRPC does not wrap
+// the dialer's error.
 func connectionFault(err, dialled error) error {
 	var errno syscall.Errno
 	var dns *net.DNSError
@@ -315,7 +317,7 @@ func (e *unreachableError) Parts() *operror.Error {
 
 // tlsRefused reports whether every endpoint failed the TLS handshake, and at least one failure was a
 // configuration error such as an unknown CA. Dial fails immediately in that case. An established
-// client keeps retrying, since an operator may be fixing the problem.
+// client keeps retrying, since an operator might be fixing the problem.
 func (e *unreachableError) tlsRefused() bool {
 	other := func(f endpointFault) bool { return !f.isTLS() }
 	return !e.answered && !e.otherCluster && slices.ContainsFunc(e.faults, endpointFault.isMisconfigured) && !slices.ContainsFunc(e.faults, other)

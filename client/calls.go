@@ -46,8 +46,8 @@ func (s *session) invokeForEvent(ctx context.Context, op string, class clientses
 }
 
 // invokeInSession executes a write that must not be retried in a later session. It returns
-// errSessionOver if l's session ends before the write takes effect. Closing the closed channel aborts
-// the wait.
+// errSessionOver if l's session ends before the write takes effect. It stops waiting if closed is
+// signalled.
 func (s *session) invokeInSession(ctx context.Context, op string, l *lease, body *coordv1.Op, closed <-chan struct{}) (*coordv1.Outcome, error) {
 	c := &call{done: make(chan clientsession.Event, 1)}
 	s.mu.Lock()
@@ -91,8 +91,8 @@ func (h *hold) change(ctx context.Context, op string, body *coordv1.Op, endsHold
 	return err
 }
 
-// endWith ends h by sending the outcome of its work, such as an acknowledgement, and waits for the
-// response. The operation is sent even if ctx is done.
+// endWith ends the hold h by reporting the outcome of the work, such as a job's acknowledgement, and
+// waits for the response. The operation is sent even if ctx is done.
 func (h *hold) endWith(ctx context.Context, op string, body *coordv1.Op) (*coordv1.Outcome, error) {
 	ctx, stop := h.answerContext(ctx)
 	defer stop()
@@ -145,9 +145,9 @@ func (s *session) startOnHold(ctx context.Context, h *hold, body *coordv1.Op, en
 	return c, nil
 }
 
-// giveBackLost sends a plain release for a hold that has already ended locally. The cluster may still
-// be waiting for the release of a revoked hold, and would otherwise revoke the entire session. The
-// caller must hold s.mu.
+// giveBackLost sends a plain release for a hold that has already ended locally. If the hold was
+// revoked, the cluster might still be waiting for this release, and revokes the entire session if it
+// never arrives. The caller must hold s.mu.
 func (s *session) giveBackLost(h *hold) {
 	s.sendEnd(h, true)
 }
@@ -163,8 +163,8 @@ func (s *session) startUnawaited(h *hold, body *coordv1.Op) {
 	s.wakeSender()
 }
 
-// awaitEvent waits for a call's result. It abandons the call when ctx is done or the closed channel is
-// closed, unless the result has also arrived. That exception matters during Shutdown: releasing the
+// awaitEvent waits for a call's result. It abandons the call if ctx is done or if closed is signalled,
+// but a result that has already arrived takes precedence. This matters during Shutdown: releasing the
 // last hold closes the client, but the release must still report success.
 func (s *session) awaitEvent(ctx context.Context, op string, class clientsession.Class, c *call, closed <-chan struct{}) (clientsession.Event, error) {
 	select {
@@ -208,8 +208,9 @@ func (h *hold) awaitHandBack(ctx context.Context, op string, c *call) (*coordv1.
 	return h.resultOf(op, e)
 }
 
-// pollEvent returns c's event if it has arrived. It takes s.mu to let any response in progress finish,
-// because a response can wake the caller by cancelling a hold's context before it completes c.
+// pollEvent returns c's event if it has arrived. While a response is being processed, it can cancel a
+// hold's context, and so wake the caller, before c is complete. pollEvent therefore locks s.mu to wait
+// for that processing to finish.
 func (s *session) pollEvent(c *call) (e clientsession.Event, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -228,7 +229,7 @@ func (s *session) isOpen(c *call) bool {
 	return s.calls[c.id] != nil
 }
 
-// abandonCall cancels a call. It returns ErrUnknown if the call may have changed something, and
+// abandonCall cancels a call. It returns ErrUnknown if the call might have changed something, and
 // otherwise nil.
 func (s *session) abandonCall(class clientsession.Class, c *call) error {
 	s.endCall(c)

@@ -17,8 +17,9 @@ const skewSlack = time.Millisecond
 // monotonic time (rule A4).
 //
 // A clock never runs backwards. Setting the wall clock back does not undo an earlier jump, and later
-// jumps are counted in full. Simply taking the maximum of the two clocks would be unsafe: a lease
-// renewed while the wall clock was ahead would last too long after the correction.
+// jumps are counted in full. Simply taking the maximum of the two clocks would be unsafe. If a lease
+// were renewed while the wall clock was ahead, it would expire too late once the wall clock was
+// corrected.
 type clock struct {
 	start time.Time
 	skew  atomic.Pointer[skew]
@@ -26,8 +27,8 @@ type clock struct {
 	mu sync.Mutex // serializes updates to skew
 }
 
-// A skew records the wall clock's current lead over the monotonic clock, and the sum of its forward
-// jumps.
+// A skew records how far the wall clock is ahead of the monotonic clock, and the sum of the wall
+// clock's forward jumps.
 type skew struct{ lead, counted time.Duration }
 
 func newClock() *clock {
@@ -59,7 +60,7 @@ func (c *clock) read() (mono, lead time.Duration) {
 	return mono, time.Duration(t.UnixNano()-c.start.UnixNano()) - mono
 }
 
-// adjust updates the skew. It uses the median of three samples, because the thread may be preempted
+// adjust updates the skew. It uses the median of three samples, because the thread might be preempted
 // between reading the two clocks.
 func (c *clock) adjust() *skew {
 	c.mu.Lock()
@@ -74,12 +75,14 @@ func (c *clock) adjust() *skew {
 	return &s
 }
 
-// differs reports whether the lead has changed enough to require an adjustment.
+// differs reports whether the offset between the two clocks has changed enough to require an
+// adjustment.
 func (s *skew) differs(lead time.Duration) bool {
 	return lead > s.lead || lead < s.lead-skewSlack
 }
 
-// after returns the skew that results from observing the given lead.
+// after returns the updated skew, given that the wall clock is now ahead of the monotonic clock by
+// lead.
 func (s *skew) after(lead time.Duration) skew {
 	switch {
 	case lead > s.lead:

@@ -18,14 +18,14 @@ import (
 const closeTimeout = time.Second // for sending the last releases
 
 // Shutdown gracefully shuts down the client. It stops accepting new work and waits until all holds are
-// released or ctx is done. It then requeues any unacknowledged channel elements without counting an
-// attempt, and calls [Client.Close]. If ctx is done while something is still held, Shutdown returns
-// the context's error.
+// released or ctx is done. It then requeues any unacknowledged channel elements and calls
+// [Client.Close]. Requeuing does not count as a failed attempt. If ctx is done while something is
+// still held, Shutdown returns the context's error.
 //
 // While Shutdown waits, running work can still release its holds. It can also make calls with the
 // context of an active hold, such as the context that [Mutex.Do] passes to its function. All other
-// calls behave as if the client were closed, including calls that are already blocked and methods that
-// take no context, such as [Chan.Send].
+// calls behave as if the client were closed. This includes calls that are already blocked, as well as
+// methods that take no context, such as [Chan.Send].
 //
 // Shutdown does not signal running work to stop. Code that holds a lock should call Shutdown in a
 // separate goroutine, or Shutdown will wait for its own caller.
@@ -54,9 +54,9 @@ func (c *Client) Shutdown(ctx context.Context) error {
 // the body of a loop over [Chan.Deliveries]. Close cannot wait for code that acquired a lock with Lock
 // or LockContext.
 //
-// Callbacks get the same time to stop as when a lease is lost: one tenth of the TTL, capped at one
-// second, plus any [WithEndEarly] duration. If a callback calls Close itself, Close blocks for that
-// entire period.
+// Close waits for callbacks for one tenth of the TTL or one second, whichever is shorter.
+// [WithEndEarly] extends this period. Callbacks have the same amount of time to stop when a lease is
+// lost. If Close is called from within a callback, it blocks for the entire period.
 //
 // After Close, methods that cannot return an error behave as if the program were exiting: pending and
 // future Lock calls block forever, and Unlock does not panic.
@@ -78,8 +78,8 @@ func (s *session) close() {
 	close(s.closed)
 }
 
-// drain starts rejecting calls that are not made under a hold, including pending ones. The caller must
-// hold s.mu.
+// drain starts rejecting new and pending calls, except those made with a hold's context. The caller
+// must hold s.mu.
 func (s *session) drain() {
 	if !s.isDraining {
 		s.isDraining = true
@@ -119,8 +119,8 @@ func (s *session) endWork() bool {
 	return true
 }
 
-// awaitCallbacks waits for user functions to return, allowing the same time as after a lost lease.
-// Lease renewal continues in the meantime.
+// awaitCallbacks waits for user functions to return. It gives them as much time as they would have if
+// the lease were lost. Lease renewal continues in the meantime.
 func (s *session) awaitCallbacks() {
 	s.mu.Lock()
 	returned, limit := s.callbacks.zero(), time.NewTimer(s.protocol.StopTime())
@@ -155,9 +155,9 @@ func (s *session) endSession() {
 	}
 }
 
-// interrupts reports whether h is a job interrupted by a graceful shutdown, in which case the attempt
-// is not counted. Close by itself is not a graceful shutdown, because a deferred Close also runs
-// during a panic. The caller must hold s.mu.
+// interrupts reports whether h is a job interrupted by a graceful shutdown. Such an interruption does
+// not count as a failed attempt. Close by itself is not a graceful shutdown, because a deferred Close
+// also runs during a panic. The caller must hold s.mu.
 func (s *session) interrupts(h *hold) bool {
 	return s.isClosing && h.request.ref.Kind == KindChan && (s.isShutDown || h.request.worker)
 }
@@ -178,8 +178,8 @@ func (s *session) refusal(ctx context.Context) <-chan struct{} {
 
 type untilCloseKey struct{}
 
-// servedUntilClose exempts a call from draining. It is used for calls shared by several callers, which
-// Shutdown rejects individually.
+// servedUntilClose marks a call so that it keeps running while the client drains. It is used when
+// several callers share one call, because Shutdown decides separately whether to reject each caller.
 func servedUntilClose(ctx context.Context) context.Context {
 	return context.WithValue(ctx, untilCloseKey{}, true)
 }
@@ -196,7 +196,7 @@ func (s *session) refuses(ctx context.Context) bool {
 }
 
 // beginCallback makes Close wait for the matching endCallback. It returns false if the client is
-// already closing. The user's function must not run in that case, because another client may already
+// already closing. The user's function must not run in that case, because another client might already
 // hold the lock.
 func (s *session) beginCallback() bool {
 	s.mu.Lock()
@@ -213,8 +213,8 @@ func (s *session) endCallback() {
 	s.callbacks.done()
 }
 
-// callBack calls f, makes Close wait for it, and returns its error. If the client is already closing,
-// callBack returns ErrClientClosed without calling f.
+// callBack calls f and returns f's error. A concurrent Close waits for f to return. If the client is
+// already closing, callBack returns ErrClientClosed without calling f.
 func (s *session) callBack(f func() error) error {
 	if !s.beginCallback() {
 		return ErrClientClosed

@@ -27,10 +27,10 @@ type Codec interface {
 
 // JSON returns the default codec, which uses encoding/json.
 //
-// The client guards against silent data loss, such as from unexported fields. It returns [ErrInvalid]
-// if encoding would drop a value's entire contents, or if the receiver could not decode the value (a
-// non-nil error, for example). If only part of a value would be dropped, the client logs a warning
-// once per type.
+// JSON encoding can drop data silently, such as unexported fields, so the client checks the values
+// that it encodes. If a value would lose all of its contents, the client returns [ErrInvalid]. It does
+// the same for a value that the receiver could not decode, such as a non-nil error. If only part of a
+// value would be lost, the client logs a warning once per type.
 func JSON() Codec { return jsonCodec{} }
 
 // Raw returns a codec that stores []byte and string values unchanged.
@@ -92,7 +92,7 @@ func encode[T any](s *session, c Codec, v T) ([]byte, error) {
 	return b, err
 }
 
-// decode is the inverse of encode. It can fail, because another program may have stored the value.
+// decode is the inverse of encode. It can fail, because another program might have stored the value.
 func decode[T any](c Codec, data []byte) (v T, err error) {
 	if err := c.Unmarshal(data, &v); err != nil {
 		return v, fmt.Errorf("decode as %s: %w", c.Name(), err)

@@ -57,11 +57,12 @@ func (s *consumer[T]) serve() {
 	}
 }
 
-// take waits for the next job. It returns nil, nil if it had to requeue the job because the worker is
-// backing off or shutting down.
+// take waits for the next job. If the job arrives while the worker is backing off or shutting down,
+// take requeues it and returns nil, nil.
 //
-// The previous job's ack is sent immediately after the receive request. This lets both share a commit,
-// and keeps the cluster from removing an empty channel between them.
+// The previous job's ack is sent immediately after the receive request, so that the two operations can
+// share a commit. This order also prevents the cluster from removing an empty channel between the two
+// operations.
 func (s *consumer[T]) take() (job *Delivery[T], err error) {
 	ch := s.channel.Load()
 	priority := ch.cfg.priority

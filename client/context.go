@@ -15,8 +15,8 @@ import (
 )
 
 // This file defines the values stored in a hold's context: the fencing token and the lineage. The
-// lineage lists the holds that cannot be released until the work using the context finishes. The
-// cluster uses it to detect deadlocks.
+// lineage lists the holds under which the current work is running. Those holds cannot be released
+// until the work finishes, which is what the cluster needs to know to detect deadlocks.
 
 // A Token is a fencing token: a number that increases each time a lock is acquired exclusively. A
 // database or service that remembers the highest token it has seen can reject late writes from earlier
@@ -87,16 +87,17 @@ func lineageOf(ctx context.Context) *lineage {
 // ContextWithoutLineage returns a copy of ctx for background work that the lock holder does not wait
 // for.
 //
-// A context's lineage is the list of holds it was derived from. The deadlock detector assumes that
-// those holds cannot be released while a call made with the context is blocked. That assumption is
-// wrong for a goroutine that outlives the hold, so remove the lineage to avoid false deadlock reports.
+// A context's lineage is the list of holds it was derived from. When a call blocks, the deadlock
+// detector assumes that the holds in its lineage cannot be released until it returns. That assumption
+// is wrong for a goroutine that outlives the hold, so remove the lineage to avoid false deadlock
+// reports.
 func ContextWithoutLineage(ctx context.Context) context.Context {
 	return context.WithValue(ctx, lineageKey{}, (*lineage)(nil))
 }
 
-// LineageFrom returns the IDs of up to 64 holds that ctx carries, most recent first. Use it to extend
-// deadlock detection across processes: send the IDs along with a request, and have the receiving
-// process pass them to [ContextWithLineage].
+// LineageFrom returns the IDs of the holds that ctx carries, most recent first. It returns at most 64
+// IDs. Use it to extend deadlock detection across processes: send the IDs along with a request, and
+// have the receiving process pass them to [ContextWithLineage].
 func LineageFrom(ctx context.Context) []HoldID {
 	var ids []HoldID
 	for l := lineageOf(ctx); l != nil && len(ids) < core.MaxLineage; l = l.next {
@@ -156,7 +157,8 @@ func (h HoldID) parse() (holdRef, error) {
 	return holdRef{parts[0], holdID{session, seq}}, nil
 }
 
-// An origin records where a request was made. Methods that take no context set only callers.
+// An origin records where a request was made. For methods that take no context, only the callers field
+// is set.
 type origin struct {
 	ctx     context.Context //nolint:containedctx // Hold.Context inherits its values
 	callers [4]uintptr      // the call stack, for a DeadlockError and for watchOwner
@@ -168,7 +170,7 @@ type origin struct {
 
 // callOrigin returns the origin for mustAcquire and tryAcquire.
 func callOrigin() (o origin) {
-	runtime.Callers(4, o.callers[:]) // skip Callers, callOrigin, its caller and the method of the handle
+	runtime.Callers(4, o.callers[:]) // skip Callers, callOrigin, its caller and the handle's method
 	return o
 }
 

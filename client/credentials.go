@@ -103,7 +103,7 @@ func TokenFile(path string) (credentials.PerRPCCredentials, error) {
 	return f, nil
 }
 
-// A tokenFile caches the last valid token, because the file may briefly disappear during rotation.
+// A tokenFile caches the last valid token, because the file might briefly disappear during rotation.
 type tokenFile struct {
 	path string
 
@@ -155,8 +155,8 @@ func toLoopback(audience []string) bool {
 	return err == nil && endpoint.IsLoopback(u.Hostname())
 }
 
-// checkTransport returns an error if connecting to addr would use plaintext where that is not allowed.
-// It applies to discovered leader addresses as well as configured endpoints.
+// checkTransport returns an error if addr requires TLS but the connection would be unencrypted. The
+// check applies to discovered leader addresses as well as configured endpoints.
 func (n network) checkTransport(addr string) error {
 	if n.tls != nil || n.insecure && n.credentials == "" {
 		return nil

@@ -17,12 +17,12 @@ const (
 	// between two scans, so it can be idle for up to twice this interval (rule F7).
 	idleInterval = 10 * time.Millisecond
 
-	// reuseInterval is how soon a Lock must follow the previous Unlock for the handle to request
-	// delegation (rule F7).
+	// reuseInterval determines when a handle requests delegation. It does so if Lock is called within
+	// this interval of the previous Unlock (rule F7).
 	reuseInterval = 10 * time.Millisecond
 
-	// maxPlainLocks caps the number of Lock calls that skip delegation after an idle hold has blocked
-	// another client (rule F7).
+	// If an idle hold blocks another client, the handle stops requesting delegation for a number of
+	// Lock calls. maxPlainLocks is the upper limit on that number (rule F7).
 	maxPlainLocks = 64
 
 	// passInterval is how long local goroutines may keep handing a lock to each other once another
@@ -69,7 +69,8 @@ func (k *keptHold) end() bool {
 	}
 }
 
-// want marks the hold as contended and reports whether it was idle. If so, the caller must release it.
+// want marks the hold as contended and reports whether it was idle. If the hold was idle, the caller
+// must release it.
 func (k *keptHold) want(now time.Duration) (wasIdle bool) {
 	k.wantedAt.CompareAndSwap(0, int64(max(now, 1)))
 	wasIdle = k.update(clientsession.Usage.Want).State() == clientsession.Idle
@@ -113,8 +114,8 @@ func (l *localLock) takeUpKept() bool {
 		return false
 	}
 	if !h.takeUp() {
-		// A hold lost during a handover will never be unlocked, so wake any Cond.Wait that is waiting
-		// for it.
+		// If the hold was lost while being passed between goroutines, nobody will unlock it. Wake any
+		// Cond.Wait call that is waiting for that unlock.
 		l.mu.Lock()
 		l.unlocked.Broadcast()
 		l.mu.Unlock()
@@ -182,8 +183,8 @@ func (d *delegation) nextRequest(last *hold, now time.Duration) *acquireRequest 
 	return d.delegated
 }
 
-// grantKept starts tracking a newly granted hold that its handle may retain. If the cluster did not
-// delegate the hold, it is treated as contended from the start. The caller must hold s.mu.
+// grantKept starts tracking a newly granted hold that may be retained after Unlock. If the cluster did
+// not delegate the hold, the hold is treated as contended from the start. The caller must hold s.mu.
 func (s *session) grantKept(h *hold, delegated bool) {
 	if !delegated || s.isDraining {
 		h.kept.want(h.since)
@@ -247,8 +248,8 @@ func (s *session) releaseIdleSince() bool {
 	return s.releasesIdle
 }
 
-// releaseIdle releases the handle's hold if it is idle, and reports whether it did. The release is not
-// sent until the next call or wakeSender.
+// releaseIdle releases the handle's hold if it is idle, and reports whether it did. The release is
+// only queued. It is sent with the next request, or when wakeSender is called.
 func (l *localLock) releaseIdle() bool {
 	h := l.writer.Load()
 	if h == nil || h.kept == nil || h.kept.load().State() != clientsession.Idle {
@@ -281,8 +282,8 @@ func (l *localLock) wantedByOthers() {
 	s.wakeSender()
 }
 
-// awaitRelease gives another client time to release a delegated lock after a failed try (rule F10). It
-// returns false if ctx is done first.
+// awaitRelease pauses after a Try method has failed, to give the other client time to release its
+// delegated lock (rule F10). It returns false if ctx is done first.
 func awaitRelease(ctx context.Context) bool {
 	t := time.NewTimer(releaseTime)
 	defer t.Stop()

@@ -19,8 +19,8 @@ const (
 	// maxFlightError is the length in bytes at which error messages are truncated.
 	maxFlightError = 1_024
 
-	// shortestKeep makes a result available only to calls that are already waiting. Zero would keep it
-	// forever.
+	// shortestKeep is the retention period for a result that only the waiting calls should receive. It
+	// cannot be zero, because zero means that the result is kept forever.
 	shortestKeep = time.Nanosecond
 )
 
@@ -58,24 +58,24 @@ func NewFlight[T any](c *Client, name string, opts ...HandleOption) *Flight[T] {
 }
 
 // Do calls f and returns its result, unless a call for the same key is already running in any process.
-// In that case, Do waits for that call and returns its result instead. The Flight's name and the key
-// can total up to 255 bytes.
+// In that case, Do waits for that call and returns its result instead. The combined length of the
+// Flight's name and the key must not exceed 255 bytes.
 //
-// A shared call may have started before Do was called. If the result must reflect your own earlier
+// A shared call might have started before Do was called. If the result must reflect your own earlier
 // write, include a version in the key.
 //
-// The value is encoded as up to 64 KiB of JSON, and each caller receives its own copy. Errors are
-// returned to all waiting callers but never cached. Callers using the handle that ran f receive the
-// original error; all others receive a [*FlightError].
+// The value is encoded as JSON, which must not exceed 64 KiB. Each caller receives its own copy.
+// Errors are returned to all waiting callers but never cached. Callers that use the handle on which f
+// ran receive the original error. All other callers receive a [*FlightError].
 //
 // If f panics or its value cannot be encoded, waiting callers receive an error. A panic is also
 // re-raised in the Do call that supplied f. If that call has already returned, the panic crashes the
 // program.
 //
 // Do blocks while the cluster is unreachable, and returns early if ctx is done. Cancelling ctx does
-// not stop f, so f should set its own timeout. Its context inherits the values of ctx, but is
-// cancelled only if the process loses ownership of the key or the client is closed. [Client.Shutdown]
-// waits for f to return.
+// not stop f, so f should set its own timeout. The context passed to f inherits the values of ctx, but
+// is cancelled only if the process loses ownership of the key or the client is closed.
+// [Client.Shutdown] waits for f to return.
 //
 // If the process running f crashes or loses its session, its result is discarded and a waiting caller
 // takes over. Because f can therefore run twice, fence its reads and writes with the token t.

@@ -14,9 +14,10 @@ import (
 	"coordd.dev/internal/core/clientsession"
 )
 
-// The wait shared by a key's callers has no lineage, because the callers change over time. To enable
-// deadlock detection, a caller that holds locks declares them in a separate wait. Each such wait
-// receives another copy of the result, so these constants limit their number.
+// All local callers of a key share one wait request. Because callers come and go, that request cannot
+// list the locks they hold. To enable deadlock detection, a caller that holds locks sends an extra
+// wait request that lists them. The cluster sends a copy of the result for each extra request, so
+// these constants limit the number of such requests.
 const (
 	declareAfter = 100 * time.Millisecond
 	maxDeclaring = 8 // per key
@@ -25,8 +26,9 @@ const (
 // A flightCall fetches results on behalf of all local callers of one key. Its goroutine exits when the
 // client closes, or when there are no callers and no running function.
 //
-// A result may be stale by the time it arrives. It is delivered only to callers known to have joined
-// before the cluster produced it. The flightCall makes a new request for the remaining callers.
+// If a caller joins after the cluster has produced a result, that result might be stale for the
+// caller. The flightCall therefore delivers a result only to callers that are known to have joined
+// earlier. It sends a new request for the others.
 type flightCall struct {
 	group     *flightGroup
 	key       string
@@ -69,7 +71,7 @@ func detached(ctx context.Context) context.Context {
 	return ContextWithoutLineage(context.WithoutCancel(ctx))
 }
 
-// await waits for the caller's result. If the caller gives up first, the result is an error.
+// await waits for the caller's result. If the wait is interrupted, the result contains an error.
 func (c *flightCall) await(ctx context.Context, op string, caller *flightCaller) flightResult {
 	s := c.group.session
 	if lineageOf(ctx) != nil {
@@ -96,8 +98,8 @@ func (c *flightCall) await(ctx context.Context, op string, caller *flightCaller)
 	}
 }
 
-// declareHolds tells the cluster that the holds in ctx are waiting for this flight. If the cluster
-// detects a deadlock, the caller receives that error.
+// declareHolds informs the cluster that the holds in ctx cannot be released until this flight
+// finishes. If the cluster detects a deadlock, the caller receives a deadlock error.
 func (c *flightCall) declareHolds(ctx context.Context, caller *flightCaller) {
 	sleep(ctx, declareAfter)
 	select {
@@ -166,8 +168,9 @@ func (c *flightCall) serve(ctx context.Context) {
 	}
 }
 
-// ask waits until a result is available or this client is chosen to run the function. The result is
-// valid for callers whose number is at most upTo.
+// ask waits until a result is available or this client is chosen to run the function. Callers are
+// numbered in the order they join, and upTo is the number of the last caller that may receive the
+// result.
 func (c *flightCall) ask(ctx context.Context, ask *onceCase) (upTo uint64, err error) {
 	var wait atomic.Pointer[call]
 	var wg sync.WaitGroup
@@ -183,9 +186,11 @@ func (c *flightCall) ask(ctx context.Context, ask *onceCase) (upTo uint64, err e
 	return upTo, err
 }
 
-// admitCallers advances upTo to include callers that join during the wait, until ctx is cancelled. It
-// sends a no-op as a barrier. Responses arrive in log order, so if the no-op completes before the
-// wait, the result was produced after those callers joined.
+// admitCallers advances upTo so that callers that join during the wait can share its result. It runs
+// until ctx is cancelled.
+//
+// When new callers join, it sends a no-op as a barrier. Responses arrive in log order, so if the no-op
+// completes before the wait, the result must have been produced after those callers joined.
 func (c *flightCall) admitCallers(ctx context.Context, wait *atomic.Pointer[call], upTo uint64) uint64 {
 	s := c.group.session
 	for ctx.Err() == nil {
@@ -211,7 +216,8 @@ type flightRun struct {
 	panicked any
 }
 
-// finish delivers the result to the eligible callers. If the run was lost, they keep waiting.
+// finish delivers the result to the callers that joined in time. If the hold was lost while the
+// function was running, the callers keep waiting instead.
 func (c *flightCall) finish(run flightRun) {
 	time.Sleep(shortestKeep) // let the result expire even under synctest's fake clock
 	c.group.mu.Lock()

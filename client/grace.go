@@ -11,8 +11,9 @@ import (
 // caller's context is done, the client waits for d before cancelling the function's context. Choose a
 // period a few seconds shorter than your service manager's kill timeout.
 //
-// The grace period covers only work that has already started. A call that is still waiting for a lock
-// returns immediately, and losing a hold always cancels the function's context immediately.
+// The grace period applies only to work that has already started. A call that is still waiting for a
+// lock returns immediately. If a hold is lost, the function's context is cancelled without a grace
+// period.
 //
 // The option applies to the Do methods of [Mutex], [RWMutex], [Semaphore] and [Once], and to
 // [Election.Run], [Shards.Run], [WaitGroup.GoContext] and [Chan.Work]. The default is 20 s for Work
@@ -21,8 +22,8 @@ func WithGrace(d time.Duration) HandleOption {
 	return handleOption{"WithGrace", holdKinds | kinds(KindWaitGroup), func(c *handleConfig) { c.grace, c.hasGrace = d, true }}
 }
 
-// withGrace is like endingAfter, but the returned context is cancelled immediately if any hold that
-// ctx carries ends.
+// withGrace is like endingAfter, but if one of the holds in ctx is lost or released, the returned
+// context is cancelled immediately.
 func withGrace(ctx context.Context, d time.Duration) (_ context.Context, stop context.CancelFunc) {
 	if d <= 0 {
 		return ctx, func() {}
@@ -61,8 +62,9 @@ func endingAfter(ctx context.Context, d time.Duration) (_ context.Context, stop 
 	}
 }
 
-// outlasting returns a context that lets a call wait for its response for settleTimeout after ctx is
-// cancelled. It preserves ctx's deadline unless the deadline has already passed.
+// outlasting returns a context that stays active for settleTimeout after ctx is cancelled, so that a
+// call can still receive its response. It preserves ctx's deadline unless the deadline has already
+// passed.
 func outlasting(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
 	later, stopTimer := endingAfter(ctx, settleTimeout)
 	deadline, ok := ctx.Deadline()
@@ -76,7 +78,7 @@ func outlasting(ctx context.Context) (_ context.Context, stop context.CancelFunc
 	}
 }
 
-// isIn reports whether ctx carries h, in which case releasing h may cancel ctx.
+// isIn reports whether ctx carries h. If it does, releasing h might cancel ctx.
 func (h *hold) isIn(ctx context.Context) bool {
 	for l := lineageOf(ctx); l != nil; l = l.next {
 		if l.hold == h {
@@ -86,8 +88,9 @@ func (h *hold) isIn(ctx context.Context) bool {
 	return false
 }
 
-// answerContext returns the context to use while waiting for the response to an operation that ends h.
-// Work that finishes after cancellation still needs to know whether the cluster recorded its result.
+// answerContext returns the context for awaiting the response to an operation that ends h. The
+// original context might already be cancelled when the work finishes, but the caller still needs to
+// know whether the cluster recorded the result.
 func (h *hold) answerContext(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
 	if ctx.Err() == nil && !h.isIn(ctx) {
 		return ctx, func() {}

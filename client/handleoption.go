@@ -11,8 +11,8 @@ import (
 )
 
 // A HandleOption configures a handle, such as a [Mutex]. Pass it to the function or [Client] method
-// that creates the handle. Each option documents the types it applies to. Passing it to any other type
-// logs a one-time warning.
+// that creates the handle. Each option documents the handle types it applies to. If an option is used
+// with any other type, the client logs a warning once.
 type HandleOption interface{ handle() handleOption }
 
 type handleOption struct {
@@ -111,10 +111,10 @@ func WithCodec(c Codec) HandleOption {
 	return handleOption{"WithCodec", kinds(KindMap, KindChan), func(h *handleConfig) { h.codec = c }}
 }
 
-// WithGroup shares a [Semaphore] fairly among groups, such as tenants, by assigning the handle's calls
-// to the named group. The semaphore serves groups round-robin, so a busy group cannot starve the
-// others. Within a group, calls are served in FIFO order. Calls without a group are treated as a
-// single group.
+// WithGroup assigns the handle's calls to the named group. Use it to share a [Semaphore] fairly among
+// groups of callers, such as tenants. The semaphore serves groups round-robin, so a busy group cannot
+// starve the others. Within a group, calls are served in FIFO order. Calls without a group are treated
+// as a single group.
 //
 // The name can be up to 256 bytes long. In a [Select], a semaphore with this option can be combined
 // only with [After] and [Default].
@@ -123,8 +123,8 @@ func WithGroup(name string) HandleOption {
 }
 
 // WithMinHold keeps a [Mutex] or [RWMutex] locked for at least d, even if the holder unlocks it or
-// crashes sooner. Combine it with TryLock to prevent hosts with skewed clocks from repeating a short
-// scheduled job. The maximum is 24 h.
+// crashes sooner. The maximum is 24 h. Use it with TryLock for short scheduled jobs. Without it, a
+// host whose clock is slightly behind could find the lock free and run the job a second time.
 //
 // Unlock still returns immediately, but the next Lock blocks until d has elapsed, even on the same
 // Mutex.
@@ -136,10 +136,10 @@ func WithMinHold(d time.Duration) HandleOption {
 	return handleOption{"WithMinHold", kinds(KindLock), func(c *handleConfig) { c.minHold = d }}
 }
 
-// WithKeep sets how long the cluster remembers that a [Once] is done, measured from when its function
-// returns. After that, the next caller runs the function again. The cluster uses the setting of the
-// handle that ran the function. The maximum is 3,660 days. The default, 0, keeps the result until
-// [Client.Delete] is called.
+// WithKeep makes a completed [Once] expire. The period starts when the function returns, and after it
+// has elapsed, the next caller runs the function again. If handles specify different periods, the one
+// that ran the function takes precedence. The maximum is 3,660 days. The default, 0, keeps the result
+// until [Client.Delete] is called.
 //
 // For a [Flight], WithKeep sets how long a value is cached for later callers. By default, a Flight
 // caches nothing.
@@ -154,8 +154,8 @@ func WithKeep(d time.Duration) HandleOption {
 // The timeout must be between 1 s and 3,660 days. The default, 0, keeps the object until
 // [Client.Delete] is called.
 //
-// The handle that creates the object determines its timeout, and [Semaphore.Resize] clears it. All
-// semaphores in a [Select] must have the same timeout.
+// An object's timeout is set by the handle that creates the object. [Semaphore.Resize] removes the
+// timeout. All semaphores in a [Select] must have the same timeout.
 func WithIdleTimeout(d time.Duration) HandleOption {
 	return handleOption{"WithIdleTimeout", kinds(KindSemaphore, KindMap), func(c *handleConfig) { c.idleTimeout = d }}
 }

@@ -118,9 +118,10 @@ func (h *hold) Lost() <-chan struct{} {
 
 func (h *hold) Unlock(ctx context.Context) error { return h.unlockAs(ctx, unlockMode{}) }
 
-// unlockWithinLease is the variant of Unlock used by methods such as Do. It stops waiting and returns
-// nil once the lease expires locally, even though a new leader may keep the lock for another TTL.
-// Unlock cannot do the same, because its nil result guarantees that the lock was released.
+// unlockWithinLease is the variant of Unlock used by methods such as Do. If the lease expires locally
+// before the release is confirmed, it stops waiting and returns nil. After a failover, the lock might
+// then remain held for another TTL. Unlock cannot return early in this way, because a nil result from
+// Unlock guarantees that the lock was released.
 func (h *hold) unlockWithinLease(ctx context.Context) error {
 	if err := h.unlockAs(ctx, unlockMode{leaseOver: h.lease.ctx.Done()}); !errors.Is(err, errLeaseEndedFirst) {
 		return err
@@ -239,7 +240,7 @@ func (h *hold) runUnder(ctx context.Context, f func(ctx context.Context, t Token
 	return lost, err
 }
 
-// within returns a child of ctx that carries h. It is cancelled when h ends or stop is called.
+// within returns a child of ctx that carries h. The child is cancelled when h ends or stop is called.
 func (h *hold) within(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(contextWithHold(ctx, h))
 	held := h.Context()

@@ -10,7 +10,8 @@ import (
 	"unicode/utf8"
 )
 
-// maxCheckedDepth bounds recursion through cycles that encoding/json itself does not follow.
+// maxCheckedDepth limits the depth of the check. A value that encodes successfully can still contain a
+// cycle in a part that encoding/json skips.
 const maxCheckedDepth = 100
 
 // checkJSON checks whether data, the JSON encoding of v, loses information. It returns an error if all
@@ -143,8 +144,9 @@ func (l *jsonLoss) checkPromotedMarshaler(v reflect.Value) {
 	if !embedded.IsValid() || !others {
 		return
 	}
-	// Use a round trip to distinguish a promoted method from a custom one that deliberately produces
-	// the same output, such as for a nullable time.
+	// The struct might have its own MarshalJSON that deliberately produces the same output as the
+	// embedded type, as a nullable time does. Decode the output to see whether anything was actually
+	// lost.
 	back := reflect.New(v.Type())
 	whole, _ := json.Marshal(v.Interface()) // the caller has encoded it without an error
 	if part, _ := json.Marshal(embedded.Interface()); string(whole) != string(part) || json.Unmarshal(whole, back.Interface()) != nil {

@@ -46,12 +46,13 @@ var (
 // size. Callers receive tokens in FIFO order. While the cluster has no leader, the bucket does not
 // refill and no tokens are granted.
 //
-// Each call requires a Raft commit, and the leader's timer can fire late. To sustain a high rate, set
-// the burst to at least 10 ms worth of tokens.
+// Each call requires a Raft commit, and the leader can be slightly late in granting tokens. A small
+// bucket overflows during these delays. To sustain a high rate, set the burst to at least 10 ms worth
+// of tokens.
 //
-// A request for 0 tokens succeeds without contacting the cluster. A negative request, or one for more
-// than 2^40 tokens, fails with [ErrInvalid]. The zero Limiter grants no tokens and cannot be
-// reconfigured.
+// A request for 0 tokens succeeds without contacting the cluster. A request fails with [ErrInvalid] if
+// the number of tokens is negative or greater than 2^40. The zero Limiter grants no tokens and cannot
+// be reconfigured.
 type Limiter struct {
 	_       noCopy
 	session *session // nil in the zero Limiter
@@ -86,7 +87,7 @@ func (l *Limiter) Allow() bool { return l.AllowN(1) }
 // the request is invalid or forbidden.
 //
 // AllowN also returns false if the cluster does not respond within one second, for example during a
-// leader election. The tokens may still have been consumed. Use [Limiter.AllowContext] to distinguish
+// leader election. The tokens might still have been consumed. Use [Limiter.AllowContext] to distinguish
 // a timeout from an empty bucket.
 func (l *Limiter) AllowN(n int) bool {
 	err := l.followBucket(func(l *Limiter) error { return l.AllowContext(context.Background(), n) })
@@ -97,7 +98,7 @@ func (l *Limiter) AllowN(n int) bool {
 // tokens are not available yet, and [ErrInvalid] if n exceeds the burst size.
 //
 // AllowContext waits for the cluster's response until ctx is done. If ctx has no deadline, it fails
-// with [ErrUnavailable] after one second. If the tokens may have been consumed, the error also matches
+// with [ErrUnavailable] after one second. If the tokens might have been consumed, the error also matches
 // [ErrUnknown].
 func (l *Limiter) AllowContext(ctx context.Context, n int) error {
 	switch {
@@ -113,15 +114,15 @@ func (l *Limiter) AllowContext(ctx context.Context, n int) error {
 // Wait is equivalent to WaitN(ctx, 1).
 func (l *Limiter) Wait(ctx context.Context) error { return l.WaitN(ctx, 1) }
 
-// WaitN takes n tokens, blocking until they are available or ctx is done. If the expected wait would
-// pass the context's deadline, WaitN fails immediately with an error matching
-// [context.DeadlineExceeded]. It returns [ErrInvalid] if n exceeds the burst size, unless the rate is
-// [Inf].
+// WaitN takes n tokens, blocking until they are available or ctx is done. If the tokens are not
+// expected to be available before the context's deadline, WaitN fails immediately with an error
+// matching [context.DeadlineExceeded]. It returns [ErrInvalid] if n exceeds the burst size, unless the
+// rate is [Inf].
 //
 // When ctx is done, WaitN cancels the request and returns ctx.Err() unwrapped. If the tokens were
-// granted just before the cancellation, it returns nil instead. If the cluster confirms neither
-// outcome within 100 ms, the error also matches [ErrUnknown]. Treat that as a denial, even though the
-// tokens may have been consumed.
+// granted just before the cancellation, it returns nil instead. WaitN waits up to 100 ms for the
+// cluster to report which of the two happened. If there is no response, the error also matches
+// [ErrUnknown]. Treat that error as a denial, even though the tokens might have been consumed.
 func (l *Limiter) WaitN(ctx context.Context, n int) error {
 	if n == 0 {
 		return ctx.Err()
@@ -141,8 +142,8 @@ func (l *Limiter) WaitN(ctx context.Context, n int) error {
 	return err
 }
 
-// OnWait returns a case that takes n tokens, where n must be at least 1. Unlike [Limiter.WaitN], it
-// does not fail early when the expected wait would pass the context's deadline.
+// OnWait returns a case that takes n tokens, where n must be at least 1. Unlike [Limiter.WaitN], the
+// case keeps waiting even if the tokens are not expected before the context's deadline.
 func (l *Limiter) OnWait(n int) *DoneCase {
 	r := newAcquireRequest(l.ref(), []*coordv1.Arm{
 		{Kind: coordv1.Kind_KIND_LIMITER, Name: l.name, Count: int64(n), Bucket: l.bucket},
@@ -216,8 +217,8 @@ func (l *Limiter) Limit() Limit { return l.describe().Rate }
 // single call can take.
 func (l *Limiter) Burst() int { return l.describe().Burst }
 
-// Tokens reads the number of available tokens from the cluster. Tokens that are reserved or requested
-// by waiting callers are subtracted, so the result can be negative.
+// Tokens reads the number of available tokens from the cluster. The result can be negative, because
+// reservations and pending requests are subtracted from it.
 func (l *Limiter) Tokens() float64 { return l.describe().Tokens }
 
 func (l *Limiter) describe() *Description {

@@ -36,7 +36,7 @@ const (
 )
 
 // A link is a gRPC connection to one node. When a link fails, the client searches for the leader again
-// instead of reconnecting, because leadership may have moved.
+// instead of reconnecting, because leadership might have moved.
 type link struct {
 	addr              string
 	cc                *grpc.ClientConn
@@ -62,8 +62,8 @@ func (l *link) stale(st *coordv1.StatusResponse) bool {
 	return st.GetLeaderAddress() != l.unreachableLeader
 }
 
-// isElected reports whether the node is the leader. This includes a new leader that is delaying calls
-// until it commits its first entry.
+// isElected reports whether the node is the leader. It returns true even for a new leader that has not
+// committed its first entry and therefore cannot serve calls yet.
 func isElected(st *coordv1.StatusResponse) bool {
 	return st.GetLeading() || st.GetLeaderId() != "" && st.GetLeaderId() == st.GetNodeId()
 }

@@ -8,8 +8,8 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 )
 
-// membersInterval is how often a connection refreshes the member list. It is shorter than the time
-// needed to replace a node, and nodes are replaced one at a time.
+// membersInterval is how often a connection refreshes the member list. Nodes are replaced one at a
+// time, and each replacement takes longer than this interval, so the list stays usable.
 const membersInterval = 30 * time.Second
 
 // pollMembers periodically refreshes the member list, so that the client can fail over even after
@@ -36,7 +36,7 @@ func (c *conn) pollMembers(ctx context.Context) {
 }
 
 // learnMembers stores the member addresses from a leader's status. It ignores followers, whose lists
-// may be incomplete.
+// might be incomplete.
 func (c *conn) learnMembers(st *coordv1.StatusResponse) {
 	if !isElected(st) {
 		return
@@ -56,8 +56,8 @@ func (c *conn) setMembers(addrs []string) {
 	c.members = addrs[:min(len(addrs), maxEndpoints)]
 }
 
-// linkRefused drops a link after its node rejects a call, keeping any leader and member addresses
-// included in the error.
+// linkRefused drops a link after its node rejects a call. If the error includes leader or member
+// addresses, they are saved for the next leader search.
 func (c *conn) linkRefused(l *link, e *callError) {
 	if addrs := e.members(); len(addrs) > 0 {
 		_, known := c.knownCluster()

@@ -90,8 +90,8 @@ type endMessage struct {
 	end  coordv1.End
 }
 
-// frameMessages converts a frame to a request, splitting it into several if it exceeds the message
-// size limit.
+// frameMessages converts a frame to a request. If the frame exceeds the message size limit, it is
+// split into several requests.
 func frameMessages(f clientsession.Frame) []*coordv1.AttachRequest {
 	numEnds := 0
 	for i := range f.Ops {
@@ -135,9 +135,9 @@ func opsRequest(ops []*coordv1.Op, acks []*coordv1.SeqRange) *coordv1.AttachRequ
 	return &coordv1.AttachRequest{Frame: &coordv1.AttachRequest_Ops{Ops: &coordv1.Ops{Ops: ops, Acknowledged: acks}}}
 }
 
-// opMessage returns the message for any op except End, without setting its sequence number. For a
-// call, it modifies the original message in place, which is safe because only one stream sends it at a
-// time.
+// opMessage returns the message for any op except End. It does not set the sequence number. If the op
+// is a call, opMessage modifies the call's original message in place. This is safe because only one
+// stream sends that message at a time.
 func opMessage(op *clientsession.Op) *coordv1.Op {
 	switch op.Type {
 	case clientsession.OpNoop:

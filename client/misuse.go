@@ -19,7 +19,7 @@ func (s *session) warnOnce(message string, args ...any) {
 }
 
 // warnIfFailed logs a fire-and-forget call that was rejected or has an unknown outcome. It logs from a
-// new goroutine, because s.mu is held and the logger may call back into the client.
+// new goroutine, because s.mu is held and the logger might call back into the client.
 func (s *session) warnIfFailed(ref Ref, e clientsession.Event) {
 	if s.isClosing || e.Status != clientsession.Refused && e.Status != clientsession.Unknown {
 		return
@@ -32,7 +32,7 @@ func (s *session) warnIfFailed(ref Ref, e clientsession.Event) {
 // logs where h was acquired.
 //
 // The owner must be the only value through which the program can release h, and h must not reference
-// it. Methods that release h must keep the owner alive until they return.
+// the owner. Methods that release h must keep the owner alive until they return.
 func watchOwner[T any](owner *T, h *hold) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -41,8 +41,8 @@ func watchOwner[T any](owner *T, h *hold) {
 	}
 }
 
-// reportForgotten logs a leaked hold. Cleanups run outside any testing/synctest bubble and cannot use
-// the client's channels, so it creates its own log queue.
+// reportForgotten logs a leaked hold. It runs as a runtime cleanup, outside any testing/synctest
+// bubble, and so cannot use the client's channels. It creates its own log queue instead.
 func (h *hold) reportForgotten() {
 	if h.endError() != nil || h.kept != nil && !h.kept.load().InProgram() {
 		return

@@ -9,15 +9,15 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 )
 
-// A client cannot distinguish a dead leader from one that is slow or simply has nothing to send.
-// Followers settle the question by holding an election, so the client long-polls one of them with
-// AwaitLeader. If no reachable follower supports that call, the client falls back on the timeouts in
-// stall.go.
+// A client cannot distinguish a dead leader from one that is slow or simply has nothing to send. If
+// the leader is dead, however, the followers elect a new one. The client learns of that election by
+// long-polling a follower with AwaitLeader. If no reachable follower supports AwaitLeader, the client
+// falls back on the timeouts in stall.go.
 
 const (
 	// The client waits minFollowerPause before connecting to a follower. This avoids the extra
-	// connection in short-lived programs and during a failover. The delay doubles for as long as no
-	// follower is usable.
+	// connection in short-lived programs and during a failover. The delay doubles each time the client
+	// fails to find a usable follower.
 	minFollowerPause = time.Second
 	maxFollowerPause = 30 * time.Second
 
@@ -49,9 +49,9 @@ func (c *conn) dropWhenReplaced(ctx context.Context, l *link) {
 	}
 }
 
-// otherNodes returns every known address other than except. Configured endpoints come first, because
-// discovered addresses may be unreachable. The endpoints are shuffled to spread clients across
-// followers.
+// otherNodes returns all known addresses except the given one. Configured endpoints come first,
+// because discovered addresses might be unreachable. The endpoints are shuffled to spread clients
+// across followers.
 func (c *conn) otherNodes(except string) []string {
 	addrs := slices.Clone(c.endpoints)
 	rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
@@ -64,9 +64,9 @@ func (c *conn) otherNodes(except string) []string {
 	return slices.DeleteFunc(addrs, func(a string) bool { return a == except })
 }
 
-// awaitNextLeader blocks until the node at addr reports a leader newer than l's. It returns nil if the
-// node fails or is not following l's leader. The served result reports whether at least one long poll
-// completed normally.
+// awaitNextLeader blocks until the node at addr reports that the leader reached through l has been
+// replaced. It returns nil if the node fails or is not a follower of that leader. The served result
+// reports whether at least one long poll completed normally.
 func (c *conn) awaitNextLeader(ctx context.Context, addr string, l *link) (next *coordv1.AwaitLeaderResponse, served bool) {
 	follower, err := c.network.link(addr)
 	if err != nil {

@@ -11,9 +11,9 @@ import (
 // order. It resumes automatically after a reconnect. Iteration stops when ctx is done, the client is
 // closed, or an error occurs.
 //
-// Each new leader has a higher term. A repeated term means that the leader published a new value or
-// that the election became vacant. [Leadership.TransferTo] changes the leader without a vacancy in
-// between.
+// Each new leader has a higher term. If the same term appears twice, either the leader has published a
+// new value or the election no longer has a leader. After [Leadership.TransferTo], observers see the
+// new leader directly, with no leaderless state in between.
 //
 // When Observe reports a change, Leader.Who contains only the session, name, metadata, note and token.
 //
@@ -69,9 +69,9 @@ func (o *observer) handleResponse(resp *coordv1.WatchResponse) error {
 	return nil
 }
 
-// currentState converts a description into a Leader. For a vacant election, it fills in the previous
-// leader. That information comes from the description during a lock delay, and from the last yielded
-// state otherwise.
+// currentState converts a description into a Leader. If the election has no leader, it fills in the
+// previous leader's details. During a lock delay, the description still contains those details.
+// Otherwise they are copied from the last state that was yielded.
 func (o *observer) currentState(d *coordv1.Description) Leader {
 	now := leaderFrom(d)
 	if !now.Vacant {
@@ -93,7 +93,8 @@ func (o *observer) afterChange(c *coordv1.ObjectChange) (now Leader, ok bool) {
 	case coordv1.ChangeType_CHANGE_TYPE_ENDED, coordv1.ChangeType_CHANGE_TYPE_DELAYED:
 		now = o.last
 		now.Vacant = true
-		// A transfer is not a vacancy, because the same log entry also elects the successor.
+		// A transfer does not leave the election vacant, because the same log entry also elects the
+		// successor.
 		transferred := c.GetEndReason() == coordv1.EndReason_END_REASON_TRANSFERRED
 		return now, term == o.last.Term && !o.last.Vacant && !transferred
 	default: // elections have no other changes

@@ -14,9 +14,9 @@ import (
 // with [sync.OnceFunc], if f panics, every call panics. [OnceValue] and [OnceValues] also return f's
 // results.
 //
-// The cluster stores the results as up to 64 KiB of JSON. Errors and panic values are stored as text,
-// so they lose their type and identity. Each process caches the results after its first call. Callers
-// receive their own copies of pointers, slices and maps.
+// The cluster stores the results as JSON, which must not exceed 64 KiB. Errors and panic values are
+// stored as text, so they lose their type and identity. Each process caches the results after its
+// first call. Callers receive their own copies of pointers, slices and maps.
 //
 // OnceFunc, OnceValue and OnceValues guarantee the same result on every call. They therefore panic
 // with [ErrMismatch] if the name refers to a [Once] whose result expires ([WithKeep]).
@@ -95,8 +95,8 @@ func OnceValueContext[T any](c *Client, name string, f func(ctx context.Context,
 }
 
 // OnceValueOf is like [OnceValueContext], but takes a [Once] so that you can set options. With
-// [WithKeep], the value is cached locally until shortly before it expires, and the first call after it
-// expires runs f again.
+// [WithKeep], each process caches the value until shortly before it expires in the cluster. Once the
+// value has expired, the next call runs f again.
 func OnceValueOf[T any](o *Once, f func(ctx context.Context, t Token) (T, error)) func(ctx context.Context) (T, error) {
 	return func(ctx context.Context) (v T, err error) {
 		r, err := o.run(ctx, func(ctx context.Context, t Token) ([]byte, error) {
@@ -119,7 +119,7 @@ func OnceValueOf[T any](o *Once, f func(ctx context.Context, t Token) (T, error)
 	}
 }
 
-// lastingOnce returns a Once that rejects expiring results.
+// lastingOnce returns a Once that fails if the stored result has an expiry time.
 func (c *Client) lastingOnce(name string) *Once {
 	o := c.Once(name)
 	o.lasting = true

@@ -116,7 +116,8 @@ func WithLogger(l *slog.Logger) Option {
 	return option(func(c *config) { c.network.logger = nonblocking(l) })
 }
 
-// nonblocking wraps l so that logging never blocks. It passes nil through for validate to reject.
+// nonblocking wraps l so that logging never blocks. If l is nil, it returns nil so that validate can
+// report the error.
 func nonblocking(l *slog.Logger) *slog.Logger {
 	if l == nil {
 		return nil
@@ -145,11 +146,11 @@ func WithOnLost(f func(*LostError)) Option { return option(func(c *config) { c.o
 // Mutex is already unlocked.
 //
 // Delegation has two costs. If the process is killed or partitioned during those 20 ms, other clients
-// must wait for its lease to expire. In addition, another client's TryLock may find the lock busy even
+// must wait for its lease to expire. In addition, another client's TryLock might find the lock busy even
 // though the program has unlocked it. The Go client handles this case by retrying once after 5 ms.
 //
-// Delegation does not apply to LockContext, Do or RWMutex, whose holds either need their own [Token]
-// or are shared.
+// Delegation does not apply to LockContext or Do, because each of those calls needs a new [Token]. It
+// also does not apply to RWMutex, whose lock can be shared.
 func WithDelegation() Option { return option(func(c *config) { c.delegation = true }) }
 
 // checkDuration returns an error if d is negative or more than most.

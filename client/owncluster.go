@@ -16,8 +16,8 @@ import (
 
 // This file makes sure that a client talks to one cluster only (rule B9, see package endpoint).
 
-// An ownCluster identifies the cluster that a conn belongs to. Unless the user specifies a cluster,
-// the conn adopts that of the first leader it finds.
+// An ownCluster identifies the cluster that a conn belongs to. If the user does not specify a cluster,
+// the conn uses the cluster ID of the first leader it finds.
 type ownCluster struct {
 	endpoint.Cluster
 	pinned bool // specified by the user, so never switch to a restored cluster
@@ -54,12 +54,13 @@ func (f *finder) classify(p probe) bool {
 	return false
 }
 
-// mayReplaceOwn reports whether the node's cluster may have been restored from a backup of the
+// mayReplaceOwn reports whether the node's cluster might have been restored from a backup of the
 // client's cluster.
 //
-// Nodes running old releases, recognizable by a missing process ID, do not report their origin. They
-// qualify only at the address of a known member, because a configured endpoint may always have pointed
-// to an unrelated cluster.
+// A node that reports no process ID is running an old release, which does not report where a backup
+// came from. Such a node is accepted only if its address belonged to a member of the client's cluster.
+// Being a configured endpoint is not enough, because the endpoint might have been wrong from the
+// start.
 func (f *finder) mayReplaceOwn(node endpoint.NodeStatus) bool {
 	return endpoint.RestoredFrom(node.Status, f.own.Cluster) ||
 		node.Status.GetProcessId() == "" && slices.Contains(f.members, node.Endpoint)
@@ -71,9 +72,9 @@ func withAnswer(answers []endpoint.NodeStatus, node endpoint.NodeStatus) []endpo
 	return append(slices.DeleteFunc(answers, same), node)
 }
 
-// askAllAddresses probes every IP address of each endpoint that resolves to more than one. Clients may
-// connect to any of those addresses, so a new client verifies that they all belong to the same
-// cluster. Responses that arrive after the timeout are ignored.
+// askAllAddresses finds the endpoints that resolve to several IP addresses, and probes each address. A
+// client might connect to any of those addresses, so a new client verifies that they all belong to the
+// same cluster. Responses that arrive after the timeout are ignored.
 func (f *finder) askAllAddresses(ctx context.Context, timeout time.Duration) {
 	lookup := f.conn.network.lookup
 	if lookup == nil {
@@ -143,8 +144,9 @@ func (f *finder) inOrder(answers []endpoint.NodeStatus) []endpoint.NodeStatus {
 	return answers
 }
 
-// successor returns the restored cluster to switch to when the client's own cluster no longer
-// responds. It returns the zero Cluster if there is none, and an error if the user must decide.
+// successor looks for a restored cluster that the client can switch to after its own cluster stops
+// responding. It returns the zero Cluster if there is none. It returns an error if the client cannot
+// safely switch on its own.
 func (f *finder) successor() (endpoint.Cluster, error) {
 	switch {
 	case f.answered || len(f.foreign) == 0:
@@ -187,7 +189,7 @@ func (n *loggedLines) isNew(message string, args []any) bool {
 }
 
 // warnOnce logs a warning about the cluster, once per connection. It uses a new goroutine because the
-// logger may call back into the client.
+// logger might call back into the client.
 func (c *conn) warnOnce(message string, args ...any) {
 	if c.findings.isNew(message, args) {
 		c.wg.Go(func() { c.network.logger.Warn(message, args...) })

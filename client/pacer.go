@@ -41,8 +41,8 @@ func (p *pacer) succeeded() {
 	}
 }
 
-// admit reports whether a job may start now. It rejects jobs that arrive during the backoff because
-// they were requested before the failure.
+// admit reports whether a job may start now. A job that was requested before the failure can arrive
+// during the backoff, and admit rejects such jobs.
 func (p *pacer) admit() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -69,8 +69,8 @@ func (p *pacer) state() (recovered <-chan struct{}, left time.Duration) {
 }
 
 // awaitTurn blocks until the backoff has elapsed and it is the caller's turn to receive. If it returns
-// true, the caller must call endTurn. It returns false if the worker recovers, ctx is done or closing
-// is closed.
+// true, the caller must call endTurn. It returns false if the worker recovers, ctx is done, or the
+// client starts closing.
 func (p *pacer) awaitTurn(ctx context.Context, closing <-chan struct{}) bool {
 	recovered, _ := p.state()
 	wait := func(turn chan<- struct{}, pause <-chan time.Time) bool {

@@ -56,7 +56,7 @@ func (l *Limiter) ReserveN(n int) (r *Reservation) {
 
 // ReserveContext is like ReserveN, but also returns an error if the reservation fails: [ErrInvalid] if
 // n exceeds the burst size, or [ErrLimit] if the delay would be too long. If the error matches
-// [ErrUnknown], the tokens may have been consumed. The context limits only the wait for a response,
+// [ErrUnknown], the tokens might have been consumed. The context limits only the wait for a response,
 // not the reservation's delay.
 func (l *Limiter) ReserveContext(ctx context.Context, n int) (*Reservation, error) {
 	if n == 0 {
@@ -92,8 +92,8 @@ func (r *Reservation) Delay() time.Duration {
 // rescheduled. Cancel does not wait for the cluster to respond, but takes effect before any subsequent
 // call from this client.
 //
-// Cancel does nothing if the reservation failed, was already cancelled or is already due, or if the
-// rate has changed since it was made.
+// Cancel does nothing if the reservation failed or was already cancelled. It also does nothing if the
+// delay has elapsed, or if the limiter's rate has changed since the reservation was made.
 func (r *Reservation) Cancel() {
 	// Check the due time locally. The cluster's clock stops while there is no leader, so the cluster
 	// might otherwise refund tokens that have already been used.

@@ -26,9 +26,9 @@ type RetryPolicy struct {
 	// DeadLetter is the name of the channel that receives permanently failed elements. It is required
 	// for MaxAttempts and [Delivery.Reject]. Receivers need the acquire permission on both channels.
 	//
-	// If the dead-letter channel does not exist, it is created with the same codec and a capacity of
-	// 65,536. While it is full, dead letters are set aside in the source channel, where they count
-	// against its capacity.
+	// If the dead-letter channel does not exist, it is created with the source channel's codec and a
+	// capacity of 65,536. If it is full, dead letters remain in the source channel until there is
+	// space. They are not redelivered, but they count against the source channel's capacity.
 	DeadLetter string
 }
 
@@ -102,14 +102,15 @@ func (p RetryPolicy) validate(ch *untypedChan) error {
 	return errors.Join(errs...)
 }
 
-// Redrive moves up to limit dead letters back into ch, where they start again at attempt 1. Use it
-// after fixing the cause of the failures. Call it on the source channel, not on the dead-letter
-// channel. A limit of 0 means the current number of dead letters, so Redrive terminates even if the
-// elements fail again.
+// Redrive moves dead letters back into ch, where they start again at attempt 1. Use it after fixing
+// the cause of the failures. Call it on the source channel, not on the dead-letter channel.
+//
+// Redrive moves at most limit elements. If limit is 0, it defaults to the number of dead letters at
+// the time of the call, so Redrive terminates even if the elements fail again.
 //
 // Redrive returns the number of elements moved, even on error. It returns [ErrBusy] if ch fills up,
 // [ErrClosed] if ch is closed, and [ErrNotFound] if ch has no dead-letter channel. If the error
-// matches [ErrUnknown], the count may be too low.
+// matches [ErrUnknown], the count might be too low.
 func (ch *Chan[T]) Redrive(ctx context.Context, limit int) (moved int, err error) {
 	op := "redrive " + ch.ref.String()
 	if limit < 0 {

@@ -13,13 +13,12 @@ import (
 )
 
 const (
-	// searchTimeout allows for two consecutive probes: one to an endpoint and one to the leader it
+	// searchTimeout is long enough to probe an endpoint and then probe the leader that the endpoint
 	// reports.
 	searchTimeout = 2*probeTimeout + probeTimeout/2
 
-	// minCompareTime is the minimum time that a new client gives the remaining endpoints to respond
-	// after finding the leader. Their responses are used to verify that all endpoints belong to the
-	// same cluster.
+	// After a new client finds the leader, it gives the remaining endpoints at least minCompareTime to
+	// respond. It uses their responses to verify that all endpoints belong to the same cluster.
 	minCompareTime = 100 * time.Millisecond
 
 	// electionWait is how long a search long-polls the nodes for a new leader after losing the old
@@ -141,9 +140,9 @@ func (c *conn) findIn(ctx context.Context, own ownCluster, hint searchHint, memb
 	return chosen.link, next, nil
 }
 
-// ask starts a probe unless addr is empty or has already been probed. The node must belong to the
-// cluster want, because an advertised address may lead to an unrelated machine on the client's
-// network.
+// ask starts probing addr, unless addr is empty or has already been probed. The probe checks that the
+// node's cluster matches want, because an advertised address might lead to an unrelated machine on the
+// client's network.
 func (f *finder) ask(ctx context.Context, addr string, want endpoint.Cluster) {
 	if addr == "" || f.asked[addr] || len(f.asked) > 2*maxEndpoints {
 		return
@@ -260,9 +259,9 @@ func (f *finder) countResult(p probe) {
 	}
 }
 
-// followHint handles a response from a follower, or from a leader whose new cluster has no ID yet. In
-// the second case the finder keeps polling that leader, because other nodes would only forward calls
-// to it.
+// followHint handles a response from a node that cannot serve as the leader. Usually that node is a
+// follower. It can also be the leader of a new cluster that has no ID yet. In that case the finder
+// keeps polling the same node, because the other nodes would only forward calls to it.
 func (f *finder) followHint(ctx context.Context, p probe) {
 	f.answered = true
 	leader := p.status.GetLeaderAddress()

@@ -20,12 +20,13 @@ var ErrShardMoved = errors.New("shard moves to another worker")
 // Shards distributes n shards, numbered 0 to n-1, among the worker processes that call [Shards.Run].
 // Use it when there is too much work for a single leader.
 //
-// Each shard has at most one owner, with a fencing token and the same guarantees as an [Election].
-// Once the set of workers is stable, every shard has an owner and the workers' shard counts differ by
-// at most one. When a worker joins or leaves, shards move only to or from that worker.
+// Each shard has at most one owner. Ownership comes with a fencing token and provides the same
+// guarantees as an [Election]. Once the set of workers is stable, every shard has an owner and the
+// shards are spread as evenly as possible. When a worker joins or leaves, shards move only to or from
+// that worker.
 //
-// The number of active workers is limited to n or 100, whichever is smaller. Additional workers act as
-// standbys.
+// At most 100 workers can be active, and there are never more active workers than shards. Additional
+// workers act as standbys.
 //
 // In the cluster, each worker holds one permit of a semaphore named NAME, and shard i is an election
 // named NAME/i.
@@ -41,8 +42,8 @@ type Shards struct {
 // [WithLockDelay] and [WithGrace].
 //
 // The first worker stores n in the cluster. Handles with a different n fail with [ErrMismatch],
-// because they would map keys to different owners. To change n, stop all workers and remove the
-// semaphore of the same name with [Client.Delete].
+// because they would map keys to different owners. To change n, stop all workers. Then use
+// [Client.Delete] to remove the semaphore that has the same name as the set.
 func (c *Client) Shards(name string, n int, opts ...HandleOption) *Shards {
 	s := &Shards{session: c.session, name: name, n: n, cfg: c.onlyOptions("shards", opts, "WithLockDelay", "WithGrace")}
 	switch s.invalid = checkName(name); {
@@ -54,14 +55,14 @@ func (c *Client) Shards(name string, n int, opts ...HandleOption) *Shards {
 	return s
 }
 
-// Run joins the set as a worker and calls f in a separate goroutine for each shard the worker owns.
-// The term passed to f is a fencing token. Run publishes value, typically the worker's address, to
-// observers. The value can be up to 256 bytes.
+// Run registers the caller as a worker. Whenever the worker acquires a shard, Run calls f in a new
+// goroutine. The term passed to f is a fencing token. The value argument, typically the worker's
+// address, is published to observers and can be up to 256 bytes long.
 //
-// f must keep running until its context is cancelled. The cause is [ErrShardMoved] if the shard is
-// being reassigned, or a [*LostError] if it was lost. Run waits for f to return, discards the result
-// and releases the shard. If the session is lost, Run waits for all calls to f to return and then
-// rejoins.
+// f must keep running until its context is cancelled. The cancellation cause is [ErrShardMoved] if the
+// shard is being reassigned, or a [*LostError] if the shard was lost. Run waits for f to return,
+// discards the result and releases the shard. If the session is lost, Run waits until every running f
+// has returned, and then registers the worker again.
 //
 // When ctx is done, Run leaves the set of workers. It cancels the shard contexts after the grace
 // period ([WithGrace], 0 by default) and releases each shard as its function returns. It then returns
@@ -112,9 +113,9 @@ func (s *Shards) Run(ctx context.Context, value string, f func(ctx context.Conte
 	}
 }
 
-// awaitRenewal waits long enough for a lease renewal to reveal whether the whole session was revoked.
-// Without the wait, the worker would repeatedly acquire and lose a permit, causing a rebalance each
-// time.
+// awaitRenewal delays rejoining after the worker's permit is revoked. The whole session might have
+// been revoked, and the client does not find that out until its next lease renewal. Without the delay,
+// the worker would repeatedly acquire and lose a permit, causing a rebalance each time.
 func (s *Shards) awaitRenewal(ctx context.Context) {
 	select {
 	case <-time.After(min(s.session.cfg.ttl/2, maxRejoinDelay)):
@@ -162,9 +163,11 @@ func (s *Shards) Workers(ctx context.Context) ([]Holder, error) {
 	return holdersFrom(workers), nil
 }
 
-// workers returns the active workers. Holders missing from a truncated description are not active,
-// because they cannot determine their rank. It also verifies n, since a resized semaphore no longer
-// rejects mismatched limits.
+// workers returns the active workers. The semaphore's description lists only a limited number of
+// holders. A worker that is not listed cannot determine its rank, so it is not active.
+//
+// workers also checks that n matches the semaphore's limit, because the cluster skips that check for a
+// resized semaphore.
 func (s *Shards) workers(ctx context.Context) (workers []*coordv1.Party, err error) {
 	if s.invalid != nil {
 		return nil, s.invalid

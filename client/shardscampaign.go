@@ -13,14 +13,14 @@ import (
 )
 
 // The cost of a select grows with its number of arms. If 100 workers each requested 1,024 shards,
-// other clients would stall for seconds. Each worker therefore shuffles the shards and requests one
-// window of them at a time. A small set fits in a single window.
+// other clients would stall for seconds. Each worker therefore shuffles the shards and requests them
+// in batches, called windows. A small set fits in a single window.
 const (
 	maxCampaignArms = 4 * core.MaxShards // total across all workers' windows
 
-	// A worker that finds no free shard blocks on one window before rescanning the rest. These
-	// constants bound that wait. When many workers are waiting, their windows together cover all
-	// shards.
+	// If a worker finds no free shard, it waits on the shards in one window and then scans all shards
+	// again. These constants set the minimum and maximum wait. Each worker's window is random, so with
+	// many workers, every shard is likely to have a waiter.
 	minWindowWait = 20 * time.Millisecond
 	maxWindowWait = 5 * time.Second
 )
@@ -39,8 +39,9 @@ type campaignResult struct {
 	err    error
 }
 
-// campaign runs until it acquires at least one shard or the waiting context is cancelled. In-flight
-// tries use ctx instead of waiting, so that their grants are not wasted.
+// campaign runs until it acquires at least one shard or the context named waiting is cancelled.
+// Non-blocking attempts use ctx instead, so that cancelling the wait does not discard a shard that
+// they are about to acquire.
 func (w *shardWorker) campaign(ctx, waiting context.Context, c campaign) (r campaignResult) {
 	for began := time.Now(); r.isEmpty() && waiting.Err() == nil; {
 		sweep := time.Now()
@@ -56,7 +57,8 @@ func (w *shardWorker) campaign(ctx, waiting context.Context, c campaign) (r camp
 			r = w.winOne(waiting, c.shards, selectOptions{})
 			continue
 		}
-		// Spend at most 20% of the time scanning, and scan less often the longer the shards stay busy.
+		// Spend at most 20% of the time scanning. The longer the shards stay busy, the longer the wait
+		// between scans.
 		limited, cancel := context.WithTimeout(waiting, min(max(minWindowWait, 4*time.Since(sweep), time.Since(began)/8), maxWindowWait))
 		r = w.winOne(limited, c.shards[:c.window], selectOptions{})
 		cancel()
@@ -87,8 +89,8 @@ func (w *shardWorker) tryStripes(ctx context.Context, shards []int, stripes int)
 	return all
 }
 
-// winOne campaigns for the shards in a single select. The result is empty if all of them are busy, a
-// limit is reached, or ctx is done.
+// winOne tries to acquire any one of the shards, using a single select. The result is empty if all of
+// the shards are busy, a limit is reached, or ctx is done.
 func (w *shardWorker) winOne(ctx context.Context, shards []int, opts selectOptions) campaignResult {
 	var won *hold
 	setResult := func(_ *coordv1.Outcome, h *hold) error {

@@ -16,9 +16,9 @@ const listPageSize = 1_000
 // change. Each result is a new slice indexed by shard number. Observe resumes automatically after a
 // reconnect. Iteration stops when ctx is done, the client is closed, or an error occurs.
 //
-// One result may cover several changes, but a shard's term never decreases. Results can be stale, so a
-// request may be routed to a former owner. Owners must therefore check their shard's context, and data
-// stores must check the term.
+// Several changes can be combined into one result, but a shard's term never decreases. Results can be
+// stale, so a request might be routed to a former owner. Owners must therefore check their shard's
+// context, and data stores must check the term.
 func (s *Shards) Observe(ctx context.Context) iter.Seq2[[]Leader, error] {
 	return func(yield func([]Leader, error) bool) {
 		err := s.session.runWatch(ctx, "observe shards "+s.name, func(ctx context.Context) error {
@@ -46,7 +46,7 @@ func (s *Shards) Observe(ctx context.Context) iter.Seq2[[]Leader, error] {
 }
 
 // A shardObserver starts a watch, lists the current owners, and then applies changes from the watch.
-// The list may already reflect some of those changes.
+// The list might already reflect some of those changes.
 type shardObserver struct {
 	watcher
 	set     *Shards

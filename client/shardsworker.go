@@ -11,22 +11,25 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 )
 
-// Every worker rereads the worker list after a membership change. To limit the load during churn, it
-// then sleeps for listPause times the square of the worker count: 3 ms for 8 workers, or 500 ms for
-// 100.
+// Every worker rereads the worker list after a membership change. To limit the load when changes are
+// frequent, the worker sleeps after each read. The delay is listPause multiplied by the square of the
+// worker count: 3 ms for 8 workers, or 500 ms for 100.
 const listPause = 50 * time.Microsecond
 
-// A shardWorker is the state of a [Shards.Run] call for the lifetime of one membership permit.
+// A shardWorker is the state of a [Shards.Run] call while it holds the semaphore permit that makes it
+// a worker. If the permit is lost, Run starts over with a new shardWorker.
 //
-// There is no central assignment. Each worker derives its share, the number of shards it should own,
-// from its rank among the workers. It releases shards when above its share and campaigns for more when
-// below it.
+// Shards are not assigned centrally. Each worker uses its rank among the workers to compute its share,
+// which is the number of shards it should own. If it owns too many shards, it releases some. If it
+// owns too few, it campaigns for more.
 //
-// Workers are ranked by age, so no share grows when a worker joins or shrinks when one leaves. As a
-// result, shards never move between two remaining workers. A stale worker list can only delay
-// rebalancing, because ownership is decided by the elections.
+// Workers are ranked by age. When a worker joins, the other workers' shares can therefore only shrink,
+// and when a worker leaves, they can only grow. As a result, shards move only to or from the worker
+// that joined or left. At worst, a stale worker list delays rebalancing, because the elections decide
+// who owns each shard.
 //
-// The run goroutine owns all fields. Helper goroutines track the share, campaign and call f.
+// The run goroutine owns all fields. Separate goroutines recompute the share, campaign for shards, and
+// call f.
 type shardWorker struct {
 	set       *Shards
 	f         func(ctx context.Context, shard int, term Token) error
@@ -91,8 +94,8 @@ func (w *shardWorker) run(ctx context.Context) (lost *LostError, err error) {
 	return lost, w.set.wrap(err)
 }
 
-// serve maintains the worker's share until an error occurs or a shard's function returns early. Shard
-// contexts are derived from working.
+// serve keeps the number of owned shards equal to the worker's share. It runs until an error occurs or
+// a shard's function returns early. The working argument is the parent of each shard's context.
 func (w *shardWorker) serve(ctx, working context.Context) (finished *ownedShard, err error) {
 	member, leave := context.WithCancelCause(ContextWithoutLineage(ctx)) // no hold waits for a campaign
 	defer leave(nil)
@@ -108,7 +111,8 @@ func (w *shardWorker) serve(ctx, working context.Context) (finished *ownedShard,
 		case r := <-w.won:
 			w.endCampaign, w.order = nil, slices.Concat(w.order[r.passed:], w.order[:r.passed])
 			for _, o := range r.shards {
-				// A campaign can outlive its session, and the share may have shrunk since it started.
+				// Since the campaign started, the session might have been lost or the share might have
+				// shrunk.
 				if len(w.kept) < w.share && w.permit.Err() == nil && member.Err() == nil {
 					w.start(working, o)
 				} else {
@@ -182,8 +186,8 @@ func (w *shardWorker) resign(o *ownedShard) {
 	}
 }
 
-// resignAll releases any shards won by the last campaign, and then each running shard as its function
-// returns.
+// resignAll releases all of the worker's shards. Shards that the last campaign acquired but never
+// started are released immediately. Each running shard is released when its function returns.
 func (w *shardWorker) resignAll() {
 	if w.endCampaign != nil {
 		for _, o := range (<-w.won).shards {

@@ -14,9 +14,9 @@ import (
 	"coordd.dev/internal/multistream"
 )
 
-// Sessions on a connection are multiplexed over one gRPC stream, because most of a message's cost is
-// independent of its size. Each session gets its own stream only if the node is too old to multiplex
-// or is forwarding to the leader.
+// Sessions on a connection are multiplexed over one gRPC stream. This allows their messages to be
+// batched, and one large message costs much less than many small ones. If the node is too old to
+// multiplex, or is forwarding calls to the leader, each session uses its own stream instead.
 
 // errNotShared means that the server is too old to multiplex streams.
 var errNotShared = errors.New("the node does not support AttachMany")
@@ -30,7 +30,7 @@ type opStream interface {
 	// callback must not block.
 	receiveWith(receive func(*coordv1.AttachResponse)) error
 
-	// sendWith calls send whenever s may have a frame ready, repeating for as long as send returns
+	// sendWith calls send whenever s might have a frame ready, repeating for as long as send returns
 	// true. It returns when ctx is done or the stream ends.
 	sendWith(ctx context.Context, s *session, send func() (more bool, err error))
 }
@@ -58,8 +58,8 @@ func (c *conn) openStream(ctx context.Context, l *link) (opStream, error) {
 	return s, nil
 }
 
-// runShared relays messages between the multiplexer and the node until either fails or the conn
-// closes.
+// runShared relays messages between the multiplexer and the node. It returns when one of them fails or
+// the conn closes.
 func (c *conn) runShared(l *link, shared *multistream.Link) {
 	ctx, cancel := context.WithCancel(c.running)
 	defer cancel()

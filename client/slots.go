@@ -72,7 +72,8 @@ func (h *hold) releaseSlots(ctx context.Context, slots []int) error {
 }
 
 // startReleaseSlots sends a release for the given slots. It removes them from h first, because the
-// cluster may reassign them immediately. If no slots remain, it sends nothing and returns all as true.
+// cluster might reassign them immediately. If that would leave h with no slots, it sends nothing and
+// sets the all result to true.
 func (h *hold) startReleaseSlots(slots []int) (c *call, all bool, err error) {
 	s := h.session
 	defer s.wakeSender()

@@ -23,12 +23,14 @@ const (
 	// Silence is normal while waiting for a lock, so each frame triggers at most one check.
 	stallTimeout = 500 * time.Millisecond
 
-	// suspectTimeout is how long a suspected node has to show any activity on the link.
+	// suspectTimeout is how long a link can be silent during a health check before the node is
+	// considered unresponsive.
 	suspectTimeout = 750 * time.Millisecond
 )
 
-// A stallDetector detects when the server stops responding on a stream. A response confirms delivery
-// only up to its own sequence number, so the detector stays armed if later ops have been sent.
+// A stallDetector detects when the server stops responding on a stream. Each response acknowledges the
+// ops up to a given sequence number. If later ops have been sent, the detector keeps waiting for
+// another response.
 type stallDetector struct {
 	clock   *clock
 	suspect func() // called when the server stalls
@@ -106,7 +108,7 @@ func (d *stallDetector) check() {
 	}
 }
 
-// now reads the clock. It never returns 0, which means "not waiting" in waitingSince.
+// now reads the clock. It never returns 0, because waitingSince uses that value to mean "not waiting".
 func (d *stallDetector) now() time.Duration { return max(1, d.clock.now()) }
 
 // An activityCounter is a [stats.Handler] that counts the messages received on a link, across all
@@ -130,8 +132,8 @@ func (c *activityCounter) TagConn(ctx context.Context, _ *stats.ConnTagInfo) con
 
 func (c *activityCounter) HandleConn(context.Context, stats.ConnStats) {}
 
-// suspect schedules a background health check of l. It replaces any check still in the queue, whose
-// link may no longer be in use.
+// suspect schedules a background health check of l. If an earlier check is still queued, the new one
+// replaces it, because the earlier link might no longer be in use.
 func (c *conn) suspect(l *link) {
 	for {
 		select {
@@ -214,7 +216,7 @@ func (c *conn) isCurrent(l *link) bool {
 	return c.current == l
 }
 
-// replaceLink switches from l to the link better, unless l has already been replaced.
+// replaceLink replaces l with a better link, unless l has already been replaced.
 func (c *conn) replaceLink(l, better *link) {
 	c.mu.Lock()
 	if c.current == l {

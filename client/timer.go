@@ -10,9 +10,9 @@ const (
 	minClockJump     = 10 * time.Millisecond // smaller than any lease safety margin
 )
 
-// watchClock makes every session recheck its lease after the machine resumes from suspend, during
-// which timers stop. It polls at least once per safety margin, so that hold contexts are cancelled
-// before the cluster can reassign the locks.
+// watchClock makes every session recheck its lease after the machine resumes from suspend, because
+// timers do not advance while it is suspended. The polling interval is no longer than the lease's
+// safety margin, so that hold contexts are cancelled before the cluster can reassign the locks.
 func (c *conn) watchClock(ctx context.Context) {
 	t := time.NewTicker(maxClockInterval)
 	defer t.Stop()

@@ -11,23 +11,26 @@ import (
 	"coordd.dev/internal/core/clientsession"
 )
 
-// The cluster starts a new round whenever Add is called on a zero counter, so that a restarted process
-// can reuse a name. A client that merely lost its session must not start a new round by accident. It
-// therefore tracks the rounds it has added to and, after losing a session, asks the cluster whether
-// any of its tasks were unfinished.
+// A round is one use of a wait group, from the first Add until the counter returns to zero. Calling
+// Add on a zero counter starts a new round, which lets a restarted process reuse a name.
+//
+// Losing a session can also bring the counter to zero, and the client's next Add must not then start a
+// new round by accident. The client therefore tracks the rounds in which it has added tasks. After
+// losing a session, it asks the cluster whether any of those tasks were unfinished.
 
 // maxRounds is the number of recent rounds that a client is guaranteed to remember. It matches the
 // per-session limit.
 const maxRounds = 10_000
 
-// A round records this client's latest Add to a wait group. It is immutable, so comparing pointers
-// detects an intervening Add.
+// A round records this client's latest Add to a wait group. Each Add creates a new, immutable round,
+// so callers can compare pointers to detect another Add.
 type round struct {
 	lease    *lease // of the last Add
 	reported bool   // an Add has returned ErrCutShort
 }
 
-// openRounds tracks the wait groups that this client has added to and has not yet seen reach zero.
+// openRounds tracks the wait groups to which this client has added tasks. A group is removed when the
+// client sees its counter reach zero.
 type openRounds struct {
 	mu            sync.Mutex
 	recent, older map[string]*round
@@ -108,7 +111,8 @@ func (s *session) awaitLease(ctx context.Context, op string) (in *lease, err err
 	return in, err
 }
 
-// checkLostRound returns ErrCutShort if round r, whose session has ended, lost any tasks.
+// checkLostRound is called after round r's session has ended. It returns ErrCutShort if any tasks were
+// lost.
 func (wg *WaitGroup) checkLostRound(ctx context.Context, op string, r *round) error {
 	try := &coordv1.Op{Op: &coordv1.Op_Wait{Wait: &coordv1.Wait{ // unlike Describe, this needs no extra permission
 		Commit: coordv1.Commit_COMMIT_ANY, Try: true, Arms: wg.arm().request.wait.GetArms(),
@@ -135,7 +139,7 @@ func (wg *WaitGroup) checkLostRound(ctx context.Context, op string, r *round) er
 }
 
 // endRound finishes round r after a wait returns. It replaces a successful result with ErrCutShort if
-// this client's tasks may have been lost.
+// this client's tasks might have been lost.
 func (wg *WaitGroup) endRound(r *round, result error) error {
 	if last := wg.session.rounds.get(wg.ref.Name); last != nil && last.lease.ended() {
 		r = last

@@ -89,9 +89,9 @@ type watcher struct {
 	hasRevision bool   // whether revision is set; 0 is a valid revision
 	stopped     bool   // the user has stopped the loop
 
-	// onResponse is called for each response, before revision advances. onHistoryLost is called if the
-	// cluster's history does not reach revision, for example after a restore. An error from either
-	// callback stops run.
+	// onResponse is called for each response, before the revision field is updated. onHistoryLost is
+	// called if that revision is not in the cluster's history, for example after a restore. If either
+	// callback returns an error, the watcher stops.
 	onResponse    func(*coordv1.WatchResponse) error
 	onHistoryLost func() error
 	onRetry       func() // may be nil
@@ -194,7 +194,8 @@ type outageLog struct {
 	wg     sync.WaitGroup
 }
 
-// begin schedules a warning after outageLogDelay, which end cancels. It is idempotent.
+// begin schedules a warning to be logged after outageLogDelay, unless end is called first. It is
+// idempotent.
 func (o *outageLog) begin() {
 	if o.cancel != nil {
 		return

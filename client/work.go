@@ -13,8 +13,8 @@ const (
 	// period.
 	defaultWorkGrace = 20 * time.Second
 
-	// maxConcurrency keeps a worker's receives, holds and acknowledgements within the per-session call
-	// limit.
+	// maxConcurrency is low enough that a worker cannot exceed the per-session call limit, which
+	// includes pending receives, holds and acknowledgements.
 	maxConcurrency = 16_384
 )
 
@@ -29,16 +29,18 @@ const (
 // The context passed to f is cancelled if the delivery is lost. Work itself keeps running through lost
 // deliveries and cluster outages.
 //
-// After a failure, Work backs off so that a broken worker does not exhaust the attempts of valid jobs.
-// It starts only one job per backoff interval and lets other waiting receivers go first. The first
-// success restores full speed.
+// After a failure, Work backs off. Otherwise a broken worker could quickly use up the retry attempts
+// of jobs that a healthy worker would complete. While backing off, Work starts only one job per
+// interval and lets other waiting receivers go first. The first success restores full speed.
 //
-// The backoff interval doubles from 100 ms up to 10 s. It is kept shorter when a previously successful
-// worker fails only on jobs that have failed before.
+// The backoff interval starts at 100 ms and doubles up to a maximum of 10 s. If a worker has completed
+// jobs before and is now failing only on retried jobs, the jobs are probably at fault. In that case
+// Work uses a shorter interval.
 //
 // When ctx is done, Work shuts down gracefully. It stops receiving and gives running jobs a grace
 // period to finish ([WithGrace], 20 s by default). It then cancels their contexts and waits for them
-// to return. Successful jobs are acknowledged, and the rest are requeued without counting an attempt.
+// to return. Successful jobs are acknowledged. The rest are requeued, which does not count as a failed
+// attempt.
 //
 // Work returns nil after a graceful shutdown, or once ch is closed and drained. If the client is
 // closed or the cluster reports a permanent error such as [ErrForbidden], Work shuts down in the same

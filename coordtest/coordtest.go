@@ -91,8 +91,8 @@ func NewCluster(t testing.TB, n int, opts ...Option) *Cluster {
 	return c
 }
 
-// awaitLatestVersion waits until all cluster features are enabled. That requires a response from every
-// node, so it must finish before the test can kill one.
+// awaitLatestVersion waits until all cluster features are enabled. The leader enables them only after
+// hearing from every node, so the test must not kill a node before then.
 func (c *Cluster) awaitLatestVersion() {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)

@@ -27,7 +27,7 @@ func newFaults() faults {
 // isUnreachable reports whether host is disconnected from both nodes and clients.
 func (f *faults) isUnreachable(host string) bool { return f.isolated[host] || f.paused[host] }
 
-// partition returns the groups into which the active faults split the peer network.
+// partition returns the groups of nodes that can still reach each other, given the active faults.
 func (f *faults) partition(nodes []string) (sides [][]string) {
 	named := make(map[int][]string)
 	for _, n := range nodes {
@@ -136,8 +136,8 @@ func (c *Cluster) Resume(cl *client.Client) {
 }
 
 // Partition splits the nodes into groups that cannot reach each other. Unlisted nodes cannot reach any
-// other node. Clients can still reach every node. The partition lasts until [Cluster.Heal] or the next
-// call to Partition.
+// other node. Clients can still reach every node. The partition remains in effect until [Cluster.Heal]
+// or the next call to Partition.
 func (c *Cluster) Partition(sides ...[]*Node) {
 	c.updateFaults(func(f *faults) {
 		f.sides = make(map[string]int)

@@ -1,16 +1,17 @@
 // Package fence protects data against late writes from processes that have lost their lock.
 //
-// A process can stall while holding a lock, for example because of its scheduler or a slow disk. Its
-// lease expires, another process acquires the lock, and then the first process resumes and writes. No
-// lock service can prevent that write, but the data store can.
+// A process can stall while holding a lock, for example because of scheduling delays or a slow disk.
+// Its lease expires, another process acquires the lock, and then the first process resumes and writes.
+// No lock service can prevent that write, but the data store can.
 //
 // Every exclusive acquisition of a lock comes with a fencing token that is higher than all earlier
 // ones. The store remembers the highest token it has seen and rejects writes with a lower one. The
 // check and the write must be atomic.
 //
 // The store can reject the old holder only after it has seen the new holder's token. In a
-// read-modify-write, therefore, check the token before the read as well. Otherwise a late write can
-// arrive between your read and your write, and be silently overwritten.
+// read-modify-write operation, you must therefore check the token before the read as well as the
+// write. Otherwise the old holder could write between the two steps, and you would silently overwrite
+// its change.
 //
 // Choose the check that suits your store:
 //

@@ -82,8 +82,9 @@ func (g *Guard) Check(resource string, t client.Token) error {
 //
 // Declare the column as BIGINT NOT NULL DEFAULT 0, because a comparison with NULL is never true.
 //
-// Changed also returns ErrStale if the row does not exist. With MySQL, enable the driver's
-// clientFoundRows option so that rows that already contain the new values are counted.
+// Changed also returns ErrStale if the row does not exist. By default, MySQL does not report a row as
+// affected if it already contains the new values. Enable the driver's clientFoundRows option to avoid
+// a false ErrStale in that case.
 func Changed(res sql.Result, err error) error {
 	if err != nil {
 		return err

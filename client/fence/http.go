@@ -30,7 +30,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		base = http.DefaultTransport
 	}
 	if token, _ := client.TokenFrom(r.Context()); token != 0 {
-		r = r.Clone(r.Context()) // a RoundTripper must not change the request of its caller
+		r = r.Clone(r.Context()) // a RoundTripper must not modify the caller's request
 		if r.Header == nil {
 			r.Header = make(http.Header)
 		}

@@ -10,8 +10,8 @@
 // by a newer one.
 //
 // A map's CompareAndSwap and CompareAndDelete methods compare encoded messages. Within one build of a
-// program, equal messages always have the same encoding. Across builds, this is true only for messages
-// without map fields or unknown fields.
+// program, equal messages always have the same encoding. Different builds might encode a message
+// differently if it has map fields or unknown fields.
 package protocodec
 
 import (
