@@ -9,8 +9,9 @@ import (
 	"coordd.dev/internal/core/quota"
 )
 
-// Fail sets a dead letter aside in its original channel. MoveDeadLetters moves it to the dead-letter
-// channel as soon as there is space, usually in the same log entry. Redrive sends it back.
+// A dead letter is an element that is no longer retried. Fail first sets it aside in its original
+// channel. MoveDeadLetters then moves it to the dead-letter channel as soon as there is space, usually
+// in the same log entry. Redrive returns it to its original channel.
 
 // A backlog says that elements of a channel wait aside for a dead-letter channel. Each such channel has two
 // backlogs: one with its codec, and one with anyCodec.
@@ -86,17 +87,18 @@ func (t *Table) openDeadLetter(obj core.Object, codec string, owner quota.Client
 	return c, true
 }
 
-// MoveDeadLetters fills a dead-letter channel with as many set-aside elements as fit, and returns the
-// channels that they came from. It recreates the dead-letter channel if it was deleted. When the
-// channel is close to MaxBytes, MoveDeadLetters scans every source channel in search of a first
-// element that is small enough.
+// MoveDeadLetters moves set-aside elements into a dead-letter channel until no more fit, and returns
+// their source channels. If the dead-letter channel was deleted, it is recreated.
+//
+// The call can be slow when the dead-letter channel is close to MaxBytes, because it checks the first
+// set-aside element of every source channel to find one that fits.
 func (t *Table) MoveDeadLetters(to core.Object) (sources []core.Object) {
 	return t.moveDeadLetters(to, func(c channel) bool { return c.hasRoom("") })
 }
 
-// MoveDeadLettersQuickly is like MoveDeadLetters, but continues to the next source channel only if a
-// maximum-size element would still fit. Every source that it visits therefore contributes an element.
-// State machine versions 9 and later use this method.
+// MoveDeadLettersQuickly is like MoveDeadLetters, but avoids scanning every source channel. Before
+// moving on to the next source, it checks that there is still room for a maximum-size element, and
+// stops if there is not. State machine versions 9 and later use this method.
 func (t *Table) MoveDeadLettersQuickly(to core.Object) (sources []core.Object) {
 	return t.moveDeadLetters(to, channel.hasRoomForAny)
 }
@@ -134,9 +136,9 @@ func (t *Table) firstAside(c channel) withheldElement {
 	return w
 }
 
-// Redrive moves up to n dead letters back to the channel obj, where they count as new elements. It
-// first takes as many as fit from the dead-letter channel given by from, and then takes the ones set
-// aside in obj.
+// Redrive moves up to n dead letters back to the channel obj, where they are treated as new elements.
+// The from argument identifies the dead-letter channel. Redrive first moves as many elements from that
+// channel as fit, and then moves the elements that are set aside in obj.
 //
 // Redrive returns Done and the number of elements moved, or Busy if none of them fit. The other
 // possible codes are Invalid, NotFound, Closed and Mismatch.

@@ -54,10 +54,10 @@ func (t *Table) Release(id core.ID, a core.Arm, n int64) {
 	t.putBack(a.On, c, d)
 }
 
-// GiveBack ends a hold and returns the element to the buffer. After its first delivery, the element
-// regains its original position. After later deliveries it moves to the back, so that an element that
-// always fails cannot block the others. To move it there, GiveBack assigns a new send number and, if
-// necessary, lowers the priority to match the last buffered element.
+// GiveBack ends a hold and returns the element to the buffer. If this was the element's first
+// delivery, it regains its original position. Otherwise it moves to the back, so that an element that
+// always fails cannot block the others. In that case, it gets a new send number, and its priority is
+// lowered if necessary to match the last buffered element.
 func (t *Table) GiveBack(id core.ID, obj core.Object) {
 	c, d := t.takeDelivery(id, obj)
 	t.requeue(obj, c, d)

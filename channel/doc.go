@@ -10,9 +10,9 @@
 // as in a select statement. The state machine calls Admit to validate an arm, Ready to check whether
 // it can proceed, and Commit to perform it.
 //
-// Any change to a channel may unblock the first sender or the first receiver, so the state machine
-// tries both. When a channel is created, the state machine also uses Misfit to reject earlier waiters
-// whose settings conflict with it.
+// Any change to a channel might unblock its first sender or its first receiver, so the state machine
+// checks both. Calls can also wait on a channel that does not exist yet. When the channel is created,
+// the state machine uses Misfit to reject any of those calls that conflict with its settings.
 //
 // The package has no access to wait queues or sessions. The state machine supplies the time through
 // SetClock, and calls EndDelay at the time returned by DueAt.
@@ -49,31 +49,32 @@
 //   - Resize changes a nonzero capacity to another nonzero capacity. Requests may then specify any
 //     nonzero capacity, so that old and new versions of a program can share the channel. Elements
 //     beyond the new capacity are kept, and senders block until there is space.
-//   - A closed channel rejects all sends. It rejects receives only when no buffered, delayed or
-//     unacknowledged elements remain. These rejections change nothing, so their results are not
-//     stored.
-//   - An open, empty channel with no waiters is removed automatically, unless it was resized, has a
-//     retry policy, or was named in a retry policy. All other channels are kept until they are
-//     deleted.
+//   - A closed channel rejects all sends. Receives continue to work until no buffered, delayed or
+//     unacknowledged elements remain, and are rejected after that. A rejected call changes nothing, so
+//     its result is not stored.
+//   - A channel is removed automatically when it is open, empty and has no waiters. This does not
+//     apply if it was resized, has a retry policy, or was named as a dead-letter channel. All other
+//     channels are kept until they are deleted.
 //
 // E11. Delays, retries and dead letters.
 //
 //   - A send can specify a delay, which starts when the element enters the channel. When the delay
 //     ends, the element is placed behind the buffered elements of the same priority. Delays require a
 //     capacity of at least 1.
-//   - A hold that ends without an acknowledgement counts as a failed attempt, including when its
-//     session ends. The exception is a hold that the client reports as unused: it does not count, and
-//     the element regains its original position. Before state machine version 9, this exception
-//     requires a retry policy.
+//   - If a hold ends without an acknowledgement, the delivery counts as a failed attempt. This
+//     includes holds that are lost with their session. However, if the client reports that it never
+//     used the element, no attempt is counted and the element regains its original position. Before
+//     state machine version 9, this exception applies only to channels with a retry policy.
 //   - If the channel's retry policy has a backoff, an element is delayed after each failed attempt.
 //     The delay doubles every time, up to the policy's maximum.
-//   - After its last attempt or a permanent failure, an element moves to the dead-letter channel in
-//     the same log entry. It keeps its priority, and records its original channel, its attempt count
-//     and the failure reason. Attempts are counted afresh in the dead-letter channel.
+//   - If an element fails permanently or runs out of attempts, it moves to the dead-letter channel in
+//     the same log entry. It keeps its priority, and is annotated with its original channel, its
+//     attempt count and the failure reason. In the dead-letter channel, the attempt counter starts
+//     over.
 //   - If the dead-letter channel is full, is closed or uses a different codec, the element is set
-//     aside in its original channel. It moves in the first log entry that makes this possible, but
-//     blocked senders go first. A dead-letter channel may be treated as full once it is less than
-//     MaxElement bytes below MaxBytes.
+//     aside in its original channel. It is moved as soon as the dead-letter channel can accept it,
+//     although blocked senders go first. A dead-letter channel with fewer than MaxElement bytes of
+//     free space might be treated as full.
 //   - A missing dead-letter channel is created with the maximum capacity. It accepts requests with any
 //     capacity, as if it had been resized.
 //   - Redrive moves dead letters back to their original channel as new elements. Set-aside elements

@@ -21,9 +21,9 @@ func (t *Table) LastElement(obj core.Object) ElementID {
 	return ElementID{c.number, c.lastSend}
 }
 
-// Purge deletes a channel's elements with IDs up to and including last, skipping any that receivers
-// hold. If onlyDelayed is set, it deletes only delayed elements. It stops after deleting maxBytes,
-// measured the same way as MaxStored. It returns the number and total size of the deleted elements.
+// Purge deletes a channel's elements with IDs up to and including last, and returns their count and
+// total size. It skips elements that are held by receivers. If onlyDelayed is set, it deletes only
+// delayed elements. It stops once it has deleted maxBytes bytes, including each element's Overhead.
 func (t *Table) Purge(obj core.Object, last ElementID, onlyDelayed bool, maxBytes int64) (n, bytes int64) {
 	return t.PurgeExcept(obj, last, nil, onlyDelayed, maxBytes)
 }

@@ -70,10 +70,10 @@ func validatePolicy(obj core.Object, p core.RetryPolicy) (core.Code, int64) {
 	return 0, 0
 }
 
-// Fail ends a hold after a failed attempt, and reports whether the element became a dead letter. That
-// happens if the element has no attempts left or if permanent is set, which requires a dead-letter
-// channel. A dead letter is set aside for MoveDeadLetters. Any other element returns to the buffer
-// after its backoff.
+// Fail ends a hold after a failed attempt, and reports whether the element became a dead letter. If
+// the element has no attempts left or permanent is set, it becomes a dead letter and is set aside for
+// MoveDeadLetters. Otherwise it returns to the buffer after its backoff. The caller may set permanent
+// only if a dead-letter channel is configured.
 func (t *Table) Fail(id core.ID, obj core.Object, reason string, permanent bool) (dead bool) {
 	c, d := t.takeDelivery(id, obj)
 	switch p := c.policy; {

@@ -30,12 +30,12 @@
 //   - Watchers see that a term ended and why, even if the next term starts immediately.
 //   - Proclaim changes the leader's value without starting a new term.
 //   - TransferTo atomically ends the current term and elects a waiting candidate from the given
-//     session, ahead of all others. If that session has several candidates, the first in the queue
-//     wins. If it has none, the call is rejected and the leader does not change. A LockAll that also
-//     waits for other objects is not eligible.
+//     session, regardless of its queue position. If that session has several candidates, the first in
+//     the queue wins. If it has none, the call is rejected and the leader does not change. A candidate
+//     is not eligible if it is also waiting for other objects as part of a LockAll.
 //   - A leader that acquired the election together with other objects cannot call Proclaim or
 //     TransferTo.
-//   - While a transfer is pending, the client does not consider itself the leader. A client that lost
-//     its stream first learns that the hold has ended, and only afterwards that the transfer was the
-//     cause.
+//   - While a transfer is pending, the client does not consider itself the leader. If its stream
+//     breaks during the transfer, the client first learns that its hold has ended, and only then
+//     receives the result of the transfer.
 package election

@@ -15,8 +15,8 @@ const (
 	// MaxCount is the maximum value of a wait group's counter, the same as in package sync.
 	MaxCount = 1<<31 - 1
 
-	// MaxGroups is the default wait group quota per client. Each balance counts against it, and so
-	// does each group that was cut short.
+	// MaxGroups is the default wait group quota per client. Each balance uses one unit of the quota,
+	// as does each group that is marked as "cut short" (rule E4).
 	MaxGroups = quota.CountShare
 
 	// MaxShares is the maximum number of wait groups in which one session can have a balance. The log
@@ -104,8 +104,8 @@ func (g *Groups) SetLedger(l *quota.Ledger) { g.ledger = l }
 // error code and the limit that was exceeded. If delta would make the counter negative, the returned
 // limit is the current counter.
 //
-// A group that was cut short accepts such a delta and drops to zero, because part of its counter was
-// already subtracted when a session ended.
+// If the group is marked as "cut short", a delta that would make the counter negative sets it to zero
+// instead. This is not an error, because some tasks were already subtracted when their session ended.
 func (g *Groups) Add(s core.SessionID, group core.Object, delta int64, order uint64) (core.Code, int64) {
 	count, _ := g.counters.Get(group)
 	switch {
@@ -211,9 +211,9 @@ func (g *Groups) addToCounter(group core.Object, n int64) {
 	}
 }
 
-// Leave subtracts the balances of a session that is ending, and marks the affected groups as cut
-// short. It returns those groups in name order. Any that have reached zero may have waiters that can
-// now proceed.
+// Leave removes an ending session's unfinished tasks from all groups, and marks those groups as "cut
+// short". It returns the affected groups in name order. If a group's counter has dropped to zero, its
+// waiters can now proceed.
 func (g *Groups) Leave(s core.SessionID) []core.Object {
 	var keys []balanceKey
 	for at, order := range g.orders.From(sessionGroup{session: s}) {
@@ -284,11 +284,11 @@ func (g *Groups) Holders(core.Object) iter.Seq[core.ID] {
 	return func(func(core.ID) bool) {}
 }
 
-// Tidy does nothing. A group whose counter is zero has no state unless it was cut short, and that mark
-// must be kept.
+// Tidy does nothing. When a group's counter is zero, the only state that can remain is the "cut short"
+// mark (rule E4), which must be kept.
 func (g *Groups) Tidy(core.Object) {}
 
-// Delete clears the mark on a group that was cut short. If the counter is still positive, it returns
+// Delete clears a group's "cut short" mark (rule E4). If the counter is still positive, it returns
 // Busy and the counter instead.
 func (g *Groups) Delete(group core.Object) (core.Code, int64) {
 	if count, positive := g.counters.Get(group); positive {
@@ -301,7 +301,7 @@ func (g *Groups) Delete(group core.Object) (core.Code, int64) {
 	return core.NotFound, 0
 }
 
-// Traits returns a group's counter and whether the group was cut short.
+// Traits returns a group's counter and whether the group is marked as "cut short" (rule E4).
 func (g *Groups) Traits(group core.Object) (core.Properties, bool) {
 	count, positive := g.counters.Get(group)
 	traits := core.Properties{Held: count}
@@ -334,16 +334,15 @@ func (g *Groups) Balances(group core.Object) iter.Seq2[core.SessionID, int64] {
 	}
 }
 
-// First returns the first group that has a positive counter or was cut short, starting the search at
-// from.
+// First returns the first stored group whose name sorts at or after from. A group is stored if its
+// counter is positive or it is marked as "cut short".
 func (g *Groups) First(from core.Object) (core.Object, bool) {
 	counting, _, hasCounting := g.counters.First(from)
 	cut, hasCut := g.cut.First(from)
 	return firstOf(counting, hasCounting, cut, hasCut)
 }
 
-// Objects yields the groups that have a positive counter or were cut short, in name order, starting at
-// from.
+// Objects yields the stored groups in name order, starting at from.
 func (g *Groups) Objects(from core.Object) iter.Seq[core.Object] {
 	return union(g.counters.Keys(from), g.cut.Keys(from))
 }

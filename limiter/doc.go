@@ -26,19 +26,19 @@
 //   - The first request that specifies a rate and a burst stores those settings. Later requests must
 //     omit them or specify the same values, with a tolerance of one part per million for the rate.
 //     After Set, requests may specify any values, and the stored settings apply.
-//   - A waiter takes its tokens when it is first in the queue and the bucket has enough. In any
-//     interval t on the cluster clock, waiters therefore get at most burst + rate × t tokens. The time
-//     at which tokens become available is rounded to the nearest nanosecond.
+//   - A waiter takes its tokens when it is first in the queue and the bucket has enough. Waiters
+//     therefore get at most burst + rate × t tokens in any interval of length t, as measured by the
+//     cluster clock. The time at which tokens become available is rounded to the nearest nanosecond.
 //   - A request for more tokens than the burst is rejected. This includes requests that are already
 //     waiting when the burst is lowered. An infinite rate allows every request and keeps the bucket
 //     full.
-//   - A reservation gets a ticket like a waiter does, but it also has a fixed due time, chosen so that
-//     all earlier waiters and reservations can be served first. It takes its tokens at that time, even
-//     if this puts the bucket in debt. Until then it can be cancelled, and it blocks waiters with
-//     later tickets. A reservation outlives its session.
-//   - Because its due time is fixed, a reservation overtakes any earlier waiter that has not been
-//     served by then. This can happen after a late log entry, after Adjust, or when a cancelled call
-//     has left tokens unused.
+//   - A reservation is queued by ticket like a waiter, but has a fixed due time. That time is late
+//     enough for all earlier waiters and reservations to be served first. When the reservation is due,
+//     it takes its tokens even if the token count goes negative. Until then, it blocks later waiters
+//     and can be cancelled. A reservation outlives its session.
+//   - If an earlier waiter is still queued when a reservation becomes due, the reservation overtakes
+//     it. This can happen if a log entry is late, if Adjust is called, or if a cancelled call leaves
+//     tokens unused.
 //   - When the rate changes, all reservations take their tokens immediately, so that due times based
 //     on the old rate do not hold up the queue.
 //   - Adjust takes or refunds tokens immediately, even if calls are waiting.

@@ -175,9 +175,9 @@ func (t *Table) Set(a core.Arm, rate *core.Rate, burst *int64) (core.Code, int64
 	return core.Done, b.burst
 }
 
-// DueAt returns the time at which a limiter's next reservation is due and Settle should be called. If
-// the limiter has no reservations and no waiters, DueAt returns the time at which Tidy can remove it.
-// Otherwise it returns Never.
+// DueAt returns the time at which a limiter next needs attention. If there are reservations, this is
+// when the first one is due and Settle should be called. If there are no reservations and no waiters,
+// it is when Tidy can remove the limiter. Otherwise DueAt returns Never.
 func (t *Table) DueAt(obj core.Object, hasWaiters bool) core.Clock {
 	if _, first, ok := t.firstReservation(obj); ok {
 		return first.at
@@ -225,7 +225,7 @@ func (t *Table) Traits(obj core.Object) (core.Properties, bool) {
 	}, ok
 }
 
-// First returns the first limiter, starting the search at from.
+// First returns the first limiter whose name sorts at or after from.
 func (t *Table) First(from core.Object) (core.Object, bool) { return t.buckets.First(from) }
 
 // Objects yields the limiters in name order, starting at from.

@@ -40,7 +40,7 @@ func (a reservation) Append(b []byte) []byte {
 // Copy returns an independent copy in constant time, using copy-on-write.
 func (t *Table) Copy() Table { return Table{t.buckets.Copy(), t.reservations.Copy(), t.ledger, t.now} }
 
-// Charges calls add with the quota usage of each limiter and each reservation.
+// Charges calls add to report the quota usage of each limiter and each reservation.
 func (t *Table) Charges(add func(quota.Charge)) {
 	for obj, b := range t.buckets.All() {
 		add(quota.Charge{Client: b.owner, On: obj, Resource: quota.Limiters, N: 1})

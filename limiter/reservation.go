@@ -86,8 +86,7 @@ func (t *Table) ReservedAhead(obj core.Object, ticket uint64) bool {
 	return ok && key.ticket < ticket
 }
 
-// Settle consumes the tokens for a limiter's first reservation if that reservation is due, and reports
-// whether it was.
+// Settle reports whether a limiter's first reservation is due and, if so, consumes its tokens.
 func (t *Table) Settle(obj core.Object) bool {
 	key, res, ok := t.firstReservation(obj)
 	if !ok || res.at > t.now {

@@ -35,29 +35,30 @@
 //     goroutines at the same time. If a hold is lost, the handle's next Lock blocks until the
 //     goroutine that lost the hold calls Unlock. A late Unlock therefore never releases another
 //     goroutine's hold. Two handles with the same name share no local state.
-//   - A hold can have a lock-delay. If its session expires or is replaced by the client, the lock
-//     remains unavailable for that long, even to the new session. The delay does not apply after
-//     Unlock, a cancelled call, closing the client or an immediate revocation.
-//   - A hold can have a minimum hold time. If it is released or its session ends before that time is
-//     up, the lock remains unavailable for the remainder, as with a lock-delay. The minimum does not
-//     apply after an immediate revocation, or if the client releases a grant that the program never
-//     saw. Such a hold cannot be delegated or used with a condition variable.
+//   - A hold can have a lock-delay. If its session expires or is replaced, nobody can acquire the lock
+//     until the delay has elapsed, not even the replacement session. The delay does not apply if the
+//     program unlocks, cancels the call or closes the client. It is also skipped after an immediate
+//     revocation.
+//   - A hold can have a minimum hold time. If the hold is released or lost early, the lock remains
+//     unavailable until that time has elapsed. The minimum does not apply after an immediate
+//     revocation, or if the client releases a grant that the program never saw. A hold with a minimum
+//     hold time cannot be delegated or used with a condition variable.
 //
 // E2. Semaphores.
 //
 //   - A request can ask for several permits. Requests are granted in strict queue order.
-//   - The first valid request sets the limit, even if its call is rejected because of another object.
-//     Later requests must specify the same limit or omit it.
-//   - Resize changes the limit. Requests may then specify any limit, and the one set by Resize
-//     applies. Waiting calls that need more permits than the new limit are rejected.
+//   - The first valid request sets the semaphore's limit. This is true even if the request is part of
+//     a multi-object call that is rejected. Later requests must specify the same limit or omit it.
+//   - Resize changes the limit. From then on, the limit specified in a request is ignored. Waiting
+//     calls that need more permits than the new limit are rejected.
 //   - A request for more permits than the limit is rejected immediately.
-//   - Each held permit has a unique number, called its slot. A grant takes the lowest free slots. New
-//     slots are always below the limit, even after the limit is lowered, while existing holds keep the
-//     slots that they have.
+//   - Each held permit has a unique number, called its slot. A new hold gets the lowest free slots,
+//     which are always below the current limit. If the limit is lowered, existing holds keep their
+//     slots.
 //   - A partial release frees the specified slots, or the highest ones if none are specified.
-//   - A hold can have up to 4,096 slots. An arm that would exceed this gets no slots at all. Permits
-//     in such quantities represent weights, such as bytes, and numbering them would cause ever-growing
-//     fragmentation.
+//   - A hold can have up to 4,096 slots. If a request would exceed this limit, its permits are granted
+//     without slots. Such large requests typically use permits as a weight, such as a byte count, and
+//     numbering them would increasingly fragment the slot space.
 //
 // E6. Condition variables.
 //
@@ -69,6 +70,6 @@
 //     This happens if the call is cancelled, times out or would deadlock, or if its session ends.
 //   - A call that waits on a condition variable cannot wait for anything else, so it cannot be part of
 //     a select.
-//   - If a session is lost, its waits return without a signal, but only after the client has
-//     reacquired the lock in its new session.
+//   - If a session is lost, its waiters wake up without a signal. Each wait returns only after the
+//     client has reacquired the lock in its new session.
 package lock

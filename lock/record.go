@@ -27,7 +27,7 @@ func (s Semaphore) Append(b []byte) []byte {
 
 func (s ownedSemaphore) Append(b []byte) []byte { return s.owner.AppendOwner(s.Semaphore.Append(b)) }
 
-// Charges calls add with the quota usage of each semaphore and each hold.
+// Charges calls add to report the quota usage of each semaphore and each hold.
 func (t *Table) Charges(add func(quota.Charge)) {
 	for obj, s := range t.semaphores.All() {
 		add(quota.Charge{Client: s.owner, On: obj, Resource: quota.Semaphores, N: 1})

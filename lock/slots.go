@@ -15,8 +15,9 @@ import (
 )
 
 // MaxSlotRanges is the default limit on the number of slot ranges per client. Once a client reaches
-// it, Admit rejects requests for more permits. DropSlots also stops splitting ranges at this number,
-// regardless of the client's quota.
+// it, Admit rejects requests for more permits. Freeing slots can split a range in two, so DropSlots
+// enforces this limit too. DropSlots always uses this constant, even if the client has a different
+// quota.
 const MaxSlotRanges = quota.SlotRangeShare
 
 // A SlotRange is a run of N consecutive slots, starting at First. A slot is the number assigned to a

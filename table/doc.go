@@ -26,8 +26,8 @@
 //   - A map is limited to 4,096 entries and 512 KiB, so that it fits in a single message. Range and
 //     new watches therefore see a consistent snapshot of the whole map.
 //   - Each entry records the revision at which it was stored.
-//   - The session stores the result of every operation that could modify the map, even if nothing
-//     changed. Otherwise a retry might find different entries and modify them.
+//   - The session stores the result of every write operation, even one that changed nothing. Otherwise
+//     a retry would run the operation again, and might modify the map the second time.
 //   - Map limits never prevent entries from being deleted.
 //   - A map is kept until it is deleted, even if it is empty. Deleting a map first deletes its entries
 //     one by one, so that watchers see a change for each.

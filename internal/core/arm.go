@@ -1,7 +1,7 @@
 package core
 
-// An Arm is a request for one object, like a single case in a select statement. A hold keeps the arm
-// that it was granted for.
+// An Arm is a request for one object, like a single case in a select statement. When an arm is
+// granted, it is stored in the resulting hold.
 type Arm struct {
 	On     Object
 	Side   Side
@@ -18,9 +18,10 @@ type Arm struct {
 	After int64  // delay before a sent element can be received, in nanoseconds
 	Codec string // codec of a channel's elements
 
-	// Value is a candidate's or leader's value, or the element to send. For a wait on a condition
-	// variable, it is the lock's name. After a signal moves that wait to the lock's queue, it is the
-	// condition variable's name.
+	// Value depends on the object's kind. For an election, it is the candidate's or leader's value.
+	// For a channel, it is the element to send. For a wait on a condition variable, it is the lock's
+	// name. When a signal moves that wait to the lock's queue, Value changes to the condition
+	// variable's name.
 	Value string
 }
 
@@ -46,7 +47,8 @@ const (
 	CommitAll                     // all arms, atomically
 )
 
-// A Side identifies one of an object's queues. Only channels and onces have more than one.
+// A Side identifies one of an object's wait queues. Only Channel and Once objects have more than one
+// queue.
 type Side uint8
 
 const (

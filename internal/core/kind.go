@@ -38,9 +38,9 @@ func Kinds() iter.Seq[Kind] {
 // Valid reports whether k is a known kind. Messages from newer releases may contain unknown kinds.
 func (k Kind) Valid() bool { return k >= Lock && k < end }
 
-// Optional reports whether a request that covers all kinds is allowed without permission for k. This
-// keeps credentials files working if they list every kind from the first release but none that were
-// added later.
+// Optional reports whether a request for all kinds is allowed even if the caller has no permission for
+// k. This exists for backward compatibility: older credentials files might list each of the original
+// kinds by name, and must keep working when new kinds are added.
 func (k Kind) Optional() bool { return k > Channel }
 
 // Stored reports whether objects of this kind can persist while unused, and can therefore be deleted.

@@ -37,7 +37,8 @@ const (
 	MaxRedrive   = 4_096    // dead letters per redrive
 )
 
-// The state machine version that each feature requires. Package machine lists the ones that clients do not need.
+// These constants give the state machine version that each feature requires. Versions that matter only
+// to the server are defined in package machine.
 const (
 	VersionOfLimiters   = 6 // rate limiters
 	VersionOfSlots      = 6 // numbered semaphore permits

@@ -37,8 +37,8 @@
 //   - No slot has two holders (slots.go), and groups take turns (modelturns.go).
 //   - No element is lost or duplicated by delays, retries or dead-lettering (modelretries.go).
 //   - Timers fire neither early nor late, even after a restore (modeltime.go).
-//   - A key lasts as long as its Redis client relies on it. No op overtakes a waiter or modifies a key
-//     with a different value or owner (modelkeys.go).
+//   - A key never expires while its Redis client still relies on it. Key ops never overtake a waiter,
+//     and never modify a key whose value or owner does not match (modelkeys.go).
 //   - Replaying the changes yields the same state as replaying the events. A watcher that moves
 //     between nodes sees each change exactly once (changes.go).
 //   - Every call completes once the faults stop. Only persistent data remains after all sessions have
@@ -47,8 +47,9 @@
 //     cluster's leases (faults.go).
 //   - The runs cover every scenario that the simulation was designed to reach (coverage.go).
 //
-// Half of all cases use limiters, slots, groups, retries and timers, and a third of those enable them
-// through a mid-run upgrade. Half of the cases with locks include Redis clients.
+// Half of all test cases use limiters, slots, groups, retries and timers. In a third of those cases,
+// the features are enabled by an upgrade during the run. Redis clients take part in half of the cases
+// that use locks.
 //
 // A failing case is shrunk and then printed. Regression cases live in testdata, where go test runs
 // them.

@@ -10,19 +10,20 @@ import (
 	"coordd.dev/internal/core/machine"
 )
 
-// The functions in this file generate what needs machine.VersionOfLimiters. They look at the model, because random
-// calls would seldom get as far as a full dead-letter channel.
+// The functions in this file generate calls that require machine.VersionOfLimiters. They consult the
+// model, because purely random calls would rarely reach states such as a full dead-letter channel.
 
-// usesVersion6 reports whether programs use that version now. Before the upgrade they only call
-// limiters, and the cluster must refuse these calls.
+// usesVersion6 reports whether the simulated programs currently use version 6 features. Before the
+// upgrade, the only such feature they try is rate limiters, and the cluster must reject those calls.
 func (w *world) usesVersion6() bool {
 	return w.Version6 && w.model.version >= machine.VersionOfLimiters
 }
 
-// duration returns a positive number of nanoseconds up to d.
+// duration returns a random positive duration of up to d, in nanoseconds.
 func (g generator) duration(d time.Duration) int64 { return int64(upTo(g.r, d)) + 1 }
 
-// addWaitOptions adds a group, a minimum hold or fail-fast to some of the waits that may have them.
+// addWaitOptions randomly sets the group, minimum hold time or fail-fast option on a wait that
+// supports it.
 func (g generator) addWaitOptions(w *machine.Wait) {
 	switch kind := w.Arms[0].On.Kind; {
 	case len(w.Arms) == 1 && kind == core.Semaphore:
@@ -37,7 +38,7 @@ func (g generator) addWaitOptions(w *machine.Wait) {
 	}
 }
 
-// limiterArm returns an arm that mostly fits the limiter.
+// limiterArm returns a random arm that is usually valid for the limiter.
 func (g generator) limiterArm(o *object) core.Arm {
 	a := core.Arm{On: o.on, N: 1 + g.r.Int64N(o.limit), Limit: o.limit, Rate: o.rate}
 	if chance(g.r, 16) {
@@ -70,7 +71,7 @@ func (g generator) limiterOp(o *object) *request {
 	return &request{opType: machine.OpLimiter, on: o.on, limiterOp: op}
 }
 
-// retryOp returns an op that is about the retries of a buffered channel, or nil.
+// retryOp returns an op that exercises a buffered channel's retry features. It can return nil.
 func (g generator) retryOp(o *object) *request {
 	dead := g.w.model.state(channel.Named(deadLetterName))
 	switch on := g.w.model.state(o.on); {
@@ -99,7 +100,8 @@ func (g generator) policy() *core.RetryPolicy {
 	return p
 }
 
-// sends chooses the side of an arm. With retries it prefers the one that keeps elements moving.
+// sends decides whether a channel arm sends or receives. When retries are enabled, it favors the
+// operation that keeps elements flowing.
 func (g generator) sends(o *object) bool {
 	if !g.w.usesVersion6() || o.limit == 0 || chance(g.r, 3) {
 		return chance(g.r, 2)
@@ -107,7 +109,7 @@ func (g generator) sends(o *object) bool {
 	return len(g.w.model.state(o.on).buffer()) == 0 && o.on.Name != deadLetterName
 }
 
-// adaptChannelArm delays some sends, and makes more receives acknowledge.
+// adaptChannelArm randomly adds a delay to a send or enables acknowledgement on a receive.
 func (g generator) adaptChannelArm(o *object, a *core.Arm) {
 	switch {
 	case a.Side == core.SideRecv:
@@ -117,7 +119,8 @@ func (g generator) adaptChannelArm(o *object, a *core.Arm) {
 	}
 }
 
-// version6Change is like change. It returns nil if the hold has no change of this version.
+// version6Change is like change, but generates operations added in version 6. It returns nil if none
+// applies to the hold.
 func (g generator) version6Change(a core.Arm, slots []slot) *request {
 	switch {
 	case len(slots) > 1:

@@ -48,7 +48,8 @@ func (c *call) needsCurrent() bool { return c.oneSession || c.hold != nil && c.r
 
 func (c *call) isHeld() bool { return c != nil && c.phase == held }
 
-// lostEvent returns the event for a call whose target hold, c, is nil or no longer held.
+// lostEvent returns the event to report when a call operates on a hold that has ended. The argument c
+// is that hold, and may be nil.
 func (c *call) lostEvent() Event {
 	e := Event{Status: Lost, Reason: ReasonEnded}
 	if c != nil && c.reason != 0 {
@@ -98,8 +99,8 @@ func sortCalls(all []*call) {
 	slices.SortFunc(all, func(a, b *call) int { return cmp.Compare(a.id, b.id) })
 }
 
-// Start starts a call. The cluster receives a session's calls and Ends in the order in which the user
-// made them.
+// Start begins a new call. The cluster receives a session's calls, including calls to End, in the
+// order in which they were made.
 func (s *Session) Start(class Class, body any) CallID {
 	return s.start(&call{class: class, body: body})
 }
@@ -122,19 +123,20 @@ func (s *Session) StartOnHold(hold CallID, body any) CallID {
 	return s.startOnHold(&call{class: ClassChange, body: body, hold: s.calls[hold]})
 }
 
-// StartEndingHold starts a change that also ends the hold, such as a transfer to another client. On
-// success, the hold receives Ended just before the change receives Done. If the change is rejected,
-// the hold is unaffected.
+// StartEndingHold starts a change that also ends the hold, such as a transfer to another client. If
+// the change succeeds, the Session emits Ended for the hold, followed by Done for the change. If the
+// change is rejected, the hold is unaffected.
 func (s *Session) StartEndingHold(hold CallID, body any) CallID {
 	return s.startOnHold(&call{class: ClassChange, body: body, hold: s.calls[hold], endsHold: true})
 }
 
 // StartCondWait starts a wait on a condition variable. The wait releases the given hold on the lock,
-// and eventually acquires a new one. The old hold receives Ended just before the new one is granted.
+// and later reacquires the lock as a new hold. The Session emits Ended for the old hold just before it
+// emits Granted for the new one.
 //
-// If the old hold may have ended before the wait reached the cluster, the call falls back to a plain
-// wait for the lock, using relockBody. If the wait is rejected, the old hold may still exist, and the
-// user must call End on it.
+// The old hold can end before the wait reaches the cluster. If that might have happened, the call
+// falls back to a plain wait for the lock, using relockBody. If the cluster rejects the wait, the old
+// hold might still exist, so the user must call End on it.
 func (s *Session) StartCondWait(hold CallID, body, relockBody any) CallID {
 	return s.startOnHold(&call{class: ClassWait, body: body, hold: s.calls[hold], endsHold: true, relockBody: relockBody})
 }
@@ -171,9 +173,9 @@ func (s *Session) register(c *call) {
 	s.calls[c.id] = c
 }
 
-// Close ends the session after all previously started calls. The returned call receives Ended when
-// closing is complete. Before that, every hold and wait receives Lost or Ended, and every change with
-// an uncertain outcome receives Unknown. Starting a call after Close panics.
+// Close ends the session once all earlier calls have been processed. Every hold and wait then receives
+// a Lost or Ended event, and every change with an uncertain outcome receives Unknown. Finally, the
+// call returned by Close receives Ended. Starting a call after Close panics.
 func (s *Session) Close() CallID {
 	c := &call{}
 	s.register(c)
@@ -186,8 +188,9 @@ func (s *Session) Close() CallID {
 	return c.id
 }
 
-// End cancels a wait or releases a hold, and is idempotent. The call then receives exactly one final
-// event: Ended, or its own result if it is a ClassChange that was already sent.
+// End cancels a wait or releases a hold. It is idempotent. The call then receives exactly one final
+// event, which is normally Ended. A ClassChange call that was already sent cannot be cancelled, and
+// receives its result instead.
 //
 // The event is delivered once the cluster has applied the End. If the session is lost first, the event
 // is delayed until the session is replaced, because other clients may see the hold until then.
@@ -208,9 +211,9 @@ func (s *Session) End(id CallID) {
 	}
 }
 
-// EndUnused is like End, but reports that the program never saw the grant, even if the call received
-// Granted. The cluster then disregards the hold; for example, it does not count as a delivery attempt.
-// End does this automatically for a call that never received Granted.
+// EndUnused is like End, but tells the cluster that the program never saw the grant. The cluster then
+// disregards the hold; for example, it does not count a delivery attempt. EndUnused is needed only
+// after a Granted event. Before that event, End has the same effect.
 func (s *Session) EndUnused(id CallID) {
 	if c := s.calls[id]; c != nil && !c.ending {
 		c.used = false
@@ -278,7 +281,7 @@ func (s *Session) retry(c *call) {
 }
 
 // becomeLockWait converts a wait on a condition variable into a plain wait for the lock. If the old
-// hold still exists, its End is sent after the wait, which allows the wait to be granted.
+// hold still exists, it would block the new wait, so an End for that hold is sent after the wait.
 func (s *Session) becomeLockWait(c *call) {
 	hold := c.hold
 	c.body, c.relockBody, c.hold, c.endsHold = c.relockBody, nil, nil, false
@@ -308,8 +311,9 @@ func (s *Session) loseOneHold(c *call, reason Reason) {
 	}
 }
 
-// loseIfOverOnServer reports a hold as lost if it has ended on the server. It does nothing while an
-// outstanding call may have ended the hold, because that call's response will settle the matter.
+// loseIfOverOnServer reports a hold as lost if it has ended on the server. However, one of the
+// client's own outstanding calls might have ended the hold. In that case it does nothing, and leaves
+// the decision until that call's response arrives.
 func (s *Session) loseIfOverOnServer(hold *call) {
 	if !hold.isHeld() || !hold.overOnServer || hold.ending {
 		return
@@ -323,8 +327,8 @@ func (s *Session) loseIfOverOnServer(hold *call) {
 	s.loseOneHold(hold, ReasonEnded)
 }
 
-// recall notifies the user that an operator has asked for a hold back. It does so at most once per
-// hold.
+// recall notifies the user that an operator has requested the release of a hold. Each hold is recalled
+// at most once.
 func (s *Session) recall(c *call, body any) {
 	if c.phase != held || c.ending || c.recalled {
 		return

@@ -26,10 +26,12 @@
 // When a stream breaks, Connect resumes the session on a new one. The server reports the last seq that
 // it applied, and the client resends all later ops.
 //
-// A session is lost when its deadline passes or the server reports that it has ended. A revoked
-// session is also lost as soon as its last hold is released. The user then loses all holds, and the
-// next Attach opens a replacement session. The response to that Attach resolves the in-doubt calls:
-// changes that were sent but got no response, and holds that were being released.
+// A session is lost when its deadline passes or the server reports that it has ended. If the session
+// was revoked, it is also considered lost as soon as its last hold is released.
+//
+// When a session is lost, so are all its holds, and the next Attach opens a replacement session. Two
+// kinds of calls are in doubt at that point: changes that were sent but got no response, and holds
+// that were being released. The response to the Attach reports their outcomes.
 //
 // # Invariants
 //
@@ -56,44 +58,51 @@
 //
 // # Rules
 //
-// A4. The client abandons a session before the cluster can expire it. The deadline is one TTL after
-// the start of the last successful Renew call (or of the Attach that opened the session), minus a
-// safety margin. The margin is TTL/10, and at least 50 ms. It tolerates clock rates that differ by up
-// to 5%; beyond that, only fencing tokens protect the data.
+// A4. The client abandons a session before the cluster can expire it. To compute its deadline, the
+// client takes the start time of the last successful Renew call, adds the TTL, and subtracts a safety
+// margin. Until the first renewal, it uses the start time of the Attach that opened the session.
 //
-// Elapsed time is measured with both the wall clock and the monotonic clock, and the larger value is
-// used, so time spent in system suspend counts. Setting the wall clock forward may cause holds to be
-// lost early, which is safe. At the deadline, the client treats all holds as lost without contacting a
-// server. Methods such as Hold.Err read the clock directly, because after a process pause a goroutine
-// may run before the runtime's timers fire.
+// The margin is TTL/10, with a minimum of 50 ms. This is enough for clock rates that differ by up to
+// 5%. If the clocks drift faster, only fencing tokens protect the data.
 //
-// A5. A lost session is never resumed. Otherwise it could stay alive in the cluster with holds that
-// would never be released. After losing holds, the client gives the work that they protected time to
-// stop: it waits for the margin (capped at 1 s) plus Config.EndEarly. It then opens a replacement
-// session, which immediately ends the lost session in the cluster.
+// The client measures elapsed time with both the wall clock and the monotonic clock, and uses the
+// larger value. This accounts for time during which the system was suspended. If the wall clock jumps
+// forward, holds might be lost early, which is safe.
 //
-// If Config.EndEarly is set and there are no calls at all, the client instead waits for the lost
-// session's lease to expire. Work that no hold protects, such as a wait group's tasks, may also need
-// time to stop. Starting a new call ends this wait. A session's TTL never changes.
+// At the deadline, the client treats all holds as lost without contacting a server. Methods such as
+// Hold.Err read the clock instead of relying on a timer. When a paused process resumes, a goroutine
+// can run before overdue timers fire.
 //
-// B7. Unlock methods that take no context return without waiting for the cluster, but the release
-// takes effect before any later call in the same session. A process that is waiting for the lock
-// acquires it in queue order. A process that only tries the lock may briefly still find it held, or
-// for about 20 ms if the lock is delegated (F10).
+// A5. A lost session is never resumed, because that could keep holds alive that the program will never
+// release. Instead, the client opens a replacement session, which immediately ends the lost session in
+// the cluster. If any holds were lost, the client first waits so that the program can stop its work.
+// The delay is Config.EndEarly plus the safety margin. For this purpose, the margin is capped at 1 s.
+//
+// Work can need time to stop even if it is not protected by a hold, as with a wait group's tasks. So
+// if Config.EndEarly is set and there are no calls at all, the client waits for the lost session's
+// lease to expire before replacing it. Starting a new call interrupts this wait. A session's TTL never
+// changes.
+//
+// B7. Unlock methods without a context parameter do not wait for the cluster. The release still takes
+// effect before any later call in the same session, and waiting processes acquire the lock in queue
+// order. However, a TryLock in another process might fail for a short time after Unlock returns. If
+// the lock is delegated, this window is about 20 ms (F10).
 //
 // Hold.Unlock blocks until the cluster has applied the release. If the session is lost in the
 // meantime, it blocks until the session is replaced, because other clients still see the hold until
 // then. Close sends all pending releases before it ends the session.
 //
 // B8. Calls survive the loss of their session. If the lost session stored the result of a change, the
-// user receives that result. Waits, reads, and changes that definitely did not take effect are resent
-// in the new session, in their original order. A resent wait starts at the back of its queue, because
-// queue positions end with the session. A wait on a condition variable becomes a wait for its lock. If
-// the outcome of a change cannot be determined, the user receives Unknown.
+// user receives that result. If the outcome of a change cannot be determined, the user receives
+// Unknown.
+//
+// Waits and reads are resent in the new session, as are changes that definitely did not take effect.
+// They keep their original order. A resent wait starts at the back of its queue, because its position
+// was lost with the session. A wait on a condition variable becomes a wait for its lock.
 //
 // F4. A program can unlock and relock a delegated hold without contacting the cluster. The hold's
-// state is a [Usage], stored in a single atomic word. With two words, Unlock could leave the hold idle
-// just after another client had requested it.
+// state is a [Usage], stored in a single atomic word. If the state were split across two words, Unlock
+// could race with another client's request and leave the hold idle instead of releasing it.
 //
 // F5. To relock, the client updates the Usage, checks whether the hold has ended, and then reads the
 // clocks. If the deadline has passed, it reverts the Usage and sends a request to the cluster. In any
@@ -104,21 +113,22 @@
 // hold. Its loss is therefore not reported, and the client opens the next session without the delay in
 // rule A5.
 //
-// F7. An idle hold is released after 10 to 20 ms, because if the process died, other clients would
-// have to wait for the lease to expire. A handle requests delegation only if it is locked within 10 ms
-// of its last Unlock.
+// F7. The client releases a hold after it has been idle for 10 to 20 ms. Keeping it longer is risky:
+// if the process died, other clients would have to wait for the lease to expire. A handle requests
+// delegation only if the program locks it again within 10 ms of unlocking it.
 //
-// If another client requests an idle hold, the handle skips delegation for its next 2 calls, so that a
-// Try succeeds on its second attempt (F10). That number doubles, up to 64, whenever another client
-// requests the hold before the program has relocked it.
+// If another client requests an idle hold, the handle backs off: it does not request delegation for
+// its next 2 calls. This lets the other client's Try succeed on its second attempt (F10). The backoff
+// doubles each time another client requests the hold before the program has relocked it. The maximum
+// is 64 calls.
 //
 // F8. After another client requests a hold, goroutines that share the handle may keep passing the hold
 // among themselves for 1 ms. A handover to another client costs a commit, so this greatly increases
 // the throughput of a contended lock.
 //
-// F9. LockContext and TryLockContext release the handle's idle hold in the same frame as their
-// request. Signal and Broadcast cause the hold to be released after the next Unlock. Otherwise the
-// cluster would have to withdraw the delegation first.
+// F9. In two cases, the client releases a delegated hold on its own, to save the cluster from having
+// to withdraw the delegation. LockContext and TryLockContext release the handle's idle hold in the
+// same frame as their request. After Signal or Broadcast, the next Unlock releases the hold.
 //
 // F10. While a hold is idle, a Try from another client fails. If the response indicates that the lock
 // is delegated, that client retries once after 5 ms.

@@ -70,8 +70,8 @@ type Answer struct {
 type Config struct {
 	TTL time.Duration // lease duration
 
-	// EndEarly makes the deadline earlier by this amount, for work that takes time to stop. For
-	// example, coordctl lock gives its command a grace period before killing it.
+	// EndEarly moves the deadline earlier by this amount. Use it if work needs time to stop before the
+	// lease expires. For example, coordctl lock gives its command a grace period before killing it.
 	EndEarly time.Duration
 }
 
@@ -126,7 +126,7 @@ type Frame struct {
 	Ops   []Op
 }
 
-// A Renewal is the server's response for one Lease. Its values match the API's.
+// A Renewal is the server's response for one Lease. Its values are the same as in the API.
 type Renewal uint8
 
 const (

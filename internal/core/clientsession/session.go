@@ -84,7 +84,8 @@ func (s *Session) Current() (id uint64, deadline time.Duration) {
 // LossReason returns the reason for the most recent session loss, or 0 if there has been none.
 func (s *Session) LossReason() Reason { return s.lossReason }
 
-// Margin returns how long before the lease expires the client abandons a session (rule A4).
+// Margin returns the safety margin for a lease. The client abandons a session this long before its
+// lease expires (rule A4).
 func (s *Session) Margin() time.Duration { return s.margin }
 
 // StopTime returns the time allowed for work to stop after its hold is lost. The client waits this
@@ -98,9 +99,9 @@ func (s *Session) TakeEvents() []Event {
 	return events
 }
 
-// Advance moves the clock forward, and marks the session as lost if its deadline has been reached.
-// Every method that takes a time calls Advance first, so an expired session is lost before the input
-// is processed. Advance returns the later of now and the time of the previous input.
+// Advance moves the clock forward to now, and marks the session as lost if its deadline has been
+// reached. It returns the clock's new value, which never decreases. Every method that takes a time
+// calls Advance first, so expiry is always detected before new input is processed.
 func (s *Session) Advance(now time.Duration) time.Duration {
 	now = max(now, s.now)
 	if s.isOpen() && now >= s.current.deadline {
@@ -316,7 +317,7 @@ func (s *Session) carryOver(c *call, reason Reason) {
 	}
 }
 
-// endWithClose settles a call when a closed client's final session ends.
+// endWithClose finishes a call when the last session ends after Close.
 func (s *Session) endWithClose(c *call, reason Reason) {
 	switch {
 	case c.phase == lost: // the user still has to call End

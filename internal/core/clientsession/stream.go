@@ -21,8 +21,8 @@ const (
 	streamUp
 )
 
-// minOwnAcks is the number of pending acknowledgements that triggers a frame even if there are no ops
-// to send. Below that number, they are piggybacked on the next op.
+// minOwnAcks limits how many acknowledgements can accumulate. They are normally piggybacked on the
+// next op. Once this many are pending, they are sent in their own frame.
 const minOwnAcks = 1024
 
 // Connect starts a stream and returns the Attach to send as its first frame. The caller must pass a
@@ -130,8 +130,8 @@ func (s *Session) settleWithoutEffect(c *call) {
 	}
 }
 
-// resume arranges to resend every op whose seq is greater than last. Any of those calls that the user
-// has since ended finish immediately, because they will never reach the cluster.
+// resume arranges to resend every op whose seq is greater than last. If the user has cancelled one of
+// those calls in the meantime, the call finishes immediately, because it will never reach the cluster.
 //
 // If a granted call has a seq greater than last, the cluster has lost acknowledged data, for example
 // because a majority of its disks were rolled back. The session is then treated as lost.
@@ -231,9 +231,9 @@ func (s *Session) sortRetries() {
 	}
 }
 
-// checkHoldOf reports whether c, which has not taken effect yet, can still be sent. If c's target hold
-// has ended, a wait on a condition variable becomes a wait for the lock, and any other call finishes
-// with Lost.
+// checkHoldOf reports whether c can still be sent. The call must not have taken effect yet. If its
+// target hold has ended, c finishes with Lost. The exception is a wait on a condition variable, which
+// becomes a wait for the lock.
 func (s *Session) checkHoldOf(c *call) bool {
 	switch {
 	case c.hold == nil, c.hold.isHeld():

@@ -2,8 +2,8 @@ package clientsession
 
 // A Usage tracks how a program is using a delegated hold (rule F4). The low bits contain one of the
 // constants below, and the remaining bits count how many times the program has relocked the hold. The
-// client stores a Usage in a single atomic word and applies one method per update. The goroutine that
-// sets it to Gone must release the hold.
+// client stores a Usage in a single atomic word, and each method computes one state transition. The
+// goroutine that changes the state to Gone must release the hold.
 type Usage uint64
 
 const (

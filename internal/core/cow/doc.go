@@ -7,9 +7,9 @@
 //   - An [Index] has no hash. Use it for data that can be derived from tables.
 //
 // A table is not safe for concurrent use, even for reads. Copies are independent, so different
-// goroutines can use different copies. To preserve that independence, records must refer to each other
-// by ID rather than by pointer, and data that a record references, such as a slice, must never be
-// modified in place. To update a record, replace it.
+// goroutines can use different copies. To keep them independent, records must refer to each other by
+// ID rather than by pointer. Never modify a record's slices or other shared data in place; replace the
+// record instead.
 //
 // Iteration is in key order. A table must not be modified during iteration.
 //

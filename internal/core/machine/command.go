@@ -12,7 +12,8 @@ import (
 // A Command is an instruction to the state machine. A log entry contains any number of commands.
 type Command interface{ command() }
 
-// Bootstrap sets the cluster ID. Repeating it raises the token floor (rule C1).
+// Bootstrap sets the cluster ID. A later Bootstrap raises the lower bound for new fencing tokens (rule
+// C1).
 type Bootstrap struct {
 	Cluster string // must match the cluster ID if one is already set
 	Floor   core.Token
@@ -63,8 +64,8 @@ type RevokeHold struct {
 	Now  bool        // end the hold immediately instead of recalling it
 }
 
-// EndPlaces removes Redis clients that have stopped polling from their queues (rule R9). It ignores
-// sessions that are not currently places.
+// EndPlaces dequeues Redis clients that have stopped polling for a lock (rule R9). Each queued client
+// is represented by a session called a place. Any other sessions are ignored.
 type EndPlaces struct{ Sessions []core.SessionID }
 
 // Sessions lists all live sessions except key sessions. It scans every hold and wait, so only releases

@@ -15,7 +15,7 @@ import (
 // tries each marked waiter. If the waiter can proceed, unpark removes it from its queues and marks the
 // waiters behind it, and commit grants its request.
 
-// A mark records that a waiter may be able to proceed. Marks are sorted by highest priority, then by
+// A mark records that a waiter might be able to proceed. Marks are sorted by highest priority, then by
 // lowest ticket.
 type mark struct {
 	priority int32
@@ -56,8 +56,8 @@ func (m *Machine) markAllRunnable(on core.Object) {
 	}
 }
 
-// markWaiter marks a waiter whose arms on the given object may have become ready. The zero Object
-// means that any arm may be ready.
+// markWaiter marks a waiter so that its arms on the given object are rechecked. Pass the zero Object
+// to recheck all its arms.
 func (m *Machine) markWaiter(id core.ID, on core.Object) {
 	w, ok := m.queues.Get(id)
 	if !ok {
@@ -169,9 +169,9 @@ func (m *Machine) commit(id core.ID, w *waitqueue.Waiter, arm int, parked bool) 
 	}
 }
 
-// deliver sends a call the result of its arm. A wait group's result is always stored, because the
-// counter may increase again. A once can have many waiters, so its result is stored only for those
-// that could otherwise miss it (rule B3).
+// deliver sends a call its result. For a wait group, the result is always stored for retries, because
+// the counter might increase again. For a Once, storing a copy for every waiter would be expensive, so
+// a copy is stored only if the waiter could otherwise miss the result (rule B3).
 func (m *Machine) deliver(id core.ID, w *waitqueue.Waiter, arm int, r core.Result, parked bool) {
 	stored := session.StoredResult{Code: r.Code, Value: r.Value, ArmIndex: uint16(arm), Data: r.Data} // below core.MaxArms
 	switch {
@@ -192,8 +192,8 @@ func (m *Machine) deliver(id core.ID, w *waitqueue.Waiter, arm int, r core.Resul
 	}
 }
 
-// storesOnceResults reports whether a session needs its own copy of an expiring result and has space
-// for it.
+// storesOnceResults reports whether to store a copy of an expiring Once result in a session. The
+// session must both need the copy and have space for it.
 func (m *Machine) storesOnceResults(s core.SessionID) bool {
 	return m.version >= versionOfOnceResults && !m.sessions.Unary(s) && !m.overQuota(s)
 }

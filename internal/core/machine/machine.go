@@ -36,8 +36,8 @@ const (
 	// snapshot chunk.
 	MaxValueBytes = 8 << 20
 
-	// MaxWanted is the maximum number of seqs that an Attach can list, each of which gets a response.
-	// It equals the maximum number of open calls in a session.
+	// MaxWanted is the maximum number of seqs that an Attach can list. The state machine sends a
+	// response for each one. The value equals the limit on open calls per session.
 	MaxWanted = 2 * session.MaxOpenCalls
 
 	// MaxTokenFloor is the highest allowed token floor, and corresponds to the year 2109 (rule C1).
@@ -265,9 +265,9 @@ func (m *Machine) bootstrap(b *Bootstrap) core.Code {
 	return core.Done
 }
 
-// renew renews leases at the current clock, which already includes this entry's increment (rule A2).
-// The before argument is the clock without that increment. A session that had already expired by then
-// is not renewed; it still exists only because its expiry was deferred by MaxEndsPerEntry.
+// renew renews leases as of the current clock, which already includes this entry's increment (rule
+// A2). The before argument is the clock value before that increment. Because of MaxEndsPerEntry, a
+// session whose lease ran out in an earlier entry might still exist. Such a session is not renewed.
 func (m *Machine) renew(r *Renew, before core.Clock) []Renewal {
 	answers := make([]Renewal, len(r.Sessions))
 	for i, s := range r.Sessions {
@@ -289,7 +289,8 @@ func (m *Machine) renew(r *Renew, before core.Clock) []Renewal {
 }
 
 // expire processes all due expirations, and only then grants the objects that have become free (rule
-// A2). It ends or forgets up to MaxEndsPerEntry sessions, and defers the rest to the next entry.
+// A2). It ends expired sessions and deletes old session records. At most MaxEndsPerEntry sessions are
+// processed per entry; the rest are deferred to the next one.
 func (m *Machine) expire() {
 	for n := 0; n < MaxEndsPerEntry; {
 		id, ok := m.sessions.Due(m.clock)

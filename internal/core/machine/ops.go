@@ -155,9 +155,9 @@ func (m *Machine) answerRetry(id core.ID) {
 	m.answer(id, core.Over, 0)
 }
 
-// endCall cancels a wait or releases a hold (rule B4). A stored result is kept until it is
-// acknowledged. If the target call obtained anything, an earlier event has already notified the
-// client.
+// endCall cancels a wait or releases a hold (rule B4). If the call has a stored result, the result is
+// kept until the client acknowledges it. There is no need to report what the call acquired, because an
+// earlier event has already done so.
 func (m *Machine) endCall(id core.ID, to core.Seq, unused bool) {
 	if to == 0 || to >= id.Seq {
 		m.answer(id, core.Invalid, 0)
@@ -256,7 +256,7 @@ type objectTable interface {
 	// Delete deletes an object, or returns Busy if it is in use. The object must have no waiters.
 	Delete(on core.Object) (core.Code, int64)
 
-	// First returns the first object, starting the search at from.
+	// First returns the first object that sorts at or after from.
 	First(from core.Object) (core.Object, bool)
 
 	// Objects yields the objects of kind from.Kind in name order, starting at from. The table must not

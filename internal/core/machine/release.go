@@ -39,8 +39,8 @@ func (m *Machine) giveUp(id core.ID, unused bool) {
 	}
 }
 
-// keptUntil returns the time at which a hold would actually end if its client lost or released it now
-// (rule E1).
+// keptUntil returns the time until which a hold would be retained if its client lost or released it
+// now. It accounts for the lock-delay and the minimum hold time (rule E1).
 func (m *Machine) keptUntil(h *session.Hold, why Ending) core.Clock {
 	o := h.Options.Get()
 	until := h.Since + core.Clock(o.MinHold)
@@ -54,8 +54,8 @@ func (m *Machine) keptUntil(h *session.Hold, why Ending) core.Clock {
 	}
 }
 
-// startLockDelay retains a hold that its client no longer has, until the lock-delay or minimum hold
-// time is over.
+// startLockDelay keeps a lost or released hold in place until its lock-delay or minimum hold time has
+// elapsed.
 func (m *Machine) startLockDelay(id core.ID, h session.Hold, why Ending) {
 	h.DelayedUntil = m.keptUntil(&h, why)
 	m.sessions.UpdateHold(id, h)

@@ -30,7 +30,8 @@ func (m *Machine) assignSlots(id core.ID, arms []core.Arm) {
 	}
 }
 
-// assignAllSlots numbers the permits of the holds from before core.VersionOfSlots, and tells their clients.
+// assignAllSlots assigns slot numbers to the permits that were acquired before the upgrade to
+// core.VersionOfSlots, and notifies their holders.
 func (m *Machine) assignAllSlots() {
 	for id, h := range m.sessions.Holds() {
 		if !slices.ContainsFunc(h.Arms, isSemaphore) {

@@ -11,8 +11,9 @@ import (
 // When an Attach replaces a session, the response contains all of the old session's stored results in
 // a single message. These limits keep that message within the 4 MiB that clients accept.
 const (
-	// maxReplacedBytes is the response size at which a session stops receiving data. It leaves space
-	// for one more value or element, and for results without data.
+	// maxReplacedBytes limits the size of a session's stored results. Once it is reached, the session
+	// cannot receive more data. The limit leaves room in the response for one more value or element,
+	// and for results that carry no data.
 	maxReplacedBytes = 4<<20 - 64<<10 - 64<<10
 
 	// replacedOverhead is the encoded size of one result in the response, excluding its data.
@@ -162,9 +163,10 @@ type listedSeqs struct {
 	last core.Seq
 }
 
-// holdsToResume yields a session's active holds, given its last seq. If the session has already
-// attached in this entry, only the calls listed then and newer calls can be active. Checking just
-// those avoids rescanning holds that are retained for their minimum hold time (rule H4).
+// holdsToResume yields a session's active holds. If the session has already attached in this entry,
+// that Attach ended every call it did not list. It is then enough to check the listed calls and any
+// newer ones, up to the session's last seq. This avoids rescanning holds that are retained for their
+// minimum hold time (rule H4).
 func (m *Machine) holdsToResume(s core.SessionID, last core.Seq) iter.Seq2[core.ID, session.Hold] {
 	listed, ok := m.resumed[s]
 	if !ok {

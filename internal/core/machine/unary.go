@@ -147,9 +147,10 @@ func (m *Machine) answerRequestRetry(id core.ID, was session.RequestRecord, arms
 	}
 }
 
-// expiryOfRetry returns Event.ExpiresIn for a stored result. A stored result does not name its once, so
-// the name comes from the arms of the retry. If the once has no result any more, expiryOfRetry returns
-// the shortest possible time, because 0 would mean that the result never expires.
+// expiryOfRetry returns Event.ExpiresIn for a stored result. The result does not record which Once it
+// came from, so the name is taken from the retry's arms. If the Once no longer has a result,
+// expiryOfRetry returns the smallest positive duration, because 0 would mean that the result never
+// expires.
 func (m *Machine) expiryOfRetry(r session.StoredResult, arms []core.Arm) int64 {
 	if m.version < core.VersionOfOnceExpiry || r.Code != core.Done || int(r.ArmIndex) >= len(arms) {
 		return 0

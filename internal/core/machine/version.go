@@ -45,9 +45,10 @@ const (
 	versionOfSources  = 4 // remembers the clusters that the state comes from
 	versionOfReplaced = 4 // limits stored results so that they fit in the response to an Attach that replaces a session
 
-	// versionOfBounds limits the work per entry in four ways. Deadlock searches share a budget. A
-	// waiter moves up even if its deadlock search is inconclusive. A select is retried only on the
-	// objects that changed. A dead-letter channel counts as full slightly earlier.
+	// versionOfBounds is the version that limits the work per entry in four ways. First, deadlock
+	// searches share a budget. Second, a waiter moves to an earlier round even if its deadlock search
+	// is inconclusive. Third, a select rechecks only the objects that changed. Finally, a dead-letter
+	// channel is treated as full shortly before it reaches its size limit.
 	versionOfBounds = 9
 
 	versionOfRequeue     = 9 // an unused hold does not count as an attempt, even without a retry policy

@@ -60,8 +60,8 @@ func (w *Wait) isPlainLock() bool {
 // timers.
 func isOneLock(arms []core.Arm) bool { return len(arms) == 1 && arms[0].On.Kind == core.Lock }
 
-// checkFeatures validates the features that a plain lock does not use. It returns 0 on success, or an
-// error code and the limit that was exceeded.
+// checkFeatures validates the wait features that the plain-lock fast path skips. It returns 0 on
+// success, or an error code and the limit that was exceeded.
 func (m *Machine) checkFeatures(id core.ID, op *Wait) (core.Code, int64) {
 	switch {
 	case slices.ContainsFunc(op.Arms, receives) && m.overQuota(id.Session):

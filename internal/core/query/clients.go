@@ -7,47 +7,50 @@ import (
 	"coordd.dev/lock"
 )
 
-// holdersPerSearch is how many holders a scan reads in the time that the search for one lock takes.
+// holdersPerSearch is the relative cost of a lookup. Looking up one lock takes about as long as
+// scanning this many holders.
 const holdersPerSearch = 40
 
-// none stands for a missing index.
+// none represents a missing index.
 const none = -1
 
-// A Process identifies the program behind a session. The zero Process is an unknown one.
+// A Process identifies the program that owns a session. The zero value means that the process is
+// unknown.
 type Process struct {
 	Host, PID string
-	Client    string // tells apart the clients of one process, and containers with equal hosts and pids
+	Client    string // distinguishes clients with the same host and PID, in one process or in different containers
 }
 
-// A clientGraph is a waitList with the holds of its objects, and the clients of all these calls.
+// A clientGraph records which clients hold and wait for each contended object. It extends a waitList
+// with holds and clients.
 type clientGraph struct {
 	*waitList
 	v      view
-	latest core.Clock // holds and waits that began later are in no cycle
+	latest core.Clock // holds and waits that started after this time are excluded from cycles
 
 	clients   []graphClient
 	holds     []graphHold
-	waitInfo  []graphWait   // for each of waits
-	armInfo   []graphArm    // for each of arms
-	queueInfo []graphObject // for each of queues
-	waitArms  []int32       // indexes of arms, grouped by wait
+	waitInfo  []graphWait   // parallel to waits
+	armInfo   []graphArm    // parallel to arms
+	queueInfo []graphObject // parallel to queues
+	waitArms  []int32       // indexes into arms, grouped by wait
 
-	mayBeKept int // number of such holds; without one, no wait is stuck
+	mayBeKept int // number of holds with mayBeKept set; if 0, no wait is stuck
 
-	todo []int32 // queues whose arms may no longer be stuck
-	cut  bool    // the search gave up, so nothing counts as stuck
+	todo []int32 // queues whose arms might no longer be stuck
+	cut  bool    // the search reached its step limit, so no cycles are reported
 }
 
 type graphClient struct {
-	firstWait, firstHold int32 // of its linked lists; the second has only holds that may be kept
+	firstWait, firstHold int32 // linked list heads; only holds with mayBeKept set are linked
 	stuckWaits           int32
-	ownPermits           int64 // of its kept holds of the object that review looks at
-	ownHolds             int32 // of that object, kept or not
+	ownPermits           int64 // permits in the client's kept holds on the object under review
+	ownHolds             int32 // number of the client's holds on that object, kept or not
 }
 
 type graphWait struct {
 	client, next int32
-	firstArm     int32 // in waitArms
+	firstArm     int32 // index into waitArms
 	stuckArms    int32
 	stuck        bool
 }
@@ -55,7 +58,7 @@ type graphWait struct {
 type graphArm struct {
 	permits       int64
 	queue         int32
-	ahead         int32 // the arm ahead that blocks a stuck arm; none if holds do
+	ahead         int32 // the earlier arm that blocks this one, or none if it is blocked by holds
 	shared, stuck bool
 }
 
@@ -67,12 +70,12 @@ type graphHold struct {
 }
 
 type graphObject struct {
-	first, end int32 // its range of holds
+	first, end int32 // range in clientGraph.holds
 	shared     bool  // the holds are read locks
 	pending    bool  // the queue is in todo
 }
 
-// buildClientGraph returns the graph of all waits, with all of them stuck.
+// buildClientGraph builds the graph for the waits in l. Every wait is initially marked as stuck.
 func (v view) buildClientGraph(l *waitList, minAge int64, processOf func(metadata string) Process) *clientGraph {
 	g := &clientGraph{
 		waitList: l, v: v, latest: v.Clock - core.Clock(minAge),
@@ -105,13 +108,15 @@ func (v view) buildClientGraph(l *waitList, minAge int64, processOf func(metadat
 	return g
 }
 
-// lasts reports whether a hold is old enough for a cycle, and lasts until its program releases it.
+// lasts reports whether a hold can be part of a cycle. The hold must have reached the minimum age.
+// Delegated holds and holds in their lock-delay are excluded, because they can end without any action
+// by the program.
 func (g *clientGraph) lasts(id core.ID) bool {
 	h, _ := g.v.SessionTable.Hold(id)
 	return h.Since <= g.latest && h.DelayedUntil == 0 && !h.Arms[0].Delegated
 }
 
-// addHolds adds the holds of all objects that have waiters.
+// addHolds adds the holds on every object that has waiters.
 func (g *clientGraph) addHolds() {
 	locks, next := g.v.LockTable, int32(0)
 	if len(g.queues)*holdersPerSearch > locks.NumHolders() {
@@ -131,8 +136,9 @@ func (g *clientGraph) addHolds() {
 	}
 }
 
-// scanHolders adds the holds of locks and semaphores, which are the first kinds, in one pass over all
-// their holders. It returns the first queue whose holds it has not added.
+// scanHolders adds the holds on locks and semaphores in a single pass over the lock table. These kinds
+// sort before all others, so their queues come first. It returns the index of the first unprocessed
+// queue.
 func (g *clientGraph) scanHolders() (queue int32) {
 	for h := range prefetch(g.v.LockTable.AllHolders(), func(h *lock.Holder) string { return h.On.Name }) {
 		for ; int(queue) < len(g.queues); queue++ {
@@ -160,15 +166,17 @@ func (g *clientGraph) addHold(queue int32, id core.ID, share lock.Share) {
 	info.end, info.shared = int32(len(g.holds)), share.Shared
 }
 
-// addClients adds the clients of all waits and holds, and returns their indexes by session. A session with a
-// stream is a client of its own, because such a client needs only one. Other sessions are one client if
-// their process is known and the same.
+// addClients adds the clients that own the graph's waits and holds. It returns a map from session ID
+// to client index.
+//
+// A streaming client needs only one session, so each session with a stream is treated as a separate
+// client. Sessions without a stream are grouped by process, if the process is known.
 func (g *clientGraph) addClients(processOf func(metadata string) Process) map[core.SessionID]int32 {
 	ids := make([]core.SessionID, 0, len(g.waits)+len(g.holds))
 	for i := range g.holds {
 		ids = append(ids, g.holds[i].id.Session)
 	}
-	slices.Sort(ids) // neighbours are in the same node of the tree
+	slices.Sort(ids) // improves locality, because adjacent IDs share a B-tree node
 	for i := range g.waits {
 		ids = append(ids, g.waits[i].id.Session)
 	}
@@ -202,7 +210,7 @@ func (g *clientGraph) holdsOf(queue int32) []graphHold {
 	return g.holds[g.queueInfo[queue].first:g.queueInfo[queue].end]
 }
 
-// armsOf returns the indexes of the arms of a wait.
+// armsOf returns the indexes of a wait's arms.
 func (g *clientGraph) armsOf(wait int32) []int32 {
 	return g.waitArms[g.waitInfo[wait].firstArm:][:len(g.waits[wait].arms)]
 }

@@ -8,56 +8,60 @@ import (
 	"coordd.dev/internal/core/waitqueue"
 )
 
-// Limits of a Contention, so that people can read its drawing and its message stays below 3 MiB.
+// These limits keep the contention graph readable and its encoded size below 3 MiB.
 const (
 	maxContended  = 30 // objects
-	maxSideEdges  = 6  // holders of an object, and waiters for it
-	maxPlainEdges = 3  // of these, the ones that are in no cycle and continue no chain
+	maxSideEdges  = 6  // holders per object; the same limit applies to waiters
+	maxPlainEdges = 3  // how many of those may be outside any cycle or chain
 )
 
-// Contention is a graph of clients and of the objects for which they wait.
+// Contention is a graph that shows which clients hold contended objects and which clients are waiting
+// for them.
 type Contention struct {
 	Clients []ContendingClient
-	Objects []ContendedObject // those in cycles first, then by longest wait, with idle channels last
-	Edges   []ContentionEdge  // by object; first its holders, then its waiters
+	Objects []ContendedObject // objects in cycles first, then by longest wait, with idle channels last
+	Edges   []ContentionEdge  // grouped by object, with holders before waiters
 
-	Contended int64 // objects with waiters, also those that are left out
-	Cycles    int64 // also those that are left out
-	Cut       bool  // the search for cycles gave up
+	Contended int64 // number of objects with waiters, including those not shown
+	Cycles    int64 // number of cycles, including those not shown
+	Cut       bool  // the cycle search reached its step limit
 
-	WorkerWaits int64 // waits of workers of shards, which all other fields leave out
+	WorkerWaits int64 // number of waits by shard workers, which all other fields exclude
 }
 
-// A ContendingClient is a client in a Contention.
+// A ContendingClient is a client node in the contention graph.
 type ContendingClient struct {
 	Session  core.SessionID // one of its sessions
 	Metadata string
 	Key      bool // the session is a key session
 }
 
-// A ContendedObject is an object in a Contention.
+// A ContendedObject is an object node in the contention graph.
 type ContendedObject struct {
 	On               core.Object
 	Holders, Waiting int64
 	LongestWait      int64 // nanoseconds
 }
 
-// A ContentionEdge says that a client holds an object, or waits for it.
+// A ContentionEdge connects a client to an object that it holds or is waiting for.
 type ContentionEdge struct {
-	Client, Object int32 // indexes
+	Client, Object int32 // indexes into Clients and Objects
 	Holds          bool
-	Cycle          int32 // from 1 on; 0 if the edge is in none
+	Cycle          int32 // cycle number, starting at 1; 0 if the edge is not in a cycle
 
-	// These describe the oldest such call of the client.
+	// If the edge represents several calls, these fields describe the oldest one.
 	Session core.SessionID
 	Note    string
 	Age     int64 // nanoseconds
 }
 
-// FindContention returns who waits for the objects of a scope, and who holds them. It looks for cycles among
-// all waits and holds that are at least minAge nanoseconds old, and reports the part of each that is in the
-// scope. processOf interprets the metadata of a session without a stream; such sessions are one client if
-// their process is known and the same.
+// FindContention returns the contended objects in scope, along with their holders and waiters.
+//
+// It also searches for cycles, ignoring waits and holds that are less than minAge nanoseconds old. The
+// search examines the whole cluster, but the result includes only objects in scope.
+//
+// Sessions without a stream are treated as one client if they belong to the same process. The
+// processOf function identifies the process from a session's metadata.
 func FindContention(state machine.View, scope *Scope, minAge int64, processOf func(metadata string) Process) Contention {
 	v := view{machine.TablesOf(state)}
 	waits, ofWorkers := v.listWaits().withoutWorkers(scope)
@@ -76,17 +80,18 @@ func FindContention(state machine.View, scope *Scope, minAge int64, processOf fu
 	return b.out
 }
 
-// A contentionBuilder chooses the part of a clientGraph that a Contention shows.
+// A contentionBuilder builds a Contention by selecting the most relevant parts of a clientGraph.
 type contentionBuilder struct {
 	*clientGraph
 	cycles  cycleSet
 	out     Contention
-	indexes map[int32]int32 // from clients to out.Clients; never iterated over
+	indexes map[int32]int32 // maps an index in clients to an index in out.Clients; never iterated over
 
-	holdsShown, waitsShown []bool // for each client: it holds a shown object, or waits for one
+	holdsShown, waitsShown []bool // whether each client holds, or waits for, an object in the result
 }
 
-// chooseObjects returns the queues to show: those of each cycle together, and then the first others.
+// chooseObjects returns up to maxContended queues to display. Queues in cycles come first, grouped by
+// cycle. The rest are ordered by longest wait.
 func (b *contentionBuilder) chooseObjects(queues []int32) []int32 {
 	var byCycle [maxContended + 1][]int32
 	for _, queue := range queues {
@@ -114,7 +119,7 @@ func (b *contentionBuilder) findChains(shown []int32) {
 	}
 }
 
-// A candidate is a call that may become an edge.
+// A candidate is a call that is being considered for display as an edge.
 type candidate struct {
 	id            core.ID
 	client, cycle int32
@@ -134,8 +139,8 @@ func (b *contentionBuilder) addObject(queue int32) {
 	})
 }
 
-// addEdges adds an edge for each chosen client among the holders or the waiters of the next object. call
-// returns these calls by their indexes.
+// addEdges adds the holder edges or the waiter edges for the object that is about to be appended. Each
+// selected client gets one edge. The call function returns the hold or wait at a given index.
 func (b *contentionBuilder) addEdges(first, end int32, holds bool, call func(int32) candidate) {
 	chosen := b.chooseClients(first, end, holds, call)
 	edges := make([]ContentionEdge, len(chosen))
@@ -157,7 +162,9 @@ func (b *contentionBuilder) addEdges(first, end int32, holds bool, call func(int
 	}
 }
 
-// chooseClients returns the clients in cycles, then those that continue a chain, then the first others.
+// chooseClients selects the clients to display for an object. It prefers clients that are in a cycle,
+// followed by clients that both hold and wait for displayed objects. It then adds up to maxPlainEdges
+// other clients.
 func (b *contentionBuilder) chooseClients(first, end int32, holds bool, call func(int32) candidate) (chosen []int32) {
 	choose := func(limit int, wanted func(candidate) bool) {
 		for i := first; i < end && len(chosen) < limit; i++ {
@@ -181,7 +188,8 @@ func (b *contentionBuilder) describeCall(id core.ID, holds bool) (since core.Clo
 	return w.Since, w.Options
 }
 
-// showClient returns the index of a client in the result. If it is new, it is described by the session.
+// showClient returns a client's index in the result. If the client is not in the result yet,
+// showClient adds it using the metadata from session s.
 func (b *contentionBuilder) showClient(client int32, s core.SessionID) int32 {
 	i, ok := b.indexes[client]
 	if !ok {

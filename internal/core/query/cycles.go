@@ -2,24 +2,24 @@ package query
 
 import "slices"
 
-// A cycleGraph has what the stuck waits of a clientGraph depend on. Its nodes are the clients, then the
-// waits, then the objects:
+// A cycleGraph is the dependency graph for the stuck waits in a clientGraph. Its nodes are clients,
+// waits and objects, numbered in that order. It has the following edges:
 //
 //	client -> each of its stuck waits
-//	wait   -> the object whose holds block one of its arms, or else the stuck wait ahead
-//	object -> each client that keeps a hold of it
+//	wait   -> the object whose holds block it, or else the stuck wait ahead of it (one edge per stuck arm)
+//	object -> each client that has a kept hold on it
 //
-// A cycle is a strongly connected component with waits of at least two clients. Waits that merely stand
-// in the queue of one of its objects are not part of it.
+// A cycle is a strongly connected component that contains waits from at least two clients. A wait does
+// not belong to a cycle just because it is queued on one of the cycle's objects.
 type cycleGraph struct {
 	*clientGraph
-	starts    []int32 // for each node, where its edges begin; one more for the end
+	starts    []int32 // offset of each node's first edge, followed by len(edges)
 	edges     []int32
-	component []int32 // for each node, one node of its component
+	component []int32 // the representative of each node's component
 }
 
-// A cycleSet says which arms and holds are in which cycle. Cycles have numbers from 1 on, the one with the
-// oldest wait first; 0 stands for no cycle.
+// A cycleSet maps each arm, hold and queue to its cycle number, or to 0 if it is not in a cycle.
+// Cycles are numbered from 1, starting with the cycle that has the oldest wait.
 type cycleSet struct {
 	ofArm, ofHold, ofQueue []int32
 	count                  int32
@@ -29,7 +29,7 @@ func (g *cycleGraph) waitNode(wait int32) int32 { return int32(len(g.clients)) +
 
 func (g *cycleGraph) objectNode(queue int32) int32 { return int32(len(g.clients)+len(g.waits)) + queue }
 
-// blockerNode returns the node for which a stuck arm waits.
+// blockerNode returns the node that blocks a stuck arm.
 func (g *cycleGraph) blockerNode(arm int32) int32 {
 	if ahead := g.armInfo[arm].ahead; ahead != none {
 		return g.waitNode(g.arms[ahead].wait)
@@ -37,7 +37,7 @@ func (g *cycleGraph) blockerNode(arm int32) int32 {
 	return g.objectNode(g.armInfo[arm].queue)
 }
 
-// findCycles returns the cycles that have one of the given queues.
+// findCycles returns the cycles that involve any of the given queues.
 func (g *clientGraph) findCycles(queues []int32) cycleSet {
 	set := cycleSet{ofArm: make([]int32, len(g.arms)), ofHold: make([]int32, len(g.holds)), ofQueue: make([]int32, len(g.queues))}
 	if g.mayBeKept == 0 {
@@ -110,8 +110,8 @@ func (g *cycleGraph) addEdges() {
 	}
 }
 
-// findComponents finds the strongly connected components by Tarjan's algorithm. It has a stack of its
-// own, because a path may have a million nodes.
+// findComponents finds the strongly connected components using Tarjan's algorithm. It uses an explicit
+// stack instead of recursion, because a path can be a million nodes long.
 func (g *cycleGraph) findComponents() {
 	type step struct{ node, edge int32 }
 	n := len(g.starts) - 1
@@ -134,7 +134,7 @@ func (g *cycleGraph) findComponents() {
 			if at.edge < g.starts[at.node+1] {
 				to := g.edges[at.edge]
 				if order[to] == 0 {
-					visit(to) // the edge is looked at again afterwards
+					visit(to) // this edge is examined again after the visit
 					continue
 				}
 				if g.component[to] == none {
@@ -151,8 +151,9 @@ func (g *cycleGraph) findComponents() {
 	}
 }
 
-// mark sets the arms, holds and queues of all cycles to 1. It puts the clients and objects of each cycle
-// into one group. So cycles that share a client or an object are in the same group.
+// mark flags every arm, hold and queue that is part of a cycle by setting its entry in set to 1. It
+// also merges each cycle's clients and objects into one group, so cycles that share a client or an
+// object end up in the same group.
 func (g *cycleGraph) mark(set *cycleSet, groups unionFind) {
 	isCycle := g.componentsOfSeveralClients()
 	inCycle := func(from, to int32) bool { return isCycle[g.component[from]] && g.component[from] == g.component[to] }
@@ -176,10 +177,10 @@ func (g *cycleGraph) mark(set *cycleSet, groups unionFind) {
 	}
 }
 
-// componentsOfSeveralClients reports for each component whether it has waits of two or more clients.
+// componentsOfSeveralClients reports which components contain waits from two or more clients.
 func (g *cycleGraph) componentsOfSeveralClients() []bool {
 	several := make([]bool, len(g.component))
-	last := make([]int32, len(g.component)) // the client of the last wait, plus 1
+	last := make([]int32, len(g.component)) // client index of the last wait seen, plus 1
 	for wait := range int32(len(g.waits)) {
 		c, client := g.component[g.waitNode(wait)], g.waitInfo[wait].client+1
 		several[c] = several[c] || last[c] != 0 && last[c] != client
@@ -188,7 +189,7 @@ func (g *cycleGraph) componentsOfSeveralClients() []bool {
 	return several
 }
 
-// A unionFind divides nodes into groups. It has the parent of each node.
+// A unionFind partitions nodes into disjoint groups. Element i is the parent of node i.
 type unionFind []int32
 
 func newUnionFind(n int) unionFind {
@@ -199,7 +200,7 @@ func newUnionFind(n int) unionFind {
 	return u
 }
 
-// find returns the node that stands for the group of a node.
+// find returns the representative of a node's group.
 func (u unionFind) find(node int32) int32 {
 	for u[node] != node {
 		u[node] = u[u[node]]

@@ -16,10 +16,10 @@ type view struct{ *machine.Tables }
 type Scope struct {
 	Kind   core.Kind // 0 for all kinds
 	Prefix string
-	Hidden []core.Kind // kinds that are left out
+	Hidden []core.Kind // kinds to exclude
 }
 
-// Has reports whether the scope has an object.
+// Has reports whether the scope includes an object.
 func (s *Scope) Has(on core.Object) bool {
 	return s.hasKind(on.Kind) && strings.HasPrefix(on.Name, s.Prefix)
 }
@@ -32,31 +32,33 @@ func (s *Scope) hasKind(k core.Kind) bool {
 type ObjectSearch struct {
 	Scope
 	machine.Page
-	Contains Substring      // a part of the name
-	Session  core.SessionID // unless it is 0, only objects that this session holds or waits for
+	Contains Substring      // text that the name must contain
+	Session  core.SessionID // if nonzero, match only objects that this session holds or waits for
 
-	ShardSets []string // the sets whose semaphores, if they match, stand for their elections too
+	ShardSets []string // sets to collapse into one row each, if the set's semaphore matches
 }
 
 // FoundObjects is the result of an ObjectSearch.
 type FoundObjects struct {
 	Objects   []FoundObject
 	Total     int64 // matching objects on all pages
-	Contended int64 // those of them for which a call waits
+	Contended int64 // matching objects that have waiters
 }
 
-// A FoundObject is an object on a page. Its holder has no slots, which could be thousands.
+// A FoundObject is a single search result. It omits the holder's semaphore slots, because there can be
+// thousands of them.
 type FoundObject struct {
 	machine.Summary
-	LongestWait int64 // age of the oldest waiting call in nanoseconds, if one waits
+	LongestWait int64 // age of the oldest waiter in nanoseconds, or 0 if there is none
 
-	SessionHolds, SessionWaits bool // what the session of the search does with the object; both may be true
+	SessionHolds, SessionWaits bool // whether ObjectSearch.Session holds or waits for the object; both can be true
 
-	Shards *ShardCounts // if the object stands for a set of shards
+	Shards *ShardCounts // non-nil if the object represents a shard set
 }
 
-// SearchObjects returns matching objects in this order: shard sets with an unowned shard, objects with
-// waiters (longest wait first), channels on which only receivers wait, and all others by kind and name.
+// SearchObjects returns a page of matching objects. Shard sets with an unowned shard come first. Next
+// are objects with waiters, ordered by longest wait, and then channels whose only waiters are
+// receivers. All remaining objects follow, sorted by kind and name.
 func SearchObjects(state machine.View, s *ObjectSearch) FoundObjects {
 	v := view{machine.TablesOf(state)}
 	waits, own := v.listWaits(), v.objectsOfSession(s.Session)
@@ -93,7 +95,7 @@ func SearchObjects(state machine.View, s *ObjectSearch) FoundObjects {
 	return found
 }
 
-// pageOf counts objects, and returns those on a page.
+// pageOf returns the objects that fall on the given page, along with totals for the whole list.
 func (v view) pageOf(objects []core.Object, page machine.Page, waits *waitList) (found FoundObjects) {
 	for _, on := range objects {
 		var o FoundObject
@@ -110,7 +112,8 @@ func (v view) pageOf(objects []core.Object, page machine.Page, waits *waitList) 
 	return found
 }
 
-// An idleScan counts the matching objects for which no call waits, and collects those of the page.
+// An idleScan counts the matching objects that have no waiters, and collects the ones on the requested
+// page.
 type idleScan struct {
 	v      view
 	search *ObjectSearch
@@ -118,8 +121,8 @@ type idleScan struct {
 	own    sessionObjects
 	sets   shardGroups
 
-	contended []int32 // the matching queues that the scan has not passed yet
-	total     int64   // of the objects so far, after all that have waiters
+	contended []int32 // matching queues that the scan has not reached yet
+	total     int64   // objects counted so far, including all those with waiters
 	page      []core.Object
 }
 
@@ -147,8 +150,8 @@ func (c *idleScan) addKind(kind core.Kind) {
 	}
 }
 
-// heldLocksWithWaiters counts the locks that have both. A free lock has waiters only if the first of them
-// is a LockAll, so no other lock has to be looked up.
+// heldLocksWithWaiters counts the locks that are held and also have waiters. A lock with waiters is
+// always held unless its first waiter is a LockAll, so only that case requires a lookup.
 func (c *idleScan) heldLocksWithWaiters() (n int64) {
 	for _, q := range c.waits.queues {
 		if q.on.Kind != core.Lock {
@@ -161,7 +164,7 @@ func (c *idleScan) heldLocksWithWaiters() (n int64) {
 	return n
 }
 
-// skipTo passes the queues of all objects up to on, and reports whether on has one.
+// skipTo advances c.contended past the given object, and reports whether that object has waiters.
 func (c *idleScan) skipTo(on core.Object) bool {
 	for len(c.contended) > 0 {
 		order := c.waits.queues[c.contended[0]].on.Compare(on)
@@ -175,8 +178,9 @@ func (c *idleScan) skipTo(on core.Object) bool {
 	return false
 }
 
-// sessionObjects are what one session holds or waits for, in sorted lists. A session may hold so many
-// locks that sorting them would take longer than picking them from all locks.
+// sessionObjects contains sorted lists of the objects that one session holds or waits for. Held locks
+// have their own list, which is built by filtering the already sorted lock table. If a session holds
+// many locks, this is faster than sorting them.
 type sessionObjects struct{ heldLocks, heldOthers, awaited []core.Object }
 
 func (v view) objectsOfSession(s core.SessionID) (own sessionObjects) {
@@ -210,7 +214,7 @@ func (v view) objectsOfSession(s core.SessionID) (own sessionObjects) {
 	return own
 }
 
-// held returns the list that has the session's holds of a kind.
+// held returns the list that contains the session's held objects of the given kind.
 func (o *sessionObjects) held(kind core.Kind) []core.Object {
 	if kind == core.Lock {
 		return o.heldLocks
@@ -228,8 +232,8 @@ func (o *sessionObjects) waitsFor(on core.Object) bool {
 	return found
 }
 
-// heldFrom yields the held objects in order, from the given one on. Like Tables.Objects, it may leave out
-// those of later kinds.
+// heldFrom yields the session's held objects in order, starting at first. Like Tables.Objects, it is
+// only guaranteed to yield objects of the same kind as first.
 func (o *sessionObjects) heldFrom(first core.Object) iter.Seq[core.Object] {
 	list := o.held(first.Kind)
 	i, _ := slices.BinarySearchFunc(list, first, core.Object.Compare)

@@ -2,9 +2,11 @@ package query
 
 import "iter"
 
-// prefetch yields the items of seq, and reads a part of their texts some time ahead. The texts of
-// neighbours in a tree are far apart in memory. A loop that does nothing but read them lets the processor
-// wait for many cache misses at once, which makes a scan of 100,000 names several times faster.
+// prefetch yields the items in seq, after loading each item's text into the CPU cache.
+//
+// Strings that are adjacent in a tree are scattered in memory, so a plain scan stalls on one cache
+// miss after another. Reading a batch of strings in a tight loop lets the CPU overlap those misses.
+// This makes a scan of 100,000 names several times faster.
 func prefetch[T any](seq iter.Seq[T], text func(*T) string) iter.Seq[T] {
 	return func(yield func(T) bool) {
 		b := new(prefetchBatch[T])

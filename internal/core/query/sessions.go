@@ -8,8 +8,8 @@ import (
 	"coordd.dev/internal/core/session"
 )
 
-// SearchSessions returns a page of the live sessions that match, ordered by id, and the number of all
-// that do. It leaves out key sessions. If matches is nil, all sessions match.
+// SearchSessions returns a page of matching live sessions, ordered by ID, along with the total number
+// of matches. Sessions that represent Redis keys are excluded. If matches is nil, all sessions match.
 func SearchSessions(state machine.View, page machine.Page, matches func(id core.SessionID, metadata string) bool) (found []machine.SessionInfo, total int64) {
 	v := view{machine.TablesOf(state)}
 	var ids []core.SessionID
@@ -42,9 +42,9 @@ type leasedSession struct {
 	lease *session.Lease
 }
 
-// liveSessions yields the live sessions except key sessions.
+// liveSessions yields all live sessions except those that represent Redis keys.
 func (v view) liveSessions() iter.Seq[leasedSession] {
-	keys, _ := v.SessionTable.NumKeys() // without keys, no lease has to be read
+	keys, _ := v.SessionTable.NumKeys() // if there are no keys, the scan can skip reading leases
 	return func(yield func(leasedSession) bool) {
 		for id, st := range v.SessionTable.Sessions() {
 			if !st.Ended && (keys == 0 || !st.IsKey()) && !yield(leasedSession{id, st.Lease()}) {
@@ -54,7 +54,7 @@ func (v view) liveSessions() iter.Seq[leasedSession] {
 	}
 }
 
-// unarySessions yields those of the given sessions that have no stream. They may have ended.
+// unarySessions yields the sessions in ids that have no stream, including sessions that have ended.
 func (v view) unarySessions(ids []core.SessionID) iter.Seq[leasedSession] {
 	return func(yield func(leasedSession) bool) {
 		for _, id := range ids {

@@ -8,7 +8,8 @@ import (
 	"coordd.dev/internal/core/waitqueue"
 )
 
-// Shards returns the elections of a set that are held, by their numbers.
+// Shards returns a summary of each held shard in a set, ordered by shard number. Each shard is
+// represented by an election.
 func Shards(state machine.View, set string) (held []machine.Summary) {
 	v := view{machine.TablesOf(state)}
 	for shard := range v.NumShards(set) {
@@ -25,14 +26,15 @@ type ShardCounts struct {
 	Workers, Standbys int
 }
 
-// shardGroups are the sets that a search shows as one object each.
+// shardGroups tracks the shard sets in a search. Each set is collapsed into a single result.
 type shardGroups struct {
-	byName  map[string]*ShardCounts // without their workers; never iterated over
-	unowned []core.Object           // the semaphores of the sets with a shard that has no owner, in order
+	byName  map[string]*ShardCounts // worker counts are filled in later; never iterated over
+	unowned []core.Object           // sorted semaphores of the sets that have an unowned shard
 }
 
-// groupShards returns the sets whose semaphores match. A search for one kind has none, because its caller
-// may lack the right to the other kind.
+// groupShards returns the shard sets whose semaphores match the search. If the search is restricted to
+// one kind, it returns no sets. A set consists of both a semaphore and elections, and the caller might
+// not have permission to see both.
 func (v view) groupShards(s *ObjectSearch, matches func(core.Object) bool) (g shardGroups) {
 	if len(s.ShardSets) == 0 || !s.hasKind(core.Election) {
 		return g
@@ -65,7 +67,8 @@ func (v view) groupShards(s *ObjectSearch, matches func(core.Object) bool) (g sh
 	return g
 }
 
-// ofShard returns the set that has an election as one of its shards, or nil.
+// ofShard returns the counts for the shard set that an election belongs to, or nil if there is no such
+// set.
 func (g *shardGroups) ofShard(election core.Object) *ShardCounts {
 	set, shard, _ := core.ParseShardName(election.Name)
 	if c := g.byName[set]; c != nil && shard < c.Shards {
@@ -74,7 +77,8 @@ func (g *shardGroups) ofShard(election core.Object) *ShardCounts {
 	return nil
 }
 
-// ofSemaphore returns the set for which an object stands, or nil.
+// ofSemaphore returns the counts for the shard set that a semaphore represents, or nil for any other
+// object.
 func (g *shardGroups) ofSemaphore(on core.Object) *ShardCounts {
 	if on.Kind != core.Semaphore {
 		return nil
@@ -82,7 +86,9 @@ func (g *shardGroups) ofSemaphore(on core.Object) *ShardCounts {
 	return g.byName[on.Name]
 }
 
-// removes reports whether an object leaves its usual place in the list: it is a shard, or a set that comes first.
+// removes reports whether an object is omitted from its usual position in the results. Individual
+// shards are omitted because their set represents them. Sets with an unowned shard are moved to the
+// top.
 func (g *shardGroups) removes(on core.Object) bool {
 	if c := g.ofSemaphore(on); c != nil {
 		return c.Unowned > 0
@@ -90,7 +96,8 @@ func (g *shardGroups) removes(on core.Object) bool {
 	return on.Kind == core.Election && len(g.byName) > 0 && g.ofShard(on) != nil
 }
 
-// countWorkers counts as the workers do: only the holders that a description lists have a share.
+// countWorkers counts a shard set's active and standby workers. It uses the same rule as the workers
+// themselves: a worker is assigned shards only if Describe lists it as a holder of the semaphore.
 func (v view) countWorkers(semaphore core.Object) (workers, standbys int) {
 	d := v.Describe(semaphore)
 	standbys = int(d.Held + d.Waiting)
@@ -108,8 +115,9 @@ func (v view) countWorkers(semaphore core.Object) (workers, standbys int) {
 	return workers, standbys
 }
 
-// isWorkerWait reports whether a worker waits for a shard, or stands by. Its program goes on meanwhile, and
-// gives up its own shards when it must, so the wait is in no deadlock.
+// isWorkerWait reports whether a wait belongs to a shard worker that is waiting for a shard or is on
+// standby. Such a wait cannot deadlock, because the worker keeps running and still releases its own
+// shards when required.
 func (v view) isWorkerWait(arms []core.Arm, options *waitqueue.Options) bool {
 	return options != nil && len(arms) > 0 && (options.Group == core.ShardsGroup || v.ShardSetOf(arms[0].On, options.Note) != "")
 }

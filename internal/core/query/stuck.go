@@ -2,28 +2,34 @@ package query
 
 import "coordd.dev/internal/core"
 
-// This file and cycles.go look for deadlocks among calls that promise nothing, which the machine
-// cannot refuse. The result is a suspicion, because it assumes that a client releases nothing while one
-// of its calls is stuck:
+// This file and cycles.go search for suspected deadlocks. The state machine can reject a deadlocking
+// call only if callers promise to keep their holds (rule G1). This search needs no such promise.
+// Instead, it assumes that a client releases nothing while one of its calls is stuck, so it can report
+// false positives. It uses the following rules:
 //
-//   - A hold is kept if its client has a stuck wait, unless the hold is in its lock-delay or delegated.
-//   - An arm is stuck if kept holds of other clients leave too little for it, or if a stuck wait is
-//     ahead of it. Arms on kinds that cannot deadlock are never stuck.
-//   - A client that waits for what it holds itself probably has several threads that take turns. So its
-//     own holds never block it, and neither do the waiters ahead, which wait for these holds too. A
-//     reader does not wait for its own read lock, and can be stuck behind a writer.
-//   - Young holds are not kept, and young waits are not stuck. Busy clients with several threads form
-//     cycles all the time, which are over at the next release.
-//   - A LockAll is stuck if one of its arms is; any other wait is stuck if all its arms are.
+//   - If a client has a stuck wait, its holds are considered "kept". Delegated holds and holds in
+//     their lock-delay are exceptions.
+//   - An arm is stuck if it is blocked by other clients' kept holds, or if it is queued behind a stuck
+//     wait. This applies only to object kinds that can deadlock.
+//   - If a client waits for an object that it already holds, it probably has several threads that take
+//     turns. The search therefore ignores the client's own holds. It also ignores the waiters ahead of
+//     the client, since they are waiting for the same holds. Readers are an exception: a second read
+//     lock does not conflict with the first, so it can still be stuck behind a writer.
+//   - Recent holds are never considered kept, and recent waits are never considered stuck. Busy
+//     multithreaded clients constantly form short-lived cycles that disappear at the next release.
+//   - A LockAll is stuck if any of its arms is stuck. Other waits are stuck only if all their arms are
+//     stuck.
 //
-// The search begins with all waits stuck, and clears them until the rules hold for the rest.
+// The search starts by marking every wait as stuck. It then repeatedly unmarks waits that do not
+// satisfy these rules, until nothing changes.
 
-// maxStuckSteps limits how many arms and holds the search reads, in addition to reading each four times.
+// maxStuckSteps bounds the cost of the search. Visiting an arm or hold is one step. The budget is
+// maxStuckSteps plus four steps for each arm and hold in the graph.
 const maxStuckSteps = 1 << 20
 
-// findStuck clears the waits that are not stuck.
+// findStuck determines which waits are stuck, and clears the stuck flag on all others.
 func (g *clientGraph) findStuck() {
-	for i, a := range g.arms { // in a loop of its own, so that the cache misses overlap
+	for i, a := range g.arms { // a separate loop lets the cache misses overlap
 		arm := &g.waits[a.wait].arms[a.arm]
 		g.armInfo[i].permits, g.armInfo[i].shared = arm.N, arm.Shared
 	}
@@ -48,7 +54,8 @@ func (g *clientGraph) isKept(h *graphHold) bool {
 	return h.mayBeKept && g.clients[h.client].stuckWaits > 0
 }
 
-// review clears the arms on an object that are not stuck. It returns how many arms and holds it read.
+// review rechecks the arms in one queue and unmarks any that are not stuck. It returns the number of
+// arms and holds that it visited.
 func (g *clientGraph) review(queue int32) (steps int) {
 	q, holds := &g.queues[queue], g.holdsOf(queue)
 	var kept, limit int64
@@ -88,8 +95,8 @@ func (g *clientGraph) review(queue int32) (steps int) {
 	return len(holds) + int(q.end-q.first)
 }
 
-// clearArm marks an arm as not stuck, and its wait too if that follows. It marks the queues for
-// another review in which this may clear more arms.
+// clearArm marks an arm as not stuck. If the arm's wait can now complete, clearArm unmarks the wait
+// too. That might unblock other arms, so the affected queues are scheduled for another review.
 func (g *clientGraph) clearArm(arm int32) {
 	wait := g.arms[arm].wait
 	w := &g.waitInfo[wait]

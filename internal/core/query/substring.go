@@ -1,10 +1,10 @@
 package query
 
-// A Substring finds a text in others. It ignores the case of ASCII letters. Every text contains the
-// zero Substring.
+// A Substring is a search pattern that matches anywhere in a string, ignoring ASCII case. The zero
+// value matches every string.
 type Substring struct{ lower string }
 
-// NewSubstring returns a Substring that finds text.
+// NewSubstring returns a Substring that searches for text.
 func NewSubstring(text string) Substring {
 	b := []byte(text)
 	for i, c := range b {
@@ -13,8 +13,9 @@ func NewSubstring(text string) Substring {
 	return Substring{string(b)}
 }
 
-// In reports whether text contains s. It does not allocate. It tests eight positions at once for the
-// first and the last byte of s, and compares the rest only where both may fit.
+// In reports whether text contains s, without allocating. For speed, it checks eight positions at a
+// time against the first and last bytes of s. It does a full comparison only if that check finds a
+// possible match.
 func (s Substring) In(text string) bool {
 	const ones, caseBits, highBits = 0x0101010101010101, 0x2020202020202020, 0x8080808080808080
 	n := len(s.lower)
@@ -34,12 +35,12 @@ func (s Substring) In(text string) bool {
 }
 
 func eightBytes(s string) uint64 {
-	_ = s[7] // with one check of the bounds, the compiler makes a single load of the rest
+	_ = s[7] // bounds check hint, so that the compiler combines the reads into one load
 	return uint64(s[0]) | uint64(s[1])<<8 | uint64(s[2])<<16 | uint64(s[3])<<24 |
 		uint64(s[4])<<32 | uint64(s[5])<<40 | uint64(s[6])<<48 | uint64(s[7])<<56
 }
 
-// startsIn reports whether text has s at a position from first up to end.
+// startsIn reports whether s occurs in text at an offset in the range [first, end).
 func (s Substring) startsIn(text string, first, end int) bool {
 	for at := first; at < end; at++ {
 		i := 0

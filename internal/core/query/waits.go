@@ -7,10 +7,10 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// A waitList has all waiting calls in flat slices, so that a query does not search a tree for each.
+// A waitList stores all waiting calls in flat slices, so that queries avoid a tree lookup per call.
 type waitList struct {
 	waits  []listedWait  // ordered by ID
-	arms   []listedArm   // ordered as the queues are
+	arms   []listedArm   // grouped by queue, in queue order
 	queues []listedQueue // ordered by object
 }
 
@@ -19,10 +19,10 @@ type listedWait struct {
 	arms     []core.Arm
 	began    waitStart
 	needsAll bool
-	ofWorker bool // of a set of shards
+	ofWorker bool // the wait belongs to a shard worker
 }
 
-// A waitStart sorts waits, the oldest first.
+// A waitStart is a sort key that orders waits from oldest to newest.
 type waitStart struct {
 	since  core.Clock
 	ticket uint64
@@ -35,18 +35,19 @@ func (a waitStart) Compare(b waitStart) int {
 	return cmp.Compare(a.ticket, b.ticket)
 }
 
-// A listedArm has the index of a wait, and that of an arm of this wait.
+// A listedArm identifies an arm by its wait's index and its position within that wait.
 type listedArm struct{ wait, arm int32 }
 
-// A listedQueue has all arms that wait for one object.
+// A listedQueue describes the arms that are waiting for one object.
 type listedQueue struct {
 	on         core.Object
-	first, end int32 // its range of waitList.arms
+	first, end int32 // range in waitList.arms
 	oldest     waitStart
-	idle       bool // every waiter is a receiver waiting for work, which is normal however long it lasts
+	idle       bool // all waiters are receivers waiting for work, so long waits are normal
 }
 
-// listWaits reads all queues. It reads no name of a lock, because each would be a cache miss.
+// listWaits builds a waitList from all wait queues. It avoids reading lock names, because each read
+// would cause a cache miss.
 func (v view) listWaits() *waitList {
 	q := v.WaitQueues
 	l := &waitList{make([]listedWait, 0, q.Len()), make([]listedArm, 0, q.NumArms()), make([]listedQueue, 0, q.NumObjects())}
@@ -75,13 +76,14 @@ func (l *waitList) addQueue(on core.Object, first, end int32) {
 	l.queues = append(l.queues, queue)
 }
 
-// withoutWorkers returns the list without the waits of workers of shards, and how many of these are in a scope.
+// withoutWorkers filters out the waits that belong to shard workers. It returns the remaining list and
+// the number of removed waits that were in scope.
 func (l *waitList) withoutWorkers(scope *Scope) (rest *waitList, inScope int64) {
 	if !slices.ContainsFunc(l.waits, func(w listedWait) bool { return w.ofWorker }) {
 		return l, 0
 	}
 	rest = new(waitList)
-	indexes := make([]int32, len(l.waits)) // in rest
+	indexes := make([]int32, len(l.waits)) // each wait's index in rest
 	for i, w := range l.waits {
 		if !w.ofWorker {
 			indexes[i], rest.waits = int32(len(rest.waits)), append(rest.waits, w)
@@ -103,7 +105,8 @@ func (l *waitList) withoutWorkers(scope *Scope) (rest *waitList, inScope int64) 
 	return rest, inScope
 }
 
-// indexOf returns the index of a wait. slices.BinarySearchFunc would copy each wait that it compares.
+// indexOf returns the index of a wait. It does not use slices.BinarySearchFunc, which would copy a
+// wait for every comparison.
 func (l *waitList) indexOf(id core.ID) int32 {
 	low, high := 0, len(l.waits)
 	for low < high {
@@ -117,8 +120,9 @@ func (l *waitList) indexOf(id core.ID) int32 {
 	return int32(low)
 }
 
-// longestWaits returns the first n of the given queues, ordered by longest wait but with idle queues last.
-// n must be at least 1. It sorts only the queues that can still be among the first n.
+// longestWaits ranks the given queues by longest wait and returns the top n. Idle queues rank last. To
+// save time, it skips queues that cannot make the top n instead of sorting them. The value of n must
+// be at least 1.
 func (l *waitList) longestWaits(queues []int32, n int) []int32 {
 	compare := func(a, b int32) int {
 		switch x, y := &l.queues[a], &l.queues[b]; {
@@ -143,12 +147,13 @@ func (l *waitList) longestWaits(queues []int32, n int) []int32 {
 	return best[:min(n, len(best))]
 }
 
-// longestWait returns the age of the oldest wait of a queue, in nanoseconds.
+// longestWait returns the age of a queue's oldest wait, in nanoseconds.
 func (l *waitList) longestWait(queue int32, now core.Clock) int64 {
 	return int64(now - l.queues[queue].oldest.since)
 }
 
-// matching returns in order the indexes of the queues whose objects match. It reads their names ahead.
+// matching returns the indexes of the queues whose objects match, in ascending order. It prefetches
+// the object names for speed.
 func (l *waitList) matching(matches func(core.Object) bool) []int32 {
 	all := func(yield func(int32) bool) {
 		for i := int32(0); int(i) < len(l.queues) && yield(i); i++ {

@@ -7,16 +7,16 @@
 // floods a shared channel therefore exhausts its own quota, not the receivers' quotas.
 //
 // Q2. A client may use half of each cluster limit, unless it has been assigned a different [Quota].
-// The last 10% of each limit is reserved for clients that use at most 1% of the limit, so that two
-// large clients cannot lock out all the small ones. Administrators can open sessions even beyond the
-// cluster limit.
+// The last 10% of each limit is reserved for small clients, so that two large clients cannot lock
+// everyone else out. A client is considered small if it uses at most 1% of the limit. Administrators
+// can open sessions even after the cluster limit has been reached.
 //
 // Q3. Quotas are part of the replicated state. The leader proposes the quotas from its own credentials
 // file, so all nodes make the same decisions even if their files differ.
 //
-// Q4. A call is rejected only if it increases usage, and only before it starts waiting. A client can
-// therefore exceed its quota when waiting calls are granted. Lowering a quota does not take anything
-// away from a client.
+// Q4. Quotas are checked only for calls that increase usage. The check happens when the call arrives,
+// and is not repeated if the call has to wait. A client can therefore exceed its quota when its
+// waiting calls are granted. Lowering a quota does not revoke anything that a client already has.
 //
 // Usage is computed by summing the charges of all records, so it is not stored in snapshots.
 //

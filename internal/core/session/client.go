@@ -19,7 +19,7 @@ func (t *Table) charge(l *Lease, n int64) {
 	t.ledger.Add(c.Client, c.Resource, n)
 }
 
-// Charges calls add with the quota usage of each live session.
+// Charges calls add to report the quota usage of each live session.
 func (t *Table) Charges(add func(quota.Charge)) {
 	for _, st := range t.Sessions() {
 		if !st.Ended {

@@ -17,15 +17,17 @@
 // # Invariants
 //
 //   - Each seq up to State.LastSeq is in exactly one state: waiting, holding, result stored, or over.
-//   - State.OpenCalls counts the calls that are not over, and is limited to MaxOpenCalls. Calls that
-//     release something are exempt from load shedding, so they may raise it to twice that limit.
-//   - An ended session keeps its results for GracePeriod, or longer if one of its holds is still in
-//     its lock-delay. A session closed by its client leaves no state behind, unless a hold has yet to
-//     reach its minimum hold time.
-//   - Each session has one timer, and each call has at most one. A lease timer may fire early, because
-//     most renewals do not move it. All other timers are exact.
-//   - A recall refers to a hold in a live session with a stream. The recall ends when the hold ends,
-//     or when the cluster starts retaining the hold for a lock-delay or minimum hold time.
+//   - State.OpenCalls counts the calls that are waiting, holding or have a stored result. It is
+//     normally limited to MaxOpenCalls. Calls that release something are exempt from load shedding, so
+//     the limit for them is twice as high.
+//   - When a session ends, its results are kept for GracePeriod, or longer if one of its holds is
+//     still in its lock-delay. If the client closes the session itself, all its state is removed
+//     immediately, unless a minimum hold time is still running.
+//   - Each session has one timer, and each call has at most one. A lease timer can fire early, because
+//     most renewals do not reschedule it. All other timers are exact.
+//   - A recall is a request to release a hold. Recalls exist only in live sessions that have a stream.
+//     A recall is removed when its hold ends, even if the cluster still retains the hold for a
+//     lock-delay or minimum hold time.
 //   - Only live sessions without a stream have request records. There is one record for each waiting
 //     or holding call, and one for each recently ended call (rule B6).
 //
@@ -43,8 +45,9 @@
 // An Attach does not renew the lease. Requests to open a session are not deduplicated: if the response
 // is lost, the session simply expires.
 //
-// A client instance ID belongs to a session, not to a process. Until a stream has a session, only its
-// instance and epoch identify it, so sessions that open concurrently must use different instance IDs.
+// Client instance IDs are per session, not per process. Until a stream is attached to a session, it is
+// identified only by its instance ID and epoch. A process that opens several sessions concurrently
+// must therefore use a different instance ID for each.
 //
 // B2. A session's calls have consecutive seqs and enter the log in that order. If a frame skips a seq,
 // the state machine closes the stream. A client that no longer wants a call therefore sends a no-op
@@ -55,30 +58,35 @@
 // again. Otherwise the response is Over.
 //
 // B3. If a call changes something without creating a hold, the state machine stores its result until
-// the client acknowledges it. Stored results are included in snapshots. Grants are reconstructed from
-// their holds. Rejections and reads are not stored, so if an unacknowledged call returns Over, it had
-// no effect and is safe to retry.
+// the client acknowledges it. Stored results are included in snapshots. Grants need not be stored,
+// because they can be reconstructed from their holds.
 //
-// A session is limited to MaxOpenCalls open calls and to MaxDataBytes of results and unacknowledged
-// elements, because an Attach causes all of them to be resent. Beyond these limits, calls fail with
-// Full. This applies even to a receive that is already waiting, which then takes nothing from the
-// channel. An ended session's results are kept for GracePeriod, so that its replacement can collect
-// them.
+// Rejections and read results are not stored either, so resending such a call returns Over. If a
+// client gets Over for a call that it has not acknowledged, the call had no effect and is safe to
+// retry.
 //
-// A once's result is stored in the once itself, where a retry can find it. If the result can expire, a
-// copy is also stored for each call that waited to run the function, provided that its session has
-// space. Otherwise a late retry would run the function again.
+// An Attach resends all of a session's outstanding results, so their number and size are limited. A
+// session can have up to MaxOpenCalls open calls, and up to MaxDataBytes of results and unacknowledged
+// elements. Beyond these limits, calls fail with Full. Even a receive that is already waiting can fail
+// this way, in which case the element stays in the channel.
 //
-// B4. A single op both cancels waits and releases holds. It identifies the target call by seq. A
-// waiting call leaves its queues, and a hold is released. A stored result is kept until it is
-// acknowledged, so that a received element is never lost. If the target call obtained anything, the
-// client is notified before it gets the response to the op. A separate op releases only some of a
-// hold's semaphore permits.
+// After a session ends, its results are kept for GracePeriod so that the replacement session can
+// collect them.
+//
+// The result of a Once is stored in the Once object itself, where a retry can find it. If that result
+// expired, however, a late retry would run the function again. To prevent this, an expiring result is
+// also copied to the session of each call that was waiting to run the function. The copy is skipped if
+// the session is full.
+//
+// B4. The same op, End, is used to cancel a wait and to release a hold. It identifies the target call
+// by seq. If that call has a stored result, the result is kept until it is acknowledged, so that a
+// received element is never lost. If the call acquired anything, the client is notified before it gets
+// the response to the End. A different op is used to release only some of a hold's semaphore permits.
 //
 // B5. A session receives events in log order, so a recall never arrives before its grant. Each of the
 // following is recorded as a change to an object:
 //
-//   - a hold starts, ends fully or partly, or enters its lock-delay
+//   - a hold is granted, is fully or partly released, or enters its lock-delay
 //   - a leader proclaims a value
 //   - a limit is set
 //   - a map entry is stored or deleted
@@ -91,17 +99,18 @@
 // longer has the next change, the watch is notified of the gap and receives the current state. Every
 // description or listing of objects includes the revision of the most recent change.
 //
-// B6. A session without a stream serves clients that make unary calls. Each call carries the session's
-// secret and a request ID that is unique within the session. The first call with a given ID is
-// executed. Later calls with that ID are retries: they get the same result, even if it is a rejection,
-// and wait for it if necessary.
+// B6. Clients that make unary calls use a session without a stream. Each call carries the session's
+// secret and a request ID that is unique within the session. Only the first call with a given ID is
+// executed. Later calls with that ID are retries and get the same result, even if it is a rejection.
+// If the original call is still waiting, the retry waits too.
 //
-// An End identifies its target call by request ID. A waiting call returns Over, and a hold is
-// released. An End with an unknown ID may have overtaken its call, so it marks the ID as used, and the
-// call returns Over when it arrives. Nothing is executed twice, regardless of arrival order.
+// An End identifies its target call by request ID. If the call is waiting, it returns Over; if it has
+// a hold, the hold is released. An End can also arrive before its target. In that case the session
+// marks the ID as used, and the target returns Over when it arrives. Nothing is executed twice,
+// regardless of arrival order.
 //
-// The session remembers all waiting and holding calls. It also remembers the last MaxEndedRequests
-// calls that ended, or fewer if their data exceeds MaxDataBytes. A forgotten ID is treated as new, so
-// a client must stop retrying before its ID is forgotten. All request IDs are discarded when the
-// session ends.
+// The session remembers the request IDs of all waiting and holding calls. It also remembers the last
+// MaxEndedRequests finished calls, but drops the oldest ones early if their data exceeds MaxDataBytes.
+// A call with a forgotten ID is treated as new, so clients must stop retrying before that happens. All
+// request IDs are discarded when the session ends.
 package session

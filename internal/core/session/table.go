@@ -19,8 +19,8 @@ const (
 	MaxOpenCalls = 65_536
 
 	// MaxDataBytes limits the data in a session's stored results and holds, because all of it is
-	// resent when the session reattaches. A session receives no more data once it reaches the limit,
-	// although the last result may take it past the limit.
+	// resent when the session reattaches. Once a session reaches the limit, it receives no more data.
+	// The total can therefore exceed the limit by at most one result.
 	MaxDataBytes = 4 << 20
 )
 
@@ -160,9 +160,10 @@ func (t *Table) Attach(s core.SessionID, epoch uint64) { t.modify(s).Epoch = epo
 // UseSeq records that id.Seq is the last seq that the session has used.
 func (t *Table) UseSeq(id core.ID) { t.modify(id.Session).LastSeq = id.Seq }
 
-// Renew renews a lease at the given time. It moves the session's timer only if the timer would fire in
-// the first half of the new lease. Most renewals therefore leave the timer alone, yet the timer never
-// fires for a session that keeps renewing. This matters because firing a timer costs a log entry.
+// Renew renews a lease at the given time. To keep renewals cheap, it usually leaves the session's
+// timer unchanged. It reschedules the timer only if the timer would fire during the first half of the
+// new lease. That is enough to keep the timer from firing, and costing a log entry, as long as the
+// client keeps renewing.
 func (t *Table) Renew(s core.SessionID, clock core.Clock) {
 	st := t.modify(s)
 	st.RenewedAt = clock
@@ -184,10 +185,10 @@ func (t *Table) Revoke(s core.SessionID) { t.modify(s).Revoked = true }
 // End ends a session at the given time. The caller must already have removed its waits and released
 // its holds, except those in a lock-delay.
 //
-// The session's records are kept until both GracePeriod and the last lock-delay are over, so that an
-// object's description can identify who is delaying it. That time is stored rather than derived from
-// the remaining holds, so that a node that restores a snapshot in the meantime arrives at the same
-// value. A key session is removed immediately.
+// The session's records are kept until both GracePeriod and its last lock-delay have elapsed, so that
+// an object's description can show which session caused the delay. The removal time is stored
+// explicitly. If it were derived from the remaining holds, a node that restored a snapshot could
+// compute a different value. A key session is removed immediately.
 func (t *Table) End(s core.SessionID, clock core.Clock) {
 	t.charge(t.load(s).state.lease, -1)
 	if k := t.Key(s); k != nil {

@@ -53,9 +53,9 @@ func (t *Table) NextDue() (core.Clock, bool) {
 // Due returns the first session or call that is due at the given time. It keeps returning the same one
 // until the caller handles it.
 //
-// Due reschedules a lease timer that fired early, even if the lease has also expired by now. Restoring
-// a snapshot makes all timers exact, and sessions must expire in the same order whether or not a node
-// has restored one.
+// If a lease timer was set for a time before the lease's actual expiry, Due reschedules it, even if
+// the lease has since expired. This keeps the expiry order the same on all nodes, because a node that
+// has restored a snapshot has exact timers.
 func (t *Table) Due(clock core.Clock) (core.ID, bool) {
 	for {
 		next, _, ok := t.timers.First(timer{at: math.MinInt64})

@@ -58,7 +58,7 @@ func (a position) Compare(b position) int {
 	return cmp.Compare(a.arm, b.arm)
 }
 
-// A naming links a hold to a wait that lists the hold in its lineage.
+// A naming is an index entry that maps a hold to a wait whose lineage includes that hold.
 type naming struct{ hold, wait core.ID }
 
 func (a naming) Compare(b naming) int {
@@ -312,7 +312,7 @@ func (q *Queues) IsNamed(hold core.ID) bool {
 	return ok && next == hold
 }
 
-// NextNamed returns the first hold that appears in any wait's lineage, starting the search at from.
+// NextNamed returns the first hold at or after the given one that appears in any wait's lineage.
 func (q *Queues) NextNamed(from core.ID) (core.ID, bool) {
 	n, _, ok := q.named.First(naming{hold: from})
 	return n.hold, ok
@@ -322,7 +322,7 @@ func (q *Queues) NextNamed(from core.ID) (core.ID, bool) {
 // lists it.
 func (q *Queues) NumNamed() int { return q.named.Len() }
 
-// NextObject returns the first object that has waiters, starting the search at from.
+// NextObject returns the first object at or after the given one that has waiters.
 func (q *Queues) NextObject(from core.Object) (core.Object, bool) {
 	obj, _, ok := q.armsOn.First(from)
 	return obj, ok
@@ -346,7 +346,7 @@ func (q *Queues) Demand(obj core.Object) int64 {
 	return n
 }
 
-// Charges calls add with the quota usage of each waiter.
+// Charges calls add to report the quota usage of each waiter.
 func (q *Queues) Charges(add func(quota.Charge)) {
 	for id, w := range q.waiters.All() {
 		client := q.ledger.ClientOf(id.Session)

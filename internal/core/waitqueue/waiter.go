@@ -98,7 +98,7 @@ type NamedHold struct {
 	Site string // where the program acquired the hold, as file:line
 }
 
-// Empty reports whether the lineage has no site and no holds.
+// Empty reports whether the lineage has neither a call site nor any holds.
 func (l *Lineage) Empty() bool { return l == nil || l.Site == "" && len(l.Holds) == 0 }
 
 // names returns the holds in the waiter's lineage.
