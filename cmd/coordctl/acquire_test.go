@@ -94,7 +94,7 @@ func TestTimeoutHint(t *testing.T) {
 	}
 	lines := bufio.NewReader(stderr)
 	message, err := lines.ReadString('\n')
-	if strings.HasPrefix(message, "coordctl: no answer from ") { // the session took more than a second
+	if strings.HasPrefix(message, "coordctl: no response from ") { // the session took more than a second
 		message, err = lines.ReadString('\n')
 	}
 	if want := "; --timeout 1m limits only the answers of the cluster: to give up after 1m, use -w 1m\n"; err != nil || !strings.HasSuffix(message, want) {

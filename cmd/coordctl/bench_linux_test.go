@@ -57,7 +57,7 @@ func TestBenchInterrupted(t *testing.T) {
 	}
 }
 
-// If a call gets no answer, a second Ctrl-C ends coordctl at once. Here another client keeps the lock.
+// If a call gets no answer, a second press Ctrl-C to exit now. Here another client keeps the lock.
 func TestBenchInterruptedTwice(t *testing.T) {
 	cluster := newCluster(t)
 	screen, tty := openTerminal(t)
@@ -74,7 +74,7 @@ func TestBenchInterruptedTwice(t *testing.T) {
 	if _, err := cluster.Dial(client.WithTTL(time.Hour)).Mutex(names[0]).LockContext(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	for _, text := range []string{"Ctrl-C ends coordctl at once", ""} {
+	for _, text := range []string{"press Ctrl-C to exit now", ""} {
 		if _, err := io.WriteString(screen, "\x03"); err != nil {
 			t.Fatal(err)
 		}

@@ -29,9 +29,9 @@ func TestObserverSurvivesOutage(t *testing.T) {
 	out, errs := bufio.NewScanner(stdout), bufio.NewScanner(stderr)
 	wantLine(t, out, "vacant")
 	cluster.Node(0).Kill()
-	wantLine(t, errs, "coordctl: elect cron: out of reach of the cluster")
+	wantLine(t, errs, "coordctl: elect cron: the cluster is unreachable")
 	cluster.Node(0).Restart()
-	wantLine(t, errs, "coordctl: elect cron: in reach of the cluster again")
+	wantLine(t, errs, "coordctl: elect cron: the cluster is reachable again")
 	c := cluster.Dial(client.WithTTL(time.Hour))
 	l, err := c.Election("cron", client.WithNote("n")).Campaign(t.Context(), "v")
 	if err != nil {

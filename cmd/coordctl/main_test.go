@@ -203,11 +203,11 @@ func scriptCommands() map[string]func(*testscript.TestScript, bool, []string) {
 
 // slowClusterMessages are correct messages about a cluster that takes its time.
 var slowClusterMessages = regexp.MustCompile(
-	`(?m)^coordctl: (no answer from .* yet; trying for .*|waiting for .*: .*|.*: waiting: .*|.*: the cluster has not confirmed the release; .*)\n`)
+	`(?m)^coordctl: (no response from .* yet; trying for .*|waiting for .*: .*|.*: waiting: .*|.*: the cluster has not confirmed the release; .*)\n`)
 
 // noAnswerMessages are the failures to acquire something if the cluster does not say within a second
 // who holds it.
-var noAnswerMessages = regexp.MustCompile(`(?m)^coordctl: .*: (not .*|would have to wait|gave up .*): (the cluster did not say .*|no answer from the cluster)$`)
+var noAnswerMessages = regexp.MustCompile(`(?m)^coordctl: .*: (not .*|would have to wait|gave up .*): (the cluster did not report .*|no response from the cluster)$`)
 
 func launch(ts *testscript.TestScript, name string, args []string) {
 	path := args[0]

@@ -88,7 +88,7 @@ func TestSurvivorOfAnotherUserIsReported(t *testing.T) {
 			})
 
 			revoke(t, cluster.Target(), session)
-			if message := readLine(t, stderr); !strings.Contains(message, "lost: revoked by an operator; sleep (process "+pid+") still runs") {
+			if message := readLine(t, stderr); !strings.Contains(message, "lost: revoked by an operator; sleep (process "+pid+") is still running") {
 				t.Errorf("the first message is %q", message)
 			}
 			if !isHeld(t, c, kindOfCommand(name)) {
@@ -208,7 +208,7 @@ func TestHiddenSurvivorIsReported(t *testing.T) {
 	_, session, _ := strings.Cut(screen.seen.String(), "session=")
 	session, _, _ = strings.Cut(session, " ")
 	revoke(t, cluster.Target(), session)
-	screen.until(t, "still runs, because this user may not stop it")
+	screen.until(t, "is still running because this user is not permitted to stop it")
 	if _, err := screen.WriteString("\x03"); err != nil { // unlike coordctl, the terminal may signal the command
 		t.Fatal(err)
 	}

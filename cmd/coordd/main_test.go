@@ -30,7 +30,7 @@ func TestExecute(t *testing.T) {
 		{"--frobnicate", exitUsage, "", "unknown flag: --frobnicate; try coordd --help"},
 		{"--bootstrap-expect x", exitUsage, "", `"--bootstrap-expect" flag: must be a whole number; try coordd --help`},
 		{"--snapshot-entries -1", exitUsage, "", `"--snapshot-entries" flag: must be a whole number; try`},
-		{"--max-ttl 5", exitUsage, "", `"--max-ttl" flag: not a duration: write a time such as 500ms, 90s, 5m or 1d12h; try`},
+		{"--max-ttl 5", exitUsage, "", `"--max-ttl" flag: not a duration: use a value such as 500ms, 90s, 5m or 1d12h; try`},
 		{"--pprof=maybe", exitUsage, "", `"--pprof" flag: must be true or false; try`},
 		{"--etcd-endpoints a:1", exitUsage, "", "only with --engine etcd"},
 		{"serve --listen-client 0.0.0.0:1", exitUsage, "", "--insecure-allow-remote"},

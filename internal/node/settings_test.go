@@ -126,11 +126,11 @@ func TestBadSettings(t *testing.T) {
 		"empty file":   {nil, "\n", "the file is empty"},
 		"env level":    {[]string{"COORDD_LOG_LEVEL=loud"}, "", "must be debug, info, warn or error"},
 		"unknown key":  {nil, "{\n\"nmae\": \"x\"\n}", `line 2: "nmae": no such setting`},
-		"no unit":      {nil, `{"disk-stall-limit": 2000}`, "write a time such as 500ms"},
+		"no unit":      {nil, `{"disk-stall-limit": 2000}`, "use a value such as 500ms"},
 		"config in it": {nil, `{"config": "x"}`, `"config": no such setting`},
 		"not json":     {nil, "{\n\"name\": \"x\",\nx}", "line 3"},
-		"two objects":  {nil, `{} {}`, "the file continues"},
-		"not object":   {nil, `["name"]`, "the file has a JSON array"},
+		"two objects":  {nil, `{} {}`, "unexpected data"},
+		"not object":   {nil, `["name"]`, "must contain an object, not a JSON array"},
 		"wrong type":   {nil, `{"bootstrap-expect": "three"}`, `"bootstrap-expect"`},
 		"null":         {nil, `{"name": null}`, "must be a string, a number"},
 		"list of list": {nil, `{"join": [1]}`, "list of strings"},
@@ -154,7 +154,7 @@ func TestSettingsAsPeopleWriteThem(t *testing.T) {
 	if err != nil || c.Name != "y" || !cmp.Equal(c.Join, []string{"a:1", "b:1"}) || c.MaxTTL != 24*time.Hour || c.SnapshotInterval != 5*time.Minute {
 		t.Errorf("%+v, %v", c, err)
 	}
-	if len(warnings) != 1 || !strings.Contains(warnings[0], `line 2: the object has the key "name" twice, also in line 1`) {
+	if len(warnings) != 1 || !strings.Contains(warnings[0], `line 2: duplicate key "name", also on line 1`) {
 		t.Errorf("the warnings are %q", warnings)
 	}
 }

@@ -39,7 +39,7 @@ func TestDisks(t *testing.T) {
 			n.damageLog(ctx, t, func(b []byte) []byte {
 				b[bytes.Index(b, []byte(ledgerLock))] ^= 1
 				return b
-			}, "checksum of entry", "differs")
+			}, "checksum mismatch in entry")
 		}},
 		{"flipped bit in the last entry", func(ctx context.Context, t *testing.T, n *faultyNode) {
 			n.damageLog(ctx, t, func(b []byte) []byte { b[used(b)-1] ^= 0x80; return b }, "the log ends at entry", "was written")
@@ -153,11 +153,11 @@ func TestStalledDisk(t *testing.T) {
 	t.Cleanup(thawOnce) // the cluster cannot be stopped before
 	n.write(ctx, t, 3)
 	if onRaft() { // another node may lead before this one notices the stall
-		waitForText(t, "the disk does not answer for "+stallLimit, func() string { return n.newLog(t) })
+		waitForText(t, "the disk has not responded for "+stallLimit, func() string { return n.newLog(t) })
 	}
 	thawOnce()
 	if onRaft() {
-		n.expectExit(ctx, t, "engine failed, this node cannot go on:", "the disk does not answer for "+stallLimit)
+		n.expectExit(ctx, t, "engine failed, this node cannot go on:", "the disk has not responded for "+stallLimit)
 	} else {
 		must(t, n.AwaitReady(ctx), n.Terminate())
 	}

@@ -199,7 +199,7 @@ func (j *job) finishTool() {
 
 // eventOf returns the name of the event that a line reports.
 func eventOf(line string) string {
-	if strings.Contains(line, ": waiting: dash has ended, but ") {
+	if strings.Contains(line, ": waiting: dash has exited, but ") {
 		return "waiting"
 	}
 	name, _, _ := strings.Cut(line, " ")

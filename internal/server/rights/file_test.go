@@ -37,7 +37,7 @@ func TestAmbiguousSpellingsAreRefused(t *testing.T) {
 			t.Errorf("%q was parsed as the time %v, want an error", expires, got)
 		}
 	}
-	if _, err := parse([]byte(`{"principals": [], "Principals": []}`)); err == nil || !strings.Contains(err.Error(), "twice") {
+	if _, err := parse([]byte(`{"principals": [], "Principals": []}`)); err == nil || !strings.Contains(err.Error(), "duplicate key") {
 		t.Errorf("one key in two spellings: parse returned %v", err)
 	}
 	for _, word := range []string{"locks", "", "lock*"} {
@@ -56,17 +56,17 @@ func TestByteOrderMarkAndComments(t *testing.T) {
 func TestFaultsAreReported(t *testing.T) {
 	good := hashOf("x")
 	for _, c := range []struct{ file, want string }{
-		{`{`, "line 1: the file ends too early"},
+		{`{`, "line 1: unexpected end of file"},
 		{``, "line 1: the file is empty"},
-		{`[]`, "line 1: the file has a JSON array, but must have an object"},
+		{`[]`, "line 1: the file must contain an object, not a JSON array"},
 		{`{"principals": [{"name": "a", "tokens": ["x"]}]}`, "line 1: principals.tokens cannot be a JSON string"},
 		{"{\n\"principals\": 5}", "line 2: "},
 		{"{\n\n\"principal\": []}", `line 3: the file: unknown field "principal"; use principals`},
 		{"{\"principals\": [{\"name\": \"a\", \"tokens\": [{\n\"name\": \"x\"}]}\n]}", `line 2: principals[0] (a).tokens[0]: unknown field "name"`},
 		{"{\"principals\": [{\"name\": \"a\", \"rules\": [{\"verbs\": [\n\"read\",\n\"write\"]}]}\n]}", `line 3: principals[0] (a).rules[0].verbs[1]`},
-		{`{"principals":[]} {}`, "the file continues after the end of the object"},
-		{`{"principals":[],"principals":[]}`, `the key "principals" twice`},
-		{`{"principals":[],"Principals":[]}`, `the key "Principals" twice`},
+		{`{"principals":[]} {}`, "unexpected data after the end of the object"},
+		{`{"principals":[],"principals":[]}`, `duplicate key "principals"`},
+		{`{"principals":[],"Principals":[]}`, `duplicate key "Principals"`},
 		{"{\"principals\":[{\"name\":\"\xff\"}]}", "not UTF-8"},
 		{`{"principals":[{"name":""}]}`, "principals[0].name: the name is empty"},
 		{`{"principals":[{"name":"a\u0007"}]}`, "control characters"},

@@ -201,7 +201,7 @@ func (w *world) nodeEnded(p *nodeProcess) {
 		p.badData = false
 		w.reach(memberReplaced)
 	case p.badDisk && strings.Contains(text, syscall.EIO.Error()): // raft keeps only the text of some errors
-	case p.badDisk && strings.Contains(text, "the disk does not answer"):
+	case p.badDisk && strings.Contains(text, "the disk has not responded"):
 		w.reach(stalledDisk)
 	case strings.Contains(text, "a snapshot replaced a log that was longer"): // see hraft's fault 3
 	default:

@@ -165,7 +165,7 @@ func testOneOfThree(t *testing.T, binary string) {
 	}{
 		{disk.NoSpace(), "no space left on device"},
 		{disk.WritesFail(), "input/output error"},
-		{disk.Stalled(disk.Sync | disk.Write), "the disk does not answer for " + stallLimit},
+		{disk.Stalled(disk.Sync | disk.Write), "the disk has not responded for " + stallLimit},
 	} {
 		n := c.nodes[i]
 		removeFault := c.disks[i].Inject(test.fault)
