@@ -10,13 +10,14 @@ import (
 	"coordd.dev/internal/node"
 )
 
-const canIHelp = `Say whether a credentials file gives a principal a right, and which rule decides that.
-It needs no node, so you can test a file before you deploy it. "coordctl can-i" asks a cluster.
+const canIHelp = `Check whether a credentials file grants a permission to a principal, and show the rule
+that applies. No running node is needed, so you can test a file before you deploy it.
+To query a running cluster, use "coordctl can-i".
 
-VERB is read, acquire or admin. KIND is a kind as in the file. NAME may be a prefix that ends
-with *. Without it, the question is about all names.
+VERB is read, acquire or admin. KIND is an object kind, as written in the file. NAME may be
+a prefix that ends with *. If NAME is omitted, the check covers all names.
 
-Exit codes: 0 yes, 1 no, 2 the file or the question is faulty.`
+Exit codes: 0 allowed, 1 denied, 2 invalid file or arguments.`
 
 // errAnswerIsNo ends a command that has printed its answer.
 var errAnswerIsNo = errors.New("no")
@@ -25,14 +26,14 @@ func canICommand() *cobra.Command {
 	var file, principal string
 	cmd := &cobra.Command{
 		Use:     "can-i --credentials-file FILE --as PRINCIPAL VERB KIND [NAME]",
-		Short:   "Say whether a credentials file gives a principal a right",
+		Short:   "Check whether a credentials file grants a permission",
 		Long:    canIHelp,
 		Example: "  coordd can-i --credentials-file next.json --as deployer acquire lock deploy/prod",
 
 		DisableFlagsInUseLine: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if file == "" || principal == "" || len(args) < 2 || len(args) > 3 {
-				return &usageError{errors.New("can-i needs --credentials-file, --as, a verb, a kind, and perhaps a name")}
+				return &usageError{errors.New("can-i needs --credentials-file, --as, a verb, a kind, and optionally a name")}
 			}
 			answer, err := node.AskRights(file, principal, args[0], strings.Join(args[1:], "/"))
 			if err != nil {
@@ -48,7 +49,7 @@ func canICommand() *cobra.Command {
 			return nil
 		},
 	}
-	cmd.Flags().StringVar(&file, "credentials-file", "", "the `file` to ask")
-	cmd.Flags().StringVar(&principal, "as", "", "the `principal` to ask about")
+	cmd.Flags().StringVar(&file, "credentials-file", "", "credentials `file` to check")
+	cmd.Flags().StringVar(&principal, "as", "", "`principal` whose permissions to check")
 	return cmd
 }

@@ -10,21 +10,21 @@ import (
 	"coordd.dev/internal/node"
 )
 
-const checkHelp = `Check the settings of a node without starting it, and print all faults and warnings.
+const checkHelp = `Validate a node's configuration without starting it, and print all errors and warnings.
 
-The command takes the flags, the environment and the file of --config as "coordd serve"
-does. It also reads the certificates, keys and credentials that they name, so run it as
-the user of the node. It opens no port, writes nothing, and leaves the data directory
-alone, so the node may be running.
+The command reads the same flags, environment variables and --config file as "coordd serve".
+It also loads the configured certificates, keys and credentials, so run it as the same user
+as the node. It is safe to use while the node is running: it opens no ports, writes nothing,
+and does not touch the data directory.
 
 Exit codes:
 
-  0  no faults
-  1  warnings, with --strict
-  2  faults, or a wrong command line`
+  0  no errors
+  1  warnings were found and --strict is set
+  2  invalid configuration or command line`
 
 // errFaultySettings ends coordd check with exitUsage, as the settings would end a node.
-var errFaultySettings = errors.New("the settings have faults")
+var errFaultySettings = errors.New("the configuration has errors")
 
 func checkCommand(environ []string) *cobra.Command {
 	var cfg node.Config
@@ -33,7 +33,7 @@ func checkCommand(environ []string) *cobra.Command {
 	cfg.AddFlags(settings)
 	cmd := &cobra.Command{
 		Use:   "check",
-		Short: "Check settings, certificates and credentials without starting a node",
+		Short: "Validate configuration, certificates and credentials without starting a node",
 		Long:  checkHelp,
 		Example: `  coordd check --config /etc/coordd/coordd.json && systemctl restart coordd
   coordd check --strict --credentials-file credentials.json`,
@@ -50,9 +50,9 @@ func checkCommand(environ []string) *cobra.Command {
 			case len(found.Faults) > 0:
 				return errFaultySettings
 			case strict && len(found.Warnings) > 0:
-				return errors.New("the settings have warnings, which --strict does not allow")
+				return errors.New("the configuration has warnings, which --strict does not allow")
 			}
-			fmt.Fprintln(out, "the settings have no faults")
+			fmt.Fprintln(out, "the configuration is valid")
 			return nil
 		},
 	}

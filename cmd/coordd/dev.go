@@ -57,8 +57,8 @@ func devCommand(program string) *cobra.Command {
 		Short: "Run a whole cluster in one process, for development",
 		Long: `Run a whole cluster in one process, for development.
 
-The nodes are real ones. They listen on this machine only, without TLS. When you stop
-the command, it deletes their data, unless --data-dir says where to keep them.`,
+The nodes are fully functional, but listen only on localhost and do not use TLS. Their data
+is deleted when the command exits, unless you set --data-dir.`,
 		Example: "  coordd dev\n  coordd dev --nodes 1\n  coordd dev --data-dir ./dev",
 		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -80,8 +80,8 @@ the command, it deletes their data, unless --data-dir says where to keep them.`,
 	f := cmd.Flags()
 	f.SortFlags = false
 	f.IntVar(&cfg.nodes, "nodes", 3, "`number` of nodes")
-	f.StringVar(&cfg.dataDir, "data-dir", "", "keep the data in this `directory`. The nodes then need exactly the ports from --port on, and do not look for free ones")
-	f.IntVar(&cfg.port, "port", devPort, "client `port` of the first node; the ports of the other nodes are 10, 20, ... higher")
+	f.StringVar(&cfg.dataDir, "data-dir", "", "`directory` in which to persist data. If set, the nodes use fixed ports starting at --port instead of searching for free ones")
+	f.IntVar(&cfg.port, "port", devPort, "client `port` of the first node; the other nodes' ports are offset by 10, 20, and so on")
 	node.AddEngineFlag(f, &cfg.engine)
 	node.AddLogLevelFlag(f, &cfg.logLevel)
 	return cmd
@@ -144,7 +144,7 @@ func devDir(cfg devConfig) (dir string, keep bool, err error) {
 		return "", false, fmt.Errorf("read data directory: %w", err)
 	}
 	if n := len(entries); n > 0 && n != cfg.nodes {
-		return "", false, &usageError{fmt.Errorf("--data-dir %s: it contains the data of %d nodes, not of %d: add --nodes %d, or choose another directory",
+		return "", false, &usageError{fmt.Errorf("--data-dir %s: contains data for %d nodes, not %d: add --nodes %d, or choose another directory",
 			cfg.dataDir, n, cfg.nodes, n)}
 	}
 	return cfg.dataDir, true, nil
@@ -243,7 +243,7 @@ func awaitAllReady(ctx context.Context, nodes []devNode) bool {
 // devPrintHelp prints the addresses of the nodes, and commands to try.
 func devPrintHelp(w io.Writer, cfg devConfig, nodes []devNode, dir string, keep bool) error {
 	var b strings.Builder
-	fmt.Fprintf(&b, "\ncoordd dev: %d node(s) in one process, without TLS. FOR DEVELOPMENT ONLY: a crash ends all of them.\n\n", len(nodes))
+	fmt.Fprintf(&b, "\ncoordd dev: %d node(s) in one process, without TLS. FOR DEVELOPMENT ONLY: a crash stops all of them.\n\n", len(nodes))
 	fmt.Fprintf(&b, "  %-6s%-18s%-18s%-25s%s\n", "node", "clients", "peers", "admin", "Redis clients")
 	var endpoints []string
 	for _, n := range nodes {
@@ -262,12 +262,12 @@ func devPrintHelp(w io.Writer, cfg devConfig, nodes []devNode, dir string, keep 
 	fmt.Fprintf(&b, "\n  data: %s (%s)\n\n", dir, fate)
 	fmt.Fprintf(&b, "In a second terminal, take a lock for 30 seconds:\n\n%s\n", export)
 	fmt.Fprintf(&b, "  %s lock demo -- sh -c 'printenv COORD_FENCING_TOKEN; sleep 30'\n\n", coordctl)
-	fmt.Fprintf(&b, "Meanwhile, in a third terminal, try to take it too. The answer names the holder:\n\n%s\n", export)
+	fmt.Fprintf(&b, "Meanwhile, in a third terminal, try to take it too. The error names the holder:\n\n%s\n", export)
 	fmt.Fprintf(&b, "  %s lock -w 1s demo -- true\n\n", coordctl)
-	fmt.Fprintf(&b, "The console shows who holds and who waits, and so does %s top:\n\n  http://%s/console/\n\n", coordctl, nodes[0].cfg.ListenAdmin)
+	fmt.Fprintf(&b, "The console shows holders and waiters, as does %s top:\n\n  http://%s/console/\n\n", coordctl, nodes[0].cfg.ListenAdmin)
 	fmt.Fprintf(&b, "The client ports serve gRPC and JSON. This shows the holder:\n\n")
 	fmt.Fprintf(&b, "  curl 'http://%s/v1/objects:describe?kind=lock&name=demo'\n\n", nodes[0].cfg.ListenClient)
-	fmt.Fprintf(&b, "Redis clients share the same locks. This answers nil while the lock is held, and otherwise OK:\n\n")
+	fmt.Fprintf(&b, "Redis clients share the same locks. This returns nil while the lock is held, and OK otherwise:\n\n")
 	fmt.Fprintf(&b, "  redis-cli -u redis://%s SET demo me NX EX 30\n\nCtrl-C stops the cluster.\n", nodes[0].cfg.ListenRedis)
 	if _, err := io.WriteString(w, b.String()); err != nil {
 		return fmt.Errorf("print addresses: %w", err)

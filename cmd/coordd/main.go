@@ -128,11 +128,11 @@ func (e *usageError) Unwrap() error { return e.err }
 func rootCommand(program string, environ []string) *cobra.Command {
 	root := serveCommand(environ)
 	root.Use = "coordd"
-	root.Short = "Run a node of a coordination cluster: locks, semaphores, elections and channels for many processes"
+	root.Short = "Run a node of a cluster that provides distributed locks, semaphores, elections and channels"
 	root.Long = root.Short + `.
 
-Without a command coordd runs a node, like "coordd serve". Without flags it is a single
-node that keeps its data in ./coordd-data. To try a cluster of three nodes: coordd dev.
+With no command, coordd runs a node, like "coordd serve". By default it forms a single-node
+cluster and stores its data in ./coordd-data. To try a three-node cluster, run "coordd dev".
 
 ` + settingsHelp
 	root.Version = version

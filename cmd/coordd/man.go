@@ -26,7 +26,7 @@ func manCommand() *cobra.Command {
 			for _, c := range append(root.Commands(), root) {
 				if f := c.Flags().Lookup("name"); f != nil {
 					f.DefValue = "" // this machine's name must not get into a package
-					f.Usage += " (default: the name of the machine)"
+					f.Usage += " (default: the host name)"
 				}
 			}
 			return manpage.Manual{Section: 8, Version: version}.WriteTree(root, args[0])

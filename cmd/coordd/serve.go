@@ -10,34 +10,34 @@ import (
 	"coordd.dev/internal/node"
 )
 
-const settingsHelp = `Each flag can also be set by an environment variable or in a file. The variable for
---data-dir is COORDD_DATA_DIR, and so on. --config names the file. It is JSON, which
-may have comments, and its keys are the names of the flags:
+const settingsHelp = `Every flag can also be set with an environment variable (COORDD_DATA_DIR for --data-dir,
+and so on) or in the file given by --config. The file is a JSON object whose keys are
+flag names, and it may contain comments:
 
   {"name": "n1", "join": ["10.0.0.1:7601", "10.0.0.2:7601", "10.0.0.3:7601"]}
 
 A flag overrides the environment, and the environment overrides the file.
 
 To form a cluster, start its nodes with the same --join and --bootstrap-expect, in any
-order. Use the same command line whenever you start a node again: a node that already
-belongs to a cluster ignores these two flags.
+order. You can restart a node with the same command line: a node that already belongs
+to a cluster ignores these two flags.
 
-Prometheus can read metrics from /metrics on the admin port. To export traces or metrics,
-set OpenTelemetry's variables, for example OTEL_EXPORTER_OTLP_ENDPOINT.
+Prometheus metrics are served at /metrics on the admin port. To export traces or metrics,
+set the standard OpenTelemetry variables, such as OTEL_EXPORTER_OTLP_ENDPOINT.
 
-GOGC (default here: 200) and GOMEMLIMIT control how much memory coordd uses, as in every
-Go program. With GOGC=200 it may use three times as much as its data need.`
+As in any Go program, GOGC and GOMEMLIMIT control memory usage. coordd defaults to
+GOGC=200, which lets the heap grow to three times the size of the live data.`
 
-const serveExample = `  # A single node with its data in ./coordd-data
+const serveExample = `  # Run a single node with its data in ./coordd-data
   coordd
 
-  # The same with a backup every 6 hours, of which it keeps the last 12
+  # Also write a backup every 6 hours, and keep the last 12
   coordd --backup-dir /var/backups/coordd --backup-interval 6h --backup-keep 12
 
-  # Is it ready? If not, the answer says why.
+  # Check readiness. If the node is not ready, the response explains why.
   curl 'http://127.0.0.1:7602/readyz?verbose'
 
-  # One of three nodes. The others have their own addresses in --listen-client and
+  # Run one of three nodes. The others use their own addresses in --listen-client and
   # --listen-peer, and the same --join. "coordctl cert init" creates the certificates.
   coordd --data-dir /var/lib/coordd \
     --listen-client 10.0.0.1:7600 --listen-peer 10.0.0.1:7601 \

@@ -15,14 +15,14 @@ import (
 
 const snapshotHelp = `Create a backup from the data directory of a stopped node.
 
-Use this if most nodes of a cluster are lost for good. While the cluster still works, use
+Use this command if the cluster has permanently lost quorum. If the cluster still works, use
 "coordctl snapshot save" instead. Both create a file for "coordctl snapshot restore".
 
-The backup has everything that this node had. The last changes may be missing, and if the
-node was down for some time, so are all changes since then. If you have the data of several
-nodes, create a backup of each and restore the one with the highest log index.
+The backup contains everything that this node stored. It may lack the most recent changes,
+and it lacks any made after the node went down. If you have data directories from several
+nodes, back up each one and restore the backup with the highest log index.
 
-The command does not change the data directory.`
+The command does not modify the data directory.`
 
 // A snapshotter is the command coordd snapshot.
 type snapshotter struct {
@@ -48,7 +48,7 @@ func snapshotCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&s.dataDir, "data-dir", "coordd-data", "data `directory` of the stopped node")
-	cmd.Flags().StringVar(&s.prefix, "etcd-prefix", node.DefaultEtcdPrefix, "for a node with --engine etcd: the `prefix` with which it ran")
+	cmd.Flags().StringVar(&s.prefix, "etcd-prefix", node.DefaultEtcdPrefix, "etcd key `prefix` that the node used, if it ran with --engine etcd")
 	cmd.Flags().BoolVar(&s.force, "force", false, "replace FILE if it exists")
 	return cmd
 }
@@ -56,7 +56,7 @@ func snapshotCommand() *cobra.Command {
 // run writes the backup and prints what it contains.
 func (s *snapshotter) run(ctx context.Context, file string, stderr io.Writer) error {
 	if _, err := os.Lstat(file); err == nil && !s.force {
-		return fmt.Errorf("write backup: %s exists already: choose another name, or replace it with --force", file)
+		return fmt.Errorf("write backup: %s already exists: choose another name, or replace it with --force", file)
 	}
 	header, err := node.Backup(ctx, node.BackupConfig{
 		DataDir: s.dataDir, EtcdPrefix: s.prefix, File: file, Version: version,
@@ -67,6 +67,6 @@ func (s *snapshotter) run(ctx context.Context, file string, stderr io.Writer) er
 	}
 	fmt.Fprintf(stderr, "coordd: saved %s: cluster %s at log index %d, with %d sessions\n",
 		file, header.Cluster, header.Index, header.Sessions)
-	fmt.Fprintf(stderr, "coordd: to continue from it, stop all old nodes and their clients, start new nodes with --await-restore, then run: coordctl snapshot restore %s\n", shell.Operand(file))
+	fmt.Fprintf(stderr, "coordd: to restore it, stop all old nodes and their clients, start new nodes with --await-restore, then run: coordctl snapshot restore %s\n", shell.Operand(file))
 	return nil
 }

@@ -55,7 +55,7 @@ func NewReader(r io.Reader) (*Reader, error) {
 	case n == len(first) && isLaterFormat(first[:]):
 		return nil, in.verifyLaterFormat(first[:])
 	case string(first[:n]) != magic[:n] || n == 0:
-		return nil, fmt.Errorf("%w: it does not begin like a backup of this version", ErrDamaged)
+		return nil, fmt.Errorf("%w: unrecognized file format", ErrDamaged)
 	case err != nil:
 		return nil, truncatedError(int64(n))
 	}
@@ -81,7 +81,7 @@ func (h *Header) decode(text []byte) error {
 		return nil
 	}
 	if json.Unmarshal(text, new(Header)) == nil {
-		return fmt.Errorf("%w: this version does not know all fields of its header", ErrNewer)
+		return fmt.Errorf("%w: its header contains unknown fields", ErrNewer)
 	}
 	return fmt.Errorf("%w: it has no header", ErrDamaged)
 }
@@ -110,7 +110,7 @@ func (r *Reader) verifyLaterFormat(first []byte) error {
 		case errors.Is(err, io.EOF) && bytes.Equal(tail, r.sum.Sum(nil)):
 			return ErrNewer
 		case errors.Is(err, io.EOF):
-			return fmt.Errorf("%w: it does not begin like a backup of this version, and its SHA-256 is wrong", ErrDamaged)
+			return fmt.Errorf("%w: unrecognized file format and SHA-256 mismatch", ErrDamaged)
 		case err != nil:
 			return fmt.Errorf("read backup: %w", err)
 		}
@@ -154,7 +154,7 @@ func (r *Reader) readFrame() ([]byte, error) {
 	}
 	r.crc = crc32.Update(r.crc, crc32.MakeTable(crc32.Castagnoli), content)
 	if r.crc != binary.LittleEndian.Uint32(header[4:]) {
-		return nil, fmt.Errorf("%w: the checksum of the frame at byte %d is wrong", ErrDamaged, offset)
+		return nil, fmt.Errorf("%w: checksum mismatch in the frame at byte %d", ErrDamaged, offset)
 	}
 	if size > 0 {
 		return content, nil
@@ -170,12 +170,12 @@ func (r *Reader) verifyEnd() error {
 		return err
 	}
 	if !bytes.Equal(got[:], want) {
-		return fmt.Errorf("%w: the file has the SHA-256 %x at its end, but its content has %x", ErrDamaged, got, want)
+		return fmt.Errorf("%w: the stored SHA-256 is %x, but the content hashes to %x", ErrDamaged, got, want)
 	}
 	var next [1]byte
 	switch n, err := io.ReadFull(r.r, next[:]); {
 	case n > 0:
-		return fmt.Errorf("%w: the file continues after its end at byte %d", ErrDamaged, r.bytesRead)
+		return fmt.Errorf("%w: unexpected data after the end of the backup at byte %d", ErrDamaged, r.bytesRead)
 	case err != nil && !isEnd(err):
 		return fmt.Errorf("read backup: %w", err)
 	}
@@ -205,5 +205,5 @@ func (r *Reader) add(b []byte) {
 func isEnd(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) }
 
 func truncatedError(size int64) error {
-	return fmt.Errorf("%w: it is cut short after %d bytes", ErrDamaged, size)
+	return fmt.Errorf("%w: it is truncated after %d bytes", ErrDamaged, size)
 }

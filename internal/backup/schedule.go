@@ -103,7 +103,7 @@ func (s *Schedule) attempt(ctx context.Context) time.Duration {
 	}
 	if err != nil && ctx.Err() == nil {
 		status.Failure = err.Error()
-		s.cfg.Logger.Error("the scheduled backup failed: make room in --backup-dir, or let this node write there", "err", err, "next_attempt_in", next)
+		s.cfg.Logger.Error("the scheduled backup failed: check that --backup-dir is writable and has free space", "err", err, "next_attempt_in", next)
 	}
 	s.status.Store(&status)
 	return next

@@ -84,7 +84,7 @@ func newAuthority(p KeyPair) (*Authority, error) {
 	}
 	key, ok := pair.PrivateKey.(crypto.Signer)
 	if !ok || !pair.Leaf.IsCA {
-		return nil, errors.New("the certificate is not that of a CA")
+		return nil, errors.New("not a CA certificate")
 	}
 	return &Authority{KeyPair: p, cert: pair.Leaf, key: key}, nil
 }

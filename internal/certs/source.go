@@ -125,7 +125,7 @@ func (f Files) check(l loaded) error {
 		return errors.New("there is no certificate")
 	}
 	if err := l.cert.Leaf.VerifyHostname(f.Host); err != nil {
-		return fmt.Errorf("certificate %s is not good for %s: %w; issue another: coordctl cert node %s", f.Cert, f.Host, err, shell.Operand(f.Host))
+		return fmt.Errorf("certificate %s is not valid for %s: %w; issue another: coordctl cert node %s", f.Cert, f.Host, err, shell.Operand(f.Host))
 	}
 	if !f.ForPeers {
 		return nil
@@ -133,8 +133,8 @@ func (f Files) check(l loaded) error {
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 		_, err := l.chains(usage)
 		if err != nil {
-			return fmt.Errorf("certificate %s would be refused by other nodes that have the CAs in %s: %w; "+
-				"a node needs one for both server and client: coordctl cert node %s", f.Cert, f.CA, err, shell.Operand(f.Host))
+			return fmt.Errorf("certificate %s would be rejected by nodes that trust the CAs in %s: %w; a node "+
+				"certificate must allow both server and client authentication: coordctl cert node %s", f.Cert, f.CA, err, shell.Operand(f.Host))
 		}
 	}
 	return nil
@@ -194,7 +194,7 @@ func (s *Source) load() loaded {
 		level, err = slog.LevelError, s.files.check(l)
 	}
 	if err != nil {
-		s.logger.Log(context.Background(), level, "certificates have changed and cannot be used: the previous ones stay in use", "err", err)
+		s.logger.Log(context.Background(), level, "cannot reload certificates: the previous ones stay in use", "err", err)
 		return s.current
 	}
 	s.logger.Info("certificates have changed: new connections use them", "cert", s.files.Cert, "ca", s.files.CA)
@@ -246,14 +246,14 @@ func (f Files) load() (loaded, error) {
 func loadCert(certFile, keyFile string) (*tls.Certificate, error) {
 	cert, err := readKeyPair(certFile, keyFile)
 	if err != nil {
-		return nil, fmt.Errorf("read certificate %s and its key %s: %w; coordctl cert init makes both", certFile, keyFile, err)
+		return nil, fmt.Errorf("read certificate %s and its key %s: %w; coordctl cert init creates both", certFile, keyFile, err)
 	}
 	if err := checkValidity(cert.Leaf); err != nil {
 		command := "coordctl cert client"
 		if slices.Contains(cert.Leaf.ExtKeyUsage, x509.ExtKeyUsageServerAuth) {
 			command = "coordctl cert node"
 		}
-		return nil, fmt.Errorf("read certificate %s: %w; issue another, as with %s", certFile, err, command)
+		return nil, fmt.Errorf("read certificate %s: %w; issue another, for example with %s", certFile, err, command)
 	}
 	return &cert, nil
 }
@@ -274,7 +274,7 @@ func readKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 func loadCAs(file string) (*x509.CertPool, error) {
 	data, err := input.ReadFile(file)
 	if err != nil {
-		return nil, fmt.Errorf("read CA certificates: %w; coordctl cert init makes a CA", err)
+		return nil, fmt.Errorf("read CA certificates: %w; coordctl cert init creates a CA", err)
 	}
 	pool, valid := x509.NewCertPool(), 0
 	var errs []error
@@ -297,9 +297,9 @@ func loadCAs(file string) (*x509.CertPool, error) {
 	case valid > 0:
 		return pool, nil
 	case len(errs) > 0:
-		return nil, fmt.Errorf("read CA certificates of %s: %w", file, errors.Join(errs...))
+		return nil, fmt.Errorf("read CA certificates from %s: %w", file, errors.Join(errs...))
 	}
-	return nil, fmt.Errorf("read CA certificates of %s: the file has no certificate in PEM; coordctl cert init makes a CA", file)
+	return nil, fmt.Errorf("read CA certificates from %s: the file contains no PEM certificate; coordctl cert init creates a CA", file)
 }
 
 // checkValidity returns an error if the certificate has expired or is not valid yet.
@@ -332,7 +332,7 @@ func Principal(state *tls.ConnectionState) (name string, err error) {
 	case 1:
 		name = leaf.URIs[0].String()
 	default:
-		return "", fmt.Errorf("%w: the certificate has %d URIs, and may have only one", ErrNoPrincipal, len(leaf.URIs))
+		return "", fmt.Errorf("%w: the certificate has %d URIs, but only one is allowed", ErrNoPrincipal, len(leaf.URIs))
 	}
 	if err := checkPrincipal(name); err != nil {
 		return "", fmt.Errorf("%w: %w", ErrNoPrincipal, err)

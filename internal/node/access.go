@@ -13,7 +13,7 @@ import (
 // ErrCredentialsFile says that a node did not start because its credentials file is missing or wrong.
 var ErrCredentialsFile = errors.New("--credentials-file")
 
-const plainTokensWarning = "clients may send their tokens in plain text, because of --insecure-allow-remote with --credentials-file"
+const plainTokensWarning = "clients may send their tokens in plain text, because --insecure-allow-remote is combined with --credentials-file"
 
 // An access has the rights of clients and the audit log. Either may be nil.
 type access struct {
@@ -58,10 +58,10 @@ func (n *Node) openAccess() (*access, error) {
 
 func (n *Node) reopenAuditLog(log *audit.Log) {
 	if err := log.Reopen(); err != nil {
-		n.logger.Error("cannot open the audit log again, so the old file is still in use", "err", err)
+		n.logger.Error("cannot reopen the audit log, so the old file is still in use", "err", err)
 		return
 	}
-	n.logger.Info("SIGHUP: opened the audit log again, if there is one. Changed certificates and credentials need no signal", "audit_log", n.cfg.AuditLog)
+	n.logger.Info("SIGHUP: reopened the audit log, if any. Certificates and credentials reload automatically", "audit_log", n.cfg.AuditLog)
 }
 
 func (a *access) close() error {

@@ -86,7 +86,7 @@ func replayRaft(dir string) (*replica.Replica, uint64, error) {
 		return nil, 0, err
 	}
 	if replica.State().Cluster == "" {
-		return nil, 0, errors.New("its cluster stopped before it began to work, so there is nothing to save")
+		return nil, 0, errors.New("its cluster stopped before it finished initializing, so there is nothing to save")
 	}
 	return replica, term, nil
 }

@@ -52,7 +52,7 @@ func (c *Config) Check(flags *pflag.FlagSet, environ []string) Findings {
 	peerAddress := f.checkAdvertised("peer", c.AdvertisePeer, c.ListenPeer)
 	if join, err := peer.ParseJoin(c.Join); err == nil && peerAddress != "" && !c.usesExternalEtcd() {
 		if err := (peer.FormConfig{Address: peerAddress, Join: join, Expect: c.BootstrapExpect}).Validate(); err != nil {
-			f.warn("the node starts only if it belongs to a cluster already: %v", err)
+			f.warn("the node will start only if it already belongs to a cluster: %v", err)
 		}
 	}
 	f.checkPorts(c)
@@ -63,7 +63,7 @@ func (c *Config) Check(flags *pflag.FlagSet, environ []string) Findings {
 		f.fault(c.Etcd.checkFiles())
 	}
 	if c.BackupDir == "" && (flags.Changed("backup-interval") || flags.Changed("backup-keep")) {
-		f.warn("--backup-interval and --backup-keep have no effect: set --backup-dir to get backups")
+		f.warn("--backup-interval and --backup-keep have no effect: set --backup-dir to enable backups")
 	}
 	return f
 }
@@ -165,7 +165,7 @@ func (f *Findings) checkPaths(c *Config) {
 	}
 	switch info, err := os.Stat(c.BackupDir); {
 	case errors.Is(err, fs.ErrNotExist):
-		f.warn("--backup-dir %s: the directory is missing; create it, unless the node may do that itself", c.BackupDir)
+		f.warn("--backup-dir %s: the directory is missing; create it, or make sure that the node has permission to", c.BackupDir)
 	case err != nil:
 		f.fault(fmt.Errorf("--backup-dir: %w", err))
 	case !info.IsDir():

@@ -56,7 +56,7 @@ func (l *logRing) text(r *redact.Redactor) []byte {
 	var out bytes.Buffer
 	for _, line := range lines {
 		if err := writeLogLine(&out, line, r); err != nil {
-			fmt.Fprintf(&out, "a line of the log cannot be read: %v\n", err)
+			fmt.Fprintf(&out, "cannot parse log line: %v\n", err)
 		}
 	}
 	return out.Bytes()

@@ -38,8 +38,8 @@ func (n *Node) openEngine(ctx context.Context) (engine raftstore.Engine, storage
 func (n *Node) checkEngineDirs(otherEngines ...string) error {
 	for _, dir := range otherEngines {
 		if dirExists(dir) {
-			return fmt.Errorf("directory %s has the data of another --engine, in %s: start this node with the same --engine as before. "+
-				"To change the engine, run coordctl snapshot save, stop all old nodes, %s", n.cfg.DataDir, dir, peer.AdviceRestore)
+			return fmt.Errorf("directory %s contains data from another --engine, in %s: start this node with the same "+
+				"--engine as before. To change the engine, run coordctl snapshot save, stop all old nodes, %s", n.cfg.DataDir, dir, peer.AdviceRestore)
 		}
 	}
 	return nil
@@ -55,8 +55,8 @@ func (n *Node) missingData(engine string) error {
 	if n.identity.IsOnlyMember() {
 		advice = peer.AdviceRestore
 	}
-	return fmt.Errorf("directory %s belongs to a member of cluster %s, but %s's data in it are gone. If they were only moved, move them back, "+
-		"but never use an older copy. Otherwise %s", n.cfg.DataDir, n.identity.ClusterID(), engine, advice)
+	return fmt.Errorf("directory %s belongs to a member of cluster %s, but its %s data is missing. If "+
+		"the data was only moved, move it back, but never use an older copy. Otherwise %s", n.cfg.DataDir, n.identity.ClusterID(), engine, advice)
 }
 
 // explainEtcdPanic adds instructions if the embedded etcd has found its log shorter than the leader remembers it. etcd
@@ -88,7 +88,7 @@ func (n *Node) storeLogIndex() {
 		return
 	}
 	if err := n.identity.SetLogIndex(n.replica.State().Index); err != nil {
-		n.logger.Warn("cannot store how far the log has reached, so a rollback of etcd may go undetected", "err", err)
+		n.logger.Warn("cannot persist the log position, so an etcd rollback may go undetected", "err", err)
 	}
 }
 
@@ -108,19 +108,19 @@ func (n *Node) resetIfDamaged(failure error) error {
 		return failure
 	}
 	if n.cfg.Engine == EngineEtcd && errors.Is(failure, server.ErrDiverged) {
-		return fmt.Errorf("%w; start it again, and it reads the log again", failure)
+		return fmt.Errorf("%w; restart the node to replay the log", failure)
 	}
 	if !errors.Is(failure, server.ErrDiverged) && !errors.Is(failure, hraft.ErrDamaged) {
 		return failure
 	}
 	newID, aside, err := n.identity.ResetDamaged()
 	if errors.Is(err, peer.ErrNoOtherMember) {
-		return fmt.Errorf("%w; no other node has these data: %s", failure, peer.AdviceRestore)
+		return fmt.Errorf("%w; no other node has this data: %s", failure, peer.AdviceRestore)
 	}
 	if err != nil {
 		return errors.Join(failure, err)
 	}
-	n.logger.Error("the data of this node cannot be used and are set aside: start it again, and it gets the data from the other members",
+	n.logger.Error("this node's data is unusable and has been set aside: restart the node to fetch the data from the other members",
 		"err", failure, "next_node", newID, "set_aside", aside)
-	return fmt.Errorf("%w; start it again: it then joins as node %s, and these data are set aside as %s", failure, newID, aside)
+	return fmt.Errorf("%w; restart the node: it will rejoin as node %s, and the old data will be set aside as %s", failure, newID, aside)
 }

@@ -38,7 +38,7 @@ const (
 var (
 	errInvalidSetting = errors.New("invalid setting")
 	errNoLogInEtcd    = errors.New("etcd has no log of this cluster")
-	errDifferentEtcds = errors.New("--etcd-endpoints lead to different etcd clusters")
+	errDifferentEtcds = errors.New("--etcd-endpoints point to different etcd clusters")
 )
 
 // openEtcd opens the engine that keeps its log in etcd, and what the engine uses: a client of an
@@ -90,7 +90,7 @@ func (n *Node) connectEtcd(ctx context.Context) (*etcdClient, error) {
 		}
 		n.health.setCluster(fmt.Errorf("waiting for etcd at %s: %w", endpoints, err))
 		if !warned {
-			n.logger.Warn("etcd does not answer; trying again", "endpoints", endpoints, "err", err)
+			n.logger.Warn("etcd is not responding; retrying", "endpoints", endpoints, "err", err)
 		}
 		select {
 		case <-time.After(etcdRetryInterval):
@@ -146,8 +146,8 @@ func (n *Node) joinEtcdCluster(ctx context.Context, client *etcdClient) error {
 	}
 	cluster, err := etcdlog.Cluster(ctx, client.Client, prefix)
 	if err == nil && cluster == "" {
-		err = fmt.Errorf("%w: directory %s belongs to cluster %s, and there are no keys below %s. Check --etcd-endpoints and --etcd-prefix. "+
-			"If etcd has lost its data, do not restore etcd: stop all nodes, then %s",
+		err = fmt.Errorf("%w: directory %s belongs to cluster %s, and there are no keys under %s. Check "+
+			"--etcd-endpoints and --etcd-prefix. If etcd has lost its data, do not restore etcd: stop all nodes, then %s",
 			errNoLogInEtcd, n.cfg.DataDir, n.identity.ClusterID(), prefix, peer.AdviceRestore)
 	}
 	if err != nil {
@@ -164,7 +164,7 @@ func explainSilence(ctx context.Context, client *clientv3.Client) error {
 	_, err := etcdserverpb.NewMaintenanceClient(client.ActiveConnection()).
 		Status(ctx, &etcdserverpb.StatusRequest{}, grpc.WaitForReady(false))
 	if err == nil {
-		return errors.New("it answers but commits nothing, which happens if most of its members are down")
+		return errors.New("it responds but cannot commit, which happens when a majority of its members are down")
 	}
 	text := status.Convert(err).Message()
 	return errors.New(cmp.Or(string(certs.ParseFault(text)), text))
@@ -189,7 +189,7 @@ func (c *EtcdConfig) hint(err error) string {
 	case errors.Is(err, rpctypes.ErrAuthFailed), errors.Is(err, rpctypes.ErrUserEmpty):
 		return ": check --etcd-username and --etcd-password-file"
 	case errors.Is(err, rpctypes.ErrPermissionDenied):
-		return ": let the user read and write below the prefix: etcdctl role grant-permission ROLE readwrite --prefix " + c.Prefix
+		return ": grant the user read and write access to the prefix: etcdctl role grant-permission ROLE readwrite --prefix " + c.Prefix
 	}
 	return ""
 }
@@ -203,9 +203,9 @@ type endpointState struct {
 
 func (s endpointState) String() string {
 	if s.log.Cluster == "" {
-		return fmt.Sprintf("etcd cluster %s without a log of coordd", formatEtcdID(s.cluster))
+		return fmt.Sprintf("etcd cluster %s without a coordd log", formatEtcdID(s.cluster))
 	}
-	return fmt.Sprintf("etcd cluster %s with the log of coordd's cluster %s", formatEtcdID(s.cluster), s.log.Cluster)
+	return fmt.Sprintf("etcd cluster %s with the log of coordd cluster %s", formatEtcdID(s.cluster), s.log.Cluster)
 }
 
 // commonCluster returns the id of the etcd cluster to which all endpoints belong. It returns an
@@ -252,7 +252,7 @@ func (c *EtcdConfig) askEndpoints(ctx context.Context) (cluster uint64, err erro
 	case first == nil:
 		return 0, errs[0]
 	case !same:
-		return 0, fmt.Errorf("%w: %s. Name the members of only one etcd cluster", errDifferentEtcds, strings.Join(answers, "; "))
+		return 0, fmt.Errorf("%w: %s. List the members of only one etcd cluster", errDifferentEtcds, strings.Join(answers, "; "))
 	}
 	return first.cluster, nil
 }

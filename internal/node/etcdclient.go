@@ -67,7 +67,7 @@ func (c *EtcdConfig) client(endpoints []string, cluster uint64, logger *slog.Log
 	}
 	var err error
 	if e.Client, err = clientv3.New(cfg); err != nil {
-		return nil, fmt.Errorf("make a client of etcd: %w", err)
+		return nil, fmt.Errorf("create etcd client: %w", err)
 	}
 	return e, nil
 }
@@ -177,7 +177,7 @@ func (s *etcdStream) RecvMsg(m any) error {
 	switch {
 	case refused && s.login != nil:
 		s.client.login.forget(s.login)
-		return status.Error(codes.Unavailable, "etcd does not accept the token any more")
+		return status.Error(codes.Unavailable, "etcd no longer accepts the auth token")
 	case err != nil:
 		return err
 	}
@@ -215,8 +215,8 @@ func (e *etcdClient) checkCluster(answer any, from *peer.Peer) error {
 		e.logger.Error("ignoring an etcd endpoint that belongs to another etcd cluster: check --etcd-endpoints",
 			"endpoint", at, "its_cluster", formatEtcdID(id), "cluster", e.clusterID())
 	}
-	return status.Errorf(codes.Unavailable, "%s belongs to etcd cluster %s, but the log of this node is in etcd cluster %s: "+
-		"check --etcd-endpoints, and restart coordd if etcd was replaced", at, formatEtcdID(id), e.clusterID())
+	return status.Errorf(codes.Unavailable, "%s belongs to etcd cluster %s, but this node's log is in etcd "+
+		"cluster %s: check --etcd-endpoints, and restart coordd if etcd was replaced", at, formatEtcdID(id), e.clusterID())
 }
 
 const (

@@ -49,7 +49,7 @@ func (n *Node) openEmbeddedEtcd(ctx context.Context) (raftstore.Engine, io.Close
 		if errors.Is(err, errInvalidSetting) {
 			return nil, nil, errors.Join(err, member.Close())
 		}
-		n.health.setEngine(fmt.Errorf("waiting for most members of etcd: %w", err))
+		n.health.setEngine(fmt.Errorf("waiting for etcd quorum: %w", err))
 		select {
 		case <-time.After(unreadyInterval):
 		case <-member.Failed():
@@ -115,7 +115,7 @@ func (n *Node) joinEtcdMembers(ctx context.Context, cfg etcd.Config) (*etcd.Memb
 		if err == nil {
 			return member, nil
 		}
-		n.logger.Debug("etcd does not start as a member yet; trying again", "err", err)
+		n.logger.Debug("cannot start the etcd member yet; retrying", "err", err)
 		n.health.setEngine(err)
 		select {
 		case <-time.After(unreadyInterval):
@@ -135,8 +135,8 @@ func (n *Node) foundEtcdLog(ctx context.Context, member *etcd.Member) error {
 	}
 	inUse, err := etcdlog.FoundOnly(ctx, member.Client(), prefix, n.identity.ClusterID())
 	if err == nil && inUse != prefix {
-		return fmt.Errorf("%w: --etcd-prefix is %s, but the log of this cluster is below %[3]s. A second log would give locks two holders, "+
-			"so start this node with --etcd-prefix %[3]s", errInvalidSetting, prefix, shell.Quote(inUse))
+		return fmt.Errorf("%w: --etcd-prefix is %s, but this cluster's log is under %[3]s. A second log "+
+			"would let two clients hold the same lock, so start this node with --etcd-prefix %[3]s", errInvalidSetting, prefix, shell.Quote(inUse))
 	}
 	return err
 }
@@ -216,7 +216,7 @@ func replayEtcd(ctx context.Context, stopped *peer.StoppedNode, copiedDir, prefi
 	if known, err := etcdlog.Known(ctx, member.Client(), prefix); err != nil {
 		return nil, 0, err
 	} else if !known {
-		return nil, 0, errors.New("its etcd has no log below the prefix " + prefix + ": set --etcd-prefix to the value with which the node ran")
+		return nil, 0, errors.New("its etcd has no log under the prefix " + prefix + ": set --etcd-prefix to the value that the node used")
 	}
 	replica := replica.New()
 	term, err = replayEtcdLog(ctx, member, stopped.NodeID, prefix, replica)
@@ -246,7 +246,7 @@ func replayEtcdLog(ctx context.Context, member *etcd.Member, nodeID, prefix stri
 		case <-engine.Failed():
 			return 0, engine.Err()
 		case <-ctx.Done():
-			return 0, errors.Join(errors.New("its etcd does not start without the other members"), engine.Trouble(), ctx.Err())
+			return 0, errors.Join(errors.New("its etcd cannot start without the other members"), engine.Trouble(), ctx.Err())
 		}
 	}
 }

@@ -24,7 +24,7 @@ import (
 // This file chooses exporters by OpenTelemetry's variables. The library for that, autoexport, takes neither
 // lists nor capitals, and does not know OTEL_SDK_DISABLED.
 
-var errUnknownExporter = errors.New("coordd has only the exporters otlp and console")
+var errUnknownExporter = errors.New("coordd supports only the otlp and console exporters")
 
 // openExporters returns the exporters of a signal, which is TRACES or METRICS. fallback names those for an
 // environment that names none. The metrics for Prometheus are on the admin port in any case.
@@ -41,7 +41,7 @@ func openExporters[E any](ctx context.Context, logger *slog.Logger, signal, fall
 			kind += " " + otlpProtocol(logger, signal)
 		}
 		if e, err := open(ctx, kind); err != nil {
-			logger.Warn("an exporter of "+variable+" is left out", "exporter", kind, "err", err)
+			logger.Warn("an exporter in "+variable+" is ignored", "exporter", kind, "err", err)
 		} else {
 			all = append(all, e)
 		}
@@ -57,7 +57,7 @@ func otlpProtocol(logger *slog.Logger, signal string) string {
 			return protocol
 		case "":
 		default:
-			logger.Warn(variable+" is ignored; write grpc or http/protobuf", "value", protocol)
+			logger.Warn(variable+" is ignored; use grpc or http/protobuf", "value", protocol)
 		}
 	}
 	return "http/protobuf"

@@ -23,82 +23,82 @@ func (c *Config) AddFlags(f *pflag.FlagSet) {
 	f.SortFlags = false
 	c.SnapshotInterval, c.DiskStallLimit, c.MaxTTL = 30*time.Second, 2*time.Second, server.LongestTTL
 	f.StringVar(&c.Name, "name", host, "`name` of this node, shown in logs and by coordctl")
-	f.StringVar(&c.DataDir, "data-dir", "coordd-data", "`directory` for the data of this node; each node needs its own")
-	f.StringVar(&c.ListenClient, "listen-client", "127.0.0.1:7600", "`address` for clients: the API as gRPC and as JSON")
-	f.StringVar(&c.ListenPeer, "listen-peer", "127.0.0.1:7601", "`address` for the other nodes")
-	f.StringVar(&c.ListenAdmin, "listen-admin", "127.0.0.1:7602", "`address` for HTTP: the console, /readyz, /livez, /metrics, and the API as JSON")
-	f.StringVar(&c.AdvertiseClient, "advertise-client", "", "`address` at which clients reach this node (default: that of --listen-client)")
-	f.StringVar(&c.AdvertisePeer, "advertise-peer", "", "`address` at which other nodes reach this node, as in --join (default: that of --listen-peer)")
-	f.Var((*input.ListFlag)(&c.Join), "join", "peer `addresses` of all nodes that form the cluster, including this one. To add a node to a running cluster, start it with the addresses of the cluster, then run coordctl member add")
-	f.IntVar(&c.BootstrapExpect, "bootstrap-expect", 0, "`number` of nodes that form the cluster. With --join and 0 this node only joins a cluster that exists")
-	f.Uint64Var(&c.SnapshotEntries, "snapshot-entries", 16<<10, "take a snapshot when the log has this `number` of new entries")
-	f.Var((*input.DurationFlag)(&c.SnapshotInterval), "snapshot-interval", "check each `time` whether a snapshot is due; a check may come up to twice as late")
-	f.Var((*input.DurationFlag)(&c.DiskStallLimit), "disk-stall-limit", "with --engine raft: stop this node if a write to its disk takes longer than this `time`, so that another node can lead; in a cluster of one or two nodes, only log it. Raise it for disks that pause; a leader whose disk hangs then blocks the cluster for as long")
+	f.StringVar(&c.DataDir, "data-dir", "coordd-data", "`directory` in which this node stores its data; must not be shared with other nodes")
+	f.StringVar(&c.ListenClient, "listen-client", "127.0.0.1:7600", "`address` to listen on for client traffic (gRPC and JSON)")
+	f.StringVar(&c.ListenPeer, "listen-peer", "127.0.0.1:7601", "`address` to listen on for peer traffic")
+	f.StringVar(&c.ListenAdmin, "listen-admin", "127.0.0.1:7602", "`address` to listen on for the console, /readyz, /livez, /metrics and the JSON API")
+	f.StringVar(&c.AdvertiseClient, "advertise-client", "", "`address` to advertise to clients (default: same as --listen-client)")
+	f.StringVar(&c.AdvertisePeer, "advertise-peer", "", "`address` to advertise to other nodes, as listed in --join (default: same as --listen-peer)")
+	f.Var((*input.ListFlag)(&c.Join), "join", "peer `addresses` of all initial cluster members, including this node. To add a node to a running cluster, start it with the existing members' addresses, then run coordctl member add")
+	f.IntVar(&c.BootstrapExpect, "bootstrap-expect", 0, "`number` of nodes in the initial cluster. If 0, a node with --join can only join an existing cluster")
+	f.Uint64Var(&c.SnapshotEntries, "snapshot-entries", 16<<10, "`number` of new log entries that triggers a snapshot")
+	f.Var((*input.DurationFlag)(&c.SnapshotInterval), "snapshot-interval", "`time` between checks for whether a snapshot is due; the actual interval may be up to twice as long")
+	f.Var((*input.DurationFlag)(&c.DiskStallLimit), "disk-stall-limit", "maximum `time` that a disk write may take before this node exits so that another can become leader (--engine raft only). In a cluster of one or two nodes, the stall is only logged. A higher value tolerates slow disks, but lets a leader with a hung disk block the cluster for longer")
 	c.BackupInterval = 24 * time.Hour
-	f.StringVar(&c.BackupDir, "backup-dir", "", "`directory` into which this node writes verified backups, best on another disk than its data (default: none)")
-	f.Var((*input.DurationFlag)(&c.BackupInterval), "backup-interval", "`time` between two backups in --backup-dir")
-	f.IntVar(&c.BackupKeep, "backup-keep", 7, "`number` of its backups that this node keeps in --backup-dir")
-	f.BoolVar(&c.AwaitRestore, "await-restore", false, "for a new cluster that gets a backup: accept no client until coordctl snapshot restore has run. Without effect after that")
-	f.BoolVar(&c.ManualUpgrade, "manual-upgrade", false, "after an upgrade, keep the cluster at the old version of its state machine until coordctl upgrade finish, so that you can return to the old coordd")
-	f.Var((*input.DurationFlag)(&c.MaxTTL), "max-ttl", "longest lease that a client may ask for; set the same `time` on every node. After a restore nobody gets a lock until the longest lease in the backup has run out")
+	f.StringVar(&c.BackupDir, "backup-dir", "", "`directory` for scheduled, verified backups, preferably on a different disk from --data-dir (default: none)")
+	f.Var((*input.DurationFlag)(&c.BackupInterval), "backup-interval", "`time` between scheduled backups to --backup-dir")
+	f.IntVar(&c.BackupKeep, "backup-keep", 7, "`number` of this node's backups to retain in --backup-dir")
+	f.BoolVar(&c.AwaitRestore, "await-restore", false, "reject clients until coordctl snapshot restore has loaded a backup into this new cluster. Has no effect after the restore")
+	f.BoolVar(&c.ManualUpgrade, "manual-upgrade", false, "after an upgrade, keep the old state machine version until you run coordctl upgrade finish, so that you can still roll back to the previous release")
+	f.Var((*input.DurationFlag)(&c.MaxTTL), "max-ttl", "maximum lease `time` that a client may request; use the same value on every node. After a restore, no locks are granted until the longest lease in the backup has expired")
 	c.tlsFlags(f)
 	c.Engine, c.LogFormat = EngineRaft, "text"
 	AddEngineFlag(f, &c.Engine)
 	c.etcdFlags(f)
 	c.redisFlags(f)
-	f.String("config", "", "JSON `file` with settings")
-	f.Var((*lowercaseFlag)(&c.LogFormat), "log-format", "format of the log: `text|json`")
+	f.String("config", "", "path to a JSON configuration `file`")
+	f.Var((*lowercaseFlag)(&c.LogFormat), "log-format", "log format: `text|json`")
 	AddLogLevelFlag(f, &c.LogLevel)
-	f.StringVar(&c.CredentialsFile, "credentials-file", "", "JSON `file` with tokens and rights; coordd reads it again when it changes. Without it every client may do everything")
-	f.StringVar(&c.AuditLog, "audit-log", "", "`file`, or stderr, for an audit log of refused calls, administrators' changes and new sessions; SIGHUP opens the file again")
+	f.StringVar(&c.CredentialsFile, "credentials-file", "", "JSON `file` of tokens and permissions, reloaded when it changes. If unset, every client has full access")
+	f.StringVar(&c.AuditLog, "audit-log", "", "write an audit log of denied calls, administrative changes and new sessions to this `file`, or to stderr. SIGHUP reopens the file")
 	f.BoolVar(&c.AuditAll, "audit-all", false, "also write allowed reads and acquisitions to the audit log")
 	f.IntVar(&c.MaxStreamsPerClient, "max-streams-per-client", admission.StreamsPerClient,
-		"largest `number` of sessions that one client identity may have at this node, with the Go client or coordctl. Without --credentials-file the limit is for each host, except this one")
-	f.IntVar(&c.MaxCallsPerClient, "max-calls-per-client", admission.CallsPerClient, "the same limit for the `number` of calls that are under way from other clients")
-	f.Var((*input.ListFlag)(&c.ConsoleHosts), "console-hosts", "host `names` by which browsers may ask for the console, besides IP addresses, localhost, the node's own addresses and the names in --cert-file")
-	f.Var((*input.ListFlag)(&c.APIHosts), "api-hosts", "host `names` by which JSON clients and proxies may ask for the node on loopback without TLS, besides IP addresses, localhost, the name of the machine and the node's own addresses")
+		"maximum `number` of streaming sessions (Go client and coordctl) per client identity on this node. Without --credentials-file, the limit applies per remote host")
+	f.IntVar(&c.MaxCallsPerClient, "max-calls-per-client", admission.CallsPerClient, "maximum `number` of concurrent non-streaming calls per client identity on this node. Without --credentials-file, the limit applies per remote host")
+	f.Var((*input.ListFlag)(&c.ConsoleHosts), "console-hosts", "additional host `names` that browsers may use to reach the console. IP addresses, localhost, the node's own addresses and the names in --cert-file are always allowed")
+	f.Var((*input.ListFlag)(&c.APIHosts), "api-hosts", "additional host `names` that JSON clients and proxies may use to reach the node over loopback without TLS. IP addresses, localhost, the machine's host name and the node's own addresses are always allowed")
 	f.BoolVar(&c.NoConsole, "no-console", false, "do not serve the console on the admin port")
-	f.BoolVar(&c.Pprof, "pprof", false, "serve Go's profiles at /debug/pprof on the admin port")
-	f.BoolVar(&c.InsecureAllowRemote, "insecure-allow-remote", false, "allow connections from other machines without TLS; only for networks in which you trust everyone")
+	f.BoolVar(&c.Pprof, "pprof", false, "serve Go runtime profiles at /debug/pprof on the admin port")
+	f.BoolVar(&c.InsecureAllowRemote, "insecure-allow-remote", false, "allow connections from other machines without TLS; use only on a fully trusted network")
 }
 
 func (c *Config) tlsFlags(f *pflag.FlagSet) {
-	f.StringVar(&c.CertFile, "cert-file", "", "PEM `file` with the certificate for the client, admin and Redis ports. coordd reads this and all other certificate files again when they change")
-	f.StringVar(&c.KeyFile, "key-file", "", "PEM `file` with the key for --cert-file")
-	f.StringVar(&c.TrustedCAFile, "trusted-ca-file", "", "PEM `file` with the CAs that sign the certificates of clients")
-	f.BoolVar(&c.ClientCertAuth, "client-cert-auth", false, "refuse clients without a certificate")
-	f.StringVar(&c.PeerCertFile, "peer-cert-file", "", "PEM `file` with the certificate that this node shows to other nodes. It must be valid for the node's peer address, and for both servers and clients")
-	f.StringVar(&c.PeerKeyFile, "peer-key-file", "", "PEM `file` with the key for --peer-cert-file")
-	f.StringVar(&c.PeerTrustedCAFile, "peer-trusted-ca-file", "", "PEM `file` with the CAs that sign the certificates of nodes")
+	f.StringVar(&c.CertFile, "cert-file", "", "PEM `file` containing the TLS certificate for the client, admin and Redis ports. All certificate files are reloaded when they change")
+	f.StringVar(&c.KeyFile, "key-file", "", "PEM `file` containing the private key for --cert-file")
+	f.StringVar(&c.TrustedCAFile, "trusted-ca-file", "", "PEM `file` containing the CAs used to verify client certificates")
+	f.BoolVar(&c.ClientCertAuth, "client-cert-auth", false, "require clients to present a certificate (mTLS)")
+	f.StringVar(&c.PeerCertFile, "peer-cert-file", "", "PEM `file` containing the certificate that this node presents to its peers. It must be valid for the node's peer address and allow both server and client authentication")
+	f.StringVar(&c.PeerKeyFile, "peer-key-file", "", "PEM `file` containing the private key for --peer-cert-file")
+	f.StringVar(&c.PeerTrustedCAFile, "peer-trusted-ca-file", "", "PEM `file` containing the CAs used to verify peer certificates")
 }
 
 func (c *Config) etcdFlags(f *pflag.FlagSet) {
 	e := &c.Etcd
-	f.Var((*input.ListFlag)(&e.Endpoints), "etcd-endpoints", "with --engine etcd: `addresses` of an existing etcd in which to keep the log. The nodes then find each other there, without --join. Without this flag each node runs a member of an etcd of the cluster's own")
-	f.StringVar(&e.Prefix, "etcd-prefix", DefaultEtcdPrefix, "`prefix` of the cluster's keys in etcd; each cluster needs its own")
-	f.BoolVar(&e.Compact, "etcd-compact", false, "delete old revisions of all keys in the existing etcd when coordd truncates its log. Use it if nothing else compacts that etcd. With authentication, etcd 3.7 requires a user with the role root for this")
-	f.Int64Var(&e.QuotaBytes, "etcd-quota-bytes", 0, "largest size in `bytes` of the cluster's own etcd database; at this size the cluster accepts no changes. Set the same on every node (default 8 GiB)")
-	f.StringVar(&e.Username, "etcd-username", "", "`name` of an etcd user that may read and write the prefix")
-	f.StringVar(&e.PasswordFile, "etcd-password-file", "", "`file` with the password of that user")
-	f.StringVar(&e.CertFile, "etcd-cert-file", "", "PEM `file` with the certificate that coordd shows to the existing etcd")
-	f.StringVar(&e.KeyFile, "etcd-key-file", "", "PEM `file` with the key for --etcd-cert-file")
-	f.StringVar(&e.TrustedCAFile, "etcd-trusted-ca-file", "", "PEM `file` with the CAs that sign the certificate of the existing etcd")
+	f.Var((*input.ListFlag)(&e.Endpoints), "etcd-endpoints", "`addresses` of an external etcd cluster that stores the log (--engine etcd only). Nodes then discover each other through etcd and do not need --join. If unset, each node runs an embedded etcd member")
+	f.StringVar(&e.Prefix, "etcd-prefix", DefaultEtcdPrefix, "etcd key `prefix`; must be unique to this cluster")
+	f.BoolVar(&e.Compact, "etcd-compact", false, "compact the history of all keys in the external etcd whenever coordd truncates its log. Enable this if nothing else compacts that etcd. With authentication enabled, etcd 3.7 requires the root role for compaction")
+	f.Int64Var(&e.QuotaBytes, "etcd-quota-bytes", 0, "maximum size of the embedded etcd database in `bytes`. The cluster rejects writes once it is reached. Use the same value on every node (default 8 GiB)")
+	f.StringVar(&e.Username, "etcd-username", "", "`name` of an etcd user with read and write access to --etcd-prefix")
+	f.StringVar(&e.PasswordFile, "etcd-password-file", "", "`file` containing the password for --etcd-username")
+	f.StringVar(&e.CertFile, "etcd-cert-file", "", "PEM `file` containing the client certificate for the external etcd")
+	f.StringVar(&e.KeyFile, "etcd-key-file", "", "PEM `file` containing the private key for --etcd-cert-file")
+	f.StringVar(&e.TrustedCAFile, "etcd-trusted-ca-file", "", "PEM `file` containing the CAs used to verify the external etcd's certificate")
 }
 
 func (c *Config) redisFlags(f *pflag.FlagSet) {
-	f.StringVar(&c.ListenRedis, "listen-redis", "", "`address` for programs that lock with a Redis client, such as 127.0.0.1:7603 (default: none)")
-	f.BoolVar(&c.Redis.UniqueValues, "redis-unique-values", false, "promise that Redis clients use a new value for each acquisition. A SET NX that is repeated after a lost reply then succeeds. If two clients do use one value, both get the lock")
-	f.BoolVar(&c.Redis.Queue, "redis-queue", false, "give Redis clients that poll a lock a place in its queue. That is fair, but leaves the lock idle until their next try")
+	f.StringVar(&c.ListenRedis, "listen-redis", "", "`address` to listen on for Redis lock clients, such as 127.0.0.1:7603 (default: none)")
+	f.BoolVar(&c.Redis.UniqueValues, "redis-unique-values", false, "assume that Redis clients use a unique value for every acquisition, so that a SET NX retried after a lost reply succeeds. If two clients use the same value, both acquire the lock")
+	f.BoolVar(&c.Redis.Queue, "redis-queue", false, "give polling Redis clients a place in the lock's queue. This makes locking fair, but the lock stays idle until the next client in line polls again")
 }
 
 // AddEngineFlag adds --engine to f. Its default is the present value of engine.
 func AddEngineFlag(f *pflag.FlagSet, engine *string) {
-	f.Var((*lowercaseFlag)(engine), "engine", "what replicates the log: `raft|etcd`")
+	f.Var((*lowercaseFlag)(engine), "engine", "replication engine: `raft|etcd`")
 }
 
 // AddLogLevelFlag adds --log-level to f. Its default is the present value of level.
 func AddLogLevelFlag(f *pflag.FlagSet, level *slog.Level) {
-	f.Var(&levelFlag{level}, "log-level", "lowest level that is logged: `debug|info|warn|error`")
+	f.Var(&levelFlag{level}, "log-level", "minimum log level: `debug|info|warn|error`")
 }
 
 // A lowercaseFlag is a flag with a few possible values. It accepts them in capitals too.

@@ -142,7 +142,7 @@ func (n *Node) Run(ctx context.Context) error {
 	return explainEtcdPanic(err)
 }
 
-var errStopTimeout = errors.New("a part of the node did not stop in time")
+var errStopTimeout = errors.New("a component did not stop in time")
 
 func waitStopped(stopped <-chan error, timeout time.Duration) error {
 	t := time.NewTimer(timeout)
@@ -280,13 +280,13 @@ func (n *Node) serve(ctx context.Context, srv *server.Server, redis *redisPort, 
 	var failure error
 	select {
 	case <-ctx.Done():
-		n.logger.Info("stopping: handing over leadership and ending streams")
+		n.logger.Info("stopping: handing over leadership and closing streams")
 		failpoint.Here(failpoint.StopTold)
 	case <-log.Engine().Failed():
-		failure = fmt.Errorf("engine failed, this node cannot go on: %w", log.Engine().Err())
+		failure = fmt.Errorf("engine failed, this node cannot continue: %w", log.Engine().Err())
 		n.health.setEngine(failure)
 	case err := <-served:
-		failure = fmt.Errorf("server ended: %w", err)
+		failure = fmt.Errorf("server exited: %w", err)
 	case failure = <-watched:
 	}
 	n.health.stop()
@@ -299,7 +299,7 @@ func (n *Node) serve(ctx context.Context, srv *server.Server, redis *redisPort, 
 		cancel() // a node that has failed cannot hand over anything
 	}
 	if err := errors.Join(redis.stop(drain), srv.Stop(drain)); err != nil && failure == nil {
-		n.logger.Warn("some calls were cut off", "err", err)
+		n.logger.Warn("some calls were aborted", "err", err)
 	}
 	failpoint.Here(failpoint.StopServed)
 	return n.resetIfDamaged(failure)

@@ -121,7 +121,7 @@ func (l *loggedListener) logFailure(err error) {
 	}
 	text := "the " + l.name + " port cannot accept connections"
 	if errors.Is(err, syscall.EMFILE) {
-		text += ": raise the process's limit of open files (ulimit -n, or LimitNOFILE= in its systemd unit)"
+		text += ": raise the process's open file limit (ulimit -n, or LimitNOFILE= in its systemd unit)"
 	}
 	l.logger.Error(text, "address", l.Addr(), "err", err, "times", l.failed)
 	l.logged, l.failed = now, 0
@@ -174,7 +174,7 @@ func advertisedAddress(port, advertise, listen string, opened net.Addr) (string,
 		address = net.JoinHostPort(host, number)
 	}
 	if err := peer.CheckAddress(address); err != nil {
-		return "", fmt.Errorf("--listen-%s: %w; if coordd is to listen on every interface, set --advertise-%s to the host:port at which others reach this node",
+		return "", fmt.Errorf("--listen-%s: %w; to listen on every interface, set --advertise-%s to the host:port at which others reach this node",
 			port, err, port)
 	}
 	return address, nil

@@ -232,8 +232,8 @@ func (n *Node) membershipHint(joinCommand func() string) string {
 	case n.identity.Phase() == peer.PhaseMember:
 		return "this node was removed from its cluster: stop it. To use this machine again, empty the data directory, start the node with --join, and add it as a new one"
 	case n.identity.Replaces() != "":
-		return "this node has set its damaged data aside and replaces node " + n.identity.Replaces() + ": it waits until the leader adds it. If that takes long, run: " +
-			"coordctl member add " + shell.Operand(n.peerAddress)
+		return "this node has set its damaged data aside and is replacing node " + n.identity.Replaces() + ": waiting for the leader to add it. If " +
+			"that takes too long, run: coordctl member add " + shell.Operand(n.peerAddress)
 	}
-	return "this node is no member of its cluster and waits to be added: " + joinCommand()
+	return "this node is not a member yet and is waiting to be added: " + joinCommand()
 }

@@ -42,7 +42,7 @@ func newSettingsSource(flags *pflag.FlagSet, environ []string) *settingsSource {
 func (s *settingsSource) reload(logger *slog.Logger) {
 	cfg, changed, err := s.read()
 	if err != nil {
-		logger.Error("SIGHUP: the settings have a fault, so all stay as they are", "err", strings.ReplaceAll(err.Error(), "\n", "; "))
+		logger.Error("SIGHUP: the configuration is invalid; keeping the current settings", "err", strings.ReplaceAll(err.Error(), "\n", "; "))
 		return
 	}
 	if old := s.level.Level(); cfg.LogLevel != old {

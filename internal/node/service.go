@@ -146,6 +146,6 @@ func (s *service) send(lines ...string) {
 		return
 	}
 	if _, err := daemon.SdNotify(false, strings.Join(lines, "\n")); err != nil {
-		s.logger.Warn("cannot tell systemd about the state of this node", "err", err)
+		s.logger.Warn("cannot notify systemd of this node's state", "err", err)
 	}
 }

@@ -50,7 +50,7 @@ func mergeSettings(flags *pflag.FlagSet, environ []string) (warnings []string, e
 		f := flags.Lookup(name)
 		switch {
 		case f == nil || f.Name == "help":
-			warnings = append(warnings, "environment variable "+key+" is not a setting of coordd")
+			warnings = append(warnings, "environment variable "+key+" is not a coordd setting")
 		case !f.Changed:
 			if err := flags.Set(f.Name, value); err != nil {
 				errs = append(errs, fmt.Errorf("environment variable %s: %w", key, err))
@@ -80,7 +80,7 @@ func mergeFile(flags *pflag.FlagSet, path string) (warnings []string, err error)
 		return nil, fmt.Errorf("read config: %s: %w", path, err)
 	}
 	for _, doubt := range doc.Doubts {
-		warnings = append(warnings, fmt.Sprintf("%s: %v; correct that, because the node guesses what you mean", path, doubt))
+		warnings = append(warnings, fmt.Sprintf("%s: %v; fix this so that the node does not have to guess what you mean", path, doubt))
 	}
 	var errs []error
 	for _, m := range doc.Root.Children {

@@ -47,14 +47,14 @@ func (n *Node) openIdentity(ctx context.Context) (err error) {
 	if !history.unused {
 		return nil
 	}
-	n.logger.Info("this node formed a cluster by itself that nobody has used: it starts again as a new node, to be in one cluster with the nodes in --join",
+	n.logger.Info("this node's single-node cluster was never used: restarting as a new node to form a cluster with the nodes in --join",
 		"cluster", n.identity.ClusterID(), "join", strings.Join(n.join, ","))
 	aside, err := n.identity.ResetUnused(engineDir)
 	if err != nil {
 		return errors.Join(err, n.identity.Close())
 	}
 	if dirExists(engineDir) {
-		n.logger.Info("the unused data are set aside and can be removed", "directory", n.cfg.DataDir, "name", aside)
+		n.logger.Info("the unused data has been set aside and can be removed", "directory", n.cfg.DataDir, "name", aside)
 	}
 	n.alwaysSingle = false
 	if err := n.identity.Close(); err != nil {
@@ -210,12 +210,12 @@ func (n *Node) conflictError() error {
 			addCommands = append(addCommands, fmt.Sprintf("coordctl --endpoints %s member add %s", shell.Quote(n.clientAddress), shell.Operand(c.Address)))
 		}
 	}
-	const keepOne = "keep the data of one node. On each of the others stop coordd, remove its data directory and start it again"
+	const keepOne = "keep the data of one node. On each of the others, stop coordd, remove its data directory and start it again"
 	var reasons []string
 	switch {
 	case formed:
-		reasons = append(reasons, fmt.Sprintf("this node is a cluster of its own, but --join names nodes of another cluster, %s: to join that cluster, stop coordd "+
-			"here, remove its data directory (rm -r %s) and start it again", strings.Join(others, ", "), shell.Operand(n.cfg.DataDir)))
+		reasons = append(reasons, fmt.Sprintf("this node has formed its own cluster, but --join names nodes of another cluster, %s: to "+
+			"join that cluster, stop coordd here, remove its data directory (rm -r %s) and start it again", strings.Join(others, ", "), shell.Operand(n.cfg.DataDir)))
 	case len(others) > 0:
 		reasons = append(reasons, "--join names nodes of other clusters, "+strings.Join(others, ", ")+": "+keepOne)
 	}
@@ -226,7 +226,7 @@ func (n *Node) conflictError() error {
 		reasons[len(reasons)-1] += ". " + endpoint.DiscardWarning
 	}
 	if len(waiting) > 0 {
-		reasons = append(reasons, "nodes in --join wait to be added to this cluster, "+strings.Join(waiting, ", ")+": "+strings.Join(addCommands, "; "))
+		reasons = append(reasons, "nodes in --join are waiting to be added to this cluster, "+strings.Join(waiting, ", ")+": "+strings.Join(addCommands, "; "))
 	}
 	if len(reasons) == 0 {
 		return nil

@@ -43,7 +43,7 @@ func (n *Node) checkRoom(size int64) error {
 	}
 	if available, total := diskSpace(n.cfg.DataDir); total > 0 && !n.cfg.usesExternalEtcd() && 2*mib > available>>20 {
 		return operror.New("", fmt.Sprintf("a backup of %d MiB needs %d MiB on each node, for the log and a snapshot, but the disk of %s has %d MiB free", mib, 2*mib, n.cfg.Name, available>>20),
-			"make room there")
+			"free up disk space there")
 	}
 	return nil
 }

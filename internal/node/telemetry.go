@@ -59,7 +59,7 @@ func openTelemetry(ctx context.Context, nodeID, version string, logger *slog.Log
 		resource.WithFromEnv(), // overrides the attributes above
 	)
 	if err != nil {
-		logger.Warn("a part of OTEL_RESOURCE_ATTRIBUTES is ignored; write key=value,key=value", "err", err)
+		logger.Warn("part of OTEL_RESOURCE_ATTRIBUTES is ignored; use key=value,key=value", "err", err)
 	}
 	if err := t.openMetrics(ctx, res); err != nil {
 		return nil, fmt.Errorf("open metrics: %w", err)
@@ -129,7 +129,7 @@ func (t *exporter) close() {
 	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 	defer cancel()
 	if err := t.stop(ctx); err != nil {
-		t.logger.Warn("some traces or metrics are lost", "err", err)
+		t.logger.Warn("some traces or metrics were dropped", "err", err)
 	}
 }
 

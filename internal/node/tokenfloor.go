@@ -36,8 +36,8 @@ func (f *tokenFloor) Command(ctx context.Context) []byte {
 	offset, agreed := f.askClocks(ctx)
 	now := time.Now().Add(offset).UnixMilli()
 	if !agreed || now <= 0 || now > int64(machine.MaxTokenFloor>>replica.TokensPerMilli) {
-		f.node.logger.Warn("no majority of the members reports the same time, so fencing tokens are not protected against a rollback " +
-			"of storage; synchronize the clocks, and upgrade all members")
+		f.node.logger.Warn("no majority of members agrees on the time, so fencing tokens are not " +
+			"protected against a storage rollback; synchronize the clocks, and upgrade all members")
 		return nil
 	}
 	return machine.AppendCommand(nil, &machine.Bootstrap{Cluster: f.node.identity.ClusterID(), Floor: core.Token(now) << replica.TokensPerMilli})

@@ -57,7 +57,7 @@ func (c *Config) Validate() error {
 		fail("--disk-stall-limit %v: must be at least %v", c.DiskStallLimit, minStallLimit)
 	}
 	if c.MaxTTL != 0 && (c.MaxTTL < server.DefaultTTL || c.MaxTTL > server.LongestTTL) {
-		fail("--max-ttl %v: must be from %v, which clients ask for by default, to %v", c.MaxTTL, server.DefaultTTL, server.LongestTTL)
+		fail("--max-ttl %v: must be from %v (the default client TTL) to %v", c.MaxTTL, server.DefaultTTL, server.LongestTTL)
 	}
 	if c.AuditAll && c.AuditLog == "" {
 		fail("--audit-all: there is no audit log; set --audit-log too")
@@ -124,7 +124,7 @@ func (c *Config) tlsErrors() (errs []error) {
 		fail(append(set, clientCerts...), missing, "set these too; coordctl cert init creates a certificate and its key")
 	}
 	if c.ClientCertAuth && c.TrustedCAFile == "" {
-		fail([]string{"--client-cert-auth"}, []string{"--trusted-ca-file"}, "set it to the CA that signed the certificates of the clients")
+		fail([]string{"--client-cert-auth"}, []string{"--trusted-ca-file"}, "set it to the CA that signed the client certificates")
 	}
 	set, missing = split("--peer-cert-file", c.PeerCertFile, "--peer-key-file", c.PeerKeyFile, "--peer-trusted-ca-file", c.PeerTrustedCAFile)
 	if len(set) > 0 && len(missing) > 0 {
@@ -137,7 +137,7 @@ func (c *Config) etcdErrors() (errs []error) {
 	e := &c.Etcd
 	fail := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 	if c.Engine != EngineEtcd && len(e.Endpoints) > 0 {
-		fail("--etcd-endpoints: only with --engine etcd")
+		fail("--etcd-endpoints: requires --engine etcd")
 	}
 	if e.QuotaBytes != 0 && e.QuotaBytes < minEtcdQuota {
 		fail("--etcd-quota-bytes %d: must be at least %d", e.QuotaBytes, minEtcdQuota)
@@ -152,7 +152,7 @@ func (c *Config) etcdErrors() (errs []error) {
 		{"--etcd-username", e.Username}, {"--etcd-cert-file", e.CertFile}, {"--etcd-trusted-ca-file", e.TrustedCAFile},
 	} {
 		if f.value != "" && len(e.Endpoints) == 0 {
-			fail("%s: only with --etcd-endpoints", f.flag)
+			fail("%s: requires --etcd-endpoints", f.flag)
 		}
 	}
 	if (e.Username == "") != (e.PasswordFile == "") {

@@ -59,12 +59,12 @@ func (m *Member) manageSpace(ctx context.Context) {
 			lastError = ""
 		} else if ctx.Err() == nil && err.Error() != lastError {
 			lastError = err.Error()
-			m.cfg.Logger.Warn("cannot free space in etcd's database; trying again", "err", err)
+			m.cfg.Logger.Warn("cannot free space in etcd's database; retrying", "err", err)
 		}
 		switch s := m.dbSize(); {
 		case !warned && s.usedAtLeast(warnAbove):
-			m.cfg.Logger.Warn("etcd's database is filling up, and at its quota it accepts no writes: store less, "+
-				"or start every node with a larger --etcd-quota-bytes", "in_use", s.used, "quota", s.quota)
+			m.cfg.Logger.Warn("etcd's database is filling up and will reject writes at its quota: "+
+				"store less data, or restart every node with a larger --etcd-quota-bytes", "in_use", s.used, "quota", s.quota)
 			warned = true
 		case warned && !s.usedAtLeast(warnAgainBelow):
 			warned = false
@@ -140,7 +140,7 @@ func (m *Member) disarm(ctx context.Context) error {
 		if _, err := m.client.AlarmDisarm(ctx, (*clientv3.AlarmMember)(a)); err != nil {
 			return fmt.Errorf("disarm alarm: %w", err)
 		}
-		m.cfg.Logger.Warn("etcd's database was full, and accepts writes again")
+		m.cfg.Logger.Warn("etcd's database was full but now accepts writes again")
 	}
 	return nil
 }

@@ -51,8 +51,8 @@ func (c FormConfig) Validate() error {
 		return fmt.Errorf("--join lists %d addresses (%s), but --bootstrap-expect is %d: list each node that "+
 			"forms the cluster once, including this one", len(c.Join), strings.Join(c.Join, ","), c.Expect)
 	case !slices.Contains(c.Join, c.Address):
-		return fmt.Errorf("--join (%s) does not contain this node's own peer address %s: add it, or set "+
-			"--advertise-peer to the address that --join has for this node", strings.Join(c.Join, ","), c.Address)
+		return fmt.Errorf("--join (%s) does not contain this node's own peer address %s: "+
+			"add it, or set --advertise-peer to this node's address in --join", strings.Join(c.Join, ","), c.Address)
 	}
 	return nil
 }
@@ -73,8 +73,8 @@ func Form(ctx context.Context, cfg FormConfig) ([]raftstore.Member, error) {
 	case phase != PhaseFresh && phase != PhaseForming:
 		return id.InitialMembers(), nil
 	case phase == PhaseForming && (len(cfg.Join) == 0 || cfg.Expect == 0):
-		return nil, fmt.Errorf("form cluster: the node in directory %s has begun to form a cluster with other nodes: "+
-			"start it with the same --join and --bootstrap-expect again", id.Dir())
+		return nil, fmt.Errorf("form cluster: the node in directory %s has begun to form a cluster "+
+			"with other nodes: restart it with the same --join and --bootstrap-expect", id.Dir())
 	}
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("form cluster: %w", err)
@@ -176,8 +176,8 @@ func (f *formation) step(replies []reply) (again bool, err error) {
 	if f.Identity.Phase() == PhaseFresh {
 		candidates := slices.DeleteFunc(slices.Clone(replies), f.singleCluster)
 		if several := formedClusters(candidates); len(several) > 1 {
-			f.report(fmt.Sprintf("waiting: --join lists nodes of %d clusters (%s). Keep the data of one cluster. On each node of the others "+
-				"stop coordd, empty its data directory and start it with --join and the peer addresses of that cluster. %s",
+			f.report(fmt.Sprintf("waiting: --join lists nodes of %d clusters (%s). Keep the data of one cluster. On each node of the other clusters, "+
+				"stop coordd, empty its data directory and start it with --join and the peer addresses of the cluster that you kept. %s",
 				len(several), strings.Join(several, ", "), endpoint.DiscardWarning))
 			return false, nil
 		}
@@ -193,10 +193,10 @@ func (f *formation) step(replies []reply) (again bool, err error) {
 	case f.Identity.Phase() == PhaseForming:
 		return false, f.decide(replies)
 	case f.Expect == 0:
-		f.report("no cluster at " + strings.Join(f.Join, ", ") + " yet; without --bootstrap-expect this node only joins a cluster that exists")
+		f.report("no cluster at " + strings.Join(f.Join, ", ") + " yet; without --bootstrap-expect this node only joins an existing cluster")
 		return false, nil
 	case f.Join[0] != f.Address:
-		f.report("all nodes are here; waiting for " + f.Join[0] + ", the first address in --join, to form the cluster")
+		f.report("all nodes are reachable; waiting for " + f.Join[0] + ", the first address in --join, to form the cluster")
 		return false, nil
 	}
 	err = f.Identity.createClusterID()
@@ -246,7 +246,7 @@ func (f *formation) adopt(replies []reply) (found bool, err error) {
 			f.Logger.Info("adopted the cluster id", "cluster", r.info.ClusterID, "from", r.address)
 			return true, nil
 		}
-		f.Logger.Warn("the cluster exists already, so this node waits to be added to it: "+
+		f.Logger.Warn("the cluster already exists, so this node is waiting to be added: "+
 			joinCommand(r.info.Members, f.Address), "cluster", r.info.ClusterID, "found_at", r.address)
 		return true, nil
 	}
@@ -287,15 +287,15 @@ func (f *formation) problem(r, twin reply) string {
 	case r.err != nil:
 		return describeError(r.err)
 	case phase == PhaseFresh && f.singleCluster(r):
-		return "has a cluster of its own; start it again with the same --join, or add this node there: coordctl member add " + shell.Operand(f.Address)
+		return "has formed its own cluster; restart it with the same --join, or add this node there: coordctl member add " + shell.Operand(f.Address)
 	case twin.address != "" && twin.info.ProcessID != r.info.ProcessID:
 		return "runs on a copy of the data directory of " + twin.address + "; stop coordd there, empty its data directory and start it again"
 	case twin.address != "":
 		return "is the same node as " + twin.address + "; list each node once in --join"
 	case r.info.PeerAddress != r.address:
-		return "has the peer address " + r.info.PeerAddress + "; use one address for it, in its --advertise-peer and in every --join"
+		return "has the peer address " + r.info.PeerAddress + "; use the same address in its --advertise-peer and in every --join"
 	case f.Expect > 0 && !slices.Equal(r.info.Join, f.Join):
-		return "has another --join (" + strings.Join(r.info.Join, ",") + "); it must be the same on every node"
+		return "has a different --join (" + strings.Join(r.info.Join, ",") + "); it must be the same on every node"
 	case phase == PhaseForming && r.info.ClusterID != cluster:
 		return "has not adopted the cluster id yet"
 	case phase == PhaseForming && r.address != f.Address && r.info.Phase != PhaseAdopted:

@@ -72,15 +72,15 @@ func (m *Mux) handshake(conn net.Conn, req handshakeRequest, address string) err
 	resp, err := readResponse(conn)
 	switch {
 	case closedByPeer(err):
-		return fmt.Errorf("%w, or it has too many connections, or wants TLS: it hung up", ErrNotPeer)
+		return fmt.Errorf("%w, or it has too many connections or requires TLS: it closed the connection", ErrNotPeer)
 	case err != nil:
 		return explainAlert(err)
 	case resp.Code != accepted:
 		return &RefusedError{Address: address, NodeID: resp.Node, Text: resp.Text, code: resp.Code}
 	case req.Target != "" && resp.Node != req.Target:
-		return fmt.Errorf("%w: %s answers, not %s", ErrWrongNode, resp.Node, req.Target)
+		return fmt.Errorf("%w: reached %s, expected %s", ErrWrongNode, resp.Node, req.Target)
 	case req.Cluster != "" && resp.Cluster != req.Cluster:
-		return fmt.Errorf("%w: a node of cluster %s answers, not of %s", ErrWrongCluster, resp.Cluster, req.Cluster)
+		return fmt.Errorf("%w: reached a node in cluster %s, expected %s", ErrWrongCluster, resp.Cluster, req.Cluster)
 	case req.Target == "":
 		return nil // the other node has not proved who it is, so its last seen index does not count
 	}
@@ -150,11 +150,11 @@ func (m *Mux) checkCluster(req handshakeRequest) (responseCode, string) {
 	case req.Cluster != "" && cluster != "":
 		return refusedWrongCluster, fmt.Sprintf("this node belongs to cluster %s, not %s", cluster, req.Cluster)
 	case req.Cluster == "" && req.Purpose != purposeInfo:
-		return refusedNoCluster, "a node without a cluster may only ask who this is"
+		return refusedNoCluster, "a node that has not joined a cluster may only request node info"
 	case req.Cluster == "":
 		return accepted, ""
 	case !slices.Contains(m.cfg.Join, req.Address):
-		return refusedNotInJoin, fmt.Sprintf("this node belongs to no cluster yet, and its --join does not list %s", req.Address)
+		return refusedNotInJoin, fmt.Sprintf("this node has not joined a cluster yet, and its --join does not list %s", req.Address)
 	}
 	if err := m.cfg.Identity.Adopt(req.Cluster); err != nil {
 		m.cfg.Logger.Error("cannot adopt the cluster id", "cluster", req.Cluster, "err", err)
@@ -166,11 +166,11 @@ func (m *Mux) checkCluster(req handshakeRequest) (responseCode, string) {
 
 // versionMismatch is for the dialing node and for the log of this one.
 func versionMismatch(address string, other uint8) string {
-	where := "on the node that dialed"
+	where := "on the dialing node"
 	if other > version {
 		where = "at " + address
 	}
-	return fmt.Sprintf("%s speaks version %d of the peer protocol, the node that dialed it version %d: start a newer coordd %s",
+	return fmt.Sprintf("%s speaks version %d of the peer protocol, but the dialing node speaks version %d: start a newer coordd %s",
 		address, version, other, where)
 }
 

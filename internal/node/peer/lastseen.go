@@ -99,9 +99,9 @@ func (m *Mux) TrackLastSeen(ctx context.Context) error {
 		members := m.cfg.Members()
 		applied := m.askAppliedIndexes(ctx, members, lastSeenTimeout)
 		if err := m.cfg.Identity.UpdateLastSeen(applied, members); err != nil {
-			m.cfg.Logger.Warn("cannot store the applied indexes of the other members; trying again", "err", err)
+			m.cfg.Logger.Warn("cannot store the applied indexes of the other members; retrying", "err", err)
 		} else if err := m.storeContacts(members); err != nil {
-			m.cfg.Logger.Warn("cannot store the names of the other members; trying again", "err", err)
+			m.cfg.Logger.Warn("cannot store the names of the other members; retrying", "err", err)
 		}
 		m.contactLeader(ctx)
 		select {
@@ -146,7 +146,7 @@ func (m *Mux) Err() error {
 // made sure which node the other one is.
 func (m *Mux) checkLastSeen(lastSeen uint64, nodeID, address string) (responseCode, string) {
 	if err := m.Err(); err != nil {
-		return refusedOldCopy, "this node's data are an old copy, and it ends"
+		return refusedOldCopy, "this node's data is an old copy, so it is shutting down"
 	}
 	if lastSeen == 0 {
 		return accepted, ""
@@ -158,11 +158,11 @@ func (m *Mux) checkLastSeen(lastSeen uint64, nodeID, address string) (responseCo
 	case lastSeen <= lastIndex:
 		return accepted, ""
 	}
-	m.fail(fmt.Errorf("data directory %s is %w, or its disk lost confirmed writes: its log ends at entry %d, but node %s "+
-		"(%s) has seen this node with entry %d. This node must not vote. Empty the directory and start the node again with --join, which makes "+
-		"it a new node. Then replace the old one by it: coordctl member replace %s %s",
+	m.fail(fmt.Errorf("data directory %s is %w, or its disk lost acknowledged writes: its log ends at entry %d, but node %s "+
+		"(%s) has seen this node with entry %d. This node must not vote. Empty the directory and restart the "+
+		"node with --join, which makes it a new node. Then replace the old member: coordctl member replace %s %s",
 		m.cfg.Identity.Dir(), ErrOldCopy, lastIndex, nodeID, address, lastSeen, m.cfg.Identity.NodeID(), shell.Operand(m.cfg.Address)))
-	return refusedOldCopy, fmt.Sprintf("this node's data are an old copy: its log ends at entry %d, but it was seen with entry %d", lastIndex, lastSeen)
+	return refusedOldCopy, fmt.Sprintf("this node's data is an old copy: its log ends at entry %d, but it was seen with entry %d", lastIndex, lastSeen)
 }
 
 // fail stores the first reason why the node must end.

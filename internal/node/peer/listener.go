@@ -39,7 +39,7 @@ func (l *connListener) Accept() (net.Conn, error) {
 	case <-l.stop:
 	case <-l.mux.stop:
 	}
-	return nil, fmt.Errorf("accept connection of a peer: %w", net.ErrClosed)
+	return nil, fmt.Errorf("accept peer connection: %w", net.ErrClosed)
 }
 
 // deliver passes a connection to Accept. If nothing accepts it in time, deliver returns false. The

@@ -183,7 +183,7 @@ func (m *Mux) startHandshake(conn net.Conn) {
 	m.mu.Lock()
 	if m.closed || len(m.conns) >= m.cfg.MaxConns || m.pending >= (m.cfg.MaxConns+1)/2 {
 		m.mu.Unlock()
-		m.cfg.Logger.Debug("peer port closes a connection, because there are too many", "from", conn.RemoteAddr())
+		m.cfg.Logger.Debug("peer port dropped a connection: too many connections", "from", conn.RemoteAddr())
 		_ = conn.Close()
 		return
 	}

@@ -23,8 +23,8 @@ const (
 
 // These tell an operator how to recover from the loss of a node's data. An older copy of the data is never a remedy.
 const (
-	AdviceReplace = "empty the data directory, start the node with --join and the peer addresses of the cluster, " +
-		"and run the coordctl member replace that its log shows"
+	AdviceReplace = "empty the data directory, start the node with --join and the peer addresses " +
+		"of the cluster, and run the coordctl member replace command shown in its log"
 	AdviceRestore = "start each node with a new, empty data directory and --await-restore, wait until all clients have stopped or their " +
 		"leases have expired, and run coordctl snapshot restore with your latest backup"
 
@@ -94,7 +94,7 @@ type record struct {
 func (r record) validate() error {
 	var errs []error
 	if r.Version != recordVersion {
-		errs = append(errs, fmt.Errorf("there is no version %d", r.Version))
+		errs = append(errs, fmt.Errorf("invalid version %d", r.Version))
 	}
 	if r.NodeID == "" {
 		errs = append(errs, errors.New("no node id"))
@@ -123,7 +123,7 @@ func readRecord(dir string) (record, error) {
 	}
 	var format struct{ Version int } // a newer format may have changed the types of all other fields
 	if err := json.Unmarshal(data, &format); err == nil && format.Version > recordVersion {
-		return record{}, fmt.Errorf("read identity: %s has format version %d, this coordd knows %d: %w",
+		return record{}, fmt.Errorf("read identity: %s has format version %d, but this coordd supports %d: %w",
 			path, format.Version, recordVersion, raftstore.ErrNewerFormat)
 	}
 	var r record
@@ -166,14 +166,14 @@ type StoppedNode struct {
 func OpenStopped(dir string) (*StoppedNode, error) {
 	lock, err := os.Open(filepath.Join(dir, lockFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("open data directory: %s has no data of a node: give the --data-dir of a node that ran", dir)
+		return nil, fmt.Errorf("open data directory: %s contains no node data: set --data-dir to the directory of a node that has run", dir)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open data directory: %w", err)
 	}
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		if errors.Is(err, syscall.EWOULDBLOCK) {
-			err = fmt.Errorf("a coordd runs in %s: stop it first", dir)
+			err = fmt.Errorf("coordd is running in %s: stop it first", dir)
 		}
 		return nil, errors.Join(fmt.Errorf("open data directory: %w", err), lock.Close())
 	}

@@ -25,7 +25,7 @@ var (
 	// ErrNoOtherMember means that no other member could give the node its data back.
 	ErrNoOtherMember = errors.New("no other member has the data")
 
-	errReset = errors.New("the data directory already belongs to a new node, because this node's data were set aside")
+	errReset = errors.New("the data directory already belongs to a new node, because this node's data was set aside")
 )
 
 // ResetDamaged resets a node whose raft data cannot be trusted. The new node stays in the cluster,

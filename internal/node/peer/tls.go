@@ -51,7 +51,7 @@ func (m *Mux) acceptTLS(conn net.Conn) (net.Conn, *peerCert, error) {
 	}
 	state := secured.ConnectionState()
 	if !validForServers(state.VerifiedChains) {
-		return secured, &peerCert{problem: "the certificate is a client's: a node's must be valid for servers too, as coordctl cert node makes them"}, nil
+		return secured, &peerCert{problem: "this is a client certificate, but a node certificate must also allow server authentication; create one with coordctl cert node"}, nil
 	}
 	return secured, &peerCert{cert: state.PeerCertificates[0]}, nil
 }
@@ -87,7 +87,7 @@ func (m *Mux) dialTLS(ctx context.Context, conn net.Conn, address string) (net.C
 	secured := tls.Client(conn, m.cfg.TLS.Client(host))
 	switch err := secured.HandshakeContext(ctx); {
 	case closedByPeer(err):
-		return conn, fmt.Errorf("%w with TLS, or it has too many connections: it hung up", ErrNotPeer)
+		return conn, fmt.Errorf("%w with TLS, or it has too many connections: it closed the connection", ErrNotPeer)
 	case err != nil:
 		return conn, err
 	}
@@ -127,7 +127,7 @@ func (c *peerCert) hostProblem(address string) string {
 func (m *Mux) checkMember(cert *peerCert, req handshakeRequest) (responseCode, string) {
 	member, code, text := m.findMember(cert, func(known raftstore.Member) bool { return known.ID == req.Node })
 	if code == refusedNotMember {
-		text = fmt.Sprintf("node %s is no member of this cluster; to add it: coordctl member add %s", req.Node, shell.Operand(req.Address))
+		text = fmt.Sprintf("node %s is not a member of this cluster; to add it: coordctl member add %s", req.Node, shell.Operand(req.Address))
 	}
 	if code != accepted || member.ID == "" {
 		return code, text
@@ -186,7 +186,7 @@ func (m *Mux) findMember(cert *peerCert, matches func(raftstore.Member) bool) (m
 	if member, ok := m.askForMember(members, matches); ok {
 		return member, accepted, ""
 	}
-	return member, refusedNotMember, "no member of this cluster"
+	return member, refusedNotMember, "not a member of this cluster"
 }
 
 // askForMember asks the members whether they know another member that matches.

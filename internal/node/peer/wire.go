@@ -153,9 +153,9 @@ func readResponse(r io.Reader) (handshakeResponse, error) {
 	case err != nil:
 		return resp, err
 	case v > version:
-		return resp, fmt.Errorf("it speaks version %d of the peer protocol, this node version %d: %w", v, version, raftstore.ErrNewerFormat)
+		return resp, fmt.Errorf("it speaks version %d of the peer protocol, but this node speaks version %d: %w", v, version, raftstore.ErrNewerFormat)
 	case v < version:
-		return resp, fmt.Errorf("it speaks version %d of the peer protocol, this node version %d: start a newer coordd there", v, version)
+		return resp, fmt.Errorf("it speaks version %d of the peer protocol, but this node speaks version %d: start a newer coordd there", v, version)
 	}
 	if err := readStrings(r, &resp.Cluster, &resp.Node, &resp.Text); err != nil {
 		return resp, err

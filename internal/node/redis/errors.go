@@ -29,7 +29,7 @@ const (
 	errNoPasswords errorReply = "ERR AUTH <password> called without any password configured for the default user. " +
 		"Remove the password from the client, or start coordd with --credentials-file"
 	errPlainSet    errorReply = errSyntax + ": SET needs NX, XX or IFEQ; coordd stores locks, not data; see docs/redis.md"
-	errTooLarge    errorReply = "ERR the command is larger than 64 KiB; use shorter keys, or fewer"
+	errTooLarge    errorReply = "ERR the command is larger than 64 KiB; use fewer or shorter keys"
 	errLongValue   errorReply = "ERR the value is longer than 4096 bytes; use a short random value"
 	errTooManyKeys errorReply = "ERR a command may have at most 100 keys"
 	errNeedsTLS    errorReply = "ERR this port needs TLS: use rediss://, or redis-cli --tls"
@@ -53,7 +53,7 @@ func unknownCommand(name string) errorReply {
 	case "GETSET":
 		advice = "a lock whose value is its deadline never expires; free it with DEL, and take it with SET NX EX"
 	case "SENTINEL":
-		advice = "coordd needs no Sentinel; connect as to a single server"
+		advice = "coordd needs no Sentinel; connect to it as a standalone server"
 	}
 	return errorf("ERR unknown command '%s': %s; see docs/redis.md", shorten(name, maxQuoted), advice)
 }

@@ -10,7 +10,7 @@ import (
 // readSize is how many bytes one read from a connection may return.
 const readSize = 4 << 10
 
-var errInputClosed = errors.New("the port reads no more commands")
+var errInputClosed = errors.New("the port has stopped reading commands")
 
 // An input is a bounded queue of the bytes that a client has sent. One goroutine fills it, and another reads it.
 //

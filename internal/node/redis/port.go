@@ -123,7 +123,7 @@ func (p *Port) Stop(ctx context.Context) error {
 	case <-done:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("wait for commands of Redis clients: %w", context.Cause(ctx))
+		return fmt.Errorf("wait for Redis commands to finish: %w", context.Cause(ctx))
 	}
 }
 

@@ -13,7 +13,7 @@ const maxQueued = 2
 const (
 	errAborted errorReply = "EXECABORT Transaction discarded because of previous errors."
 
-	servedForms = "a transaction may have one command about keys, or SETNX and EXPIRE of one key; " +
+	servedForms = "a transaction may have one key command, or SETNX and EXPIRE of one key; " +
 		"after WATCH of one key, only DEL or EXPIRE of that key; see docs/redis.md"
 	errNotQueued errorReply = "ERR " + servedForms
 	errNotOneOp  errorReply = "EXECABORT Transaction discarded because of: " + servedForms

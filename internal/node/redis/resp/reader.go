@@ -160,7 +160,7 @@ func (r *Reader) readEnd() error {
 		return err
 	}
 	if string(end) != "\r\n" {
-		return ProtocolError("a bulk string is longer than its length says")
+		return ProtocolError("a bulk string is longer than its declared length")
 	}
 	_, _ = r.in.Discard(2) // cannot fail after Peek
 	return nil
