@@ -23,8 +23,8 @@ Exit codes:
   1  warnings were found and --strict is set
   2  invalid configuration or command line`
 
-// errFaultySettings ends coordd check with exitUsage, as the settings would end a node.
-var errFaultySettings = errors.New("the configuration has errors")
+// errInvalidConfig makes coordd check exit with exitUsage, as a node with this configuration would.
+var errInvalidConfig = errors.New("the configuration has errors")
 
 func checkCommand(environ []string) *cobra.Command {
 	var cfg node.Config
@@ -40,15 +40,15 @@ func checkCommand(environ []string) *cobra.Command {
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			found, out := cfg.Check(settings, environ), cmd.OutOrStdout()
-			for _, fault := range found.Faults {
-				fmt.Fprintln(out, "fault:", &usageError{fault})
+			for _, err := range found.Faults {
+				fmt.Fprintln(out, "error:", &usageError{err})
 			}
 			for _, warning := range found.Warnings {
 				fmt.Fprintln(out, "warning:", warning)
 			}
 			switch {
 			case len(found.Faults) > 0:
-				return errFaultySettings
+				return errInvalidConfig
 			case strict && len(found.Warnings) > 0:
 				return errors.New("the configuration has warnings, which --strict does not allow")
 			}

@@ -1,15 +1,15 @@
-// Coordd runs a node of a coordination cluster. This package has the commands, the signals and the exit codes.
-// Package coordd.dev/internal/node has the node and its settings.
+// Coordd runs a node of a coordination cluster. This package defines the commands, signal handling and exit
+// codes. The node and its configuration are in package coordd.dev/internal/node.
 //
-//	main.go      the tree of commands, signals, exit codes
-//	serve.go     one node
-//	check.go     the settings of a node, without starting it
-//	dev.go       a whole cluster in one process
-//	snapshot.go  a backup from the data of a stopped node
+//	main.go      command tree, signals, exit codes
+//	serve.go     runs a node
+//	check.go     validates a node's configuration
+//	dev.go       runs a whole cluster in one process
+//	snapshot.go  creates a backup from a stopped node's data
 //
 // # Invariants
 //
-//  1. Only main ends the process, so that tests can run everything else.
-//  2. The process always ends. If a stop hangs, the process ends when the node gives up waiting, and at a
-//     second signal at once.
+//  1. Only main exits the process, so that tests can run everything else.
+//  2. Shutdown always finishes. If a graceful shutdown hangs, the process exits after a timeout, or
+//     immediately on a second signal.
 package main

@@ -98,7 +98,7 @@ func exitCode(err error, stderr io.Writer) int {
 		return exitFailed
 	}
 	logqueue.WriteLast(stderr, fmt.Sprintln("coordd:", err))
-	if _, ok := errors.AsType[*usageError](err); ok || errors.Is(err, node.ErrCredentialsFile) || errors.Is(err, errFaultySettings) {
+	if _, ok := errors.AsType[*usageError](err); ok || errors.Is(err, node.ErrCredentialsFile) || errors.Is(err, errInvalidConfig) {
 		return exitUsage
 	}
 	return exitFailed

@@ -24,7 +24,7 @@ func TestManualPages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !strings.Contains(string(page), "(default: the name of the machine)") {
+	if !strings.Contains(string(page), "(default: the host name)") {
 		t.Error("the page has the name of this machine as the default of --name")
 	}
 }

@@ -23,7 +23,7 @@ func TestSIGTERMStopsNode(t *testing.T) {
 	if code := stop(); code != 0 {
 		t.Errorf("exit code %d", code)
 	}
-	for _, want := range []string{"COORDD_SERVICE_HOST is not a setting", `"msg":"stopped"`} {
+	for _, want := range []string{"COORDD_SERVICE_HOST is not a coordd setting", `"msg":"stopped"`} {
 		if !strings.Contains(log.String(), want) {
 			t.Errorf("the log does not contain %s:\n%s", want, log)
 		}
@@ -48,7 +48,7 @@ func TestSIGHUPReopensAuditLog(t *testing.T) {
 		if err := syscall.Kill(os.Getpid(), syscall.SIGHUP); err != nil {
 			t.Fatal(err)
 		}
-		log.await(t, "SIGHUP: opened the audit log again")
+		log.await(t, "SIGHUP: reopened the audit log")
 		if _, err := os.Stat(path); (err == nil) != audited {
 			t.Errorf("with an audit log %v: %v", audited, err)
 		}
@@ -159,7 +159,7 @@ func TestReload(t *testing.T) {
 	log.await(t, `msg="SIGHUP: some changed settings need a restart of this node" settings=snapshot-entries`+"\n")
 
 	hangup(`{"snapshot-entries": 100, "log-level": "loud"}`)
-	log.await(t, `msg="SIGHUP: the settings have a fault, so all stay as they are"`)
+	log.await(t, `msg="SIGHUP: the configuration is invalid; keeping the current settings"`)
 	hangup(`{"snapshot-entries": 100, "log-level": "error"}`)
 	log.await(t, `msg="SIGHUP: changed the log level" from=DEBUG to=ERROR`)
 	before := log.String()

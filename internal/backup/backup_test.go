@@ -138,10 +138,10 @@ func TestDamageIsDescribed(t *testing.T) {
 	long[18] = 0xff
 	for want, b := range map[string][]byte{
 		"cut short after 100 bytes": file[:100],
-		"does not begin like":       []byte("coordsn1 and so on"),
-		"the checksum of the frame": flipped,
-		"the file has the SHA-256":  sum,
-		"continues after its end":   append(bytes.Clone(file), '\n'),
+		"unrecognized file format":  []byte("coordsn1 and so on"),
+		"checksum mismatch":         flipped,
+		"the stored SHA-256 is":     sum,
+		"data after the end":        append(bytes.Clone(file), '\n'),
 		"more than 65536":           long,
 	} {
 		if _, _, err := backup.Inspect(bytes.NewReader(b)); err == nil || !strings.Contains(err.Error(), want) {

@@ -1,5 +1,5 @@
-// Package backup reads and writes backup files. A backup has the snapshot of the state machine at
-// one log index, and a header that describes it. A [Schedule] writes them at regular times.
+// Package backup reads and writes backup files. A backup contains a snapshot of the state machine at one log
+// index, and a header that describes the snapshot. A [Schedule] writes backups periodically.
 //
 // A file consists of:
 //
@@ -10,23 +10,21 @@
 //	end      an empty frame
 //	sum      the SHA-256 of everything before it, 32 bytes
 //
-// A frame is the length of its content (uint32), a checksum (uint32) and the content. Numbers are
-// little endian. The checksum is the CRC-32C of the contents of all frames up to this one, so that
-// a frame that is missing, repeated or in the wrong place is noticed.
+// A frame consists of the payload length (uint32), a checksum (uint32) and the payload. Integers are
+// little-endian. The checksum is a running CRC-32C over all payloads so far, which detects missing,
+// duplicated and reordered frames.
 //
 // Invariants:
 //
-//  1. A [Reader] returns only data from frames with the right checksum. It returns io.EOF only if the
-//     SHA-256 is right too, and nothing follows it.
-//  2. If a file is damaged, the error is [ErrDamaged] with the reason and the place. An error of
-//     the underlying reader is passed on. If a later version of coordd has written the file in
-//     another format, the error is [ErrNewer]. That can be recognized, because all formats begin
-//     with "coordd backup" and their number, and end with the SHA-256.
-//  3. Reading needs memory for one frame only, even if the lengths in the file are wrong.
-//  4. A Schedule deletes only files with the names that it gives, and a backup only after a newer one
-//     is verified and on disk.
+//  1. A [Reader] returns data only from frames whose checksum is valid. It returns io.EOF only if the SHA-256
+//     also matches and there is no trailing data.
+//  2. A corrupt file yields [ErrDamaged], with the cause and location. Errors from the underlying reader are
+//     passed through. A file in a newer format yields [ErrNewer]. Newer formats are recognizable because
+//     every format begins with "coordd backup" and a version number, and ends with the SHA-256.
+//  3. A Reader buffers at most one frame, even if the lengths in the file are corrupt.
+//  4. A Schedule deletes only files that match its own naming scheme. It deletes a backup only after a newer
+//     one has been verified and is on disk.
 //
-// The package does not know what a snapshot contains. The snapshots of package raftstore/hraft have
-// a format of their own, because only nodes of the same cluster read them, while a backup must stay
-// readable for later versions.
+// The package treats snapshots as opaque. Package raftstore/hraft uses a separate format for its snapshots:
+// only nodes of the same cluster read those, whereas a backup must remain readable by later releases.
 package backup

@@ -41,7 +41,7 @@ func TestWriteKeyPair(t *testing.T) {
 	}
 	s.open(s.issue("n1", again, Subject{Hosts: nodeHosts}))
 	n1 := s.issue("n1", again, Subject{Hosts: nodeHosts})
-	if _, err := ReadAuthority(n1.Cert, n1.Key); err == nil || !strings.Contains(err.Error(), "not that of a CA") {
+	if _, err := ReadAuthority(n1.Cert, n1.Key); err == nil || !strings.Contains(err.Error(), "not a CA certificate") {
 		t.Errorf("ReadAuthority of a node's certificate returned %v", err)
 	}
 }

@@ -310,8 +310,8 @@ func TestReloadOfCertificateThatOthersRefuse(t *testing.T) {
 	source := s.open(files)
 	before := source.load().cert.Leaf
 	for fault, issue := range map[string]func(){
-		"is not good for n1.example":      func() { s.issue("n1", s.ca, Subject{Hosts: []string{"n2.example"}}) },
-		"would be refused by other nodes": func() { s.issue("n1", other, Subject{Hosts: nodeHosts}) },
+		"is not valid for n1.example": func() { s.issue("n1", s.ca, Subject{Hosts: []string{"n2.example"}}) },
+		"would be rejected by nodes":  func() { s.issue("n1", other, Subject{Hosts: nodeHosts}) },
 	} {
 		issue()
 		if !source.load().cert.Leaf.Equal(before) {
@@ -362,7 +362,7 @@ func TestOpenReportsFaults(t *testing.T) {
 		"mixed up":    {Files{Cert: good.Cert, Key: past.Key}, []string{"n1.pem", "past-key.pem", "does not match"}},
 		"expired":     {past, []string{"past.pem", "it expired on", "coordctl cert node"}},
 		"too early":   {future, []string{"future.pem", "not valid before"}},
-		"no CA":       {Files{CA: s.path("empty.pem")}, []string{"empty.pem", "no certificate in PEM", "coordctl cert init"}},
+		"no CA":       {Files{CA: s.path("empty.pem")}, []string{"empty.pem", "no PEM certificate", "coordctl cert init"}},
 		"missing CA":  {Files{CA: s.path("y.pem")}, []string{"y.pem", "no such file", "coordctl cert init"}},
 		"expired CA":  {Files{CA: s.path("old.pem")}, []string{"old.pem", "it expired on"}},
 		"all of them": {Files{Cert: past.Cert, Key: past.Key, CA: s.path("y.pem")}, []string{"past.pem", "y.pem"}},

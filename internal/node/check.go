@@ -28,8 +28,9 @@ type Findings struct {
 	Warnings []string // the node would work, but perhaps not as intended
 }
 
-// fault adds each error that err has joined. err may be nil.
-func (f *Findings) fault(err error) {
+// addErrors adds one finding per line of err, which also splits a joined error that was wrapped.
+// err may be nil.
+func (f *Findings) addErrors(err error) {
 	if err == nil {
 		return
 	}
@@ -47,7 +48,7 @@ func (f *Findings) warn(format string, args ...any) {
 func (c *Config) Check(flags *pflag.FlagSet, environ []string) Findings {
 	warnings, err := mergeSettings(flags, environ)
 	f := Findings{Warnings: warnings}
-	f.fault(errors.Join(err, c.Validate()))
+	f.addErrors(errors.Join(err, c.Validate()))
 	clientAddress := f.checkAdvertised("client", c.AdvertiseClient, c.ListenClient)
 	peerAddress := f.checkAdvertised("peer", c.AdvertisePeer, c.ListenPeer)
 	if join, err := peer.ParseJoin(c.Join); err == nil && peerAddress != "" && !c.usesExternalEtcd() {
@@ -60,7 +61,7 @@ func (c *Config) Check(flags *pflag.FlagSet, environ []string) Findings {
 	f.checkCredentials(c)
 	f.checkPaths(c)
 	if c.Engine == EngineEtcd {
-		f.fault(c.Etcd.checkFiles())
+		f.addErrors(c.Etcd.checkFiles())
 	}
 	if c.BackupDir == "" && (flags.Changed("backup-interval") || flags.Changed("backup-keep")) {
 		f.warn("--backup-interval and --backup-keep have no effect: set --backup-dir to enable backups")
@@ -74,7 +75,7 @@ func (f *Findings) checkAdvertised(port, advertise, listen string) string {
 		return advertise // Validate reports it
 	}
 	address, err := advertisedAddress(port, advertise, listen, &net.TCPAddr{Port: 1}) // any number will do for port 0
-	f.fault(err)
+	f.addErrors(err)
 	return address
 }
 
@@ -92,11 +93,11 @@ func (f *Findings) checkPorts(c *Config) {
 		}
 		port, err := net.LookupPort("tcp", service)
 		if err != nil {
-			f.fault(fmt.Errorf("%s %s: the port must be a number up to 65535", l.flag, l.address))
+			f.addErrors(fmt.Errorf("%s %s: the port must be a number up to 65535", l.flag, l.address))
 		}
 		for _, other := range taken[port] {
 			if port != 0 && (host == other.host || everywhere(host) || everywhere(other.host)) {
-				f.fault(fmt.Errorf("%s %s: %s has the same port; choose another one", l.flag, l.address, other.flag))
+				f.addErrors(fmt.Errorf("%s %s: %s has the same port; choose another one", l.flag, l.address, other.flag))
 			}
 		}
 		taken[port] = append(taken[port], listener{l.flag, host})
@@ -112,7 +113,7 @@ func (f *Findings) checkTLS(c Config, clientAddress, peerAddress string) {
 		c.PeerCertFile = ""
 	}
 	t, err := c.openTLS(clientAddress, peerAddress, slog.New(slog.DiscardHandler))
-	f.fault(err)
+	f.addErrors(err)
 	f.checkCertificate("--cert-file", t.certificates[telemetry.ClientPort])
 	f.checkCertificate("--peer-cert-file", t.certificates[telemetry.PeerPort])
 }
@@ -126,7 +127,7 @@ func (f *Findings) checkCertificate(flag string, source *certs.Source) {
 	}
 	switch end := source.Expires().UTC(); {
 	case time.Until(end) <= 0:
-		f.fault(fmt.Errorf("%s: the certificate or its CA expired at %s; renew it", flag, end.Format(time.RFC3339)))
+		f.addErrors(fmt.Errorf("%s: the certificate or its CA expired at %s; renew it", flag, end.Format(time.RFC3339)))
 	case time.Until(end) < expiryWarning:
 		f.warn("%s: the certificate or its CA expires at %s; renew it", flag, end.Format(time.RFC3339))
 	}
@@ -142,7 +143,7 @@ func (f *Findings) checkCredentials(c *Config) {
 	r, err := rights.Open(c.CredentialsFile, slog.New(slog.DiscardHandler))
 	if err != nil {
 		for line := range strings.SplitSeq(err.Error(), "\n") {
-			f.fault(fmt.Errorf("%w: %s", ErrCredentialsFile, line))
+			f.addErrors(fmt.Errorf("%w: %s", ErrCredentialsFile, line))
 		}
 		return
 	}
@@ -155,7 +156,7 @@ func (f *Findings) checkCredentials(c *Config) {
 func (f *Findings) checkPaths(c *Config) {
 	if c.AuditLog != "" && c.AuditLog != "stderr" {
 		if info, err := os.Stat(c.AuditLog); err == nil && info.IsDir() {
-			f.fault(fmt.Errorf("--audit-log %s: must be a file, not a directory", c.AuditLog))
+			f.addErrors(fmt.Errorf("--audit-log %s: must be a file, not a directory", c.AuditLog))
 		} else if !dirExists(filepath.Dir(c.AuditLog)) { // systemd may create it
 			f.warn("--audit-log %s: its directory is missing, and must exist when the node starts", c.AuditLog)
 		}
@@ -167,9 +168,9 @@ func (f *Findings) checkPaths(c *Config) {
 	case errors.Is(err, fs.ErrNotExist):
 		f.warn("--backup-dir %s: the directory is missing; create it, or make sure that the node has permission to", c.BackupDir)
 	case err != nil:
-		f.fault(fmt.Errorf("--backup-dir: %w", err))
+		f.addErrors(fmt.Errorf("--backup-dir: %w", err))
 	case !info.IsDir():
-		f.fault(fmt.Errorf("--backup-dir %s: must be a directory", c.BackupDir))
+		f.addErrors(fmt.Errorf("--backup-dir %s: must be a directory", c.BackupDir))
 	}
 	if rel, err := filepath.Rel(c.DataDir, c.BackupDir); err == nil && filepath.IsLocal(rel) {
 		f.warn("--backup-dir %s: the backups would be lost together with --data-dir; choose another disk", c.BackupDir)

@@ -1,34 +1,35 @@
-// Package node runs one node of a cluster. It owns the settings, the order in which the parts of a node start
-// and stop, the ports, readiness, and the choice of the engine. Other packages implement the parts.
+// Package node runs one node of a cluster. It owns the configuration, the ports, readiness, engine selection,
+// and the order in which components start and stop. The components themselves are implemented in other
+// packages.
 //
-// A program that is one node calls [Serve]. A test, or a program with several nodes, takes these steps:
+// To run a single node as a process, call [Serve]. Tests and programs that run several nodes use these steps
+// instead:
 //
 //	ports, err := cfg.Listen()
 //	n, err := node.New(cfg, ports, cfg.Logger(os.Stderr))
-//	go func() { ended <- n.Run(ctx) }()
+//	go func() { done <- n.Run(ctx) }()
 //	<-n.Ready()
 //
 // The files, by subject:
 //
-//	config.go, flags.go   the settings; settings.go merges them, validate.go checks them, reload.go reads them again
-//	node.go               the life of a node: start, serve, stop
-//	service.go            a node as a process of its own, under systemd
-//	readiness.go          whether the node can be used, for /readyz and the log
-//	singlecluster.go      nodes that formed a cluster by themselves before they were configured
-//	engine.go             the choice of the engine; raft.go and etcd*.go open one, and the build tag noetcd leaves etcd out
-//	ports.go, tls.go      the listeners; clientport.go, peers.go, admin.go and redis.go serve one port each
-//	debug*.go             what coordctl debug collects about the process
-//	backup.go             a backup from the data of a stopped node
+//	config.go, flags.go   settings; settings.go merges them, validate.go checks them, reload.go reloads them
+//	node.go               lifecycle: start, serve, shut down
+//	service.go            running as a standalone process, systemd integration
+//	readiness.go          readiness, for /readyz and the log
+//	singlecluster.go      nodes that formed a single-node cluster before they were configured
+//	engine.go             engine selection; raft.go and etcd*.go open the engines (build tag noetcd omits etcd)
+//	ports.go, tls.go      listeners; clientport.go, peers.go, admin.go and redis.go serve one port each
+//	debug*.go             process diagnostics for coordctl debug
+//	backup.go             backups from a stopped node's data
 //
 // # Invariants
 //
-//  1. Node.runParts starts all parts of a node from top to bottom. Its deferred calls stop them in
-//     the reverse order.
-//  2. A setting comes from its flag, or else from the environment (COORDD_*), or else from the
-//     --config file, or else from its default. All of them go through the same flag and the same
-//     checks.
-//  3. Without TLS, valid settings let other machines reach no port unless --insecure-allow-remote is set.
-//  4. [Node.Run] always returns once its context has ended. If the stop hangs, it returns after stopTimeout.
+//  1. Node.runParts starts all components in order. Its deferred calls stop them in reverse order.
+//  2. Flags take precedence over environment variables (COORDD_*), followed by the --config file and then the
+//     defaults. Values from every source go through the same flag parsing and validation.
+//  3. A port without TLS must listen on loopback, unless --insecure-allow-remote is set.
+//  4. [Node.Run] always returns after its context is cancelled. If shutdown hangs, Run returns after
+//     stopTimeout.
 //
-// The package neither handles signals nor ends the process; cmd/coordd does both.
+// The package neither handles signals nor exits the process; cmd/coordd does both.
 package node

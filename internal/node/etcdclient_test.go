@@ -245,7 +245,7 @@ func TestEndpointsOfTwoEtcdClusters(t *testing.T) {
 	if !errors.Is(err, errDifferentEtcds) || !isPermanent(err) {
 		t.Fatalf("with a log in one of them: %v", err)
 	}
-	for _, want := range []string{a.Endpoint(), b.Endpoint(), "without a log of coordd", "cluster c1"} {
+	for _, want := range []string{a.Endpoint(), b.Endpoint(), "without a coordd log", "cluster c1"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("the error %v does not contain %q", err, want)
 		}

@@ -41,7 +41,7 @@ func openExporters[E any](ctx context.Context, logger *slog.Logger, signal, fall
 			kind += " " + otlpProtocol(logger, signal)
 		}
 		if e, err := open(ctx, kind); err != nil {
-			logger.Warn("an exporter in "+variable+" is ignored", "exporter", kind, "err", err)
+			logger.Warn("ignoring an exporter in "+variable, "exporter", kind, "err", err)
 		} else {
 			all = append(all, e)
 		}

@@ -54,7 +54,7 @@ func (c *Config) AddFlags(f *pflag.FlagSet) {
 	f.BoolVar(&c.AuditAll, "audit-all", false, "also write allowed reads and acquisitions to the audit log")
 	f.IntVar(&c.MaxStreamsPerClient, "max-streams-per-client", admission.StreamsPerClient,
 		"maximum `number` of streaming sessions (Go client and coordctl) per client identity on this node. Without --credentials-file, the limit applies per remote host")
-	f.IntVar(&c.MaxCallsPerClient, "max-calls-per-client", admission.CallsPerClient, "maximum `number` of concurrent non-streaming calls per client identity on this node. Without --credentials-file, the limit applies per remote host")
+	f.IntVar(&c.MaxCallsPerClient, "max-calls-per-client", admission.CallsPerClient, "maximum `number` of concurrent unary calls per client identity on this node. Without --credentials-file, the limit applies per remote host")
 	f.Var((*input.ListFlag)(&c.ConsoleHosts), "console-hosts", "additional host `names` that browsers may use to reach the console. IP addresses, localhost, the node's own addresses and the names in --cert-file are always allowed")
 	f.Var((*input.ListFlag)(&c.APIHosts), "api-hosts", "additional host `names` that JSON clients and proxies may use to reach the node over loopback without TLS. IP addresses, localhost, the machine's host name and the node's own addresses are always allowed")
 	f.BoolVar(&c.NoConsole, "no-console", false, "do not serve the console on the admin port")
@@ -91,12 +91,12 @@ func (c *Config) redisFlags(f *pflag.FlagSet) {
 	f.BoolVar(&c.Redis.Queue, "redis-queue", false, "give polling Redis clients a place in the lock's queue. This makes locking fair, but the lock stays idle until the next client in line polls again")
 }
 
-// AddEngineFlag adds --engine to f. Its default is the present value of engine.
+// AddEngineFlag adds --engine to f. Its default is the current value of engine.
 func AddEngineFlag(f *pflag.FlagSet, engine *string) {
 	f.Var((*lowercaseFlag)(engine), "engine", "replication engine: `raft|etcd`")
 }
 
-// AddLogLevelFlag adds --log-level to f. Its default is the present value of level.
+// AddLogLevelFlag adds --log-level to f. Its default is the current value of level.
 func AddLogLevelFlag(f *pflag.FlagSet, level *slog.Level) {
 	f.Var(&levelFlag{level}, "log-level", "minimum log level: `debug|info|warn|error`")
 }

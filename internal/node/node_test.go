@@ -177,7 +177,7 @@ func TestSingleNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	err := Serve(t.Context(), cfg, nil, io.Discard)
-	if err == nil || !strings.Contains(err.Error(), "raft's data in it are gone") {
+	if err == nil || !strings.Contains(err.Error(), "its raft data is missing") {
 		t.Errorf("without raft's data: %v", err)
 	}
 	if _, err := os.Stat(raft); !errors.Is(err, fs.ErrNotExist) {

@@ -225,7 +225,7 @@ func (n *Node) logReadiness(ctx context.Context, level slog.Level, state string,
 	}
 }
 
-// membershipHint says what a node that is no member waits for. joinCommand returns the command with
+// membershipHint describes what a non-member node is waiting for. joinCommand returns the command with
 // which an operator adds the node.
 func (n *Node) membershipHint(joinCommand func() string) string {
 	switch {
@@ -235,5 +235,5 @@ func (n *Node) membershipHint(joinCommand func() string) string {
 		return "this node has set its damaged data aside and is replacing node " + n.identity.Replaces() + ": waiting for the leader to add it. If " +
 			"that takes too long, run: coordctl member add " + shell.Operand(n.peerAddress)
 	}
-	return "this node is not a member yet and is waiting to be added: " + joinCommand()
+	return "this node is not a member yet, so it waits to be added: " + joinCommand()
 }

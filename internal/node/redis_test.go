@@ -95,7 +95,7 @@ func TestIdleRedisConnectionDoesNotDelayStop(t *testing.T) {
 		}
 		start := time.Now()
 		p.stop(t)
-		if log := p.log.String(); time.Since(start) >= redisStopTimeout || strings.Contains(log, "cut off") {
+		if log := p.log.String(); time.Since(start) >= redisStopTimeout || strings.Contains(log, "aborted") {
 			t.Errorf("the stop took %v:\n%s", time.Since(start), log)
 		}
 	})

@@ -47,7 +47,7 @@ func TestBackupLeavesRoomForTheNode(t *testing.T) {
 }
 
 func TestRoomForRestore(t *testing.T) {
-	for engine, advice := range map[string]string{EngineRaft: "make room", EngineEtcd: "--etcd-quota-bytes"} {
+	for engine, advice := range map[string]string{EngineRaft: "free up disk space", EngineEtcd: "--etcd-quota-bytes"} {
 		cfg, ports := localConfig(t, "n1")
 		cfg.Engine, cfg.Etcd = engine, EtcdConfig{Prefix: DefaultEtcdPrefix, QuotaBytes: minEtcdQuota}
 		p := startNode(t, cfg, ports)

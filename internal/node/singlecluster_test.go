@@ -65,7 +65,7 @@ func TestUnusedClustersMergeOneByOne(t *testing.T) {
 				nodes[i].stop(t)
 				nodes[i] = startNodes(t, cfgs[i])[0]
 				if i < last {
-					nodes[i].log.await(t, cfgs[last].ListenPeer+": has a cluster of its own")
+					nodes[i].log.await(t, cfgs[last].ListenPeer+": has formed its own cluster")
 				}
 			}
 			wantOneCluster(t, nodes)
@@ -132,9 +132,9 @@ func testUsedClusters(t *testing.T, engine string) {
 			t.Fatal(err)
 		}
 		nodes[i] = startNodes(t, cfgs[i])[0]
-		nodes[0].wantBlocked(t, "wait to be added", "member add "+cfgs[i].ListenPeer)
+		nodes[0].wantBlocked(t, "are waiting to be added", "member add "+cfgs[i].ListenPeer)
 	}
-	nodes[0].wantBlocked(t, "wait to be added", "coordctl --endpoints "+cfgs[0].ListenClient+" member add "+cfgs[1].ListenPeer,
+	nodes[0].wantBlocked(t, "are waiting to be added", "coordctl --endpoints "+cfgs[0].ListenClient+" member add "+cfgs[1].ListenPeer,
 		"member add "+cfgs[2].ListenPeer)
 	nodes[0].addMember(t, cfgs[1].ListenPeer)
 	nodes[0].addMember(t, cfgs[2].ListenPeer)
@@ -152,7 +152,7 @@ func TestUsedClusterBesideFreshNodes(t *testing.T) {
 	closePorts(t, ports...)
 	runAlone(t, cfgs[0], true)
 	nodes := startNodes(t, cfgs...)
-	nodes[0].wantBlocked(t, "wait to be added", cfgs[1].ListenPeer, cfgs[2].ListenPeer)
+	nodes[0].wantBlocked(t, "are waiting to be added", cfgs[1].ListenPeer, cfgs[2].ListenPeer)
 	nodes[0].addMember(t, cfgs[1].ListenPeer)
 	nodes[0].addMember(t, cfgs[2].ListenPeer)
 	wantOneCluster(t, nodes)

@@ -252,7 +252,7 @@ func TestUnreachableCollectorDoesNotDelayStop(t *testing.T) {
 	p.awaitReady(t)
 	p.status(t) // creates a span
 	p.stop(t)   // fails if the node stops with an error
-	if log := p.log.String(); !strings.Contains(log, "some traces or metrics are lost") {
+	if log := p.log.String(); !strings.Contains(log, "some traces or metrics were dropped") {
 		t.Errorf("log:\n%s", log)
 	}
 }

@@ -131,10 +131,10 @@ func TestBadCertificates(t *testing.T) {
 	}{
 		"missing":            {func(c *Config) { c.CertFile = w.path("x.pem") }, []string{"--cert-file", "x.pem", "no such file", "coordctl cert init"}},
 		"expired":            {func(c *Config) { w.useTLS(c, "past") }, []string{"--cert-file", "--peer-cert-file", "past.pem", "it expired on", "coordctl cert node"}},
-		"another host":       {func(c *Config) { w.useTLS(c, "elsewhere") }, []string{"--peer-cert-file", "elsewhere.pem is not good for 127.0.0.1"}},
+		"another host":       {func(c *Config) { w.useTLS(c, "elsewhere") }, []string{"--peer-cert-file", "elsewhere.pem is not valid for 127.0.0.1"}},
 		"a client's as peer": {func(c *Config) { w.useTLS(c, "client") }, []string{"--peer-cert-file", "client.pem"}},
-		"another CA's":       {func(c *Config) { w.useTLS(c, "stranger") }, []string{"--peer-cert-file", "would be refused by other nodes", "ca.pem"}},
-		"no CA":              {func(c *Config) { c.PeerTrustedCAFile = w.path("good-key.pem") }, []string{"--peer-cert-file", "good-key.pem: the file has no certificate in PEM"}},
+		"another CA's":       {func(c *Config) { w.useTLS(c, "stranger") }, []string{"--peer-cert-file", "would be rejected by nodes", "ca.pem"}},
+		"no CA":              {func(c *Config) { c.PeerTrustedCAFile = w.path("good-key.pem") }, []string{"--peer-cert-file", "good-key.pem: the file contains no PEM certificate"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg, ports := localConfig(t, "n1")
@@ -302,7 +302,7 @@ func TestNewCertificate(t *testing.T) {
 	if !shown().Equal(second.Leaf) {
 		t.Error("the port does not use the last valid certificate")
 	}
-	if want := "certificates have changed and cannot be used"; !strings.Contains(p.log.String(), want) {
+	if want := "cannot reload certificates"; !strings.Contains(p.log.String(), want) {
 		t.Errorf("the log does not contain %q:\n%s", want, p.log)
 	}
 }
@@ -320,5 +320,5 @@ func TestNodeWithoutTLSIsRefused(t *testing.T) {
 		nodes[i] = startNode(t, cfgs[i], ports[i])
 	}
 	nodes[0].log.await(t, cfgs[2].ListenPeer+": not a coordd peer port with TLS")
-	nodes[2].log.await(t, cfgs[0].ListenPeer+": not a coordd peer port, or it has too many connections, or wants TLS")
+	nodes[2].log.await(t, cfgs[0].ListenPeer+": not a coordd peer port, or it has too many connections or requires TLS")
 }

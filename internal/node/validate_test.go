@@ -45,7 +45,7 @@ func TestValidate(t *testing.T) {
 		{[]string{"--advertise-peer", "0.0.0.0:7601"}, "--advertise-peer: address \"0.0.0.0:7601\" means every interface"},
 		{[]string{"--advertise-client", "[::]:7601"}, "--advertise-client"},
 		{[]string{"--join", "a:1,a:1"}, "listed twice"},
-		{[]string{"--engine", "etcd", "--etcd-cert-file", "a", "--etcd-key-file", "b"}, "--etcd-cert-file: only with --etcd-endpoints"},
+		{[]string{"--engine", "etcd", "--etcd-cert-file", "a", "--etcd-key-file", "b"}, "--etcd-cert-file: requires --etcd-endpoints"},
 		{[]string{"--engine", "paxos"}, `--engine "paxos": must be raft or etcd`},
 		{[]string{"--log-format", "xml"}, "--log-format"},
 		{[]string{"--name", ""}, "--name"},

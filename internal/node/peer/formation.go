@@ -246,7 +246,7 @@ func (f *formation) adopt(replies []reply) (found bool, err error) {
 			f.Logger.Info("adopted the cluster id", "cluster", r.info.ClusterID, "from", r.address)
 			return true, nil
 		}
-		f.Logger.Warn("the cluster already exists, so this node is waiting to be added: "+
+		f.Logger.Warn("the cluster already exists, so this node waits to be added: "+
 			joinCommand(r.info.Members, f.Address), "cluster", r.info.ClusterID, "found_at", r.address)
 		return true, nil
 	}

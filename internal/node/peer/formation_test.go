@@ -196,10 +196,10 @@ func TestFormReportsProblems(t *testing.T) {
 		}, "c:1: "},
 		"another list": {func(w *testCluster) []*process {
 			return []*process{w.start("b:1", threeAddresses(), 3), w.start("c:1", []string{"a:1", "c:1", "d:1"}, 3)}
-		}, "c:1: has another --join (a:1,c:1,d:1)"},
+		}, "c:1: has a different --join (a:1,c:1,d:1)"},
 		"no list": {func(w *testCluster) []*process {
 			return []*process{w.start("b:1", threeAddresses(), 3), w.start("c:1", []string{"b:1"}, 0)}
-		}, "c:1: has another --join (b:1)"},
+		}, "c:1: has a different --join (b:1)"},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -301,7 +301,7 @@ func TestFormRefusesToJoinAfterCreatingClusterID(t *testing.T) {
 			r.stop()
 			t.Fatal("Form does not return")
 		}
-		if r.err == nil || !strings.Contains(r.err.Error(), "--bootstrap-expect again") {
+		if r.err == nil || !strings.Contains(r.err.Error(), "restart it with the same --join and --bootstrap-expect") {
 			t.Errorf("Form returned %v, %v in phase %v", r.members, r.err, r.id.Phase())
 		}
 		r.stop()
@@ -382,7 +382,7 @@ func TestFormWaitsForSingleNodeCluster(t *testing.T) {
 		w.awaitFormed(c)
 		a, b := w.start("a:1", threeAddresses(), 3), w.start("b:1", threeAddresses(), 3)
 		time.Sleep(time.Minute)
-		if why := <-b.progress; !strings.Contains(why, "c:1: has a cluster of its own") || !strings.Contains(why, "coordctl member add b:1") {
+		if why := <-b.progress; !strings.Contains(why, "c:1: has formed its own cluster") || !strings.Contains(why, "coordctl member add b:1") {
 			t.Errorf("c or b waits for %q", why)
 		}
 		if _, err := c.id.ResetUnused(c.id.RaftDir()); err != nil {

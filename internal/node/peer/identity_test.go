@@ -93,7 +93,7 @@ func TestIdentityRefusesWhatItDoesNotUnderstand(t *testing.T) {
 	}{
 		"not json":    {recordFile, "{", "damaged"},
 		"empty":       {recordFile, "", "damaged"},
-		"no version":  {recordFile, `{"node_id":"n","phase":"fresh"}`, "no version 0"},
+		"no version":  {recordFile, `{"node_id":"n","phase":"fresh"}`, "invalid version 0"},
 		"no id":       {recordFile, `{"version":1,"phase":"fresh"}`, "no node id"},
 		"phase":       {recordFile, `{"version":1,"node_id":"n","phase":"x"}`, `unknown phase "x"`},
 		"no cluster":  {recordFile, `{"version":1,"node_id":"n","phase":"member"}`, "cluster id"},

@@ -208,9 +208,9 @@ func TestEtcdTLS(t *testing.T) {
 	}{
 		"a member's host":                       {host: "a"},
 		"no member's host":                      {host: "d", want: "not valid for the address of any member"},
-		"a client":                              {want: "the certificate is a client's"},
+		"a client":                              {want: "this is a client certificate"},
 		"a host, before there is anything":      {host: "d", unknown: true},
-		"a client, before there is any cluster": {unknown: true, want: "the certificate is a client's"},
+		"a client, before there is any cluster": {unknown: true, want: "this is a client certificate"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -148,10 +148,10 @@ func TestTLS(t *testing.T) {
 	}{
 		"a member": {true, nil, forAllPurposes(""), false},
 		"no member": {false, nil, map[purpose]string{
-			purposeInfo: "", purposeRaft: "is no member of this cluster", purposeCalls: "is no member of this cluster"}, true},
+			purposeInfo: "", purposeRaft: "is not a member of this cluster", purposeCalls: "is not a member of this cluster"}, true},
 		"a client's certificate of the same CA": {true, func(g *tlsNetwork, c *MuxConfig) {
 			c.TLS = g.config(g.issue(g.ca))
-		}, forAllPurposes("the certificate is a client's"), true},
+		}, forAllPurposes("this is a client certificate"), true},
 		"a client's certificate of another CA": {true, func(g *tlsNetwork, c *MuxConfig) {
 			c.TLS = g.config(g.issue(g.newAuthority()))
 		}, forAllPurposes(certRefused), true},
@@ -169,7 +169,7 @@ func TestTLS(t *testing.T) {
 				return conf
 			}
 		}, forAllPurposes("protocol version not supported"), true},
-		"plain text": {true, func(_ *tlsNetwork, c *MuxConfig) { c.TLS = nil }, forAllPurposes("wants TLS"), false},
+		"plain text": {true, func(_ *tlsNetwork, c *MuxConfig) { c.TLS = nil }, forAllPurposes("requires TLS"), false},
 		"a certificate of another host": {true, func(g *tlsNetwork, c *MuxConfig) {
 			c.TLS = g.config(g.issue(g.ca, "c"))
 		}, forAllPurposes("the certificate is not valid for a:1"), true},

@@ -1,53 +1,60 @@
-// Package redis is the port for Redis clients. It speaks the part of RESP2 and RESP3 that lock libraries use,
-// turns each command or known script into a [keyop.Op], passes it to package keys, and words the reply. It
-// decides nothing about locks or rights. docs/redis.md describes it for users.
+// Package redis serves Redis clients. It implements the subset of RESP2 and RESP3 that lock libraries use. It
+// translates each command or known script into a [keyop.Op], passes the op to package keys, and formats the
+// reply. It makes no locking or authorization decisions. The user documentation is in docs/redis.md.
 //
-//	port.go      listeners, the TLS handshake, stopping; health.go ends connections that cannot be served
-//	conn.go      the life of a connection; input.go reads ahead
-//	commands.go  the table of commands; errors.go has the replies that are errors
-//	set.go       SET; keycommands.go has the other commands about keys; execute.go runs their ops
-//	eval.go      scripts; transaction.go has MULTI and WATCH
-//	greeting.go  what clients send on connecting; info.go describes the server to them
+//	port.go      listeners, TLS handshake, shutdown; health.go closes connections that cannot be served
+//	conn.go      connection lifecycle; input.go reads ahead
+//	commands.go  command table; errors.go defines the error replies
+//	set.go       SET; keycommands.go implements the other key commands; execute.go runs their ops
+//	eval.go      scripts; transaction.go implements MULTI and WATCH
+//	greeting.go  connection setup commands; info.go describes the server to clients
 //
 // # Rules
 //
-// R1. Key k is lock k. In database n > 0 it is lock "dbN:k". Package keys shortens a key that is no valid name.
+// R1. Key k maps to lock k, or to lock "dbN:k" in database N > 0. Package keys shortens keys that are not
+// valid lock names.
 //
-// R10. A lock of a native client, or a key of another principal, exists. GET shows [keys.ForeignValue], and
-// PTTL what remains of its lease. No command ends or extends a native hold.
+// R10. A lock held by a native client or by another principal appears as an existing key. GET returns
+// [keys.ForeignValue], and PTTL returns the remaining lease time. No command can release or extend a native
+// client's hold.
 //
-// R11. COORD.TOKEN k v answers the fencing token if v holds k, and otherwise nil. The token is a string,
-// because JavaScript would round a number above 2^53.
+// R11. COORD.TOKEN k v returns the fencing token if k is held with the value v, and nil otherwise. The token
+// is a string, because JavaScript would round a number above 2^53.
 //
-// R12. The password is a token of the credentials file, and the user is its principal or "default". Refusals
-// are -NOAUTH, -WRONGPASS and -NOPERM. Without a credentials file AUTH is an error.
+// R12. The password is a token from the credentials file, and the user name is the token's principal or
+// "default". Denied commands return -NOAUTH, -WRONGPASS or -NOPERM. Without a credentials file, AUTH is an
+// error.
 //
-// R13. The port has the certificates and rules of the client port. "POST" or "Host:" as a command closes the
-// connection, because web pages can send requests to loopback.
+// R13. The port uses the same certificates and rules as the client port. A "POST" or "Host:" command closes
+// the connection, because web pages can send requests to loopback addresses.
 //
-// R14. Any node may be asked. Each calls itself a standalone master of version 8.4.0, and never redirects.
+// R14. Clients may connect to any node. Each node presents itself as a standalone Redis 8.4.0 master, and
+// never redirects.
 //
-// R16. The commands of a connection are executed and answered in order. The size of a command, the input that
-// waits, and the time for a handshake, for AUTH and for a write all have limits.
+// R16. Commands on a connection are executed in order, and replies are sent in the same order. Command size
+// and buffered input are limited. Handshakes, authentication and writes have timeouts.
 //
-// R19. When the node has been unable to serve for a second, PING gets -LOADING and INFO has loading:1. After two
-// seconds, and every two from then on, it ends all connections. A connection also ends one to two seconds after its
-// credentials have lost their validity, unless it authenticates again.
+// R19. Once the node has been unable to serve for one second, PING returns -LOADING and INFO reports
+// loading:1. After two seconds, and every two seconds thereafter, the node closes all connections. A
+// connection is also closed one to two seconds after its credentials become invalid, unless it
+// reauthenticates.
 //
-// R20. A transaction becomes one op, or is refused as a whole. WATCH reads the stamp of a key (rule R18).
+// R20. A transaction is either translated into a single op or rejected as a whole. WATCH reads the key's
+// stamp (rule R18).
 //
-// S3. EVALSHA of a known SHA1 runs at once. Any other gets -NOSCRIPT, after which clients send the text.
+// S3. EVALSHA runs a known SHA1 immediately. An unknown SHA1 returns -NOSCRIPT, which prompts the client to
+// send the script's source.
 //
-// S4. EVAL and SCRIPT LOAD of an unknown text get an error.
+// S4. EVAL and SCRIPT LOAD return an error for an unknown script.
 //
 // # Invariants
 //
-//  1. An error reply means that the command had no effect. If the outcome is unknown, the connection is closed
-//     without a reply (rule R5).
-//  2. Each connection has two goroutines. One executes commands and writes replies. The other only reads, so that
-//     the end of the connection is noticed while a command waits for the cluster (rule R6).
-//  3. Commands that arrived before the end of a connection are still executed, up to the first that takes a lock. A
-//     client that closes only its sending side gets all replies.
-//  4. No reply waits for a later command: replies are sent before each wait for the cluster or for input.
-//  5. No argument of a command is logged, because it could be a password.
+//  1. An error reply means that the command had no effect. If the outcome is unknown, the connection is
+//     closed without a reply (rule R5).
+//  2. Each connection has two goroutines. One executes commands and writes replies. The other only reads, so
+//     that a disconnect is detected while a command is waiting for the cluster (rule R6).
+//  3. Commands received before a disconnect are still executed, up to the first one that acquires a lock. A
+//     client that half-closes its connection receives all replies.
+//  4. A later command never delays a reply: replies are flushed before blocking on the cluster or on input.
+//  5. Command arguments are never logged, because they could contain a password.
 package redis

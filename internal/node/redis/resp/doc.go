@@ -2,9 +2,10 @@
 //
 // Invariants:
 //
-//   - A [Reader] looks at each byte a constant number of times, however the input is divided.
-//   - It keeps no more of a command than its caller allows, whatever lengths the command announces.
-//   - No text that is passed to a [Writer] can end a reply early or add another one.
+//   - A [Reader] examines each byte a constant number of times, no matter how the input is fragmented.
+//   - A Reader never buffers more of a command than its caller allows, regardless of the lengths that the
+//     command declares.
+//   - Text passed to a [Writer] cannot terminate a reply early or inject another reply.
 //
-// The package is pure, and does not know what any command means.
+// The package is pure, and does not interpret commands.
 package resp

@@ -54,7 +54,7 @@ var readerCases = []struct{ input, want string }{
 	{"*1\r\n$-2\r\n", "Protocol error: invalid bulk length"},
 	{"*1\r\n$01\r\nx\r\n", "Protocol error: invalid bulk length"},
 	{"*1\r\n$9223372036854775807\r\nx", "Protocol error: invalid bulk length"},
-	{"*1\r\n$1\r\nxy\r\n", "Protocol error: a bulk string is longer than its length says"},
+	{"*1\r\n$1\r\nxy\r\n", "Protocol error: a bulk string is longer than its declared length"},
 }
 
 func TestReader(t *testing.T) {

@@ -1,40 +1,42 @@
-// Package script knows the Lua scripts by which Redis clients take, extend, read and free locks.
+// Package script recognizes the Lua scripts that Redis clients use to acquire, extend, read and release
+// locks.
 //
-// Rule S1: coordd runs no Lua. A table says for each known script which [keyop.Op] it is, where its
-// arguments stand, and what it answers. The table never guesses: a wrong guess could let two clients hold
-// a lock, but a refusal is noticed when the script is first used.
+// Rule S1: coordd does not run Lua. A table maps each known script to a [keyop.Op], its argument positions
+// and its replies. The lookup never guesses: a wrong guess could let two clients hold a lock, whereas a
+// rejected script is noticed on first use.
 //
-// Rule S2: a text whose SHA1 is not in the table is reduced and looked up again. The reduction removes
-// comments, and makes spacing, quotes and the names of local variables uniform. Two texts with the same
-// reduced form do the same. The port remembers the SHA1 of such a text.
+// Rule S2: a script whose SHA1 is not in the table is reduced to a canonical form and looked up again. The
+// reduction removes comments and normalizes whitespace, quotes and local variable names. Scripts with the
+// same reduced form behave identically. The Redis port caches the SHA1 of a script that matches this way.
 //
-// Rule S3: EVALSHA of a known SHA1 runs at once, without SCRIPT LOAD. Any other SHA1 gets NOSCRIPT, after
-// which clients send the text.
+// Rule S3: EVALSHA runs a known SHA1 immediately, without SCRIPT LOAD. An unknown SHA1 returns NOSCRIPT,
+// which prompts the client to send the script's source.
 //
-// Rule S4: EVAL and SCRIPT LOAD of an unknown text get an error that names its SHA1.
+// Rule S4: for an unknown script, EVAL and SCRIPT LOAD return an error that includes its SHA1.
 //
-// A script that may set a key gets an error for a TTL of 0. In Redis that depends on the state of the key.
+// A script that can set a key always fails if the TTL is 0. In Redis, the outcome depends on the key's state.
 //
-// The package is pure. It knows neither the encoding of replies nor the state of any lock. It contains
-// hashes of the scripts of other projects, and never their texts.
+// The package is pure. It neither encodes replies nor accesses lock state. It contains only hashes of other
+// projects' scripts, never their source.
 //
-// # Scripts that stay unknown
+// # Unsupported scripts
 //
-// No op does what these do:
+// These scripts have no equivalent op:
 //
 //   - rueidislock's ForceWithContext takes a key from its holder.
-//   - Spring's PUB_SUB_LOCK publishes a message when it frees a key.
-//   - redlock-universal's acquireBatch gives each key another value, and its automatic extension extends a
-//     key only if a certain time remains.
+//   - Spring's PUB_SUB_LOCK publishes a message when it releases a key.
+//   - redlock-universal's acquireBatch gives each key a different value, and its automatic extension extends
+//     a key only if a minimum TTL remains.
 //
 // # Adding a script
 //
-// Save the text in a file, byte for byte as the client sends it; MONITOR on a real Redis shows it. Then run
+// Save the script to a file, byte for byte as the client sends it. You can capture it with MONITOR on a real
+// Redis server. Then run
 //
 //	go test ./internal/node/redis/script -v -run TestDescribeFile -args -file /path/to/script.lua
 //
-// which prints the row for table.go. Find out what the script does and answers if the key is absent, has
-// the caller's value, or has another value, with and without a TTL. Put the row under the meaning that does
-// exactly this. If there is none, make one of an op in ops.go and an answer in answers.go, and add a case
-// to TestMeanings.
+// to print the row for table.go. Work out what the script does and returns when the key is absent, has the
+// caller's value, or has another value, both with and without a TTL. The table groups scripts by meaning, so
+// add the row to the group with exactly this behavior. If there is none, define a new meaning from an op in
+// ops.go and a reply in answers.go, and add a case to TestMeanings.
 package script
