@@ -20,7 +20,7 @@ func TestExecute(t *testing.T) {
 		{"--help", 0, "COORDD_DATA_DIR", ""},
 		{"serve --help", 0, "--bootstrap-expect", ""},
 		{"dev --help", 0, "--nodes", ""},
-		{"snapshot --help", 0, "most nodes of a cluster are lost for good", ""},
+		{"snapshot --help", 0, "permanently lost quorum", ""},
 		{"snapshot", exitUsage, "", "takes one argument, the name of the file"},
 		{"snapshot --data-dir /nowhere /nowhere.backup", exitFailed, "", "contains no node data"},
 		{"frobnicate", exitUsage, "", `unknown command "frobnicate"`},

@@ -137,7 +137,7 @@ func TestDamageIsDescribed(t *testing.T) {
 	long := bytes.Clone(file)
 	long[18] = 0xff
 	for want, b := range map[string][]byte{
-		"cut short after 100 bytes": file[:100],
+		"truncated after 100 bytes": file[:100],
 		"unrecognized file format":  []byte("coordsn1 and so on"),
 		"checksum mismatch":         flipped,
 		"the stored SHA-256 is":     sum,
