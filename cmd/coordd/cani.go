@@ -10,9 +10,8 @@ import (
 	"coordd.dev/internal/node"
 )
 
-const canIHelp = `Check whether a credentials file grants a permission to a principal, and show the rule
-that applies. No running node is needed, so you can test a file before you deploy it.
-To query a running cluster, use "coordctl can-i".
+const canIHelp = `Check whether a credentials file grants a permission to a principal, and show the deciding rule.
+Use this to test a file offline before you deploy it. To query a cluster, use "coordctl can-i".
 
 VERB is read, acquire or admin. KIND is an object kind, as written in the file. NAME may be
 a prefix that ends with *. If NAME is omitted, the check covers all names.
