@@ -97,7 +97,7 @@ func TestTimeoutHint(t *testing.T) {
 	if strings.HasPrefix(message, "coordctl: no response from ") { // the session took more than a second
 		message, err = lines.ReadString('\n')
 	}
-	if want := "; --timeout 1m limits only the answers of the cluster: to give up after 1m, use -w 1m\n"; err != nil || !strings.HasSuffix(message, want) {
+	if want := "; --timeout 1m only limits how long the cluster may take to respond: to give up after 1m, use -w 1m\n"; err != nil || !strings.HasSuffix(message, want) {
 		t.Errorf("the message is %q, %v", message, err)
 	}
 	if err := hold.Unlock(t.Context()); err != nil {

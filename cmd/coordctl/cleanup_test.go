@@ -66,7 +66,7 @@ func TestCleanupOutlastsAnOutage(t *testing.T) {
 	faults <- status.Error(codes.Unavailable, "EOF")
 	close(faults)
 	n := fullNode{step: func() error { return <-faults }}
-	if code := n.expect(t.Context(), t, "session revoke --principal a -y", "ended 1 session, and perhaps more", "revoked 1 session"); code != 0 {
+	if code := n.expect(t.Context(), t, "session revoke --principal a -y", "ended 1 session, and possibly more", "revoked 1 session"); code != 0 {
 		t.Errorf("exit code %d", code)
 	}
 }
@@ -75,7 +75,7 @@ func TestCleanupSaysWhereItStopped(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	n := fullNode{step: func() error { cancel(); return nil }}
-	n.expect(ctx, t, "session revoke --principal a -y", "stopped before the end")
+	n.expect(ctx, t, "session revoke --principal a -y", "stopped early")
 }
 
 func TestCleanupAtAnOldNode(t *testing.T) {

@@ -47,10 +47,10 @@ func TestDeadlockIsExplained(t *testing.T) {
 	})
 	advice := "unlock --force billing --session " + string(clients["billing"].Session().ID)
 	for command, want := range map[string]string{
-		"explain billing":          "take one hold away: coordctl ",
+		"explain billing":          "revoke one hold: coordctl ",
 		"explain lock billing":     advice,
 		"explain inventory":        "part of a deadlock",
-		"explain behind":           "held up by a deadlock",
+		"explain behind":           "blocked by a deadlock",
 		"explain apart":            "Wait, or",
 		"explain billing -o json":  `"held_by"`,
 		"get --graph":              "for lock inventory, held by ",

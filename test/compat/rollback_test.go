@@ -40,7 +40,7 @@ func testUpgradeTakenBack(t *testing.T, r release, flags []string) {
 	first, second := u.makeLeader(nodes[0]).fill(nodes[0], r.machine)
 	checkHolds := u.takeHolds()
 	if r.name == "0.2.0" { // it does not implement FinishUpgrade
-		u.wantOutput(coordctl, "upgrade finish", 5, "a node still runs an older coordd")
+		u.wantOutput(coordctl, "upgrade finish", 5, "a node is still running an older coordd")
 	} else {
 		u.wantOutput(coordctl, "upgrade finish", 0, fmt.Sprint("already uses version ", r.machine))
 	}

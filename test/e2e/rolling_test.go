@@ -59,7 +59,7 @@ func replaceMember(ctx context.Context, t *testing.T, c *daemons.Cluster, old st
 	if err == nil {
 		return
 	}
-	if !strings.Contains(out, "it may have happened or not") {
+	if !strings.Contains(out, "the operation may have taken effect") {
 		t.Fatalf("member replace: %v\n%s", err, out)
 	}
 	t.Logf("member replace: %s", out)

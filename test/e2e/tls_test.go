@@ -110,18 +110,18 @@ func TestMutualTLS(t *testing.T) {
 		flags         []string
 		fault, advice string
 	}{
-		"no certificate": {noCert, "it demands a client certificate", "give one with --cert FILE --key FILE"},
+		"no certificate": {noCert, "it demands a client certificate", "pass one with --cert FILE --key FILE"},
 		"no TLS": {
 			nil, "it closed the connection: it is not ready, or requires TLS or another certificate",
-			"check the node's /readyz; if it uses TLS, give --cacert FILE",
+			"check the node's /readyz; if it uses TLS, pass --cacert FILE",
 		},
 		"another CA for the node": {
 			other.clientFlags("client-alice"), "its certificate is of a CA that is not trusted here",
-			"give the CA of the nodes with --cacert FILE",
+			"pass the nodes' CA certificate with --cacert FILE",
 		},
 		"certificate of another CA": {
 			append(noCert, "--cert", other.file("client-alice"), "--key", other.file("client-alice-key")),
-			"it does not trust the CA of this client's certificate", "give a certificate of the CA in the node's --trusted-ca-file",
+			"it does not trust the CA of this client's certificate", "a certificate signed by a CA in the node's --trusted-ca-file",
 		},
 		"another host": {
 			append(alice, "--server-name", "n9.example"), "its certificate is for another host: certificate is valid for localhost, not n9.example",
@@ -164,7 +164,7 @@ func TestTLSClientOfPlainNode(t *testing.T) {
 	c := daemons.StartForTest(t, 1)
 	for _, command := range [][]string{{"session", "ls"}, {"status"}, {"lock", "-w", "5", "demo", "--", "true"}} {
 		out, err := run(ctx, t, slices.Concat([]string{"--endpoints", c.Target()}, flags, command)...)
-		if err == nil || !strings.Contains(out, "it speaks plain text, and not TLS; leave out --cacert and --cert, or start the node with --cert-file") {
+		if err == nil || !strings.Contains(out, "it speaks plain text, and not TLS; omit --cacert and --cert, or start the node with --cert-file") {
 			t.Errorf("%v: %v\n%s", command, err, out)
 		}
 	}

@@ -123,12 +123,13 @@ func connectionHint(fault certs.Fault) string {
 	}
 }
 
-// MayHaveHappened reports whether a failed call may have taken effect. It returns false only if the
-// call never reached a node or was definitely rejected. NO_LEADER is not definite: an idempotent call
-// also gets it when the leader is lost after the call was proposed.
+// MayHaveHappened reports whether a failed call might have taken effect. It returns false only if the
+// call never reached a node or was definitely rejected. NO_LEADER and STOPPING are not definite,
+// because a node also returns them when an idempotent call is interrupted.
 func MayHaveHappened(err error) bool {
 	if reason := ReasonOf(err); reason != coordv1.Reason_REASON_UNSPECIFIED {
-		return reason == coordv1.Reason_REASON_UNKNOWN_OUTCOME || reason == coordv1.Reason_REASON_NO_LEADER
+		return reason == coordv1.Reason_REASON_UNKNOWN_OUTCOME || reason == coordv1.Reason_REASON_NO_LEADER ||
+			reason == coordv1.Reason_REASON_STOPPING
 	}
 	switch s, fromGRPC := status.FromError(err); s.Code() {
 	case codes.Unavailable:

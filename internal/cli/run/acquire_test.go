@@ -55,7 +55,7 @@ func TestWaitsForRestoreAndNewLeader(t *testing.T) {
 	for want, reason := range map[string]error{
 		"the cluster waits for a backup: coordctl snapshot restore FILE": apierror.New(coordv1.Reason_REASON_RESTORED,
 			"Attach", "the cluster waits for a backup: coordctl snapshot restore FILE", "", nil, &errdetails.RetryInfo{RetryDelay: durationpb.New(time.Second)}),
-		"no leader answers": apierror.New(coordv1.Reason_REASON_NO_LEADER, "", "forward to leader 2a: connection refused", "try again", nil),
+		"no leader is responding": apierror.New(coordv1.Reason_REASON_NO_LEADER, "", "forward to leader 2a: connection refused", "try again", nil),
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			err := nodeWithoutSessions{reason: reason}.dialError(t, nodeAddress)
