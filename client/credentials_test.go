@@ -99,7 +99,7 @@ func TestDialMistrusted(t *testing.T) {
 		want string
 		took time.Duration
 	}{
-		"plain text": {"SSH-2.0-OpenSSH_9.6\r\n", "it speaks plain text, and not TLS", 0},
+		"plain text": {"SSH-2.0-OpenSSH_9.6\r\n", "it does not use TLS", 0},
 		"hangs up":   {"", "it closed the connection", 10 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -21,11 +21,11 @@ var (
 	ErrOverloaded = errors.New("too many uncommitted bytes")
 
 	// ErrNoVoter is returned by Engine.Transfer if the target is not a voting member of the cluster.
-	ErrNoVoter = errors.New("no voter of the cluster")
+	ErrNoVoter = errors.New("not a voting member of the cluster")
 
 	// ErrBehind is returned by Engine.Transfer if the target does not respond or its log is too far
 	// behind. The leader is unchanged.
-	ErrBehind = errors.New("the node does not answer, or is behind")
+	ErrBehind = errors.New("the node is unreachable or lagging")
 
 	// ErrNewerFormat means that stored data or a message from a peer uses a format that requires a
 	// newer version of coordd. The data is intact and must not be modified.

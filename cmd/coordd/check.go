@@ -41,7 +41,7 @@ func checkCommand(environ []string) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			found, out := cfg.Check(settings, environ), cmd.OutOrStdout()
 			for _, err := range found.Faults {
-				fmt.Fprintln(out, "error:", &usageError{err})
+				fmt.Fprintln(out, "fault:", &usageError{err}) // scripts match this prefix
 			}
 			for _, warning := range found.Warnings {
 				fmt.Fprintln(out, "warning:", warning)
@@ -52,7 +52,7 @@ func checkCommand(environ []string) *cobra.Command {
 			case strict && len(found.Warnings) > 0:
 				return errors.New("the configuration has warnings, which --strict does not allow")
 			}
-			fmt.Fprintln(out, "the configuration is valid")
+			fmt.Fprintln(out, "the settings have no faults")
 			return nil
 		},
 	}

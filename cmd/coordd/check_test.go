@@ -35,16 +35,16 @@ func TestCheck(t *testing.T) {
 		code          int
 		want          []string
 	}{
-		{"--strict --audit-log audit --listen-client 127.0.0.1:0 --listen-peer 127.0.0.1:0", "", 0, []string{"configuration is valid"}},
+		{"--strict --audit-log audit --listen-client 127.0.0.1:0 --listen-peer 127.0.0.1:0", "", 0, []string{"no faults"}},
 		{"--config config --cert-file missing --key-file key", "COORDD_PPROF=perhaps COORDD_NAMES=n", exitUsage, []string{
-			`"strict": no such setting`, "error: --max-ttl", "error: --credentials-file", "error: --cert-file", "must be true or false",
+			`"strict": no such setting`, "fault: --max-ttl", "fault: --credentials-file", "fault: --cert-file", "must be true or false",
 			"warning: environment variable COORDD_NAMES",
 		}},
 		{"--log-format json", "COORDD_LOG_FORMAT=xml", 0, nil},
 		{"--credentials-file doubtful", "", 0, []string{"warning: doubtful: ", "apps/*/prod"}},
 		{"--credentials-file doubtful --strict", "", exitFailed, nil},
 		{"--cert-file cert --key-file key", "", 0, []string{"not valid for 127.0.0.1", "expires at"}},
-		{"--peer-cert-file cert --peer-key-file key --peer-trusted-ca-file cert", "", exitUsage, []string{"error: --peer-cert-file"}},
+		{"--peer-cert-file cert --peer-key-file key --peer-trusted-ca-file cert", "", exitUsage, []string{"fault: --peer-cert-file"}},
 		{"--listen-client :7601 --listen-admin 127.0.0.1:76020", "", exitUsage, []string{"--advertise-client", "same port", "up to 65535"}},
 		{"--bootstrap-expect 3 --backup-keep 3 --audit-log no/audit", "", 0, []string{"without --join", "set --backup-dir", "warning: --audit-log"}},
 		{"--backup-dir coordd-data/backups", "", 0, []string{"is missing", "lost together"}},

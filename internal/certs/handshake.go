@@ -36,14 +36,14 @@ func (f Fault) Error() string { return string(f) }
 
 // Faults, as the client sees them.
 const (
-	FaultUntrustedCA        Fault = "its certificate is of a CA that is not trusted here"
+	FaultUntrustedCA        Fault = "its certificate is signed by an untrusted CA"
 	FaultExpired            Fault = "its certificate has expired, or is not valid yet"
 	FaultWrongHost          Fault = "its certificate is for another host"
-	FaultPlaintext          Fault = "it speaks plain text, and not TLS"
-	FaultClientCertRequired Fault = "it demands a client certificate"
+	FaultPlaintext          Fault = "it does not use TLS"
+	FaultClientCertRequired Fault = "it requires a client certificate"
 	FaultClientCAUntrusted  Fault = "it does not trust the CA of this client's certificate"
 	FaultClientCertExpired  Fault = "the client certificate has expired, or is not valid yet"
-	FaultClientCertRefused  Fault = "it refuses the client certificate"
+	FaultClientCertRefused  Fault = "it rejected the client certificate"
 	FaultTLSVersion         Fault = "it does not support TLS 1.3"
 	FaultConnectionClosed   Fault = "it closed the connection: it is not ready, or requires TLS or another certificate"
 )

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"coordd.dev/internal/server/redact"
+	"coordd.dev/internal/server/rights"
 )
 
 // The ring has the last lines, also of a node that logs only errors, and its memory is bounded.
@@ -26,10 +27,10 @@ func TestLogRing(t *testing.T) {
 	logger.Info("console: revoke session", "principal", "alice")
 	logger.Warn("rejected a client that exceeded its quota", "client", "principal alice", "times", 3)
 	logger.Warn("try again", "err", errors.New(`lock orders/42: Post "http://me:pass@host": refused`), "from", "127.0.0.1:1")
-	logger.Error("credentials file is faulty", "err", errors.New("principals.alice: no such verb"))
+	logger.Error(rights.LogInvalid, "err", errors.New("principals.alice: no such verb"))
 	text := string(ring.text(r))
 	lines := strings.Split(strings.TrimSpace(text), "\n")
-	for i, want := range []string{"times=3", "from=127.0.0.1:1", `msg="credentials file is faulty"`} {
+	for i, want := range []string{"times=3", "from=127.0.0.1:1", rights.LogInvalid} {
 		if line := lines[len(lines)-3+i]; !strings.Contains(line, want) || !strings.HasPrefix(line, "time=") || !strings.Contains(line, "node=n1") {
 			t.Errorf("line %q does not have %s", line, want)
 		}

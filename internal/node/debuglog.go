@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"coordd.dev/internal/server/redact"
+	"coordd.dev/internal/server/rights"
 )
 
 const (
@@ -85,7 +86,7 @@ func writeLogLine(out *bytes.Buffer, line []byte, r *redact.Redactor) error {
 		switch {
 		case key == slog.TimeKey, key == slog.LevelKey:
 		case key == slog.MessageKey:
-			aboutCredentials = strings.HasPrefix(value, "credentials file")
+			aboutCredentials = value == rights.LogUnreadable || value == rights.LogInvalid
 			value = r.Text(value)
 		case key == "client" && strings.Contains(value, " "), // a principal or a host, and not the address of this node
 			key == "principal", key == "detail", // the detail of a warning about usage names a client in free text

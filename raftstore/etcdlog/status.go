@@ -46,7 +46,7 @@ func CheckCompaction(ctx context.Context, client *clientv3.Client, prefix string
 }
 
 // ErrMayNotCompact means that the etcd user lacks permission to compact etcd's history.
-var ErrMayNotCompact = errors.New("this etcd lets only users with the role root compact its history: leave --etcd-compact away and start " +
+var ErrMayNotCompact = errors.New("this etcd lets only users with the role root compact its history: omit --etcd-compact and start " +
 	"etcd's members with --auto-compaction-mode=periodic --auto-compaction-retention=5m, or give the user that role " +
 	"(etcdctl user grant-role USER root)")
 

@@ -74,7 +74,7 @@ func testFullDisk(ctx context.Context, t *testing.T, n *faultyNode) {
 	}
 	must(t, filler.Close())
 	n.write(ctx, t, 50) // more than a page of the log
-	n.expectExit(ctx, t, "engine failed, this node cannot go on: write log:", "no space left on device")
+	n.expectExit(ctx, t, "engine failed, this node cannot continue: write log:", "no space left on device")
 	n.write(ctx, t, 2)
 	must(t, os.Remove(filler.Name()))
 	n.checkRecovery(ctx, t)
@@ -157,7 +157,7 @@ func TestStalledDisk(t *testing.T) {
 	}
 	thawOnce()
 	if onRaft() {
-		n.expectExit(ctx, t, "engine failed, this node cannot go on:", "the disk has not responded for "+stallLimit)
+		n.expectExit(ctx, t, "engine failed, this node cannot continue:", "the disk has not responded for "+stallLimit)
 	} else {
 		must(t, n.AwaitReady(ctx), n.Terminate())
 	}
@@ -328,7 +328,7 @@ func (n *faultyNode) damageFile(ctx context.Context, t *testing.T, file string, 
 	b, err := os.ReadFile(file)
 	must(t, err)
 	must(t, os.WriteFile(file, damage(b), 0o600))
-	n.expectFailedStart(ctx, t, append(texts, "data are damaged", "start it again: it then joins as node")...)
+	n.expectFailedStart(ctx, t, append(texts, "data are damaged", "restart the node: it will rejoin as node")...)
 	must(t, n.Start())
 	n.waitUntilVoter(ctx, t)
 	kept, err := filepath.Glob(filepath.Join(n.Data, "raft.damaged-*"))

@@ -119,7 +119,7 @@ func TestEtcdWithPassword(t *testing.T) {
 	}
 	dial(ctx, t, daemons.StartForTest(t, 1, flags("right")...))
 	expectExit(ctx, t, "check --etcd-username and --etcd-password-file", flags("wrong")...)
-	expectExit(ctx, t, "let the user read and write below the prefix", append(flags("right"), "--etcd-prefix", "/other/")...)
+	expectExit(ctx, t, "grant the user read and write access to the prefix", append(flags("right"), "--etcd-prefix", "/other/")...)
 	expectExit(ctx, t, "only users with the role root", append(flags("right"), "--etcd-compact")...)
 }
 
@@ -177,13 +177,13 @@ func TestNewEtcd(t *testing.T) {
 	dial(ctx, t, daemons.StartForTest(t, 1, onEtcd(e, "--etcd-compact", "--etcd-prefix", "/other/")...))
 }
 
-// A node refuses endpoints that lead to different etcd clusters.
+// A node refuses endpoints that point to different etcd clusters.
 func TestEndpointsOfTwoEtcds(t *testing.T) {
 	needEtcd(t)
 	t.Parallel()
 	ctx := testContext(t)
 	a, b := startEtcd(ctx, t, 1, nil), startEtcd(ctx, t, 1, nil)
-	expectExit(ctx, t, "lead to different etcd clusters: "+a.Endpoints()[0], "--engine", "etcd",
+	expectExit(ctx, t, "point to different etcd clusters: "+a.Endpoints()[0], "--engine", "etcd",
 		"--etcd-endpoints", a.Endpoints()[0]+","+b.Endpoints()[0])
 }
 

@@ -188,7 +188,7 @@ func TestSettingsThatSelectAnotherLog(t *testing.T) {
 			"--engine raft": "another --engine", external: "another --engine",
 			"--etcd-prefix /prod/": "with --etcd-prefix /coordd/", "--etcd-prefix /": "with --etcd-prefix /coordd/",
 		},
-		external: {"--engine raft": "external etcd", "--engine etcd": "external etcd", external + " --etcd-prefix /prod/": "no keys below"},
+		external: {"--engine raft": "external etcd", "--engine etcd": "external etcd", external + " --etcd-prefix /prod/": "no keys under"},
 	} {
 		n := daemons.NewForTest(t, coorddBinary(t), 1).Nodes()[0]
 		common := len(n.Args)

@@ -110,13 +110,13 @@ func TestMutualTLS(t *testing.T) {
 		flags         []string
 		fault, advice string
 	}{
-		"no certificate": {noCert, "it demands a client certificate", "pass one with --cert FILE --key FILE"},
+		"no certificate": {noCert, "it requires a client certificate", "pass one with --cert FILE --key FILE"},
 		"no TLS": {
 			nil, "it closed the connection: it is not ready, or requires TLS or another certificate",
 			"check the node's /readyz; if it uses TLS, pass --cacert FILE",
 		},
 		"another CA for the node": {
-			other.clientFlags("client-alice"), "its certificate is of a CA that is not trusted here",
+			other.clientFlags("client-alice"), "its certificate is signed by an untrusted CA",
 			"pass the nodes' CA certificate with --cacert FILE",
 		},
 		"certificate of another CA": {
@@ -164,7 +164,7 @@ func TestTLSClientOfPlainNode(t *testing.T) {
 	c := daemons.StartForTest(t, 1)
 	for _, command := range [][]string{{"session", "ls"}, {"status"}, {"lock", "-w", "5", "demo", "--", "true"}} {
 		out, err := run(ctx, t, slices.Concat([]string{"--endpoints", c.Target()}, flags, command)...)
-		if err == nil || !strings.Contains(out, "it speaks plain text, and not TLS; omit --cacert and --cert, or start the node with --cert-file") {
+		if err == nil || !strings.Contains(out, "it does not use TLS; omit --cacert and --cert, or start the node with --cert-file") {
 			t.Errorf("%v: %v\n%s", command, err, out)
 		}
 	}
@@ -226,7 +226,7 @@ func TestReplaceCA(t *testing.T) {
 	case <-ctx.Done():
 		t.Fatal("a client that trusts only the old CA keeps its hold")
 	}
-	if cause := context.Cause(fixed.Context()); !strings.Contains(cause.Error(), "its certificate is of a CA that is not trusted here") {
+	if cause := context.Cause(fixed.Context()); !strings.Contains(cause.Error(), "its certificate is signed by an untrusted CA") {
 		t.Errorf("the hold was lost with %v, which does not name the certificate", cause)
 	}
 	if err := errors.Join(rereads.Err(), rereads.Unlock(ctx)); err != nil {
@@ -260,8 +260,8 @@ func TestPeerPort(t *testing.T) {
 		cert, cluster, address string
 		reason                 string // in the audit log, and in the answer if there is one
 	}{
-		"no member":                 {own, "node", cluster, unusedAddress, "is no member of this cluster"},
-		"certificate of a client":   {own, "client-alice", cluster, unusedAddress, "the certificate is a client's"},
+		"no member":                 {own, "node", cluster, unusedAddress, "is not a member of this cluster"},
+		"certificate of a client":   {own, "client-alice", cluster, unusedAddress, "this is a client certificate"},
 		"expired certificate":       {own, "expired", cluster, unusedAddress, "expired"},
 		"certificate of another CA": {other, "node", cluster, unusedAddress, "certificate is not accepted"},
 		"no certificate":            {own, "", cluster, unusedAddress, "certificate is not accepted"},

@@ -66,7 +66,7 @@ func serviceBugs() []bug {
 			"raftstore/hraft/engine.go", "e.numVoters() >= 3", "e.numVoters() >= 0",
 		}}},
 		{"service-telemetry", "a trailing comma in a variable of OpenTelemetry keeps a node from starting", "internal/node TestTelemetrySettings", []edit{{
-			"internal/node/telemetry.go", `logger.Warn("a part of OTEL_RESOURCE_ATTRIBUTES is ignored; write key=value,key=value", "err", err)`, "return nil, err",
+			"internal/node/telemetry.go", `logger.Warn("part of OTEL_RESOURCE_ATTRIBUTES is ignored; use key=value,key=value", "err", err)`, "return nil, err",
 		}}},
 		{"service-quoting", "a suggested command is quoted for Go", "internal/shell TestShellsPassTheNameOn", []edit{{
 			"internal/shell/shell.go", "	if IsWord(s) {\n		return s\n", "	if s != \"\" {\n		return fmt.Sprintf(\"%q\", s)\n",

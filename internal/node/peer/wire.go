@@ -84,7 +84,7 @@ var (
 	ErrWrongNode = errors.New("wrong node")
 
 	// ErrNotMember means that the configuration does not have the node.
-	ErrNotMember = errors.New("no member of the cluster")
+	ErrNotMember = errors.New("not a member of the cluster")
 
 	// ErrOldCopy means that this node's data directory is an old copy, which lacks entries that the
 	// node has had before.

@@ -13,7 +13,7 @@ import (
 // After these errors a command has had no effect. The errors that wrap them have a text for the client.
 var (
 	ErrNoPasswords     = errors.New("this node has no credentials file, so it needs no password")
-	ErrWrongPassword   = errors.New("the password is no valid token of this user")
+	ErrWrongPassword   = errors.New("the password is not a valid token for this user")
 	ErrUnauthenticated = errors.New("no valid credentials")
 	ErrForbidden       = errors.New("forbidden")
 	ErrUnavailable     = errors.New("no leader; try again")

@@ -13,6 +13,12 @@ import (
 	"time"
 )
 
+// Log messages for a failed reload. The attached error can quote the file, so debug archives redact it.
+const (
+	LogUnreadable = "credentials file cannot be read; keeping the previous rules"
+	LogInvalid    = "credentials file is invalid; keeping the previous rules"
+)
+
 const (
 	// checkInterval is the shortest time between two checks whether the file has changed.
 	checkInterval = time.Second
@@ -170,7 +176,7 @@ func (r *Rights) reload() {
 	data, err := r.readFile()
 	if err != nil {
 		if r.info != nil { // log it once
-			r.logger.Error("credentials file cannot be read; keeping the previous rules", "err", err)
+			r.logger.Error(LogUnreadable, "err", err)
 		}
 		r.info = nil
 		return
@@ -180,7 +186,7 @@ func (r *Rights) reload() {
 	}
 	p, err := parse(data)
 	if err != nil {
-		r.logger.Error("credentials file is invalid; keeping the previous rules", "file", r.path, "err", err)
+		r.logger.Error(LogInvalid, "file", r.path, "err", err)
 		return
 	}
 	r.use(p)

@@ -136,7 +136,7 @@ func testSyncFailure(t *testing.T, binary, says string, flags ...string) {
 	c.disks[0].Inject(fault)
 	worked := make(chan error, 1)
 	go func() { worked <- u.work(c.ctx) }() // returns when the node is back
-	c.wantExit(c.nodes[0], "engine failed, this node cannot go on: "+says, "input/output error")
+	c.wantExit(c.nodes[0], "engine failed, this node cannot continue: "+says, "input/output error")
 	// etcd syncs again when it closes, but does not acknowledge anything after that.
 	if s := c.disks[0].Stats(); s.Retries > 0 && len(flags) == 0 {
 		t.Errorf("the node repeated a sync that had failed: %+v", s)
@@ -170,7 +170,7 @@ func testOneOfThree(t *testing.T, binary string) {
 		n := c.nodes[i]
 		removeFault := c.disks[i].Inject(test.fault)
 		u.workTimes(1)
-		c.wantExit(n, "engine failed, this node cannot go on: write", test.says)
+		c.wantExit(n, "engine failed, this node cannot continue: write", test.says)
 		u.workTimes(1)
 		removeFault()
 		must(t, n.Start())
