@@ -11,9 +11,9 @@ import (
 // backgroundDelay is how long a background command waits to share an entry with other commands.
 const backgroundDelay = 4 * time.Millisecond
 
-// ProposeBackground is like [Log.Propose], but is meant for one step of a long-running task that
-// should not delay other commands. The command is added to the next entry that the Log proposes
-// anyway. It gets its own entry only if none is proposed within 4 ms.
+// ProposeBackground is like [Log.Propose], but avoids delaying other commands. Use it for the steps of
+// a long-running task. The command piggybacks on the next entry that the Log proposes. If no entry is
+// proposed within 4 ms, the command gets its own entry.
 //
 // Each entry carries at most one background command, which does not count against
 // Config.MaxEntryBytes. Keep the command small and quick to apply.

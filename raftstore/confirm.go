@@ -7,17 +7,17 @@ import (
 
 // A Confirmer is an [Engine] that can confirm that it is still the leader without appending an entry.
 type Confirmer interface {
-	// Confirm returns nil if no leader had been elected for a later term when the call began. It must
-	// rely only on responses to requests sent during the call, never on a clock, and must not write
-	// anything. It may block until ctx is done.
+	// Confirm returns nil if, at the start of the call, no leader had been elected in a later term. To
+	// determine this, it must use only responses to requests sent during the call. It must not rely on
+	// a clock or write anything. It may block until ctx is done.
 	//
-	// The caller must already have observed this node apply an entry as the leader of term.
+	// Call Confirm only after this node has applied an entry as the leader in the given term.
 	Confirm(ctx context.Context, term uint64) error
 }
 
-// Confirm returns nil if this node was still the leader of term at some point after the call began.
-// This proves that no newer leader committed an entry before the call. It is the leadership check in
-// Raft's ReadIndex protocol (Ongaro's dissertation, section 6.4).
+// Confirm returns nil if this node was still the leader in the given term at some point during the
+// call. Success proves that no newer leader committed an entry before the call. This is the leadership
+// check in Raft's ReadIndex protocol (Ongaro's dissertation, section 6.4).
 //
 // To perform a linearizable read:
 //
@@ -127,8 +127,8 @@ func (l *Log) takeRound(q *roundQueue) *round {
 	return r
 }
 
-// finishRound delivers a round's result to its callers. The error deliberately does not wrap cause,
-// which may be ErrUnknown or come from an unrelated context.
+// finishRound delivers a round's result to its callers. Their error deliberately does not wrap the
+// cause, because the cause could be ErrUnknown or an error from an unrelated context.
 func (l *Log) finishRound(r *round, cause error) {
 	defer close(r.done)
 	if cause == nil {

@@ -38,7 +38,8 @@ var (
 // An Entry is a log entry, which holds a batch of commands.
 type Entry struct {
 	// Term is the term in which the leader proposed the entry. If the entry is stored in a different
-	// term, every node skips it, because its Increment could cover time that has already been counted.
+	// term, every node skips it. Otherwise, its Increment could add the same interval to the cluster
+	// clock twice.
 	Term uint64
 
 	// Increment is the time since the leader proposed its previous entry, measured on its monotonic
@@ -66,8 +67,9 @@ type Machine interface {
 }
 
 // A Loader is a [Machine] that can load a replacement state from a series of log entries. Engines
-// postpone automatic snapshots during a load. Such a snapshot would write the partially loaded data a
-// second time and keep it in memory alongside the finished state.
+// postpone automatic snapshots until the load finishes. A snapshot taken during the load would write
+// the partial data to disk a second time, and would keep that data in memory alongside the finished
+// state.
 type Loader interface {
 	// Loading reports whether a load is in progress. It does not block.
 	Loading() bool
@@ -147,9 +149,9 @@ type State struct {
 	Leader   bool   // this node won the election, but may still be applying earlier entries
 	LeaderID string // empty if no leader is known
 
-	// CaughtUp becomes true once this node has applied every entry that was committed before it
-	// started. It is reset if the process is suspended for several seconds. The node must not serve
-	// clients while CaughtUp is false.
+	// CaughtUp becomes true once this node has applied every entry that was committed before the node
+	// started. It reverts to false if the process is suspended for several seconds. The node must not
+	// serve clients while CaughtUp is false.
 	CaughtUp bool
 }
 

@@ -5,34 +5,37 @@ import (
 	"time"
 )
 
-// Many callers submit their next command as soon as the previous one completes. If the proposer never
-// waited for them, they would split into two alternating groups, each delayed by the other's entry:
+// Many callers submit their next command as soon as the previous one completes. If the proposer did
+// not wait for these callers, they would split into two groups that take turns. Each group would have
+// to wait for the other group's entry to commit:
 //
 //	two groups   │ a b │ c d │ a b │ c d │        latency: two commits
 //	one group    │ a b c d │ ·· │ a b c d │       latency: one commit plus a client round trip
 //
-// Waiting pays off if callers submit again within one commit latency. Otherwise, it only adds delay.
-// The Log cannot predict which case applies, especially since the command that follows an Unlock comes
-// from a different caller. It therefore tries waiting for all active callers, and keeps doing so as
-// long as they arrive in time.
+// Waiting pays off only if callers submit their next command in less time than a commit takes. The Log
+// cannot predict this, especially since the command that follows an Unlock comes from a different
+// caller. It therefore experiments: it waits for all active callers, and keeps doing so as long as
+// their commands arrive in time.
 //
-// Between these attempts, the proposer waits up to half a commit latency for the batch to reach the
-// size of the previous one. On a busy node, the overhead of smaller batches would outweigh the time
-// saved.
+// When it is not waiting for all callers, the proposer waits only until the batch is as large as the
+// previous one. This wait is limited to half the commit latency. Proposing sooner would produce
+// smaller batches, whose overhead slows down a busy node.
 const (
-	// A successful wait earns one credit, up to maxCredit, and a failed wait costs failureCost. When
-	// the credit runs out, the gatherer backs off for a number of entries. That number starts at
-	// minRest and doubles up to maxRest until waits succeed again.
+	// The gatherer uses credits to track whether waiting pays off. A successful wait earns one credit,
+	// up to maxCredit, and a failed wait costs failureCost. When no credit is left, the gatherer backs
+	// off for minRest entries. Repeated failures double the backoff, up to maxRest.
 	maxCredit   = 24
 	failureCost = 4
 	minRest     = 8
 	maxRest     = 256
 
-	// timePerCaller extends the wait for each caller, because responses are sent sequentially.
+	// timePerCaller is the extra wait time allowed per caller, because the leader sends responses one
+	// at a time.
 	timePerCaller = 100 * time.Microsecond
 
-	// maxGroup is the largest number of callers to wait for. Beyond it, several groups are faster,
-	// because the leader can respond to one group while replicating another's entry.
+	// maxGroup is the maximum number of callers to wait for. With more callers, it is faster to let
+	// them split into groups, because the leader can respond to one group while replicating another
+	// group's entry.
 	maxGroup = 32
 
 	// maxGatherTime caps the wait, because the previous commit may have taken seconds on a stalled
@@ -40,8 +43,8 @@ const (
 	maxGatherTime = 50 * time.Millisecond
 )
 
-// A gatherer decides how many commands to wait for before proposing the next entry. Each period of
-// leadership starts with a zero gatherer.
+// A gatherer decides how many commands to wait for before proposing the next entry. It is reset to its
+// zero value whenever the node starts leading.
 type gatherer struct {
 	active   [8]int // commands in flight or queued when each recent entry completed
 	wanted   int    // target size of the last batch; 0 if it did not wait for all callers
@@ -50,9 +53,9 @@ type gatherer struct {
 	lastRest int
 }
 
-// next plans the next batch from the previous entry's command count (size), the number of commands
-// that arrived too late for it (missed), and its commit latency (took). The proposer should wait until
-// want commands are queued or limit has elapsed.
+// next plans the next batch. Its arguments describe the previous entry: size is the number of commands
+// in it, missed is the number that arrived too late, and took is the commit latency. It returns how
+// many commands the proposer should wait for, and a timeout for that wait.
 func (g *gatherer) next(size, missed int, took time.Duration) (want int, limit time.Duration) {
 	g.score(size, missed)
 	copy(g.active[1:], g.active[:])
@@ -73,9 +76,9 @@ func (g *gatherer) next(size, missed int, took time.Duration) (want int, limit t
 	return size, min(took/2, maxGatherTime)
 }
 
-// score updates the credit after a wait. The wait counts as a failure if too few commands arrived
-// during it or too many arrived afterwards. Either suggests that callers are submitting at their own
-// pace rather than reacting to responses.
+// score updates the credit after a wait. The wait is considered a failure if too few commands arrived
+// in time or too many arrived late. Both cases suggest that callers are submitting at their own pace
+// rather than reacting to responses.
 func (g *gatherer) score(size, missed int) {
 	switch {
 	case g.wanted == 0:

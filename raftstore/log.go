@@ -15,9 +15,9 @@ import (
 
 // Config configures a [Log]. Fields left at zero use their defaults.
 type Config struct {
-	// MaxEntryBytes limits the size of an entry. Each command counts as its length or its weight,
-	// whichever is greater (see Log.SubmitWeighted). A command that exceeds the limit gets its own
-	// entry. The default is 512 KiB.
+	// MaxEntryBytes limits the total size of the commands in an entry. If a command's weight (see
+	// Log.SubmitWeighted) exceeds its length, the weight is used as its size. A command that exceeds
+	// the limit gets its own entry. The default is 512 KiB.
 	MaxEntryBytes int
 
 	// MaxUncommittedBytes limits the memory used by queued and in-flight commands. The default is 64
@@ -190,16 +190,17 @@ func newPendingPropose() *pendingPropose {
 // is [Ahead]. If a command fails, all subsequent commands also fail until the Log starts leading
 // again.
 //
-// The optional parents are the trace spans to which the command belongs. Each sampled parent gets a
-// coord.propose child span that lasts until done is called. A nested coord.commit span covers
-// replication.
+// The optional parents are the trace spans to which the command belongs. For each sampled parent,
+// Submit starts a coord.propose child span, which ends when done is called. A nested coord.commit span
+// measures replication.
 func (l *Log) Submit(cmd []byte, source Source, u Urgency, done func(index uint64, result any, err error), parents ...trace.SpanContext) {
 	l.SubmitWeighted(cmd, 0, source, u, done, parents...)
 }
 
-// SubmitWeighted is like [Log.Submit], but is meant for commands that may be slow to apply. The
-// command counts as at least weight bytes against Config.MaxEntryBytes and against its source's
-// round-robin share. This limits the number of expensive commands per entry.
+// SubmitWeighted is like [Log.Submit], but is meant for commands that might be slow to apply. If
+// weight exceeds the command's length, the Log uses weight as the command's size, both for
+// Config.MaxEntryBytes and for round-robin scheduling. This limits the number of expensive commands
+// per entry.
 //
 // Keep weight well below MaxEntryBytes, so that the command fits in an entry alongside any [Ahead]
 // commands.
@@ -278,9 +279,9 @@ func (l *Log) admit(c command, u Urgency) error {
 	return nil
 }
 
-// shouldWake reports whether the caller must wake the proposer. It returns true at most once each time
-// the proposer goes to sleep, because a wakeup costs more than the rest of a command's processing. The
-// caller must hold l.mu.
+// shouldWake reports whether the caller must wake the proposer. Once it has returned true, it returns
+// false until the proposer goes back to sleep. This avoids redundant wakeups, which are the most
+// expensive part of handling a command. The caller must hold l.mu.
 func (l *Log) shouldWake() bool {
 	wake := l.asleep && l.queue.len() >= l.wakeAt
 	if wake {

@@ -117,9 +117,9 @@ func (p *proposer) appendBarrier(ctx context.Context, term uint64) error {
 	return err
 }
 
-// fillBatch moves queued commands into the batch and reports whether to propose an entry. An entry is
-// due when a command or tick is pending and Log.queue holds atLeast commands or more. If none is due,
-// fillBatch arranges for the proposer to be woken when that changes.
+// fillBatch moves queued commands into the batch and reports whether an entry is due. Two conditions
+// must hold: a command or tick is pending, and the length of Log.queue has reached atLeast. Otherwise,
+// fillBatch arranges for the proposer to be woken when they do.
 func (p *proposer) fillBatch(atLeast int) bool {
 	l := p.log
 	l.mu.Lock()

@@ -17,8 +17,8 @@ const (
 	// so a lease could otherwise expire while its renewal waits in a long queue (rule A3).
 	Ahead
 
-	// background commands are like Urgent commands, but do not trigger an entry. See
-	// Log.ProposeBackground.
+	// Commands with background urgency are like Urgent commands, but do not cause a new entry to be
+	// proposed. See Log.ProposeBackground.
 	background
 )
 
@@ -56,7 +56,7 @@ func (c *command) answer(e *telemetry.Entry, result any, err error) {
 // size estimates the command's memory usage, including fixed overhead.
 func (c command) size() int { return len(c.data) + 64 }
 
-// load returns the number of bytes that the command counts against the entry size limit.
+// load returns the command's size in bytes for the purposes of the entry size limit.
 func (c *command) load() int { return max(len(c.data), c.weight) }
 
 // A queue is a FIFO queue of commands. The zero value is an empty queue.
@@ -76,9 +76,9 @@ func (q *queue) push(c command) {
 	q.commands = append(q.commands, c)
 }
 
-// take moves commands from the front of the queue to batch, as long as the batch stays within limit
-// bytes. The size argument is the batch's initial size. An empty batch always accepts one command,
-// however large.
+// take moves commands from the front of the queue to the batch, stopping before the batch would exceed
+// the byte limit. The size argument is the batch's initial size. An empty batch always accepts one
+// command, however large.
 func (q *queue) take(batch []command, size, limit int) []command {
 	n := 0
 	for _, c := range q.commands[q.head:] {
@@ -149,8 +149,9 @@ func (f *fairQueue) addTurn(q *sourceQueue) {
 	f.rotation = append(f.rotation, q)
 }
 
-// take moves one quantum of commands from each source in turn to batch, as long as the batch stays
-// within limit bytes. An empty batch always accepts one command, however large.
+// take fills the batch round-robin, moving one quantum of commands from each source per turn. It stops
+// before the batch would exceed the byte limit. An empty batch always accepts one command, however
+// large.
 func (f *fairQueue) take(batch []command, limit int) []command {
 	size := 0
 	for _, c := range batch {

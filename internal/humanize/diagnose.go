@@ -18,7 +18,7 @@ const (
 	Danger
 )
 
-// A Finding is an observation about an object or a shard set, in one or two sentences.
+// A Finding is a short observation about the state of an object or a shard set.
 type Finding struct {
 	Severity Severity
 	Text     string
@@ -27,9 +27,9 @@ type Finding struct {
 	Cycle    int32          // if nonzero, the finding is about this cycle in the contention graph
 }
 
-// Diagnose reports why an object is unavailable. It returns, in this order, the deadlock that blocks the
-// object, the chain of objects that its holders are waiting for, the state of each holder, and what else
-// the waiters need in order to proceed.
+// Diagnose explains why an object is unavailable. The first findings describe any deadlock that blocks
+// the object, and the chain of objects that its holders are waiting for. The remaining findings
+// describe the state of each holder, followed by any other reason why the waiters are blocked.
 func Diagnose(x *coordv1.ExplainObjectResponse, g Graphs) (all []Finding) {
 	d := x.GetDescription()
 	if f := g.Deadlock(d); f.Cycle != 0 {
@@ -84,7 +84,8 @@ func liveness(p *coordv1.Party) (Severity, string) {
 	return Detail, fmt.Sprintf("The holder is alive: it renewed its lease %s ago, and the lease has %s left (%s).", renewed, left, session)
 }
 
-// waitReason describes what blocks calls on an object, or returns "" if only a holder does.
+// waitReason explains why calls on an object are blocked. It returns "" if they are simply waiting for
+// a holder to release the object.
 func waitReason(d *coordv1.Description) string {
 	switch kind := d.GetKind(); {
 	case d.GetState() == coordv1.ObjectState_OBJECT_STATE_GROUP_CUT:

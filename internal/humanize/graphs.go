@@ -16,17 +16,20 @@ const maxChain = 8
 // Graphs holds a node's two views of who waits for whom. Either may be nil or incomplete, for example
 // because the node is too old or the user lacks permission.
 type Graphs struct {
-	// Waits contains the dependencies that calls declare through their lineage. These are certain.
+	// Waits contains dependencies that are known for certain. They come from each call's lineage, the
+	// list of holds that the caller keeps while it waits.
 	Waits *coordv1.GetWaitGraphResponse
-	// Contention groups holds and waits by client, so it also covers calls without lineage. Its
-	// dependencies are only likely, because a client may hold in one thread and wait in another.
+	// Contention groups holds and waits by client, so it also includes calls that declare no lineage.
+	// Its dependencies are not certain, because the thread that waits for one object might not be the
+	// thread that holds another.
 	Contention *coordv1.GetContentionResponse
-	// Names formats the objects of a call in a finding. [Diagnose] requires it.
+	// Names formats a list of objects for display. It must be set before calling [Diagnose].
 	Names func([]*coordv1.Ref) string
 }
 
-// Deadlock finds the cycle that contains an object, or else the nearest cycle that its holders are
-// waiting for. It returns the zero Finding if there is none.
+// Deadlock finds the deadlock cycle that contains an object. If the object is not in a cycle, Deadlock
+// finds the nearest cycle that blocks the object's holders. It returns the zero Finding if neither
+// exists.
 func (g Graphs) Deadlock(d *coordv1.Description) Finding {
 	text := "It is part of a deadlock: clients are waiting for each other in a cycle."
 	for queue, i := []object{{d.GetKind(), d.GetName()}}, 0; i < len(queue); i++ {
@@ -75,8 +78,9 @@ func (g Graphs) holdOf(d *coordv1.Description, on object, wait *coordv1.Contenti
 	return nil
 }
 
-// chain follows waiting holders from object to object, breadth first. It reports one link to each object,
-// and prefers a declared link.
+// chain finds the objects that d's holders are waiting for, then repeats the search for those objects,
+// breadth first. Each object is reported once. Declared dependencies take precedence over inferred
+// ones.
 func (g Graphs) chain(d *coordv1.Description) (all []Finding) {
 	for queue, i := []object{{d.GetKind(), d.GetName()}}, 0; i < len(queue); i++ {
 		for _, f := range append(g.declaredLinks(queue[i]), g.likelyLinks(d, queue[i])...) {

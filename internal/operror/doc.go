@@ -4,7 +4,7 @@
 // the operation or the hint without parsing text. Nodes send the parts as ErrorInfo metadata, and
 // [FromStatus] restores them.
 //
-// parseReleased is the only function that inspects the text of coordd's own errors. It handles
-// nodes up to release 0.3.0, which send only the message. coordctl of those releases parses messages
-// too, so the separators ": " and "; " must not change.
+// Nodes up to release 0.3.0 send only the message, so parseReleased has to split it into parts. No
+// other function inspects the text of coordd's own errors. The separators ": " and "; " must not
+// change, because coordctl also parses messages in those releases.
 package operror

@@ -56,8 +56,9 @@ func (e *Error) Metadata() map[string]string {
 	return m
 }
 
-// Strip removes the operations from err and returns the innermost cause with the outermost hint. It
-// stops at the first error without a Parts method, so text added by other wrappers is preserved.
+// Strip unwraps err and returns its innermost cause and outermost hint, discarding the operation
+// names. Unwrapping stops at the first error without a Parts method, so text added by other wrappers
+// is preserved.
 func Strip(err error) *Error {
 	structured, ok := err.(interface{ Parts() *Error })
 	if !ok {
@@ -91,8 +92,8 @@ func FromStatus(err error) *Error {
 	return parseReleased(message)
 }
 
-// parseReleased splits the message of a node that sends no parts. If the node predates limiters and
-// was asked about one, the cause is [errors.ErrUnsupported].
+// parseReleased splits an older node's error message into its parts. If the message shows that the
+// node does not support rate limiters, the cause is set to [errors.ErrUnsupported].
 func parseReleased(message string) *Error {
 	message, hint, _ := strings.Cut(message, "; ")
 	op, cause, ok := strings.Cut(message, ": ")

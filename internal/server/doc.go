@@ -22,22 +22,23 @@
 //  1. Every node applies the log, but only the leader serves calls. Followers forward calls to the
 //     leader, and no call is forwarded twice. Status, the overview and stale reads are the exceptions:
 //     they are always served locally.
-//  2. The log decides everything about sessions and objects. A definitive response comes from an
+//  2. The log is the source of truth for sessions and objects. A definitive response comes from an
 //     applied entry, never from the local state of a node that may have lost leadership. The leader
-//     rejects a Redis command based on local state only after a quorum has confirmed its leadership.
+//     can reject a Redis command based on local state, but must first confirm its leadership with a
+//     quorum.
 //  3. Nothing is proposed until the cluster is bootstrapped, which sets the lower bound for fencing
 //     tokens (rule C1).
 //  4. The server never retries a command. Calls are idempotent, so clients can retry them.
 //  5. A unary call's arguments are validated here, before the state machine records its request id.
 //  6. Every queue, message and list is bounded.
-//  7. A backup captures the state right after a dedicated command is applied. A restore takes
-//     several commands, and has no effect until the last one.
+//  7. A backup captures the state right after a dedicated command is applied. A restore consists of
+//     several commands and takes effect only when the last one is applied.
 //  8. When Stop returns, all goroutines have exited and all direct calls from the HTTP gateway have
 //     returned (direct.go).
 //
-// The cluster clock advances only with log entries. The run loop (run.go) therefore proposes an empty
-// entry at each deadline, such as a lease expiry, and every few seconds while a deadline is pending.
-// There are no per-session timers.
+// The cluster clock advances only when a log entry is applied. The run loop (run.go) therefore
+// proposes an empty entry whenever a deadline, such as a lease expiry, is reached. While waiting for a
+// deadline, it also proposes an entry every few seconds. There are no per-session timers.
 //
 // # Message sizes
 //

@@ -53,8 +53,8 @@ func (s *Server) endCall(ctx context.Context, action string, lease *coordv1.Leas
 	return s.endCallAs(ctx, action, lease, field, request, false)
 }
 
-// endCallAs is like endCall, but can declare the hold unused. A cluster that predates this feature
-// treats the hold as used.
+// endCallAs is like endCall, but can also report that the client never used the hold. The unused flag
+// is ignored if the cluster version is too old to support it.
 func (s *Server) endCallAs(ctx context.Context, action string, lease *coordv1.Lease, field, request string, unused bool) error {
 	c, err := protocol.ParseLease(action, lease)
 	if err != nil {

@@ -155,8 +155,8 @@ func (s *Server) callMoved() error {
 	}
 }
 
-// bootstrapCluster proposes the Bootstrap of a new cluster, unless that was done. If it fails, this
-// leadership has ended and the next leader tries again.
+// bootstrapCluster proposes the Bootstrap command, unless the cluster is already bootstrapped. If the
+// proposal fails, this node has lost leadership and the next leader retries.
 func (s *Server) bootstrapCluster() {
 	if s.cfg.Replica.ClusterID() != "" || !s.founding.CompareAndSwap(false, true) {
 		return

@@ -38,7 +38,8 @@ type state struct {
 
 func newHistory() *history { return &history{length: latest.New(0), entries: latest.New(0)} }
 
-// Apply implements [raftstore.Machine]. The result of a command is its place in the history, from 0.
+// Apply implements [raftstore.Machine]. Each command's result is its zero-based position in the
+// history.
 func (h *history) Apply(index uint64, e raftstore.Entry) ([]any, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -30,9 +30,9 @@ type Config struct {
 
 	Logger *slog.Logger // nil disables logging
 
-	// TTL is the duration of the leader's etcd lease, in whole seconds. Failover takes about this long
-	// if the leader crashes. etcd grants a longer lease if its own election timeout requires it. The
-	// default is 2 s.
+	// TTL is the duration of the leader's etcd lease, in whole seconds. If the leader crashes,
+	// failover takes about one TTL. etcd raises the TTL if it is too short for etcd's own election
+	// timeout. The default is 2 s.
 	TTL time.Duration
 
 	// The leader takes a snapshot when the log has grown by SnapshotEntries (default 16,384) or

@@ -54,7 +54,7 @@
 //
 // # Limitations
 //
-// Restoring etcd from a backup can lose log entries. A running node fails with a descriptive error if
-// it has applied entries beyond the end of the restored log. A node that starts after the restore can
-// detect the loss only through Config.MinIndex.
+// Restoring etcd from a backup can lose log entries. If a running node has applied entries beyond the
+// end of the restored log, it fails with a descriptive error. A node that starts after the restore can
+// detect the loss only by comparing the log with Config.MinIndex.
 package etcdlog

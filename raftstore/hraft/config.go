@@ -54,8 +54,9 @@ type Config struct {
 	LeaseTimeout     time.Duration
 
 	// CommitTimeout is how often an idle leader sends its commit index to followers. A follower can
-	// take up to twice this long to learn that an entry is committed, which affects only stale reads.
-	// The default is 20 ms. Halving it would cost an idle three-node cluster 1.5% of a CPU core.
+	// take up to twice this long to learn that an entry is committed. The delay affects only stale
+	// reads. The default is 20 ms. Halving it would increase an idle three-node cluster's CPU usage by
+	// 1.5% of a core.
 	CommitTimeout time.Duration
 
 	// StallLimit is the timeout for a single write to the log store or stable store. If a write takes

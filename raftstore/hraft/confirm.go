@@ -16,13 +16,13 @@ const confirmRetryDelay = 10 * time.Millisecond
 
 var _ raftstore.Confirmer = (*Engine)(nil)
 
-// Confirm implements [raftstore.Confirmer]. It sends a heartbeat to every other voter and waits for a
-// majority to confirm that they are still in the given term. A newer leader could not have been
-// elected without a vote from one of them.
+// Confirm implements [raftstore.Confirmer]. It sends a heartbeat to all other voters and waits for a
+// majority to confirm that they are still in the given term. This rules out a newer leader, which
+// would have needed a vote from that majority.
 //
-// Confirm avoids raft's VerifyLeader, which also counts responses to heartbeats sent before the call.
-// A leader that resumes after being suspended can receive such stale responses even though another
-// node has taken over.
+// Confirm does not use raft's VerifyLeader, because VerifyLeader accepts responses to heartbeats that
+// were sent before the call. If the leader's process is suspended and later resumes, it can receive
+// such stale responses after another node has taken over.
 func (e *Engine) Confirm(ctx context.Context, term uint64) error {
 	members := servers(e.raft)
 	if !leadsIn(e.raft, term) { // checked afterwards, so that the configuration is one of this term

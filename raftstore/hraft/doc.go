@@ -39,8 +39,8 @@
 //     recorded by endMark, there must be no gap between it and the latest snapshot, and every entry
 //     must match its checksum. Operating system errors do not count as corruption, because the data
 //     may be intact.
-//  8. A write that takes longer than Config.StallLimit is treated as a store error (invariant 2),
-//     unless the other voters cannot form a quorum without this node. A failed node closes its
+//  8. A write that takes longer than Config.StallLimit is treated as a store error (invariant 2). This
+//     applies only if the other voters can form a quorum on their own. A failed node closes its
 //     connections first, so that it sends no further messages.
 //  9. Data from a newer version of coordd is reported as [raftstore.ErrNewerFormat], not as
 //     corruption. OpenDisk checks all format versions before modifying anything (checkFormats), and
@@ -54,10 +54,10 @@
 // Comments and test names refer to the following bugs by number, as in "fault 3". RULES.md in this
 // directory compares the library with the Raft algorithm rule by rule.
 //
-// Each guard is a wrapper that tests can omit. Tests named TestFaultN reproduce the bug without the
-// guard and then verify that the guard prevents it. Tests marked with an asterisk cover only the
-// guard. In addition, the mutation tests in test/planted/raftbugs.go disable each guard in turn,
-// except for the directory syncs.
+// Each workaround, or guard, is a wrapper that tests can omit. Tests named TestFaultN reproduce the
+// bug without the guard and then verify that the guard prevents it. Tests marked with an asterisk
+// check the guard without reproducing the bug. In addition, the mutation tests in
+// test/planted/raftbugs.go disable each guard in turn, except for the directory syncs.
 //
 //  1. A delayed InstallSnapshot request deletes newer log entries. Guard: checkedTransport
 //     (TestFault1LateSnapshot).
@@ -109,8 +109,8 @@
 //     RequestVote (TestFault20ElectedByMinority, TestRemovedCandidate*).
 //  21. A node that has not yet learned of a new voter refuses to vote for it. Guard: asVoter
 //     (TestFault21UnknownCandidate).
-//  22. A node whose removal is not yet committed neither starts elections nor votes for other nodes.
-//     Guard: awaitRemoval (TestLeaderFailsWhileItRemovesANode*).
+//  22. While a node's removal is uncommitted, the node neither starts elections nor votes for other
+//     nodes. Guard: awaitRemoval (TestLeaderFailsWhileItRemovesANode*).
 //  23. A stale TimeoutNow request still triggers an election. Guard: mayCampaign
 //     (TestFault23LateTimeoutNow).
 //  24. A candidate that has heard from a leader never votes for another node. Guard: formerLeader
@@ -135,7 +135,7 @@
 //   - After a failed sync, the restarted process relies on data that exists only in the page cache.
 //     Guards: repairTail and openVoteStore (TestLastWriteIsRepeated*, TestBallotIsWrittenAgain*;
 //     TestNodes and TestTermSurvives in test/jepsen-lite/disk).
-//   - The remains of a torn write are mistaken for entries after a later write partly overwrites them.
+//   - If a later write partly overwrites a torn write, the leftover bytes are mistaken for entries.
 //     Guard: repairTail (TestTornWrite).
 //   - If a node crashes after filling a log segment but before creating the next, all later writes
 //     fail. Guard: repairTail (TestFullSegment).
@@ -147,11 +147,11 @@
 //
 // # Slow disks and large snapshots
 //
-// While a follower is busy writing entries or installing a snapshot, checkedTransport responds to
-// heartbeats on raft's behalf (see answerHeartbeat). The leader therefore does not step down after
-// Config.LeaseTimeout, even if a write takes up to Config.StallLimit or a snapshot takes minutes to
-// install (TestSlowDisksKeepTheLeader, TestLongInstallKeepsTheLeader). Commits must still wait for a
-// majority of nodes to write each entry.
+// A follower can be busy for a long time: a write can take up to Config.StallLimit, and installing a
+// snapshot can take minutes. Meanwhile, checkedTransport responds to heartbeats on raft's behalf (see
+// answerHeartbeat). This keeps the leader from stepping down after Config.LeaseTimeout
+// (TestSlowDisksKeepTheLeader, TestLongInstallKeepsTheLeader). Commits must still wait for a majority
+// of nodes to write each entry.
 //
 // The busy follower does not start an election either. raft checks the election timeout only between
 // RPCs, and every successful RPC from the leader resets it.
@@ -164,11 +164,12 @@
 //
 // # Limitations
 //
-// This package cannot detect that a data directory has been replaced with an older copy. Such a node
-// is missing entries that it acknowledged, and may vote for a candidate that is also missing them
-// (TestOldCopyLosesEntries). Package peer keeps the node out of the cluster if any peer that it
-// contacts remembers it having a longer log.
+// This package cannot detect that a node's data directory has been replaced with an older copy. The
+// node then lacks entries that it acknowledged, and might vote for a candidate that also lacks them
+// (TestOldCopyLosesEntries). Package peer offers partial protection. If the node contacts a peer that
+// remembers a longer log for it, the node is not allowed to rejoin.
 //
-// raft-wal's segment list has no checksum, so corruption that leaves the list well formed is not
-// detected directly. It usually results in missing or misplaced entries, which invariant 7 catches.
+// raft-wal's segment list has no checksum. If the list is corrupt but still well formed, the
+// corruption is not detected directly. However, it usually causes missing or misplaced entries, which
+// OpenDisk does detect (invariant 7).
 package hraft

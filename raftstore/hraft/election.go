@@ -25,10 +25,13 @@ func (t *checkedTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddres
 	return skipDeadConns(func() error { return t.WithPreVote.RequestPreVote(id, to, a, r) })
 }
 
-// RequestVote implements [raft.Transport]. It asks for no vote if the log has changed since the pre-vote. raft
-// computes the size of a majority before the pre-vote, and remains a candidate when it installs a snapshot of its
-// leader. With the larger configuration of that snapshot, it would be elected by a minority (fault 20). If the
-// snapshot removes it, it would go on campaigning.
+// RequestVote implements [raft.Transport]. If the log has changed since the pre-vote, it does not send
+// the request.
+//
+// raft computes the quorum size before the pre-vote, and remains a candidate even if it then installs
+// a snapshot from the leader. If that snapshot adds voters, the quorum size is too small and a
+// minority could elect the node (fault 20). If the snapshot removes the node, the node would keep
+// campaigning.
 func (t *checkedTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, a *raft.RequestVoteRequest, r *raft.RequestVoteResponse) error {
 	if then := t.preVoted.Load(); then != nil && *then != (position{a.LastLogIndex, a.LastLogTerm}) {
 		return errLogChanged

@@ -243,7 +243,7 @@ func (e *Engine) propose(ctx context.Context, call func() raft.Future) error {
 	return e.await(ctx, call)
 }
 
-// await invokes call and waits for the future that it returns. Because raft never completes some
+// await runs the given function and waits for the resulting future. Because raft never completes some
 // futures, await also returns when ctx is done or the node fails.
 func (e *Engine) await(ctx context.Context, call func() raft.Future) error {
 	if !e.calls.enter() {

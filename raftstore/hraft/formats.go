@@ -73,9 +73,9 @@ func newestSnapshotDir(dir string) (path string, newest raft.SnapshotMeta, err e
 	return path, newest, nil
 }
 
-// CheckSnapshot passes the latest snapshot in dir to check and returns the result. The reader yields
-// the same data that Machine.Restore would receive. If there is no readable snapshot, CheckSnapshot
-// returns nil.
+// CheckSnapshot calls the check function on the latest snapshot in dir and returns its result. The
+// function receives the same data as Machine.Restore would. If there is no readable snapshot,
+// CheckSnapshot returns nil.
 //
 // Use it to validate the state machine's snapshot format before calling [OpenDisk], which modifies the
 // directory.

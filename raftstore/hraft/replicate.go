@@ -58,8 +58,8 @@ func (t *checkedTransport) AppendEntries(id raft.ServerID, address raft.ServerAd
 	return t.log.awaitWritten(a.Entries[len(a.Entries)-1].Index)
 }
 
-// InstallSnapshot implements [raft.Transport]. After an error, it probes the follower until it
-// responds. A follower that was merely slow may have installed the snapshot by then.
+// InstallSnapshot implements [raft.Transport]. After an error, it sends probes until the follower
+// responds. If the follower was merely slow, it might have installed the snapshot by then.
 func (t *checkedTransport) InstallSnapshot(id raft.ServerID, address raft.ServerAddress, a *raft.InstallSnapshotRequest,
 	r *raft.InstallSnapshotResponse, data io.Reader,
 ) error {
@@ -88,10 +88,10 @@ func (t *checkedTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddre
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-// send sends a request once, provided that this node is still the leader of the request's term. On a
-// deposed leader, raft keeps reading the log while the new leader overwrites it, so a request could
-// mix entries from both logs (fault 19). The check is sufficient because a leader never overwrites its
-// own log.
+// send sends a request without retrying, after checking that this node is still the leader in the
+// request's term. If the node has been deposed, raft keeps reading the log while the new leader
+// overwrites it. The request could then contain entries from both leaders (fault 19). Checking
+// leadership is sufficient because a leader never overwrites its own log.
 func (t *checkedTransport) send(to raft.Server, a *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
 	*r = raft.AppendEntriesResponse{}
 	if !leadsIn(t.state.raft, a.Term) {
@@ -100,8 +100,8 @@ func (t *checkedTransport) send(to raft.Server, a *raft.AppendEntriesRequest, r 
 	return t.Transport.AppendEntries(to.ID, to.Address, a, r)
 }
 
-// probe sends empty requests until the follower responds. It gives up and returns the last error if
-// the term ends, the follower is removed, or the follower's address changes.
+// probe sends empty requests until the follower responds. If the term ends, the follower is removed,
+// or the follower's address changes, probe stops and returns the last error.
 func (t *checkedTransport) probe(to raft.Server, a *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) (err error) {
 	t.repeat(a.Term, func() bool {
 		err = t.send(to, a, r)
@@ -112,8 +112,9 @@ func (t *checkedTransport) probe(to raft.Server, a *raft.AppendEntriesRequest, r
 	return err
 }
 
-// awaitLog waits for a follower to confirm that it has every entry currently in the log, and reports
-// whether it did so before ctx was done. It builds its request by modifying the heartbeat a.
+// awaitLog waits for a follower to confirm that it has every entry currently in the log. It returns
+// false if ctx is done before the confirmation arrives. It modifies the given heartbeat to build its
+// request.
 func (t *checkedTransport) awaitLog(ctx context.Context, to raft.Server, a *raft.AppendEntriesRequest) bool {
 	a.PrevLogEntry = t.state.raft.LastIndex()
 	if t.log.awaitWritten(a.PrevLogEntry) != nil {
@@ -127,10 +128,12 @@ func (t *checkedTransport) awaitLog(ctx context.Context, to raft.Server, a *raft
 	return r.Success
 }
 
-// awaitRemoval withholds a follower's own removal entry until that entry is committed, and reports
-// whether the request may be sent. A follower that has the entry never starts an election, but still
-// denies its vote to candidates that lack the entry. If the leader failed before the commit, this
-// could block all elections (fault 22).
+// awaitRemoval reports whether a request may be sent to a follower. If the request contains the entry
+// that removes this follower, awaitRemoval first waits for that entry to be committed.
+//
+// Once a follower has stored the entry that removes it, it stops starting elections. However, it still
+// denies its vote to candidates that lack the entry. If the leader failed before committing the entry,
+// the follower could therefore block all elections (fault 22).
 func (t *checkedTransport) awaitRemoval(id raft.ServerID, a *raft.AppendEntriesRequest) bool {
 	for _, l := range slices.Backward(a.Entries) {
 		if l.Type == raft.LogConfiguration && l.Term == a.Term { // a node that an earlier leader removed gets no entries
@@ -144,16 +147,16 @@ func (t *checkedTransport) awaitRemoval(id raft.ServerID, a *raft.AppendEntriesR
 // awaitFirstCommit blocks until an entry from term is committed. It returns false if this node loses
 // leadership first.
 //
-// Non-voters receive no entries until then. Otherwise, if the leader failed, a non-voter's log could
-// be more up-to-date than that of every surviving voter, and it would neither start an election nor
-// grant its vote. A candidate may need that vote if its log contains an uncommitted entry that
-// promotes the non-voter (fault 25).
+// The leader sends no entries to non-voters until this first commit. Otherwise, a leader failure could
+// leave a non-voter with the most up-to-date log. That node would neither start an election nor vote
+// for anyone else. If a candidate's log contains an uncommitted promotion of the node, the candidate
+// might be unable to win without its vote (fault 25).
 func (t *checkedTransport) awaitFirstCommit(term uint64) bool {
 	return t.repeat(term, func() bool { return t.state.termAt(t.state.raft.CommitIndex()) == term })
 }
 
-// repeat polls done with exponential backoff until it returns true. If this node stops being the
-// leader of term first, repeat returns false.
+// repeat calls the done function with exponential backoff until it returns true. If this node loses
+// leadership of the given term first, repeat returns false.
 func (t *checkedTransport) repeat(term uint64, done func() bool) bool {
 	for pause := minResendPause; !done(); pause = min(2*pause, maxResendPause) {
 		if !leadsIn(t.state.raft, term) {
@@ -168,9 +171,10 @@ func (t *checkedTransport) repeat(term uint64, done func() bool) bool {
 	return true
 }
 
-// extend adds more entries to a full request. This speeds up catch-up, because each request costs the
-// follower a disk sync. Raising maxAppendEntries instead would not bound the request's size in bytes,
-// and would make raft allocate a larger slice for every commit.
+// extend adds entries to a request that has reached maxAppendEntries. Larger requests let a follower
+// catch up faster, because each request costs one disk sync. Simply raising maxAppendEntries would
+// leave the request's size in bytes unbounded, and would make raft allocate a larger slice for every
+// commit.
 func (t *checkedTransport) extend(a *raft.AppendEntriesRequest) {
 	if len(a.Entries) < maxAppendEntries {
 		return

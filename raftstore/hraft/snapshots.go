@@ -22,9 +22,9 @@ type positionedStore struct {
 	onUnreadable func(error) // gets the reason if a snapshot cannot be opened
 }
 
-// List implements [raft.SnapshotStore]. It returns only the newest snapshot. If that one is damaged, raft
-// would start from an older one, but the log may not go back that far. The node would then lack entries
-// that it had acknowledged, and vote as if it had never had them.
+// List implements [raft.SnapshotStore]. It returns only the newest snapshot, so that raft cannot fall
+// back to an older one if the newest is corrupt. The log might no longer contain the entries that
+// follow the older snapshot. The node would then vote as if it had never acknowledged those entries.
 func (s positionedStore) List() ([]*raft.SnapshotMeta, error) {
 	metas, err := s.SnapshotStore.List()
 	if err != nil {
@@ -119,8 +119,8 @@ type snapshotFileStore struct {
 	dir string
 }
 
-// Create implements [raft.SnapshotStore]. While a snapshot is written, it is a directory with a temporary
-// name and two files.
+// Create implements [raft.SnapshotStore]. A snapshot is a directory with two files. The directory has
+// a temporary name until the snapshot is complete.
 func (s snapshotFileStore) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration,
 	configurationIndex uint64, trans raft.Transport,
 ) (raft.SnapshotSink, error) {

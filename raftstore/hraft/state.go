@@ -34,8 +34,8 @@ func (e *Engine) State() (raftstore.State, <-chan struct{}) {
 }
 
 // Trouble implements [raftstore.Engine]. It returns an error if this node is a follower that has not
-// heard from its leader recently. For example, a process that was suspended still remembers its leader
-// but may have missed commits.
+// heard from its leader recently. This can happen after the process is suspended: the node still has a
+// leader on record, but might have missed commits.
 func (e *Engine) Trouble() error {
 	_, leader := e.raft.LeaderWithID()
 	contact := e.raft.LastContact()

@@ -32,8 +32,8 @@ func isMonotonic(s raft.LogStore) bool {
 	return ok && m.IsMonotonic()
 }
 
-// GetLog implements [raft.LogStore]. On an error it ends the calling goroutine, because raft would panic.
-// raft.ErrLogNotFound is no failure.
+// GetLog implements [raft.LogStore]. If the read fails, it terminates the calling goroutine, because
+// returning the error would make raft panic. raft.ErrLogNotFound is returned normally.
 func (s failStopLog) GetLog(index uint64, l *raft.Log) error {
 	err := s.LogStore.GetLog(index, l)
 	if err == nil || errors.Is(err, raft.ErrLogNotFound) {
@@ -262,7 +262,7 @@ func (s checksumLog) GetLog(index uint64, l *raft.Log) error {
 // StoreLog implements [raft.LogStore].
 func (s checksumLog) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs implements [raft.LogStore]. It does not change the entries in logs, which belong to raft.
+// StoreLogs implements [raft.LogStore]. It does not modify the given entries, because raft owns them.
 func (s checksumLog) StoreLogs(logs []*raft.Log) error {
 	for _, l := range logs {
 		if len(l.Extensions) == 0 {
@@ -368,8 +368,8 @@ func (c *cachedLog) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// DeleteRange implements [raft.LogStore]. It removes the entries from the cache first, so that no reader
-// finds an entry there that the store no longer has.
+// DeleteRange implements [raft.LogStore]. It evicts the entries from the cache first, so that the
+// cache never returns an entry that has been deleted from the store.
 func (c *cachedLog) DeleteRange(first, last uint64) error {
 	c.mu.Lock()
 	if first > c.first && first < c.next { // the end of the log

@@ -90,8 +90,8 @@ func (t *checkedTransport) serve(s raftState, fail func(error), consents func(*r
 	go t.run() // Close stops it
 }
 
-// SetHeartbeatHandler implements [raft.Transport]. It ignores raft's handler, which would handle heartbeats
-// beside raft's main loop.
+// SetHeartbeatHandler implements [raft.Transport]. It ignores the handler, so that raft never
+// processes heartbeats concurrently with its main loop.
 func (t *checkedTransport) SetHeartbeatHandler(func(raft.RPC)) {}
 
 func (t *checkedTransport) run() {
@@ -275,7 +275,8 @@ func verifyEntries(a *raft.AppendEntriesRequest) error {
 // Consumer implements [raft.Transport].
 func (t *checkedTransport) Consumer() <-chan raft.RPC { return t.rpcs }
 
-// Close implements [raft.WithClose]. It must not be called before serve. raft calls it too.
+// Close implements [raft.WithClose], so raft also calls it on shutdown. It must not be called before
+// the serve method.
 func (t *checkedTransport) Close() error {
 	t.closing.Do(func() { close(t.stop) })
 	err := closeTransport(t.Transport) // handle may be reading from one of its connections

@@ -138,8 +138,9 @@ func (v *voteStore) save(b ballot) error {
 	return nil
 }
 
-// SetUint64 implements [raft.StableStore]. It keeps the term of a vote in memory until Set is called with
-// the candidate. raft does not send the vote before that.
+// SetUint64 implements [raft.StableStore]. When raft stores a vote's term, SetUint64 buffers the term
+// in memory until Set supplies the candidate. This is safe because raft sends the vote only after both
+// calls.
 func (v *voteStore) SetUint64(key []byte, value uint64) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()

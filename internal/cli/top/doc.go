@@ -10,7 +10,8 @@
 //
 // Invariants:
 //
-//  1. The event loop never blocks on the cluster. At most one read and one action are in progress.
+//  1. The event loop never blocks on the cluster. At most one read and one action are in progress at a
+//     time.
 //  2. Every line passes through layout.clean, so client-supplied text cannot inject escape sequences.
 //  3. A confirmation prompt copies its target (a session, a hold or a number of dead letters) when it opens.
 //     The action applies to that copy, even if the views have changed in the meantime.

@@ -6,8 +6,8 @@
 //
 // Invariants:
 //
-//  1. The gateway is stateless. If a client disconnects, its RPC is cancelled, but its call stays
-//     in the wait queue and the client can resend it (rule B6).
+//  1. The gateway is stateless. If a client disconnects, its RPC is cancelled. However, the call stays
+//     in the wait queue, and the client can resume waiting by resending the request (rule B6).
 //  2. Web pages cannot use the API. Every mutation is a POST with Content-Type application/json,
 //     which requires a CORS preflight that the gateway never approves. The gateway also rejects
 //     requests that the browser marks as cross-origin. On a loopback address without TLS, it rejects

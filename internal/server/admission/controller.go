@@ -47,9 +47,9 @@ func New(cfg Config) *Controller {
 	}
 }
 
-// Admit authenticates the caller on the node that the client is connected to. It rejects the call if
-// the method requires a principal and the client has none. It returns a context that carries the
-// Caller, along with the method's rule.
+// Admit authenticates the caller. It runs on the node that the client is connected to, and rejects
+// anonymous calls to methods that require authentication. It returns the method's permission rule and
+// a context that carries the Caller.
 func (c *Controller) Admit(ctx context.Context, method string) (context.Context, MethodRule, error) {
 	rule, ok := c.methods[method]
 	if !ok {
@@ -71,7 +71,8 @@ func (c *Controller) Admit(ctx context.Context, method string) (context.Context,
 	return ctx, rule, nil
 }
 
-// unauthenticated audits a call without valid credentials and returns its error.
+// unauthenticated records an authentication failure in the audit log and returns the error for the
+// client.
 func (c *Controller) unauthenticated(caller *Caller, method, why string) error {
 	c.record(caller, method, Permission{}, audit.Unauthenticated, why, 0)
 	return apierror.New(coordv1.Reason_REASON_UNAUTHENTICATED, path.Base(method), why, "use a token or certificate listed in the credentials file", nil)
@@ -99,7 +100,7 @@ func (c *Controller) permit(ctx context.Context, method string, rule MethodRule,
 	return permissions, nil
 }
 
-// forbidden audits a call that was denied permission and returns its error.
+// forbidden records a permission denial in the audit log and returns the error for the client.
 func (c *Controller) forbidden(caller *Caller, method string, n Permission, why string) error {
 	c.record(caller, method, n, audit.Refused, why, 0)
 	return apierror.New(coordv1.Reason_REASON_FORBIDDEN, path.Base(method), why, "ask the administrator of the credentials file", nil)
@@ -156,7 +157,8 @@ func (c *Controller) served(ctx context.Context, method string, rule MethodRule,
 	c.RecordAllowed(caller, method, permissions, why, caller.index.Load())
 }
 
-// audited selects the permissions whose use is audited. By default, only admin permissions are.
+// audited returns the permissions that should be recorded in the audit log. By default, only admin
+// permissions are recorded.
 func (c *Controller) audited(permissions []Permission) (audited []Permission) {
 	for _, n := range permissions {
 		if n.verb == rights.Admin || c.cfg.Audit.RecordsAll() {

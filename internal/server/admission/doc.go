@@ -10,14 +10,15 @@
 //
 // Invariants:
 //
-//   - Methods without a rule and unknown ops are rejected.
+//   - A call is rejected if its method has no permission rule. Unknown operations (ops) are also
+//     rejected.
 //   - The node that the client is connected to authenticates the caller, and the node that serves the
 //     call checks permissions. Only another node may assert a caller's identity.
-//   - For a Redis client, the node that it is connected to does both (redis.go). Only nodes may send
-//     ops on Redis keys.
+//   - A Redis client is both authenticated and authorized by the node that it is connected to
+//     (redis.go). Operations on Redis keys are accepted only from cluster nodes.
 //   - Quotas never block releases, renewals, cancellations or deletions.
-//   - A rejected op on a stream still enters the log, as a placeholder that only consumes its sequence
-//     number.
+//   - If an op on a stream is rejected, a placeholder is written to the log instead. The placeholder's
+//     only effect is to consume the op's sequence number.
 //
 // The package does not track sessions, access the log or forward calls.
 package admission

@@ -11,12 +11,13 @@ import (
 	"coordd.dev/internal/server/rights"
 )
 
-// PermitOps checks the caller's permissions for each op in a frame. It replaces each forbidden op with
-// one that the state machine rejects, and passes the reason to the refused callback. The op cannot
-// simply be dropped, because a session's seqs must have no gaps. If the op is a retry, the state
-// machine still returns the original result.
+// PermitOps checks the caller's permissions for each op in a frame. A forbidden op cannot simply be
+// dropped, because a session's sequence numbers must have no gaps. PermitOps therefore replaces it
+// with a placeholder that the state machine rejects, and passes the reason to the refused callback. If
+// the forbidden op is a retry, the state machine still returns the original result.
 //
-// PermitOps returns the permissions to record in the audit log once the frame has a log index.
+// PermitOps returns the permissions that need auditing. They are recorded later, when the frame's log
+// index is known.
 func (c *Controller) PermitOps(caller *Caller, f *machine.Frame, refused func(core.Seq, string)) (allowed []Permission) {
 	for i := range f.Ops {
 		if op := &f.Ops[i]; op.Type == machine.OpKey && (caller == nil || !caller.isNode) {
@@ -56,8 +57,8 @@ func (c *Controller) refusedOp(seq core.Seq) machine.Op {
 	return machine.Op{Seq: seq, Type: machine.OpRefuse}
 }
 
-// isHidden reports whether an object's name must be hidden from the caller, which is the case if the
-// caller may neither read nor acquire the object.
+// isHidden reports whether an object's name must be hidden from the caller. The name is visible only
+// to callers with read or acquire permission on the object.
 func (c *Controller) isHidden(caller *Caller, on core.Object) bool {
 	if c.cfg.Rights == nil || caller == nil || on == (core.Object{}) {
 		return false
@@ -81,8 +82,9 @@ func (c *Controller) MayRead(ctx context.Context, on core.Object) bool {
 	return ok
 }
 
-// HiddenKinds returns the kinds to omit from a response that covers a prefix. An optional kind is
-// omitted unless the caller may read all of its objects under the prefix.
+// HiddenKinds returns the object kinds to omit from the response to a prefix query. Only optional
+// kinds (see core.Kind.Optional) can be omitted. To see such a kind, the caller needs permission to
+// read every object of that kind under the prefix.
 func (c *Controller) HiddenKinds(ctx context.Context, prefix string) (hidden []core.Kind) {
 	caller := CallerOf(ctx)
 	if c.cfg.Rights == nil || caller == nil {
@@ -99,9 +101,9 @@ func (c *Controller) HiddenKinds(ctx context.Context, prefix string) (hidden []c
 	return hidden
 }
 
-// Redact removes from a deadlock cycle whatever the caller may not see: the kind, name and site of
-// each hidden object, and the note of the call waiting for it. All waiters remain in the cycle, so
-// that the caller knows whom to contact.
+// Redact removes details from a deadlock cycle that the caller is not allowed to see. For each hidden
+// object, it removes the kind, the name, the source location and the waiting call's note. The waiters
+// themselves remain visible, so that the caller knows whom to contact.
 func (c *Controller) Redact(caller *Caller, cycle []machine.CycleWait) []machine.CycleWait {
 	if c.cfg.Rights == nil || len(cycle) == 0 {
 		return cycle

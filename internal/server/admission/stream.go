@@ -11,7 +11,7 @@ import (
 	"coordd.dev/internal/telemetry"
 )
 
-// A streamUsage tracks what one stream counts against its client's quota.
+// A streamUsage tracks how much of a client's quota one stream is using.
 type streamUsage struct {
 	controller *Controller
 	client     quota.Client
@@ -26,10 +26,10 @@ type streamUsage struct {
 // AdmitStream counts a stream against its client's quota until Leave is called. It rejects the stream
 // if the quota is exhausted.
 //
-// Streams that resume a session may use up to twice the quota. A session must always be able to
-// release its holds, and streams on a lost connection still count until the node notices the loss.
-// Only the first message shows whether a stream resumes a session, so checkFirstMessage applies the
-// regular quota later.
+// A client that is resuming sessions may open up to twice its stream quota. It needs this headroom to
+// release its holds after a connection failure, because its old streams use up quota until the node
+// detects the failure. AdmitStream cannot yet tell whether a stream resumes a session, so
+// checkFirstMessage enforces the regular quota later.
 func (c *Controller) AdmitStream(ctx context.Context, ss grpc.ServerStream, method string) (*Stream, error) {
 	u := &streamUsage{controller: c, client: c.countedClient(ctx), method: method, counts: usageWatches}
 	limit, unit := c.quotas.quota.Watches, "watches"
@@ -79,7 +79,7 @@ func (u *streamUsage) checkFirstMessage(m any) error {
 		if attach == nil || attach.GetSessionId() != 0 {
 			return nil
 		}
-		// A session that replaces a lost one inherits its share of the stream quota.
+		// A replacement session inherits the lost session's share of the stream quota.
 		if attach.GetReplacesId() == 0 && !u.withinShare() {
 			return errQuota(u.method, u.client, q.quota.Streams, "streams")
 		}
@@ -106,8 +106,8 @@ func (u *streamUsage) withinShare() bool {
 	return true
 }
 
-// countWide counts the stream as a multi-object watch. It returns false if the client has too many of
-// those.
+// countWide records that the stream is a multi-object watch. It returns false if the client has
+// reached its limit for such watches.
 func (u *streamUsage) countWide() bool {
 	q := u.controller.quotas
 	q.mu.Lock()

@@ -37,9 +37,9 @@ const (
 	MetaArm      = "arm"      // CLOSED and CUT_SHORT: index of the arm, if the call has several
 )
 
-// retryAfter returns how long a rejected client should wait before retrying. It returns 0 if waiting
-// will not help or the error carries its own delay. Waiting helps with limits that free up in normal
-// operation, but not with those that require a deletion.
+// retryAfter returns how long a rejected client should wait before retrying. It returns 0 if the error
+// carries its own delay or if waiting will not help. For example, waiting does not help if capacity
+// can be freed only by deleting something.
 func retryAfter(reason coordv1.Reason, limit string) time.Duration {
 	switch reason {
 	case coordv1.Reason_REASON_OVERLOADED:
@@ -54,7 +54,7 @@ func retryAfter(reason coordv1.Reason, limit string) time.Duration {
 	return 0
 }
 
-// Names of the limits that are worth retrying after a delay.
+// Names of transient limits. A call that exceeds one of them can be retried after a delay.
 const (
 	LimitSessions   = "sessions"   // in the cluster
 	LimitConnection = "connection" // calls that wait, on the connection
@@ -160,11 +160,11 @@ func NotFound(action, cause, hint string) error {
 // Stopping rejects or ends a call because the node is shutting down. The optional nodes are the
 // members' client addresses, to which the client can fail over.
 func Stopping(nodes ...string) error {
-	return New(coordv1.Reason_REASON_STOPPING, "", "node: is shutting down", "use another node", leaderAndNodes("", nodes))
+	return New(coordv1.Reason_REASON_STOPPING, "", "the node is shutting down", "use another node", leaderAndNodes("", nodes))
 }
 
-// leaderAndNodes returns metadata that redirects a client. The client may not know any of the other
-// members, because they may all have been replaced since it connected.
+// leaderAndNodes returns metadata that redirects a client to another node. It includes the current
+// members, because every other member might have been replaced since the client connected.
 func leaderAndNodes(leader string, nodes []string) map[string]string {
 	metadata := map[string]string{}
 	if leader != "" {
@@ -181,8 +181,8 @@ func Overloaded(action, why string) error {
 	return New(coordv1.Reason_REASON_OVERLOADED, action, why, "try again later", nil)
 }
 
-// Deposed ends a stream or call because the node has lost leadership. Every such error lists all
-// members, because the client closes its connection after the first one.
+// Deposed terminates a stream or call because the node has lost leadership. The client closes its
+// connection as soon as it sees one of these errors, so each error must carry the full member list.
 func Deposed(action, leader string, nodes []string) error {
 	return New(coordv1.Reason_REASON_NO_LEADER, action, "this node does not lead any more", "try "+cmp.Or(leader, "another node"),
 		leaderAndNodes(leader, nodes))
@@ -197,8 +197,8 @@ func NoLeader(action, leader string) error {
 	return New(coordv1.Reason_REASON_NO_LEADER, action, "this node does not lead", "try "+leader, map[string]string{metaLeader: leader})
 }
 
-// SessionRefused returns the error that fails an Attach or ends a stream when the state machine
-// rejects the session.
+// SessionRefused returns the error to send when the state machine rejects a session, either during
+// Attach or on an open stream.
 func SessionRefused(session core.SessionID, r machine.Refusal) error {
 	if session == 0 {
 		return Refused("attach", r)
@@ -231,8 +231,8 @@ func Refused(action string, r machine.Refusal) error {
 	return status.Errorf(codes.Internal, "%s: rejected for unknown reason %d", action, r)
 }
 
-// ProposalFailed returns the error for a failed proposal of a unary call that has no request id. If
-// the outcome is unknown, next becomes the hint.
+// ProposalFailed converts a proposal failure into an error for the client. Use it for unary calls that
+// have no request id. If the outcome is unknown, the next argument is used as the error's hint.
 func ProposalFailed(ctx context.Context, action, next, leader string, err error) error {
 	switch {
 	case errors.Is(err, raftstore.ErrNotLeader):
@@ -253,8 +253,8 @@ func ProposalFailed(ctx context.Context, action, next, leader string, err error)
 	return status.Errorf(codes.Internal, "%s: %v", action, err)
 }
 
-// StreamFailed returns the error that ends a stream after a failed proposal. The client reattaches and
-// resends its pending ops, and their seqs ensure that each takes effect only once.
+// StreamFailed returns the error that closes a stream after a failed proposal. The client then
+// reattaches and resends its pending ops. Sequence numbers ensure that each op takes effect only once.
 func StreamFailed(leader string, nodes []string, err error) error {
 	switch {
 	case errors.Is(err, raftstore.ErrOverloaded):
@@ -275,8 +275,9 @@ func CallRefused(session core.SessionID, r machine.Refusal) error {
 	return SessionRefused(session, r)
 }
 
-// CallFailed returns the error for a failed proposal of a read or of a call with a request id. These
-// are idempotent, so the client can retry whether or not the command was committed.
+// CallFailed converts a proposal failure into an error for the client. Use it for reads and for calls
+// that have a request id. Both are idempotent, so the client can retry whether or not the command was
+// committed.
 func CallFailed(action, leader string, err error) error {
 	switch {
 	case errors.Is(err, raftstore.ErrNotLeader):
@@ -294,7 +295,8 @@ func SafeToRetry(action, why string) error {
 	return New(coordv1.Reason_REASON_NO_LEADER, action, "outcome unknown: "+why, "retry, with the same request_id if the call has one", nil)
 }
 
-// RPCEnded returns the error for an RPC that was cancelled or timed out. A queued call keeps waiting.
+// RPCEnded returns the error for an RPC that was cancelled or timed out. If the call was already in a
+// wait queue, it stays there.
 func RPCEnded(ctx context.Context, action string) error {
 	code := status.FromContextError(ctx.Err()).Code()
 	return status.Error(code, action+": the RPC ended without a result, but the call stays active until its wait limit; "+

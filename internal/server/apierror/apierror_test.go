@@ -95,7 +95,7 @@ func TestMetadataCarriesMessageParts(t *testing.T) {
 	}{
 		{Invalid("lock a: b; c", "a: b; c is repeated", "remove a: b; c"), map[string]string{"op": "lock a: b; c", "cause": "a: b; c is repeated", "hint": "remove a: b; c"}},
 		{Unfit("", "a: b; c", ""), map[string]string{"cause": "a: b; c"}},
-		{Stopping("n2"), map[string]string{"cause": "node: is shutting down", "hint": "use another node", "nodes": "n2"}},
+		{Stopping("n2"), map[string]string{"cause": "the node is shutting down", "hint": "use another node", "nodes": "n2"}},
 		{Wrap(coordv1.Reason_REASON_UNFIT, "upgrade", operror.New("", "a; b is down", "start it")), map[string]string{"op": "upgrade", "cause": "a; b is down", "hint": "start it"}},
 	} {
 		if got := errorInfo(test.err).GetMetadata(); !maps.Equal(got, test.want) {

@@ -8,10 +8,10 @@
 //
 //  1. Record never blocks, even if the disk hangs. Entries that arrive while the queue is full are
 //     dropped, and a later line reports how many.
-//  2. Repeated rejections do not fill the disk. Identical rejections within a ten-second window are
-//     counted instead of written, and the count is written when the window ends. The comparison
-//     ignores the client's port. Up to 4,096 distinct rejections are tracked; any others are reported
-//     only as a total.
+//  2. Repeated rejections do not fill the disk. If a rejection recurs within a ten-second window, only
+//     the number of repeats is written, at the end of the window. Rejections that differ only in the
+//     client's port are treated as identical. Up to 4,096 distinct rejections are tracked; any others
+//     are reported only as a total.
 //  3. A full disk does not cause calls to fail. If a line cannot be written, it is dropped and the
 //     server logs the loss. Writing resumes with the next line.
 //

@@ -11,7 +11,8 @@
 //
 // Invariants:
 //
-//   - No command requires a newer state machine version than the cluster uses (version.go).
+//   - The package never produces a command that is too new for the cluster's state machine version
+//     (version.go).
 //   - On a stream, an op with an invalid argument still becomes a command, because its sequence number
 //     (seq) must be consumed. The state machine then rejects the op. Parsing fails only if the frame
 //     as a whole is malformed.

@@ -205,8 +205,8 @@ func FrameUrgency(f *machine.Frame) raftstore.Urgency {
 	return raftstore.Urgent
 }
 
-// OpUrgency returns Urgent for ops that release something or acquire nothing. The log accepts these
-// even under overload (rule H1).
+// OpUrgency returns Urgent for releases and other ops that do not acquire anything. The log accepts
+// urgent ops even when it is overloaded (rule H1).
 func OpUrgency(op *machine.Op) raftstore.Urgency {
 	switch op.Type {
 	case machine.OpEnd, machine.OpRelease, machine.OpNoop, machine.OpLeave, machine.OpAck, machine.OpClose,

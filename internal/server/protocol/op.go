@@ -16,8 +16,8 @@ import (
 
 // This file converts the ops in a frame. The state machine validates their arguments.
 
-// parseOp converts one op. If the op is a wait, parseOp appends its arms to the given slice. It
-// returns the updated slice.
+// parseOp converts one op. If the op is a wait, parseOp appends its arms (the objects that it waits
+// for) to the given slice. It returns the updated slice.
 func parseOp(out *machine.Op, in *coordv1.Op, arms []core.Arm) []core.Arm {
 	out.Seq = core.Seq(in.GetSeq())
 	switch op := in.GetOp().(type) {

@@ -21,11 +21,11 @@
 //
 // # Timestamps
 //
-// The cluster clock stops while there is no leader, so it cannot date events from before an outage.
-// The leader therefore commits its wall-clock time at the start of its term, and every few seconds
-// while the state is changing. This command, machine.WallTime, does not modify the state. Within a
-// term the cluster clock runs in real time, so one such command is enough to date all of the term's
-// changes (walltime.go).
+// The cluster clock stops while there is no leader, so it cannot be converted directly to wall-clock
+// time. The leader therefore records its wall-clock time in a machine.WallTime command, which does not
+// modify the state. It does so at the start of its term, and every few seconds while the state is
+// changing. Within a term, the cluster clock runs in real time, so a single WallTime command is enough
+// to compute a timestamp for every change (walltime.go).
 //
 // The package serves no calls, and proposes no commands other than renewals.
 package replica

@@ -17,15 +17,16 @@
 //     beats a shorter one. If the names are equal, a rule for one kind beats a rule for all kinds. A
 //     narrow rule can therefore withhold verbs that a broader rule grants.
 //  3. The verbs read and acquire are independent. The verb admin includes both.
-//  4. A call that covers a prefix, such as a list, is allowed only if a single rule grants the verb
-//     for the whole prefix and no other rule withholds it for any name under that prefix.
+//  4. Some calls, such as listing objects, apply to a whole prefix. They need a single rule that
+//     grants the verb for the entire prefix. If another rule withholds the verb for any name under the
+//     prefix, the call is rejected.
 //  5. A credentials file is loaded completely or not at all. While it is invalid or missing, the
 //     previous rules stay in effect.
 //  6. Neither the package nor the file stores tokens, only their SHA-256 hashes.
-//  7. Cron jobs inherit permissions from their name. If prefix rules allow a verb on both the lock
-//     and the map called NAME, they also allow it on the lock and the map called cron/NAME. This does
-//     not apply if a rule denies the verb, or if a rule for cron/ withholds it or assigns the job to
-//     another team.
+//  7. A cron job called NAME uses a lock and a map called cron/NAME. If prefix rules allow a verb on
+//     both the lock NAME and the map NAME, the job's objects inherit that permission. Deny rules
+//     override the inherited permission. So do rules for cron/ that withhold the verb or assign the
+//     job to another team.
 //
 // There is no background goroutine. [Rights] checks the file for changes on use, at most once per
 // second.

@@ -27,14 +27,14 @@ const (
 	// attachTimeout is how long a client may take to send its Attach frame.
 	attachTimeout = 10 * time.Second
 
-	// maxBytesInLog limits the bytes per stream that are proposed but not yet applied. Above the
-	// limit, the server stops reading the stream and flow control slows the client down. Sixty streams
-	// at this limit fill the log's queue.
+	// maxBytesInLog limits how many bytes a stream can have proposed but not yet applied. Above the
+	// limit, the server stops reading the stream, and flow control slows the client down. It takes
+	// sixty streams at this limit to fill the log's queue.
 	maxBytesInLog = 1 << 20
 )
 
-// errStreamEnded stops the reader of a stream that was cut. The client receives the error passed to
-// cut instead.
+// errStreamEnded stops the reader goroutine after the server has closed the stream. It is never sent
+// to the client, which receives the error passed to outbox.cut.
 var errStreamEnded = errors.New("stream has ended")
 
 // Config configures a Server.
@@ -67,9 +67,9 @@ func (s *Server) Wait() { s.readers.Wait() }
 // Attach serves one session's stream. It writes on the calling goroutine and reads on a second one,
 // because gRPC unblocks Recv only when the handler returns.
 //
-// If ss is multiplexed with other sessions' streams, part is its substream; otherwise part is nil.
-// Once a multiplexed session is attached, the shared stream's goroutines do its reading and writing,
-// and its own two goroutines just wait for the stream to end.
+// If ss is multiplexed with other sessions' streams, the part argument is its substream. Otherwise,
+// part is nil. Once a multiplexed session is attached, the shared stream's goroutines take over
+// reading and writing. The session's own two goroutines then only wait for the stream to end.
 func (s *Server) Attach(ss grpc.BidiStreamingServer[coordv1.AttachRequest, coordv1.AttachResponse], part *multistream.Stream) error {
 	a := &attachment{server: s, grpc: ss, part: part, stream: newStream(&s.hub.backlog)}
 	a.admission, a.caller = s.cfg.Admission, admission.CallerOf(ss.Context())
@@ -99,7 +99,7 @@ type attachment struct {
 	taken  []protocol.Outcome // backing array of unsent.outcomes, which the outbox reuses
 }
 
-// write sends the contents of the outbox until the stream is cut or the client disconnects.
+// write sends messages from the outbox until the server closes the stream or the client disconnects.
 func (a *attachment) write(ctx context.Context) error {
 	limit := time.NewTimer(attachTimeout)
 	defer limit.Stop()
@@ -146,10 +146,10 @@ func (a *attachment) writeShared() error {
 }
 
 // sendNext sends the next message from the outbox, if any, and reports whether it should be called
-// again. If the stream has ended, end is non-nil and builds the error for the client.
+// again. If the stream has ended, it also returns a function that builds the error for the client.
 func (a *attachment) sendNext() (more bool, end func() error) {
-	// Continuing a batch may consume the wake-up meant for newer outcomes, so always request another
-	// call in that case.
+	// This call might have been triggered by new outcomes. If it only sends the rest of an earlier
+	// batch, request another call so that those outcomes are not missed.
 	continued := len(a.unsent.outcomes) > 0
 	if !continued {
 		a.takeOutbox()
@@ -229,8 +229,8 @@ func (a *attachment) read() {
 	a.cut(func() error { return err })
 }
 
-// readShared lets the connection's shared reader goroutine read this stream's frames. It returns when
-// the window is full, because the shared reader must not block on the log.
+// readShared delegates reading to the connection's shared reader goroutine. It returns when the stream
+// has too many unapplied bytes, because the shared reader must never block waiting for the log.
 func (a *attachment) readShared() error {
 	var invalid error
 	err := a.part.ReceiveWith(func() bool {
@@ -246,9 +246,9 @@ func (a *attachment) readShared() error {
 	return err
 }
 
-// awaitApplied blocks until all proposed frames are applied, so that a client that sends its ops and
-// then half-closes the stream still receives their outcomes. It does not wait for queued calls to be
-// granted.
+// awaitApplied blocks until all proposed frames are applied. This ensures that a client still receives
+// its outcomes if it half-closes the stream right after sending ops. awaitApplied does not wait for
+// queued calls to be granted.
 func (a *attachment) awaitApplied() bool { return a.window.await(a.grpc.Context(), a.over, 0) }
 
 // attach proposes the first frame and blocks until the state machine has accepted or rejected it.
@@ -293,9 +293,9 @@ func (a *attachment) attach() error {
 	}
 }
 
-// register subscribes the stream to the result of its Attach in the current term. If the term ends
-// after registration, the hub cuts the stream. The second check catches a term that ended just before
-// registration.
+// register subscribes the stream to the result of its Attach command. If the current term ends after
+// registration, the hub closes the stream. The term might also have ended just before registration, so
+// register checks it again afterwards.
 func (a *attachment) register(key attachKey) error {
 	term := a.server.cfg.Leader.ServingTerm()
 	if term == 0 {
@@ -373,9 +373,9 @@ func (a *attachment) recordOpening(attach *machine.Attach, index uint64) {
 	}
 }
 
-// submit proposes a command. On success it calls applied with the log index, and on failure it cuts
-// the stream. To save memory, applied must not retain the command: many commands may be queued, and
-// the log needs only their encoded form.
+// submit proposes a command. On success, it passes the log index to the applied callback. On failure,
+// it closes the stream. To save memory, the callback must not retain the command: many commands can be
+// queued, and the log needs only their encoded form.
 func (a *attachment) submit(c machine.Command, u raftstore.Urgency, applied func(index uint64)) {
 	data := machine.AppendCommand(make([]byte, 0, protocol.CommandSize(c)), c)
 	if err := a.admission.AdmitProposal(a.caller, "stream", len(data), u == raftstore.Urgent); err != nil {

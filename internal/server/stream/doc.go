@@ -16,12 +16,11 @@
 //  2. A session has at most one stream per node: the one that attached last in log order. From the
 //     Attach response until it closes, the stream receives all of the session's events in log order.
 //  3. A stream's commands are proposed by one goroutine, in arrival order. If a proposal fails, the
-//     stream is cut and the client reattaches. Sequence numbers ensure that each op is applied only
-//     once.
-//  4. A stream is cut when the leadership term in which it attached ends, or when a snapshot
-//     replaces the node's state.
-//  5. Dispatch never blocks on a client. A client that reads too slowly loses its stream, and
-//     receives its outcomes when it reattaches.
+//     server closes the stream and the client reattaches. Sequence numbers ensure that each op is
+//     applied only once.
+//  4. The server closes a stream when the leader's term ends or a snapshot replaces the node's state.
+//  5. Dispatch never blocks on a client. If a client reads too slowly, the server closes its stream.
+//     The client receives the missed outcomes when it reattaches.
 //
 // All decisions about sessions are made by the state machine, not by this package.
 package stream

@@ -83,7 +83,8 @@ func (h *Hub) NumStreams() int {
 	return len(h.streams)
 }
 
-// Close cuts all streams and fails all callers. A closed hub rejects new ones.
+// Close closes all streams and returns an error to all waiting callers. A closed hub rejects new
+// registrations.
 func (h *Hub) Close(why func() error) {
 	h.mu.Lock()
 	h.closed = true
@@ -131,14 +132,15 @@ func (h *Hub) cutAll(why func() error) {
 	}
 }
 
-// Restored cuts all streams and fails all callers after a snapshot has replaced this node's state,
-// because they have missed the events between the old state and the new one.
+// Restored is called after a snapshot has replaced this node's state. It closes all streams and
+// returns an error to all waiting callers, because they have missed the events leading up to the
+// snapshot.
 func (h *Hub) Restored() {
 	h.cutAll(func() error { return apierror.NoLeader("stream", "") })
 	h.ReleaseCallers(0, func() error { return apierror.SafeToRetry("call", "this node fell behind") })
 }
 
-// CutOtherTerms cuts the streams that were registered in any term but the given one.
+// CutOtherTerms closes every stream that was registered in a term other than the given one.
 func (h *Hub) CutOtherTerms(term uint64, why func() error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -179,7 +181,7 @@ func sameOutbox(a, b *machine.Event) bool {
 	return a.Session == b.Session && a.Type == machine.EventOutcome && b.Type == machine.EventOutcome
 }
 
-// deliver routes either a single event or a run of outcomes for one session.
+// deliver routes either a single event or several consecutive outcomes for the same session.
 func (h *Hub) deliver(events []machine.Event) {
 	e := &events[0]
 	switch e.Type {
@@ -249,8 +251,8 @@ func (h *Hub) takePending(e *machine.Event) *stream {
 	return st
 }
 
-// bind makes st the session's stream and cuts the previous stream, which has an older epoch. If the
-// new stream is on another node, st is nil.
+// bind makes st the session's current stream and closes the previous stream, which has an older epoch.
+// If the new stream is on another node, st is nil.
 func (h *Hub) bind(st *stream, e *machine.Event) {
 	if old := h.bound[e.Session]; old != nil {
 		delete(h.bound, e.Session)
@@ -277,8 +279,9 @@ func (st *stream) refusedAttach(e machine.Event) func() error {
 	return refused(e.Session, e.Refusal)
 }
 
-// refused returns a function that builds the error for a stream whose session has ended. That work is
-// deferred to the stream's own goroutine, because a single log entry may end thousands of sessions.
+// refused returns a function that builds the error for a stream whose session has ended. The error is
+// built later, on the stream's own goroutine, because a single log entry can end thousands of
+// sessions.
 func refused(session core.SessionID, r machine.Refusal) func() error {
 	return func() error { return apierror.SessionRefused(session, r) }
 }

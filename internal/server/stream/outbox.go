@@ -9,24 +9,27 @@ import (
 	"coordd.dev/internal/server/protocol"
 )
 
-// maxOutboxBytes limits the estimated size of the outcomes queued for a slow client. The handler may
-// have the same amount in flight.
+// maxOutboxBytes limits the estimated size of the outcomes queued for a slow client. It excludes the
+// batch that the handler is currently sending, which can be just as large.
 //
-// The limit must exceed the largest burst that can follow an Attach: one outcome per wanted seq, plus
-// one per hold if the session was revoked. Semaphore slots count only against maxBacklogBytes, because
-// one session can hold hundreds of thousands of slot ranges.
+// The limit must allow for the burst of outcomes that follows an Attach. The client receives one
+// outcome for each sequence number that it requests. If its session was revoked, it also receives one
+// for each hold.
+//
+// Semaphore slots are exempt from this limit, because one session can hold hundreds of thousands of
+// slot ranges. They still count against maxBacklogBytes.
 const maxOutboxBytes = (machine.MaxWanted+session.MaxOpenCalls)*protocol.OutcomeBytes + 1<<20
 
-// maxBacklogBytes limits the total size of a node's outboxes. Above the limit, streams that use more
-// than an equal share are cut. Without it, many stalled clients could exhaust memory while each stayed
-// within its own limit.
+// maxBacklogBytes limits the total size of a node's outboxes. If the total exceeds the limit, the node
+// closes streams that use more than an equal share. A per-stream limit alone would not stop a large
+// number of stalled clients from exhausting memory.
 const maxBacklogBytes = 256 << 20
 
 // A backlog tracks the total size of a node's outboxes.
 type backlog struct{ held atomic.Int64 }
 
-// over reports whether an outbox of the given size must be dropped, given the number of streams on the
-// node.
+// over reports whether an outbox of the given size must be dropped. The threshold depends on the
+// number of streams on the node.
 func (b *backlog) over(bytes, streams int) bool {
 	return b.held.Load() > maxBacklogBytes && bytes > maxBacklogBytes/max(1, streams)
 }
@@ -101,8 +104,9 @@ func (o *outbox) push(events []machine.Event, streams int) bool {
 	return o.bytes-o.slots <= maxOutboxBytes && !o.all.over(o.bytes+o.sending, streams)
 }
 
-// cut ends the stream once its outbox has been sent. The handler then returns why(), which is nil if
-// the stream ended normally. Only the first cut has an effect.
+// cut closes the stream after the remaining messages have been sent. The handler then returns the
+// result of calling why, which is nil if the stream ended normally. Subsequent calls to cut have no
+// effect.
 func (o *outbox) cut(why func() error) { o.finish(why, false) }
 
 // drop is like cut, but discards the outbox. It is for clients that have stopped reading.

@@ -6,11 +6,12 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// maxReasons limits the pending explanations per stream. Further rejections are sent with only a code.
+// maxReasons limits the number of unsent rejection reasons that a stream stores. Beyond the limit,
+// rejections carry only an error code.
 const maxReasons = 1_024
 
-// reasons stores why this node rejected each op until the op's outcome is sent. The log records the
-// rejection but not its reason.
+// reasons stores the explanation for each op that this node rejected, because the log records only the
+// rejection itself. An explanation is kept until the op's outcome is sent.
 type reasons struct {
 	mu    sync.Mutex
 	bySeq map[core.Seq]string

@@ -78,9 +78,9 @@ func (s *Server) Client(l *Link) *clientv3.Client {
 	return c
 }
 
-// A Link simulates the network between one client and etcd. While the link is cut, connections stay
-// open, but traffic in both directions is delayed until [Link.Mend] is called. Use [NewLink] to create
-// a Link.
+// A Link simulates the network between one client and etcd. During a simulated partition, connections
+// stay open, but traffic in both directions is held until [Link.Mend] is called. Use [NewLink] to
+// create a Link.
 type Link struct {
 	mu        sync.Mutex
 	connected chan struct{} // closed while the link is not cut
@@ -126,7 +126,7 @@ func (l *Link) Reset() {
 	}
 }
 
-// Whole returns a channel that is closed once the link is connected. Unless the link is currently cut,
+// Whole returns a channel that is closed when the current partition ends. If there is no partition,
 // the channel is already closed.
 func (l *Link) Whole() <-chan struct{} {
 	l.mu.Lock()
@@ -169,7 +169,8 @@ func (c *conn) wait() error {
 	}
 }
 
-// Read implements [net.Conn]. It also delays data that arrived before the cut.
+// Read implements [net.Conn]. It blocks during a partition, even if data arrived before the partition
+// began.
 func (c *conn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if held := c.wait(); held != nil {

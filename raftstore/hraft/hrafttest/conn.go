@@ -44,7 +44,7 @@ func (c *conn) Write(p []byte) (int, error) {
 	}
 }
 
-// Close implements [net.Conn]. Data that were written before still arrive.
+// Close implements [net.Conn]. Data that has already been written is still delivered.
 func (c *conn) Close() error {
 	c.network.mu.Lock()
 	delete(c.network.conns, c.dialler)

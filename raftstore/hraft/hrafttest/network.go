@@ -163,8 +163,8 @@ func (n *Network) kill(name string, closeWriter func(*pipe)) {
 	}
 }
 
-// KillSlowly is like [Network.Kill], but simulates a process that takes a duration d to exit. During
-// that time, new connections are accepted and then immediately reset.
+// KillSlowly is like [Network.Kill], but simulates a process that is slow to exit. For the duration d,
+// new connections are accepted and then immediately reset.
 func (n *Network) KillSlowly(name string, d time.Duration) {
 	n.mu.Lock()
 	n.exits[name] = time.Now().Add(d)
@@ -334,7 +334,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	}
 }
 
-// Close implements [net.Listener]. Connections that were not accepted are reset.
+// Close implements [net.Listener]. It resets any connections that are still waiting to be accepted.
 func (l *listener) Close() error {
 	l.once.Do(func() {
 		close(l.closed)

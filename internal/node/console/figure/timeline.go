@@ -49,8 +49,8 @@ type lane struct {
 	Bars         []*bar
 }
 
-// Timeline draws the past and current holds and the present waits of an object, with a lane for each client. The
-// result is empty if there are none.
+// Timeline draws an object's past holds, current holds and current waits, with one lane per client.
+// The result is empty if there is nothing to draw.
 func Timeline(r *coordv1.GetObjectResponse, links Links) (template.HTML, error) {
 	lanes := timelineLanes(r, links)
 	if len(lanes) == 0 {

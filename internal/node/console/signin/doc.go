@@ -9,7 +9,8 @@
 //     request, and before every event in an event stream.
 //  3. Only signed-in users consume memory. A CSRF token is a keyed hash of the cookie and the certificate,
 //     so the node stores nothing for other visitors.
-//  4. A principal that signs in repeatedly evicts only its own console sessions, oldest first.
+//  4. If a principal signs in too many times, its oldest console sessions are evicted. Other
+//     principals are not affected.
 //
 // Authorization is left to the server, which checks each call as it does for any client. Console sessions
 // are local to one process and are lost when it exits.
