@@ -37,12 +37,12 @@ type SendRequest struct {
 	Codec string `protobuf:"bytes,6,opt,name=codec,proto3" json:"codec,omitempty"`
 	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,7,opt,name=try,proto3" json:"try,omitempty"`
-	// The maximum time to wait, up to 366 days, measured on the cluster clock. Defaults to 30 s if 0 or
-	// unset.
+	// The maximum time to wait, measured on the cluster clock. Defaults to 30 s if 0 or unset. Must not
+	// exceed 366 days.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,8,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
 	// Higher priorities are served first. This applies to both waiting sends and buffered elements.
 	Priority int32 `protobuf:"zigzag32,9,opt,name=priority,proto3" json:"priority,omitempty"`
-	// A note that explains the call's purpose to other users, up to 4 KiB.
+	// A note that explains the call's purpose to other users. Limited to 4 KiB.
 	Note string `protobuf:"bytes,10,opt,name=note,proto3" json:"note,omitempty"`
 	// How long the element stays in the channel before it can be received, up to 366 days. A delayed
 	// element counts against the capacity, so the channel must be buffered.
@@ -208,12 +208,12 @@ type ReceiveRequest struct {
 	Acknowledge bool `protobuf:"varint,6,opt,name=acknowledge,proto3" json:"acknowledge,omitempty"`
 	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,7,opt,name=try,proto3" json:"try,omitempty"`
-	// The maximum time to wait, up to 366 days, measured on the cluster clock. Defaults to 30 s if 0 or
-	// unset.
+	// The maximum time to wait, measured on the cluster clock. Defaults to 30 s if 0 or unset. Must not
+	// exceed 366 days.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,8,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
 	// Calls with a higher priority are served first.
 	Priority int32 `protobuf:"zigzag32,9,opt,name=priority,proto3" json:"priority,omitempty"`
-	// A note that explains the call's purpose to other users, up to 4 KiB.
+	// A note that explains the call's purpose to other users. Limited to 4 KiB.
 	Note          string `protobuf:"bytes,10,opt,name=note,proto3" json:"note,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -326,7 +326,8 @@ type ReceiveResponse struct {
 	Token uint64 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
 	// The delivery attempt, starting at 1. Set only if the element requires acknowledgement.
 	Attempt int64 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	// Set if the element is a dead letter from another channel and requires acknowledgement.
+	// Why the element was dead-lettered. Set only if the element is a dead letter from another channel
+	// and requires acknowledgement.
 	DeadLetter *DeadLetter `protobuf:"bytes,4,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
 	// See LockResponse.waited_for.
 	WaitedFor     string `protobuf:"bytes,5,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
@@ -826,8 +827,8 @@ type NackRequest struct {
 	RequestId string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Why the attempt failed, up to 1,024 bytes.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
-	// If true, dead-letters the element even if it has attempts left. If no dead-letter channel is
-	// configured, the call fails with INVALID and the caller keeps the element.
+	// If true, moves the element to the dead-letter channel even if it has attempts left. If no
+	// dead-letter channel is configured, the call fails with INVALID and the caller keeps the element.
 	Permanent     bool `protobuf:"varint,5,opt,name=permanent,proto3" json:"permanent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1071,7 +1072,7 @@ type RedriveRequest struct {
 	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// The source channel to move the elements back to.
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// The dead-letter channel. Elements that came from elsewhere are left in place.
+	// The dead-letter channel. Elements that did not come from the source channel are left in place.
 	DeadLetter string `protobuf:"bytes,4,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
 	// The maximum number of elements to move, up to 4,096. Defaults to 4,096.
 	Count         int64 `protobuf:"varint,5,opt,name=count,proto3" json:"count,omitempty"`

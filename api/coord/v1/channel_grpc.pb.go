@@ -53,11 +53,13 @@ type ChannelServiceClient interface {
 	// holds the element, which will be delivered to another receiver.
 	Acknowledge(ctx context.Context, in *AcknowledgeRequest, opts ...grpc.CallOption) (*AcknowledgeResponse, error)
 	// GiveBack returns an unacknowledged element to the channel. The first time an element is returned,
-	// it keeps its position. After that, it moves to the back of the buffer regardless of its priority.
-	// Like CancelCall, GiveBack is idempotent and also cancels a Receive that is still waiting.
+	// it keeps its position. If it is returned again, it moves to the back of the buffer regardless of
+	// its priority. Like CancelCall, GiveBack is idempotent and also cancels a Receive that is still
+	// waiting.
 	//
-	// When a session ends, all its unacknowledged elements are returned as well. Either way, the
-	// delivery counts as a failed attempt unless GiveBackRequest.unused is set.
+	// The delivery counts as a failed attempt unless GiveBackRequest.unused is set. When a session ends,
+	// its unacknowledged elements are returned automatically, and those deliveries also count as failed
+	// attempts.
 	GiveBack(ctx context.Context, in *GiveBackRequest, opts ...grpc.CallOption) (*GiveBackResponse, error)
 	// CloseChannel closes a channel. Waiting sends fail, and receivers can drain the remaining elements.
 	// If the channel does not exist and a capacity is given, the channel is created first. The call
@@ -81,7 +83,7 @@ type ChannelServiceClient interface {
 	// different codec.
 	SetRetryPolicy(ctx context.Context, in *SetRetryPolicyRequest, opts ...grpc.CallOption) (*SetRetryPolicyResponse, error)
 	// Redrive moves dead letters back to their source channel and resets their attempt counts. It fails
-	// with BUSY if none of them fit, or CLOSED if the source channel is closed.
+	// with BUSY if the source channel has no room for any of them, or CLOSED if that channel is closed.
 	Redrive(ctx context.Context, in *RedriveRequest, opts ...grpc.CallOption) (*RedriveResponse, error)
 }
 
@@ -206,11 +208,13 @@ type ChannelServiceServer interface {
 	// holds the element, which will be delivered to another receiver.
 	Acknowledge(context.Context, *AcknowledgeRequest) (*AcknowledgeResponse, error)
 	// GiveBack returns an unacknowledged element to the channel. The first time an element is returned,
-	// it keeps its position. After that, it moves to the back of the buffer regardless of its priority.
-	// Like CancelCall, GiveBack is idempotent and also cancels a Receive that is still waiting.
+	// it keeps its position. If it is returned again, it moves to the back of the buffer regardless of
+	// its priority. Like CancelCall, GiveBack is idempotent and also cancels a Receive that is still
+	// waiting.
 	//
-	// When a session ends, all its unacknowledged elements are returned as well. Either way, the
-	// delivery counts as a failed attempt unless GiveBackRequest.unused is set.
+	// The delivery counts as a failed attempt unless GiveBackRequest.unused is set. When a session ends,
+	// its unacknowledged elements are returned automatically, and those deliveries also count as failed
+	// attempts.
 	GiveBack(context.Context, *GiveBackRequest) (*GiveBackResponse, error)
 	// CloseChannel closes a channel. Waiting sends fail, and receivers can drain the remaining elements.
 	// If the channel does not exist and a capacity is given, the channel is created first. The call
@@ -234,7 +238,7 @@ type ChannelServiceServer interface {
 	// different codec.
 	SetRetryPolicy(context.Context, *SetRetryPolicyRequest) (*SetRetryPolicyResponse, error)
 	// Redrive moves dead letters back to their source channel and resets their attempt counts. It fails
-	// with BUSY if none of them fit, or CLOSED if the source channel is closed.
+	// with BUSY if the source channel has no room for any of them, or CLOSED if that channel is closed.
 	Redrive(context.Context, *RedriveRequest) (*RedriveResponse, error)
 	mustEmbedUnimplementedChannelServiceServer()
 }

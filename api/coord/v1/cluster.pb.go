@@ -76,14 +76,14 @@ type StatusResponse struct {
 	// Why the node is not ready, if `ready` is false.
 	NotReadyReason string `protobuf:"bytes,11,opt,name=not_ready_reason,json=notReadyReason,proto3" json:"not_ready_reason,omitempty"`
 	AppliedIndex   uint64 `protobuf:"varint,12,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
-	// The cluster clock. Both `clock` and state_hash are as of applied_index.
+	// The cluster clock. This field and state_hash both reflect the state at applied_index.
 	Clock     *durationpb.Duration `protobuf:"bytes,13,opt,name=clock,proto3" json:"clock,omitempty"`
 	StateHash uint64               `protobuf:"varint,14,opt,name=state_hash,json=stateHash,proto3" json:"state_hash,omitempty"`
 	Members   []*Member            `protobuf:"bytes,15,rep,name=members,proto3" json:"members,omitempty"`
 	Counts    *Counts              `protobuf:"bytes,16,opt,name=counts,proto3" json:"counts,omitempty"`
 	Log       *Log                 `protobuf:"bytes,17,opt,name=log,proto3" json:"log,omitempty"`
-	// The IDs of the clusters that this cluster was restored from, most recent first. Their clients can
-	// continue with this cluster.
+	// The IDs of the clusters that this cluster was restored from, most recent first. Clients of those
+	// clusters can switch to this cluster.
 	RestoredFrom []string `protobuf:"bytes,18,rep,name=restored_from,json=restoredFrom,proto3" json:"restored_from,omitempty"`
 	// A random ID for the node's process. If two running nodes report the same node_id but different
 	// process IDs, one of them is using a copy of the other's data directory.
@@ -383,10 +383,10 @@ type Log struct {
 	LastIndex  uint64 `protobuf:"varint,2,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
 	// The index of the last entry included in the latest snapshot.
 	SnapshotIndex uint64 `protobuf:"varint,3,opt,name=snapshot_index,json=snapshotIndex,proto3" json:"snapshot_index,omitempty"`
-	// The size of the log and snapshots on the node's disk. With the etcd engine, the size of all data
-	// in etcd.
+	// The size of the log and snapshots on the node's disk. With the etcd engine, this is the size of
+	// all data in etcd.
 	Bytes int64 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// With the etcd engine, the name of the etcd leader.
+	// The name of the etcd leader. Set only with the etcd engine.
 	EtcdLeader    string `protobuf:"bytes,5,opt,name=etcd_leader,json=etcdLeader,proto3" json:"etcd_leader,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -619,7 +619,7 @@ func (x *Counts) GetWaiters() int64 {
 
 type AwaitLeaderRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The latest term for which the client knows the leader, or 0.
+	// The term of the most recent leader that the client has seen, or 0 if it has seen none.
 	AfterTerm     uint64 `protobuf:"varint,1,opt,name=after_term,json=afterTerm,proto3" json:"after_term,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

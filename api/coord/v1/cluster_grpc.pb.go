@@ -40,14 +40,16 @@ const (
 type ClusterServiceClient interface {
 	// Status describes the node that receives the request. It never blocks, and works without a leader.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
-	// AwaitLeader blocks for up to 30 seconds, until the node knows of a leader with a term greater than
-	// after_term. A client keeps one such call open to a follower, so that it finds out immediately when
-	// an unresponsive leader is replaced. The leader itself responds without waiting, because it could
-	// not report its own failure.
+	// AwaitLeader blocks until the node learns of a leader whose term is greater than after_term. It
+	// waits for at most 30 seconds.
+	//
+	// A client keeps one AwaitLeader call open to a follower, so that it finds out immediately when an
+	// unresponsive leader is replaced. If the node is itself the leader, it responds without waiting,
+	// because a leader cannot report its own failure.
 	AwaitLeader(ctx context.Context, in *AwaitLeaderRequest, opts ...grpc.CallOption) (*AwaitLeaderResponse, error)
-	// AddMember adds the node at the given peer address to the cluster. The node becomes a voter once it
-	// catches up; use Status to check. It must be running with --join and must not belong to another
-	// cluster. If the node is already a member, the call only updates its address.
+	// AddMember adds the node at the given peer address to the cluster. The node must be running with
+	// --join and must not belong to another cluster. It becomes a voter once it has caught up, which you
+	// can check with Status. If the node is already a member, the call only updates its address.
 	AddMember(ctx context.Context, in *AddMemberRequest, opts ...grpc.CallOption) (*AddMemberResponse, error)
 	// RemoveMember permanently removes a node. The node can rejoin only as a new member, with an empty
 	// data directory. A leader transfers leadership before removing itself. The call is rejected if the
@@ -57,17 +59,20 @@ type ClusterServiceClient interface {
 	// leader.
 	TransferLeader(ctx context.Context, in *TransferLeaderRequest, opts ...grpc.CallOption) (*TransferLeaderResponse, error)
 	// FinishUpgrade switches the cluster to the latest state machine version that all members support.
-	// Nodes running with --manual-upgrade do not switch until it is called. Afterwards, older coordd
-	// releases can no longer run in the cluster. The call is rejected if a member is unreachable, or is
-	// too old for the others to switch.
+	// If nodes run with --manual-upgrade, the cluster does not switch until this method is called. After
+	// the switch, older coordd releases can no longer run in the cluster.
+	//
+	// The call is rejected if a member is unreachable, or if a member's release is too old to support
+	// the new version.
 	FinishUpgrade(ctx context.Context, in *FinishUpgradeRequest, opts ...grpc.CallOption) (*FinishUpgradeResponse, error)
 	// SaveSnapshot streams a backup that includes everything acknowledged before the call. Concatenate
 	// the data from all responses to get the backup file. The file is complete if its trailing checksum
 	// is valid.
 	SaveSnapshot(ctx context.Context, in *SaveSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SaveSnapshotResponse], error)
 	// RestoreSnapshot restores a backup into a new, empty cluster, which keeps its own ID. The restore
-	// ends all sessions in the backup, and new fencing tokens are greater than all earlier ones. The
-	// cluster accepts new sessions once the longest lease in the backup is guaranteed to have expired.
+	// ends all sessions in the backup. Fencing tokens issued after the restore are greater than all
+	// earlier tokens. Before accepting new sessions, the cluster waits until every lease in the backup
+	// is certain to have expired.
 	RestoreSnapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[RestoreSnapshotRequest, RestoreSnapshotResponse], error)
 	// SkipRestoreWait makes a restored cluster accept sessions immediately. Use it only after all nodes
 	// and clients of the old cluster have stopped. Otherwise, a client that still holds a lock in the
@@ -218,14 +223,16 @@ type ClusterService_CollectDebugClient = grpc.ServerStreamingClient[CollectDebug
 type ClusterServiceServer interface {
 	// Status describes the node that receives the request. It never blocks, and works without a leader.
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
-	// AwaitLeader blocks for up to 30 seconds, until the node knows of a leader with a term greater than
-	// after_term. A client keeps one such call open to a follower, so that it finds out immediately when
-	// an unresponsive leader is replaced. The leader itself responds without waiting, because it could
-	// not report its own failure.
+	// AwaitLeader blocks until the node learns of a leader whose term is greater than after_term. It
+	// waits for at most 30 seconds.
+	//
+	// A client keeps one AwaitLeader call open to a follower, so that it finds out immediately when an
+	// unresponsive leader is replaced. If the node is itself the leader, it responds without waiting,
+	// because a leader cannot report its own failure.
 	AwaitLeader(context.Context, *AwaitLeaderRequest) (*AwaitLeaderResponse, error)
-	// AddMember adds the node at the given peer address to the cluster. The node becomes a voter once it
-	// catches up; use Status to check. It must be running with --join and must not belong to another
-	// cluster. If the node is already a member, the call only updates its address.
+	// AddMember adds the node at the given peer address to the cluster. The node must be running with
+	// --join and must not belong to another cluster. It becomes a voter once it has caught up, which you
+	// can check with Status. If the node is already a member, the call only updates its address.
 	AddMember(context.Context, *AddMemberRequest) (*AddMemberResponse, error)
 	// RemoveMember permanently removes a node. The node can rejoin only as a new member, with an empty
 	// data directory. A leader transfers leadership before removing itself. The call is rejected if the
@@ -235,17 +242,20 @@ type ClusterServiceServer interface {
 	// leader.
 	TransferLeader(context.Context, *TransferLeaderRequest) (*TransferLeaderResponse, error)
 	// FinishUpgrade switches the cluster to the latest state machine version that all members support.
-	// Nodes running with --manual-upgrade do not switch until it is called. Afterwards, older coordd
-	// releases can no longer run in the cluster. The call is rejected if a member is unreachable, or is
-	// too old for the others to switch.
+	// If nodes run with --manual-upgrade, the cluster does not switch until this method is called. After
+	// the switch, older coordd releases can no longer run in the cluster.
+	//
+	// The call is rejected if a member is unreachable, or if a member's release is too old to support
+	// the new version.
 	FinishUpgrade(context.Context, *FinishUpgradeRequest) (*FinishUpgradeResponse, error)
 	// SaveSnapshot streams a backup that includes everything acknowledged before the call. Concatenate
 	// the data from all responses to get the backup file. The file is complete if its trailing checksum
 	// is valid.
 	SaveSnapshot(*SaveSnapshotRequest, grpc.ServerStreamingServer[SaveSnapshotResponse]) error
 	// RestoreSnapshot restores a backup into a new, empty cluster, which keeps its own ID. The restore
-	// ends all sessions in the backup, and new fencing tokens are greater than all earlier ones. The
-	// cluster accepts new sessions once the longest lease in the backup is guaranteed to have expired.
+	// ends all sessions in the backup. Fencing tokens issued after the restore are greater than all
+	// earlier tokens. Before accepting new sessions, the cluster waits until every lease in the backup
+	// is certain to have expired.
 	RestoreSnapshot(grpc.ClientStreamingServer[RestoreSnapshotRequest, RestoreSnapshotResponse]) error
 	// SkipRestoreWait makes a restored cluster accept sessions immediately. Use it only after all nodes
 	// and clients of the old cluster have stopped. Otherwise, a client that still holds a lock in the

@@ -33,10 +33,10 @@ type AwaitSignalRequest struct {
 	Hold string `protobuf:"bytes,4,opt,name=hold,proto3" json:"hold,omitempty"`
 	// The name of the lock.
 	Lock string `protobuf:"bytes,5,opt,name=lock,proto3" json:"lock,omitempty"`
-	// The maximum total time to wait for the signal and the lock, up to 366 days, measured on the
-	// cluster clock. Defaults to 30 s if 0 or unset.
+	// The maximum total time to wait for the signal and reacquire the lock, measured on the cluster
+	// clock. Defaults to 30 s if 0 or unset. Must not exceed 366 days.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,6,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
-	// A note that explains the call's purpose to other users, up to 4 KiB.
+	// A note that explains the call's purpose to other users. Limited to 4 KiB.
 	Note string `protobuf:"bytes,7,opt,name=note,proto3" json:"note,omitempty"`
 	// See LockRequest for `lineage` and `site`.
 	Lineage       []*NamedHold `protobuf:"bytes,8,rep,name=lineage,proto3" json:"lineage,omitempty"`

@@ -33,9 +33,11 @@ const (
 // LockService for how request IDs work.
 type CondServiceClient interface {
 	// AwaitSignal atomically releases a lock and starts waiting for a signal, so no signal can be
-	// missed. Once signalled, it reacquires the lock under its own request ID and returns. If it fails
-	// with TIMED_OUT (ABORTED), the lock is not held. Otherwise, it returns without a signal only if the
-	// session has ended.
+	// missed. Once signalled, the call reacquires the lock and returns. The new hold is identified by
+	// this call's request ID.
+	//
+	// The call returns without a signal only if it times out or its session ends. If it fails with
+	// TIMED_OUT (ABORTED), the caller no longer holds the lock.
 	AwaitSignal(ctx context.Context, in *AwaitSignalRequest, opts ...grpc.CallOption) (*AwaitSignalResponse, error)
 	// Signal wakes the longest-waiting call.
 	Signal(ctx context.Context, in *SignalRequest, opts ...grpc.CallOption) (*SignalResponse, error)
@@ -90,9 +92,11 @@ func (c *condServiceClient) Broadcast(ctx context.Context, in *BroadcastRequest,
 // LockService for how request IDs work.
 type CondServiceServer interface {
 	// AwaitSignal atomically releases a lock and starts waiting for a signal, so no signal can be
-	// missed. Once signalled, it reacquires the lock under its own request ID and returns. If it fails
-	// with TIMED_OUT (ABORTED), the lock is not held. Otherwise, it returns without a signal only if the
-	// session has ended.
+	// missed. Once signalled, the call reacquires the lock and returns. The new hold is identified by
+	// this call's request ID.
+	//
+	// The call returns without a signal only if it times out or its session ends. If it fails with
+	// TIMED_OUT (ABORTED), the caller no longer holds the lock.
 	AwaitSignal(context.Context, *AwaitSignalRequest) (*AwaitSignalResponse, error)
 	// Signal wakes the longest-waiting call.
 	Signal(context.Context, *SignalRequest) (*SignalResponse, error)

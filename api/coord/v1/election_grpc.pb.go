@@ -44,8 +44,8 @@ type ElectionServiceClient interface {
 	// TransferLeadership hands leadership to a specific waiting candidate, bypassing the queue. If that
 	// candidate is not waiting, the call fails with NOT_FOUND and the caller remains the leader.
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
-	// GetLeader returns the current leader. It fails with NOT_FOUND if there is no leader, including
-	// during a failed leader's lock delay.
+	// GetLeader returns the current leader, or fails with NOT_FOUND if there is none. After a leader
+	// fails, the election has no leader until the lock delay has elapsed.
 	GetLeader(ctx context.Context, in *GetLeaderRequest, opts ...grpc.CallOption) (*GetLeaderResponse, error)
 }
 
@@ -125,8 +125,8 @@ type ElectionServiceServer interface {
 	// TransferLeadership hands leadership to a specific waiting candidate, bypassing the queue. If that
 	// candidate is not waiting, the call fails with NOT_FOUND and the caller remains the leader.
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)
-	// GetLeader returns the current leader. It fails with NOT_FOUND if there is no leader, including
-	// during a failed leader's lock delay.
+	// GetLeader returns the current leader, or fails with NOT_FOUND if there is none. After a leader
+	// fails, the election has no leader until the lock delay has elapsed.
 	GetLeader(context.Context, *GetLeaderRequest) (*GetLeaderResponse, error)
 	mustEmbedUnimplementedElectionServiceServer()
 }

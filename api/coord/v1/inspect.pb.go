@@ -40,7 +40,7 @@ const (
 	EndReason_END_REASON_LEFT EndReason = 5
 	// The leader transferred leadership to another candidate.
 	EndReason_END_REASON_TRANSFERRED EndReason = 6
-	// The lock_delay or min_hold period elapsed after the holder was gone.
+	// The hold outlived its holder because of lock_delay or min_hold, and that period has now elapsed.
 	EndReason_END_REASON_DELAY_OVER EndReason = 7
 	// The element was acknowledged.
 	EndReason_END_REASON_ACKNOWLEDGED EndReason = 8
@@ -168,7 +168,7 @@ const (
 	ChangeType_CHANGE_TYPE_GRANTED ChangeType = 1
 	// A hold, or some of its permits, was released.
 	ChangeType_CHANGE_TYPE_ENDED ChangeType = 2
-	// The holder is gone, but lock_delay or min_hold keeps the hold in place.
+	// The holder is gone, but the object remains held because of lock_delay or min_hold.
 	ChangeType_CHANGE_TYPE_DELAYED ChangeType = 3
 	// A leader updated its value.
 	ChangeType_CHANGE_TYPE_PROCLAIMED ChangeType = 4
@@ -687,11 +687,12 @@ type ExplainObjectResponse struct {
 	Description *Description           `protobuf:"bytes,1,opt,name=description,proto3" json:"description,omitempty"`
 	// How long recent holds lasted. Unset if no history is available.
 	HoldTimes *HoldTimes `protobuf:"bytes,2,opt,name=hold_times,json=holdTimes,proto3" json:"hold_times,omitempty"`
-	// The estimated remaining wait for each entry in description.waiters. expected_wait_of_next is the
-	// estimate for a new call.
+	// The estimated remaining wait for each entry in description.waiters. The expected_wait_of_next
+	// field estimates how long a new call would wait.
 	//
-	// For locks, semaphores and elections, both fields are set if hold_times is available. For limiters,
-	// they are set if the rate is positive, and the new call is assumed to take one token.
+	// For a lock, semaphore or election, the estimates are available only if hold_times is set. For a
+	// limiter, they are available only if the rate is positive. The estimate for a new limiter call
+	// assumes that the call takes one token.
 	ExpectedWaits      []*durationpb.Duration `protobuf:"bytes,3,rep,name=expected_waits,json=expectedWaits,proto3" json:"expected_waits,omitempty"`
 	ExpectedWaitOfNext *durationpb.Duration   `protobuf:"bytes,4,opt,name=expected_wait_of_next,json=expectedWaitOfNext,proto3" json:"expected_wait_of_next,omitempty"`
 	unknownFields      protoimpl.UnknownFields
@@ -1122,11 +1123,12 @@ func (x *GetWaitGraphRequest) GetLimit() int32 {
 	return 0
 }
 
-// GetWaitGraphResponse is the wait-for graph at a given log index. It shows what each blocked call is
-// waiting for, and which calls are keeping those holds.
+// GetWaitGraphResponse is the wait-for graph at a given log index. It shows which holds each blocked
+// call is waiting for, and which calls must finish before those holds can be released.
 //
-// A cycle is not necessarily a deadlock, because a waiting call may have another way to proceed. The
-// cluster rejects calls that would actually deadlock, except for those counted in `unsearched`.
+// A cycle is not necessarily a deadlock, because a waiting call might have another way to proceed. The
+// cluster rejects any call that would actually deadlock, unless the graph is too large to search (see
+// `unsearched`).
 type GetWaitGraphResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Index uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -1135,8 +1137,8 @@ type GetWaitGraphResponse struct {
 	Edges []*WaitGraphEdge `protobuf:"bytes,3,rep,name=edges,proto3" json:"edges,omitempty"`
 	// True if edges were omitted because of the requested limit or the response size limit.
 	Cut bool `protobuf:"varint,4,opt,name=cut,proto3" json:"cut,omitempty"`
-	// The number of waiting calls that could not be checked for deadlock because the search was too
-	// large, counted since this node started.
+	// The number of waiting calls that were not checked for deadlock because the graph was too large to
+	// search. The count resets when the node restarts.
 	Unsearched    uint64 `protobuf:"varint,5,opt,name=unsearched,proto3" json:"unsearched,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1372,13 +1374,14 @@ type WatchRequest struct {
 	// The object to watch. If unset, watches all objects of the given kind.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// The last revision that the client has seen, or 0 to start from the beginning. If unset, the watch
-	// starts with the object's current state. In either case, the first response is sent immediately.
+	// starts with the object's current state. The first response is always sent immediately.
 	After *uint64 `protobuf:"varint,3,opt,name=after,proto3,oneof" json:"after,omitempty"`
-	// An alternative to `name` that watches all objects whose names start with this prefix. The caller
-	// needs permission only for those objects. If `kind` is set and the prefix ends in a slash, the
-	// watch does not count against the limit on multi-object watches.
+	// If set instead of `name`, watches all objects whose names start with this prefix. The caller needs
+	// permission only for those objects. If `kind` is set and the prefix ends in a slash, the watch does
+	// not count against the limit on multi-object watches.
 	//
-	// Nodes running release 0.2.0 or earlier ignore this field in gRPC and reject it in a URL.
+	// Nodes running release 0.2.0 or earlier do not support this field. They ignore it in a gRPC request
+	// and reject it as a URL parameter.
 	Prefix        string `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1446,9 +1449,9 @@ func (x *WatchRequest) GetPrefix() string {
 type WatchResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Changes []*ObjectChange        `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
-	// The object's current state. When watching a single object, this is sent in the first response if
-	// `after` was unset, and whenever changes were skipped. An object with no holders or waiters is
-	// free.
+	// The object's current state. Used only when watching a single object. If `after` was unset, the
+	// first response includes the state. So does any response that reports skipped changes. An object
+	// with no holders or waiters is free.
 	Present *Description `protobuf:"bytes,2,opt,name=present,proto3" json:"present,omitempty"`
 	// An upper bound on the number of changes that the client missed because this node no longer retains
 	// them.
@@ -1758,8 +1761,8 @@ type CheckRightResponse struct {
 	Principal string                 `protobuf:"bytes,2,opt,name=principal,proto3" json:"principal,omitempty"`
 	// A human-readable explanation of the decision.
 	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
-	// The deciding rule as JSON, and its line number in the credentials file. Both are unset if no rule
-	// matches.
+	// The rule that determined the result, encoded as JSON, and its line number in the credentials file.
+	// Both fields are unset if no rule matches.
 	Rule          string `protobuf:"bytes,4,opt,name=rule,proto3" json:"rule,omitempty"`
 	Line          int32  `protobuf:"varint,5,opt,name=line,proto3" json:"line,omitempty"`
 	unknownFields protoimpl.UnknownFields

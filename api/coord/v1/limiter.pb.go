@@ -34,14 +34,14 @@ type TakeTokensRequest struct {
 	Bucket *TokenBucket `protobuf:"bytes,5,opt,name=bucket,proto3" json:"bucket,omitempty"`
 	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,6,opt,name=try,proto3" json:"try,omitempty"`
-	// The maximum time to wait, up to 366 days, measured on the cluster clock. Defaults to 30 s if 0 or
-	// unset.
+	// The maximum time to wait, measured on the cluster clock. Defaults to 30 s if 0 or unset. Must not
+	// exceed 366 days.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,7,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
 	// If true, fails immediately with TIMED_OUT when the expected wait exceeds wait_limit.
 	FailFast bool `protobuf:"varint,8,opt,name=fail_fast,json=failFast,proto3" json:"fail_fast,omitempty"`
 	// Calls with a higher priority are served first.
 	Priority int32 `protobuf:"zigzag32,9,opt,name=priority,proto3" json:"priority,omitempty"`
-	// A note that explains the call's purpose to other users, up to 4 KiB.
+	// A note that explains the call's purpose to other users. Limited to 4 KiB.
 	Note          string `protobuf:"bytes,10,opt,name=note,proto3" json:"note,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -561,7 +561,8 @@ type SetLimiterRequest struct {
 	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	Name      string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	// The new rate and burst; see TokenBucket. An unset field keeps its current value. If the limiter
-	// does not exist, the call creates it when both fields are set, and fails with NOT_FOUND otherwise.
+	// does not exist, both fields are required to create it. The call then fails with NOT_FOUND if
+	// either is unset.
 	Rate          *float64 `protobuf:"fixed64,4,opt,name=rate,proto3,oneof" json:"rate,omitempty"`
 	Burst         *int64   `protobuf:"varint,5,opt,name=burst,proto3,oneof" json:"burst,omitempty"`
 	unknownFields protoimpl.UnknownFields

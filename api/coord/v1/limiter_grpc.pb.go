@@ -44,14 +44,16 @@ type LimiterServiceClient interface {
 	// in order. Tokens do not need to be released. If the call fails with BUSY or TIMED_OUT (ABORTED),
 	// no tokens were taken.
 	TakeTokens(ctx context.Context, in *TakeTokensRequest, opts ...grpc.CallOption) (*TakeTokensResponse, error)
-	// ReserveTokens reserves tokens, queuing behind all waiting calls. It returns immediately with the
-	// time that the caller must wait before acting. The reservation remains even if the session ends.
-	// The call fails with TIMED_OUT if the delay would exceed 366 days.
+	// ReserveTokens reserves tokens for later use. The reservation is queued behind all waiting calls,
+	// and remains in effect even if the session ends. The call returns immediately and reports how long
+	// the caller must wait before using the tokens. It fails with TIMED_OUT if that delay would exceed
+	// 366 days.
 	ReserveTokens(ctx context.Context, in *ReserveTokensRequest, opts ...grpc.CallOption) (*ReserveTokensResponse, error)
 	// CancelReservation frees the tokens of a reservation that is not yet due.
 	CancelReservation(ctx context.Context, in *CancelReservationRequest, opts ...grpc.CallOption) (*CancelReservationResponse, error)
-	// AdjustTokens corrects an estimate once the actual cost is known. It either returns tokens or takes
-	// additional tokens immediately, even if the balance becomes negative.
+	// AdjustTokens corrects the number of tokens taken, for callers that learn the actual cost of an
+	// operation only afterwards. It can return tokens to the bucket or take more. Additional tokens are
+	// taken immediately, even if the balance becomes negative.
 	AdjustTokens(ctx context.Context, in *AdjustTokensRequest, opts ...grpc.CallOption) (*AdjustTokensResponse, error)
 	// SetLimiter changes the rate, the burst or both. Afterwards, calls may specify any bucket settings,
 	// and the limiter persists until it is deleted. Waiting calls that need more tokens than the new
@@ -135,14 +137,16 @@ type LimiterServiceServer interface {
 	// in order. Tokens do not need to be released. If the call fails with BUSY or TIMED_OUT (ABORTED),
 	// no tokens were taken.
 	TakeTokens(context.Context, *TakeTokensRequest) (*TakeTokensResponse, error)
-	// ReserveTokens reserves tokens, queuing behind all waiting calls. It returns immediately with the
-	// time that the caller must wait before acting. The reservation remains even if the session ends.
-	// The call fails with TIMED_OUT if the delay would exceed 366 days.
+	// ReserveTokens reserves tokens for later use. The reservation is queued behind all waiting calls,
+	// and remains in effect even if the session ends. The call returns immediately and reports how long
+	// the caller must wait before using the tokens. It fails with TIMED_OUT if that delay would exceed
+	// 366 days.
 	ReserveTokens(context.Context, *ReserveTokensRequest) (*ReserveTokensResponse, error)
 	// CancelReservation frees the tokens of a reservation that is not yet due.
 	CancelReservation(context.Context, *CancelReservationRequest) (*CancelReservationResponse, error)
-	// AdjustTokens corrects an estimate once the actual cost is known. It either returns tokens or takes
-	// additional tokens immediately, even if the balance becomes negative.
+	// AdjustTokens corrects the number of tokens taken, for callers that learn the actual cost of an
+	// operation only afterwards. It can return tokens to the bucket or take more. Additional tokens are
+	// taken immediately, even if the balance becomes negative.
 	AdjustTokens(context.Context, *AdjustTokensRequest) (*AdjustTokensResponse, error)
 	// SetLimiter changes the rate, the burst or both. Afterwards, calls may specify any bucket settings,
 	// and the limiter persists until it is deleted. Waiting calls that need more tokens than the new

@@ -33,21 +33,22 @@ type LockRequest struct {
 	Shared bool `protobuf:"varint,4,opt,name=shared,proto3" json:"shared,omitempty"`
 	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,5,opt,name=try,proto3" json:"try,omitempty"`
-	// The maximum time to wait, up to 366 days, measured on the cluster clock. Defaults to 30 s if 0 or
-	// unset.
+	// The maximum time to wait, measured on the cluster clock. Defaults to 30 s if 0 or unset. Must not
+	// exceed 366 days.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,6,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
 	// Calls with a higher priority are served first.
 	Priority int32 `protobuf:"zigzag32,7,opt,name=priority,proto3" json:"priority,omitempty"`
 	// How long the lock stays unavailable after its holder fails. The delay does not apply to a normal
 	// release.
 	LockDelay *durationpb.Duration `protobuf:"bytes,8,opt,name=lock_delay,json=lockDelay,proto3" json:"lock_delay,omitempty"`
-	// A note that explains the call's purpose to other users, up to 4 KiB.
+	// A note that explains the call's purpose to other users. Limited to 4 KiB.
 	Note string `protobuf:"bytes,9,opt,name=note,proto3" json:"note,omitempty"`
-	// The minimum time that the lock stays locked, up to 24 h. It applies even if the lock is released
-	// or the session ends.
+	// The minimum time that the lock stays held, up to 24 h. The minimum applies even if the caller
+	// releases the lock sooner or its session ends.
 	MinHold *durationpb.Duration `protobuf:"bytes,10,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
-	// Up to 64 distinct holds, from any session, that the caller promises to keep until this wait ends.
-	// If keeping them would block the call forever, the call fails with DEADLOCK.
+	// The holds that the caller will not release while this call is waiting, used for deadlock
+	// detection. The list can contain up to 64 distinct holds from any session. If the call could never
+	// be granted while these holds exist, it fails with DEADLOCK.
 	Lineage []*NamedHold `protobuf:"bytes,11,rep,name=lineage,proto3" json:"lineage,omitempty"`
 	// The call site as file:line. Deadlock reports show its last 256 bytes.
 	Site          string `protobuf:"bytes,12,opt,name=site,proto3" json:"site,omitempty"`

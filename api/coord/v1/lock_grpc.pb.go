@@ -31,16 +31,18 @@ const (
 // same name are the same lock.
 //
 // Every call that acquires or modifies something carries a request ID of 1 to 128 bytes, which must be
-// unique within the session. A retry with the same ID gets the same result as the original call,
-// regardless of its other fields. If the original call is still waiting, the retry waits with it. The
-// cluster remembers each session's last 128 completed calls, or fewer if their results exceed 4 MiB.
+// unique within the session. A retry with the same ID gets the same result as the original call, even
+// if its other fields differ. If the original call is still waiting, the retry waits for the same
+// result. The cluster remembers each session's last 128 completed calls, or fewer if their results
+// total more than 4 MiB.
 //
-// A rejection also counts as a result, so a new attempt needs a new ID. However, reuse the ID after
-// NO_LEADER, STOPPING or OVERLOADED, and when the node rejects a request with INVALID or LIMIT before
-// it reaches the log.
+// The cluster also remembers rejections, so use a new ID to make another attempt after a call is
+// rejected. There are two exceptions. Keep the same ID after NO_LEADER, STOPPING or OVERLOADED. Also
+// keep it after INVALID or LIMIT if the node rejected the request before writing it to the log.
 //
-// Ending an RPC does not cancel the call. The call keeps waiting until it reaches its wait limit or
-// its session ends, so either retry it with the same ID or cancel it explicitly.
+// Cancelling an RPC does not cancel the call in the cluster, which keeps waiting until its wait limit
+// expires or its session ends. After an interrupted RPC, either retry with the same ID or use
+// CancelCall.
 //
 // During an upgrade, a call that uses a new feature fails with UNFIT until every node supports that
 // feature. Older nodes silently ignore unknown fields, so check StatusResponse.machine_version before
@@ -91,16 +93,18 @@ func (c *lockServiceClient) Unlock(ctx context.Context, in *UnlockRequest, opts 
 // same name are the same lock.
 //
 // Every call that acquires or modifies something carries a request ID of 1 to 128 bytes, which must be
-// unique within the session. A retry with the same ID gets the same result as the original call,
-// regardless of its other fields. If the original call is still waiting, the retry waits with it. The
-// cluster remembers each session's last 128 completed calls, or fewer if their results exceed 4 MiB.
+// unique within the session. A retry with the same ID gets the same result as the original call, even
+// if its other fields differ. If the original call is still waiting, the retry waits for the same
+// result. The cluster remembers each session's last 128 completed calls, or fewer if their results
+// total more than 4 MiB.
 //
-// A rejection also counts as a result, so a new attempt needs a new ID. However, reuse the ID after
-// NO_LEADER, STOPPING or OVERLOADED, and when the node rejects a request with INVALID or LIMIT before
-// it reaches the log.
+// The cluster also remembers rejections, so use a new ID to make another attempt after a call is
+// rejected. There are two exceptions. Keep the same ID after NO_LEADER, STOPPING or OVERLOADED. Also
+// keep it after INVALID or LIMIT if the node rejected the request before writing it to the log.
 //
-// Ending an RPC does not cancel the call. The call keeps waiting until it reaches its wait limit or
-// its session ends, so either retry it with the same ID or cancel it explicitly.
+// Cancelling an RPC does not cancel the call in the cluster, which keeps waiting until its wait limit
+// expires or its session ends. After an interrupted RPC, either retry with the same ID or use
+// CancelCall.
 //
 // During an upgrade, a call that uses a new feature fails with UNFIT until every node supports that
 // feature. Older nodes silently ignore unknown fields, so check StatusResponse.machine_version before

@@ -34,15 +34,16 @@ type ObjectServiceClient interface {
 	// and its entries, a semaphore's limit, a limiter, or a wait group that was cut short. It fails with
 	// BUSY if the object is in use, or NOT_FOUND if nothing is stored.
 	DeleteObject(ctx context.Context, in *DeleteObjectRequest, opts ...grpc.CallOption) (*DeleteObjectResponse, error)
-	// RevokeHold revokes a single hold. The caller does not need a session. The cluster asks the holder
-	// to release the hold, and revokes the holder's session if it has not done so after one TTL.
+	// RevokeHold revokes a single hold. The cluster first asks the holder to release the hold. If the
+	// hold still exists after one TTL, the cluster revokes the holder's entire session. The caller of
+	// RevokeHold does not need a session.
 	//
 	// If `now` is set, the hold ends immediately, overriding lock_delay and min_hold. The holder may
 	// still be working, so only fencing tokens protect the data.
 	//
 	// The call fails with NOT_FOUND if the hold has already ended, possibly because an earlier attempt
-	// succeeded. It fails with UNFIT if the cluster version is below 8, or if the hold is a Redis key
-	// without a TTL and `now` is not set.
+	// succeeded. It fails with UNFIT if the cluster version is below 8. To revoke a Redis key that has
+	// no TTL, you must set `now`; otherwise the call also fails with UNFIT.
 	RevokeHold(ctx context.Context, in *RevokeHoldRequest, opts ...grpc.CallOption) (*RevokeHoldResponse, error)
 }
 
@@ -85,15 +86,16 @@ type ObjectServiceServer interface {
 	// and its entries, a semaphore's limit, a limiter, or a wait group that was cut short. It fails with
 	// BUSY if the object is in use, or NOT_FOUND if nothing is stored.
 	DeleteObject(context.Context, *DeleteObjectRequest) (*DeleteObjectResponse, error)
-	// RevokeHold revokes a single hold. The caller does not need a session. The cluster asks the holder
-	// to release the hold, and revokes the holder's session if it has not done so after one TTL.
+	// RevokeHold revokes a single hold. The cluster first asks the holder to release the hold. If the
+	// hold still exists after one TTL, the cluster revokes the holder's entire session. The caller of
+	// RevokeHold does not need a session.
 	//
 	// If `now` is set, the hold ends immediately, overriding lock_delay and min_hold. The holder may
 	// still be working, so only fencing tokens protect the data.
 	//
 	// The call fails with NOT_FOUND if the hold has already ended, possibly because an earlier attempt
-	// succeeded. It fails with UNFIT if the cluster version is below 8, or if the hold is a Redis key
-	// without a TTL and `now` is not set.
+	// succeeded. It fails with UNFIT if the cluster version is below 8. To revoke a Redis key that has
+	// no TTL, you must set `now`; otherwise the call also fails with UNFIT.
 	RevokeHold(context.Context, *RevokeHoldRequest) (*RevokeHoldResponse, error)
 	mustEmbedUnimplementedObjectServiceServer()
 }

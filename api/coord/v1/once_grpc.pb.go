@@ -38,7 +38,8 @@ type OnceServiceClient interface {
 	// Begin blocks until the result is available or this caller is chosen to run the function. BUSY and
 	// TIMED_OUT are returned as errors with the gRPC code ABORTED.
 	Begin(ctx context.Context, in *BeginRequest, opts ...grpc.CallOption) (*BeginResponse, error)
-	// Complete stores the result. It fails with NOT_FOUND if the caller no longer owns the run.
+	// Complete stores the function's result. It fails with NOT_FOUND if the caller no longer has the
+	// hold that Begin granted.
 	Complete(ctx context.Context, in *CompleteRequest, opts ...grpc.CallOption) (*CompleteResponse, error)
 	// Abandon ends a run without storing a result, so that the next caller runs the function. Like
 	// CancelCall, it is idempotent and also cancels a Begin that is still waiting.
@@ -97,7 +98,8 @@ type OnceServiceServer interface {
 	// Begin blocks until the result is available or this caller is chosen to run the function. BUSY and
 	// TIMED_OUT are returned as errors with the gRPC code ABORTED.
 	Begin(context.Context, *BeginRequest) (*BeginResponse, error)
-	// Complete stores the result. It fails with NOT_FOUND if the caller no longer owns the run.
+	// Complete stores the function's result. It fails with NOT_FOUND if the caller no longer has the
+	// hold that Begin granted.
 	Complete(context.Context, *CompleteRequest) (*CompleteResponse, error)
 	// Abandon ends a run without storing a result, so that the next caller runs the function. Like
 	// CancelCall, it is idempotent and also cancels a Begin that is still waiting.

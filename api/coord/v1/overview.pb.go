@@ -197,14 +197,14 @@ func (x *SearchObjectsResponse) GetContended() int64 {
 // FoundObject is a single search result.
 type FoundObject struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The object's summary. Its `holder` is the oldest holder listed in the object's Description, with
-	// slots omitted.
+	// The object's summary. Its `holder` field contains the oldest of the holders in the object's
+	// Description. The holder's slots are omitted.
 	Summary *ObjectSummary `protobuf:"bytes,1,opt,name=summary,proto3" json:"summary,omitempty"`
 	// How long the oldest waiter has been waiting. Unset if there are no waiters.
 	LongestWait *durationpb.Duration `protobuf:"bytes,2,opt,name=longest_wait,json=longestWait,proto3" json:"longest_wait,omitempty"`
-	// The name of this channel's dead-letter channel. dead_letters counts the elements that this channel
-	// has moved there or set aside. Both fields are set only if the caller may read the dead-letter
-	// channel.
+	// The name of this channel's dead-letter channel. The dead_letters field is the number of elements
+	// that this channel has dead-lettered, including those still waiting for room in the dead-letter
+	// channel. Both fields are set only if the caller has read permission on the dead-letter channel.
 	DeadLetter  string `protobuf:"bytes,3,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
 	DeadLetters int64  `protobuf:"varint,4,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
 	// Whether the session specified in the request holds the object, and whether it is waiting for the
@@ -296,15 +296,15 @@ func (x *FoundObject) GetShards() *ShardCounts {
 	return nil
 }
 
-// ShardCounts summarizes a shard set. A node recognizes a set once it has seen one of the shards being
-// owned, and tracks the set until its semaphore is deleted. After a restart, a node may not recognize
-// sets that have no owners.
+// ShardCounts summarizes a shard set. A node discovers a set when it first sees an owner for one of
+// the shards. It then tracks the set until the set's semaphore is deleted. If a set has no owners when
+// the node restarts, the node might forget the set.
 type ShardCounts struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The number of shards without an owner, including those in a lock delay.
 	Unowned int64 `protobuf:"varint,1,opt,name=unowned,proto3" json:"unowned,omitempty"`
-	// The number of workers that are assigned a share of the shards. `standbys` counts the remaining
-	// workers.
+	// The number of workers among which the shards are divided. `standbys` is the number of additional
+	// workers on standby.
 	Workers       int64 `protobuf:"varint,2,opt,name=workers,proto3" json:"workers,omitempty"`
 	Standbys      int64 `protobuf:"varint,3,opt,name=standbys,proto3" json:"standbys,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -372,8 +372,9 @@ type GetObjectRequest struct {
 	WaiterLimit int32 `protobuf:"varint,4,opt,name=waiter_limit,json=waiterLimit,proto3" json:"waiter_limit,omitempty"`
 	// The maximum number of past holds to return, up to 200. Defaults to 30.
 	HistoryLimit int32 `protobuf:"varint,5,opt,name=history_limit,json=historyLimit,proto3" json:"history_limit,omitempty"`
-	// If true and the object is a shard set's semaphore, the response contains `shards` instead of the
-	// history and expected waits. It then always lists the first 100 waiters.
+	// If true, requests shard details. Applies only if the object is a shard set's semaphore. The
+	// response then contains `shards` instead of the history and expected waits, and always lists the
+	// first 100 waiters.
 	GroupShards   bool `protobuf:"varint,6,opt,name=group_shards,json=groupShards,proto3" json:"group_shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -459,8 +460,9 @@ type GetObjectResponse struct {
 	History []*PastHold `protobuf:"bytes,2,rep,name=history,proto3" json:"history,omitempty"`
 	// The time of the response, from the same clock as the history timestamps.
 	Now *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=now,proto3" json:"now,omitempty"`
-	// The channel's first 20 dead letters. dead_letters is the total, as in FoundObject. Both fields are
-	// set only if the caller may read the dead-letter channel.
+	// The channel's first 20 dead letters. The dead_letters field is the total number, as in
+	// FoundObject. Both fields are set only if the caller has read permission on the dead-letter
+	// channel.
 	FirstDeadLetters []*DeadLetter `protobuf:"bytes,4,rep,name=first_dead_letters,json=firstDeadLetters,proto3" json:"first_dead_letters,omitempty"`
 	DeadLetters      int64         `protobuf:"varint,5,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
 	// See GetObjectRequest.group_shards.
@@ -544,10 +546,11 @@ func (x *GetObjectResponse) GetShards() *ShardOwners {
 // ShardOwners lists the owners of a set's shards at a given log index.
 type ShardOwners struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One election per owned shard. Notes and values are truncated to 256 bytes. Once the holders'
-	// metadata totals more than 768 KiB, it is omitted for the remaining holders.
+	// One election for each shard that has an owner. Notes and values are truncated to 256 bytes. If the
+	// holders' metadata exceeds 768 KiB in total, the remaining holders are listed without metadata.
 	Elections []*ObjectSummary `protobuf:"bytes,1,rep,name=elections,proto3" json:"elections,omitempty"`
-	// True if `elections` is empty because the caller lacks permission to read all of them.
+	// True if the caller does not have read permission on every election in the set. In that case,
+	// `elections` is empty.
 	Hidden        bool `protobuf:"varint,2,opt,name=hidden,proto3" json:"hidden,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -803,10 +806,12 @@ func (x *GetContentionRequest) GetPrefix() string {
 
 // GetContentionResponse is a graph that links clients to the objects they hold or are waiting for.
 //
-// The graph contains up to 30 objects: first those in cycles, then those with the longest waits. Each
-// object has up to 6 holders and 6 waiters: those in cycles, those that extend a wait chain, and the
-// first 3 of the rest. If a cycle extends beyond the requested kind or prefix, only the matching part
-// is included.
+// The graph is limited to 30 objects. Objects in cycles are selected first, followed by those with the
+// longest waits. If a cycle extends beyond the requested kind or prefix, only the matching part is
+// included.
+//
+// For each object, the graph shows the holders and waiters that are part of a cycle or a longer chain
+// of waits, plus the first 3 others. It never shows more than 6 holders and 6 waiters per object.
 type GetContentionResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Index   uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -819,10 +824,11 @@ type GetContentionResponse struct {
 	// Deadlocks that the cluster prevented in the last hour, most recent first. Only those that this
 	// node has retained are listed.
 	Refused []*RefusedDeadlock `protobuf:"bytes,7,rep,name=refused,proto3" json:"refused,omitempty"`
-	// True if cycle detection would have taken too long. In that case, no cycles are marked.
+	// True if the node abandoned cycle detection because it would have taken too long. In that case, no
+	// cycles are marked.
 	Cut bool `protobuf:"varint,8,opt,name=cut,proto3" json:"cut,omitempty"`
-	// The number of calls from shard workers that are waiting for a shard or on standby. These calls do
-	// not block the application, so they are excluded from all other fields.
+	// The number of waiting calls made by shard workers, which are either on standby or waiting for a
+	// shard. These calls do not block the application, so they are excluded from all other fields.
 	WorkerWaits   int64 `protobuf:"varint,9,opt,name=worker_waits,json=workerWaits,proto3" json:"worker_waits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -921,9 +927,9 @@ func (x *GetContentionResponse) GetWorkerWaits() int64 {
 	return 0
 }
 
-// ContendingClient is a client that holds or is waiting for an object. Each session with a stream
-// counts as a separate client. Other sessions are grouped into one client if their "host", "pid" and
-// optional "client" metadata values match.
+// ContendingClient is a client that holds or is waiting for an object. Each session with a stream is
+// treated as a separate client. Sessions without a stream are grouped into one client if they have the
+// same values for the metadata keys "host", "pid" and, if present, "client".
 type ContendingClient struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One of the client's sessions.
@@ -1074,8 +1080,8 @@ type ContentionEdge struct {
 	SessionId uint64               `protobuf:"varint,4,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	Note      string               `protobuf:"bytes,5,opt,name=note,proto3" json:"note,omitempty"`
 	For       *durationpb.Duration `protobuf:"bytes,6,opt,name=for,proto3" json:"for,omitempty"`
-	// The number of the cycle that contains this edge, starting at 1, or 0 if there is none. Cycles that
-	// share a client or object have the same number.
+	// Identifies the cycle that contains this edge, or is 0 if the edge is not in a cycle. Cycles are
+	// numbered from 1. Cycles that share a client or object have the same number.
 	//
 	// A cycle is reported when two or more clients have been waiting for each other's holds for 2 s, and
 	// no outside client can unblock them. This is a deadlock unless a wait times out or a client
@@ -1259,8 +1265,9 @@ type GetActivityResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The length of an interval: 30 s.
 	Interval *durationpb.Duration `protobuf:"bytes,1,opt,name=interval,proto3" json:"interval,omitempty"`
-	// Consecutive intervals covering up to an hour, oldest first. Recording begins once the node has
-	// caught up after starting. The last interval is still in progress.
+	// Statistics for consecutive time intervals, oldest first, going back up to an hour. After a node
+	// starts, it records nothing until it has caught up with the log. The last interval is still in
+	// progress.
 	Intervals     []*Activity `protobuf:"bytes,2,rep,name=intervals,proto3" json:"intervals,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1314,10 +1321,9 @@ func (x *GetActivityResponse) GetIntervals() []*Activity {
 type Activity struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Start *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`
-	// The duration that these statistics cover. It is shorter than a full interval for the first and
-	// last entries.
+	// The length of this interval. The first and last intervals are shorter than the others.
 	Covered *durationpb.Duration `protobuf:"bytes,2,opt,name=covered,proto3" json:"covered,omitempty"`
-	// The numbers of log entries committed and holds granted.
+	// The number of log entries committed and the number of holds granted.
 	Commits int64 `protobuf:"varint,3,opt,name=commits,proto3" json:"commits,omitempty"`
 	Grants  int64 `protobuf:"varint,4,opt,name=grants,proto3" json:"grants,omitempty"`
 	// The peak number of concurrent waiters.
@@ -1496,8 +1502,8 @@ type MemberHealth struct {
 	// Why the member is unreachable or not ready. Empty if the member is healthy, or if it responded but
 	// runs an older release.
 	Problem string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
-	// The member's applied log index. `lag` is how many entries it trails the most up-to-date member.
-	// Both fields are set only if the member responded.
+	// The member's applied log index. `lag` is the difference between this index and that of the most
+	// up-to-date member. Both fields are set only if the member responded.
 	AppliedIndex  uint64 `protobuf:"varint,4,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
 	Lag           uint64 `protobuf:"varint,5,opt,name=lag,proto3" json:"lag,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -35,12 +35,15 @@ const (
 // local state without writing to the log, even when there is no leader. Responses may therefore be
 // stale and are meant for display. Programs that make decisions should use InspectService.
 //
-// As long as the node knows of a leader, durations include the time elapsed since the node last
-// applied a log entry.
+// Reported durations keep advancing between log entries, because the node adds the time elapsed since
+// it applied the last entry. It does so only while it knows of a leader.
 type OverviewServiceClient interface {
-	// SearchObjects lists objects, starting with those that have the longest wait. Channels on
-	// which only receivers are waiting follow the other objects with waiters. Objects without
-	// waiters come last, ordered by kind and name.
+	// SearchObjects lists matching objects in the following order:
+	//
+	//   - Shard sets with an unowned shard, if group_shards is set.
+	//   - Objects with waiters, longest wait first, except for the channels below.
+	//   - Channels on which only receivers are waiting, longest wait first.
+	//   - Objects without waiters, ordered by kind and name.
 	SearchObjects(ctx context.Context, in *SearchObjectsRequest, opts ...grpc.CallOption) (*SearchObjectsResponse, error)
 	// GetObject returns an object's holders, one page of its waiters, and its recent history. An object
 	// that does not exist has an empty description but may still have a history.
@@ -133,12 +136,15 @@ func (c *overviewServiceClient) SurveyMembers(ctx context.Context, in *SurveyMem
 // local state without writing to the log, even when there is no leader. Responses may therefore be
 // stale and are meant for display. Programs that make decisions should use InspectService.
 //
-// As long as the node knows of a leader, durations include the time elapsed since the node last
-// applied a log entry.
+// Reported durations keep advancing between log entries, because the node adds the time elapsed since
+// it applied the last entry. It does so only while it knows of a leader.
 type OverviewServiceServer interface {
-	// SearchObjects lists objects, starting with those that have the longest wait. Channels on
-	// which only receivers are waiting follow the other objects with waiters. Objects without
-	// waiters come last, ordered by kind and name.
+	// SearchObjects lists matching objects in the following order:
+	//
+	//   - Shard sets with an unowned shard, if group_shards is set.
+	//   - Objects with waiters, longest wait first, except for the channels below.
+	//   - Channels on which only receivers are waiting, longest wait first.
+	//   - Objects without waiters, ordered by kind and name.
 	SearchObjects(context.Context, *SearchObjectsRequest) (*SearchObjectsResponse, error)
 	// GetObject returns an object's holders, one page of its waiters, and its recent history. An object
 	// that does not exist has an empty description but may still have a history.

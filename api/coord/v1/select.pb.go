@@ -34,15 +34,15 @@ type SelectRequest struct {
 	InOrder bool `protobuf:"varint,4,opt,name=in_order,json=inOrder,proto3" json:"in_order,omitempty"`
 	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,5,opt,name=try,proto3" json:"try,omitempty"`
-	// The maximum time to wait, up to 366 days, measured on the cluster clock. Defaults to 30 s if 0 or
-	// unset.
+	// The maximum time to wait, measured on the cluster clock. Defaults to 30 s if 0 or unset. Must not
+	// exceed 366 days.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,6,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
 	// Calls with a higher priority are served first.
 	Priority int32 `protobuf:"zigzag32,7,opt,name=priority,proto3" json:"priority,omitempty"`
 	// How long a lock or leadership stays unavailable after its holder fails. The delay does not apply
 	// to a normal release.
 	LockDelay *durationpb.Duration `protobuf:"bytes,8,opt,name=lock_delay,json=lockDelay,proto3" json:"lock_delay,omitempty"`
-	// A note that explains the call's purpose to other users, up to 4 KiB.
+	// A note that explains the call's purpose to other users. Limited to 4 KiB.
 	Note string `protobuf:"bytes,9,opt,name=note,proto3" json:"note,omitempty"`
 	// See LockRequest.min_hold. Valid only if all arms are locks.
 	MinHold *durationpb.Duration `protobuf:"bytes,10,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
@@ -190,7 +190,7 @@ type SelectResponse struct {
 	End OnceEnd `protobuf:"varint,5,opt,name=end,proto3,enum=coord.v1.OnceEnd" json:"end,omitempty"`
 	// Set for a semaphore. See AcquireResponse.slots.
 	Slots []int64 `protobuf:"varint,6,rep,packed,name=slots,proto3" json:"slots,omitempty"`
-	// Applies to a received element. See ReceiveResponse.dead_letter.
+	// Set if the received element is a dead letter. See ReceiveResponse.dead_letter.
 	DeadLetter *DeadLetter `protobuf:"bytes,7,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
 	// Set for a limiter. See TakeTokensResponse.clock.
 	Clock *durationpb.Duration `protobuf:"bytes,8,opt,name=clock,proto3" json:"clock,omitempty"`
@@ -319,15 +319,15 @@ type LockAllRequest struct {
 	Arms []*Arm `protobuf:"bytes,3,rep,name=arms,proto3" json:"arms,omitempty"`
 	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,4,opt,name=try,proto3" json:"try,omitempty"`
-	// The maximum time to wait, up to 366 days, measured on the cluster clock. Defaults to 30 s if 0 or
-	// unset.
+	// The maximum time to wait, measured on the cluster clock. Defaults to 30 s if 0 or unset. Must not
+	// exceed 366 days.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,5,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
 	// Calls with a higher priority are served first.
 	Priority int32 `protobuf:"zigzag32,6,opt,name=priority,proto3" json:"priority,omitempty"`
 	// How long the objects stay unavailable after the holder fails. The delay does not apply to a normal
 	// release.
 	LockDelay *durationpb.Duration `protobuf:"bytes,7,opt,name=lock_delay,json=lockDelay,proto3" json:"lock_delay,omitempty"`
-	// A note that explains the call's purpose to other users, up to 4 KiB.
+	// A note that explains the call's purpose to other users. Limited to 4 KiB.
 	Note string `protobuf:"bytes,8,opt,name=note,proto3" json:"note,omitempty"`
 	// See LockRequest.min_hold. Valid only if all arms are locks.
 	MinHold *durationpb.Duration `protobuf:"bytes,9,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
@@ -458,8 +458,8 @@ type LockAllResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The fencing token for all exclusively held objects, or 0 if there are none.
 	Token uint64 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
-	// The slots acquired in each semaphore, ordered by semaphore name. A hold can have up to 4,096
-	// slots; a semaphore that would exceed this limit is omitted.
+	// The slots acquired in each semaphore, ordered by semaphore name. A hold can have up to 4,096 slots
+	// in total. If a semaphore's slots would exceed that total, the semaphore is omitted from the list.
 	Semaphores []*SemaphoreSlots `protobuf:"bytes,2,rep,name=semaphores,proto3" json:"semaphores,omitempty"`
 	// See LockResponse for `seq` and `waited_for`.
 	Seq           uint64 `protobuf:"varint,3,opt,name=seq,proto3" json:"seq,omitempty"`

@@ -30,8 +30,9 @@ const (
 // SelectService lets sessions without a stream wait for several objects at once. See LockService for
 // how request IDs work.
 type SelectServiceClient interface {
-	// Select blocks until one of its arms is ready, and acquires only that arm. Pass the request ID to
-	// Unlock, Release, Acknowledge, Complete and similar methods to refer to the resulting hold.
+	// Select blocks until one of its arms is ready, and acquires only that arm. An arm is like a case in
+	// a Go select statement. To refer to the resulting hold, pass this call's request ID to a method
+	// such as Unlock, Release, Acknowledge or Complete.
 	//
 	// BUSY and TIMED_OUT are returned as errors with the gRPC code ABORTED. CLOSED and CUT_SHORT are
 	// also errors, and report the arm's index under the metadata key "arm".
@@ -77,8 +78,9 @@ func (c *selectServiceClient) LockAll(ctx context.Context, in *LockAllRequest, o
 // SelectService lets sessions without a stream wait for several objects at once. See LockService for
 // how request IDs work.
 type SelectServiceServer interface {
-	// Select blocks until one of its arms is ready, and acquires only that arm. Pass the request ID to
-	// Unlock, Release, Acknowledge, Complete and similar methods to refer to the resulting hold.
+	// Select blocks until one of its arms is ready, and acquires only that arm. An arm is like a case in
+	// a Go select statement. To refer to the resulting hold, pass this call's request ID to a method
+	// such as Unlock, Release, Acknowledge or Complete.
 	//
 	// BUSY and TIMED_OUT are returned as errors with the gRPC code ABORTED. CLOSED and CUT_SHORT are
 	// also errors, and report the arm's index under the metadata key "arm".

@@ -35,12 +35,12 @@ type AcquireRequest struct {
 	Limit int64 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
 	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,6,opt,name=try,proto3" json:"try,omitempty"`
-	// The maximum time to wait, up to 366 days, measured on the cluster clock. Defaults to 30 s if 0 or
-	// unset.
+	// The maximum time to wait, measured on the cluster clock. Defaults to 30 s if 0 or unset. Must not
+	// exceed 366 days.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,7,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
 	// Calls with a higher priority are served first.
 	Priority int32 `protobuf:"zigzag32,8,opt,name=priority,proto3" json:"priority,omitempty"`
-	// A note that explains the call's purpose to other users, up to 4 KiB.
+	// A note that explains the call's purpose to other users. Limited to 4 KiB.
 	Note string `protobuf:"bytes,9,opt,name=note,proto3" json:"note,omitempty"`
 	// The caller's group, such as a tenant name, up to 256 bytes. Groups are served round-robin, and
 	// calls within a group are served in order. Calls that specify no group share a default group.

@@ -28,10 +28,10 @@ const (
 // of a Reason value without the REASON_ prefix. Metadata keys mentioned below refer to
 // ErrorInfo.metadata.
 //
-// Error messages have the form "op: cause; hint". The metadata carries these parts under the keys
-// "op", "cause" and "hint". The keys "op" and "hint" are omitted if empty, and nodes running release
-// 0.3.0 or earlier send none of the three. The parts are for display only: programs should branch on
-// the reason, never on text.
+// Error messages have the form "op: cause; hint". The metadata also contains each part separately,
+// under the keys "op", "cause" and "hint". The keys "op" and "hint" are omitted if empty. Nodes
+// running release 0.3.0 or earlier omit all three keys. This text is for display only, so programs
+// should branch on the reason instead.
 type Reason int32
 
 const (
@@ -92,8 +92,8 @@ const (
 	//   - It is waiting for a backup to be restored, or the nodes listed in --join belong to different
 	//     clusters. The error message explains what to do.
 	Reason_REASON_RESTORED Reason = 21
-	// The cluster's current state does not allow the call. For example, a restore would overwrite
-	// existing data, only one member is left, or another membership change is in progress.
+	// The cluster's current state does not allow the call. For example, the call would restore a backup
+	// over existing data, remove the last member, or overlap with another membership change.
 	Reason_REASON_UNFIT Reason = 22
 	// The request header "coord-cluster" specifies a different cluster. The metadata key "cluster"
 	// contains the ID of this node's cluster.
@@ -259,12 +259,13 @@ func (Kind) EnumDescriptor() ([]byte, []int) {
 type Side int32
 
 const (
-	// The default, since most kinds have only one queue. For a once, offers to run the function if it
-	// has not completed yet.
+	// The default side. Most kinds of object have only this queue. For a once, it means that the caller
+	// is willing to run the function if there is no result yet.
 	Side_SIDE_UNSPECIFIED Side = 0
 	// Sends to a channel.
 	Side_SIDE_SEND Side = 1
-	// Receives from a channel. For a once, waits for the result without offering to run the function.
+	// For a channel, the caller receives an element. For a once, the caller waits for the result and is
+	// never chosen to run the function.
 	Side_SIDE_RECEIVE Side = 2
 )
 
@@ -790,7 +791,7 @@ type Renewal int32
 
 const (
 	Renewal_RENEWAL_UNSPECIFIED Renewal = 0
-	// The lease was renewed. The new TTL starts no earlier than the start of the Renew call.
+	// The lease was renewed. It is valid for at least one TTL from the start of the Renew call.
 	Renewal_RENEWAL_RENEWED Renewal = 1
 	// The session has ended.
 	Renewal_RENEWAL_OVER Renewal = 2
@@ -1082,8 +1083,9 @@ type StreamPart struct {
 	// An encoded AttachRequest (from the client) or AttachResponse (from the server). Empty if this part
 	// carries no message.
 	Message []byte `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	// For flow control: the number of message bytes that the sender has read from this stream since its
-	// last report. At most 1 MiB may be sent but unread, although a single message may be larger.
+	// The number of message bytes that the sender of this frame has read from the stream since it last
+	// set this field. Used for flow control: each side may send at most 1 MiB that its peer has not yet
+	// read. A single message may exceed this limit.
 	ReadBytes int64 `protobuf:"varint,3,opt,name=read_bytes,json=readBytes,proto3" json:"read_bytes,omitempty"`
 	// True if the sender will send nothing more on this stream.
 	End bool `protobuf:"varint,4,opt,name=end,proto3" json:"end,omitempty"`
@@ -1253,8 +1255,8 @@ type Attach struct {
 	Instance uint64 `protobuf:"varint,3,opt,name=instance,proto3" json:"instance,omitempty"`
 	// A counter that must increase with each Attach from this instance.
 	Epoch uint64 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// The sequence numbers of all calls in the resumed or replaced session whose results or holds the
-	// client still needs. Everything else in that session is released.
+	// The sequence numbers of the calls whose results or holds the client still needs. They refer to the
+	// session being resumed or replaced. The cluster releases everything else in that session.
 	Wanted []*SeqRange `protobuf:"bytes,5,rep,name=wanted,proto3" json:"wanted,omitempty"`
 	// The lease TTL for a new session, from 500 ms to 24 h.
 	Ttl *durationpb.Duration `protobuf:"bytes,6,opt,name=ttl,proto3" json:"ttl,omitempty"`
@@ -1367,8 +1369,8 @@ type Who struct {
 	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Metadata map[string]string      `protobuf:"bytes,2,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The authenticated principal that opened the session, if any. The cluster sets this field and
-	// ignores any value sent by the client. If necessary, the cluster makes room for it by shortening
-	// the name or dropping metadata entries, longest first.
+	// ignores any value sent by the client. If adding the principal would exceed the size limit, the
+	// cluster shortens the name or drops metadata entries, starting with the longest.
 	Principal     string `protobuf:"bytes,3,opt,name=principal,proto3" json:"principal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2004,8 +2006,8 @@ type Arm struct {
 	Shared bool `protobuf:"varint,3,opt,name=shared,proto3" json:"shared,omitempty"`
 	// The number of semaphore permits or limiter tokens to acquire. Must be at least 1.
 	Count int64 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
-	// For a semaphore, its limit, or 0 to use the stored limit. For a channel, its capacity (0 to
-	// 65,536), or -1 to accept any capacity.
+	// For a semaphore, this is the limit, or 0 to use the stored limit. For a channel, it is the
+	// capacity (0 to 65,536), or -1 to accept any capacity.
 	Limit int64 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The candidate's value, up to 4 KiB. Valid only for elections.
 	Value string `protobuf:"bytes,6,opt,name=value,proto3" json:"value,omitempty"`
@@ -2021,7 +2023,7 @@ type Arm struct {
 	// When another client requests the lock, the cluster resends the GRANTED outcome with `delegated`
 	// unset. The client must then end the hold as soon as the application is not using it.
 	//
-	// Valid only for an exclusive lock that is the op's only arm, and only without lock_delay. A node
+	// The lock must be exclusive and must be the op's only arm. The op must not set lock_delay. A node
 	// that does not support this field grants an ordinary lock.
 	Delegated bool `protobuf:"varint,11,opt,name=delegated,proto3" json:"delegated,omitempty"`
 	// The limiter's rate and burst. If unset, the limiter must already exist.
@@ -2227,20 +2229,22 @@ type Wait struct {
 	LockDelay *durationpb.Duration `protobuf:"bytes,5,opt,name=lock_delay,json=lockDelay,proto3" json:"lock_delay,omitempty"`
 	// The maximum time to wait, measured on the cluster clock. 0 means no limit.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,6,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
-	// A note that explains the call's purpose to other users, up to 4 KiB.
+	// A note that explains the call's purpose to other users. Limited to 4 KiB.
 	Note string `protobuf:"bytes,7,opt,name=note,proto3" json:"note,omitempty"`
 	// The optional W3C trace context of the hold's span: the trace ID (16 bytes), span ID (8 bytes) and
 	// flags (1 byte).
 	Trace []byte `protobuf:"bytes,8,opt,name=trace,proto3" json:"trace,omitempty"`
-	// Up to 64 holds that the caller promises to keep until this wait ends. Used for deadlock detection.
+	// Up to 64 holds that the caller will not release while this call is waiting. Used for deadlock
+	// detection.
 	Lineage []*NamedHold `protobuf:"bytes,9,rep,name=lineage,proto3" json:"lineage,omitempty"`
 	// The call site as file:line, up to 256 bytes. It appears in deadlock reports.
 	Site string `protobuf:"bytes,10,opt,name=site,proto3" json:"site,omitempty"`
 	// The caller's group, such as a tenant name, up to 256 bytes. A semaphore serves groups round-robin.
 	// Valid only if the call's only arm is a semaphore. Requires cluster version 6.
 	Group string `protobuf:"bytes,11,opt,name=group,proto3" json:"group,omitempty"`
-	// The minimum duration of the hold, up to 24 h. It applies even if the hold is released or its
-	// session ends. Valid only if all arms are locks and none is delegated. Requires cluster version 6.
+	// The minimum time that the locks stay held, up to 24 h. The minimum applies even if the caller
+	// releases them sooner or its session ends. Valid only if all arms are locks and none is delegated.
+	// Requires cluster version 6.
 	MinHold *durationpb.Duration `protobuf:"bytes,12,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
 	// If true, returns TIMED_OUT immediately when the expected wait exceeds wait_limit. Valid only if
 	// the call's only arm is a limiter.
@@ -2452,8 +2456,8 @@ type End struct {
 	// Set this if the application never saw the grant, or is returning a channel element because it is
 	// shutting down. The grant then does not count as a delivery attempt, and min_hold does not apply.
 	//
-	// Clusters below version 6 ignore this field. Below version 9, the attempt still counts if the
-	// channel has no retry policy.
+	// Clusters below version 6 ignore this field. Clusters below version 9 still count the delivery
+	// attempt unless the channel has a retry policy.
 	Unused        bool `protobuf:"varint,2,opt,name=unused,proto3" json:"unused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2611,8 +2615,8 @@ func (x *ReleaseSlots) GetSlots() []int64 {
 }
 
 // SlotRange is a range of consecutive semaphore slots. A slot is a permit's number, and belongs to
-// only one hold at a time. A hold can have up to 4,096 slots; an arm that would exceed this limit is
-// assigned no slots.
+// only one hold at a time. A hold can have up to 4,096 slots in total. If an arm's slots would exceed
+// that total, the arm is assigned none.
 type SlotRange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	First int64                  `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"`
@@ -3036,9 +3040,9 @@ func (x *Transfer) GetToSessionId() uint64 {
 	return 0
 }
 
-// Add adds delta to a wait group's counter. A negative delta completes this session's tasks first,
-// then the oldest tasks of other sessions. Add returns DONE with the new counter. If the counter would
-// become negative, it returns INVALID with the current counter.
+// Add adds delta to a wait group's counter and returns DONE with the new value. A negative delta marks
+// tasks as done, starting with this session's tasks and continuing with the oldest tasks of other
+// sessions. If the counter would become negative, Add returns INVALID with the current value.
 type Add struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -3091,8 +3095,8 @@ func (x *Add) GetDelta() int64 {
 	return 0
 }
 
-// Complete stores the result of a once's function and ends the run. It returns NOT_FOUND if the target
-// call no longer owns the run.
+// Complete stores the result of a once's function and releases the hold on the once. It returns
+// NOT_FOUND if the target call no longer has that hold.
 type Complete struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Target uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
@@ -3216,8 +3220,8 @@ type Nack struct {
 	Target uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
 	// Why the attempt failed, up to 1,024 bytes.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	// If true, dead-letters the element even if it has attempts left. If no dead-letter channel is
-	// configured, the op returns INVALID and the target call keeps the element.
+	// If true, moves the element to the dead-letter channel even if it has attempts left. If no
+	// dead-letter channel is configured, the op returns INVALID and the target call keeps the element.
 	Permanent     bool `protobuf:"varint,3,opt,name=permanent,proto3" json:"permanent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3424,9 +3428,12 @@ func (x *SetRetryPolicy) GetPolicy() *RetryPolicy {
 	return nil
 }
 
-// Redrive moves dead letters back to their source channel and resets their attempt counts. It first
-// moves as many as fit from the dead-letter channel, then those that were set aside. It returns DONE
-// with the number moved, or BUSY if none fit. Requires cluster version 6.
+// Redrive moves dead letters back to their source channel, as long as it has room, and resets their
+// attempt counts. Elements in the dead-letter channel are moved first, followed by elements that were
+// set aside because the dead-letter channel was full.
+//
+// The op returns DONE with the number of elements moved, or BUSY if there was no room for any.
+// Requires cluster version 6.
 type Redrive struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Name       string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -3619,7 +3626,7 @@ func (x *CloseChannel) GetCodec() string {
 type CondWait struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Target uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
-	// The name of the condition variable, followed by the name of its lock.
+	// `name` is the name of the condition variable, and `lock` is the name of its lock.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Lock string `protobuf:"bytes,3,opt,name=lock,proto3" json:"lock,omitempty"`
 	// See Wait for the remaining fields.
@@ -3980,7 +3987,7 @@ func (x *Describe) GetName() string {
 	return ""
 }
 
-// Noop fills the sequence number of a call that the client has abandoned.
+// Noop takes the place of a call that the client has abandoned, so that no sequence number is skipped.
 type Noop struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -4144,13 +4151,14 @@ type Attached struct {
 	// The last sequence number that the cluster received in this session. The client must resend all
 	// later calls.
 	LastSeq uint64 `protobuf:"varint,2,opt,name=last_seq,json=lastSeq,proto3" json:"last_seq,omitempty"`
-	// The last sequence number that the cluster received in the replaced session, or 0 if `replaced`
+	// The last sequence number that the cluster received in the replaced session. If it is 0, `replaced`
 	// lists every call that took effect.
 	ReplacedLastSeq uint64 `protobuf:"varint,3,opt,name=replaced_last_seq,json=replacedLastSeq,proto3" json:"replaced_last_seq,omitempty"`
-	// The outcomes of the replaced session's calls that were requested in Attach.wanted. If a requested
-	// call is not listed and its seq is greater than replaced_last_seq, the call had no effect. An entry
-	// without a code means that the outcome is unknown. If replaced_gone is set, all outcomes are
-	// unknown.
+	// The outcomes of calls in the replaced session. Only calls requested in Attach.wanted are included.
+	//
+	// If a requested call is missing and its seq is greater than replaced_last_seq, the call had no
+	// effect. If an entry has no code, that call's outcome is unknown. If replaced_gone is set, all
+	// outcomes are unknown.
 	Replaced     []*Outcome `protobuf:"bytes,4,rep,name=replaced,proto3" json:"replaced,omitempty"`
 	ReplacedGone bool       `protobuf:"varint,5,opt,name=replaced_gone,json=replacedGone,proto3" json:"replaced_gone,omitempty"`
 	// The responding node, for display.
@@ -4306,13 +4314,14 @@ type Outcome struct {
 	Value int64 `protobuf:"varint,5,opt,name=value,proto3" json:"value,omitempty"`
 	// For BUSY, the first object that was unavailable. For Describe, the requested object.
 	Description *Description `protobuf:"bytes,6,opt,name=description,proto3" json:"description,omitempty"`
-	// If the call was granted after waiting, the trace context of the previous hold, if any.
+	// The trace context of the previous hold, if it had one. Set only if the call was granted after
+	// waiting.
 	WaitedFor []byte `protobuf:"bytes,7,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
-	// The received element, once result or map value.
+	// A received channel element, the result of a once's function, or a map value.
 	//
-	// For FORBIDDEN, a message naming the principal and the missing permission; it may be empty after
-	// the client reattaches. For LIMIT, a message describing the limit, who is using it up, and how to
-	// resolve the problem.
+	// For FORBIDDEN, this field contains a message that names the principal and the missing permission.
+	// The message might be empty if the client has reattached. For LIMIT, the message describes the
+	// limit, who is using the resource, and how to resolve the problem.
 	Data []byte `protobuf:"bytes,8,opt,name=data,proto3" json:"data,omitempty"`
 	// Set for the map operations LOAD and RANGE.
 	Entries *MapEntries `protobuf:"bytes,9,opt,name=entries,proto3" json:"entries,omitempty"`
@@ -4321,8 +4330,9 @@ type Outcome struct {
 	Cycle []*CycleWait `protobuf:"bytes,10,rep,name=cycle,proto3" json:"cycle,omitempty"`
 	// For GRANTED, whether the lock is delegated. See Arm.delegated.
 	Delegated bool `protobuf:"varint,11,opt,name=delegated,proto3" json:"delegated,omitempty"`
-	// For GRANTED, the permits' slots, in ascending order within each arm. When the cluster upgrades to
-	// version 6, existing holds receive their slots in a second GRANTED outcome.
+	// The slot numbers of the granted permits, in ascending order within each arm. Holds granted before
+	// cluster version 6 have no slots. When the cluster upgrades to that version, it sends each such
+	// hold a second GRANTED outcome that contains its slots.
 	Slots []*SlotRange `protobuf:"bytes,12,rep,name=slots,proto3" json:"slots,omitempty"`
 	// Set for GRANTED if the element is a dead letter from another channel.
 	DeadLetter *DeadLetter `protobuf:"bytes,13,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
@@ -4761,8 +4771,9 @@ type Description struct {
 	Tokens float64      `protobuf:"fixed64,16,opt,name=tokens,proto3" json:"tokens,omitempty"`
 	// The number of limiter tokens in reservations that are not yet due.
 	Reserved int64 `protobuf:"varint,17,opt,name=reserved,proto3" json:"reserved,omitempty"`
-	// A channel's retry policy. `delayed` counts its delayed elements, and set_aside counts dead letters
-	// waiting for room in the dead-letter channel. Both counts are included in `held`.
+	// A channel's retry policy. `delayed` is the number of delayed elements, and `set_aside` is the
+	// number of dead letters waiting for room in the dead-letter channel. Both numbers are included in
+	// `held`.
 	RetryPolicy *RetryPolicy `protobuf:"bytes,18,opt,name=retry_policy,json=retryPolicy,proto3" json:"retry_policy,omitempty"`
 	Delayed     int64        `protobuf:"varint,19,opt,name=delayed,proto3" json:"delayed,omitempty"`
 	SetAside    int64        `protobuf:"varint,20,opt,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"`
@@ -4978,7 +4989,7 @@ type Party struct {
 	Count     int64                  `protobuf:"varint,6,opt,name=count,proto3" json:"count,omitempty"`
 	// How long the call has been holding or waiting, measured on the cluster clock.
 	For *durationpb.Duration `protobuf:"bytes,7,opt,name=for,proto3" json:"for,omitempty"`
-	// If the holder is gone, how much longer lock_delay or min_hold keeps the hold in place.
+	// The remaining lock_delay or min_hold time. Set only if the holder is gone.
 	Delayed *durationpb.Duration `protobuf:"bytes,8,opt,name=delayed,proto3" json:"delayed,omitempty"`
 	// The value of a leader or a candidate.
 	Value string `protobuf:"bytes,9,opt,name=value,proto3" json:"value,omitempty"`
@@ -4998,7 +5009,8 @@ type Party struct {
 	// For a semaphore, the caller's group. If the caller is a holder, `slots` lists its slots.
 	Group string       `protobuf:"bytes,16,opt,name=group,proto3" json:"group,omitempty"`
 	Slots []*SlotRange `protobuf:"bytes,17,rep,name=slots,proto3" json:"slots,omitempty"`
-	// True for a Redis client. Its session represents only this lock, and never expires if `ttl` is 0.
+	// True if the caller is a Redis client. In that case, the session exists only to represent this
+	// lock. If `ttl` is 0, the session never expires.
 	Redis bool `protobuf:"varint,18,opt,name=redis,proto3" json:"redis,omitempty"`
 	// True if the Redis client is polling for the lock. If the client is listed as a holder, the lock is
 	// reserved for its next attempt.
@@ -5609,15 +5621,15 @@ func (*CancelCallResponse) Descriptor() ([]byte, []int) {
 
 type ListSessionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The maximum number of sessions per page, from 1 to 10,000. If unset, all sessions are returned,
-	// and `who` is omitted from some of them if the response would otherwise be too large.
+	// The maximum number of sessions per page, from 1 to 10,000. If unset, all sessions are returned in
+	// one response. If that response would be too large, some sessions are listed without `who`.
 	PageSize int32 `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	// The next_page_token from the previous response.
 	PageToken string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// If set, lists only this principal's sessions.
 	Principal string `protobuf:"bytes,3,opt,name=principal,proto3" json:"principal,omitempty"`
-	// If true, lists only the sessions of the caller's own principal, which requires no permission.
-	// Overrides `principal`.
+	// If true, lists only sessions opened by the caller's principal, and ignores the `principal` field.
+	// No permission is required to list your own sessions.
 	Own           bool `protobuf:"varint,4,opt,name=own,proto3" json:"own,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -34,8 +34,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// SessionService manages sessions. A session owns everything that a client has acquired (its holds),
-// and lasts as long as the client renews its lease.
+// SessionService manages sessions. A session owns everything that a client has acquired (its holds).
+// It stays open as long as the client keeps renewing its lease.
 //
 // A client that makes many calls opens one stream per session with Attach. Other clients use
 // OpenSession to open a session without a stream, and send each call as a unary RPC. Each such call
@@ -62,7 +62,8 @@ type SessionServiceClient interface {
 	// is idempotent.
 	CloseSession(ctx context.Context, in *CloseSessionRequest, opts ...grpc.CallOption) (*CloseSessionResponse, error)
 	// CancelCall cancels a waiting call, or releases the call's hold if it has already been granted. If
-	// the cancellation arrives first, the cancelled call has no effect. CancelCall is idempotent.
+	// the cancellation reaches the cluster before the call does, the call has no effect. CancelCall is
+	// idempotent.
 	CancelCall(ctx context.Context, in *CancelCallRequest, opts ...grpc.CallOption) (*CancelCallResponse, error)
 	// ListSessions lists all open sessions, except the internal sessions that represent Redis locks.
 	ListSessions(ctx context.Context, in *ListSessionsRequest, opts ...grpc.CallOption) (*ListSessionsResponse, error)
@@ -183,8 +184,8 @@ func (c *sessionServiceClient) CheckKeys(ctx context.Context, in *CheckKeysReque
 // All implementations must embed UnimplementedSessionServiceServer
 // for forward compatibility.
 //
-// SessionService manages sessions. A session owns everything that a client has acquired (its holds),
-// and lasts as long as the client renews its lease.
+// SessionService manages sessions. A session owns everything that a client has acquired (its holds).
+// It stays open as long as the client keeps renewing its lease.
 //
 // A client that makes many calls opens one stream per session with Attach. Other clients use
 // OpenSession to open a session without a stream, and send each call as a unary RPC. Each such call
@@ -211,7 +212,8 @@ type SessionServiceServer interface {
 	// is idempotent.
 	CloseSession(context.Context, *CloseSessionRequest) (*CloseSessionResponse, error)
 	// CancelCall cancels a waiting call, or releases the call's hold if it has already been granted. If
-	// the cancellation arrives first, the cancelled call has no effect. CancelCall is idempotent.
+	// the cancellation reaches the cluster before the call does, the call has no effect. CancelCall is
+	// idempotent.
 	CancelCall(context.Context, *CancelCallRequest) (*CancelCallResponse, error)
 	// ListSessions lists all open sessions, except the internal sessions that represent Redis locks.
 	ListSessions(context.Context, *ListSessionsRequest) (*ListSessionsResponse, error)

@@ -29,8 +29,8 @@ type GetUsageRequest struct {
 	Host      string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
 	// If true, also reports usage by name prefix. This requires the node to scan its entire state.
 	ByPrefix bool `protobuf:"varint,3,opt,name=by_prefix,json=byPrefix,proto3" json:"by_prefix,omitempty"`
-	// Reports only prefixes that start with this string. If the caller cannot read all objects under it,
-	// only the caller's own usage is counted.
+	// Restricts the report to prefixes that start with this string. Unless the caller has read
+	// permission on all matching objects, the report includes only the caller's own usage.
 	Prefix string `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	// If true, the node responds from its local state instead of asking the leader.
 	Stale         bool `protobuf:"varint,5,opt,name=stale,proto3" json:"stale,omitempty"`
@@ -336,9 +336,9 @@ func (x *ClientUsage) GetResources() []*ResourceUsage {
 
 type PrefixUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The name prefix, up to and including the first slash or colon after the requested prefix. Names
-	// without such a separator are counted under the requested prefix itself. The same applies to names
-	// beyond the first 10,000 prefixes.
+	// The prefix shared by this group of names. It extends the requested prefix through the next slash
+	// or colon. If a name has no such separator, it is counted under the requested prefix itself. Once
+	// 10,000 prefixes have been found, names with any other prefix are also counted there.
 	Prefix string `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	// Like ClientUsage.resources, but measured against the cluster-wide limits.
 	Resources     []*ResourceUsage `protobuf:"bytes,2,rep,name=resources,proto3" json:"resources,omitempty"`
@@ -396,9 +396,10 @@ type CleanupProgress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The number of objects, sessions or elements removed.
 	Removed int64 `protobuf:"varint,1,opt,name=removed,proto3" json:"removed,omitempty"`
-	// The number of items not removed. Objects are skipped if they are in use, new or changed. Sessions
-	// remain while their clients are asked to release their holds. Skipped channel elements are counted
-	// only in the dry run.
+	// The number of items that were not removed. An object is skipped if it is in use, or if it was
+	// created or changed after the dry run. A session remains open while the cluster waits for its
+	// client to release its holds. For a channel, only the dry run reports the number of skipped
+	// elements.
 	Left int64 `protobuf:"varint,2,opt,name=left,proto3" json:"left,omitempty"`
 	// A sample of the object names. Set only in a DeleteObjects dry run.
 	Examples []string `protobuf:"bytes,3,rep,name=examples,proto3" json:"examples,omitempty"`
@@ -472,9 +473,11 @@ type DeleteObjectsRequest struct {
 	Kind      Kind   `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
 	Prefix    string `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	PageToken string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	// The name to start from. One cleanup deletes at most 100,000 objects. To delete more, set this
-	// field to "" in the first dry run, then start another cleanup from each next_name that is returned.
-	// If this field is unset, the excess objects are counted in CleanupProgress.left.
+	// The name at which the cleanup starts. One cleanup deletes at most 100,000 objects. To delete more,
+	// set this field to "" in the first dry run. Whenever a dry run returns next_name, run another
+	// cleanup starting from that name.
+	//
+	// If this field is unset, objects beyond the first 100,000 are reported in CleanupProgress.left.
 	FromName      *string `protobuf:"bytes,4,opt,name=from_name,json=fromName,proto3,oneof" json:"from_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -541,8 +544,8 @@ func (x *DeleteObjectsRequest) GetFromName() string {
 type DeleteObjectsResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Progress *CleanupProgress       `protobuf:"bytes,1,opt,name=progress,proto3" json:"progress,omitempty"`
-	// The first name that this cleanup does not cover, if any. Set only in a dry run that specified
-	// from_name.
+	// The name at which the next cleanup should start, if there are more objects to delete. Set only in
+	// response to a dry run that specified from_name.
 	NextName      string `protobuf:"bytes,2,opt,name=next_name,json=nextName,proto3" json:"next_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -943,8 +946,8 @@ type DeadLetterContent struct {
 	Id         string      `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	DeadLetter *DeadLetter `protobuf:"bytes,2,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
 	Element    []byte      `protobuf:"bytes,3,opt,name=element,proto3" json:"element,omitempty"`
-	// When the element was dead-lettered, according to the leader's clock. Unset if that happened before
-	// cluster version 9.
+	// When the element was dead-lettered, according to the leader's clock. Unset if the cluster version
+	// was below 9 at the time.
 	Time          *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=time,proto3" json:"time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

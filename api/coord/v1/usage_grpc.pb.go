@@ -45,16 +45,18 @@ type UsageServiceClient interface {
 	// all clients; other callers see only themselves.
 	GetUsage(ctx context.Context, in *GetUsageRequest, opts ...grpc.CallOption) (*GetUsageResponse, error)
 	// DeleteObjects deletes all objects with the given kind and name prefix, except those in use. In
-	// cluster version 10 and later, it deletes only objects that the dry run counted and that have not
-	// changed since. It requires admin permission on all names with the prefix.
+	// cluster version 10 and later, an object is deleted only if it was included in the dry run and has
+	// not changed since. The call requires admin permission on all names with the prefix.
 	DeleteObjects(ctx context.Context, in *DeleteObjectsRequest, opts ...grpc.CallOption) (*DeleteObjectsResponse, error)
 	// RevokeSessions revokes all sessions and Redis keys that a client had at the time of the dry run;
 	// see RevokeSession. Sessions with no holds and no unfinished tasks end immediately. The call
 	// requires admin permission on all sessions.
 	RevokeSessions(ctx context.Context, in *RevokeSessionsRequest, opts ...grpc.CallOption) (*RevokeSessionsResponse, error)
-	// PurgeChannel deletes the elements that were in a channel at the time of the dry run. It skips
-	// elements that a receiver held at that time or has taken since, and delayed elements that become
-	// due during the purge. A channel can be purged while in use. The call requires admin permission.
+	// PurgeChannel deletes the elements that were in a channel at the time of the dry run. The channel
+	// can remain in use during the purge. The call requires admin permission.
+	//
+	// If a receiver held an element during the dry run or has received it since, that element is
+	// skipped. Delayed elements that become due during the purge are also skipped.
 	PurgeChannel(ctx context.Context, in *PurgeChannelRequest, opts ...grpc.CallOption) (*PurgeChannelResponse, error)
 	// ListDeadLetters returns a channel's dead letters without consuming them. It requires read
 	// permission on both the channel and its dead-letter channel.
@@ -151,16 +153,18 @@ type UsageServiceServer interface {
 	// all clients; other callers see only themselves.
 	GetUsage(context.Context, *GetUsageRequest) (*GetUsageResponse, error)
 	// DeleteObjects deletes all objects with the given kind and name prefix, except those in use. In
-	// cluster version 10 and later, it deletes only objects that the dry run counted and that have not
-	// changed since. It requires admin permission on all names with the prefix.
+	// cluster version 10 and later, an object is deleted only if it was included in the dry run and has
+	// not changed since. The call requires admin permission on all names with the prefix.
 	DeleteObjects(context.Context, *DeleteObjectsRequest) (*DeleteObjectsResponse, error)
 	// RevokeSessions revokes all sessions and Redis keys that a client had at the time of the dry run;
 	// see RevokeSession. Sessions with no holds and no unfinished tasks end immediately. The call
 	// requires admin permission on all sessions.
 	RevokeSessions(context.Context, *RevokeSessionsRequest) (*RevokeSessionsResponse, error)
-	// PurgeChannel deletes the elements that were in a channel at the time of the dry run. It skips
-	// elements that a receiver held at that time or has taken since, and delayed elements that become
-	// due during the purge. A channel can be purged while in use. The call requires admin permission.
+	// PurgeChannel deletes the elements that were in a channel at the time of the dry run. The channel
+	// can remain in use during the purge. The call requires admin permission.
+	//
+	// If a receiver held an element during the dry run or has received it since, that element is
+	// skipped. Delayed elements that become due during the purge are also skipped.
 	PurgeChannel(context.Context, *PurgeChannelRequest) (*PurgeChannelResponse, error)
 	// ListDeadLetters returns a channel's dead letters without consuming them. It requires read
 	// permission on both the channel and its dead-letter channel.

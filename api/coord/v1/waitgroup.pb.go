@@ -142,12 +142,12 @@ type WaitRequest struct {
 	Name      string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,4,opt,name=try,proto3" json:"try,omitempty"`
-	// The maximum time to wait, up to 366 days, measured on the cluster clock. Defaults to 30 s if 0 or
-	// unset.
+	// The maximum time to wait, measured on the cluster clock. Defaults to 30 s if 0 or unset. Must not
+	// exceed 366 days.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,5,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
 	// Calls with a higher priority are served first.
 	Priority int32 `protobuf:"zigzag32,6,opt,name=priority,proto3" json:"priority,omitempty"`
-	// A note that explains the call's purpose to other users, up to 4 KiB.
+	// A note that explains the call's purpose to other users. Limited to 4 KiB.
 	Note          string `protobuf:"bytes,7,opt,name=note,proto3" json:"note,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

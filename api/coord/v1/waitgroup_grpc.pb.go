@@ -30,13 +30,15 @@ const (
 // WaitGroupService provides wait groups, which count outstanding tasks, for sessions without a stream.
 // A retried call is never counted twice. See LockService for how request IDs work.
 //
-// If a session ends before its tasks are done, the cluster subtracts those tasks and marks the group
-// as cut short. Once the counter reaches zero, every Wait fails with CUT_SHORT until Add starts a new
-// round or the group is deleted. For this reason, use a different name for each round.
+// If a session ends before its tasks are done, the cluster subtracts those tasks from the counter and
+// marks the group as "cut short". When the counter then reaches zero, Wait fails with CUT_SHORT. It
+// keeps failing until Add starts a new round of tasks or the group is deleted. Because a new round
+// clears the error, use a different name for each round.
 type WaitGroupServiceClient interface {
-	// Add adds delta to the counter. A delta of -1 is equivalent to Done. A negative delta completes
-	// this session's tasks first, then the oldest tasks of other sessions. If the counter would become
-	// negative, the call fails with INVALID and reports the counter under the metadata key "value".
+	// Add adds delta to the counter. A delta of -1 is equivalent to Done. A negative delta marks tasks
+	// as done, starting with this session's tasks and continuing with the oldest tasks of other
+	// sessions. If the counter would become negative, the call fails with INVALID and reports the
+	// counter under the metadata key "value".
 	Add(ctx context.Context, in *AddRequest, opts ...grpc.CallOption) (*AddResponse, error)
 	// Wait blocks until the counter is zero. CUT_SHORT, BUSY and TIMED_OUT are returned as errors.
 	Wait(ctx context.Context, in *WaitRequest, opts ...grpc.CallOption) (*WaitResponse, error)
@@ -77,13 +79,15 @@ func (c *waitGroupServiceClient) Wait(ctx context.Context, in *WaitRequest, opts
 // WaitGroupService provides wait groups, which count outstanding tasks, for sessions without a stream.
 // A retried call is never counted twice. See LockService for how request IDs work.
 //
-// If a session ends before its tasks are done, the cluster subtracts those tasks and marks the group
-// as cut short. Once the counter reaches zero, every Wait fails with CUT_SHORT until Add starts a new
-// round or the group is deleted. For this reason, use a different name for each round.
+// If a session ends before its tasks are done, the cluster subtracts those tasks from the counter and
+// marks the group as "cut short". When the counter then reaches zero, Wait fails with CUT_SHORT. It
+// keeps failing until Add starts a new round of tasks or the group is deleted. Because a new round
+// clears the error, use a different name for each round.
 type WaitGroupServiceServer interface {
-	// Add adds delta to the counter. A delta of -1 is equivalent to Done. A negative delta completes
-	// this session's tasks first, then the oldest tasks of other sessions. If the counter would become
-	// negative, the call fails with INVALID and reports the counter under the metadata key "value".
+	// Add adds delta to the counter. A delta of -1 is equivalent to Done. A negative delta marks tasks
+	// as done, starting with this session's tasks and continuing with the oldest tasks of other
+	// sessions. If the counter would become negative, the call fails with INVALID and reports the
+	// counter under the metadata key "value".
 	Add(context.Context, *AddRequest) (*AddResponse, error)
 	// Wait blocks until the counter is zero. CUT_SHORT, BUSY and TIMED_OUT are returned as errors.
 	Wait(context.Context, *WaitRequest) (*WaitResponse, error)

@@ -76,13 +76,13 @@ export class Client {
   }
 
   /**
-   * Shuts down gracefully: stops taking new work, waits up to `grace` ms (default: 20 s) for all holds to be released,
-   * and closes the client. Resolves to true if they were released in time. Unfinished jobs are requeued without
-   * counting the attempt.
+   * Shuts down gracefully. The client stops taking new work, waits up to `grace` ms (default: 20 s) for all holds to be released,
+   * and then closes. Resolves to true if the holds were released in time. Unfinished jobs are requeued without counting the
+   * attempt.
    *
-   * During the shutdown, new acquisitions reject with a ClientClosedError unless they are part of work in progress. A
-   * call qualifies if it is made from a `Queue.work`, `Election.run` or `Flight.do` callback, or if it passes the
-   * `signal` of an existing hold.
+   * During the shutdown, new acquisitions reject with a ClientClosedError. So that work in progress can finish, a call is still
+   * allowed if it comes from a `Queue.work`, `Election.run` or `Flight.do` callback, or if it passes the `signal` of an existing
+   * hold.
    *
    * Do not await this method while holding a lock, because it would wait for that lock to be released.
    */
@@ -95,9 +95,8 @@ export class Client {
   /**
    * Closes the client immediately. Pending calls reject with a ClientClosedError, and all holds are marked as lost.
    *
-   * A hold in use by a callback, an `await using` block or a `for await` body is released when that code finishes or
-   * the lease expires. This method waits up to two seconds for these holds and releases all others immediately. It
-   * never rejects.
+   * If a callback, an `await using` block or a `for await` body is using a hold, the hold is released when that code finishes or
+   * the lease expires. This method waits up to two seconds for these holds and releases all others immediately. It never rejects.
    */
   close(): Promise<void> {
     return (this.#closed ??= this.#calls.close());
@@ -111,7 +110,7 @@ export class Client {
 let defaultCalls: Calls | undefined;
 
 /**
- * The default lock manager, which reads its settings from the environment on first use. If all of its endpoints come to
- * belong to a new cluster, it emits a warning and switches to that cluster, unless `COORD_CLUSTER` is set.
+ * The default lock manager, which reads its settings from the environment on first use. If a new cluster replaces the original
+ * one at all endpoints, the manager emits a warning and switches to the new cluster. Set `COORD_CLUSTER` to prevent this.
  */
 export const locks = new LockManager(() => (defaultCalls ??= new Calls({ ...settingsOf({}), followsAnyCluster: true })));

@@ -11,14 +11,17 @@ import { watch } from "./watch.js";
 const MAX_VALUE_BYTES = 4096;
 
 export interface CampaignOptions extends AcquireOptions {
-  /** How long to delay the next leader if this leader's lease expires, in ms. Default: 0. */
+  /** How long other candidates must wait to take over if this leader's lease expires, in ms. Default: 0. */
   lockDelay?: number | undefined;
 }
 
 export interface LeadOptions extends Pick<CampaignOptions, "lockDelay"> {
   /** Cancels the campaign. If this process is already the leader, aborting starts the grace period. */
   signal?: AbortSignal | undefined;
-  /** How long the callback can keep running after `signal` aborts before its own signal aborts, in ms. Default: 0. */
+  /**
+   * How long the callback has to finish after `signal` aborts, in ms. When this time is up, the leadership's signal aborts too.
+   * Default: 0.
+   */
   grace?: number | undefined;
 }
 

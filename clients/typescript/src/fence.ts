@@ -24,8 +24,9 @@ export function changed<R extends { rowCount: number | null }>(result: R): R {
 }
 
 /**
- * Checks fencing tokens in transactions that read before writing or that change several rows. It stores the highest
- * token for each resource in the same table as the Go and Python clients, so all three can protect the same data.
+ * Checks fencing tokens in transactions that read before writing or that change several rows. The highest token for each resource
+ * is stored in a dedicated table. The Go and Python clients use the same table, so programs in all three languages can protect
+ * the same data.
  */
 export class Table {
   readonly #name: string;
@@ -48,8 +49,8 @@ export class Table {
    * Records the token, or rejects with a StaleTokenError if a higher token has been committed for the resource.
    * `resource` is any name of 1 to 256 bytes.
    *
-   * Call this first in a READ COMMITTED transaction, and roll back on any error. Other checks on the same resource
-   * block until the transaction ends, so set idle_in_transaction_session_timeout.
+   * Call this first in a READ COMMITTED transaction, and roll back on any error. Other checks on the same resource block until
+   * the transaction ends. Set idle_in_transaction_session_timeout so that a paused process cannot block them forever.
    */
   async check(transaction: Connection, resource: string, token: bigint): Promise<void> {
     checkArguments(resource, token);

@@ -15,7 +15,7 @@ export interface FlightSettings {
 }
 
 export interface FlightOptions {
-  /** Rejects this call with the signal's reason. A callback that has already started keeps running. */
+  /** Aborting this signal rejects the call with the signal's reason. A callback that has already started keeps running. */
   signal?: AbortSignal | undefined;
   /**
    * How long to wait for the result, in ms, including the time spent in the callback. On timeout, the call rejects with
@@ -49,7 +49,7 @@ export class Flight<T = unknown> {
    * other callers get a FlightError. If the callback requests its own key, the nested call rejects with a
    * DeadlockError.
    *
-   * The callback's signal aborts only when its hold ends, so the callback needs its own timeout. It can also run twice:
+   * The callback's signal aborts only when its hold ends, so the callback needs its own timeout. The callback can also run twice:
    * if the hold is lost, the result is discarded and a waiting caller runs the callback again.
    */
   do<R extends T>(key: string, callback: (run: OnceRun) => R | PromiseLike<R>): Promise<R>;

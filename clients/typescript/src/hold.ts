@@ -65,9 +65,9 @@ export abstract class Hold {
   }
 
   /**
-   * Releases the hold. Call this once your work has stopped, even if the hold was lost. It rejects only if the hold was
-   * already lost, with a HoldLostError. If the cluster does not respond within two seconds, the promise resolves and
-   * the release continues in the background.
+   * Releases the hold. Call this once your work has stopped, even if the hold was lost. The promise rejects with a HoldLostError
+   * if the hold was already lost, and never for any other reason. If the cluster does not respond within two seconds, the promise
+   * resolves and the release continues in the background.
    */
   async release(): Promise<void> {
     this.#look();

@@ -18,7 +18,7 @@ export interface LockOptions extends AcquireOptions {
   steal?: boolean | undefined;
   /** Why the lock is needed. The note appears in `query` results and in coordctl. */
   note?: string | undefined;
-  /** The minimum time that the lock stays held, even if it is released sooner, in ms (up to 24 h). Default: 0. */
+  /** Keeps the lock held for at least this many ms, even if it is released sooner. Must not exceed 24 h. Default: 0. */
   minHold?: number | undefined;
   /** How long the lock stays unavailable if the holder's lease expires, in ms. Does not apply to a normal release. Default: 0. */
   lockDelay?: number | undefined;

@@ -101,8 +101,8 @@ export class SharedMap<V = unknown> {
   }
 
   /**
-   * Yields a `stored` event for each existing entry, then `synced`, then an event for each change. The watch reconnects
-   * after outages. If it misses changes, it yields the net differences followed by another `synced`.
+   * Yields a `stored` event for each existing entry, then `synced`, then an event for each change. The watch reconnects after
+   * outages. If it misses changes, it yields an event for each entry that differs, followed by another `synced`.
    */
   async *watch(options?: WatchOptions): AsyncGenerator<MapEvent<V>, void, undefined> {
     const signal = check.signal(check.options(options).signal);

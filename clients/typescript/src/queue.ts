@@ -41,7 +41,10 @@ export interface WorkOptions {
   concurrency?: number | undefined;
   /** Shuts down the worker gracefully. */
   signal?: AbortSignal | undefined;
-  /** How long running jobs can continue after `signal` aborts before their own signals abort, in ms. Default: 20 s. */
+  /**
+   * How long running jobs have to finish after `signal` aborts, in ms. When this time is up, each job's signal aborts too.
+   * Default: 20 s.
+   */
   grace?: number | undefined;
 }
 
@@ -84,9 +87,9 @@ export class Queue<T = unknown> {
    * `nack` if it throws, unless the callback has already settled the job. The worker backs off while its jobs keep
    * failing.
    *
-   * The promise resolves when the queue is closed and empty, or when `signal` or `Client.shutdown` stops the worker.
-   * Jobs that fail during the shutdown are requeued. The promise can also reject with a RefusedError or a
-   * ClientClosedError. It never settles until all callbacks have finished.
+   * The promise resolves when the queue is closed and empty, or when `signal` or `Client.shutdown` stops the worker. Jobs that
+   * fail during the shutdown are requeued. The promise can also reject with a RefusedError or a ClientClosedError. It settles
+   * only after all callbacks have finished.
    */
   work(callback: (job: Delivery<T>) => unknown): Promise<void>;
   work(options: WorkOptions, callback: (job: Delivery<T>) => unknown): Promise<void>;

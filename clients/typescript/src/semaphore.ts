@@ -23,7 +23,10 @@ export class Permit extends Hold {
   /** @internal */
   constructor(
     grant: Grant,
-    /** The permit numbers, from 0 to limit - 1, unique among current holders. Empty for a hold of more than 4,096 permits. */
+    /**
+     * The numbers of this hold's permits, from 0 to limit - 1. No other hold has the same numbers. Empty for a hold of more than
+     * 4,096 permits.
+     */
     readonly slots: readonly number[],
   ) {
     super(grant, "semaphores:release", "hold");

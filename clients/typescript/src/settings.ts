@@ -4,7 +4,10 @@ import { isIPv4 } from "node:net";
 import { basename, resolve } from "node:path";
 import * as check from "./check.js";
 
-/** Client settings. Durations are in ms. The file options default to environment variables only if `endpoints` is not set. */
+/**
+ * Client settings. Durations are in ms. If `endpoints` is set, the client ignores the environment variables for certificate, key
+ * and token files.
+ */
 export interface ClientOptions {
   /**
    * The nodes' `host:port` addresses, as an array or a comma-separated string. Default: `COORD_ENDPOINTS`, or
@@ -32,8 +35,9 @@ export interface ClientOptions {
   /** The expected cluster ID. Nodes from other clusters are ignored. Default: `COORD_CLUSTER`. */
   cluster?: string | undefined;
   /**
-   * Rejects calls that would deadlock with a DeadlockError. The client assumes that a hold's callback or `await using`
-   * block waits for every call started inside it, even calls that are not awaited. Default: false.
+   * If true, a call that would deadlock rejects with a DeadlockError. If a call starts inside a hold's callback or `await using`
+   * block, the client assumes that the hold is kept until the call finishes. It assumes this even if the call is not awaited.
+   * Default: false.
    */
   detectDeadlocks?: boolean | undefined;
 }

@@ -59,9 +59,8 @@ export class Shards {
   }
 
   /**
-   * Yields a new array of owners, indexed by shard, initially and whenever they change. Unassigned shards are null. The
-   * iterator reconnects after outages. It throws a RefusedError (`MISMATCH`) if the workers use a different shard
-   * count.
+   * Yields the array of owners, indexed by shard, and then a new array after each change. Unassigned shards are null. The
+   * iterator reconnects after outages. It throws a RefusedError (`MISMATCH`) if the workers use a different shard count.
    */
   async *observe(options?: WatchOptions): AsyncGenerator<(Leader | null)[], void, undefined> {
     const signal = check.signal(check.options(options).signal);

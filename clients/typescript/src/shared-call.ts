@@ -14,7 +14,7 @@ import { backoff, sleep, Waiters } from "./waiting.js";
 const MAX_JSON_BYTES = MAX_VALUE_BYTES - '{"value":}'.length;
 const MAX_ERROR_BYTES = 1024;
 
-/** With this `keep`, only the calls that wait get the result. 0 would mean forever. */
+/** A `keep` so short that only calls already waiting get the result. A `keep` of 0 would store it forever. */
 const SHORTEST_KEEP = "0.000000001s";
 
 /** A node up to release 0.3.0 ignores `try` in a repeated call, and waits. */

@@ -54,7 +54,8 @@ class Deadlock(Refused):
 class NotAcquired(Error, TimeoutError):
     """The call timed out.
 
-    `holders` lists who held the object just after the timeout, if the client has permission to read it.
+    `holders` lists the object's holders just after the timeout. It is empty if the client lacks permission to read the
+    object.
     """
 
     def __init__(self, message: str, *, holders: Sequence[Holder] = ()) -> None:

@@ -25,8 +25,8 @@ class Lock(abc.ABC):
     async def acquire(self, *, timeout: float | None = None) -> bool:
         """Acquire the lock or permit. Return False if it is not acquired within `timeout` seconds.
 
-        A timeout of 0 does not wait, and None waits forever. On success, the fencing token is in `hold.token`.
-        Unlike `async with`, this method does not arrange for the task to be cancelled if the hold is lost.
+        A timeout of 0 does not wait, and None waits forever. On success, the fencing token is in `hold.token`. The task
+        is not cancelled if the hold is lost; use `async with` if you need that.
 
         Raises ReentrantUse if this task already holds the lock. May also raise Unavailable or Refused.
         """
@@ -69,9 +69,10 @@ class Limiter(abc.ABC):
     async def _take(self, tokens: int, deadline: Deadline) -> bool: ...
 
     async def acquire(self, *, timeout: float | None = None, tokens: int = 1) -> bool:
-        """Take `tokens` tokens, up to the burst size. Return False if they are not available in `timeout` seconds.
+        """Take `tokens` tokens. Return False if they are not available within `timeout` seconds.
 
-        May raise Unavailable, OutcomeUnknown or Refused (for example, if the limiter has a different rate).
+        `tokens` must not exceed the burst size. May raise Unavailable, OutcomeUnknown or Refused (for example, if the
+        limiter has a different rate).
         """
         return await self._take(tokens, Deadline(timeout))
 

@@ -83,7 +83,7 @@ async def call_program(function: Callable[..., object], *arguments: object) -> A
 
 
 async def run_job(function: Callable[..., object], job: object) -> None:
-    """Run the function of a worker. If it awaited something that was cancelled, only its job fails."""
+    """Run a worker's function. If something that it awaits is cancelled, fail the job but not the worker."""
     try:
         await call_program(function, job)
     except asyncio.CancelledError as error:

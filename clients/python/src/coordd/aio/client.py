@@ -23,9 +23,9 @@ class AsyncClient(BaseClient[Hold]):
     Create one client for the whole program. It is safe to share between tasks and to use after a fork. Leases are
     renewed in a background thread, so blocking code does not cause them to expire.
 
-    Methods such as `lock` and `queue` return handles without contacting the cluster. A name is 1 to 256 bytes long
-    and identifies the same object in every process and language. The `interrupt` argument overrides the client's
-    setting for one object.
+    Methods such as `lock` and `queue` return handles without contacting the cluster. A name is 1 to 256 bytes long and
+    identifies the same object in every process and language. Pass `interrupt` when creating a handle to override the
+    client's setting for that handle.
     """
 
     async def __aenter__(self) -> AsyncClient:
@@ -39,9 +39,9 @@ class AsyncClient(BaseClient[Hold]):
     async def close(self) -> None:
         """Close the client immediately. This is called automatically at exit.
 
-        Pending calls raise ClientClosed, and all holds are marked as lost. A hold in use by an `async with` block
-        is released when the block exits or the lease expires. Other holds are released immediately. This method
-        waits up to 2 s for blocks in other tasks to exit.
+        Pending calls raise ClientClosed, and all holds are marked as lost. If an `async with` block is using a hold,
+        the hold is released when the block exits or the lease expires. Other holds are released immediately. This
+        method waits up to 2 s for blocks in other tasks to exit.
         """
         await _style.wait(self._runner.close(_style.current()))
 
@@ -52,8 +52,8 @@ class AsyncClient(BaseClient[Hold]):
         ClientClosed, unless they are made inside an existing hold's `async with` block. Unfinished jobs are
         requeued without counting the attempt.
 
-        If called from inside such a block or from a signal handler, where waiting would keep the work from
-        finishing, this method returns immediately and the client closes later.
+        If you call this method from inside such a block or from a signal handler, it returns immediately and the client
+        closes later. Waiting there would prevent the work from finishing.
         """
         await _style.wait(self._runner.close(_style.current(), arguments.check_seconds("timeout", timeout)))
 
@@ -61,7 +61,7 @@ class AsyncClient(BaseClient[Hold]):
         self, name: str, *, shared: bool = False, timeout: float | None = None, note: str = "",
         interrupt: bool | None = None, min_hold: float = 0, lock_delay: float = 0,
     ) -> Lock:
-        """Return the named lock. With `shared`, it is a read lock that excludes only exclusive holders.
+        """Return the named lock. If `shared` is true, it is a read lock, which several readers can hold at once.
 
         timeout: how many seconds `async with` waits for the lock. None waits forever.
         note: a description that other clients see next to this holder or waiter.
@@ -129,7 +129,7 @@ class AsyncClient(BaseClient[Hold]):
         return Shards(self._runner, name, n)
 
     def once(self, name: str, *, keep: float = 0, interrupt: bool | None = None) -> Once:
-        """Return the named Once. Its result is kept for `keep` seconds, or until it is deleted if `keep` is 0."""
+        """Return the named Once. Its result is kept for `keep` seconds; 0 keeps it until the Once is deleted."""
         return Once(self._runner, name, keep, self._interrupts(interrupt))
 
     def flight(self, name: str, keep: float = 0, *, interrupt: bool | None = None) -> Flight:

@@ -36,8 +36,8 @@ class Flight:
         If the function raises an exception or its value cannot be encoded, callers on the same client get the
         original exception and other callers get FlightError. Errors are never cached.
 
-        The function runs in a new task with the caller's context variables. It keeps running if its callers give
-        up, so it needs its own timeout. It can also run twice: if its hold is lost or its process dies, a waiting
+        The function runs in a new task with the caller's context variables. It keeps running if its callers stop
+        waiting, so it needs its own timeout. It can also run twice: if its hold is lost or its process dies, a waiting
         caller runs the function again with a higher `hold.token`.
 
         This method keeps waiting during outages. It raises NotAcquired after `timeout` seconds, and ReentrantUse if

@@ -88,7 +88,7 @@ class Hold:
 
     @property
     def slots(self) -> list[int]:
-        """The zero-based numbers of the semaphore permits held, unique among current holders. Empty for other holds."""
+        """The zero-based numbers of this hold's semaphore permits, if any. No other hold has the same numbers."""
         return [int(slot) for slot in self._grant.answer.get("slots", [])]
 
     @property
@@ -126,8 +126,8 @@ class Hold:
     async def release(self) -> None:
         """Release the hold. Raises HoldLost if it was already lost.
 
-        This method is idempotent and can be called from any task. If no node responds within 2 s, it returns and
-        the release continues in the background. At worst, the hold is freed when its lease expires.
+        This method is idempotent and can be called from any task. If no node responds within 2 s, the method returns
+        and the release continues in the background. At worst, the hold is freed when its lease expires.
         """
         await self._release()
         if self.lost:

@@ -76,8 +76,8 @@ class _Acquirable:
     def hold(self) -> Hold:
         """The client's current hold on the object.
 
-        If there are several, a hold that the calling task acquired through this handle is preferred. If there are
-        none, this raises the same exception as `release`.
+        If the client has several holds, this property prefers one that the calling task acquired through this handle.
+        If the client has none, it raises the same exception as `release`.
         """
         return self._find(1)[0]
 
@@ -154,9 +154,9 @@ class Semaphore(_Acquirable, _signatures.Semaphore):
     _NOT_HELD = ValueError
 
     async def release(self, n: int = 1) -> None:
-        """Release `n` acquisitions. This can be called from any task.
+        """Release the permits from `n` calls to `acquire`. This can be called from any task.
 
-        Raises ValueError if this client has fewer than `n` acquisitions, or HoldLost if one of them was lost.
+        Raises ValueError if this client has fewer than `n` holds on the semaphore, or HoldLost if one of them was lost.
         """
         async with contextlib.AsyncExitStack() as releases:
             for hold in self._find(arguments.check_count("n", n)):
@@ -199,11 +199,11 @@ class Condition(_signatures.Lock):
     async def wait(self, timeout: float | None = None) -> bool:
         """Release the lock, wait for a notification, and reacquire the lock with a new fencing token.
 
-        Returns False if the task has not been notified and reacquired the lock within `timeout` seconds. Failures
-        can cause spurious wakeups, so call this in a loop or use `wait_for`.
+        Returns False if `timeout` seconds pass first. The timeout includes the time spent reacquiring the lock.
+        Failures can cause spurious wakeups, so call this in a loop or use `wait_for`.
 
-        Raises RuntimeError if the lock is not held. After any other exception, the hold is lost unless the client
-        was able to reacquire the lock.
+        Raises RuntimeError if the lock is not held. If the wait fails with a coordd.Error, the hold is lost. If the
+        wait is interrupted, the client tries to reacquire the lock, and the hold is lost only if that fails.
         """
         deadline, hold, target = Deadline(timeout), self._own_hold(), self._lock._target
         held = hold._grant

@@ -30,7 +30,7 @@ class Event:
         await run(self._runner, lambda calls: self._once.store(calls, b""))
 
     async def clear(self) -> None:
-        """Clear the event. With access control, this requires `admin` permission on the Once with the same name."""
+        """Clear the event. This requires `admin` permission on the underlying Once, which has the same name."""
         await run(self._runner, self._once.delete)
 
     async def wait(self, timeout: float | None = None) -> bool:
@@ -65,7 +65,8 @@ class Barrier(_signatures.Barrier):
         """Wait for all parties to arrive. Return an index from 0 to `parties` - 1 that is different for each party.
 
         Raises BrokenBarrierError if the barrier is broken or reset. The barrier breaks if the timeout expires, the
-        action raises an exception, or this party loses its lease. An interrupted party leaves without breaking it.
+        action raises an exception, or this party loses its lease. If a party is interrupted, it stops waiting but does
+        not break the barrier.
         """
         deadline, task = Deadline(self._timeout if timeout is None else timeout), _style.current()
         arrival = await run(self._runner, lambda calls: self._rounds.arrive(calls, deadline, task))

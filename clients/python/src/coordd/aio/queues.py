@@ -57,7 +57,7 @@ class Queue(_signatures.Queue):
         """Call `function(job)` for each item, using `concurrency` tasks, until the queue is closed and empty.
 
         If the function returns, the job is acknowledged. If it raises an exception, the exception is logged and the
-        attempt counts as failed. The worker survives lost jobs and outages, and backs off while its jobs keep
+        attempt counts as failed. The worker keeps running after an outage or a lost hold. It backs off if its jobs keep
         failing.
 
         The worker stops taking jobs when the `stop` event is set, the client shuts down or this call is
@@ -101,8 +101,8 @@ class Queue(_signatures.Queue):
         """Set how rejected items are retried. The policy applies to all processes.
 
         A rejected item is redelivered after `backoff` seconds. The delay doubles with each attempt, up to
-        `max_backoff`. After `max_attempts` attempts, the item moves to the queue named by `dead_letter`. A limit of
-        0 means unlimited.
+        `max_backoff`. After `max_attempts` attempts, the item moves to the queue named by `dead_letter`. Set
+        `max_attempts` or `max_backoff` to 0 to disable that limit.
         """
         policy = arguments.retry_policy(max_attempts, dead_letter, backoff, max_backoff)
         await run(self._runner, lambda calls: self._channel.set_retry_policy(calls, policy))

@@ -21,8 +21,8 @@ class Lock(abc.ABC):
     def acquire(self, blocking: bool = True, timeout: float = -1) -> bool:
         """Acquire the lock. Return False if it is not acquired within `timeout` seconds; -1 waits forever.
 
-        On success, the fencing token is in `hold.token`. Unlike `with`, this method does not arrange for the thread
-        to be interrupted if the lock is lost.
+        On success, the fencing token is in `hold.token`. The thread is not interrupted if the lock is lost; use `with`
+        if you need that.
 
         Raises ReentrantUse if this thread already holds the lock. May also raise Unavailable or Refused.
         """
@@ -73,9 +73,10 @@ class Limiter(abc.ABC):
     def _take(self, tokens: int, deadline: Deadline) -> bool: ...
 
     def acquire(self, blocking: bool = True, timeout: float | None = None, *, tokens: int = 1) -> bool:
-        """Take `tokens` tokens, up to the burst size. Return False if they are not available in `timeout` seconds.
+        """Take `tokens` tokens. Return False if they are not available within `timeout` seconds.
 
-        May raise Unavailable, OutcomeUnknown or Refused (for example, if the limiter has a different rate).
+        `tokens` must not exceed the burst size. May raise Unavailable, OutcomeUnknown or Refused (for example, if the
+        limiter has a different rate).
         """
         return self._take(tokens, Deadline(_timeout(blocking, timeout)))
 

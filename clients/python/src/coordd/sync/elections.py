@@ -64,7 +64,7 @@ class Election(_signatures.Election):
         return run(self._runner, lambda calls: operations.leader(calls, self.name))
 
     def observe(self) -> Iterator[Holder | None]:
-        """Yield the current leader, and again whenever the leader or its value changes. None means no leader.
+        """Yield the current leader (None if there is none), then each change of the leader or its value.
 
         The iterator reconnects after outages. If the consumer falls far behind, it skips to the current state. May
         raise Refused or ClientClosed.

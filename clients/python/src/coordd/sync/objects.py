@@ -31,7 +31,7 @@ class Event:
         run(self._runner, lambda calls: self._once.store(calls, b""))
 
     def clear(self) -> None:
-        """Clear the event. With access control, this requires `admin` permission on the Once with the same name."""
+        """Clear the event. This requires `admin` permission on the underlying Once, which has the same name."""
         run(self._runner, self._once.delete)
 
     def wait(self, timeout: float | None = None) -> bool:
@@ -66,7 +66,8 @@ class Barrier(_signatures.Barrier):
         """Wait for all parties to arrive. Return an index from 0 to `parties` - 1 that is different for each party.
 
         Raises BrokenBarrierError if the barrier is broken or reset. The barrier breaks if the timeout expires, the
-        action raises an exception, or this party loses its lease. An interrupted party leaves without breaking it.
+        action raises an exception, or this party loses its lease. If a party is interrupted, it stops waiting but does
+        not break the barrier.
         """
         deadline, thread = Deadline(self._timeout if timeout is None else timeout), _style.current()
         arrival = run(self._runner, lambda calls: self._rounds.arrive(calls, deadline, thread))

@@ -45,7 +45,7 @@ class Shards:
         return run(self._runner, lambda calls: self._shards.owner(calls, int(shard)))
 
     def observe(self) -> Iterator[list[Holder | None]]:
-        """Yield a new list of all shard owners, initially and whenever they change. Unassigned shards are None.
+        """Yield the list of shard owners, then a new list after each change. Unassigned shards are None.
 
         The iterator reconnects after outages. If the consumer falls far behind, it skips to the current state.
 

@@ -114,8 +114,9 @@ class Map:
     def watch(self) -> Iterator[Change]:
         """Yield a "stored" event for each existing entry, then "synced", then an event for each change.
 
-        The iterator reconnects after outages. If the consumer falls far behind, it receives the net differences
-        followed by another "synced". May raise Refused or ClientClosed.
+        The iterator reconnects after outages. If the consumer falls far behind, intermediate changes are skipped. The
+        iterator then yields an event for each entry that differs, followed by another "synced". May raise Refused or
+        ClientClosed.
         """
         with contextlib.closing(MapWatch(self._entries)) as watch:
             while True:
