@@ -9,8 +9,8 @@
 // SHA256SUMS lists the checksum of every artifact. Builds are reproducible, because timestamps come from the commit
 // and file names are sorted.
 //
-// The "files" directory contains the systemd unit, configuration, and install and removal scripts that ship with the
-// binaries.
+// The "files" directory contains the files that ship with the binaries: the systemd unit, the
+// configuration, and the scripts that run on installation and removal.
 //
 // # Make variables
 //
@@ -21,12 +21,12 @@
 //
 // # Tools
 //
-// Most parts require only Go and git, and none requires a container engine. The wheel requires Python with flit_core.
-// The npm package requires Node.js 20 and npm, which downloads the TypeScript compiler. Both are built from a copy of
-// the source tree.
+// Most parts require only Go and git, and none requires a container engine. The wheel requires Python
+// with flit_core. The npm package requires Node.js 20 and npm, which downloads the TypeScript
+// compiler. These two client packages are built in a copy of the source tree.
 //
-// If a tool is missing, the parts that need it are skipped with a message. The build fails instead if such a part is
-// listed in ONLY.
+// If a tool is missing, the parts that need it are skipped with a message. However, if you explicitly
+// requested one of those parts with the ONLY variable, the build fails.
 //
 // # Versions
 //
@@ -39,7 +39,8 @@
 //
 // # The manual
 //
-// Packages and archives include the docs directory, README.md and every page they link to. Links are rewritten to
-// match the installed layout. A link to a file that is not installed, such as a source file, is replaced by the
-// file's path in the repository. The Python and TypeScript READMEs are processed the same way.
+// Packages and archives include the docs directory, README.md and every page they link to. Links are
+// rewritten to match the installed layout. If a link points to a file that is not installed, such as a
+// source file, the link is replaced by the file's path in the repository. The Python and TypeScript
+// READMEs are processed the same way.
 package main

@@ -4,9 +4,9 @@
 //	go run ./examples/breaker
 //
 // Three frontends call a backend, with frontend "a" sending the most traffic. When the backend goes
-// down, "a" opens its breaker after three failures. Frontends "b" and "c" have seen fewer failures,
-// but follow as soon as they are notified. After one second, a single frontend sends a probe. If the
-// backend has recovered, all three breakers close.
+// down, "a" opens its breaker after three failures. Frontends "b" and "c" have not reached that
+// threshold, but they open their breakers as soon as they are notified. After one second, a single
+// frontend sends a probe. If the backend has recovered, all three breakers close.
 //
 // The code to copy is in breaker.go.
 package main

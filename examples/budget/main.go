@@ -4,9 +4,10 @@
 //	go run ./examples/budget
 //
 // A user calls the shop service, which calls the price service, which calls the tax service. Each
-// service does 150 ms of work and may wait up to 100 ms for the next to accept the request. With a 2
-// s budget, the request succeeds. With 700 ms, the last service rejects it for lack of time, and with
-// 300 ms the first service does. No work is wasted on a user who has already given up.
+// service does 150 ms of work and waits up to 100 ms for the next service to accept the request. With
+// a 2 s budget, the request succeeds. With 700 ms, the tax service rejects it because too little time
+// is left. With 300 ms, the shop service rejects it. No service keeps working after the user has
+// stopped waiting.
 //
 // The code to copy is in step.go.
 package main

@@ -4,9 +4,9 @@
 //	go run ./examples/cache
 //
 // After updating the database, the writer publishes the row's new version in a shared map. Every
-// process watches the map and evicts outdated rows. A process that loses its session or misses
-// changes clears its cache and reads from the database until the watch is restored. If many processes
-// need the same row at once, only one of them queries the database.
+// process watches the map and evicts outdated rows. If a process loses its session or misses changes,
+// it clears its cache. It then reads directly from the database until the watch is restored. If many
+// processes need the same row at once, only one of them queries the database.
 //
 // Other processes can return a stale row between the database write and the map update. If that is
 // unacceptable, use a read lock instead of a cache. If the writer crashes between the two steps, the

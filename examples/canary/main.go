@@ -7,7 +7,7 @@
 // either increases the share or resets it to zero.
 //
 // All rollout state is stored in the cluster, so if the leader is killed, its successor resumes the
-// rollout. A disconnected replica serves the old version, because it would otherwise miss a rollback.
+// rollout. A disconnected replica cannot learn about a rollback, so it falls back to the old version.
 //
 // The code to copy is in operator.go and replica.go.
 package main

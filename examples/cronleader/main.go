@@ -8,8 +8,9 @@
 //   - On Ctrl-C or SIGTERM, the leader finishes its job and resigns. Another replica takes over
 //     immediately.
 //   - After SIGKILL, another replica takes over when the lease expires, within 5 s.
-//   - If you suspend the leader with SIGSTOP until its lease expires, the job's context is cancelled
-//     when it resumes. Any late write carries the old term as its fencing token.
+//   - If you suspend the leader with SIGSTOP, its lease expires. When the process resumes, the job's
+//     context is cancelled. Any late write carries the old term as its fencing token, so a data store
+//     can reject it.
 //
 // The code to copy is in replica.go.
 package main

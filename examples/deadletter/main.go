@@ -1,4 +1,5 @@
-// Deadletter shows how a work queue survives a poison job that crashes every worker that receives it.
+// Deadletter shows how a work queue survives a poison job, one that crashes any worker that processes
+// it.
 //
 //	go run ./examples/deadletter
 //

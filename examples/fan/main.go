@@ -4,9 +4,9 @@
 //	go run ./examples/fan
 //
 // Three workers run at different speeds and send results on separate channels, so results arrive out
-// of order. The program buffers each result until all earlier results have arrived. To keep the
-// buffer bounded when a worker is slow, it never dispatches work more than 8 items ahead of the
-// oldest missing result.
+// of order. The program buffers each result until all earlier results have arrived. A slow worker
+// could make this buffer grow indefinitely, so the program dispatches work within a sliding window of
+// 8 items.
 //
 // The code to copy is in fan.go.
 package main

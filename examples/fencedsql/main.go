@@ -3,10 +3,10 @@
 //	go run ./examples/fencedsql
 //	go run ./examples/fencedsql -unfenced    # what happens without the token
 //
-// The program starts a coordd node and two writer processes. Writer A acquires the lock, checks that
-// it still holds it, and is then suspended with SIGSTOP until its lease expires. Writer B acquires
-// the lock and writes. When A resumes, it also attempts to write, unaware that it has lost the lock.
-// The database rejects the write because A's token is lower than B's.
+// The program starts a coordd node and two writer processes. Writer A acquires the lock and confirms
+// that the lock is still valid. It is then suspended with SIGSTOP until its lease expires. Writer B
+// acquires the lock and writes. When A resumes, it also attempts to write, unaware that it has lost
+// the lock. The database rejects the write because A's token is lower than B's.
 //
 // The code to copy is in writer.go. The example requires a C compiler to build SQLite.
 package main

@@ -2,12 +2,13 @@
 //
 //	go run ./examples/poller
 //
-// Three workers join. One is killed with a write in flight, and another is shut down as it would be during a
-// deployment. After each step, the program prints the owners and waits until every tenant has been polled by its
-// owner. Finally, it checks that every page was stored exactly once.
+// The program starts three workers. It kills one in the middle of a write, and shuts down another
+// gracefully, as a deployment would. After each step, it prints which worker owns each tenant and
+// waits until every tenant has been polled. Finally, it checks that every page was stored exactly
+// once.
 //
-// A killed worker's tenants are not polled until its lease expires. If a page was fetched but not stored, the next
-// owner fetches it again.
+// When a worker is killed, polling stops for its tenants until its lease expires. If the worker had
+// fetched a page but not stored it, the next owner fetches that page again.
 //
 // The code to copy is in worker.go.
 package main

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Acquires a lock and semaphore permits and wins an election in each round, printing each step.
+"""Repeatedly acquires a lock, takes semaphore permits and wins an election, printing each step.
 
 With --unreliable, the program simulates an unreliable network. It discards the first response to each
 call, cancels some requests in flight, and resends each completed call to another node. Every retry

@@ -1,9 +1,10 @@
-// Refresh lets one replica redeem a single-use refresh token on behalf of all replicas that need a new access token.
+// Refresh shows how replicas can share a single-use refresh token. When several replicas need a new
+// access token, only one of them performs the refresh.
 //
 //	go run ./examples/refresh
 //
-// Three replicas find that three users' access tokens have expired. The first replica starts all three refreshes and
-// is then killed, leaving each at a different stage:
+// Three replicas find that three users' access tokens have expired. The first replica starts all three
+// refreshes and is then killed. At that point, each refresh is at a different stage:
 //
 //   - The refresh for user-1 has completed. All replicas receive the new tokens.
 //   - The request for user-2 has not reached the provider. Another replica performs the refresh when the lease
@@ -11,9 +12,9 @@
 //   - The token for user-3 has been redeemed, but the response was not stored. The provider rejects another replica's
 //     attempt to reuse the token, so the user must sign in again.
 //
-// A lock cannot prevent the last case, because no transaction spans both the provider and the database. It can be
-// avoided only if the provider accepts retries for longer than the lease TTL. A graceful shutdown never loses a
-// token.
+// A lock cannot prevent the last case, because no transaction spans both the provider and the
+// database. The only remedy is a provider that lets you reuse a refresh token for a short period,
+// which must be longer than the lease TTL. The problem does not arise in a graceful shutdown.
 //
 // The code to copy is in refresher.go. Also copy the Shutdown call in replicaRole.
 package main

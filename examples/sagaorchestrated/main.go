@@ -7,7 +7,8 @@
 // services to undo their steps in reverse order.
 //
 // Each order's state is stored in a shared map. Two orchestrators elect a leader. If the leader is
-// killed, the standby resumes from the map without skipping or repeating a step.
+// killed, the standby reads the map and continues where the leader left off. Each step still takes
+// effect exactly once.
 //
 // If OTEL_EXPORTER_OTLP_ENDPOINT is set, each order produces a single trace that covers all processes
 // and cluster nodes.

@@ -1,4 +1,4 @@
-// Tenants shares two GPUs and a token budget among jobs from several tenants.
+// Tenants shows how jobs from several tenants can share two GPUs and a token budget.
 //
 //	go run ./examples/tenants
 //

@@ -2,9 +2,9 @@
 // messages. It depends only on the OpenTelemetry API; the caller supplies the providers that export
 // the data. See docs/monitoring.md for the list of metrics and spans.
 //
-// [Log] instruments the replicated log, [Server] the node's server, and [Redis] the Redis port.
-// [Node] reports a node's state from process startup onward. [Refusals] counts requests rejected
-// because of a limit. None of these types starts a goroutine.
+// [Log], [Server] and [Redis] instrument the replicated log, the server and the Redis port,
+// respectively. [Node] reports a node's state as soon as the process starts. [Refusals] counts
+// requests that were rejected because a limit was reached. None of these types starts a goroutine.
 //
 // Invariants:
 //

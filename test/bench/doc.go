@@ -1,6 +1,7 @@
-// Command bench benchmarks coordd on the local machine against other lock services and other coordd builds. It uses
-// real processes that sync their data to disk. Measurements are interleaved, because on a shared machine only ratios
-// within a run are meaningful. Systems and libraries that are not installed are skipped.
+// Command bench compares the performance of coordd with other lock services and with other coordd
+// builds. It runs real processes on the local machine, and they sync their data to disk. The speed of
+// a shared machine varies over time, so measurements are interleaved and should be compared only
+// within a run. Systems and libraries that are not installed are skipped.
 //
 //	make bench                                     # everything, in about half an hour
 //	go run ./test/bench -settings local -parts pairs -only 'coordd,|etcd'
@@ -10,25 +11,28 @@
 //
 // # Settings
 //
-// In the local setting, all processes share the loopback interface and one disk. The production setting uses package
-// latency to simulate separate machines: every round trip and every sync takes 1 ms, and processes do not contend for
-// a disk.
+// There are two benchmark environments, called settings. In the "local" setting, all processes share
+// the loopback interface and one disk. The "production" setting uses package latency to simulate
+// separate machines: every round trip and every sync takes 1 ms, and processes do not contend for a
+// disk.
 //
-// Results are written to the -out directory, one JSON file per setting. A run overwrites only the parts that it
-// measured.
+// Results are written to the -out directory, one JSON file per setting. If you run only some of the
+// benchmarks, the earlier results of the others are kept.
 //
 // # Parts
 //
-// A pair is one lock/unlock cycle. The following parts run in both settings:
+// The individual benchmarks are called parts. In their names, "pairs" means lock/unlock cycles. The
+// following parts run in both settings:
 //
 //   - pairs: compares coordd, etcd, ZooKeeper, Redis and PostgreSQL through their usual Go clients, with either one
 //     lock per caller or a single contended lock. Only one system runs at a time. Uncontended Lock latency is also
 //     compared with its theoretical minimum.
 //   - builds: runs the same workloads on coordd only, and adds callers that sleep for a random time between locks.
-//   - followers: measures Lock with healthy followers, with followers that alternately stall for 40 ms, and with one
-//     follower down.
-//   - clients: compares the Go, Python and TypeScript clients and JSON over raw sockets with redis-py and ioredis on
-//     redis-server. Callers share one client, except that each raw socket has its own session.
+//   - followers: measures Lock in three cases: all followers are healthy, the followers take turns
+//     stalling for 40 ms, or one follower is down.
+//   - clients: measures the Go, Python and TypeScript clients, as well as the JSON API over raw
+//     sockets. For comparison, it also runs redis-py and ioredis against redis-server. Concurrent
+//     callers share one client. With raw sockets, each socket has its own session.
 //   - failover: measures how long locks are unavailable after the leader fails, broken down by phase.
 //   - shards: measures how many shards move when workers join and leave, and how long each handoff takes. The workers
 //     are in-process clients with separate connections.
@@ -36,33 +40,37 @@
 //   - flight: measures Flight.Do calls per second, using a new key for each call.
 //   - redis-pairs: runs redsync against both coordd's Redis port and redis-server.
 //
-// The remaining parts run in the local setting, unless -settings selects only production:
+// The remaining parts normally run only in the local setting. To run them in the production setting
+// instead, pass -settings production:
 //
 //   - delegation: measures the speedup from client.WithDelegation and its cost to other clients.
 //   - hot: runs eight processes that continuously contend for one lock.
 //   - queue: measures how much a permanently failing job delays the other jobs in a work queue.
-//   - worker: compares the throughput of Chan.Work with loops over Deliveries, and tracks memory use over a million
-//     jobs.
-//   - redis-fairness: measures how fairly polling Redis clients and native waiters share a lock, with and without
-//     --redis-queue. The Redis clients use redsync, retrying with the same value after a random delay. Each client
-//     holds the lock for 5 ms, then sleeps for 5 ms.
+//   - worker: compares the throughput of Chan.Work with that of hand-written loops that use
+//     Deliveries. It also tracks memory use while processing a million jobs.
+//   - redis-fairness: measures how fairly a lock is shared between Redis clients, which poll, and
+//     native clients, which wait in a queue. It runs with and without --redis-queue. The Redis clients
+//     use redsync and retry with the same lock value after a random delay. Each client holds the lock
+//     for 5 ms, then sleeps for 5 ms.
 //   - redis-polling: measures how the log and lease renewals are affected when 1,000 Redis clients poll a held lock.
 //     The clients are spread across the nodes and retry about every 100 ms. Half of them use redsync, which also
 //     sends its release script after each failed attempt. Meanwhile, the holder extends its key and ten native
 //     sessions renew their leases, all with a 2 s TTL. The benchmark fails if the key or any lease expires.
 //
-// For Go clients, a checker verifies mutual exclusion and that fencing tokens increase. The command exits with status
-// 1 on a violation.
+// When a benchmark uses Go clients, a checker verifies that locks are mutually exclusive and that
+// fencing tokens increase. The command exits with status 1 on a violation.
 //
 // # Comparing builds
 //
-// The builds, followers, clients and redis-pairs parts can compare versions. Each -build flag adds that build's
-// nodes, and -release adds a release's nodes and clients. All clusters stay running and are measured in alternating
-// turns of 100 to 400 ms. Ratios are computed between adjacent turns.
+// Four parts can compare coordd versions: "builds", "followers", "clients" and "redis-pairs". Use
+// -build to add a cluster that runs another build, or -release to add both the cluster and the clients
+// of a release. All clusters stay running, and the benchmark measures each in turn for 100 to 400 ms.
+// Ratios are computed from consecutive measurements.
 //
-// The interval reported for a ratio reflects the noise between turns, but even two clusters of the same build perform
-// differently. To confirm a difference of a few percent, increase -rounds. Each round starts new clusters, except in
-// the clients part.
+// Each ratio is reported with an interval that reflects the noise between measurements. The interval
+// understates the uncertainty, because even two clusters of the same build perform differently. To
+// confirm a difference of a few percent, increase -rounds. Each round starts new clusters, except in
+// the "clients" part.
 //
 // # Other measurements
 //
@@ -78,7 +86,8 @@
 // verifies every value. It reports the duration and peak memory use of each step. The nodes inherit GOMEMLIMIT and
 // GOGC.
 //
-// With -teams, bench measures isolation between tenants, using a new cluster for each listed resource. Team A
-// exhausts its default quota and retries in a tight loop, and then its resources are cleaned up. The report shows
-// team B's lock latency and the nodes' memory use in each phase.
+// With -teams, bench measures how well quotas isolate two tenants from each other. It starts a new
+// cluster for each resource that you list. Team A exhausts its default quota, then retries in a tight
+// loop. Finally, team A's resources are cleaned up. For each of these phases, the report shows team
+// B's lock latency and the nodes' memory use.
 package main

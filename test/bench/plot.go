@@ -65,10 +65,10 @@ func plotPairs(dir string) error {
 	return nil
 }
 
-// panel plots the pairs a second of each system and workload, on a logarithmic scale.
+// panel plots the lock/unlock cycles per second for each system and workload, on a logarithmic scale.
 func (r *report) panel() (*plot.Plot, error) {
 	p, results := plot.New(), medians(r.Pairs)
-	p.Title.Text = fmt.Sprintf("Pairs of Lock and Unlock a second in the %s setting: round trip %.2f ms, sync %.2f ms",
+	p.Title.Text = fmt.Sprintf("Lock/unlock cycles per second in the %s setting: round trip %.2f ms, sync %.2f ms",
 		r.Setting, r.Baseline.RoundTrip.Seconds()*1000, r.Baseline.Sync.Seconds()*1000)
 	for _, style := range []*draw.TextStyle{&p.Title.TextStyle, &p.Legend.TextStyle, &p.X.Tick.Label, &p.Y.Tick.Label} {
 		style.Font.Variant, style.Font.Size = "Mono", 9

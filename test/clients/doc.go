@@ -7,9 +7,9 @@
 //   - TestDeadlockOfThreeLanguages, TestSharedValues, TestOneFlight and TestRouting run the testdata/together.*
 //     programs alongside the Go client.
 //
-// The tests require the -full flag. They cover the Python and TypeScript clients by default; use -driver 'COMMAND' to
-// test another client. $PYTHON selects the interpreter. If a required program is missing, the test is skipped, or
-// fails if CI is set.
+// The tests require the -full flag. By default, they test the Python and TypeScript clients; use
+// -driver 'COMMAND' to test another client. $PYTHON selects the interpreter. If a required program is
+// missing, the test is skipped. When $CI is set, it fails instead.
 //
 // # Drivers
 //
@@ -36,10 +36,12 @@
 //	block     seconds                                       ok, after blocking the event loop or the main thread
 //	close                                                   ok, after closing the client
 //
-// A call blocks indefinitely if it has no timeout, and does not block if the timeout is 0. After reporting "held",
-// the driver simulates work under the hold, and reports "cancelled" if the client cancels that work. Either way, the
-// work continues until the driver receives a "release" command with the same id ("ack" or "nack" for a delivery). The
-// final result is "ok" or "lost".
+// Without a timeout, a call blocks indefinitely. With a timeout of 0, it does not block.
+//
+// When a call acquires its object, the driver reports "held" and starts simulated work. If the client
+// cancels that work, the driver reports "cancelled" but keeps the work running. The work finishes only
+// when the driver receives a "release" command with the same id. For a delivery, the command is "ack"
+// or "nack" instead. The final result is "ok" or "lost".
 //
 // A failed command reports one of the following results, with the error text in the "message" field:
 //
@@ -53,8 +55,9 @@
 //
 // # Vectors
 //
-// A vector consists of a name, the rules it checks, fields for the "client" command, environment variables and a list
-// of steps. By default, the endpoints are nodes A and B, and the TTL is 60 s.
+// Each test vector has a name and a list of steps. It also lists the rules that it checks, and can set
+// environment variables and options for the "client" command. By default, the endpoints are nodes A
+// and B, and the TTL is 60 s.
 //
 // Strings may contain variables. $A, $B and $C are the three nodes' addresses, $PORT is A's port, $DOWN is an address
 // with no listener, and $FILE is a file path.
@@ -85,13 +88,18 @@
 //	wait       Wait until the stopwatch reaches this many seconds.
 //	write      Write this text to $FILE.
 //
-// A reply is either the body of a 200 response or a name: "normal" (the default), "silence", "drop" (close the
-// connection), or an entry in clients/vectors/replies.json. Use "reply_headers" to add headers. In an expected body,
-// "*" matches any non-empty string, and "<=5s" matches a positive duration of up to 5 s.
+// To specify a reply, give either the body of a 200 response or the name of a predefined reply. The
+// names are "normal" (the default), "silence", "drop" (close the connection), and those in
+// clients/vectors/replies.json. Use "reply_headers" to add headers.
 //
-// The "stopwatch" field resets the stopwatch just before the step sends its command or reply. The "after" field sets
-// the earliest stopwatch time at which a request or result may arrive; there is no upper bound. The "times" field
-// repeats a step, with $i counting from 1.
+// An expected request body can contain patterns: "*" matches any non-empty string, and "<=5s" matches
+// a positive duration of up to 5 s.
+//
+// To check timing, set "stopwatch" on one step and "after" on a later step. The stopwatch starts just
+// before the first step sends its command or reply. The later step fails if its request or result
+// arrives before the "after" duration has elapsed. There is no upper bound.
+//
+// The "times" field repeats a step. $i is the iteration number, starting at 1.
 //
 // The mock nodes treat locks:unlock as calls:cancel, and respond to other GET requests with NOT_FOUND.
 package clients

@@ -8,14 +8,15 @@
 //	make cluster-sim CASE=seed=7 CLUSTERFLAGS=-logs   include node and client logs
 //	make planted PLANTED="-search 5m raft-16-commit"  see how soon the search finds a known bug
 //
-// A search reports how often it reached each of a list of rare situations. A search of at least 200,000 fault steps
-// fails if any of them was never reached.
+// To measure coverage, the command counts how often the simulation reaches certain rare situations. If
+// a search runs 200,000 fault steps or more, it must reach every one of those situations to pass.
 //
-// On failure, the command prints the failing case, shrinks it to fewer faults and workloads, and prints the trace of
-// the smallest run. A case is reproducible as long as the source and Go version are unchanged. After a change, it
-// injects the same faults with different timing; add schedule=1, schedule=2 and so on to try other interleavings.
+// On failure, the command prints the failing case, shrinks it to fewer faults and workloads, and
+// prints the trace of the smallest failing run. A case is reproducible as long as the source and Go
+// version are unchanged. If either changes, the same faults are injected but their timing differs. To
+// try other interleavings, add schedule=1, schedule=2 and so on.
 //
-// The first build takes several minutes, because package seeded patches the Go runtime and every package must be
-// recompiled. Go does not allow patching an automatically downloaded toolchain. In that case, use -plain, which gives
-// up reproducibility.
+// The first build takes several minutes, because package seeded patches the Go runtime and every
+// package must be recompiled. If the go command downloaded your toolchain automatically, the runtime
+// cannot be patched. You can use -plain instead, but the runs will not be reproducible.
 package main

@@ -3,10 +3,11 @@
 //
 // # Releases
 //
-// The tests cover releases 0.1.0, 0.2.0 and 0.3.0. With -full, which `make compat` sets, they build each release from
-// the git history and compare its Go API, commands, flags, HTTP routes and messages with the current ones. They also
-// perform a rolling upgrade while clients hold locks, and a rollback. In addition, `make compat` injects faults into
-// a mixed-version cluster. To test only some releases, run
+// The tests cover releases 0.1.0, 0.2.0 and 0.3.0. `make compat` passes the -full flag, which builds
+// each release from the git history. The tests then compare the release's Go API, commands, flags,
+// HTTP routes and messages with the current ones. They also test a rolling upgrade, during which
+// clients hold locks, and a rollback. In addition, `make compat` injects faults into a mixed-version
+// cluster. To test only some releases, run
 //
 //	go test -trimpath ./test/compat -args -full -releases 'ca6b221 11a6ab38'
 //
@@ -15,19 +16,21 @@
 // including stubs for PostgreSQL and Vitest. The Django, FastAPI and Celery samples require those frameworks, but no
 // server or broker.
 //
-// The behavior directory contains Go, Python, TypeScript and coordctl programs that lose a hold, shut down or make a
-// common mistake. TestBehavior runs them with both released and current clients, and checks that the current clients
-// are at least as safe. $PYTHON selects the interpreter.
+// The behavior directory contains programs that use the Go, Python and TypeScript clients and
+// coordctl. Each program exercises one scenario, such as losing a lock, shutting down, or misusing the
+// API. TestBehavior checks that the programs behave at least as safely with the current clients as
+// with the released ones. $PYTHON selects the interpreter.
 //
-// TestErrorsAcrossReleases triggers errors with every combination of coordctl and nodes from the latest release and
-// the current code. The exit code must be the same in each combination, and the cause and hint reported by the node
-// must reach the user.
+// TestErrorsAcrossReleases checks error reporting between the latest release and the current code. It
+// runs both versions of coordctl against both versions of coordd. In each combination, coordctl must
+// exit with the same code and print the cause and hint that the node reported.
 //
 // # Recordings
 //
-// Each directory in testdata is a recording: data written by coordd at a particular commit, with at least one object
-// of every kind and state. There is one recording per format. Unless the commit is also a release, only its stored
-// data is tested. These tests do not need the git history and ignore -releases.
+// Each directory in testdata is a recording: a copy of the data that coordd wrote at a particular
+// commit. There is one recording per storage format, and it includes objects of every kind and in
+// every state. If the commit is not a release, the tests check only that its data can be read. These
+// tests ignore -releases and do not need the git history.
 //
 //	commit    state machine version    snapshot format       release
 //	b9daec5   3                        5                     0.1.0
@@ -54,14 +57,16 @@
 //
 // # Adding a format or a release
 //
-// When you add a state machine version or storage format, extend the fill function to create the new state both
-// before and after its snapshot, and extend TestStoredData to check that state. Then choose a commit that includes
-// the new version, run
+// When you add a state machine version or storage format, create a new recording. First, extend the
+// fill function so that it creates the new kind of state twice: once before it takes a snapshot and
+// once after. Next, extend TestStoredData to check that state. Then choose a commit that includes the
+// new version, run
 //
 //	go test ./test/compat -run TestRecord -args -record COMMIT
 //
 // and commit the new directory. Never rewrite a recording.
 //
-// When you make a release, add its commit to the list in release_test.go and to RELEASE in the Makefile, and list its
-// manual's samples in samples_test.go. Create a recording if none exists for its format.
+// When you make a release, add its commit to the list in release_test.go and to RELEASE in the
+// Makefile. List the code samples from the release's manual in samples_test.go. If its storage format
+// has no recording yet, create one.
 package compat

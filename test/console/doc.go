@@ -6,8 +6,8 @@
 //	make bench-console CONSOLEFLAGS='-rounds 1 -window 4s'
 //
 // The tests require the build tag chromium, so that other test runs do not compile the browser driver.
-// They use the browser in $CHROMIUM, or else chromium from the PATH. If there is no browser, the tests are
-// skipped, unless CI is set, in which case they fail.
+// They use the browser specified by $CHROMIUM, or look for chromium in $PATH. If no browser is found,
+// the tests are skipped. When $CI is set, they fail instead.
 //
 // A test also fails if a page sends a request to another host, opens a dialog, or logs an error or warning
 // to the browser console. Tests that need no browser are in internal/node/console.

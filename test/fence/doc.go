@@ -2,6 +2,6 @@
 // The tests live in a separate package so that users of the client do not depend on the database
 // drivers.
 //
-// The tests start their own PostgreSQL server. If PostgreSQL or the C compiler needed for SQLite is
-// missing, they are skipped, or fail if CI is set.
+// The tests start their own PostgreSQL server, and need a C compiler to build SQLite. If either
+// program is missing, the affected tests are skipped. When $CI is set, they fail instead.
 package fence

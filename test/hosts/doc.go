@@ -2,9 +2,10 @@
 // and Vitest. It runs the samples from docs/frameworks.md, some of them behind the proxies from docs/proxies.md. For
 // protocol tests, see package clients.
 //
-// Each host runs two servers and receives 16 concurrent requests. A request increments a counter under a lock,
-// occupies one of four slots, and records the counter value and slot in a journal. Meanwhile, the test partitions a
-// node, restarts a server and kills the leader. It checks that:
+// For each host program, the test starts two servers and sends 16 requests at a time. Each request
+// increments a counter under a lock, acquires one of four semaphore slots, and records the counter
+// value and slot in a journal. Meanwhile, the test partitions a node, restarts a server and kills the
+// leader. It checks that:
 //
 //   - every host keeps serving after each fault, and no request fails;
 //   - the counter values are consecutive, and no slot is used by two requests at once;

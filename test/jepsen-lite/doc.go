@@ -1,5 +1,5 @@
-// Command jepsen-lite runs a cluster and its clients as real processes, injects faults, and checks
-// the results that the clients observed against coordd's guarantees.
+// Command jepsen-lite runs a cluster and its clients as real processes and injects faults. It records
+// what the clients observe and checks that none of coordd's guarantees was violated.
 //
 //	go run ./test/jepsen-lite                   100 seconds of faults with a random seed
 //	go run ./test/jepsen-lite -seed 7 -nodes 5  repeats the faults of a run
@@ -21,17 +21,20 @@
 // This package defines the faults (faults_*.go), schedules them and drives the run. It uses a
 // standard coordd build with two additions: failpoints and adjustable clocks.
 //
-// Nodes start at an older state machine version and are upgraded early in the run. Workloads that
-// require the current version start after the upgrade. Without -release, the nodes start at the
-// current version if -faults excludes the upgrade or all selected workloads require that version.
+// Nodes normally start at an older state machine version and are upgraded early in the run. Workloads
+// that require the current version start after the upgrade. If -faults excludes the upgrade, or if all
+// selected workloads require the current version, the nodes start at that version instead. These
+// exceptions do not apply when -release is set.
 //
 // # Schedule
 //
 // Faults are injected in random order, and every kind occurs once before any is repeated. Two faults
-// from different families often overlap. Faults that remove data, votes or members run alone, and
-// only when all nodes are ready, because coordd is not designed to survive losing a majority. Before
-// moving on, the test removes each fault and repairs the damage as an operator or process supervisor
-// would.
+// from different families are often active at the same time. Before moving on, the test removes each
+// fault and repairs the damage as an operator or process supervisor would.
+//
+// Some faults destroy data or remove voters or members. Because coordd is not designed to survive
+// losing a majority, these faults are injected only when all nodes are ready and no other fault is
+// active.
 //
 // # Workloads that measure time
 //
@@ -45,38 +48,45 @@
 //	queue    no job is lost, delivered before its delay or backoff, or attempted too often
 //	redis    Redis and native clients exclude each other, no key expires early, and tokens increase
 //
-// The redis workload uses go-redis with its default retries, and half of its clients have a timeout
-// of only 300 ms. Clients rotate through four modes: redsync; raw SET NX, SET IFEQ, DELEX and
-// COORD.TOKEN commands; competing clients that share one value; and the native Go client.
+// The redis workload uses go-redis with its default retry settings. Half of the clients have a timeout
+// of only 300 ms. Clients rotate through four ways of locking: using redsync, sending raw commands
+// (SET NX, SET IFEQ, DELEX and COORD.TOKEN), using the same lock value as other clients, and using the
+// native Go client.
 //
-// The seed modulo 3 determines whether --redis-queue is enabled on no nodes (0), all nodes (1) or
-// every other node (2). A run with COORDD_REDIS_UNIQUE_VALUES=true is expected to fail, because some
-// clients deliberately share a value.
+// The seed determines which nodes enable --redis-queue: none if seed%3 is 0, all if it is 1, and every
+// second node if it is 2. A run with COORDD_REDIS_UNIQUE_VALUES=true is expected to fail, because some
+// clients deliberately use the same lock value.
 //
-// As in Redis, a release that received no reply may still execute later and release a key that has
-// the same value. The checkers ignore such keys.
+// If a client gets no reply to a release command, the command might still execute later. By then, the
+// lock might have been reacquired with the same value, and the late command would release it. Redis
+// has the same problem, so the checkers ignore the affected keys.
 //
 // # Shards and flights
 //
 //	shards   no shard has two owners, shards become balanced, and rebalancing moves no extra shards
 //	flight   one function runs at a time, all waiters get its result, and lost runs deliver no result
 //
-// Both workloads use three different lease TTLs, so that a single fault expires some sessions and
-// only interrupts others. Instead of a deadline, shards must be balanced after 300 consecutive timely
-// responses from the cluster. Shard moves are checked only if all of a set's workers are in one
-// process and none has lost its session. A flight's caller counts as a waiter only if the running
-// function saw it in the queue. Cases that could not be checked are reported but do not fail the run.
+// Both workloads use three different lease TTLs, so that the same fault causes some sessions to expire
+// while others survive. If a checker cannot verify a case, it reports the case without failing the
+// run.
+//
+// Rebalancing has no fixed deadline. Instead, the shards must be balanced once the cluster has
+// responded promptly to 300 requests in a row. The checker verifies shard moves only if all workers
+// run in one process and have kept their sessions.
+//
+// While a flight's function runs, it records which callers are in the queue. The checker treats only
+// those callers as waiters.
 //
 // # What fails a run
 //
 //   - A checker finds a result that contradicts the documentation.
 //   - A write with a stale fencing token is accepted.
-//   - Unfenced writes lose no updates, even after up to 20 extra client pauses. This means that the
-//     faults were too weak to test fencing.
-//   - No lock is reacquired locally (without a commit) when -delegation is set, or any lock is
-//     reacquired locally when it is not.
-//   - After a fault, no operation succeeds within the engine's recovery limit, or a node does not
-//     become ready again.
+//   - The deliberately unfenced writes never lose an update, which means that the faults were too weak
+//     to test fencing. Before reporting this, the test pauses clients up to 20 more times.
+//   - Lock caching does not match the -delegation flag. With the flag, at least one lock must be
+//     reacquired locally, without a commit. Without the flag, this must never happen.
+//   - The cluster does not recover from a fault: either no operation succeeds within the time allowed
+//     for the engine, or a node never becomes ready again.
 //   - Node states differ at the same log index, a process panics, or a node leaks files or memory
 //     after the clients disconnect.
 //

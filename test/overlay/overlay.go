@@ -5,7 +5,7 @@
 //	list, err := overlay.Write(root, t.TempDir(), edits)
 //	build := exec.Command("go", "build", "-overlay", list, "./cmd/coordd")
 //
-// An edit fails if the text it replaces is no longer in the file. This prevents a test from silently
+// An edit fails if its search text is not found in the file. This prevents a test from silently
 // running against unpatched code.
 package overlay
 

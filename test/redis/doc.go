@@ -5,5 +5,5 @@
 //   - TestClients runs the actual libraries against three coordd processes and kills the leader. It also partitions
 //     nodes behind HAProxy. It requires the -full flag and some npm packages; `make test-redis` provides both.
 //
-// If a required program is missing, the test is skipped, or fails if CI is set.
+// If a required program is missing, the test is skipped. When $CI is set, it fails instead.
 package redis

@@ -15,7 +15,8 @@ import (
 	"coordd.dev/client"
 )
 
-// lockTree runs f while no other caller holds name or any of its ancestors or descendants.
+// lockTree locks a path in a hierarchy and runs f. While f runs, no other caller can lock that path,
+// its ancestors or its descendants.
 func lockTree(ctx context.Context, c *client.Client, name string, f func(context.Context, client.Token) error) error {
 	if !fs.ValidPath(name) || name == "." { // a//b and a/b would be different locks
 		return fmt.Errorf("lock %q: use a clean relative path, such as site/docs", name)
@@ -46,7 +47,8 @@ func useDevice(ctx context.Context, c *client.Client, devices []string, f func(c
 	})
 }
 
-// runInGroup runs f as the task named by mine. It returns the group's first error, or nil once all tasks succeed.
+// runInGroup runs f as one task in a group; mine is the name of that task. It returns the first error
+// from any task, or nil once all tasks have succeeded.
 func runInGroup(ctx context.Context, c *client.Client, group string, tasks []string, mine string, f func(context.Context, client.Token) error) error {
 	if !slices.Contains(tasks, mine) {
 		return fmt.Errorf("%q is not one of the tasks %q", mine, tasks)

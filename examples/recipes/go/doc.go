@@ -4,6 +4,7 @@
 //
 // The sibling directories contain the same program in Python and TypeScript, except for the recipes in composed.go.
 //
-// To simulate work, a recipe prints a line and waits for a line of input. An empty line means success, and any other
-// line becomes the error. This lets you, or a test, inspect the cluster while the work is in progress.
+// To simulate work, a recipe prints a line and waits for input. Enter an empty line to make the work
+// succeed, or an error message to make it fail. While the recipe waits, you can inspect the cluster,
+// as the tests do.
 package main

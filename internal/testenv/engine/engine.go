@@ -1,6 +1,6 @@
-// Package engine selects the engine for a coordtest.Cluster from the COORDD_ENGINE environment
-// variable. As with coordd, the value is raft (the default) or etcd. Use this package only in tests
-// that run in real time, because etcd cannot run in a testing/synctest bubble.
+// Package engine reads the COORDD_ENGINE environment variable to select the engine for a
+// coordtest.Cluster. As with coordd, the value is raft (the default) or etcd. Use this package only in
+// tests that run in real time, because etcd cannot run in a testing/synctest bubble.
 //
 // The etcd engine also requires the onetcd build tag, which `make test-etcd` sets:
 //

@@ -5,8 +5,8 @@
 // problem:
 //
 //   - They are below the ephemeral port range, which starts at 32768 on Linux.
-//   - They are allocated in blocks that never overlap, even across processes. A process claims a
-//     block by listening on its first port, which is not used for anything else.
+//   - They are allocated in blocks that never overlap, even across processes. To claim a block, a
+//     process listens on the block's first port. That port is not used for anything else.
 package ports
 
 import (

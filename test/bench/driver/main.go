@@ -1,5 +1,5 @@
-// Command driver runs lock/unlock cycles with the Go client on behalf of the benchmark. It is a separate program so
-// that it can be built against a released client and its CPU time can be measured.
+// Command driver runs lock/unlock cycles with the Go client on behalf of the benchmark. Keeping it in
+// a separate program lets the benchmark build it against a released client and measure its CPU time.
 //
 //	driver awaited|not-awaited ENDPOINTS
 //

@@ -8,8 +8,9 @@
 //	                          │  └──── packets ────────┘     loopback is redirected to a TUN device
 //	                          └─► releases each after its delay
 //
-// The supervisor runs in its own network and mount namespaces, so no packets escape. It requires Linux 5.19 and the
-// ip and tc commands, but not netem. Root is not required if unprivileged users can create namespaces.
+// The supervisor runs in its own network and mount namespaces, so no packets reach the host's network.
+// It requires Linux 5.19 and the ip and tc commands, but not netem. Root access is needed only if the
+// system prevents unprivileged users from creating namespaces.
 //
 // Delays are constant and bandwidth is unlimited. The processes still share CPUs with each other and with the
 // supervisor, whose scheduling latency adds to every delay. Measure the actual delays from inside the program instead

@@ -21,16 +21,16 @@ type Workload struct {
 }
 
 func (w Workload) String() string {
-	text := "own locks"
+	text := "uncontended"
 	if w.OneLock {
-		text = "one lock"
+		text = "contended"
 	}
 	text += fmt.Sprintf(", %d caller", w.Callers-w.Busy)
 	if w.Callers-w.Busy > 1 {
 		text += "s"
 	}
 	if w.Sessions != w.Callers {
-		text += fmt.Sprintf(" in %d session", w.Sessions)
+		text += fmt.Sprintf(", %d session", w.Sessions)
 		if w.Sessions > 1 {
 			text += "s"
 		}

@@ -1,14 +1,15 @@
 // Package seeded makes a testing/synctest bubble deterministic by patching the Go runtime with a build overlay.
 //
-// A bubble provides virtual time, but four sources of randomness remain: goroutine scheduling, select statements, map
-// iteration order and math/rand. In a program built with [Edits] and the build tag [Tag], the value passed to [Seed]
-// determines all four:
+// A bubble provides virtual time, but four sources of randomness remain: goroutine scheduling, select
+// statements, map iteration order and math/rand. To make all four deterministic, build the program
+// with [Edits] and the build tag [Tag], and call [Seed]. The patched runtime behaves as follows:
 //
-//   - Only one goroutine in the bubble runs at a time. When it blocks or exits, the seed determines which runs next.
-//     If the runtime preempts it, for example for garbage collection, the other goroutines keep waiting.
-//   - To expose races, a goroutine may be made to yield or stall before locking a mutex.
-//   - A goroutine waiting for a mutex counts as blocked, so time advances while the holder sleeps. Time also advances
-//     while a goroutine polls in a loop, as gRPC does.
+//   - Only one goroutine in the bubble runs at a time. When it blocks or exits, the seed determines
+//     which goroutine runs next. Preemption, such as for garbage collection, does not let another
+//     goroutine run.
+//   - To expose races, the runtime sometimes makes a goroutine yield or stall before it locks a mutex.
+//   - A goroutine that is waiting for a mutex is treated as blocked, so virtual time can advance while
+//     the mutex's holder sleeps. Time also advances while a goroutine polls in a loop, as gRPC does.
 //   - A [Process] is a group of goroutines that can be paused to simulate SIGSTOP.
 //
 // The program must run with GOMAXPROCS=1 and use only one bubble. Maps keyed by pointers or interfaces must have

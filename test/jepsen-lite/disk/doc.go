@@ -21,5 +21,6 @@
 //     the disk is unmounted.
 //
 // Changes to modes, owners and timestamps are immediately durable. Links and cross-directory renames
-// are not supported, because coordd does not use them. A sync does not cover memory-mapped writes.
+// are not supported, because coordd does not use them. Syncing a file does not persist writes made
+// through a memory mapping.
 package disk

@@ -14,10 +14,11 @@
 //	                                 v
 //	Workload.Check  exclusion: c2.1 returned after c1.2 was called, so the check passes
 //
-// A client cannot always be sure that it still holds a lock, because its lease may have expired while
-// the process was paused. The checkers therefore count a lock as held only from the moment the lock
-// call returns until the last time Err returns nil. For a Redis client, the interval ends one TTL
-// after the command was sent, minus a margin for clock drift.
+// A client cannot always be sure that it still holds a lock, because its lease might have expired
+// while the process was paused. The checkers therefore use only the interval in which the lock was
+// definitely held. This interval starts when the lock call returns and ends the last time that Err
+// returns nil. For a Redis client, it ends one TTL after the command was sent, minus a margin for
+// clock drift.
 //
 // Some checkers use Porcupine to verify linearizability. It searches for an ordering of the
 // operations that is consistent with both real time and a simple model of the object.

@@ -13,9 +13,11 @@
 //
 // # Unavailability
 //
-// For each fault, the report shows the longest period in which no client completed an operation that
-// requires a quorum. Measurement starts when the fault is injected and continues for
-// Run.RecoveryLimit after it is removed. If faults overlap, the entire outage is attributed to each.
-// The run fails if no operation succeeds within the limit, unless another fault was injected in the
-// meantime.
+// For each fault, the report shows the longest outage. An outage is a period in which no client
+// completes an operation that requires a quorum. If faults overlap, the entire outage is attributed to
+// each of them.
+//
+// Measurement starts when the fault is injected. Once the fault is removed, the cluster has
+// Run.RecoveryLimit to recover, and then measurement stops. If no operation succeeds in that time, the
+// run fails. This check is skipped if another fault was injected in the meantime.
 package report

@@ -16,16 +16,16 @@
 //	this process  ---+  (drop, delay,  +--- rig0, host n3
 //	                     duplicate)
 //
-// Injecting all network faults in the switch lets a single seed control them and avoids a dependency
-// on netem. If namespaces are unavailable, hosts run on loopback behind TCP proxies, which support
-// fewer fault types.
+// All network faults are injected in the virtual switch, so a single seed controls them and netem is
+// not needed. If namespaces are unavailable, the hosts use the loopback interface and communicate
+// through TCP proxies. The proxies support fewer fault types than the switch.
 //
 // To inject clock skew, build the programs with ClockEdits and give each process a Clock.
 //
 // Invariants:
 //
-//  1. No child process, mount or network outlives this process, however it exits. Without namespaces,
-//     this is guaranteed only for child processes on Linux.
+//  1. Child processes, mounts and networks are cleaned up when this process exits, even if it is
+//     killed. Without namespaces, the guarantee applies only to child processes, and only on Linux.
 //  2. No packet leaves the machine, because the namespaces have no external interface.
 //  3. Faults never affect the harness's own links, so it can query a node's status during a
 //     partition.

@@ -1,5 +1,6 @@
-// Package skew simulates clock skew. Package rig builds coordd and the client with calls to time.Now
-// replaced by Now. Each process reads its skew from a file, which a test may update at any time.
+// Package skew simulates clock skew. When package rig builds coordd and the client, it replaces calls
+// to time.Now with this package's Now. Each process reads its skew from a file, which a test may
+// update at any time.
 package skew
 
 import (
