@@ -37,8 +37,8 @@ func rootCommand(a *app.App) *cobra.Command {
 leadership in a coordd cluster. It also provides access to the cluster's rate limiters,
 channels, wait groups and maps, and shows who is holding or waiting for each object.
 
-The lock, sem, limit, elect, shards, once, recv --ack and waitgroup run subcommands exit
-with the code of the command they run, or with one of the following:
+The lock, sem, limit, elect, shards, once, recv --ack and waitgroup run subcommands return
+the exit code of the command they run, or one of the following:
 
    75  not acquired            125  coordctl failed
    79  the lock was lost       126  the command cannot be run

@@ -36,9 +36,9 @@ includes log engine statistics, certificate subjects and expiry dates, host info
 object counts and the longest waits. If a node does not respond, the error is recorded.
 
 The archive contains no passwords, tokens, keys, or data stored in maps and channels.
-Unless you pass --names, object and client names are hashed, although some may remain in
-the logs. Node names and addresses are always included. Review the archive before sharing
-it; its README.txt describes each file.
+Object and client names are hashed unless you pass --names, but the logs might still
+reveal some of them. Node names and addresses are always included. Review the archive
+before sharing it; its README.txt describes each file.
 
 This command requires admin permission on the cluster. It works even if nodes are down or
 there is no leader. --timeout applies to the whole command and defaults to 30s.

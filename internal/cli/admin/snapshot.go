@@ -224,8 +224,8 @@ func writeBackup(a *app.App, path string, r io.Reader) error {
 	return nil
 }
 
-// receiveBackup requests a backup and passes it to save, which writes it to path. It fails over to
-// another node only before the first bytes arrive, so save is called at most once.
+// receiveBackup downloads a backup and calls save to write it to path. Once the first bytes have
+// arrived, receiveBackup no longer fails over to another node, so save is called at most once.
 func receiveBackup(ctx context.Context, a *app.App, path string, save func(io.Reader) error) error {
 	receive := func(ctx context.Context, try *app.Attempt) error {
 		stream, err := coordv1.NewClusterServiceClient(try.Conn).SaveSnapshot(ctx, &coordv1.SaveSnapshotRequest{})

@@ -27,8 +27,8 @@ func snapshotRestoreCommand(a *app.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore [--old-cluster-gone] FILE",
 		Short: "Restore a backup into a new cluster",
-		Long: `Verify the backup in FILE and restore it atomically into a new, empty cluster. A cluster
-no longer counts as new once a client has opened a session. To keep clients out until the
+		Long: `Verify the backup in FILE and restore it atomically into a new, empty cluster. The restore
+is rejected if a client has already opened a session. To keep clients out until the
 restore, start the nodes with coordd --await-restore.
 
 All objects and their contents are restored. The sessions in the backup are closed and
@@ -40,8 +40,8 @@ automatically. If all of the old cluster's nodes and clients have stopped, you c
 this wait by passing --old-cluster-gone, or later by running "coordctl snapshot
 skip-wait".
 
---timeout limits how long the upload may stall. After the upload, coordctl allows at least
-one minute, plus four minutes per GiB, for the cluster to load the backup.
+--timeout limits how long the upload may stall. After the upload, coordctl waits for the
+backup to load. It allows at least one minute, plus four minutes per GiB.
 
 Exit codes:
 
@@ -154,8 +154,9 @@ type restoreJSON struct {
 	Token    string     `json:"token_floor"`
 }
 
-// sendBackup uploads a backup. A restore is not idempotent, so once a node has received the whole file,
-// sendBackup tries another node only after an explicit rejection.
+// sendBackup uploads a backup. A restore is not idempotent, so failover is restricted: once a node has
+// received the whole file, sendBackup tries another node only if the first one explicitly rejects the
+// request.
 func sendBackup(ctx context.Context, a *app.App, action string, f io.ReaderAt, size int64) (out *coordv1.RestoreSnapshotResponse, err error) {
 	unanswered := false
 	err = a.WithNodes(func(n *app.Nodes) error {

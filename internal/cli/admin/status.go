@@ -23,10 +23,10 @@ func statusCommand(a *app.App) *cobra.Command {
 		Short: "Show the health of the cluster and its nodes",
 		Long: `Show the health of the cluster and its nodes, and suggest fixes for any problems.
 
-One endpoint is enough, because coordctl discovers the other members from it. Without TLS,
-remote members are queried only if you pass --insecure-allow-remote and use no token. A
-member that does not respond is listed with its name and the address that was tried. The
-READY column shows "unknown" if other nodes can reach the member but this machine cannot.
+One endpoint is enough, because coordctl discovers the other members from it. To query
+remote members without TLS, pass --insecure-allow-remote and do not use a token. A member
+that does not respond is listed with its name and the address that was tried. The READY
+column shows "unknown" if other nodes can reach the member but this machine cannot.
 
 The second table describes each node's log, and may be a few seconds out of date:
 

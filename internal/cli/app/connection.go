@@ -47,7 +47,8 @@ func (a *App) Targets() ([]string, error) {
 }
 
 // CheckEndpoint returns an error if address is malformed or the flags do not permit connecting to it.
-// The message is phrased to follow the address, as in "is not host:port".
+// The error message is a fragment such as "is not host:port", so callers should prefix it with the
+// address.
 func (a *App) CheckEndpoint(address string) error {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || host == "" || strings.ContainsFunc(host, func(r rune) bool { return r <= ' ' || r == '/' || r == 0x7f }) {

@@ -12,7 +12,7 @@ import (
 )
 
 // DialError converts an error from [client.Dial] into a Failure. The message lists each node that was
-// tried and why it failed, unless Dial timed out before getting any result.
+// tried, along with its error. If Dial timed out before any attempt finished, the list is omitted.
 func DialError(action string, targets []string, err error, limit time.Duration, code int) *Failure {
 	if (errors.Is(err, client.ErrForbidden) || errors.Is(err, client.ErrWrongCluster) || errors.Is(err, client.ErrLimit)) && code == ExitUnavailable {
 		code = ExitRefused
@@ -41,8 +41,9 @@ func DialError(action string, targets []string, err error, limit time.Duration, 
 	return f
 }
 
-// DialReason describes why a session could not be opened. If the leader was unreachable, it omits the
-// connection details, which are unhelpful when the leader has just crashed.
+// DialReason describes why a session could not be opened. If the leader was unreachable, the
+// description omits the connection details, because they are unhelpful when the leader has just
+// crashed.
 func DialReason(err error) string {
 	dial, ok := errors.AsType[*client.DialError](err)
 	switch {

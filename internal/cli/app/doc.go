@@ -7,9 +7,9 @@
 // Commands that need a session use [App.WithSession], which dials the Go client. Other commands call
 // the nodes directly through [Nodes], so they work even when no session can be opened:
 //
-//   - [Nodes.Stream] verifies that the endpoints belong to one cluster, then tries each in turn. It
-//     also records whether a failed call may have taken effect. The other three methods are built on
-//     it.
+//   - [Nodes.Stream] verifies that the endpoints belong to one cluster, then tries each endpoint in
+//     turn. It also records whether a failed call might have taken effect. The other three methods are
+//     built on Stream.
 //   - [Nodes.Call] makes a unary call, dividing --timeout among the endpoints.
 //   - [Nodes.Retry] retries an idempotent call until --timeout expires, for example to ride out a
 //     leader change.

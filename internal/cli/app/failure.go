@@ -13,8 +13,9 @@ import (
 	"coordd.dev/internal/operror"
 )
 
-// Exit codes. The first group is for subcommands that only call the cluster. The second is for those
-// that run a child command and otherwise propagate its exit code.
+// Exit codes. The first group is for subcommands that only call the cluster. The second group is for
+// subcommands that run a child command. If none of the codes in that group applies, they exit with the
+// child's exit code.
 const (
 	ExitFailed      = 1
 	ExitUsage       = 2
@@ -56,8 +57,9 @@ func (f *Failure) WithCode(code int) *Failure {
 // IsOutage reports whether the cluster was unavailable or did not respond in time.
 func (f *Failure) IsOutage() bool { return f.Code == ExitUnavailable || f.Code == ExitTimeout }
 
-// Explain returns the Reason and Hint of a [Failure] for an error of the client or a node. It omits the
-// operation, which the Failure's Action replaces, and sanitizes text that other clients may have chosen.
+// Explain converts a client or node error into the Reason and Hint of a [Failure]. It strips the
+// operation name, because the Failure's Action already describes the operation. It also sanitizes the
+// text, which might contain strings supplied by other clients.
 func Explain(err error) (reason, hint string) {
 	if errors.Is(err, errors.ErrUnsupported) {
 		return NotUpgraded, UpgradeHint
@@ -106,7 +108,8 @@ func (f *Failure) print(w io.Writer, asJSON bool) {
 	fmt.Fprintln(w, string(line))
 }
 
-// AsFailure converts err to a Failure. Any other error type is assumed to be a usage error from cobra.
+// AsFailure converts err to a Failure. If err is not already a Failure, it is assumed to be a usage
+// error from cobra.
 func AsFailure(err error) *Failure {
 	if f, ok := errors.AsType[*Failure](err); ok {
 		return f
@@ -125,8 +128,9 @@ const (
 // NotUpgraded is the Reason reported when an operation requires a newer release on the nodes.
 const NotUpgraded = "the cluster has a node that is too old for this operation"
 
-// WithEndpointsHint adds a reminder to set the endpoints if none were configured and the default is
-// unreachable. Services and cron jobs often lack variables that are set in an interactive shell.
+// WithEndpointsHint adds a hint about configuring endpoints. It does so only if the user configured
+// none and the default endpoint is unreachable. This often happens in services and cron jobs, which do
+// not inherit an interactive shell's environment.
 func (a *App) WithEndpointsHint(f *Failure) *Failure {
 	if !f.Unreachable || a.Endpoints != "" || a.Getenv(endpoint.EnvEndpoints) != "" {
 		return f

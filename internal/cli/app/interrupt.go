@@ -11,13 +11,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A SignalError is the cause of a context that was cancelled by a signal.
+// A SignalError is the cancellation cause that is set when a signal cancels a context.
 type SignalError struct{ Sig syscall.Signal }
 
 func (e *SignalError) Error() string { return "interrupted by " + e.Sig.String() }
 
-// Interruptible runs f with a context that is cancelled by SIGINT, SIGTERM, SIGHUP or a signal in more.
-// The exit code is then 128 plus the signal number.
+// Interruptible runs f with a context that is cancelled on SIGINT, SIGTERM or SIGHUP. The more
+// parameter lists additional signals to handle. If a signal interrupts f, the exit code is 128 plus
+// the signal number.
 func (a *App) Interruptible(ctx context.Context, f func(context.Context) error, more ...os.Signal) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -62,8 +63,9 @@ func (a *App) UntilReaderGone(ctx context.Context, f func(ctx context.Context) e
 	return err
 }
 
-// onReaderGone calls f when the read end of w is closed. Without it, an idle command would not notice
-// until its next write. The stop function ends the monitoring and waits for any running call to f.
+// onReaderGone calls f when the read end of w is closed. An idle command would otherwise not detect
+// the closed pipe until its next write. The returned function stops the monitoring and, if f is
+// running, waits for it to return.
 func onReaderGone(w io.Writer, f func()) (stop func()) {
 	file, ok := w.(*os.File)
 	if !ok {

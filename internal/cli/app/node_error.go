@@ -49,7 +49,8 @@ func CallError(action, targets string, err error) *Failure {
 	return f
 }
 
-// explainTransport completes f for an error that came from gRPC or a proxy rather than from a node.
+// explainTransport fills in the details of f when the error came from gRPC or a proxy rather than from
+// a node.
 func (f *Failure) explainTransport(targets string) {
 	switch s := status.Convert(f.Err); s.Code() {
 	case codes.Unavailable:
@@ -68,8 +69,8 @@ func (f *Failure) explainTransport(targets string) {
 	}
 }
 
-// WithOutcomeHint adds a warning to err if the failed call may still have taken effect. Use it for
-// calls that modify state.
+// WithOutcomeHint adds a warning to err if the call might have taken effect despite the error. Use it
+// for calls that modify state.
 func WithOutcomeHint(err error) error {
 	f, ok := errors.AsType[*Failure](err)
 	if !ok || !f.MaybeDone {
@@ -124,8 +125,9 @@ func connectionHint(fault certs.Fault) string {
 }
 
 // MayHaveHappened reports whether a failed call might have taken effect. It returns false only if the
-// call never reached a node or was definitely rejected. NO_LEADER and STOPPING are not definite,
-// because a node also returns them when an idempotent call is interrupted.
+// call never reached a node or was definitely rejected. NO_LEADER and STOPPING do not prove that a
+// call was rejected, because a node also returns these errors when an idempotent call is interrupted
+// partway through.
 func MayHaveHappened(err error) bool {
 	if reason := ReasonOf(err); reason != coordv1.Reason_REASON_UNSPECIFIED {
 		return reason == coordv1.Reason_REASON_UNKNOWN_OUTCOME || reason == coordv1.Reason_REASON_NO_LEADER ||
@@ -141,8 +143,9 @@ func MayHaveHappened(err error) bool {
 	}
 }
 
-// ErrorRank scores how informative err is, for choosing among errors from several nodes. From highest
-// to lowest, the order is: an error from coordd, a TLS error, a timeout, a refused connection.
+// ErrorRank scores how informative err is, so that callers can report the most useful error when
+// several nodes fail. Errors from coordd rank highest, followed by TLS errors, timeouts and refused
+// connections.
 func ErrorRank(err error) int {
 	switch {
 	case ReasonOf(err) != coordv1.Reason_REASON_UNSPECIFIED:
@@ -156,7 +159,7 @@ func ErrorRank(err error) int {
 	}
 }
 
-// AnotherNodeMayHelp reports whether the same call may succeed at another node.
+// AnotherNodeMayHelp reports whether a failed call might succeed on another node.
 func AnotherNodeMayHelp(err error) bool {
 	if errors.Is(err, ErrNotMember) {
 		return true
@@ -171,7 +174,8 @@ func AnotherNodeMayHelp(err error) bool {
 	}
 }
 
-// ReasonOf returns the reason why coordd rejected a call, or REASON_UNSPECIFIED for any other error.
+// ReasonOf returns the reason why coordd rejected a call. If the error is not a rejection from coordd,
+// it returns REASON_UNSPECIFIED.
 func ReasonOf(err error) coordv1.Reason {
 	return coordv1.Reason(coordv1.Reason_value["REASON_"+operror.Info(err).GetReason()])
 }

@@ -61,8 +61,8 @@ func (n *Nodes) Close() {
 // Target returns the endpoint that gets the next call.
 func (n *Nodes) Target() string { return n.targets[n.current] }
 
-// advance moves on to the next target. A failed connection is not kept for later, because gRPC's
-// reconnect backoff would delay the next attempt on it.
+// advance moves on to the next target. It discards the failed connection, because reusing it later
+// would mean waiting for gRPC's reconnect backoff.
 func (n *Nodes) advance() {
 	n.Close()
 	n.current = (n.current + 1) % len(n.targets)

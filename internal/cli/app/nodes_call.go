@@ -21,12 +21,12 @@ const retryInterval = 200 * time.Millisecond
 // An RPC makes a call to one node. It must use the given context, which carries the cluster id.
 type RPC = func(context.Context, grpc.ClientConnInterface) error
 
-// An Attempt is one node's turn to serve a [Nodes.Stream].
+// An Attempt holds the state of one attempt by [Nodes.Stream] to call a node.
 type Attempt struct {
 	Conn grpc.ClientConnInterface
 
-	// Idle fails the attempt with a timeout when it fires. It starts at --timeout. Reset it before
-	// waiting for the node, and stop it during local work.
+	// Idle is the inactivity timer, initially set to --timeout. If it fires, the attempt fails with a
+	// timeout. Reset the timer before waiting for the node, and stop it during local work.
 	Idle *time.Timer
 
 	// Final prevents failover to the next node. Set it once the operation cannot be restarted.
@@ -35,12 +35,13 @@ type Attempt struct {
 	left int // nodes not tried yet, including this one
 }
 
-// Stream runs f against each node in turn until it succeeds or fails in a way that no other node can
-// fix. It has no overall deadline. If f returns a [Failure] or an [ExitCode], Stream returns it
-// unchanged; any other error is treated as a gRPC error and converted to a Failure.
+// Stream runs f against each node in turn. It stops when f succeeds, or when f fails and trying
+// another node would not help. There is no overall deadline. If f returns a [Failure] or an
+// [ExitCode], Stream returns it unchanged. Any other error is treated as a gRPC error and converted to
+// a Failure.
 //
-// Call, Retry and Watch are built on Stream, which makes it the one place that checks the cluster,
-// fails over, and tracks whether a failed call may have taken effect.
+// Call, Retry and Watch are built on Stream. They rely on it to verify the cluster's identity, to fail
+// over, and to track whether a failed call might have taken effect.
 func (n *Nodes) Stream(ctx context.Context, action string, f func(context.Context, *Attempt) error) error {
 	if err := n.selectCluster(ctx); err != nil {
 		return WrongClusterFailure(action, err)
@@ -93,8 +94,8 @@ func (n *Nodes) attempt(ctx context.Context, try *Attempt, f func(context.Contex
 	return err
 }
 
-// Call is [Nodes.Stream] for unary calls. It returns within --timeout, and gives each node an equal
-// share of the remaining time.
+// Call is like [Nodes.Stream], but for unary calls. It returns within --timeout. Before each attempt,
+// it divides the remaining time equally among the nodes that it has not yet tried.
 func (n *Nodes) Call(ctx context.Context, action string, f RPC) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(n.app.Timeout))
 	defer cancel()
@@ -129,7 +130,7 @@ func (n *Nodes) Retry(ctx context.Context, action string, f RPC, retryable func(
 	}
 }
 
-// CallAnyNode is [Nodes.Call] for commands that make a single call.
+// CallAnyNode is a convenience wrapper around [Nodes.Call] for commands that make a single call.
 func (a *App) CallAnyNode(ctx context.Context, action string, f RPC) error {
 	return a.WithNodes(func(n *Nodes) error { return n.Call(ctx, action, f) })
 }

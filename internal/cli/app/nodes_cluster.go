@@ -42,9 +42,11 @@ func (n *Nodes) selectCluster(ctx context.Context) error {
 	return nil
 }
 
-// AnswersOfCluster filters answers down to the nodes in own, the cluster that the user specified. If
-// own is zero, all nodes must belong to the same cluster. asked is the number of endpoints queried; it
-// is an error if they all responded and none belongs to own.
+// AnswersOfCluster returns the responses that came from the cluster specified by own. If own is the
+// zero value, all responses must come from the same cluster.
+//
+// The asked parameter is the number of endpoints that were queried. If every endpoint responded and
+// none of them is in the specified cluster, AnswersOfCluster returns an error.
 func (a *App) AnswersOfCluster(ctx context.Context, own endpoint.Cluster, answers []endpoint.NodeStatus, asked int) ([]endpoint.NodeStatus, error) {
 	ours := slices.DeleteFunc(slices.Clone(answers), func(x endpoint.NodeStatus) bool { return !own.Matches(endpoint.ClusterOf(x.Status)) })
 	if len(ours) == 0 && len(answers) == asked {
@@ -53,8 +55,8 @@ func (a *App) AnswersOfCluster(ctx context.Context, own endpoint.Cluster, answer
 	return ours, endpoint.CheckSameCluster(ours, func(target string) (*coordv1.StatusResponse, error) { return a.StatusOf(ctx, target) })
 }
 
-// minAnswerWait is how long to wait for the remaining endpoints after the first one responds. If the
-// first response took longer than this, its latency is used instead.
+// minAnswerWait is the minimum time to wait for the remaining endpoints after the first one responds.
+// If the first response was slower than this, the wait is extended to match its latency.
 const minAnswerWait = 100 * time.Millisecond
 
 // askStatusOfAll queries all targets concurrently and returns the responses in target order.

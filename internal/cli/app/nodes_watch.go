@@ -18,14 +18,16 @@ const (
 	maxWatchBackoff = time.Second
 )
 
-// A WatchHandler processes one message of a watch. If restarted is true, it should show the current
-// state, because the watch has just started or has missed changes. It may make calls through the
-// same [Nodes]; if they fail because of an outage, the message is delivered again.
+// A WatchHandler processes one message from a watch. If restarted is true, the watch has just started
+// or has missed changes, and the handler should show the current state.
+//
+// The handler may make its own calls through the watch's [Nodes]. If such a call fails because of an
+// outage, the message is delivered again.
 type WatchHandler func(ctx context.Context, r *coordv1.WatchResponse, restarted bool) error
 
 // Watch calls handle for each message until ctx is cancelled, handle fails, or standard output is
-// closed. It fails if no node responds at the start. After that, it reconnects with backoff for as
-// long as an outage lasts, and resumes after the last revision that was handled.
+// closed. If no node responds initially, Watch returns an error. If the connection is lost later,
+// Watch retries indefinitely with backoff, and then resumes after the last revision that it handled.
 func (n *Nodes) Watch(ctx context.Context, action string, req *coordv1.WatchRequest, handle WatchHandler) error {
 	return n.app.UntilReaderGone(ctx, (&watcher{Nodes: n, action: action, req: req, handle: handle}).run)
 }
@@ -71,17 +73,17 @@ func (w *watcher) run(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// clusterReplaced reports whether the watch should start over because the endpoints now lead to a new
-// cluster, which rejects either the revision or the cluster id. A watch never leaves a cluster that
-// the user has named.
+// clusterReplaced reports whether the endpoints now point to a new cluster, in which case the watch
+// must start over. A new cluster is detected when a node rejects the watch's revision or cluster ID.
+// If the user specified a cluster, the watch never switches to another one.
 func (w *watcher) clusterReplaced(err error) bool {
 	reason := ReasonOf(err)
 	return w.req.After != nil && (reason == coordv1.Reason_REASON_INVALID ||
 		reason == coordv1.Reason_REASON_WRONG_CLUSTER && w.app.NamedCluster().ID == "")
 }
 
-// follow handles the messages of one stream. It returns nil if the handler failed over to another
-// node, which closes the stream's connection.
+// follow handles the messages from one stream. If a call made by the handler fails over to another
+// node, the stream's connection is closed and follow returns nil.
 func (w *watcher) follow(ctx context.Context, try *Attempt) error {
 	try.Idle.Reset(time.Duration(w.app.Timeout) / time.Duration(len(w.targets)))
 	if try.Final = w.started; w.started { // run backs off before it tries the next node

@@ -38,8 +38,9 @@ func (a *App) PrintText(s string) error {
 	return WriteError(err)
 }
 
-// WriteError converts an output error into a Failure. A broken pipe, as caused by head(1), instead
-// makes coordctl exit silently, following Unix convention.
+// WriteError converts an output error into a Failure. If the error is a broken pipe, for example
+// because the output was piped to head(1), coordctl follows Unix convention and exits silently
+// instead.
 func WriteError(err error) error {
 	switch {
 	case err == nil:

@@ -9,8 +9,8 @@ import (
 	"coordd.dev/internal/endpoint"
 )
 
-// maxRouteTargets is the number of targets at which [Nodes.Discover] stops adding members. The limit
-// exists because a call's timeout is divided among all targets.
+// maxRouteTargets limits how many targets [Nodes.Discover] collects. A call's timeout is divided among
+// all targets, so a long list would leave too little time for each one.
 const maxRouteTargets = 9
 
 // A Route holds the node addresses of one cluster. Unlike [Nodes], it is safe for concurrent use.
@@ -20,8 +20,9 @@ type Route struct {
 	targets []string // starts with the node that responded most recently
 }
 
-// Discover pins n to the cluster described by s and adds its other members as targets, provided the
-// flags permit connecting to them. It returns a Route to all targets.
+// Discover pins n to the cluster described by s, and adds the cluster's other members as targets. A
+// member is skipped if the flags do not permit connecting to it. Discover returns a Route that
+// contains all targets.
 func (n *Nodes) Discover(s *coordv1.StatusResponse) *Route {
 	if n.cluster.ID == "" {
 		n.cluster, n.clusterSelected = endpoint.ClusterOf(s), true

@@ -55,8 +55,8 @@ func (a *App) DialOptions(name string, more ...client.Option) []client.Option {
 	return append(opts, a.connectionOptions()...)
 }
 
-// A limitLog discards all client log records except warnings about limits. The client logs those when
-// a quota prevents it from replacing a lost session.
+// A limitLog discards all client log records except warnings about limits. The client logs such a
+// warning when it has lost its session and a quota prevents it from opening a new one.
 type limitLog struct {
 	slog.Handler
 	stderr io.Writer
@@ -79,7 +79,7 @@ func (a *App) WithAnswerTimeout(ctx context.Context) (context.Context, context.C
 	return context.WithTimeoutCause(ctx, time.Duration(a.Timeout), ErrNoAnswer)
 }
 
-// ErrNoAnswer is the cause of a context that was cancelled because --timeout expired.
+// ErrNoAnswer is a context's cancellation cause when --timeout expires.
 var ErrNoAnswer = errors.New("no response in time")
 
 // SessionError converts a Go client error into a Failure with the appropriate exit code. It returns

@@ -21,8 +21,8 @@ func (n *Nodes) ListShards(ctx context.Context, action, set string) (elections [
 	return elections, nil
 }
 
-// ShardSetJSON is the JSON representation of a shard set. Fields that the user lacks permission to
-// read are null.
+// ShardSetJSON is the JSON representation of a shard set. A field is null if the user lacks permission
+// to read it.
 type ShardSetJSON struct {
 	Name     string            `json:"name"`
 	Count    int               `json:"count"`

@@ -7,8 +7,9 @@ import (
 	"strings"
 )
 
-// ownSite matches coordctl's source paths in -trimpath builds, in the module cache, and in a checkout
-// named after the project. Releases up to 0.2.0 keep all their code in cmd/coordctl.
+// ownSite matches the paths of coordctl's source files. It recognizes paths from -trimpath builds,
+// from the module cache, and from a checkout named after the project. In releases up to 0.2.0, all of
+// these files are in cmd/coordctl.
 var ownSite = regexp.MustCompile(`cmd/coordctl/|\bcoordd[^/]*/internal/cli/`)
 
 // IsOwnSite reports whether a file:line location is inside coordctl, and therefore not worth showing

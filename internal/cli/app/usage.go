@@ -27,8 +27,8 @@ func UsageError(cmd *cobra.Command, reason string) *Failure {
 	return f
 }
 
-// WithUsageCode sets f's exit code to [ExitUsage]. Use it when a [RunsCommand] subcommand is invoked
-// in a mode that runs no child command.
+// WithUsageCode sets f's exit code to [ExitUsage]. It is for subcommands that normally run a child
+// command (see [RunsCommand]) but were invoked in a mode that does not, such as "sem --resize".
 func WithUsageCode(f *Failure) *Failure {
 	f.Code = ExitUsage
 	return f
@@ -52,8 +52,8 @@ func UnknownCommand(cmd *cobra.Command, args []string) error {
 	return f
 }
 
-// ArgError is [UsageError] for an argument that could not be parsed. If err has its own hint, it omits the
-// pointer to --help.
+// ArgError is like [UsageError], but for an argument that could not be parsed. If err has its own
+// hint, the message does not refer the user to --help.
 func ArgError(cmd *cobra.Command, err error) *Failure {
 	f := UsageError(cmd, err.Error())
 	if e, ok := errors.AsType[*operror.Error](err); ok && e.Hint != "" {
@@ -62,8 +62,9 @@ func ArgError(cmd *cobra.Command, err error) *Failure {
 	return f
 }
 
-// FlagError converts a flag parsing error into a Failure. If the flag is misspelled or comes from
-// flock, timeout or consul lock, the hint suggests the coordctl equivalent.
+// FlagError converts a flag parsing error into a Failure. If the flag is misspelled, the hint suggests
+// the correct spelling. If the flag belongs to flock(1), timeout(1) or "consul lock", the hint
+// suggests the coordctl equivalent.
 func FlagError(cmd *cobra.Command, err error) *Failure {
 	f := UsageError(cmd, err.Error())
 	if number, ok := errors.AsType[*strconv.NumError](err); ok {
@@ -130,8 +131,9 @@ func ArgRange(least, most int) cobra.PositionalArgs {
 	}
 }
 
-// KindAndNameArgs returns a validator for the arguments KIND NAME that reports which one is missing.
-// If KIND is missing, the hint suggests likely as the kind.
+// KindAndNameArgs returns a validator for commands that take KIND and NAME arguments. If only one is
+// given, the error reports which is missing. The likely parameter is the kind to suggest when KIND is
+// missing.
 func KindAndNameArgs(likely string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != 1 {

@@ -11,7 +11,8 @@ const (
 	// QuietPeriod is how long a command waits silently before reporting what it is waiting for.
 	QuietPeriod = time.Second
 
-	// StatusTimeout bounds the lookup of an object's holder. A command can overrun -w by this much.
+	// StatusTimeout is the timeout for looking up an object's holder. Because of this lookup, a
+	// command can exceed its -w deadline by up to StatusTimeout.
 	StatusTimeout = time.Second
 )
 
@@ -38,13 +39,14 @@ func NewTimer(d time.Duration) *time.Timer {
 // RunAfter calls f after d. stop prevents the call, or waits for it if it has begun.
 func RunAfter(d time.Duration, f func()) (stop func()) { return runAfterSteps(1, d, f) }
 
-// RunAfterRunning is like [RunAfter], but a stall of this process counts as at most d/10. Use it for
-// short timeouts, so that a response that arrived during the stall is still read.
+// RunAfterRunning is like [RunAfter], but mostly ignores time during which this process is stalled.
+// However long a stall is, it advances the timer by at most d/10. Use RunAfterRunning for short
+// timeouts, so that the process has time to read a response that arrived during a stall.
 func RunAfterRunning(d time.Duration, f func()) (stop func()) {
 	return runAfterSteps(10, d/10, f)
 }
 
-// runAfterSteps calls f after n consecutive waits of length step.
+// runAfterSteps waits for the step duration n times in a row and then calls f.
 func runAfterSteps(n int, step time.Duration, f func()) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})

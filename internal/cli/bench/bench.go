@@ -52,8 +52,8 @@ lock/unlock cycles (pairs) per second, and Lock latency percentiles as measured 
 machine.
 
 By default, 16 goroutines share one session, and each uses its own lock. This is a heavy
-load: it slows down other clients and quickly evicts their lock history, as shown by
-coordctl describe. Use --rate on a production cluster.
+load: it slows down other clients and quickly overwrites the lock history that "coordctl
+describe" shows. Use --rate on a production cluster.
 
 Lock names start with coordctl-bench/ and a random ID, so the benchmark touches no other
 objects and leaves nothing behind. If you lack permission to acquire these locks, pass a

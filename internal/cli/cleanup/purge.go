@@ -15,8 +15,8 @@ func purgeCommand(a *app.App) *cobra.Command {
 		Use:   "purge [--delayed] [--dry-run] [--yes] CHANNEL | --prefix PREFIX",
 		Short: "Delete a channel's elements, even while it is in use",
 		Long: `Delete the elements currently in CHANNEL, or in every channel matching --prefix. Senders
-and receivers are not interrupted. The retry policy and elements being processed are kept.
-To delete dead letters, purge the dead-letter channel.
+and receivers are not interrupted. Elements that are being processed are kept, as is the
+retry policy. To delete dead letters, purge the dead-letter channel.
 
 ` + Help + `
 

@@ -16,9 +16,9 @@ import (
 
 // Help is the part of a help text that holds for all cleanups.
 const Help = `coordctl previews what it will remove and asks for confirmation. If there is no terminal,
-pass --yes. Removal runs in batches to avoid delaying other clients, and waits up to
---timeout (default 30s) for a new leader after a failover. If interrupted, coordctl
-reports its progress. The exit code is 0 even if nothing matched or some items remain.`
+pass --yes. Removal runs in batches to avoid delaying other clients. During a failover,
+coordctl waits up to --timeout (default 30s) for a new leader. If interrupted, it reports
+its progress. The exit code is 0 even if nothing matched or some items remain.`
 
 // addForm makes cmd call run in place of its own functions if the command line has one of some flags.
 func (d *driver) addForm(cmd *cobra.Command, flags []string, run func(args []string) error) {

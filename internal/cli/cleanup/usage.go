@@ -18,11 +18,11 @@ func usageCommand(a *app.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "usage [PREFIX] [--principal NAME | --host IP]",
 		Short: "Show resource usage against cluster limits and quotas",
-		Long: `Show resource usage for the whole cluster, per client and per name prefix, highest first.
+		Long: `Show the cluster's resource usage in total, by client and by name prefix, highest first.
 Clients are identified by principal, or by host if the cluster has no credentials file.
 When usage reaches 80% of a limit, a warning suggests a command to run.
 
-Names are grouped up to their first slash or colon. Pass PREFIX to drill down one level.
+A name's prefix ends at its first slash or colon. Pass PREFIX to drill down one level.
 
 Viewing other clients requires read permission on the cluster. Because the leader scans
 its entire state for this command, --timeout defaults to 30s.`,

@@ -17,7 +17,7 @@ func deleteCommand(a *app.App) *cobra.Command {
 	return cleanup.WithDeleteByPrefix(a, &cobra.Command{
 		Use:   "delete KIND NAME\n  coordctl delete KIND|all --prefix PREFIX [--dry-run] [--yes]",
 		Short: "Delete unused objects",
-		Long: `Delete an object that persists in the cluster while unused:
+		Long: `Delete a persistent object. The following kinds can be deleted:
 
   channel    including its elements and retry policy
   map        including its entries
@@ -31,8 +31,8 @@ use, run coordctl purge.
 
 Exit codes: 0 deleted, 3 object not found, 4 the object has holders or waiters.
 
-With --prefix, delete every unused object of the given kind (or of all kinds) whose name
-starts with PREFIX.
+With --prefix, delete every unused object whose name starts with PREFIX. You can select
+one kind of object or all kinds.
 ` + cleanup.Help,
 		Example: `  coordctl delete channel jobs
   coordctl delete map config

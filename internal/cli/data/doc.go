@@ -1,9 +1,9 @@
 // Package data implements the coordctl subcommands for sharing work and data: waitgroup, map, delete, and the
 // channel commands send, recv, close, retry-policy and redrive.
 //
-// Each subcommand opens a session and closes it before exiting. Values are never decoded; their bytes are passed
-// through unchanged, labelled with a codec name. "recv --ack" and "waitgroup run" validate their flags and then
-// delegate to package run.
+// Each subcommand opens a session and closes it before exiting. The subcommands label values with a
+// codec name but never encode or decode them. "recv --ack" and "waitgroup run" validate their flags
+// and then delegate to package run.
 //
 // The subcommands are tested by the scripts in cmd/coordctl/testdata.
 package data

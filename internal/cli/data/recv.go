@@ -42,8 +42,8 @@ element is redelivered. It keeps its position for the first retry and moves to t
 the queue for later ones. The channel must have a capacity of at least 1.
 
 With --ack --follow, coordctl acts as a worker: it processes elements one at a time and
-continues after failures and outages. After a failure, the worker backs off until its next
-success, waiting 100ms to 10s before each element and letting other workers go first.
+continues after failures and outages. After a failure, it backs off until its next
+success: it waits 100ms to 10s before each element and lets other workers go first.
 
 A signal stops both the worker and the running COMMAND; use --grace to let COMMAND finish
 first. An interrupted attempt does not count against --max-attempts.
@@ -53,10 +53,10 @@ The element moves straight to the dead-letter channel, and the worker does not b
 
 ` + retryHelp + `
 
-Without any retry flags, recv leaves the policy unchanged. If the channel has no policy,
-elements are retried indefinitely, and exceeding --max-run also stops the worker. Use
-"coordctl retry-policy --remove" to remove a policy and "coordctl redrive" to requeue dead
-letters.
+If you pass no retry flags, recv leaves the policy unchanged. On a channel without a
+policy, elements are retried indefinitely, and the worker exits if COMMAND exceeds
+--max-run. Use "coordctl retry-policy --remove" to remove a policy and "coordctl redrive"
+to requeue dead letters.
 
 COMMAND receives the element on standard input, along with these environment variables:
 
@@ -75,8 +75,8 @@ Exit codes without --ack:
     5  rejected by the cluster
   124  timed out (with -w)
 
-The rest of this description, including the exit codes below, applies to --ack. In that
-mode, coordctl exits with 75 if the channel is closed and empty, or with 0 under --follow.
+The rest of this description, including the exit codes below, applies to --ack. If the
+channel is closed and empty, the exit code in that mode is 75 (or 0 with --follow).
 
 ` + run.Help
 

@@ -279,8 +279,8 @@ func closeCommand(a *app.App) *cobra.Command {
 		Long: `Close a channel. Further sends fail, but receivers can still drain the remaining elements,
 including delayed ones. The channel stays closed until you remove it with coordctl delete.
 
-The cluster removes an open channel once it is empty. If the channel may already have been
-drained, pass --capacity to recreate it if necessary.
+The cluster removes an open channel once it is empty. If that might have happened, pass
+--capacity so that coordctl can recreate the channel and then close it.
 
 Exit codes: 0 closed, 3 channel not found, 5 the channel is already closed or has a
 different capacity or codec.`,

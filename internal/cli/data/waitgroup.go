@@ -17,8 +17,8 @@ import (
 
 const waitGroupHelp = `A wait group counts outstanding work. Each increment is tied to the session of the process
 that made it. If that process or its host crashes before the work is done, the group is
-cut short: all waiters receive an error. Both ways of adding work therefore keep running
-until the work is done:
+cut short: all waiters receive an error. For this reason, the two subcommands that add
+work keep running until the work is done:
 
   run   adds 1, runs a command, and subtracts 1 when the command exits, even on failure
   add   adds N and blocks until other processes bring the count to 0 with "done"

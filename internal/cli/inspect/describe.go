@@ -34,8 +34,8 @@ to 100 holders and 100 waiters are listed. Empty columns are omitted. Also shown
   once        the client running it, or its expiry time
   map         the number of entries
 
-With --stale, show one node's local state and log index, which may be out of date. This
-works without a leader, but omits the history.
+With --stale, show one node's local state and log index. This works without a leader, but
+the output might be out of date and does not include the history.
 
 With -w, show the object again whenever its holders change, until interrupted. On a
 terminal, it also refreshes every five seconds. Add -o json to get one line per update.

@@ -1,5 +1,5 @@
-// Package inspect implements the coordctl commands that inspect holders, waiters and permissions or
-// revoke holds: get, describe, explain, top, can-i, session and unlock.
+// Package inspect implements the coordctl commands get, describe, explain, top, can-i, session and
+// unlock. Operators use them to inspect holders, waiters and permissions, and to revoke holds.
 //
 // These commands call the nodes directly, so they work even when no session can be opened. Package
 // humanize formats object state as text, and package top renders the live view.
@@ -11,5 +11,5 @@
 //     strings.
 //  2. Memory use is independent of the number of objects listed.
 //  3. With -w, a command resumes from the last revision after an outage. If it has missed changes, it
-//     prints the current state again, and get also prints a warning.
+//     prints the current state again. In that case, "coordctl get" also prints a warning.
 package inspect

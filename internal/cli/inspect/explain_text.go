@@ -115,7 +115,8 @@ func sinceText(p *coordv1.Party) string {
 	return " since " + clockTime(time.Now().Add(-held)) + " (" + humanize.Duration(held) + ")"
 }
 
-// addHolders describes the first holders, each followed by the findings about its state.
+// addHolders describes the first few holders. Each description is followed by any findings about that
+// holder.
 func (x *explanation) addHolders(d *coordv1.Description, findings []humanize.Finding) {
 	for i, p := range d.GetHolders() {
 		switch kind := d.GetKind(); {

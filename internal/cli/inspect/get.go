@@ -26,10 +26,10 @@ func getCommand(a *app.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "get KINDS [NAME|PREFIX*] [-w] [-o table|wide|json]\n  coordctl get --graph [KIND NAME] [-o table|dot|json]",
 		Short: "List objects, sessions or members, or show the wait graph",
-		Long: `List objects that are held, waited for or stored. KINDS is "all" or a comma-separated list
-of object kinds: locks, semaphores, elections, channels, waitgroups, onces, conds, maps
-and limiters. Abbreviations such as sem, chan and wg are accepted. To list sessions or
-cluster members instead, use "sessions" or "members".
+		Long: `List objects that have holders, waiters or stored state. KINDS is "all" or a
+comma-separated list of object kinds: locks, semaphores, elections, channels, waitgroups,
+onces, conds, maps and limiters. Abbreviations such as sem, chan and wg are accepted. To
+list sessions or cluster members instead, use "sessions" or "members".
 
 Objects are sorted by kind and name. Long lists are fetched in pages, so they are not a
 consistent snapshot. Long names are truncated unless you pass -o wide or -o json.

@@ -1,5 +1,5 @@
-// Package process starts and supervises the command that coordctl runs. The command and all its subprocesses are
-// called a job.
+// Package process starts and supervises the command that coordctl runs. Together, the command and all
+// its subprocesses are called a job.
 //
 //	coordctl            owns the session; its [Supervisor] forwards signals and decides when the job is finished
 //	├─ coord-keeper     starts the command and adopts its orphans; kills the job if coordctl dies
@@ -13,13 +13,17 @@
 //
 //   - The command exits on its own. The supervisor neither stops nor waits for any remaining subprocesses.
 //   - A signal cancels the job. The supervisor waits indefinitely for all of the job's processes to exit.
-//   - The lock is lost, the command times out, or the grace period expires. The supervisor sends SIGTERM and then
-//     SIGKILL. It leaves daemons running and reports them, along with any processes that it cannot stop.
+//   - The lock is lost, the command times out, or the grace period expires. The supervisor sends
+//     SIGTERM and then SIGKILL, but leaves daemons running. It reports those daemons and any processes
+//     that it could not stop.
 //   - coordctl dies. The keeper immediately kills all of the job's processes.
 //
 // Several jobs can run concurrently, each under its own keeper. Stricter rules apply in that case; see
 // [NewConfinedLauncher].
 //
-// On Linux, the package finds a job's processes through /proc. On other systems, it tracks only the command and,
-// if the command has its own process group, that group. The package never contacts the cluster.
+// On Linux, the package finds a job's processes through /proc. Other systems have more limited
+// support: if the command has its own process group, the package tracks that group, and otherwise it
+// tracks only the command.
+//
+// The package never contacts the cluster.
 package process

@@ -111,7 +111,8 @@ func (r *runner) connect(ctx context.Context) (*client.Client, error) {
 	return c, nil
 }
 
-// reportSlowDial tells the user that coordctl is still connecting, unless stop is called soon.
+// reportSlowDial prints a notice after a short delay to show that coordctl is still connecting.
+// Calling stop cancels the notice.
 func reportSlowDial(a *app.App, targets []string, limit time.Duration) (stop func()) {
 	return app.RunAfter(app.QuietPeriod, func() {
 		fmt.Fprintf(a.Log(), "coordctl: no response from %s yet; trying for %s\n", strings.Join(targets, ","), humanize.Duration(limit))

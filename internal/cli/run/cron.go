@@ -17,8 +17,8 @@ import (
 
 const cronHelp = `Run a command on a schedule. Start coordctl cron with the same NAME on several replicas;
 at each scheduled time (a tick), one of them runs COMMAND. coordctl runs until it receives
-a signal, even while the cluster is unreachable. A new job, or a job whose schedule or
-time zone has changed, first runs at its next tick.
+a signal, even while the cluster is unreachable. A new job waits for its next tick before
+running. So does a job whose schedule or time zone has changed.
 
 COMMAND is not run through a shell. For pipes, redirection or variable expansion, use
 sh -c 'COMMAND'.
@@ -26,8 +26,8 @@ sh -c 'COMMAND'.
 ` + scheduleHelp + `
 
 COMMAND runs while holding the lock cron/NAME, so runs never overlap. The map cron/NAME
-records the last tick and its outcome. The read and acquire permissions on a prefix such
-as billing/* cover every job whose NAME starts with that prefix.
+records the last tick and its outcome. If you grant read and acquire permissions on a
+prefix such as billing/*, they apply to every job whose NAME starts with that prefix.
 
 Unsuccessful ticks are handled as follows:
 

@@ -16,22 +16,24 @@
 //     to standard error, one line at a time, and never blocks on those writes. It is silent in normal operation.
 //  2. coordctl exits with the command's exit code, or 128+n if signal n terminated the command. Package app
 //     lists the other codes.
-//  3. The command exits before the lease can expire in the cluster. The command and its subprocesses receive
-//     SIGKILL at the client's lease deadline, which precedes the cluster's. SIGTERM is sent earlier, leaving
-//     them the --kill-after interval to exit. Surviving processes are listed on standard error. If coordctl
-//     is killed, the command and its subprocesses are killed too.
-//  4. A signal that arrives while coordctl is waiting leaves no state in the cluster. Once the command is
-//     running, signals are forwarded to it (SIGTERM only after the --grace period), and the lock is held until
-//     its subprocesses have also exited. Interrupted work is requeued without counting the attempt.
+//  3. The command exits before the lease can expire in the cluster. The client's lease deadline is earlier than
+//     the cluster's, and at that deadline the command and its subprocesses receive SIGKILL. They receive SIGTERM
+//     first; --kill-after sets the interval between the two signals. Surviving processes are listed on standard
+//     error. If coordctl is killed, the command and its subprocesses are killed too.
+//  4. If a signal arrives while coordctl is waiting, coordctl exits without leaving any state in the cluster.
+//     If the command is already running, coordctl forwards the signal and holds the lock until the command and
+//     its subprocesses have exited. SIGTERM is forwarded only after the --grace period. Interrupted work is
+//     requeued, and the attempt does not count as a failure.
 //  5. The session is closed at the end of the run. The exit code is the same whether or not the cluster confirms
 //     the close. However, a run fails if the cluster does not confirm a channel element's acknowledgement.
 //
-// The limit subcommand follows these steps only as far as acquire. Its command has no lock to lose, so the runner
-// stops it only if it exceeds --max-run.
+// The limit subcommand uses only the steps up to and including acquire. The user's command then runs
+// without a lock, so the runner stops the command only if --max-run is exceeded.
 //
 // The shards subcommand relies on the client library to acquire and release shards. It runs one instance of the
 // command per shard, concurrently and without standard input; see shards_worker.go.
 //
-// Writes can still occur after a lock is lost: coordctl cannot cancel a write that is in flight, and only the
-// shards subcommand stops daemons that the command has started. The fencing token protects against both cases.
+// Writes can still occur after a lock is lost, for two reasons. First, coordctl cannot cancel a write
+// that is already in flight. Second, any daemons that the command started keep running, except under
+// the shards subcommand. The fencing token protects data in both cases.
 package run

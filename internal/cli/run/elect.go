@@ -25,8 +25,8 @@ COORD_FENCING_TOKEN is set to the leader's term, which increases with each new l
 
 With --observe, print the current leader and every leader change until interrupted. Each
 line contains "leader" or "vacant", the term, the value and the client. With -o json, each
-line is a JSON object. A warning is printed to standard error if changes may have been
-missed or the cluster is unreachable for more than a second.
+line is a JSON object. coordctl prints a warning to standard error if it might have missed
+changes, or if the cluster is unreachable for more than a second.
 
 ` + Help,
 		Example: `  coordctl elect primary -- sh -c 'echo "leading in term $COORD_FENCING_TOKEN"'

@@ -26,7 +26,7 @@ If COMMAND fails or its host crashes, the next host runs it with a higher fencin
 NAME remains done until --keep expires or you run "coordctl delete once NAME".
 
 With --every, COMMAND runs once per scheduled time (a tick), and {tick} in NAME is
-replaced with the most recent tick. coordctl once does not wait for the next tick, so
+replaced with the most recent tick. "coordctl once" does not wait for the next tick, so
 start it from a crontab or a timer, or use coordctl cron instead.`
 
 // onceFlags are the flags of once, before they are checked.

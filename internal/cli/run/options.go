@@ -178,8 +178,8 @@ revokes the session. It then sends SIGTERM to COMMAND and its subprocesses, foll
 SIGKILL after --kill-after, so that they exit before another client can acquire the lock.
 
 coordctl does not stop daemons, and it cannot stop another user's processes, such as those
-run with sudo. It lists both kinds on standard error and waits for the other user's
-processes to exit. Only the fencing token protects data from these surviving processes.
+run with sudo. It lists both on standard error, and waits for the other user's processes
+to exit. Only the fencing token protects data from these surviving processes.
 
 Exit codes: that of COMMAND, 128+n if signal n terminated it, or:
 

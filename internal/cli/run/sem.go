@@ -22,9 +22,9 @@ pass the same value. Permits have no fencing token, because several clients can 
 permits at the same time.
 
 COORD_SLOT is set to the permit's number, from 0 to the limit minus 1. No two commands
-hold the same number at once, so you can use it to pick a GPU, a port or a worker ID. With
-several permits, it is a list such as 0,2,3. It is not set for more than 4096 permits, or
-if any node is too old to support it.
+hold the same number at once, so you can use it to pick a GPU, a port or a worker ID. If
+the command holds several permits, the value is a list such as 0,2,3. The variable is not
+set if the command holds more than 4096 permits or if any node is too old to support it.
 
 With --group, groups of waiters are served round-robin, so a tenant with many jobs cannot
 starve the others. Waiters that omit --group form a single group.
@@ -33,9 +33,9 @@ A semaphore persists until you delete it. If you create one per customer or requ
 --idle-timeout. The timeout is set when the semaphore is created, and --resize clears it.
 
 --resize changes the limit without running a command. Current holders keep their permits,
-even if the total exceeds the new limit. Waiting requests for more permits than the new
-limit are rejected. After a resize, any --limit is accepted, so old and new versions of a
-program can run side by side.
+even if the total exceeds the new limit. If a waiter needs more permits than the new limit
+allows, its request is rejected. After a resize, any --limit is accepted, so old and new
+versions of a program can run side by side.
 
 ` + Help
 

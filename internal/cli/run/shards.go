@@ -14,8 +14,8 @@ import (
 
 const shardsHelp = `Join the shard set NAME as a worker and run one instance of COMMAND per owned shard.
 Shards 0 to N-1 are divided evenly among the workers, and each shard has one owner at a
-time. Up to N workers are active (at most 100), and the rest are on standby. All workers
-must pass the same --count.
+time. If there are more workers than shards, the extra workers are on standby. No more
+than 100 workers can be active. All workers must pass the same --count.
 
 COMMAND should run until it is stopped. It runs without a shell or standard input, and
 inherits standard output and error. coordctl sets these environment variables:
@@ -34,7 +34,7 @@ SIGTERM is sent after the grace period, followed by SIGKILL after --kill-after.
 
 If coordctl receives SIGTERM or any command exits on its own, the worker hands over all
 its shards and leaves the set. Other signals are forwarded immediately. SIGINT and SIGQUIT
-also make the worker leave. After SIGHUP, it stays as long as its commands keep running.
+also make the worker leave. SIGHUP does so only if it causes a command to exit.
 
 If the worker loses a shard, for example during an outage, that shard's processes receive
 SIGTERM, followed by SIGKILL after --kill-after. The worker itself keeps running. If
@@ -47,9 +47,9 @@ until interrupted. With -o json, each update is one line.
 With --of, print the shard that KEY maps to. All clients use the same mapping, and no
 cluster connection is needed. Inside COMMAND, you can omit --count.
 
-Exit codes: that of the command that exited on its own, or 128+n if signal n terminated
-it. If coordctl is stopped by a signal, it returns the first non-zero exit code from its
-commands. Other codes:
+Exit codes: if a command exits on its own, coordctl returns that command's exit code
+(128+n if signal n terminated it). If a signal stops coordctl, it returns the first
+non-zero exit code from its commands. Other codes:
 
   124  a command ran longer than --max-run
   125  coordctl failed

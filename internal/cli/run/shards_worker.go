@@ -177,7 +177,8 @@ func isRevoked(err error) bool {
 	return ok && lost.Reason == client.ReasonRevoked
 }
 
-// startInTurn starts the command once no other command is starting. It returns nil, nil if ctx is done by then.
+// startInTurn waits until no other command is starting, and then starts the command. If ctx is done
+// when the wait ends, it returns nil, nil.
 func (w *shardWorker) startInTurn(ctx context.Context, r *runner, hold *shardHold, cmd *process.Command) (*process.Child, error) {
 	select {
 	case w.starting <- struct{}{}:

@@ -73,8 +73,9 @@ func parseSchedule(a *app.App, cmd *cobra.Command, spec, zoneName string) (*sche
 	return s, nil
 }
 
-// warnOfLocalZone warns if cron would interpret the schedule in a zone other than UTC: that of CRON_TZ,
-// TZ or the host, which is the location of now. coordctl ignores them because all hosts must use the same zone.
+// warnOfLocalZone prints a warning if the system's cron would interpret the schedule in a time zone
+// other than UTC. It checks CRON_TZ, TZ and the host's zone, which it takes from now.Location().
+// coordctl ignores these settings because all hosts must use the same zone.
 func warnOfLocalZone(a *app.App, now time.Time) {
 	const warning = "coordctl: the schedule is in UTC, although %s; pass --tz %s, or --tz UTC to silence this warning\n"
 	for _, variable := range []string{"CRON_TZ", "TZ"} {

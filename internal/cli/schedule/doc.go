@@ -5,13 +5,15 @@
 //
 // Changes in the zone's UTC offset, such as daylight saving transitions, are handled as follows:
 //
-//   - A schedule restricted to certain hours fires once per scheduled time. If that time is skipped, it fires
-//     at the transition. If the time occurs twice, it fires only on the first occurrence.
+//   - If a schedule is restricted to certain hours, it fires exactly once for each scheduled time.
+//     When the clocks jump forward over that time, the schedule fires at the moment of the jump. When
+//     the clocks go back and the time occurs twice, the schedule fires only on the first occurrence.
 //   - A schedule that matches all 24 hours keeps firing at its usual interval. A skipped hour has no ticks,
 //     and a repeated hour has ticks both times.
 //
-// Fields are parsed and matched by github.com/robfig/cron. That library is only given UTC times, because in other
-// zones it drops skipped times and matches repeated times twice.
+// Fields are parsed and matched by github.com/robfig/cron. This package passes it only UTC times,
+// because the library does not follow the rules above: it ignores times that a transition skips, and
+// it fires twice for times that a transition repeats.
 //
 // The package does not read the clock or start jobs.
 package schedule
