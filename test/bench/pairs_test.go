@@ -61,7 +61,7 @@ func TestPlot(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, text := range []string{">coordd<", "etcd", "own locks, 8 callers", local, production} {
+	for _, text := range []string{">coordd<", "etcd", "uncontended, 8 callers", local, production} {
 		if !strings.Contains(string(b), text) {
 			t.Errorf("the plot has no text %q", text)
 		}
