@@ -22,7 +22,7 @@ type replica struct {
 
 	mu   sync.Mutex
 	now  rollout // the latest state that the watch has delivered
-	seen count   // of the present stage
+	seen count   // counts for the current stage
 }
 
 func newReplica(c *client.Client, p demo.Env, canary func(rollout) error) *replica {
@@ -57,7 +57,7 @@ func (r *replica) follow(ctx context.Context) error {
 	for {
 		for e, err := range r.rollouts.Watch(ctx, 0) {
 			switch {
-			case errors.Is(err, client.ErrSkipped): // watch again from the present state
+			case errors.Is(err, client.ErrSkipped): // restart the watch from the current state
 			case err != nil:
 				return fmt.Errorf("follow the rollout: %w", err)
 			case e.Type == client.EventDeleted && e.Key == service:

@@ -7,8 +7,8 @@
 // reevaluates its decision. This prevents three concurrent tellers from overdrawing an account, and
 // requires no lock.
 //
-// Each process computes the balances by replaying the log, then watches for new events from that
-// revision onward. A restarted process arrives at the same balances.
+// Each process computes the balances by replaying the log, then watches for new events. A restarted
+// process replays the same log, so it arrives at the same balances.
 //
 // A map is limited to 4,096 entries and 512 KiB, and every node keeps it in memory. A production
 // system would store events in a database table with the sequence number as its primary key, so that

@@ -72,7 +72,7 @@ func late(ctx context.Context, out io.Writer, env []string, unfenced bool) error
 		return err
 	}
 
-	fmt.Fprintln(out, "A goes on (SIGCONT), where it was: about to write")
+	fmt.Fprintln(out, "A resumes (SIGCONT) just before its write")
 	if err := a.cmd.Process.Signal(syscall.SIGCONT); err != nil {
 		return fmt.Errorf("continue A: %w", err)
 	}

@@ -8,19 +8,19 @@ import (
 	"coordd.dev/examples/internal/demo"
 )
 
-// topics returns the map with the topics. To publish a message is to store it as the value of its
-// topic. A watch yields each change in order, also if the value has changed again since. This has
-// some advantages:
+// topics returns the map that stores the topics. A publisher stores each message under the topic's
+// key. Subscribers watch the map and receive every value in order, even if it has since been
+// overwritten. This design has several advantages:
 //
-//   - A message costs one log entry, however many subscribers there are. The publisher neither
-//     waits for them nor has to know them, as it would with a channel for each subscriber.
-//   - Each subscriber reads at its own pace and continues over reconnects. The cluster keeps the
-//     last 131,072 changes of all objects, with up to 64 MiB of text. A subscriber that is further
-//     behind is told that it has missed messages.
+//   - A message costs one log entry, regardless of the number of subscribers. The publisher does not
+//     need to keep track of the subscribers or wait for them.
+//   - Each subscriber reads at its own pace, and resumes where it left off after reconnecting. The
+//     cluster keeps the last 131,072 changes across all objects, and limits this history to 64 MiB. A
+//     subscriber that falls further behind is notified that it has missed messages.
 //   - A new subscriber gets the latest message.
 //
-// The cluster does not keep older messages. If a subscriber must get each message even after a long
-// absence, use a channel or a log.
+// The cluster discards older messages. If a subscriber must receive every message, even after being
+// offline for a long time, use a channel or a log instead.
 func topics(c *client.Client, p demo.Env) *client.Map[string, string] {
 	return client.NewMap[string, string](c, p.Object("topics"))
 }
@@ -38,7 +38,7 @@ func subscribe(ctx context.Context, c *client.Client, p demo.Env, topic string, 
 		if !errors.Is(err, client.ErrSkipped) {
 			return err
 		}
-		p.Say("was too slow, has missed some, and goes on with the latest")
+		p.Say("fell behind and missed some messages; resuming at the latest one")
 	}
 }
 

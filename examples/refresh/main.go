@@ -13,8 +13,9 @@
 //     attempt to reuse the token, so the user must sign in again.
 //
 // A lock cannot prevent the last case, because no transaction spans both the provider and the
-// database. The only remedy is a provider that lets you reuse a refresh token for a short period,
-// which must be longer than the lease TTL. The problem does not arise in a graceful shutdown.
+// database. You can avoid it only if the provider allows a refresh token to be reused during a grace
+// period. That period must be longer than the lease TTL. The problem does not arise in a graceful
+// shutdown.
 //
 // The code to copy is in refresher.go. Also copy the Shutdown call in replicaRole.
 package main
@@ -74,8 +75,9 @@ func replicaRole(ctx context.Context, p demo.Env) (err error) {
 	return requests.Wait()
 }
 
-// serve makes the backends available. It stalls each exchange of replica-a until ctx ends, and reports that on stalled.
-// Only the one for user-1 goes on, when proceed is closed.
+// serve starts an HTTP server for the database and the OAuth provider. When replica-a exchanges a
+// token, the server signals the stalled channel and blocks the exchange until ctx is cancelled.
+// Closing the proceed channel unblocks the exchange for user-1 only.
 func serve(ctx context.Context, db *database, oauth *provider, stalled chan<- struct{}, proceed <-chan struct{}) *httptest.Server {
 	mux := http.NewServeMux()
 	mux.Handle("/load", demo.Handler(db.load))

@@ -78,7 +78,7 @@ func place(ctx context.Context, c *client.Client, p demo.Env, count int) (event,
 	for {
 		for e, err := range of.done.Watch(ctx, 0) {
 			switch {
-			case errors.Is(err, client.ErrSkipped): // watch again from the present state
+			case errors.Is(err, client.ErrSkipped): // restart the watch from the current state
 			case err != nil:
 				return event{}, fmt.Errorf("await the end of the order: %w", err)
 			case e.Value.Order == p.Name && (e.Value.What == completed || e.Value.What == cancelled):

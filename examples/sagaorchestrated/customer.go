@@ -54,7 +54,7 @@ func ended(ctx context.Context, sagas *client.Map[string, saga], id string) (sag
 	for {
 		for e, err := range sagas.Watch(ctx, 0) {
 			switch {
-			case errors.Is(err, client.ErrSkipped): // watch again from the present state
+			case errors.Is(err, client.ErrSkipped): // restart the watch from the current state
 			case err != nil:
 				return saga{}, err
 			case e.Type == client.EventStored && e.Key == id && e.Value.over():

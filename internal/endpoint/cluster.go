@@ -109,7 +109,7 @@ func MismatchError(want Cluster, nodes []NodeStatus) error {
 	text := fmt.Sprintf("no endpoint belongs to cluster %s: %s", want, listClusters(groupByCluster(nodes)))
 	for _, n := range nodes {
 		if RestoredFrom(n.Status, want) {
-			return operror.New("", text, fmt.Sprintf("cluster %s was restored from it: if the old cluster is gone for good, set COORD_CLUSTER=%[1]s", ClusterOf(n.Status)))
+			return operror.New("", text, fmt.Sprintf("cluster %s was restored from that cluster's backup: if the old cluster is gone for good, set COORD_CLUSTER=%[1]s", ClusterOf(n.Status)))
 		}
 	}
 	return operror.New("", text, "check the endpoints and the ID in COORD_CLUSTER")

@@ -16,8 +16,8 @@
 //     clusters. It also fails if two concurrent processes report the same node ID, which means that a
 //     data directory was copied.
 //   - Once a leader responds, the client waits up to 100 ms for the remaining endpoints. If the leader
-//     took longer than 100 ms to respond, the wait is extended to match. Endpoints that are down are
-//     not checked.
+//     itself took longer than 100 ms, the client uses the leader's response time as the timeout
+//     instead. Endpoints that are down are not checked.
 //   - After this initial check, the client ignores nodes from other clusters.
 //   - A cluster restored from a backup is distinct from the original. Likewise, two clusters restored
 //     from the same etcd backup are distinct.
@@ -28,6 +28,6 @@
 //     node in a different cluster rejects the call with WRONG_CLUSTER. This check is needed because a
 //     load balancer may route a new connection to a different node.
 //
-// An ID is compared between two nodes only if both report it. Older releases omit some IDs, and a node
-// has no cluster ID until it joins a cluster.
+// When comparing two nodes, the package uses only the IDs that both nodes report. Older releases omit
+// some IDs, and a node has no cluster ID until it joins a cluster.
 package endpoint

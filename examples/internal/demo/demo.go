@@ -201,7 +201,7 @@ func Work(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// An output prints whole lines, also if several goroutines use it.
+// An output serializes writes so that lines from different goroutines are not interleaved.
 type output struct {
 	mu sync.Mutex
 	w  io.Writer

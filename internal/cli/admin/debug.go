@@ -220,6 +220,6 @@ func (c *debugCollector) report(result debugJSON) error {
 			complete--
 		}
 	}
-	return c.PrintText(fmt.Sprintf("%s: %s, complete for %d of %s\nReview the archive before sharing it: tar -xzf %s\n",
+	return c.PrintText(fmt.Sprintf("%s: %s, with complete data from %d of %s\nReview the archive before sharing it: tar -xzf %s\n",
 		humanize.QuoteFull(c.path), humanize.Size(result.Bytes), complete, humanize.Plural(len(result.Nodes), "node"), humanize.QuoteFull(c.path)))
 }

@@ -218,7 +218,7 @@ func findMemberByName(ctx context.Context, a *app.App, action, name, replacement
 		fail.Reason = fmt.Sprintf("%d members have this name: %s", len(named), memberIDs(named))
 		return nil, fail
 	case len(nameless) > 0:
-		fail.Reason = fmt.Sprintf("%s has this name, but may not be the only one: coordctl cannot determine the name of %s", named[0].GetId(), memberIDs(nameless))
+		fail.Reason = fmt.Sprintf("the name might be ambiguous: it matches %s, but coordctl cannot determine the name of %s", named[0].GetId(), memberIDs(nameless))
 		return nil, fail
 	}
 	return named[0], nil

@@ -41,7 +41,7 @@ this wait by passing --old-cluster-gone, or later by running "coordctl snapshot
 skip-wait".
 
 --timeout limits how long the upload may stall. After the upload, coordctl waits for the
-backup to load. It allows at least one minute, plus four minutes per GiB.
+backup to load. That timeout is at least one minute plus four minutes per GiB.
 
 Exit codes:
 

@@ -99,7 +99,7 @@ func noAnswerFailure(action string, nodes []nodeJSON, targets []string) error {
 	worst := slices.MaxFunc(nodes[:len(targets)], func(a, b nodeJSON) int { return cmp.Compare(app.ErrorRank(a.err), app.ErrorRank(b.err)) }) // of several, the first
 	fail := app.CallError(action, strings.Join(targets, ","), worst.err)
 	if app.ReasonOf(worst.err) != coordv1.Reason_REASON_UNAUTHENTICATED {
-		fail.Code = app.ExitUnavailable // also if something answers that is not a node
+		fail.Code = app.ExitUnavailable // even if a program other than coordd responded
 	}
 	return fail
 }

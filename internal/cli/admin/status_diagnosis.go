@@ -112,7 +112,7 @@ func (v *nodeJSON) problem() string {
 	case v.response == nil && v.member == nil:
 		return v.Endpoint + " does not point to a cluster member: check the endpoints, or start coordd there"
 	case v.response == nil && v.heardByLeader:
-		return fmt.Sprintf("%s is up according to %s, which heard from it %s ago, but this machine cannot reach it: check the network, its --advertise-client and your flags",
+		return fmt.Sprintf("%s is up, but this machine cannot reach it (%s heard from it %s ago): check the network, the node's --advertise-client and your connection flags",
 			v.label(), humanize.Quote(v.HeardBy), v.HeardAgo)
 	case v.response == nil && v.HeardAgo != "":
 		return fmt.Sprintf("%s is not responding, although %s heard from it %s ago: check that coordd is running there and is reachable from this machine",

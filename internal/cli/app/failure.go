@@ -14,8 +14,8 @@ import (
 )
 
 // Exit codes. The first group is for subcommands that only call the cluster. The second group is for
-// subcommands that run a child command. If none of the codes in that group applies, they exit with the
-// child's exit code.
+// subcommands that run a child process. Those subcommands return the child's exit code unless a code
+// in the second group applies.
 const (
 	ExitFailed      = 1
 	ExitUsage       = 2
@@ -128,9 +128,9 @@ const (
 // NotUpgraded is the Reason reported when an operation requires a newer release on the nodes.
 const NotUpgraded = "the cluster has a node that is too old for this operation"
 
-// WithEndpointsHint adds a hint about configuring endpoints. It does so only if the user configured
-// none and the default endpoint is unreachable. This often happens in services and cron jobs, which do
-// not inherit an interactive shell's environment.
+// WithEndpointsHint adds a hint about configuring endpoints if coordctl fell back to the default
+// endpoint and could not reach it. This often happens in services and cron jobs, which do not inherit
+// an interactive shell's environment.
 func (a *App) WithEndpointsHint(f *Failure) *Failure {
 	if !f.Unreachable || a.Endpoints != "" || a.Getenv(endpoint.EnvEndpoints) != "" {
 		return f

@@ -16,9 +16,8 @@ type SignalError struct{ Sig syscall.Signal }
 
 func (e *SignalError) Error() string { return "interrupted by " + e.Sig.String() }
 
-// Interruptible runs f with a context that is cancelled on SIGINT, SIGTERM or SIGHUP. The more
-// parameter lists additional signals to handle. If a signal interrupts f, the exit code is 128 plus
-// the signal number.
+// Interruptible runs f with a context that is cancelled on SIGINT, SIGTERM, SIGHUP, or any additional
+// signal passed as an argument. If a signal interrupts f, the exit code is 128 plus the signal number.
 func (a *App) Interruptible(ctx context.Context, f func(context.Context) error, more ...os.Signal) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -42,11 +42,11 @@ func (n *Nodes) selectCluster(ctx context.Context) error {
 	return nil
 }
 
-// AnswersOfCluster returns the responses that came from the cluster specified by own. If own is the
-// zero value, all responses must come from the same cluster.
+// AnswersOfCluster returns the status responses that came from the given cluster. If no cluster is
+// given, it checks that all responses came from the same cluster.
 //
-// The asked parameter is the number of endpoints that were queried. If every endpoint responded and
-// none of them is in the specified cluster, AnswersOfCluster returns an error.
+// The "asked" argument is the number of endpoints that were queried. If they all responded and none
+// belongs to the given cluster, AnswersOfCluster returns an error.
 func (a *App) AnswersOfCluster(ctx context.Context, own endpoint.Cluster, answers []endpoint.NodeStatus, asked int) ([]endpoint.NodeStatus, error) {
 	ours := slices.DeleteFunc(slices.Clone(answers), func(x endpoint.NodeStatus) bool { return !own.Matches(endpoint.ClusterOf(x.Status)) })
 	if len(ours) == 0 && len(answers) == asked {
@@ -56,7 +56,8 @@ func (a *App) AnswersOfCluster(ctx context.Context, own endpoint.Cluster, answer
 }
 
 // minAnswerWait is the minimum time to wait for the remaining endpoints after the first one responds.
-// If the first response was slower than this, the wait is extended to match its latency.
+// If the first endpoint took longer than minAnswerWait, its response time is used as the timeout
+// instead.
 const minAnswerWait = 100 * time.Millisecond
 
 // askStatusOfAll queries all targets concurrently and returns the responses in target order.

@@ -82,8 +82,9 @@ func (w *watcher) clusterReplaced(err error) bool {
 		reason == coordv1.Reason_REASON_WRONG_CLUSTER && w.app.NamedCluster().ID == "")
 }
 
-// follow handles the messages from one stream. If a call made by the handler fails over to another
-// node, the stream's connection is closed and follow returns nil.
+// follow passes the messages from one stream to the handler. The handler can make its own calls, which
+// share the stream's connection. If one of them fails over to another node, that connection is closed
+// and follow returns nil.
 func (w *watcher) follow(ctx context.Context, try *Attempt) error {
 	try.Idle.Reset(time.Duration(w.app.Timeout) / time.Duration(len(w.targets)))
 	if try.Final = w.started; w.started { // run backs off before it tries the next node

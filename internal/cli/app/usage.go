@@ -27,8 +27,9 @@ func UsageError(cmd *cobra.Command, reason string) *Failure {
 	return f
 }
 
-// WithUsageCode sets f's exit code to [ExitUsage]. It is for subcommands that normally run a child
-// command (see [RunsCommand]) but were invoked in a mode that does not, such as "sem --resize".
+// WithUsageCode sets f's exit code to [ExitUsage]. Subcommands that run a child process normally use a
+// different code for usage errors (see [RunsCommand]). They call WithUsageCode in modes that run no
+// child process, such as "sem --resize".
 func WithUsageCode(f *Failure) *Failure {
 	f.Code = ExitUsage
 	return f
@@ -132,8 +133,8 @@ func ArgRange(least, most int) cobra.PositionalArgs {
 }
 
 // KindAndNameArgs returns a validator for commands that take KIND and NAME arguments. If only one is
-// given, the error reports which is missing. The likely parameter is the kind to suggest when KIND is
-// missing.
+// given, the error reports which is missing. If KIND is missing, the error suggests the kind passed as
+// "likely".
 func KindAndNameArgs(likely string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != 1 {

@@ -39,14 +39,14 @@ func NewTimer(d time.Duration) *time.Timer {
 // RunAfter calls f after d. stop prevents the call, or waits for it if it has begun.
 func RunAfter(d time.Duration, f func()) (stop func()) { return runAfterSteps(1, d, f) }
 
-// RunAfterRunning is like [RunAfter], but mostly ignores time during which this process is stalled.
-// However long a stall is, it advances the timer by at most d/10. Use RunAfterRunning for short
-// timeouts, so that the process has time to read a response that arrived during a stall.
+// RunAfterRunning is like [RunAfter], but compensates for stalls in this process. A stall of any
+// length advances the timer by at most d/10. If a response arrives during a stall, the process
+// therefore has a chance to read it before the timer fires. Use RunAfterRunning for short timeouts.
 func RunAfterRunning(d time.Duration, f func()) (stop func()) {
 	return runAfterSteps(10, d/10, f)
 }
 
-// runAfterSteps waits for the step duration n times in a row and then calls f.
+// runAfterSteps calls f after n consecutive intervals, each of length step.
 func runAfterSteps(n int, step time.Duration, f func()) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})

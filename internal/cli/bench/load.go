@@ -119,9 +119,9 @@ func loadOf(o options, locks []locker, timeout time.Duration) *workload {
 	return l
 }
 
-// run returns after the duration of the load, or when ctx ends. Calls that have begun are measured to
-// their end. Goroutines whose calls get no answer go on until the sessions are closed, or the process
-// ends; what they do then does not count.
+// run generates load until the configured duration has elapsed or ctx is cancelled. It then waits for
+// in-flight calls and includes them in the results. If a call gets no response, run returns without
+// it. That call's goroutine keeps running until the sessions are closed or the process exits.
 func (l *workload) run(ctx context.Context) *loadResult {
 	load, cancel := context.WithTimeout(ctx, time.Duration(l.options.duration))
 	defer cancel()

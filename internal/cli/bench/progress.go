@@ -47,7 +47,8 @@ func showProgress(ctx context.Context, a *app.App, l *workload) (end func()) {
 	}
 }
 
-// progressText returns a bar with the present rate, or what the load waits for.
+// progressText returns a progress bar with the current rate. If the benchmark is waiting, it returns
+// the reason instead.
 func (o *options) progressText(elapsed time.Duration, rate float64, interrupted bool) string {
 	total := time.Duration(o.duration)
 	switch {

@@ -66,7 +66,7 @@ func redrive(ctx context.Context, a *app.App, c *client.Client, action, name str
 	case errors.Is(err, client.ErrClosed):
 		f.Reason, f.Hint = "the channel is closed", "receive from its dead-letter channel instead"
 	case errors.Is(err, client.ErrNotFound):
-		f.Reason, f.Hint = "no channel of that name has a dead-letter channel", "specify the channel that the workers receive from; coordctl retry-policy restores a removed policy"
+		f.Reason, f.Hint = "the channel does not exist or has no dead-letter channel", "specify the channel that the workers receive from; coordctl retry-policy restores a removed policy"
 		if d, err := c.Describe(ctx, client.KindChan, name); err == nil && len(d.DeadLetters) > 0 {
 			f.Hint = "did you mean coordctl redrive " + shell.Operand(d.DeadLetters[0].Channel) + "?"
 		}

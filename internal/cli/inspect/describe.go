@@ -100,7 +100,7 @@ func (d *describer) run(ctx context.Context, watch bool) (err error) {
 	return d.print(desc, past)
 }
 
-// fetch returns the present state of the object.
+// fetch returns the object's current state.
 func (d *describer) fetch(ctx context.Context) (desc *coordv1.Description, err error) {
 	err = d.nodes.Call(ctx, d.action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		r, err := coordv1.NewInspectServiceClient(conn).DescribeObject(ctx,
@@ -133,8 +133,8 @@ func (d *describer) watch(ctx context.Context) error {
 	return (&displayWatcher{App: d.App, fetch: d.display}).run(ctx, d.nodes, d.resource, d.name, d.action)
 }
 
-// display returns the present state for -w. An object that does not exist is shown as empty, as of
-// revision.
+// display returns the object's current state for -w. If the object does not exist, display returns an
+// empty object at the given revision.
 func (d *describer) display(ctx context.Context, revision uint64) (display, error) {
 	desc, err := d.fetch(ctx)
 	if isNotFound(err) {

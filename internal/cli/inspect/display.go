@@ -7,11 +7,11 @@ import (
 	"coordd.dev/internal/cli/app"
 )
 
-// A displayWatcher carries out describe -w and explain -w. It shows an object again after each change
-// of its holders. On a terminal it rewrites the screen, also when nothing has changed.
+// A displayWatcher implements "describe -w" and "explain -w". It shows an object again whenever the
+// object's holders change. On a terminal, it also redraws the screen periodically.
 type displayWatcher struct {
 	*app.App
-	fetch func(ctx context.Context, revision uint64) (display, error) // returns the present state, not older than revision
+	fetch func(ctx context.Context, revision uint64) (display, error) // returns the state at revision or later
 
 	shownRevision uint64
 	shownState    string
@@ -34,8 +34,8 @@ func (w *displayWatcher) run(ctx context.Context, n *app.Nodes, r app.Resource, 
 	return n.Watch(ctx, action, req, w.handle)
 }
 
-// handle shows the present state. It ignores changes that the last state contains already, so that
-// several changes in a row are shown once.
+// handle shows the current state. It ignores changes that the previous output already reflects, so a
+// burst of changes produces only one update.
 func (w *displayWatcher) handle(ctx context.Context, r *coordv1.WatchResponse, restarted bool) error {
 	inPlace := w.Output != app.FormatJSON && app.IsTerminal(w.Stdout)
 	changed := restarted || len(r.GetChanges()) > 0 && r.GetRevision() > w.shownRevision

@@ -107,7 +107,7 @@ func (e *explainer) run(ctx context.Context, session, watch bool) (err error) {
 	return e.PrintText(e.text(x))
 }
 
-// display returns the present explanation for -w. The object may not exist yet.
+// display returns the current explanation for -w. The object might not exist yet.
 func (e *explainer) display(ctx context.Context, revision uint64) (display, error) {
 	x, err := e.find(ctx, false)
 	if fail, ok := errors.AsType[*app.Failure](err); ok && fail.Code == app.ExitNotFound {

@@ -14,7 +14,7 @@ import (
 // maxHoldersExplained is how many holders get sentences of their own.
 const maxHoldersExplained = 3
 
-// explain explains an existing object. Either graph may be nil.
+// explain builds the explanation for an existing object. Either graph may be nil.
 func (e *explainer) explain(r *coordv1.ExplainObjectResponse, waits *coordv1.GetWaitGraphResponse, graph *coordv1.GetContentionResponse) *explanation {
 	d := r.GetDescription()
 	x := &explanation{Object: new(newDescriptionJSON(d, nil)), HoldTimes: newHoldTimesJSON(r.GetHoldTimes()), desc: d}
@@ -187,7 +187,7 @@ func (x *explanation) addQueue(d *coordv1.Description) {
 	}
 	x.addFirstWaiter(int(n), "", first, what)
 	if first.GetPolling() {
-		x.addf("That client is polling. It keeps its place in the queue as long as it retries at least once per second, and a retry succeeds once its turn comes.")
+		x.addf("That client is polling. It keeps its place in the queue as long as it retries at least once per second. When its turn comes, its next attempt succeeds.")
 	}
 	x.addGroups(d)
 }

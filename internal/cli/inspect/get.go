@@ -220,8 +220,9 @@ func isNotFound(err error) bool {
 	return ok && f.Code == app.ExitNotFound
 }
 
-// maySkip reports whether a search in all kinds goes on although the cluster has refused the kind t. Nodes
-// and credentials files that are older than limiters refuse those.
+// maySkip reports whether a search across all kinds can ignore err and skip kind t. Only limiters can
+// be skipped, because older nodes do not support them and older credentials files do not grant access
+// to them.
 func maySkip(t app.Resource, searched []app.Resource, err error) bool {
 	return isRefused(err) && t.Kind == coordv1.Kind_KIND_LIMITER && len(searched) == len(app.ObjectResources())
 }

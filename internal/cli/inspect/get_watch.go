@@ -23,8 +23,8 @@ func (g *getter) watch(ctx context.Context) error {
 	return g.nodes.Watch(ctx, g.action, req, g.handle)
 }
 
-// handle prints what a message of the watch contains. If restarted is true, the present objects are
-// printed first.
+// handle prints the changes in a watch message. If restarted is true, it prints the current objects
+// first.
 func (g *getter) handle(ctx context.Context, r *coordv1.WatchResponse, restarted bool) error {
 	if n := r.GetSkipped(); n > 0 {
 		if err := g.reportSkipped(n); err != nil {
@@ -53,8 +53,9 @@ func (g *getter) reportSkipped(n uint64) error {
 	return g.PrintJSONLine(changeJSON{Type: "skipped", Skipped: strconv.FormatUint(n, 10)})
 }
 
-// printPresent prints the present objects: only, if the watch is for one object, or a list. The list is
-// fetched after the watch has begun. A change in between is therefore printed twice, but never missed.
+// printPresent prints the current objects. When watching a single object, the caller passes that
+// object as the last argument. Otherwise, printPresent fetches a list. The watch has already started
+// by then, so a concurrent change might be printed twice but is never missed.
 func (g *getter) printPresent(ctx context.Context, only *coordv1.Description) error {
 	t := newObjectTable(g.App, g.resources)
 	printPage := func(page []*coordv1.ObjectSummary, _ uint64) error {

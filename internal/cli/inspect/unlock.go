@@ -270,9 +270,9 @@ func (u *unlocker) revokedText(p *coordv1.Party, r *coordv1.RevokeHoldResponse) 
 	}
 	switch ended := r.GetEndsWithin().AsDuration() == 0; {
 	case p.GetDelayed() != nil && !ended:
-		return s + "; its client has already released it, and only --now ends its lock-delay or minimum hold"
+		return s + "; the client has already released it; pass --now to skip the remaining lock-delay or minimum hold"
 	case p.GetDelayed() != nil:
-		return s + "; its client had already released it, but it was retained by its lock-delay or minimum hold"
+		return s + "; the client had already released it, but a lock-delay or minimum hold was still in effect"
 	case p.GetPolling():
 		return s + "; its client has lost its turn"
 	case ended:

@@ -61,7 +61,7 @@ func (u *unlocker) awaitEnd(ctx context.Context, p *coordv1.Party, within time.D
 	}
 }
 
-// findHold returns the present state of a hold, or nil if it has ended.
+// findHold returns the current state of a hold, or nil if the hold no longer exists.
 func (u *unlocker) findHold(ctx context.Context, hold *coordv1.Party) (*coordv1.Party, error) {
 	holders, err := u.fetchHolders(ctx)
 	if err != nil {

@@ -35,8 +35,8 @@ type report struct {
 	Expired bool               // the keeper has killed the job at its deadline
 }
 
-// unreadInputLimit is how long the keeper goes on to write the input, if the command has ended but left
-// another process behind.
+// unreadInputLimit is how long the keeper continues to write to the command's standard input after the
+// command exits. It applies if the command left a subprocess running.
 const unreadInputLimit = time.Second
 
 // A keeper is the state of the helper that is the parent of the command. coordctl kills it when it has no more
@@ -162,8 +162,9 @@ func (k *keeper) reap() {
 	})
 }
 
-// killJob kills all processes of the job, daemons too. It goes on until none is left that it may signal,
-// because a process can start another one before KILL arrives. why says what has happened to coordctl.
+// killJob kills all of the job's processes, including daemons. A process can fork just before SIGKILL
+// arrives, so killJob loops until it finds no more processes that it has permission to kill. The why
+// argument describes what happened to coordctl.
 func (k *keeper) killJob(why string) {
 	for pause := exitCheckInterval; k.PID != 0; pause = min(2*pause, SuspendCheckInterval) {
 		k.reap()

@@ -79,8 +79,8 @@ func (r *runner) answerLimit(d time.Duration) time.Duration {
 	return d
 }
 
-// connect opens a session. It gives up soon if no node can be reached. If nodes answer but have no
-// leader, it goes on for as long as -w allows, as it would wait for a lock.
+// connect opens a session. It fails quickly if no node is reachable. If the nodes respond but have no
+// leader, it keeps retrying for as long as -w allows.
 func (r *runner) connect(ctx context.Context) (*client.Client, error) {
 	limit := r.answerLimit(dialTimeout)
 	if r.answerTimeout == 0 && r.wait > 0 { // -w limits the wait for other clients, so the cluster gets a second in any case

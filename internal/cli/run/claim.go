@@ -23,7 +23,7 @@ type Claim struct {
 
 	words   wording
 	share   share         // how much of the object it takes
-	minHold time.Duration // the object stays held for this long, also after the release
+	minHold time.Duration // minimum time the object stays held, even if released earlier
 }
 
 // An AcquireFunc asks the cluster for an object, and waits for it unless -n is set. If it returns an error,

@@ -139,8 +139,10 @@ type scheduleRecord struct {
 	Since    time.Time `json:"since,omitzero"`
 }
 
-// adopt returns since when the schedule of a replica is in force, and stores that for the replicas that follow. A
-// changed schedule is so from started on. Each replica asks only once, so those with the old schedule go on as before.
+// adopt returns the time at which this replica's schedule took effect, and stores that time for
+// replicas that start later. If the schedule has changed, it takes effect at the time given by the
+// started argument. Each replica calls adopt only once, so replicas that are still running the old
+// schedule are unaffected.
 func (s cronStore) adopt(ctx context.Context, own *schedule.Schedule, last cronRecord, started time.Time) (since time.Time, err error) {
 	data, found, err := s.entries.LoadContext(ctx, scheduleKey)
 	if err != nil {

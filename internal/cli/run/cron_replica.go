@@ -35,14 +35,14 @@ type cronReplica struct {
 	started  time.Time
 	adopted  bool      // rules.since is known
 	checked  time.Time // when it started, or last found that no tick is due
-	trouble  string    // the last reported reason for which it cannot go on; "" if it can
+	trouble  string    // the last reported reason why the replica is blocked, or ""
 	stopping bool      // a signal has come
 }
 
 // cronRetryPause is the time after a failed call to the cluster.
 const cronRetryPause = time.Second
 
-// run goes on until a signal comes, or an error that waiting does not cure.
+// run runs the replica until it receives a signal or encounters a permanent error.
 func (r *cronReplica) run(ctx context.Context) error {
 	defer func() {
 		if r.client != nil {
@@ -77,7 +77,7 @@ func (r *cronReplica) takeTurn(ctx context.Context) error {
 	defer func() {
 		ended, cancel := context.WithCancel(ctx)
 		cancel()
-		_ = hold.Unlock(ended) // the client goes on in the background
+		_ = hold.Unlock(ended) // the client finishes unlocking in the background
 	}()
 	if r.stopping {
 		return nil
@@ -120,7 +120,7 @@ func (r *cronReplica) awaitTick(ctx context.Context) error {
 		}
 		r.checked = now
 		if ahead := last.Tick.Sub(now); ahead > maxClockDifference {
-			r.reportf("the last tick, %s, is %s ahead of this clock, and no earlier tick will run; correct this clock or, if another host's clock was wrong, run: %sdelete map %s",
+			r.reportf("the last tick, %s, is %s ahead of this clock, so the job will not run before then. Check this host's clock. If another host's clock was wrong, reset the job with: %sdelete map %s",
 				s.Format(last.Tick), humanize.Duration(ahead), r.CommandPrefix(), shell.Operand(r.claim.Name))
 		}
 		// Timers notice neither that the clock is set nor that the machine is suspended.
@@ -246,8 +246,8 @@ func tickOutcome(c *process.Child, err error) (state tickState, code int) {
 	return tickRunning, app.ExitLost
 }
 
-// finish stores the end of a tick. It goes on through an outage, even if the lock is lost meanwhile,
-// because the tick would otherwise run again.
+// finish records that a tick has completed. During an outage it keeps retrying, even if the lock is
+// lost, because the tick would otherwise run again.
 func (r *cronReplica) finish(ctx context.Context, running, ended cronRecord) {
 	err := r.untilSignal(ctx, r.answerLimit(releaseTimeout), func(ctx context.Context) error {
 		defer app.RunAfter(r.answerLimit(dialTimeout), func() { r.reportf("waiting for the cluster to record the outcome") })()
@@ -301,7 +301,7 @@ func (r *cronReplica) permanent(err error) *app.Failure {
 	return nil
 }
 
-// reportTrouble tells the user why the replica cannot go on, unless it has just said the same.
+// reportTrouble reports why the replica cannot continue. It suppresses consecutive duplicate messages.
 func (r *cronReplica) reportTrouble(err error) {
 	text := err.Error()
 	switch {

@@ -16,10 +16,10 @@
 //     to standard error, one line at a time, and never blocks on those writes. It is silent in normal operation.
 //  2. coordctl exits with the command's exit code, or 128+n if signal n terminated the command. Package app
 //     lists the other codes.
-//  3. The command exits before the lease can expire in the cluster. The client's lease deadline is earlier than
-//     the cluster's, and at that deadline the command and its subprocesses receive SIGKILL. They receive SIGTERM
-//     first; --kill-after sets the interval between the two signals. Surviving processes are listed on standard
-//     error. If coordctl is killed, the command and its subprocesses are killed too.
+//  3. The command exits before the lease can expire in the cluster. If the lease cannot be renewed, coordctl sends
+//     SIGTERM and then SIGKILL to the command and its subprocesses. --kill-after sets the interval between the two.
+//     SIGKILL is sent at the client's lease deadline, which is earlier than the cluster's. Surviving processes are
+//     listed on standard error. If coordctl is killed, the command and its subprocesses are killed too.
 //  4. If a signal arrives while coordctl is waiting, coordctl exits without leaving any state in the cluster.
 //     If the command is already running, coordctl forwards the signal and holds the lock until the command and
 //     its subprocesses have exited. SIGTERM is forwarded only after the --grace period. Interrupted work is
@@ -27,8 +27,9 @@
 //  5. The session is closed at the end of the run. The exit code is the same whether or not the cluster confirms
 //     the close. However, a run fails if the cluster does not confirm a channel element's acknowledgement.
 //
-// The limit subcommand uses only the steps up to and including acquire. The user's command then runs
-// without a lock, so the runner stops the command only if --max-run is exceeded.
+// The limit subcommand skips the steps that follow "acquire". It holds nothing while the user's
+// command runs, so there is no lock to lose. The runner stops the command only if --max-run is
+// exceeded.
 //
 // The shards subcommand relies on the client library to acquire and release shards. It runs one instance of the
 // command per shard, concurrently and without standard input; see shards_worker.go.

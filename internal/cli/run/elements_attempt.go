@@ -52,8 +52,9 @@ func (w *elementWorker) process(ctx context.Context, c *client.Client, element e
 	return err == nil, err
 }
 
-// survive returns the results of process after err, which is nil or says that the element may be lost. A worker
-// goes on after an outage, but not after an operator has revoked its element.
+// survive decides whether the worker continues with the next element. A non-nil err means that the
+// worker might have lost the current element. With --follow, the worker continues after an outage, but
+// stops if an operator revoked the element.
 func (w *elementWorker) survive(follow bool, element elementHold, err error) (goOn bool, _ error) {
 	if err == nil || !follow || isRevoked(element.Err()) {
 		return follow && err == nil, err

@@ -33,7 +33,8 @@ func (h groupHold) Context() context.Context { return h.session.Context() }
 
 func (h groupHold) Lost() <-chan struct{} { return h.session.Context().Done() }
 
-// Err returns an error once the lease is over by the clock, also if the client has not noticed it yet.
+// Err returns an error once the lease deadline has passed, even if the client has not detected the
+// expiry yet.
 func (h groupHold) Err() error {
 	if cause := context.Cause(h.session.Context()); cause != nil {
 		return errors.Join(client.ErrLost, cause)

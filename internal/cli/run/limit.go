@@ -221,7 +221,7 @@ func (t tokenRequest) explainRefusal(ctx context.Context, c *client.Client, caus
 			stored = fmt.Sprintf("%v/s", float64(d.Rate))
 		}
 		f.Reason = fmt.Sprintf("it exists with --rate %s --burst %d", stored, d.Burst)
-		f.Hint = fmt.Sprintf("pass these values, omit both flags, or change them with coordctl limit --set --rate %s --burst %d %s", &t.rate, t.burst, shell.Operand(t.name))
+		f.Hint = fmt.Sprintf("pass the same values, omit both flags, or update the limiter with coordctl limit --set --rate %s --burst %d %s", &t.rate, t.burst, shell.Operand(t.name))
 	case t.weight > int64(d.Burst):
 		f.Reason = fmt.Sprintf("--weight %d is more than its burst of %d", t.weight, d.Burst)
 		f.Hint = fmt.Sprintf("take fewer tokens, or raise the burst with coordctl limit --set --burst %d %s", t.weight, shell.Operand(t.name))

@@ -55,7 +55,7 @@ func onceCommand(a *app.App) *cobra.Command {
 	registerZone(cmd, &f.zone)
 	flags := cmd.Flags()
 	flags.StringVar(&f.every, "every", "", "run once per tick of `SCHEDULE`")
-	flags.Var(&f.keep, "keep", "how long NAME remains done (default forever; with --every, twice the interval between ticks, at least 1h)")
+	flags.Var(&f.keep, "keep", "how long to remember that NAME is done (default forever; with --every, the longer of two periods and 1h)")
 	flags.Var(&f.tolerance, "tolerance", "use the upcoming tick if it is due within this time")
 	flags.BoolVarP(&f.quiet, "quiet", "q", false, "do not report that COMMAND is running elsewhere or is already done")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -78,7 +78,7 @@ func onceCommand(a *app.App) *cobra.Command {
 // A onceJob is the once under which a command runs.
 type onceJob struct {
 	name    string
-	keep    time.Duration // 0: for ever
+	keep    time.Duration // 0 means forever
 	startBy time.Time     // after this time the cluster may have forgotten that the tick is done; zero without a schedule
 }
 

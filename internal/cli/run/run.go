@@ -223,12 +223,12 @@ func (r *runner) timeUp(reason process.StopReason) string {
 	return "ran longer than " + humanize.Duration(r.maxRun)
 }
 
-// reportGrace tells the user why coordctl goes on after TERM.
+// reportGrace explains why coordctl is still running after SIGTERM.
 func (r *runner) reportGrace() {
 	r.warnf("%s: stopping: %s has %s to finish", r.title(), humanize.Quote(r.argv[0]), humanize.Duration(*r.grace))
 }
 
-// reportWaiting tells the user why coordctl goes on after a signal has ended the command.
+// reportWaiting explains why coordctl is still running after a signal has terminated the command.
 func (r *runner) reportWaiting(s process.Survivors) {
 	r.warnf("%s: waiting: %s has exited, but %s", r.title(), humanize.Quote(r.argv[0]), s)
 }

@@ -41,8 +41,8 @@ first time. Schedules that match every hour keep running at their usual interval
 The scheduled time is passed to COMMAND in COORD_TICK and replaces {tick} in its
 arguments.`
 
-// wallClock returns the time that ticks are compared with. It has no monotonic reading, because ticks
-// follow the clock also if it is set.
+// wallClock returns the current time for comparison with ticks. It strips the monotonic reading,
+// because the schedule must follow the wall clock even when that clock is adjusted.
 func wallClock() time.Time { return time.Now().Round(0) }
 
 func registerZone(cmd *cobra.Command, zone *string) {
@@ -73,9 +73,10 @@ func parseSchedule(a *app.App, cmd *cobra.Command, spec, zoneName string) (*sche
 	return s, nil
 }
 
-// warnOfLocalZone prints a warning if the system's cron would interpret the schedule in a time zone
-// other than UTC. It checks CRON_TZ, TZ and the host's zone, which it takes from now.Location().
-// coordctl ignores these settings because all hosts must use the same zone.
+// warnOfLocalZone prints a warning if the user might expect the schedule to be in local time rather
+// than UTC. The system's cron takes its time zone from CRON_TZ, TZ or the host's settings (given here
+// by now.Location()). coordctl does not use these settings for scheduling, because all hosts must
+// agree on the zone.
 func warnOfLocalZone(a *app.App, now time.Time) {
 	const warning = "coordctl: the schedule is in UTC, although %s; pass --tz %s, or --tz UTC to silence this warning\n"
 	for _, variable := range []string{"CRON_TZ", "TZ"} {

@@ -65,7 +65,7 @@ func (q *question) page(l layout) *page {
 			"Only this hold is affected, never a later one. If the client locked several names in one call, it loses all of them.",
 		}
 	case verbRedrive:
-		text = []string{"They leave " + objectName(s.kind, s.deadLetter) + " and their attempt counts are reset. At most this many are sent."}
+		text = []string{"At most this many elements are moved from " + objectName(s.kind, s.deadLetter) + ". Their attempt counts are reset."}
 	}
 	for _, t := range text {
 		if t != "" {

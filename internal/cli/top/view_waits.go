@@ -15,7 +15,7 @@ type graph struct {
 	clients   []*coordv1.ContendingClient
 	contended []*coordv1.ContendedObject
 	edges     []*coordv1.ContentionEdge
-	followed  map[int32]bool // the objects whose holders the present chain has named
+	followed  map[int32]bool // objects already visited in the current chain
 }
 
 // maxChainDepth is the number of objects after which a chain ends. Each of them has a chain of its own.
@@ -87,7 +87,7 @@ func (g *graph) cycles() {
 	for i, e := range waits {
 		if i == 0 || waits[i-1].GetCycle() != e.GetCycle() {
 			g.print(stylePlain, "")
-			g.print(styleDanger, fmt.Sprintf("CYCLE %d: a deadlock, unless a wait times out or a holder releases", e.GetCycle()))
+			g.print(styleDanger, fmt.Sprintf("CYCLE %d: a deadlock, unless a call times out or a hold is released", e.GetCycle()))
 		}
 		var holders []string
 		for _, h := range g.edgesOf(e.GetObject(), true) {
