@@ -23,7 +23,8 @@ Exit codes:
   1  warnings were found and --strict is set
   2  invalid configuration or command line`
 
-// errInvalidConfig makes coordd check exit with exitUsage, as a node with this configuration would.
+// errInvalidConfig makes coordd check exit with exitUsage. A node exits with the same code if its
+// configuration is invalid.
 var errInvalidConfig = errors.New("the configuration has errors")
 
 func checkCommand(environ []string) *cobra.Command {

@@ -264,7 +264,7 @@ func devPrintHelp(w io.Writer, cfg devConfig, nodes []devNode, dir string, keep 
 	fmt.Fprintf(&b, "  %s lock demo -- sh -c 'printenv COORD_FENCING_TOKEN; sleep 30'\n\n", coordctl)
 	fmt.Fprintf(&b, "Meanwhile, in a third terminal, try to take it too. The error names the holder:\n\n%s\n", export)
 	fmt.Fprintf(&b, "  %s lock -w 1s demo -- true\n\n", coordctl)
-	fmt.Fprintf(&b, "The console shows holders and waiters, as does %s top:\n\n  http://%s/console/\n\n", coordctl, nodes[0].cfg.ListenAdmin)
+	fmt.Fprintf(&b, "To see holders and waiters, run %s top or open the console:\n\n  http://%s/console/\n\n", coordctl, nodes[0].cfg.ListenAdmin)
 	fmt.Fprintf(&b, "The client ports serve gRPC and JSON. This shows the holder:\n\n")
 	fmt.Fprintf(&b, "  curl 'http://%s/v1/objects:describe?kind=lock&name=demo'\n\n", nodes[0].cfg.ListenClient)
 	fmt.Fprintf(&b, "Redis clients share the same locks. This returns nil while the lock is held, and OK otherwise:\n\n")

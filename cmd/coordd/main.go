@@ -175,7 +175,7 @@ func similarFlags(flags *pflag.FlagSet, name string) []string {
 	return all.SuggestionsFor(name)
 }
 
-// didYouMean returns a hint that suggests words, each after the prefix.
+// didYouMean formats words as a "did you mean" hint, prepending prefix to each word.
 func didYouMean(prefix string, words []string) string {
 	if len(words) == 0 {
 		return ""

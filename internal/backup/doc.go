@@ -25,6 +25,7 @@
 //  4. A Schedule deletes only files that match its own naming scheme. It deletes a backup only after a newer
 //     one has been verified and is on disk.
 //
-// The package treats snapshots as opaque. Package raftstore/hraft uses a separate format for its snapshots:
-// only nodes of the same cluster read those, whereas a backup must remain readable by later releases.
+// This package treats snapshots as opaque. The backup format is separate from the snapshot file format
+// in raftstore/hraft. Snapshot files are read only by nodes of the same cluster, whereas backups must
+// remain readable by later releases.
 package backup

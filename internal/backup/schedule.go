@@ -61,7 +61,7 @@ func NewSchedule(cfg ScheduleConfig) *Schedule {
 	return s
 }
 
-// Status returns the present status. It does not block.
+// Status returns the current status. It does not block.
 func (s *Schedule) Status() Status {
 	if s == nil {
 		return Status{}

@@ -144,7 +144,7 @@ func (w *Writer) Close() error {
 	return w.err
 }
 
-// writeFrame writes the present frame and begins a new one.
+// writeFrame writes the current frame and begins a new one.
 func (w *Writer) writeFrame() {
 	content := w.frame[frameHeaderSize:]
 	w.crc = crc32.Update(w.crc, crc32.MakeTable(crc32.Castagnoli), content)

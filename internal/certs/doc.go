@@ -9,12 +9,13 @@
 //     resumed session would still be accepted after its CA was removed.
 //  3. If a changed file is invalid, the last valid version stays in use and a warning is logged. At startup,
 //     an invalid file is an error.
-//  4. A verified certificate identifies one principal: its URI or, if it has none, its subject's common name.
-//     A certificate identifies no principal if it has several URIs or is not signed by a trusted CA.
+//  4. A verified certificate identifies one principal. The principal's name is the certificate's URI, or
+//     the subject's common name if there is no URI. A certificate identifies no principal if it has
+//     several URIs or is not signed by a trusted CA.
 //  5. Writing a certificate never overwrites a file, and only the owner can read the new files.
 //
-// Each handshake makes three stat calls to detect changed files. This costs about 1% as much as the
-// handshake's signature, and needs neither a goroutine nor file notifications.
+// Each handshake makes three stat calls to detect changed files, so no goroutine or file watcher is
+// needed. The calls take about 1% of the time needed to sign the handshake.
 //
 // Individual certificates cannot be revoked. Use short-lived certificates, or replace the CA.
 package certs

@@ -69,8 +69,9 @@ func Open(files Files, logger *slog.Logger) (*Source, error) {
 	return s, err
 }
 
-// ServerConfig returns the configuration of a port. auth says whether clients need a certificate, and
-// protocols are those that the port offers by ALPN. Each handshake uses the present files.
+// ServerConfig returns a port's TLS configuration. The auth argument specifies whether clients need a
+// certificate, and protocols lists the ALPN protocols to offer. Each handshake uses the current
+// certificate files.
 func (s *Source) ServerConfig(auth tls.ClientAuthType, protocols ...string) *tls.Config {
 	base := tls.Config{
 		MinVersion:             tls.VersionTLS13,

@@ -28,8 +28,8 @@ type Findings struct {
 	Warnings []string // the node would work, but perhaps not as intended
 }
 
-// addErrors adds one finding per line of err, which also splits a joined error that was wrapped.
-// err may be nil.
+// addErrors records each line of the error's message as a separate finding. Splitting by line
+// separates joined errors even if they have been wrapped. A nil error is ignored.
 func (f *Findings) addErrors(err error) {
 	if err == nil {
 		return
@@ -166,7 +166,7 @@ func (f *Findings) checkPaths(c *Config) {
 	}
 	switch info, err := os.Stat(c.BackupDir); {
 	case errors.Is(err, fs.ErrNotExist):
-		f.warn("--backup-dir %s: the directory is missing; create it, or make sure that the node has permission to", c.BackupDir)
+		f.warn("--backup-dir %s: the directory is missing; create it, or make sure that the node can create it", c.BackupDir)
 	case err != nil:
 		f.addErrors(fmt.Errorf("--backup-dir: %w", err))
 	case !info.IsDir():

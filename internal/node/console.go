@@ -23,7 +23,7 @@ func (n *Node) newConsole(api *gateway.Gateway, access *access) *console.Console
 	return console.New(cfg)
 }
 
-// inCertificate reports whether the present certificate of the admin port is valid for a host.
+// inCertificate reports whether the admin port's current certificate is valid for host.
 func (n *Node) inCertificate(host string) bool {
 	present, err := n.tls.admin.GetConfigForClient(&tls.ClientHelloInfo{})
 	return err == nil && present.Certificates[0].Leaf.VerifyHostname(host) == nil

@@ -56,7 +56,7 @@ func (n *Node) missingData(engine string) error {
 		advice = peer.AdviceRestore
 	}
 	return fmt.Errorf("directory %s belongs to a member of cluster %s, but its %s data is missing. If "+
-		"the data was only moved, move it back, but never use an older copy. Otherwise %s", n.cfg.DataDir, n.identity.ClusterID(), engine, advice)
+		"you moved the data, move it back (never use an older copy). Otherwise %s", n.cfg.DataDir, n.identity.ClusterID(), engine, advice)
 }
 
 // explainEtcdPanic adds instructions if the embedded etcd has found its log shorter than the leader remembers it. etcd
@@ -88,7 +88,7 @@ func (n *Node) storeLogIndex() {
 		return
 	}
 	if err := n.identity.SetLogIndex(n.replica.State().Index); err != nil {
-		n.logger.Warn("cannot persist the log position, so an etcd rollback may go undetected", "err", err)
+		n.logger.Warn("cannot persist the log position, so an etcd rollback might go undetected", "err", err)
 	}
 }
 

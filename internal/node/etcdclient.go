@@ -239,7 +239,7 @@ type etcdLogin struct {
 	running sync.WaitGroup
 
 	mu   sync.Mutex
-	last *loginAttempt // the present or last login; nil if the next call has to log in
+	last *loginAttempt // the current or last login; nil if the next call has to log in
 }
 
 // A loginAttempt is one login. Several calls may wait for it.

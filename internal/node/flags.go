@@ -32,8 +32,8 @@ func (c *Config) AddFlags(f *pflag.FlagSet) {
 	f.Var((*input.ListFlag)(&c.Join), "join", "peer `addresses` of all initial cluster members, including this node. To add a node to a running cluster, start it with the existing members' addresses, then run coordctl member add")
 	f.IntVar(&c.BootstrapExpect, "bootstrap-expect", 0, "`number` of nodes in the initial cluster. If 0, a node with --join can only join an existing cluster")
 	f.Uint64Var(&c.SnapshotEntries, "snapshot-entries", 16<<10, "`number` of new log entries that triggers a snapshot")
-	f.Var((*input.DurationFlag)(&c.SnapshotInterval), "snapshot-interval", "`time` between checks for whether a snapshot is due; the actual interval may be up to twice as long")
-	f.Var((*input.DurationFlag)(&c.DiskStallLimit), "disk-stall-limit", "maximum `time` that a disk write may take before this node exits so that another can become leader (--engine raft only). In a cluster of one or two nodes, the stall is only logged. A higher value tolerates slow disks, but lets a leader with a hung disk block the cluster for longer")
+	f.Var((*input.DurationFlag)(&c.SnapshotInterval), "snapshot-interval", "minimum `time` between checks for whether a snapshot is due; the actual interval can be up to twice as long")
+	f.Var((*input.DurationFlag)(&c.DiskStallLimit), "disk-stall-limit", "maximum `time` for a disk write (--engine raft only). If a write takes longer, this node exits so that another can become leader. In a cluster of one or two nodes, the stall is only logged. A higher value tolerates slow disks, but lets a leader with a hung disk block the cluster for longer")
 	c.BackupInterval = 24 * time.Hour
 	f.StringVar(&c.BackupDir, "backup-dir", "", "`directory` for scheduled, verified backups, preferably on a different disk from --data-dir (default: none)")
 	f.Var((*input.DurationFlag)(&c.BackupInterval), "backup-interval", "`time` between scheduled backups to --backup-dir")
@@ -77,7 +77,7 @@ func (c *Config) etcdFlags(f *pflag.FlagSet) {
 	f.Var((*input.ListFlag)(&e.Endpoints), "etcd-endpoints", "`addresses` of an external etcd cluster that stores the log (--engine etcd only). Nodes then discover each other through etcd and do not need --join. If unset, each node runs an embedded etcd member")
 	f.StringVar(&e.Prefix, "etcd-prefix", DefaultEtcdPrefix, "etcd key `prefix`; must be unique to this cluster")
 	f.BoolVar(&e.Compact, "etcd-compact", false, "compact the history of all keys in the external etcd whenever coordd truncates its log. Enable this if nothing else compacts that etcd. With authentication enabled, etcd 3.7 requires the root role for compaction")
-	f.Int64Var(&e.QuotaBytes, "etcd-quota-bytes", 0, "maximum size of the embedded etcd database in `bytes`. The cluster rejects writes once it is reached. Use the same value on every node (default 8 GiB)")
+	f.Int64Var(&e.QuotaBytes, "etcd-quota-bytes", 0, "maximum size of the embedded etcd database in `bytes`. The cluster rejects writes when the database is full. Use the same value on every node (default 8 GiB)")
 	f.StringVar(&e.Username, "etcd-username", "", "`name` of an etcd user with read and write access to --etcd-prefix")
 	f.StringVar(&e.PasswordFile, "etcd-password-file", "", "`file` containing the password for --etcd-username")
 	f.StringVar(&e.CertFile, "etcd-cert-file", "", "PEM `file` containing the client certificate for the external etcd")
@@ -87,16 +87,16 @@ func (c *Config) etcdFlags(f *pflag.FlagSet) {
 
 func (c *Config) redisFlags(f *pflag.FlagSet) {
 	f.StringVar(&c.ListenRedis, "listen-redis", "", "`address` to listen on for Redis lock clients, such as 127.0.0.1:7603 (default: none)")
-	f.BoolVar(&c.Redis.UniqueValues, "redis-unique-values", false, "assume that Redis clients use a unique value for every acquisition, so that a SET NX retried after a lost reply succeeds. If two clients use the same value, both acquire the lock")
+	f.BoolVar(&c.Redis.UniqueValues, "redis-unique-values", false, "assume that Redis clients use a unique value for every acquisition. This lets a client retry SET NX successfully after a lost reply. If two clients use the same value, both acquire the lock")
 	f.BoolVar(&c.Redis.Queue, "redis-queue", false, "give polling Redis clients a place in the lock's queue. This makes locking fair, but the lock stays idle until the next client in line polls again")
 }
 
-// AddEngineFlag adds --engine to f. Its default is the current value of engine.
+// AddEngineFlag adds the --engine flag to f, using *engine as the default.
 func AddEngineFlag(f *pflag.FlagSet, engine *string) {
 	f.Var((*lowercaseFlag)(engine), "engine", "replication engine: `raft|etcd`")
 }
 
-// AddLogLevelFlag adds --log-level to f. Its default is the current value of level.
+// AddLogLevelFlag adds the --log-level flag to f, using *level as the default.
 func AddLogLevelFlag(f *pflag.FlagSet, level *slog.Level) {
 	f.Var(&levelFlag{level}, "log-level", "minimum log level: `debug|info|warn|error`")
 }

@@ -225,8 +225,8 @@ func (n *Node) logReadiness(ctx context.Context, level slog.Level, state string,
 	}
 }
 
-// membershipHint describes what a non-member node is waiting for. joinCommand returns the command with
-// which an operator adds the node.
+// membershipHint describes what a non-member node is waiting for. The joinCommand callback returns the
+// command that an operator must run to add the node.
 func (n *Node) membershipHint(joinCommand func() string) string {
 	switch {
 	case n.identity.Phase() == peer.PhaseMember:

@@ -55,8 +55,8 @@ func (s *settingsSource) reload(logger *slog.Logger) {
 	}
 }
 
-// read returns the present settings, and the names of those that need a restart because they differ from
-// the ones with which the node was started.
+// read returns the current settings. It also lists the settings that have changed since startup but
+// require a restart to take effect.
 func (s *settingsSource) read() (cfg Config, changed []string, err error) {
 	fresh := pflag.NewFlagSet("", pflag.ContinueOnError)
 	cfg.AddFlags(fresh)

@@ -24,12 +24,15 @@ const (
 	longestStart = 30 * time.Second
 )
 
-// Serve runs a node as the only one of its process, until ctx ends or the node fails. It opens the ports, logs
-// to w, and reports the state of the node to systemd. At each signal from hangups, which may be nil, the node
-// opens its audit log and reads its settings again. If w stalls or fails, the node goes on without those lines.
+// Serve runs a node until ctx is cancelled or the node fails. It opens the ports, logs to w, and
+// reports the node's state to systemd. If w stalls or fails, the node drops log lines and keeps
+// running.
 //
-// Serve changes the whole process: it takes over OpenTelemetry's handler of errors, and sets NO_PROXY if the
-// node runs a member of etcd.
+// Whenever a signal arrives on the hangups channel, the node reopens its audit log and reloads its
+// settings. The channel may be nil.
+//
+// Serve modifies global state, so the process must run no other node. It replaces OpenTelemetry's
+// error handler and, if the node embeds etcd, sets NO_PROXY.
 func Serve(ctx context.Context, cfg Config, hangups <-chan os.Signal, w io.Writer) error {
 	log := cfg.LogQueue(w)
 	defer log.Flush()

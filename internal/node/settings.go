@@ -80,7 +80,7 @@ func mergeFile(flags *pflag.FlagSet, path string) (warnings []string, err error)
 		return nil, fmt.Errorf("read config: %s: %w", path, err)
 	}
 	for _, doubt := range doc.Doubts {
-		warnings = append(warnings, fmt.Sprintf("%s: %v; fix this so that the node does not have to guess what you mean", path, doubt))
+		warnings = append(warnings, fmt.Sprintf("%s: %v; edit the file to remove the ambiguity", path, doubt))
 	}
 	var errs []error
 	for _, m := range doc.Root.Children {

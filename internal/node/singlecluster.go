@@ -226,7 +226,7 @@ func (n *Node) conflictError() error {
 		reasons[len(reasons)-1] += ". " + endpoint.DiscardWarning
 	}
 	if len(waiting) > 0 {
-		reasons = append(reasons, "nodes in --join are waiting to be added to this cluster, "+strings.Join(waiting, ", ")+": "+strings.Join(addCommands, "; "))
+		reasons = append(reasons, "nodes in --join are waiting to be added to this cluster: "+strings.Join(waiting, ", ")+"; run: "+strings.Join(addCommands, "; "))
 	}
 	if len(reasons) == 0 {
 		return nil

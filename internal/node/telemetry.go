@@ -42,8 +42,9 @@ type exporter struct {
 	stops      []func(context.Context) error
 }
 
-// openTelemetry warns of settings in the environment that it cannot use, and goes on without them, as
-// OpenTelemetry specifies: platforms set these variables for all programs.
+// openTelemetry sets up the exporters. If an environment variable has an unsupported value, it logs a
+// warning and ignores the variable, as OpenTelemetry specifies. Platforms often set these variables
+// for all programs.
 func openTelemetry(ctx context.Context, nodeID, version string, logger *slog.Logger) (*exporter, error) {
 	t := &exporter{
 		logger:     logger,

@@ -9,7 +9,7 @@
 // Invariants:
 //
 //  1. Metric cardinality is bounded. Only [Quota] and [Queue] carry user-chosen names, and the server
-//     reports just a few of each. All other attributes are constants defined in this package.
+//     reports only a few quotas and queues. All other attributes are constants defined in this package.
 //  2. Each node records its own activity, such as applying an entry. Cluster-wide events, such as a
 //     grant, are recorded only by the leader to avoid double counting.
 //  3. This package does not allocate for untraced calls.

@@ -61,7 +61,7 @@ func NewLog(tp trace.TracerProvider, mp metric.MeterProvider) *Log {
 			metric.WithExplicitBucketBoundaries(commitSeconds()...))),
 		batch: instrument(m.Int64Histogram("coord.raft.batch.commands",
 			metric.WithUnit("{command}"),
-			metric.WithDescription("Number of commands per log entry. An entry that only advances the cluster clock has 0."),
+			metric.WithDescription("Number of commands per log entry. The value is 0 for entries that only advance the cluster clock."),
 			metric.WithExplicitBucketBoundaries(batchCommands()...))),
 		Refusals: NewRefusals(mp),
 	}

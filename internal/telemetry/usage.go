@@ -44,13 +44,13 @@ func usageGauges(m metric.Meter) (all []metric.Observable, observe func(metric.O
 	}
 	used := gauge("coord.quota.used", "{unit}", "Resource usage, reported for the whole cluster and for the clients closest to their quotas.")
 	limit := gauge("coord.quota.limit", "{unit}", "Resource limit for the cluster or client.")
-	depth := gauge("coord.queue.depth", "{element}", "Number of elements in a channel, including delayed and unacknowledged elements and dead letters. Reported by the leader for the most backlogged channels.")
+	depth := gauge("coord.queue.depth", "{element}", "Number of elements in a channel, including delayed elements, unacknowledged elements and dead letters. Reported by the leader for the most backlogged channels.")
 	age := gauge("coord.queue.oldest.age", "s", "Time that a channel's oldest element has been waiting for a receiver.")
 	dead := gauge("coord.queue.dead_letters", "{element}", "Number of dead letters queued or set aside in a channel.")
 	allDepth := gauge("coord.elements", "{element}", "Total number of elements in all channels. Reported only by the leader.")
 	allDead := gauge("coord.dead_letters", "{element}", "Total number of dead letters in all channels. Reported only by the leader.")
 	utilization := instrument(m.Float64ObservableGauge("coord.queue.utilization", metric.WithUnit("1"),
-		metric.WithDescription("Fraction of a channel's element capacity or byte limit in use, whichever is higher.")))
+		metric.WithDescription("How full a channel is, as a fraction of its limit. Usage is measured in both elements and bytes, and the higher fraction is reported.")))
 	return append(all, utilization), func(o metric.Observer, g Gauges) {
 		for _, q := range g.Quotas {
 			of := metric.WithAttributes(keyClient.String(q.Client), keyResource.String(q.Resource))

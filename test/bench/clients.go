@@ -143,7 +143,7 @@ func (b *bench) nodeDriver(ctx context.Context, of build, kind, address string) 
 	return exec.CommandContext(ctx, "node", filepath.Join(b.root, driverDir, "driver.mjs"), kind, address, library), nil
 }
 
-// ratioOfCost compares the processor time of a row with that of the cheapest way to do the same.
+// ratioOfCost compares a row's CPU time with that of the cheapest alternative.
 func (c comparison) ratioOfCost(r *row) string {
 	times := func(whose string, figure func(turn) float64, name, build, label string) string {
 		if other := c.find(name, build, r.Workload); other != nil {

@@ -31,7 +31,7 @@ type turn struct {
 	cost // of a pair
 }
 
-// A cost has processor times.
+// A cost has CPU times.
 type cost struct {
 	Client    time.Duration `json:"client_ns"`
 	Server    time.Duration `json:"server_ns"`
@@ -129,7 +129,7 @@ func (c comparison) printTables(out io.Writer, what string, extra column) {
 				p.ratio(r, turn.client), p.ratio(r, turn.server))
 		}
 	}
-	fmt.Fprint(out, "The ms are of Lock, and the µs are processor time for a pair. A ratio is the median of the turns, with its 95% interval.\n\n")
+	fmt.Fprint(out, "Lock latency is in ms, and CPU time per lock/unlock cycle is in µs. Ratios are medians, with 95% confidence intervals.\n\n")
 	t.print(out)
 	if len(ratios.rows) > 1 {
 		fmt.Fprint(out, "The present build divided by the other:\n\n")

@@ -24,15 +24,15 @@
 // The individual benchmarks are called parts. In their names, "pairs" means lock/unlock cycles. The
 // following parts run in both settings:
 //
-//   - pairs: compares coordd, etcd, ZooKeeper, Redis and PostgreSQL through their usual Go clients, with either one
-//     lock per caller or a single contended lock. Only one system runs at a time. Uncontended Lock latency is also
-//     compared with its theoretical minimum.
+//   - pairs: compares coordd, etcd, ZooKeeper, Redis and PostgreSQL, one at a time, using their usual
+//     Go clients. Callers either have their own locks or contend for a single lock. The report also
+//     compares the latency of an uncontended Lock call with the theoretical minimum.
 //   - builds: runs the same workloads on coordd only, and adds callers that sleep for a random time between locks.
 //   - followers: measures Lock in three cases: all followers are healthy, the followers take turns
 //     stalling for 40 ms, or one follower is down.
-//   - clients: measures the Go, Python and TypeScript clients, as well as the JSON API over raw
-//     sockets. For comparison, it also runs redis-py and ioredis against redis-server. Concurrent
-//     callers share one client. With raw sockets, each socket has its own session.
+//   - clients: measures the Go, Python and TypeScript clients, with concurrent callers sharing one
+//     client. It also measures the JSON API over raw sockets, with one session per socket. For
+//     comparison, it runs redis-py and ioredis against redis-server.
 //   - failover: measures how long locks are unavailable after the leader fails, broken down by phase.
 //   - shards: measures how many shards move when workers join and leave, and how long each handoff takes. The workers
 //     are in-process clients with separate connections.
@@ -62,15 +62,15 @@
 //
 // # Comparing builds
 //
-// Four parts can compare coordd versions: "builds", "followers", "clients" and "redis-pairs". Use
-// -build to add a cluster that runs another build, or -release to add both the cluster and the clients
-// of a release. All clusters stay running, and the benchmark measures each in turn for 100 to 400 ms.
-// Ratios are computed from consecutive measurements.
+// Four benchmarks can compare coordd versions: "builds", "followers", "clients" and "redis-pairs". Use
+// -build to compare against another server binary, or -release to compare against a release's server
+// and clients. Each version gets its own cluster. The benchmark alternates between the running
+// clusters, measuring each for 100 to 400 ms, and computes ratios from consecutive measurements.
 //
-// Each ratio is reported with an interval that reflects the noise between measurements. The interval
-// understates the uncertainty, because even two clusters of the same build perform differently. To
-// confirm a difference of a few percent, increase -rounds. Each round starts new clusters, except in
-// the "clients" part.
+// Each ratio is reported with a confidence interval based on the variation between measurements. The
+// real uncertainty is larger, because even two clusters of the same build perform differently. To
+// confirm a difference of a few percent, increase -rounds. Every benchmark except "clients" starts new
+// clusters for each round.
 //
 // # Other measurements
 //
@@ -86,8 +86,8 @@
 // verifies every value. It reports the duration and peak memory use of each step. The nodes inherit GOMEMLIMIT and
 // GOGC.
 //
-// With -teams, bench measures how well quotas isolate two tenants from each other. It starts a new
-// cluster for each resource that you list. Team A exhausts its default quota, then retries in a tight
-// loop. Finally, team A's resources are cleaned up. For each of these phases, the report shows team
-// B's lock latency and the nodes' memory use.
+// With -teams, bench measures how well quotas isolate two tenants, teams A and B. Each resource that
+// you list is tested on a new cluster. First, team A exhausts its default quota for the resource. It
+// then retries in a tight loop, and finally its resources are cleaned up. For each phase, the report
+// shows team B's lock latency and the nodes' memory use.
 package main

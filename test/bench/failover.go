@@ -116,7 +116,7 @@ func (r *failoverReport) measureCoordd(ctx context.Context, b *bench) (err error
 		}
 		*to = append(*to, o)
 	}
-	for _, n := range d.Nodes() { // a node that has only just started does not stop in order
+	for _, n := range d.Nodes() { // a node cannot shut down gracefully right after it starts
 		err = errors.Join(err, n.AwaitReady(ctx))
 	}
 	return err

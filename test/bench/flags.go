@@ -56,7 +56,7 @@ func parse(args []string) (options, error) {
 	f.StringVar(&s.programs, "programs", "", "keep the programs in this directory; those that are there are not built again")
 	f.BoolVar(&s.onlyPrepare, "prepare", false, "with -programs: only build the programs")
 	f.StringVar(&s.coordd, "coordd", "", "path of the coordd program; the default is a new build")
-	f.Func("build", "compare with the coordd program `NAME=PATH` and the present clients; may be repeated", s.addBuild)
+	f.Func("build", "compare with the coordd program `NAME=PATH` and the current clients; may be repeated", s.addBuild)
 	f.StringVar(&s.release, "release", "", "compare with the nodes and clients of this `commit`")
 	f.StringVar(&s.python, "python", "python3", "the Python for the part clients")
 	f.IntVar(&s.backupMiB, "backup", 0, "instead save, restore and compare a cluster with this many MiB of values")

@@ -97,7 +97,7 @@ func runHolder(ctx context.Context, args []string, in io.Reader, out io.Writer) 
 	if err := f.Parse(args); err != nil {
 		return err
 	}
-	debug.SetGCPercent(400) // fewer collections leave more processor time to the node, which is measured
+	debug.SetGCPercent(400) // leave more CPU time for the node under test
 	responses := json.NewEncoder(out)
 	var a holderStatus
 	var lost atomic.Int64

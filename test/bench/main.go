@@ -20,7 +20,7 @@ type bench struct {
 	options
 	root   string  // of the checkout
 	etcd   string  // path of the program
-	builds []build // the present one first
+	builds []build // the current one first
 	dir    string  // for the data of the nodes; removed at the end
 	text   io.Writer
 	report report

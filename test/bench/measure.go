@@ -44,12 +44,13 @@ func speedOf(s loop.Sample) speed {
 	return speed{PerSecond: s.PerSecond, P50: at(0.50), P99: at(0.99), P999: at(0.999), N: len(all)}
 }
 
-// cpuOf returns the processor time of a process on Linux, including system calls. /proc has it only in ticks of 10 ms.
+// cpuOf returns the CPU time of a Linux process, including time spent in system calls. It avoids
+// /proc, which has a resolution of only 10 ms.
 func cpuOf(pid int) (time.Duration, error) {
 	var t unix.Timespec
 	clock := ^int32(pid)<<3 | 2 // as clock_getcpuclockid(3) computes it
 	if err := unix.ClockGettime(clock, &t); err != nil {
-		return 0, fmt.Errorf("read processor time of process %d: %w", pid, err)
+		return 0, fmt.Errorf("read CPU time of process %d: %w", pid, err)
 	}
 	return time.Duration(t.Nano()), nil
 }

@@ -161,7 +161,7 @@ func (l *pollingLoad) stop() error {
 	return nil
 }
 
-// pause waits for d, and reports whether the load goes on.
+// pause waits for d and reports whether the workload is still running.
 func (l *pollingLoad) pause(d time.Duration) bool {
 	select {
 	case <-time.After(d):

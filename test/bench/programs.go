@@ -74,7 +74,8 @@ func (b *bench) hasPart(names ...string) bool {
 	return slices.ContainsFunc(b.parts, func(p part) bool { return slices.Contains(names, p.name) })
 }
 
-// buildRelease writes the source of a commit to dir, and builds its coordd and the present driver there.
+// buildRelease extracts a commit into dir. It then builds coordd and the current benchmark driver
+// against that source tree.
 func buildRelease(ctx context.Context, root, commit, dir string) error {
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return fmt.Errorf("make a directory: %w", err)

@@ -39,7 +39,7 @@ func (c *scaleConfig) addFlags(f *flag.FlagSet) {
 	f.IntVar(&c.snapshots, "snapshots", 12, "with -scale: number of snapshots to measure")
 	f.IntVar(&c.acquirers, "acquirers", 16, "with -scale: number of goroutines that acquire locks during the snapshots")
 	f.DurationVar(&c.snapshotInterval, "snapshot-interval", 5*time.Second, "with -scale: interval between the snapshots of the node")
-	f.DurationVar(&c.renewalTime, "watch", 20*time.Second, "with -scale: how long to measure the processor time of renewals")
+	f.DurationVar(&c.renewalTime, "watch", 20*time.Second, "with -scale: how long to measure the CPU time of renewals")
 	f.DurationVar(&c.ttl, "ttl", 10*time.Second, "with -scale: TTL of the sessions that renew")
 }
 
@@ -70,7 +70,7 @@ type lockReport struct {
 	All         roundReport   `json:"all"`
 	StopTime    time.Duration `json:"stop_ns"`
 	RestartTime time.Duration `json:"restart_ns"` // from the start of the process until it is ready
-	CPUTime     time.Duration `json:"busy_ns"`    // processor time of the restart
+	CPUTime     time.Duration `json:"busy_ns"`    // CPU time of the restart
 	Replayed    uint64        `json:"behind"`     // log entries after the snapshot
 	Sampled     int           `json:"sampled"`    // number of locks that were checked after the restart
 	Free        int           `json:"free"`       // number of checked locks that were free; must be 0
@@ -89,7 +89,7 @@ func (r roundReport) ratio() float64 { return float64(r.During.P999) / float64(r
 
 // run measures first locks and then sessions, each with a new node.
 func (c scaleConfig) run(ctx context.Context, daemon, dir string, out io.Writer) (*scaleReport, error) {
-	// Fewer collections leave more processor time to the node, which is measured.
+	// Collect garbage less often, to leave more CPU time for the node under test.
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	load, err := os.ReadFile("/proc/loadavg")
 	if err != nil {
@@ -305,7 +305,7 @@ func (f *lockReport) printRounds(out io.Writer, c scaleConfig) {
 }
 
 func (f *lockReport) printRestart(out io.Writer) {
-	fmt.Fprintf(out, "The node exited %v after SIGTERM. It restarted from the snapshot of entry %d and %d later entries, and was ready after %v, with %v of processor time (target 5s).\n",
+	fmt.Fprintf(out, "The node exited %v after SIGTERM. It restarted from the snapshot of entry %d and %d later entries, and was ready after %v, with %v of CPU time (target 5s).\n",
 		f.StopTime.Round(time.Millisecond), f.Snapshot.Index, f.Replayed, f.RestartTime.Round(10*time.Millisecond), f.CPUTime)
 	fmt.Fprintf(out, "After the restart, %d of %d checked locks are free and %d holds are lost (both must be 0). The node has %d MB of heap and %d MB of resident memory.\n\n",
 		f.Free, f.Sampled, f.Lost, f.Restarted.Heap>>20, f.Restarted.RSS>>20)

@@ -53,8 +53,8 @@ func (b *bench) measureInProduction(ctx context.Context, args []string) error {
 	return nil
 }
 
-// measureParts measures in the setting of this process, and writes the results after each part. It goes on after a
-// part has failed, because a run takes long.
+// measureParts runs the benchmarks in this process's environment and saves the results after each one.
+// A full run takes a long time, so one failed benchmark does not stop the others.
 func (b *bench) measureParts(ctx context.Context) (failed error) {
 	for _, p := range b.parts {
 		if !p.bothSettings && b.report.Setting == production && slices.Contains(b.settings, local) {

@@ -52,7 +52,7 @@ func contenders() []contender {
 			},
 		},
 		{
-			name: "coordd, Unlock not awaited", note: "the same, but the goroutines go on while Unlock is committed",
+			name: "coordd, Unlock not awaited", note: "the same, but the goroutines do not wait for Unlock to commit",
 			supports: func(w loop.Workload) bool { return !w.OneLock },
 			start: func(ctx context.Context, b *bench, dir string) (*system, error) {
 				return startCoordd(ctx, b.coordd, dir, loop.NotAwaited)

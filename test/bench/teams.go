@@ -166,7 +166,8 @@ func (r *teamsRun) leak(ctx context.Context, resource string, atLeast time.Durat
 	return ctx.Err()
 }
 
-// checkOthers checks that team B and the administrator go on, and that status names team A.
+// checkOthers checks that team B and the administrator can still use the cluster, and that the status
+// report identifies team A.
 func (r *teamsRun) checkOthers(ctx context.Context, resource string) error {
 	return errors.Join(r.take(ctx, "b", resource), r.take(ctx, "root", resource), r.administer(ctx, "status", "principal a has"))
 }

@@ -46,7 +46,7 @@ func (b *bench) startBuilds(ctx context.Context, s *system, n int) (clusters []*
 		}
 		s.onClose(func() error {
 			for _, n := range d.Nodes() {
-				_ = n.Kill() // faster than an orderly stop; fails for a node that is down
+				_ = n.Kill() // faster than a graceful shutdown; fails if the node is already down
 			}
 			return errors.Join(d.Stop(), os.RemoveAll(dir))
 		})

@@ -38,10 +38,11 @@
 //
 // Without a timeout, a call blocks indefinitely. With a timeout of 0, it does not block.
 //
-// When a call acquires its object, the driver reports "held" and starts simulated work. If the client
-// cancels that work, the driver reports "cancelled" but keeps the work running. The work finishes only
-// when the driver receives a "release" command with the same id. For a delivery, the command is "ack"
-// or "nack" instead. The final result is "ok" or "lost".
+// When a call acquires a lock or another object, the driver reports "held" and starts a simulated
+// task. If the client library cancels the task, the driver reports "cancelled" but lets the task
+// continue. The task finishes only when the driver receives a "release" command with the call's id. If
+// the call received a channel element, the command is "ack" or "nack" instead. The final result is
+// "ok" or "lost".
 //
 // A failed command reports one of the following results, with the error text in the "message" field:
 //

@@ -8,8 +8,8 @@
 //	make cluster-sim CASE=seed=7 CLUSTERFLAGS=-logs   include node and client logs
 //	make planted PLANTED="-search 5m raft-16-commit"  see how soon the search finds a known bug
 //
-// To measure coverage, the command counts how often the simulation reaches certain rare situations. If
-// a search runs 200,000 fault steps or more, it must reach every one of those situations to pass.
+// To measure coverage, the command counts how often certain rare situations occur. A search that
+// injects at least 200,000 faults is expected to trigger all of them, and fails if it misses any.
 //
 // On failure, the command prints the failing case, shrinks it to fewer faults and workloads, and
 // prints the trace of the smallest failing run. A case is reproducible as long as the source and Go

@@ -5,9 +5,9 @@
 //
 // The tests cover releases 0.1.0, 0.2.0 and 0.3.0. `make compat` passes the -full flag, which builds
 // each release from the git history. The tests then compare the release's Go API, commands, flags,
-// HTTP routes and messages with the current ones. They also test a rolling upgrade, during which
-// clients hold locks, and a rollback. In addition, `make compat` injects faults into a mixed-version
-// cluster. To test only some releases, run
+// HTTP routes and messages with the current ones. They also perform a rolling upgrade while clients
+// hold locks, and test a rollback. In addition, `make compat` injects faults into a mixed-version
+// cluster. To test only some releases, run:
 //
 //	go test -trimpath ./test/compat -args -full -releases 'ca6b221 11a6ab38'
 //
@@ -28,9 +28,9 @@
 // # Recordings
 //
 // Each directory in testdata is a recording: a copy of the data that coordd wrote at a particular
-// commit. There is one recording per storage format, and it includes objects of every kind and in
-// every state. If the commit is not a release, the tests check only that its data can be read. These
-// tests ignore -releases and do not need the git history.
+// commit. There is one recording per storage format, and it includes objects of every kind in every
+// state. Some recordings come from unreleased commits. For those, the tests check only that the
+// current code can read the data, which requires no git history and is not affected by -releases.
 //
 //	commit    state machine version    snapshot format       release
 //	b9daec5   3                        5                     0.1.0
@@ -58,13 +58,12 @@
 // # Adding a format or a release
 //
 // When you add a state machine version or storage format, create a new recording. First, extend the
-// fill function so that it creates the new kind of state twice: once before it takes a snapshot and
-// once after. Next, extend TestStoredData to check that state. Then choose a commit that includes the
-// new version, run
+// fill function to create the new kind of state both before and after it takes a snapshot. Next,
+// extend TestStoredData to check that state. Then record a commit that includes the new version:
 //
 //	go test ./test/compat -run TestRecord -args -record COMMIT
 //
-// and commit the new directory. Never rewrite a recording.
+// Commit the new directory. Never rewrite an existing recording.
 //
 // When you make a release, add its commit to the list in release_test.go and to RELEASE in the
 // Makefile. List the code samples from the release's manual in samples_test.go. If its storage format

@@ -16,8 +16,8 @@ import (
 	"coordd.dev/test/overlay"
 )
 
-// StartForTest starts n nodes of the present coordd and waits until they are ready. The end of the test
-// stops them: see [Cluster.StopAfter].
+// StartForTest starts n nodes built from the current source and waits until they are ready. The nodes
+// are stopped when the test finishes; see [Cluster.StopAfter].
 func StartForTest(t testing.TB, n int, flags ...string) *Cluster {
 	t.Helper()
 	c := NewForTest(t, BuildForTest(t, CoorddPackage), n, flags...)
@@ -67,12 +67,12 @@ func PrintLogsIfFailed(t testing.TB, dir string) {
 // builds has a func() (string, error) for each command that the tests of this process have asked for.
 var builds sync.Map //nolint:gochecknoglobals // all tests of a package share it
 
-// BuildForTest returns the path of a command that is built from the present source with these edits. It
-// skips the test under -short.
+// BuildForTest builds a command from the current source with the given edits applied, and returns the
+// path to the binary. It skips the test under -short.
 //
-// All packages and all runs share the binaries, so that a command is only linked when its source has
-// changed. They are in the directory that the environment variable TEST_BINARIES names, or else in bin/test.
-// Commands without edits lie side by side, so that a test can add their directory to the PATH.
+// Binaries are cached across packages and test runs, so a command is relinked only when its source
+// changes. The cache directory is $TEST_BINARIES, or bin/test by default. Commands built without edits
+// share one directory, which a test can add to PATH.
 func BuildForTest(t testing.TB, pkg string, edits ...overlay.Edit) string {
 	t.Helper()
 	testenv.System(t)

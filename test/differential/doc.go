@@ -4,10 +4,10 @@
 // program is one call in a new goroutine. A program first runs on three clients in a synctest bubble, and then on the
 // standard library. After each step, the same calls must have returned or panicked, with the same results.
 //
-// If several cases of a select are ready, either implementation may choose any of them. To keep the
-// two runs comparable, the test makes the standard library version take the case that the cluster
-// chose. The test fails if that case is not ready. Any other difference in behaviour must be
-// documented under "Differences from sync" in docs/go.md.
+// If several cases of a select statement are ready, the two implementations might choose different
+// ones. To keep the runs comparable, the test forces the native Go run to choose the same case as the
+// cluster, and fails if that case is not ready. Any other difference in behaviour must be documented
+// under "Differences from sync" in docs/go.md.
 //
 // To run more programs, or to repeat a failure:
 //

@@ -2,6 +2,6 @@
 // The tests live in a separate package so that users of the client do not depend on the database
 // drivers.
 //
-// The tests start their own PostgreSQL server, and need a C compiler to build SQLite. If either
-// program is missing, the affected tests are skipped. When $CI is set, they fail instead.
+// The tests start their own PostgreSQL server, and need a C compiler to build SQLite. If PostgreSQL or
+// the compiler is missing, the affected tests are skipped. When $CI is set, they fail instead.
 package fence

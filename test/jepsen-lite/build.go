@@ -20,7 +20,7 @@ import (
 
 // binaries has the paths of the programs that a run starts.
 type binaries struct {
-	coordd   string // the present coordd, with failpoints and a clock that can be set
+	coordd   string // the current coordd, with failpoints and a clock that can be set
 	older    string // what nodes start with: coordd with the state machine's previous version, or a release
 	coordctl string // as users have it
 	worker   string // this program, with a clock that can be set
@@ -86,8 +86,8 @@ func readEdits(path string) (edits []overlay.Edit, err error) {
 	return edits, nil
 }
 
-// buildRelease builds nodes and clients from the source of a release. Their clocks cannot be set,
-// because the edits for that match only the present source.
+// buildRelease builds nodes and clients from a release's source. These binaries do not support clock
+// skew, because the clock patches apply only to the current source.
 func (b *binaries) buildRelease(ctx context.Context, root, dir string, s settings) error {
 	tree := filepath.Join(dir, "release")
 	if err := os.Mkdir(tree, 0o700); err != nil {

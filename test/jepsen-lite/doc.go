@@ -22,9 +22,10 @@
 // standard coordd build with two additions: failpoints and adjustable clocks.
 //
 // Nodes normally start at an older state machine version and are upgraded early in the run. Workloads
-// that require the current version start after the upgrade. If -faults excludes the upgrade, or if all
-// selected workloads require the current version, the nodes start at that version instead. These
-// exceptions do not apply when -release is set.
+// that require the current version wait for the upgrade.
+//
+// Unless -release is set, the nodes start directly at the current version in two cases: when -faults
+// excludes the upgrade, and when every selected workload requires the current version.
 //
 // # Schedule
 //
@@ -32,9 +33,9 @@
 // from different families are often active at the same time. Before moving on, the test removes each
 // fault and repairs the damage as an operator or process supervisor would.
 //
-// Some faults destroy data or remove voters or members. Because coordd is not designed to survive
-// losing a majority, these faults are injected only when all nodes are ready and no other fault is
-// active.
+// Some faults destroy a node's data, demote a voter or remove a member. coordd is not designed to
+// survive the loss of a majority, so these faults are injected only when all nodes are ready and no
+// other fault is active.
 //
 // # Workloads that measure time
 //
@@ -70,21 +71,23 @@
 // while others survive. If a checker cannot verify a case, it reports the case without failing the
 // run.
 //
-// Rebalancing has no fixed deadline. Instead, the shards must be balanced once the cluster has
-// responded promptly to 300 requests in a row. The checker verifies shard moves only if all workers
-// run in one process and have kept their sessions.
+// Rebalancing has no fixed deadline. Instead, the checker waits until the cluster has responded
+// promptly to 300 consecutive requests, and then requires the shards to be balanced. If all workers
+// run in one process and none has lost its session, the checker also verifies how shards moved between
+// workers.
 //
-// While a flight's function runs, it records which callers are in the queue. The checker treats only
-// those callers as waiters.
+// The function passed to Flight.Do records which callers are queued for its result while it runs. The
+// checker treats only those callers as waiters.
 //
 // # What fails a run
 //
 //   - A checker finds a result that contradicts the documentation.
 //   - A write with a stale fencing token is accepted.
-//   - The deliberately unfenced writes never lose an update, which means that the faults were too weak
-//     to test fencing. Before reporting this, the test pauses clients up to 20 more times.
-//   - Lock caching does not match the -delegation flag. With the flag, at least one lock must be
-//     reacquired locally, without a commit. Without the flag, this must never happen.
+//   - The faults are too weak to test fencing. As a control, some writes omit the fencing token, and
+//     at least one of those updates should be lost. If none is, the test pauses clients up to 20 more
+//     times before it reports a failure.
+//   - The clients do not honor the -delegation flag. If the flag is set, a client must reacquire a
+//     cached lock at least once without a Raft commit. If it is not set, no client may do so.
 //   - The cluster does not recover from a fault: either no operation succeeds within the time allowed
 //     for the engine, or a node never becomes ready again.
 //   - Node states differ at the same log index, a process panics, or a node leaks files or memory

@@ -91,8 +91,8 @@ func betweenHalves(h *harness, r *rand.Rand, _ string) ([]rig.Link, string) {
 	return rig.Between(a, b), fmt.Sprintf("%s | %s", strings.Join(a, " "), strings.Join(b, " "))
 }
 
-// aroundLeader cuts the leader off from the other nodes, and half of the times from the clients too.
-// Clients that still reach it go on to believe that it leads.
+// aroundLeader partitions the leader from the other nodes and, half of the time, from the clients too.
+// Clients that can still reach the node continue to treat it as the leader.
 func aroundLeader(h *harness, r *rand.Rand, leader string) ([]rig.Link, string) {
 	others := h.nodesExcept(leader)
 	if r.IntN(2) == 0 {

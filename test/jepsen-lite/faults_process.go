@@ -20,7 +20,7 @@ import (
 // clientPaused is the fault that makes writes late. Without fencing, updates are lost because of it.
 const clientPaused = "process: client paused past its lease"
 
-// upgrade is the fault after which the cluster uses all features of the present version.
+// upgrade names the fault that upgrades the cluster, which enables all current features.
 const upgrade = "process: rolling upgrade"
 
 func processFaults() []fault {
@@ -127,7 +127,7 @@ func rollingRestart(ctx context.Context, h *harness, _ *rand.Rand) (string, endF
 	return "all, one after the other", nothingToEnd, nil
 }
 
-// rollingUpgrade restarts all nodes with the present version.
+// rollingUpgrade restarts all nodes with the current version.
 func rollingUpgrade(ctx context.Context, h *harness, r *rand.Rand) (string, endFunc, error) {
 	for _, n := range h.cluster.Nodes() {
 		n.Binary = h.binaries.coordd
@@ -139,13 +139,12 @@ func rollingUpgrade(ctx context.Context, h *harness, r *rand.Rand) (string, endF
 	return target + ", to the newest version", end, err
 }
 
-// changeRelease upgrades a node from the release to the present version, or takes the upgrade back. The
-// last node keeps the release, so that the cluster does not begin to use features that the release does
-// not know.
+// changeRelease upgrades a node from the old release to the current version, or rolls it back. The
+// last node always stays on the old release, which prevents the cluster from enabling newer features.
 func changeRelease(ctx context.Context, h *harness, r *rand.Rand) (string, endFunc, error) {
 	nodes := h.cluster.Nodes()
 	n := pickOne(r, nodes[:len(nodes)-1])
-	binary, name := h.binaries.coordd, "the present version"
+	binary, name := h.binaries.coordd, "the current version"
 	if n.Binary == binary && h.binaries.older != binary { // they are equal after the rolling upgrade
 		binary, name = h.binaries.older, "the release"
 	}

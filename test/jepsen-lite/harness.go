@@ -30,7 +30,7 @@ type harness struct {
 	out      io.Writer
 	rand     *rand.Rand
 	began    int64 // when the clients began; before that, when the setup began
-	upgraded int64 // since when all nodes run the present version; 0 if they do not
+	upgraded int64 // when the last node was upgraded, or 0 if the upgrade is incomplete
 
 	network    *rig.Network
 	cluster    *daemons.Cluster
@@ -66,8 +66,8 @@ func (h *harness) logf(format string, args ...any) {
 	fmt.Fprintf(h.out, "%6.1fs  %s\n", float64(history.Now()-h.began)/1e9, fmt.Sprintf(format, args...))
 }
 
-// failf records a failure, which fails the run at its end. The run goes on, because later failures often
-// explain the first one.
+// failf marks the run as failed but lets it continue, because later failures often explain the first
+// one.
 func (h *harness) failf(format string, args ...any) {
 	failure := fmt.Sprintf(format, args...)
 	h.logf("FAILURE: %s", failure)

@@ -275,8 +275,8 @@ func (h *harness) checkHistories(r *report.Run) {
 	})
 }
 
-// minAfterUpgrade is how long a run must go on after the upgrade, so that a single fault cannot keep the
-// workloads that begin then from making progress.
+// minAfterUpgrade is how long a run must continue after the upgrade. Some workloads start only after
+// the upgrade, and need enough time to make progress even if a fault delays them.
 const minAfterUpgrade = 10 * time.Second
 
 // idleReason returns why a workload need not have made progress by the end of the run, or "" if it must.

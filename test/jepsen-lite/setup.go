@@ -133,8 +133,8 @@ func (h *harness) addRedisPorts() {
 	}
 }
 
-// startsUpgraded reports whether the nodes start with the present version. They do if the run would otherwise
-// never use its features, or would have nothing to do until the upgrade.
+// startsUpgraded reports whether the nodes start at the current version. This is necessary if the run
+// needs current features but includes no upgrade, or if no workload can run before the upgrade.
 func (h *harness) startsUpgraded() bool {
 	upgrades, _ := matches(h.faultPatterns, upgrade)
 	if h.release != "" {

@@ -144,7 +144,7 @@ func (s *Server) changeOwner() error {
 
 func (s *Server) command(ctx context.Context, name string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, filepath.Join(s.programs, name), args...)
-	cmd.Dir = s.dir // the user postgres may not be allowed to read the present one
+	cmd.Dir = s.dir // the postgres user might not have access to the current directory
 	cmd.Env = append(os.Environ(), "LC_ALL=C")
 	cmd.Stderr = s.log
 	cmd.SysProcAttr = s.account

@@ -7,8 +7,8 @@
 //	http/1.1, but not h2    always
 //	both                    if the first HTTP/2 request does not have a gRPC content type
 //
-// The port cannot simply choose HTTP/1.1 when both protocols are offered, because gRPC proxies offer both,
-// just as curl and other HTTP clients do.
+// A client that offers both HTTP/2 and HTTP/1.1 is not necessarily an HTTP client such as curl,
+// because gRPC proxies also offer both. The port therefore cannot simply choose HTTP/1.1 in that case.
 //
 // Invariants:
 //
@@ -17,8 +17,8 @@
 //     usual gRPC error.
 //  2. Each new connection has its own goroutine, so a slow client cannot delay others. The connection counts
 //     against the underlying listener's limits from the start.
-//  3. The handshake and protocol detection each time out after 5 s, which closes the connection. Detection
-//     buffers at most 128 KiB, and replays those bytes to the server.
+//  3. The connection is closed if either the handshake or protocol detection takes more than 5 s.
+//     Detection buffers at most 128 KiB, and replays those bytes to the server.
 //  4. Close closes the connections that no server has accepted yet, and waits for their goroutines.
 //
 // The package does not serve requests, identify principals or check permissions.

@@ -43,9 +43,9 @@ type Config struct {
 	NodeID    string
 	ClusterID string
 
-	// Members are the members of the cluster, including this node. If Join is false, they form a
-	// new cluster; if it is true, they are the present members of one. They are ignored if Dir has
-	// data.
+	// Members lists the cluster's members, including this node. If Join is false, they form a new
+	// cluster. Otherwise, they are the current members of an existing cluster. The field is ignored if
+	// Dir already contains data.
 	Members []raftstore.Member
 	Join    bool
 

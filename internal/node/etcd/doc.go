@@ -10,7 +10,8 @@
 // A member's peer URL is http://ID@ADDRESS, where ID is the coordd node id and ADDRESS is the node's peer
 // address. Including the node id serves two purposes:
 //
-//   - etcd's configuration maps members to nodes, even before a node has run.
+//   - The node id of every member can be read from etcd's configuration, even before that node first
+//     starts.
 //   - etcd derives an initial member's id from its URL. A node whose directory was wiped gets a new node id,
 //     so it becomes a different member and cannot vote as the old one.
 //
@@ -19,8 +20,8 @@
 //
 // # Invariants
 //
-//  1. A member starts without a log only if its node has never had a log. The caller verifies this using the
-//     identity in the data directory.
+//  1. A member may start with an empty log only if its node has never stored one. The caller verifies
+//     this using the identity in the data directory.
 //
 //  2. A member rejects requests that are meant for another member. etcd includes the cluster id and member id
 //     in every request that changes state.
@@ -29,6 +30,6 @@
 //     Member.Failed then signals the node to shut down gracefully.
 //
 //  4. At startup, a member syncs everything that it finds on disk before serving requests, because etcd
-//     assumes that any data it can read is durable. For the same reason, the member reinstalls its newest
-//     database, which a power failure may have reverted to an older one.
+//     assumes that any data it can read is durable. The member also reinstalls its newest database file,
+//     because a power failure might have brought back an older file.
 package etcd

@@ -56,7 +56,7 @@ type Member struct {
 	stopManaging context.CancelFunc
 
 	mu     sync.Mutex
-	err    error         // why etcd cannot go on
+	err    error         // why etcd failed
 	failed chan struct{} // closed when err is set
 }
 
@@ -136,7 +136,7 @@ func (m *Member) startEtcd(c *embed.Config, logger *zap.Logger) (e *embed.Etcd, 
 	return e, err
 }
 
-// fail stores the first reason why etcd cannot go on.
+// fail records a fatal etcd error. Only the first error is kept.
 func (m *Member) fail(message string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -63,7 +63,7 @@ func (m *Member) manageSpace(ctx context.Context) {
 		}
 		switch s := m.dbSize(); {
 		case !warned && s.usedAtLeast(warnAbove):
-			m.cfg.Logger.Warn("etcd's database is filling up and will reject writes at its quota: "+
+			m.cfg.Logger.Warn("etcd's database is filling up and will reject writes when it reaches its quota: "+
 				"store less data, or restart every node with a larger --etcd-quota-bytes", "in_use", s.used, "quota", s.quota)
 			warned = true
 		case warned && !s.usedAtLeast(warnAgainBelow):

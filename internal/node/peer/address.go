@@ -50,7 +50,7 @@ func CheckAddress(address string) error {
 		return fmt.Errorf("address %q: the port must be a number from 1 to 65535", address)
 	}
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
-		return fmt.Errorf("address %q means every interface, which others cannot dial: specify a single host", address)
+		return fmt.Errorf("address %q means every interface, so it cannot be dialed: specify a single host", address)
 	}
 	if len(address) > maxString {
 		return fmt.Errorf("the address has %d bytes, more than %d", len(address), maxString)

@@ -177,7 +177,7 @@ func (f *formation) step(replies []reply) (again bool, err error) {
 		candidates := slices.DeleteFunc(slices.Clone(replies), f.singleCluster)
 		if several := formedClusters(candidates); len(several) > 1 {
 			f.report(fmt.Sprintf("waiting: --join lists nodes of %d clusters (%s). Keep the data of one cluster. On each node of the other clusters, "+
-				"stop coordd, empty its data directory and start it with --join and the peer addresses of the cluster that you kept. %s",
+				"stop coordd, empty its data directory and start it with --join set to the peer addresses of the cluster that you kept. %s",
 				len(several), strings.Join(several, ", "), endpoint.DiscardWarning))
 			return false, nil
 		}

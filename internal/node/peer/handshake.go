@@ -72,7 +72,7 @@ func (m *Mux) handshake(conn net.Conn, req handshakeRequest, address string) err
 	resp, err := readResponse(conn)
 	switch {
 	case closedByPeer(err):
-		return fmt.Errorf("%w, or it has too many connections or requires TLS: it closed the connection", ErrNotPeer)
+		return fmt.Errorf("the remote end closed the connection: it requires TLS, has too many connections, or is %w", ErrNotPeer)
 	case err != nil:
 		return explainAlert(err)
 	case resp.Code != accepted:
@@ -174,8 +174,8 @@ func versionMismatch(address string, other uint8) string {
 		address, version, other, where)
 }
 
-// logRefusal passes a refusal to MuxConfig.OnRefused. It also logs the refusals that somebody has
-// to mend, each kind once in refusalLogInterval.
+// logRefusal reports a rejected connection to MuxConfig.OnRefused. It also logs rejections that need
+// an operator's attention. Each kind is logged at most once per refusalLogInterval.
 func (m *Mux) logRefusal(code responseCode, text string, req handshakeRequest, from net.Addr) {
 	if code != accepted {
 		m.cfg.OnRefused(from.String(), req.Node, text)

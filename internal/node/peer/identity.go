@@ -287,8 +287,8 @@ func (id *Identity) advance(next record) error {
 	return nil
 }
 
-// SetMembers stores the present configuration. The node needs it if it ever has to replace its
-// data, and to ask the members before its raft starts.
+// SetMembers persists the current cluster membership. The node uses this list to query the other
+// members before starting raft, and to rejoin the cluster if it has to discard its data.
 func (id *Identity) SetMembers(members []raftstore.Member) error {
 	id.mu.Lock()
 	defer id.mu.Unlock()

@@ -159,10 +159,10 @@ func (m *Mux) checkLastSeen(lastSeen uint64, nodeID, address string) (responseCo
 		return accepted, ""
 	}
 	m.fail(fmt.Errorf("data directory %s is %w, or its disk lost acknowledged writes: its log ends at entry %d, but node %s "+
-		"(%s) has seen this node with entry %d. This node must not vote. Empty the directory and restart the "+
+		"(%s) recorded that this node had applied entry %d. This node must not vote. Empty the directory and restart the "+
 		"node with --join, which makes it a new node. Then replace the old member: coordctl member replace %s %s",
 		m.cfg.Identity.Dir(), ErrOldCopy, lastIndex, nodeID, address, lastSeen, m.cfg.Identity.NodeID(), shell.Operand(m.cfg.Address)))
-	return refusedOldCopy, fmt.Sprintf("this node's data is an old copy: its log ends at entry %d, but it was seen with entry %d", lastIndex, lastSeen)
+	return refusedOldCopy, fmt.Sprintf("this node's data is an old copy: its log ends at entry %d, but the node had previously applied entry %d", lastIndex, lastSeen)
 }
 
 // fail stores the first reason why the node must end.

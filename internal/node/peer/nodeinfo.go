@@ -96,7 +96,7 @@ func readInfo(r io.Reader) (NodeInfo, error) {
 	}
 	n := binary.BigEndian.Uint32(size[:])
 	if n > maxInfoSize {
-		return NodeInfo{}, fmt.Errorf("the response has %d bytes, more than %d", n, maxInfoSize)
+		return NodeInfo{}, fmt.Errorf("the response is too large: %d bytes (limit %d)", n, maxInfoSize)
 	}
 	data := make([]byte, n)
 	if _, err := io.ReadFull(r, data); err != nil {

@@ -123,7 +123,7 @@ func readRecord(dir string) (record, error) {
 	}
 	var format struct{ Version int } // a newer format may have changed the types of all other fields
 	if err := json.Unmarshal(data, &format); err == nil && format.Version > recordVersion {
-		return record{}, fmt.Errorf("read identity: %s has format version %d, but this coordd supports %d: %w",
+		return record{}, fmt.Errorf("read identity: %s has format version %d, but this coordd supports only up to version %d: %w",
 			path, format.Version, recordVersion, raftstore.ErrNewerFormat)
 	}
 	var r record
@@ -166,7 +166,7 @@ type StoppedNode struct {
 func OpenStopped(dir string) (*StoppedNode, error) {
 	lock, err := os.Open(filepath.Join(dir, lockFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("open data directory: %s contains no node data: set --data-dir to the directory of a node that has run", dir)
+		return nil, fmt.Errorf("open data directory: %s contains no node data: set --data-dir to an existing node's data directory", dir)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open data directory: %w", err)

@@ -51,7 +51,7 @@ func (m *Mux) acceptTLS(conn net.Conn) (net.Conn, *peerCert, error) {
 	}
 	state := secured.ConnectionState()
 	if !validForServers(state.VerifiedChains) {
-		return secured, &peerCert{problem: "this is a client certificate, but a node certificate must also allow server authentication; create one with coordctl cert node"}, nil
+		return secured, &peerCert{problem: "this is a client certificate, which does not allow server authentication; create a node certificate with coordctl cert node"}, nil
 	}
 	return secured, &peerCert{cert: state.PeerCertificates[0]}, nil
 }
@@ -87,7 +87,7 @@ func (m *Mux) dialTLS(ctx context.Context, conn net.Conn, address string) (net.C
 	secured := tls.Client(conn, m.cfg.TLS.Client(host))
 	switch err := secured.HandshakeContext(ctx); {
 	case closedByPeer(err):
-		return conn, fmt.Errorf("%w with TLS, or it has too many connections: it closed the connection", ErrNotPeer)
+		return conn, fmt.Errorf("the remote end closed the connection: it does not use TLS, has too many connections, or is %w", ErrNotPeer)
 	case err != nil:
 		return conn, err
 	}
@@ -159,13 +159,13 @@ func (m *Mux) checkEtcdCert(conn net.Conn, cert *peerCert) error {
 	return errors.New(text)
 }
 
-// findMember finds the member that matches. If this node cannot know the members yet, or has no
-// TLS, it accepts and returns no member.
+// findMember returns the member selected by the matches callback. If TLS is disabled or the membership
+// is not yet known, it accepts the connection without returning a member.
 //
-// The configuration that this node knows may be old: while it was down, the present leader may have
-// been added. If this node refused the new leader, it would never hear of the change. So it asks
-// the members that it knows, which may know better. A node that is no member cannot answer in their
-// place.
+// This node's member list might be stale. For example, the current leader might have joined while this
+// node was down. If this node rejected that leader, it would never learn of the change. findMember
+// therefore also queries the known members, whose lists might be newer. A non-member cannot
+// impersonate them.
 func (m *Mux) findMember(cert *peerCert, matches func(raftstore.Member) bool) (member raftstore.Member, code responseCode, text string) {
 	if cert == nil {
 		return member, accepted, ""

@@ -155,7 +155,7 @@ func readResponse(r io.Reader) (handshakeResponse, error) {
 	case v > version:
 		return resp, fmt.Errorf("it speaks version %d of the peer protocol, but this node speaks version %d: %w", v, version, raftstore.ErrNewerFormat)
 	case v < version:
-		return resp, fmt.Errorf("it speaks version %d of the peer protocol, but this node speaks version %d: start a newer coordd there", v, version)
+		return resp, fmt.Errorf("it speaks version %d of the peer protocol, but this node speaks version %d: start a newer coordd on the remote node", v, version)
 	}
 	if err := readStrings(r, &resp.Cluster, &resp.Node, &resp.Text); err != nil {
 		return resp, err

@@ -34,16 +34,18 @@
 // R16. Commands on a connection are executed in order, and replies are sent in the same order. Command size
 // and buffered input are limited. Handshakes, authentication and writes have timeouts.
 //
-// R19. Once the node has been unable to serve for one second, PING returns -LOADING and INFO reports
-// loading:1. After two seconds, and every two seconds thereafter, the node closes all connections. A
-// connection is also closed one to two seconds after its credentials become invalid, unless it
-// reauthenticates.
+// R19. If the node is unavailable for one second, PING starts returning -LOADING and INFO reports
+// loading:1. For as long as the node stays unavailable, it also closes all connections every two
+// seconds.
 //
-// R20. A transaction is either translated into a single op or rejected as a whole. WATCH reads the key's
-// stamp (rule R18).
+// If a connection's credentials become invalid, the client has one to two seconds to reauthenticate
+// before the connection is closed.
 //
-// S3. EVALSHA runs a known SHA1 immediately. An unknown SHA1 returns -NOSCRIPT, which prompts the client to
-// send the script's source.
+// R20. A transaction is either translated into a single operation or rejected as a whole. WATCH reads
+// the key's stamp, which is used to detect later changes (rule R18).
+//
+// S3. If EVALSHA names a known script, the script runs immediately. Otherwise, the reply is -NOSCRIPT,
+// which prompts the client to send the script's source.
 //
 // S4. EVAL and SCRIPT LOAD return an error for an unknown script.
 //
@@ -53,8 +55,8 @@
 //     closed without a reply (rule R5).
 //  2. Each connection has two goroutines. One executes commands and writes replies. The other only reads, so
 //     that a disconnect is detected while a command is waiting for the cluster (rule R6).
-//  3. Commands received before a disconnect are still executed, up to the first one that acquires a lock. A
-//     client that half-closes its connection receives all replies.
+//  3. If a client disconnects, its pending commands are still executed. Execution stops at the first
+//     command that would acquire a lock. A client that half-closes its connection receives all replies.
 //  4. A later command never delays a reply: replies are flushed before blocking on the cluster or on input.
 //  5. Command arguments are never logged, because they could contain a password.
 package redis

@@ -53,7 +53,7 @@ func unknownCommand(name string) errorReply {
 	case "GETSET":
 		advice = "a lock whose value is its deadline never expires; free it with DEL, and take it with SET NX EX"
 	case "SENTINEL":
-		advice = "coordd needs no Sentinel; connect to it as a standalone server"
+		advice = "Sentinel is not needed; connect to coordd as a standalone server"
 	}
 	return errorf("ERR unknown command '%s': %s; see docs/redis.md", shorten(name, maxQuoted), advice)
 }

@@ -49,7 +49,7 @@ func (p *Port) monitor(ctx context.Context) {
 			continue
 		}
 		if unready == dismissAfter {
-			p.cfg.Logger.Info("closing Redis client connections until this node can serve", "reason", err)
+			p.cfg.Logger.Info("closing Redis client connections until this node can serve requests", "reason", err)
 		}
 		for _, c := range p.conns.all() {
 			c.dismiss()

@@ -13,7 +13,7 @@ const maxQueued = 2
 const (
 	errAborted errorReply = "EXECABORT Transaction discarded because of previous errors."
 
-	servedForms = "a transaction may have one key command, or SETNX and EXPIRE of one key; " +
+	servedForms = "a transaction may contain either one key command, or SETNX and EXPIRE on the same key; " +
 		"after WATCH of one key, only DEL or EXPIRE of that key; see docs/redis.md"
 	errNotQueued errorReply = "ERR " + servedForms
 	errNotOneOp  errorReply = "EXECABORT Transaction discarded because of: " + servedForms
@@ -49,7 +49,7 @@ func (c *conn) multi(context.Context, []string) error {
 	return nil
 }
 
-// enqueue adds the present command to the transaction.
+// enqueue adds the current command to the transaction.
 func (c *conn) enqueue(args []string) error {
 	if a := c.command.access; a == anybody || a == noKeys || len(c.tx.queued) == maxQueued {
 		c.failTransaction()

@@ -6,7 +6,7 @@
 //
 //	COORDD_ENGINE=etcd go test -tags onetcd ./client
 //
-// Omitting the tag keeps the etcd server out of about twenty test binaries, which cuts their link
+// Without the tag, the etcd server is left out of about twenty test binaries, which reduces their link
 // time by a third.
 package engine
 

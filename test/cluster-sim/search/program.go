@@ -81,7 +81,7 @@ func runtimeEdits(ctx context.Context, root string) ([]overlay.Edit, error) {
 type Run struct {
 	Case trial.Case
 	trial.Result
-	CPU time.Duration // processor time
+	CPU time.Duration // CPU time
 }
 
 // Run runs a case. With trace, the result has a trace even without a violation. The error is that of ctx, or one

@@ -75,7 +75,7 @@ func (t *Totals) Unreached() []string {
 }
 
 func (t *Totals) String() string {
-	return fmt.Sprintf("%d seeds, %d fault steps, %d entries, %d operations, %v of virtual time, %v of processor time",
+	return fmt.Sprintf("%d seeds, %d fault steps, %d entries, %d operations, %v of virtual time, %v of CPU time",
 		t.Seeds, t.Steps, t.Entries, t.Operations, t.Virtual.Round(time.Second), t.CPU.Round(time.Second))
 }
 

@@ -13,9 +13,9 @@
 // # What a seed chooses
 //
 // The seed determines the whole scenario (plan.go): the number of nodes and clients, the workloads,
-// the latencies, the snapshot settings, the enabled fault types and the sequence of steps. Each step
-// injects one fault (faults.go), either after a delay or on an event such as a vote. Steps that have
-// no effect are excluded from the step count.
+// the latencies, the snapshot settings and the faults. A scenario is a sequence of steps. Each step
+// injects one fault (faults.go), either after a delay or in response to an event such as a vote. Steps
+// that have no effect are not counted.
 //
 // # What is checked
 //

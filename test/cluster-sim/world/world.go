@@ -124,7 +124,7 @@ func (w *world) latency(from, to string) time.Duration {
 // must ends the program after an error of the simulation itself, such as a full disk.
 func (w *world) must(err error) {
 	if err != nil {
-		panic(fmt.Sprint("the simulation cannot go on: ", err))
+		panic(fmt.Sprint("the simulation cannot continue: ", err))
 	}
 }
 

@@ -13,8 +13,8 @@
 //  1. The backing directory always matches what processes read. Unsynced changes are tracked in an
 //     in-memory undo log, which Crash uses to roll them back.
 //  2. Only fsync and fdatasync make changes durable. Syncing a file persists its contents but not its
-//     directory entry. Syncing a directory persists its entries, but not the files' contents or its
-//     own entry in its parent. Real file systems are usually more forgiving.
+//     directory entry. Syncing a directory persists only the entries in that directory. It does not sync
+//     the files or the parent directory. Real file systems are usually more forgiving.
 //  3. After a failed sync, the affected data is still readable, but later syncs succeed without
 //     persisting it. As on Linux, the data must be written again.
 //  4. An operation delayed by a fault returns when the fault is removed, its process is killed, or

@@ -173,8 +173,8 @@ func (f *FS) injectFaults(ctx context.Context, op Op, n *node, name string) sysc
 }
 
 // killCheckInterval is how often a delayed operation checks whether its process is being killed.
-// The kernel reports only the first signal, which may be another one, after which the process has
-// to go on waiting.
+// Polling is necessary because the kernel reports only the first signal. If that signal is not fatal,
+// the operation keeps waiting and is not notified of a later SIGKILL.
 const killCheckInterval = 20 * time.Millisecond
 
 func (f *FS) delayOp(ctx context.Context, g *activeFault) syscall.Errno {

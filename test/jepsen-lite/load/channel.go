@@ -84,7 +84,7 @@ type channelUser struct {
 	channelSeries
 	w      *Worker
 	number int
-	sent   int // elements of this worker in the present channel
+	sent   int // elements of this worker in the current channel
 	ch     *client.Chan[string]
 }
 
@@ -218,9 +218,9 @@ func finishChannels(ctx context.Context, w *Worker, series []channelSeries) erro
 	return nil
 }
 
-// drain receives all elements of the present channel and of those after it, until a channel is open and
-// empty. No worker has used a later channel. If a client died before it acknowledged an element, the
-// element returns when the client's session ends, and drain waits for that.
+// drain empties the current channel and its successors. It stops at the first channel that is empty
+// but still open, because no worker has used any later channel. If a client died without acknowledging
+// an element, drain waits until that client's session expires and the element is redelivered.
 func (u *channelUser) drain(ctx context.Context) error {
 	for ctx.Err() == nil {
 		if !u.ack {

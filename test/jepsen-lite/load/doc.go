@@ -16,9 +16,9 @@
 //
 // A client cannot always be sure that it still holds a lock, because its lease might have expired
 // while the process was paused. The checkers therefore use only the interval in which the lock was
-// definitely held. This interval starts when the lock call returns and ends the last time that Err
-// returns nil. For a Redis client, it ends one TTL after the command was sent, minus a margin for
-// clock drift.
+// definitely held. This interval runs from the return of the lock call to the last Err call that
+// returned nil. For a Redis client, the interval ends one TTL after the command was sent, minus a
+// margin for clock drift.
 //
 // Some checkers use Porcupine to verify linearizability. It searches for an ordering of the
 // operations that is consistent with both real time and a simple model of the object.
@@ -27,8 +27,8 @@
 //
 //  1. The checkers rely only on documented guarantees. This package imports clients but no server
 //     packages.
-//  2. Run returns promptly when its context is cancelled (within 20 s for the shards workload), and
-//     tolerates an unavailable cluster.
+//  2. Run returns promptly when its context is cancelled, although the shards workload can take up to 20
+//     s. Run also tolerates an unavailable cluster.
 //  3. Every call that can modify state is recorded. If a failed call might have taken effect, its
 //     outcome is Unknown.
 //  4. Each checker reports how much it checked. A workload with too few successful operations proves

@@ -31,7 +31,7 @@ func flightWorkload() Workload {
 	return Workload{
 		Name: "flight", Threads: 1,
 		About: "Workers ask a Flight for the same key. Only one function may run at a time. All who wait for it must get its value " +
-			"or its error, also if they are cut off when it ends. If it loses its session, nobody may get its result.",
+			"or its error, even if they are partitioned when it returns. If it loses its session, nobody may get its result.",
 		Run: func(ctx context.Context, w *Worker) {
 			var callers sync.WaitGroup
 			for _, ttl := range w.leases() {

@@ -56,7 +56,7 @@ func mapWorkload() Workload {
 	}
 }
 
-// A mapUser is a worker that uses the map of the present period.
+// A mapUser is a worker that uses a new map in each time period.
 type mapUser struct {
 	*Worker
 	number int64

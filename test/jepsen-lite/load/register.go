@@ -19,15 +19,15 @@ import (
 	"coordd.dev/test/jepsen-lite/history"
 )
 
-// A Register is the server for [Worker.Register]. It stores data outside the cluster: one value for each key. No
-// fault affects it.
+// A Register is the server for [Worker.Register]. It is a key-value store outside the cluster, and is
+// not affected by injected faults.
 //
 //	GET /fenced/KEY, GET /plain/KEY    returns the value
 //	PUT /fenced/KEY, PUT /plain/KEY    sets the value and returns it
 //
-// Requests to /fenced need a fencing token, and fail with status 409 if the server has seen a greater one.
-// Reads need the token too. Otherwise the previous holder of the lock could still write between the read
-// and the write of the present one. Requests to /plain always succeed.
+// Requests to /plain always succeed. Requests to /fenced require a fencing token, and fail with status
+// 409 if the server has seen a higher token. Reads require the token too. Otherwise, the previous lock
+// holder could overwrite a value that the current holder has just read.
 type Register struct {
 	http.Handler
 	mu     sync.Mutex  // held during the check of a token and the write that follows

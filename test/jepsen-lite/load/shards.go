@@ -30,8 +30,9 @@ const (
 	settlePause  = 50 * time.Millisecond
 	promptRound  = 500 * time.Millisecond
 
-	// settleGrace is how long a wait for even shares goes on after the end of the workload. Before that, faults
-	// seldom leave enough time to prove that a set is stuck.
+	// settleGrace is how long to keep waiting for the shards to be balanced after the workload
+	// finishes. During the workload, faults are usually too frequent to show that rebalancing is
+	// stuck.
 	settleGrace = 20 * time.Second
 )
 

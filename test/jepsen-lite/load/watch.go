@@ -24,13 +24,15 @@ const (
 	skippedResult = "skipped"
 )
 
-// watchWorkload changes a map and watches it. Each watch continues where the last one of the worker ended.
+// watchWorkload modifies a map and watches it. Each watch resumes where the worker's previous watch
+// stopped.
 //
-//	store, delete    Key; the value is the ID of the operation
-//	watch            N is the revision after which it begins, or 0 to get the present entries first; Entries are the
+//	store, delete    Key; the value is the operation's ID
+//	watch            N is the revision to resume after, or 0 to start with a snapshot; Entries are the
 //	                 changes; Value may be skippedResult
 //
-// A deletion has its revision as a negative number. A pair without a key ends the present entries.
+// A deletion is recorded with its revision negated. A pair with an empty key marks the end of the
+// snapshot.
 func watchWorkload() Workload {
 	return Workload{
 		Name: "watch", Threads: 1,
@@ -50,7 +52,7 @@ func watchWorkload() Workload {
 		},
 		Final: func(ctx context.Context, w *Worker) error {
 			u := newWatchUser(w)
-			if err := u.watch(ctx, 1, ""); err != nil { // returns the present revision
+			if err := u.watch(ctx, 1, ""); err != nil { // returns the current revision
 				return err
 			}
 			last, err := u.store(ctx, "last")
@@ -102,7 +104,7 @@ func (u *watchUser) store(ctx context.Context, key string) (*history.Op, error) 
 // may be "" for no such limit.
 func (u *watchUser) watch(ctx context.Context, n int, last string) error {
 	_, err := u.record(history.Op{Object: watchedMap, Verb: "watch", N: signed(u.after)}, func(o *history.Op) error {
-		inSnapshot := u.after == 0 // the watch still returns the present entries
+		inSnapshot := u.after == 0 // the watch is still returning its initial snapshot
 		for e, err := range u.m.Watch(ctx, u.after) {
 			switch {
 			case errors.Is(err, client.ErrSkipped):
@@ -136,7 +138,7 @@ func (u *watchUser) watch(ctx context.Context, n int, last string) error {
 // changes after from up to revision to.
 type watchResult struct {
 	op       *history.Op
-	snapshot map[string]history.Pair // by key; nil if the watch did not begin with the present entries
+	snapshot map[string]history.Pair // by key; nil if the watch did not begin with a snapshot
 	from, to int64
 	changes  []history.Pair
 }
@@ -253,8 +255,8 @@ func (l *changeLog) checkChanges(v *Verdict, w *watchResult) {
 	}
 }
 
-// checkSnapshots checks that the present entries with which a watch begins are the result of all changes up to
-// its revision.
+// checkSnapshots checks that each watch's initial snapshot reflects exactly the changes up to the
+// snapshot's revision.
 func (l *changeLog) checkSnapshots(v *Verdict) {
 	results := slices.DeleteFunc(slices.Clone(l.results), func(w *watchResult) bool { return w.snapshot == nil })
 	slices.SortFunc(results, func(a, b *watchResult) int { return cmp.Compare(a.from, b.from) })

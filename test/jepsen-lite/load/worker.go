@@ -40,7 +40,8 @@ type Worker struct {
 	// Pace is the average pause between two steps of a worker. It limits the load on the machine.
 	Pace time.Duration
 
-	// Crowd lets Final start more workers than a set of shards can use, which takes seconds of processor time.
+	// Crowd allows Final to start more workers than a shard set can use. Doing so takes several
+	// seconds of CPU time.
 	Crowd bool
 
 	sessionLock *client.Hold // see sessionID
@@ -131,8 +132,9 @@ func (w *Worker) releaseContext(ctx context.Context) (context.Context, context.C
 	return context.WithTimeout(context.WithoutCancel(ctx), w.TTL)
 }
 
-// period returns the number of the present period of length d. It is the same in all processes. Some
-// workloads have one object for each period, so that no object gets too many operations to check.
+// period divides time into periods of length d and returns the current period's number, which is the
+// same in all processes. Some workloads use a new object in each period to keep each object's history
+// short enough to check.
 func period(d time.Duration) int64 { return history.Now() / int64(d) }
 
 // signed converts tokens, terms and revisions for the history. They have at most 63 bits.

@@ -17,7 +17,8 @@
 // completes an operation that requires a quorum. If faults overlap, the entire outage is attributed to
 // each of them.
 //
-// Measurement starts when the fault is injected. Once the fault is removed, the cluster has
-// Run.RecoveryLimit to recover, and then measurement stops. If no operation succeeds in that time, the
-// run fails. This check is skipped if another fault was injected in the meantime.
+// Outages are measured from the moment a fault is injected until its recovery period is over. The
+// recovery period starts when the fault is removed, and its length is Run.RecoveryLimit. At least one
+// operation must succeed by the end of that period, unless another fault has been injected in the
+// meantime.
 package report

@@ -70,7 +70,7 @@ type clock struct {
 	mu      sync.Mutex
 	setting Setting
 	readAt  time.Time     // when the file was last read
-	since   time.Time     // when the present rate began
+	since   time.Time     // when the current rate began
 	ahead   time.Duration // how far earlier rates had brought both clocks ahead
 }
 

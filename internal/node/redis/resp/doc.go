@@ -3,8 +3,8 @@
 // Invariants:
 //
 //   - A [Reader] examines each byte a constant number of times, no matter how the input is fragmented.
-//   - A Reader never buffers more of a command than its caller allows, regardless of the lengths that the
-//     command declares.
+//   - A Reader enforces the caller's limit on command size. It never buffers more than that,
+//     regardless of the lengths declared in the input.
 //   - Text passed to a [Writer] cannot terminate a reply early or inject another reply.
 //
 // The package is pure, and does not interpret commands.

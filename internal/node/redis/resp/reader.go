@@ -35,7 +35,7 @@ type Reader struct {
 	args []string
 }
 
-// NewReader returns a Reader that reads from r only when it needs more bytes for the present command.
+// NewReader returns a Reader that reads from r only when it needs more bytes for the current command.
 func NewReader(r io.Reader) *Reader { return &Reader{in: bufio.NewReader(r)} }
 
 // Read returns the name and the arguments of the next command, whose size may be limit bytes. It skips empty

@@ -23,8 +23,8 @@ func BySHA1(sum string) (*Script, bool) {
 	return s, ok
 }
 
-// ByText returns the script that has this text, or the same reduced form (rule S2). It returns the SHA1 of
-// the text also if it knows no such script.
+// ByText looks up a script by its source text or by that text's reduced form (rule S2). It returns the
+// SHA1 of the text even if the script is unknown.
 func ByText(text string) (s *Script, sum string, ok bool) {
 	sum = hash(text)
 	if s, ok = BySHA1(sum); ok {
