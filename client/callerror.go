@@ -245,9 +245,8 @@ func refFrom(r *coordv1.Ref) Ref {
 	return Ref{Kind: Kind(r.GetKind()), Name: r.GetName(), At: r.GetSite()}
 }
 
-// connectionFault briefly describes why an endpoint is unusable. The err argument is the error from
-// gRPC, and dialled is the error from the dialer, if any. Both are needed because gRPC does not wrap
-// the dialer's error.
+// connectionFault briefly describes why an endpoint is unusable. It takes both the gRPC error (err)
+// and the dialer's error (dialled, which can be nil), because gRPC does not wrap the dialer's error.
 func connectionFault(err, dialled error) error {
 	var errno syscall.Errno
 	var dns *net.DNSError
@@ -315,9 +314,9 @@ func (e *unreachableError) Parts() *operror.Error {
 	return operror.New("", b.String(), "")
 }
 
-// tlsRefused reports whether every endpoint failed the TLS handshake, and at least one failure was a
-// configuration error such as an unknown CA. Dial fails immediately in that case. An established
-// client keeps retrying, since an operator might be fixing the problem.
+// tlsRefused reports whether TLS is misconfigured. That is the case if the handshake failed on every
+// endpoint and at least one failure was a configuration error, such as an unknown CA. Dial then fails
+// immediately. An established client keeps retrying, since an operator might be fixing the problem.
 func (e *unreachableError) tlsRefused() bool {
 	other := func(f endpointFault) bool { return !f.isTLS() }
 	return !e.answered && !e.otherCluster && slices.ContainsFunc(e.faults, endpointFault.isMisconfigured) && !slices.ContainsFunc(e.faults, other)

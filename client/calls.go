@@ -46,8 +46,8 @@ func (s *session) invokeForEvent(ctx context.Context, op string, class clientses
 }
 
 // invokeInSession executes a write that must not be retried in a later session. It returns
-// errSessionOver if l's session ends before the write takes effect. It stops waiting if closed is
-// signalled.
+// errSessionOver if the session that owns the lease l ends before the write takes effect. The caller
+// can interrupt the call through the channel argument.
 func (s *session) invokeInSession(ctx context.Context, op string, l *lease, body *coordv1.Op, closed <-chan struct{}) (*coordv1.Outcome, error) {
 	c := &call{done: make(chan clientsession.Event, 1)}
 	s.mu.Lock()
@@ -91,8 +91,8 @@ func (h *hold) change(ctx context.Context, op string, body *coordv1.Op, endsHold
 	return err
 }
 
-// endWith ends the hold h by reporting the outcome of the work, such as a job's acknowledgement, and
-// waits for the response. The operation is sent even if ctx is done.
+// endWith reports the outcome of the work done under h, for example by acknowledging a job. This also
+// releases h. endWith sends the operation even if ctx is done, and then waits for the response.
 func (h *hold) endWith(ctx context.Context, op string, body *coordv1.Op) (*coordv1.Outcome, error) {
 	ctx, stop := h.answerContext(ctx)
 	defer stop()
@@ -145,9 +145,9 @@ func (s *session) startOnHold(ctx context.Context, h *hold, body *coordv1.Op, en
 	return c, nil
 }
 
-// giveBackLost sends a plain release for a hold that has already ended locally. If the hold was
-// revoked, the cluster might still be waiting for this release, and revokes the entire session if it
-// never arrives. The caller must hold s.mu.
+// giveBackLost tells the cluster to release a hold that the client already considers lost. This
+// matters for revoked holds: the cluster waits for the client to release them, and revokes the entire
+// session if it does not. The caller must hold s.mu.
 func (s *session) giveBackLost(h *hold) {
 	s.sendEnd(h, true)
 }
@@ -163,9 +163,9 @@ func (s *session) startUnawaited(h *hold, body *coordv1.Op) {
 	s.wakeSender()
 }
 
-// awaitEvent waits for a call's result. It abandons the call if ctx is done or if closed is signalled,
-// but a result that has already arrived takes precedence. This matters during Shutdown: releasing the
-// last hold closes the client, but the release must still report success.
+// awaitEvent waits for a call's result. It abandons the call if ctx is done or the client is closing.
+// However, if the result has already arrived, awaitEvent always returns it. This matters during
+// Shutdown: releasing the last hold closes the client, but the release must still report success.
 func (s *session) awaitEvent(ctx context.Context, op string, class clientsession.Class, c *call, closed <-chan struct{}) (clientsession.Event, error) {
 	select {
 	case e := <-c.done:
@@ -188,8 +188,9 @@ func (s *session) awaitEvent(ctx context.Context, op string, class clientsession
 	return clientsession.Event{}, contextEnded(ctx, op, details)
 }
 
-// awaitHandBack waits for the result of a call that releases all or part of h. As with Unlock,
-// cancelling ctx does not cancel the call, so the resulting error also matches ErrUnknown.
+// awaitHandBack waits for the result of a call that releases all or part of h. If ctx is cancelled,
+// awaitHandBack stops waiting, but the release continues in the background, as it does for Unlock. The
+// returned error then also matches ErrUnknown.
 func (h *hold) awaitHandBack(ctx context.Context, op string, c *call) (*coordv1.Outcome, error) {
 	var e clientsession.Event
 	answered := true
@@ -208,9 +209,9 @@ func (h *hold) awaitHandBack(ctx context.Context, op string, c *call) (*coordv1.
 	return h.resultOf(op, e)
 }
 
-// pollEvent returns c's event if it has arrived. While a response is being processed, it can cancel a
-// hold's context, and so wake the caller, before c is complete. pollEvent therefore locks s.mu to wait
-// for that processing to finish.
+// pollEvent returns c's event if it has arrived. It locks s.mu so that it never sees a partially
+// processed response. The lock is needed because the response handler can wake the caller, by
+// cancelling a hold's context, before it has delivered the event.
 func (s *session) pollEvent(c *call) (e clientsession.Event, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -254,7 +255,7 @@ func resultOf(op string, e clientsession.Event) (*coordv1.Outcome, error) {
 		return out, nil
 	case clientsession.Refused:
 		return nil, opError(op, outcomeError(out))
-	case clientsession.Ended: // only Close ends a call that waits for its result
+	case clientsession.Ended: // only Close cancels a call while its caller is still waiting
 		return nil, opError(op, ErrClientClosed)
 	default:
 		return nil, opError(op, ErrUnknown)

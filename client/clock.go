@@ -7,19 +7,21 @@ import (
 	"time"
 )
 
-// skewSlack is how far the wall clock can fall behind the monotonic clock before the baseline is
-// reset. It is much smaller than any lease safety margin, but much larger than the delay between
-// reading the two clocks.
+// skewSlack is the tolerance for detecting that the wall clock has been set back relative to the
+// monotonic clock. It is much smaller than any lease safety margin, but much larger than the time it
+// takes to read both clocks.
 const skewSlack = time.Millisecond
 
-// A clock measures the time elapsed since its creation, including time spent suspended. Linux's
-// monotonic clock stops during suspend, so a clock adds every forward jump of the wall clock to the
-// monotonic time (rule A4).
+// A clock measures the time elapsed since its creation, including time during which the machine was
+// suspended. Linux's monotonic clock stops during suspend, while the wall clock appears to jump
+// forward. To compensate, every forward jump is added to the monotonic time (rule A4).
 //
-// A clock never runs backwards. Setting the wall clock back does not undo an earlier jump, and later
-// jumps are counted in full. Simply taking the maximum of the two clocks would be unsafe. If a lease
-// were renewed while the wall clock was ahead, it would expire too late once the wall clock was
-// corrected.
+// A clock never runs backwards. If the wall clock is set back, earlier forward jumps stay in the
+// total, and later ones are still added in full.
+//
+// It would be unsafe to simply take the maximum of the wall clock and the monotonic clock. Suppose
+// that a lease is renewed while the wall clock is too far ahead. Once the wall clock was corrected,
+// that lease would expire too late.
 type clock struct {
 	start time.Time
 	skew  atomic.Pointer[skew]
@@ -81,8 +83,8 @@ func (s *skew) differs(lead time.Duration) bool {
 	return lead > s.lead || lead < s.lead-skewSlack
 }
 
-// after returns the updated skew, given that the wall clock is now ahead of the monotonic clock by
-// lead.
+// after returns the updated skew. The lead argument is how far the wall clock is now ahead of the
+// monotonic clock.
 func (s *skew) after(lead time.Duration) skew {
 	switch {
 	case lead > s.lead:

@@ -27,8 +27,8 @@ const closeTimeout = time.Second // for sending the last releases
 // calls behave as if the client were closed. This includes calls that are already blocked, as well as
 // methods that take no context, such as [Chan.Send].
 //
-// Shutdown does not signal running work to stop. Code that holds a lock should call Shutdown in a
-// separate goroutine, or Shutdown will wait for its own caller.
+// Shutdown does not signal running work to stop. To call Shutdown while you hold a lock, use a
+// separate goroutine. Otherwise Shutdown blocks waiting for you to release that lock.
 func (c *Client) Shutdown(ctx context.Context) error {
 	s := c.session
 	s.mu.Lock()
@@ -49,14 +49,14 @@ func (c *Client) Shutdown(ctx context.Context) error {
 // session. Afterwards, methods that take a context return [ErrClientClosed]. Close is idempotent and
 // always returns nil.
 //
-// Before releasing the holds, Close waits for running callbacks to return. Callbacks are the functions
-// passed to any Do method, a [Once], [Election.Run], [Shards.Run], [Chan.Work] or [WaitGroup.Go], and
-// the body of a loop over [Chan.Deliveries]. Close cannot wait for code that acquired a lock with Lock
-// or LockContext.
+// Before releasing the holds, Close waits for running callbacks to return. A callback is a function
+// passed to any Do method, a [Once], [Election.Run], [Shards.Run], [Chan.Work] or [WaitGroup.Go]. The
+// body of a loop over [Chan.Deliveries] is also treated as a callback. Close cannot wait for code that
+// acquired a lock with Lock or LockContext.
 //
-// Close waits for callbacks for one tenth of the TTL or one second, whichever is shorter.
-// [WithEndEarly] extends this period. Callbacks have the same amount of time to stop when a lease is
-// lost. If Close is called from within a callback, it blocks for the entire period.
+// Close gives callbacks one tenth of the TTL to return, but no more than one second. This is the same
+// amount of time that they get when a lease is lost, and [WithEndEarly] extends it. If a callback
+// calls Close, that call blocks for the entire period.
 //
 // After Close, methods that cannot return an error behave as if the program were exiting: pending and
 // future Lock calls block forever, and Unlock does not panic.
@@ -91,8 +91,8 @@ func (s *session) drain() {
 	}
 }
 
-// endWork starts rejecting all calls and cancels the hold and session contexts. It returns false if it
-// has already been called.
+// endWork starts rejecting all calls, and cancels the contexts of the session and its holds. It
+// returns false if it has already been called.
 func (s *session) endWork() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -100,7 +100,7 @@ func (s *session) endWork() bool {
 		return false
 	}
 	s.drain()
-	s.protocol.Advance(s.clock.now()) // report already expired holds as expired, not closed
+	s.protocol.Advance(s.clock.now()) // so that expired holds are not reported as lost to Close
 	for _, c := range s.calls {
 		if c.hold != nil && c.hold.lease == nil && c.endsHold == nil {
 			s.protocol.End(c.id) // cancel explicitly, or an in-flight grant would count as used
@@ -162,8 +162,8 @@ func (s *session) interrupts(h *hold) bool {
 	return s.isClosing && h.request.ref.Kind == KindChan && (s.isShutDown || h.request.worker)
 }
 
-// refusal returns a channel that is closed once shutdown has progressed far enough to reject a call
-// made with ctx.
+// refusal returns a channel that is closed when the client, while shutting down, starts to reject
+// calls made with ctx.
 func (s *session) refusal(ctx context.Context) <-chan struct{} {
 	for l := lineageOf(ctx); l != nil; l = l.next {
 		if h := l.hold; h != nil && h.session == s && h.endError() == nil {
@@ -178,8 +178,9 @@ func (s *session) refusal(ctx context.Context) <-chan struct{} {
 
 type untilCloseKey struct{}
 
-// servedUntilClose marks a call so that it keeps running while the client drains. It is used when
-// several callers share one call, because Shutdown decides separately whether to reject each caller.
+// servedUntilClose marks a call so that it keeps running while the client drains. It is used for a
+// call that several goroutines share. Shutdown might reject some of those goroutines while the others
+// still need the result.
 func servedUntilClose(ctx context.Context) context.Context {
 	return context.WithValue(ctx, untilCloseKey{}, true)
 }

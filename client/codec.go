@@ -27,10 +27,10 @@ type Codec interface {
 
 // JSON returns the default codec, which uses encoding/json.
 //
-// JSON encoding can drop data silently, such as unexported fields, so the client checks the values
-// that it encodes. If a value would lose all of its contents, the client returns [ErrInvalid]. It does
-// the same for a value that the receiver could not decode, such as a non-nil error. If only part of a
-// value would be lost, the client logs a warning once per type.
+// JSON encoding silently drops some data, such as unexported fields, so the client checks the values
+// that it encodes. It returns [ErrInvalid] if a value would lose all of its contents or could not be
+// decoded again. For example, a non-nil error value cannot be decoded. If only part of a value would
+// be lost, the client logs a warning once per type.
 func JSON() Codec { return jsonCodec{} }
 
 // Raw returns a codec that stores []byte and string values unchanged.

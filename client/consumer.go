@@ -60,9 +60,9 @@ func (s *consumer[T]) serve() {
 // take waits for the next job. If the job arrives while the worker is backing off or shutting down,
 // take requeues it and returns nil, nil.
 //
-// The previous job's ack is sent immediately after the receive request, so that the two operations can
-// share a commit. This order also prevents the cluster from removing an empty channel between the two
-// operations.
+// take first requests the next job and then immediately acknowledges the previous one, so that both
+// operations can be committed together. In the opposite order, the cluster might find the channel
+// empty and unused after the acknowledgement, and remove it.
 func (s *consumer[T]) take() (job *Delivery[T], err error) {
 	ch := s.channel.Load()
 	priority := ch.cfg.priority
@@ -141,7 +141,8 @@ func (s *consumer[T]) interrupt() {
 	}
 }
 
-// fail reports a failed job to the cluster, unless the user's function has already ended the delivery.
+// fail reports a failed job to the cluster. It skips the report if the user's function has already
+// settled the delivery, for example by calling Nack.
 func (s *consumer[T]) fail(job *Delivery[T], reason error) {
 	switch ended := job.Err(); {
 	case errors.Is(ended, ErrReleased):

@@ -15,8 +15,8 @@ import (
 )
 
 // This file defines the values stored in a hold's context: the fencing token and the lineage. The
-// lineage lists the holds under which the current work is running. Those holds cannot be released
-// until the work finishes, which is what the cluster needs to know to detect deadlocks.
+// lineage lists the locks and other holds that the running code has acquired. They cannot be released
+// while that code is blocked, so the cluster uses the list to detect deadlocks.
 
 // A Token is a fencing token: a number that increases each time a lock is acquired exclusively. A
 // database or service that remembers the highest token it has seen can reject late writes from earlier
@@ -87,10 +87,10 @@ func lineageOf(ctx context.Context) *lineage {
 // ContextWithoutLineage returns a copy of ctx for background work that the lock holder does not wait
 // for.
 //
-// A context's lineage is the list of holds it was derived from. When a call blocks, the deadlock
-// detector assumes that the holds in its lineage cannot be released until it returns. That assumption
-// is wrong for a goroutine that outlives the hold, so remove the lineage to avoid false deadlock
-// reports.
+// A context's lineage lists the locks and other holds that the context was derived from. When a call
+// blocks, the deadlock detector assumes that these holds cannot be released until the call returns.
+// That assumption is wrong for a background goroutine, because the holder can unlock without waiting
+// for it. Removing the lineage prevents false deadlock reports.
 func ContextWithoutLineage(ctx context.Context) context.Context {
 	return context.WithValue(ctx, lineageKey{}, (*lineage)(nil))
 }
@@ -174,8 +174,8 @@ func callOrigin() (o origin) {
 	return o
 }
 
-// addLineage records the most recent holds in ctx, skipping any that have ended or belong to a
-// different cluster.
+// addLineage records the most recently acquired holds that ctx carries. It skips holds that are no
+// longer active or that belong to a different cluster.
 func (o *origin) addLineage(ctx context.Context, s *session) {
 	for l := lineageOf(ctx); l != nil && len(o.lineage) < core.MaxLineage; l = l.next {
 		id, site := l.remote.id, ""

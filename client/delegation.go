@@ -17,23 +17,24 @@ const (
 	// between two scans, so it can be idle for up to twice this interval (rule F7).
 	idleInterval = 10 * time.Millisecond
 
-	// reuseInterval determines when a handle requests delegation. It does so if Lock is called within
-	// this interval of the previous Unlock (rule F7).
+	// reuseInterval is the threshold for requesting delegation. If Lock is called within this interval
+	// after the previous Unlock, the handle asks the cluster to delegate the lock (rule F7).
 	reuseInterval = 10 * time.Millisecond
 
-	// If an idle hold blocks another client, the handle stops requesting delegation for a number of
-	// Lock calls. maxPlainLocks is the upper limit on that number (rule F7).
+	// maxPlainLocks limits how long delegation stays disabled, measured in Lock calls. A handle
+	// temporarily disables delegation when it has made another client wait for a lock that was not in
+	// use (rule F7).
 	maxPlainLocks = 64
 
-	// passInterval is how long local goroutines may keep handing a lock to each other once another
-	// client is waiting (rule F8).
+	// passInterval limits local handoffs. Once another client is waiting for a lock, this client's
+	// goroutines can pass the lock among themselves for only this long (rule F8).
 	passInterval = time.Millisecond
 
 	// releaseTime is a conservative estimate of the time needed to release an idle hold (rule F10).
 	releaseTime = 5 * time.Millisecond
 )
 
-// A keptHold is the additional state of a hold that a Mutex may retain between Lock calls.
+// A keptHold contains the extra state that a Mutex needs in order to retain a hold after Unlock.
 type keptHold struct {
 	usage    atomic.Uint64 // a clientsession.Usage
 	wantedAt atomic.Int64  // clock reading when another client started waiting, or 0
@@ -46,7 +47,8 @@ func (k *keptHold) swap(from, to clientsession.Usage) bool {
 	return k.usage.CompareAndSwap(uint64(from), uint64(to))
 }
 
-// update atomically applies step to the usage and returns the previous value.
+// update atomically applies the step function to the hold's usage state and returns the previous
+// state.
 func (k *keptHold) update(step func(clientsession.Usage) clientsession.Usage) (before clientsession.Usage) {
 	for {
 		before = k.load()
@@ -56,7 +58,8 @@ func (k *keptHold) update(step func(clientsession.Usage) clientsession.Usage) (b
 	}
 }
 
-// end marks the hold as released by the program. It returns false if the program had not locked it.
+// end records that the application has released the hold. It returns false if the application was not
+// using the hold.
 func (k *keptHold) end() bool {
 	for {
 		u := k.load()
@@ -83,9 +86,10 @@ func (k *keptHold) want(now time.Duration) (wasIdle bool) {
 // takeUp claims the retained hold h for a Lock call. It returns false if the lock must be requested
 // from the cluster instead. The caller must hold writeSem.
 //
-// The hold must be claimed before the lease is checked (rule F5). If the process pauses after the
-// check, the hold is already in use, so its loss is reported. With the opposite order, the goroutine
-// could enter the critical section alongside the next holder.
+// takeUp must claim the hold before it checks the lease (rule F5), because the process can pause at
+// any point. If the lease expires during a pause after the check, the hold is already marked as in
+// use, so the client reports the loss. In the opposite order, the loss could go unreported, and the
+// goroutine could enter the critical section while another client holds the lock.
 func (h *hold) takeUp() bool {
 	u := h.kept.load()
 	next, ok := u.TakeUp()
@@ -127,8 +131,8 @@ func (l *localLock) takeUpKept() bool {
 
 func (h *hold) isIdle() bool { return h.kept != nil && h.kept.load().State() == clientsession.Idle }
 
-// putDown tries to retain h after Unlock, either as an idle hold or for a waiting local goroutine. It
-// reports whether it succeeded. The caller must still hold writeSem.
+// putDown tries to retain h after Unlock and reports whether it succeeded. A retained hold either
+// becomes idle or passes to a waiting local goroutine. The caller must still hold writeSem.
 func (l *localLock) putDown(h *hold) bool {
 	u, now := h.kept.load(), h.session.clock.now()
 	if !u.InProgram() || h.end.Load() != nil || !h.lease.validAt(now) {
@@ -147,8 +151,8 @@ type delegation struct {
 	plain, delegated *acquireRequest
 
 	unlockedAt time.Duration // clock reading at the last Unlock
-	backOff    int           // number of plain locks to use after a wasted delegation
-	plainLeft  int           // plain locks remaining in the current backoff
+	backOff    int           // number of Lock calls that skip delegation after it was wasted
+	plainLeft  int           // Lock calls remaining until delegation is requested again
 }
 
 // newDelegation returns nil if the handle's options rule out delegation.
@@ -165,8 +169,8 @@ func newDelegation(name string, cfg handleConfig) *delegation {
 	return d
 }
 
-// nextRequest returns the request for the next Lock call. The last argument is the previously retained
-// hold, or nil.
+// nextRequest returns the request for the next Lock call. The caller passes the previously retained
+// hold, or nil if there is none.
 func (d *delegation) nextRequest(last *hold, now time.Duration) *acquireRequest {
 	if last != nil && last.kept != nil && last.kept.wantedAt.Swap(0) != 0 &&
 		(last.kept.wasIdle.Load() || !last.kept.load().Reused()) {

@@ -19,8 +19,9 @@ const (
 	// maxFlightError is the length in bytes at which error messages are truncated.
 	maxFlightError = 1_024
 
-	// shortestKeep is the retention period for a result that only the waiting calls should receive. It
-	// cannot be zero, because zero means that the result is kept forever.
+	// shortestKeep is the retention period used when caching is disabled, so that only the calls that
+	// are already waiting receive the result. It cannot be zero, because zero means that the result is
+	// kept forever.
 	shortestKeep = time.Nanosecond
 )
 
@@ -61,12 +62,13 @@ func NewFlight[T any](c *Client, name string, opts ...HandleOption) *Flight[T] {
 // In that case, Do waits for that call and returns its result instead. The combined length of the
 // Flight's name and the key must not exceed 255 bytes.
 //
-// A shared call might have started before Do was called. If the result must reflect your own earlier
-// write, include a version in the key.
+// When Do joins a call that is already running, that call might have read its data before your latest
+// write. If the result must reflect that write, include a version number in the key.
 //
 // The value is encoded as JSON, which must not exceed 64 KiB. Each caller receives its own copy.
-// Errors are returned to all waiting callers but never cached. Callers that use the handle on which f
-// ran receive the original error. All other callers receive a [*FlightError].
+//
+// Errors are returned to all waiting callers but never cached. If f ran on the caller's own Flight
+// handle, the caller receives the original error. Otherwise it receives a [*FlightError].
 //
 // If f panics or its value cannot be encoded, waiting callers receive an error. A panic is also
 // re-raised in the Do call that supplied f. If that call has already returned, the panic crashes the

@@ -14,10 +14,12 @@ import (
 	"coordd.dev/internal/core/clientsession"
 )
 
-// All local callers of a key share one wait request. Because callers come and go, that request cannot
-// list the locks they hold. To enable deadlock detection, a caller that holds locks sends an extra
-// wait request that lists them. The cluster sends a copy of the result for each extra request, so
-// these constants limit the number of such requests.
+// These constants limit the extra requests that a Flight sends for deadlock detection.
+//
+// Goroutines that wait for the same key share one request. That request cannot list the locks that
+// they hold, because goroutines join and leave while it is pending. A goroutine that holds locks
+// therefore reports them in an extra request. Extra requests are costly, because the cluster responds
+// to each one with a copy of the result.
 const (
 	declareAfter = 100 * time.Millisecond
 	maxDeclaring = 8 // per key
@@ -26,9 +28,9 @@ const (
 // A flightCall fetches results on behalf of all local callers of one key. Its goroutine exits when the
 // client closes, or when there are no callers and no running function.
 //
-// If a caller joins after the cluster has produced a result, that result might be stale for the
-// caller. The flightCall therefore delivers a result only to callers that are known to have joined
-// earlier. It sends a new request for the others.
+// A caller must not receive a result that was produced before the caller joined, because that result
+// might be stale. If the flightCall cannot confirm that a caller joined in time, it sends a new
+// request for that caller.
 type flightCall struct {
 	group     *flightGroup
 	key       string
@@ -169,8 +171,8 @@ func (c *flightCall) serve(ctx context.Context) {
 }
 
 // ask waits until a result is available or this client is chosen to run the function. Callers are
-// numbered in the order they join, and upTo is the number of the last caller that may receive the
-// result.
+// numbered in the order in which they join. Only callers with a number less than or equal to upTo may
+// receive the result.
 func (c *flightCall) ask(ctx context.Context, ask *onceCase) (upTo uint64, err error) {
 	var wait atomic.Pointer[call]
 	var wg sync.WaitGroup
@@ -186,11 +188,12 @@ func (c *flightCall) ask(ctx context.Context, ask *onceCase) (upTo uint64, err e
 	return upTo, err
 }
 
-// admitCallers advances upTo so that callers that join during the wait can share its result. It runs
-// until ctx is cancelled.
+// admitCallers lets new callers share the result of a request that is already pending, by increasing
+// upTo. It runs until ctx is cancelled.
 //
-// When new callers join, it sends a no-op as a barrier. Responses arrive in log order, so if the no-op
-// completes before the wait, the result must have been produced after those callers joined.
+// When new callers join, admitCallers sends a no-op as a barrier. Responses arrive in log order. So if
+// the no-op completes while the request is still pending, the result will be produced after those
+// callers joined.
 func (c *flightCall) admitCallers(ctx context.Context, wait *atomic.Pointer[call], upTo uint64) uint64 {
 	s := c.group.session
 	for ctx.Err() == nil {
@@ -216,8 +219,8 @@ type flightRun struct {
 	panicked any
 }
 
-// finish delivers the result to the callers that joined in time. If the hold was lost while the
-// function was running, the callers keep waiting instead.
+// finish delivers the result to the callers that joined before it was produced. If the hold was lost
+// while the function was running, the callers keep waiting instead.
 func (c *flightCall) finish(run flightRun) {
 	time.Sleep(shortestKeep) // let the result expire even under synctest's fake clock
 	c.group.mu.Lock()
@@ -232,7 +235,8 @@ func (c *flightCall) finish(run flightRun) {
 	c.endIfUnused()
 }
 
-// run calls the oldest caller's function under h and sends the result to the cluster.
+// run executes the function of the longest-waiting caller while holding h, and sends the result to the
+// cluster.
 func (c *flightCall) run(ctx context.Context, h *hold) (run flightRun) {
 	defer h.session.release(h) // a no-op if the result was stored
 	c.group.mu.Lock()
@@ -265,8 +269,8 @@ func (c *flightCall) run(ctx context.Context, h *hold) (run flightRun) {
 	return run
 }
 
-// call runs the caller's function under h. It uses a separate goroutine in case the function calls
-// runtime.Goexit.
+// call runs the caller's function while holding h. It uses a separate goroutine in case the function
+// calls runtime.Goexit.
 func (caller *flightCaller) call(h *hold) (data []byte, panicked any, err error) {
 	ctx, stop := h.within(detached(caller.ctx))
 	defer stop()

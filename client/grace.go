@@ -8,8 +8,8 @@ import (
 // This file provides contexts that outlive their parent for a limited time.
 
 // WithGrace sets how long a running function may continue during a graceful shutdown. When the
-// caller's context is done, the client waits for d before cancelling the function's context. Choose a
-// period a few seconds shorter than your service manager's kill timeout.
+// caller's context is done, the client waits for the grace period d and then cancels the function's
+// context. Choose a period a few seconds shorter than your service manager's kill timeout.
 //
 // The grace period applies only to work that has already started. A call that is still waiting for a
 // lock returns immediately. If a hold is lost, the function's context is cancelled without a grace
@@ -43,8 +43,8 @@ func withGrace(ctx context.Context, d time.Duration) (_ context.Context, stop co
 	}
 }
 
-// endingAfter returns a context that inherits ctx's values but delays its cancellation by d. Calling
-// stop cancels it immediately.
+// endingAfter returns a context that inherits the values of ctx. When ctx is done, the returned
+// context is cancelled after a delay of d. The stop function cancels it immediately.
 func endingAfter(ctx context.Context, d time.Duration) (_ context.Context, stop context.CancelFunc) {
 	later, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	detach := context.AfterFunc(ctx, func() {
@@ -88,9 +88,9 @@ func (h *hold) isIn(ctx context.Context) bool {
 	return false
 }
 
-// answerContext returns the context for awaiting the response to an operation that ends h. The
-// original context might already be cancelled when the work finishes, but the caller still needs to
-// know whether the cluster recorded the result.
+// answerContext returns the context to use while waiting for the cluster to confirm the final
+// operation on h. The original context might already be cancelled when the work finishes, but the
+// caller still needs to know whether the cluster recorded the result.
 func (h *hold) answerContext(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
 	if ctx.Err() == nil && !h.isIn(ctx) {
 		return ctx, func() {}

@@ -86,9 +86,10 @@ func WithNote(text string) HandleOption {
 	return handleOption{"WithNote", ^kinds(KindMap), func(c *handleConfig) { c.note = text }}
 }
 
-// WithLockDelay keeps a lock unavailable for d after its holder loses it, so that the holder's
-// in-flight writes have time to finish. Use it when the data store cannot check a fencing [Token].
-// There is no delay after a normal Unlock. The default is 0 and the maximum is 24 h.
+// WithLockDelay delays the handover of a lost lock, so that the previous holder's in-flight writes
+// have time to finish. After the loss, nobody can acquire the lock until d has elapsed. Use this
+// option when the data store cannot check a fencing [Token]. There is no delay after a normal Unlock.
+// The default is 0 and the maximum is 24 h.
 //
 // The option applies to [Mutex], [RWMutex], [Semaphore], [Election], [Once], [Flight] and [Shards],
 // and to deliveries from a [Chan].
@@ -136,10 +137,12 @@ func WithMinHold(d time.Duration) HandleOption {
 	return handleOption{"WithMinHold", kinds(KindLock), func(c *handleConfig) { c.minHold = d }}
 }
 
-// WithKeep makes a completed [Once] expire. The period starts when the function returns, and after it
-// has elapsed, the next caller runs the function again. If handles specify different periods, the one
-// that ran the function takes precedence. The maximum is 3,660 days. The default, 0, keeps the result
-// until [Client.Delete] is called.
+// WithKeep sets how long a completed [Once] keeps its result, measured from when the function returns.
+// After the result expires, the next caller runs the function again. The maximum is 3,660 days. The
+// default, 0, keeps the result until [Client.Delete] is called.
+//
+// If handles specify different durations, the cluster uses the setting of the handle that ran the
+// function.
 //
 // For a [Flight], WithKeep sets how long a value is cached for later callers. By default, a Flight
 // caches nothing.
@@ -147,9 +150,12 @@ func WithKeep(d time.Duration) HandleOption {
 	return handleOption{"WithKeep", kinds(KindOnce), func(c *handleConfig) { c.keep = d }}
 }
 
-// WithIdleTimeout makes the cluster delete a [Semaphore] or [Map], including its entries, after it has
-// been unused for d. Use it when you create one object per customer or request. Holding, waiting,
-// reading and writing all count as use, but [Map.Watch] and [Map.LoadStale] do not.
+// WithIdleTimeout makes the cluster delete a [Semaphore] or [Map] that has been idle for the duration
+// d. A map's entries are deleted with it. Use this option when you create one object per customer or
+// request.
+//
+// An object is in use while a client holds it, waits for it, reads it or writes to it. [Map.Watch] and
+// [Map.LoadStale] do not reset the timeout.
 //
 // The timeout must be between 1 s and 3,660 days. The default, 0, keeps the object until
 // [Client.Delete] is called.

@@ -118,10 +118,12 @@ func (h *hold) Lost() <-chan struct{} {
 
 func (h *hold) Unlock(ctx context.Context) error { return h.unlockAs(ctx, unlockMode{}) }
 
-// unlockWithinLease is the variant of Unlock used by methods such as Do. If the lease expires locally
-// before the release is confirmed, it stops waiting and returns nil. After a failover, the lock might
-// then remain held for another TTL. Unlock cannot return early in this way, because a nil result from
-// Unlock guarantees that the lock was released.
+// unlockWithinLease is the variant of Unlock used by methods such as Do. It waits for the cluster to
+// confirm the release, but only until the lease expires on the client. It then returns nil, although
+// the lock might remain held for another TTL after a failover.
+//
+// Unlock cannot take this shortcut, because a nil result from Unlock guarantees that the lock was
+// released.
 func (h *hold) unlockWithinLease(ctx context.Context) error {
 	if err := h.unlockAs(ctx, unlockMode{leaseOver: h.lease.ctx.Done()}); !errors.Is(err, errLeaseEndedFirst) {
 		return err
@@ -218,8 +220,8 @@ func (h *hold) Do(ctx context.Context, f func(ctx context.Context, t Token) erro
 	return err
 }
 
-// runUnder calls f, unlocks h and returns f's error. The lost result is non-nil if h was lost while f
-// was running.
+// runUnder calls f, unlocks h and returns f's error. If h was lost while f was running, runUnder
+// reports the loss in a separate return value.
 func (h *hold) runUnder(ctx context.Context, f func(ctx context.Context, t Token) error) (lost *LostError, err error) {
 	ctx, endGrace := withGrace(ctx, h.request.grace)
 	defer endGrace()

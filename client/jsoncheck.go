@@ -10,13 +10,13 @@ import (
 	"unicode/utf8"
 )
 
-// maxCheckedDepth limits the depth of the check. A value that encodes successfully can still contain a
-// cycle in a part that encoding/json skips.
+// maxCheckedDepth limits the recursion depth of checkJSON. The limit is needed even for values that
+// encode successfully, because a field that encoding/json skips might contain a cycle.
 const maxCheckedDepth = 100
 
-// checkJSON checks whether data, the JSON encoding of v, loses information. It returns an error if all
-// of v's contents are lost or data cannot be decoded into the same type. Partial losses are logged
-// once per type.
+// checkJSON checks whether encoding v as JSON has lost information. The data argument is the encoded
+// value. checkJSON returns an error if all of v's contents were lost, or if the JSON cannot be decoded
+// into v's type. Partial losses are logged once per type.
 func checkJSON[T any](s *session, v T, data []byte) error {
 	var loss jsonLoss
 	static, value := reflect.TypeFor[T](), reflect.ValueOf(v)
@@ -47,8 +47,8 @@ type jsonLoss struct {
 	what     string // the first loss, and its remedy
 }
 
-// walk visits the parts of v that encoding/json encodes. If untyped is true, the receiver will decode
-// v into an interface.
+// walk visits the parts of v that encoding/json encodes. The untyped flag means that v will be decoded
+// into an interface value.
 func (l *jsonLoss) walk(v reflect.Value, untyped bool, depth int) {
 	if !v.IsValid() || depth > maxCheckedDepth {
 		l.survives = true
@@ -64,7 +64,7 @@ func (l *jsonLoss) walk(v reflect.Value, untyped bool, depth int) {
 		l.survives = true
 		l.checkPromotedMarshaler(v)
 	case kind == reflect.Struct:
-		l.suspect = l.suspect || isMarshaler(reflect.PointerTo(v.Type())) // as for a big.Int, which needs a pointer
+		l.suspect = l.suspect || isMarshaler(reflect.PointerTo(v.Type())) // for example, big.Int's marshaler has a pointer receiver
 		l.walkFields(v, untyped, depth, map[string]bool{})
 	case kind == reflect.Map && v.Len() > 0:
 		for key, element := range v.Seq2() {

@@ -27,8 +27,9 @@ func Every(interval time.Duration) Limit { return rate.Every(interval) }
 const (
 	storedBucket = -1 // burst value that selects the settings stored in the cluster
 
-	// tokenSettleTimeout replaces settleTimeout in WaitN. It is short because wasting tokens is less
-	// harmful than blocking long after the context is done.
+	// tokenSettleTimeout is how long a cancelled WaitN call waits to learn whether it was granted
+	// tokens. It is shorter than settleTimeout, because it is better to waste tokens than to block
+	// long after the context is done.
 	tokenSettleTimeout = 100 * time.Millisecond
 )
 
@@ -46,9 +47,9 @@ var (
 // size. Callers receive tokens in FIFO order. While the cluster has no leader, the bucket does not
 // refill and no tokens are granted.
 //
-// Each call requires a Raft commit, and the leader can be slightly late in granting tokens. A small
-// bucket overflows during these delays. To sustain a high rate, set the burst to at least 10 ms worth
-// of tokens.
+// Each call requires a Raft commit, so tokens can be granted slightly late. If the bucket fills up
+// during such a delay, new tokens are discarded and the effective rate drops. To sustain a high rate,
+// set the burst size to at least 10 ms worth of tokens.
 //
 // A request for 0 tokens succeeds without contacting the cluster. A request fails with [ErrInvalid] if
 // the number of tokens is negative or greater than 2^40. The zero Limiter grants no tokens and cannot
@@ -63,9 +64,10 @@ type Limiter struct {
 
 // Limiter returns a handle to the named limiter, with rate r and burst size b.
 //
-// The first request for tokens stores r and b in the cluster. After that, handles with different
-// settings fail with [ErrMismatch] unless [Limiter.SetLimit] or [Limiter.SetBurst] has been called.
-// Methods that cannot return an error log a warning and use the stored settings instead.
+// The first request for tokens stores r and b in the cluster. After that, calls on a handle with
+// different settings fail with [ErrMismatch]. Methods that cannot return an error log a warning and
+// use the stored settings instead. The cluster stops checking for mismatches once [Limiter.SetLimit]
+// or [Limiter.SetBurst] has been called.
 //
 // The cluster removes a limiter once its bucket has been full for a minute, unless it was configured
 // with SetLimit or SetBurst.
@@ -119,9 +121,9 @@ func (l *Limiter) Wait(ctx context.Context) error { return l.WaitN(ctx, 1) }
 // matching [context.DeadlineExceeded]. It returns [ErrInvalid] if n exceeds the burst size, unless the
 // rate is [Inf].
 //
-// When ctx is done, WaitN cancels the request and returns ctx.Err() unwrapped. If the tokens were
-// granted just before the cancellation, it returns nil instead. WaitN waits up to 100 ms for the
-// cluster to report which of the two happened. If there is no response, the error also matches
+// When ctx is done, WaitN cancels the request and waits up to 100 ms for the cluster to respond. If
+// the cancellation succeeded, WaitN returns ctx.Err() without wrapping it. If the tokens had already
+// been granted, WaitN returns nil. If there is no response, the returned error also matches
 // [ErrUnknown]. Treat that error as a denial, even though the tokens might have been consumed.
 func (l *Limiter) WaitN(ctx context.Context, n int) error {
 	if n == 0 {
@@ -142,8 +144,8 @@ func (l *Limiter) WaitN(ctx context.Context, n int) error {
 	return err
 }
 
-// OnWait returns a case that takes n tokens, where n must be at least 1. Unlike [Limiter.WaitN], the
-// case keeps waiting even if the tokens are not expected before the context's deadline.
+// OnWait returns a [Select] case that takes n tokens, where n must be at least 1. Unlike
+// [Limiter.WaitN], it does not fail early when the expected wait would exceed the context's deadline.
 func (l *Limiter) OnWait(n int) *DoneCase {
 	r := newAcquireRequest(l.ref(), []*coordv1.Arm{
 		{Kind: coordv1.Kind_KIND_LIMITER, Name: l.name, Count: int64(n), Bucket: l.bucket},
@@ -208,9 +210,9 @@ func (l *Limiter) set(ctx context.Context, action string, body *coordv1.LimiterO
 
 // Limit reads the current rate from the cluster.
 //
-// If the limiter does not exist in the cluster, Limit, Burst and Tokens describe a full bucket with
-// the handle's settings. They return 0 if the handle has no settings. To read all three values with a
-// context, use [Client.Describe].
+// If the limiter does not exist in the cluster yet, the handle assumes a full bucket with its own rate
+// and burst size. If the handle has no settings either, the result is 0. The same applies to Burst and
+// Tokens. To read all three values with a context, use [Client.Describe].
 func (l *Limiter) Limit() Limit { return l.describe().Rate }
 
 // Burst reads the bucket size from the cluster. This is also the maximum number of tokens that a
@@ -256,7 +258,7 @@ func (l *Limiter) followBucket(f func(*Limiter) error) error {
 	}
 }
 
-// change adds l's name and settings to body, sends it, and waits for the result.
+// change adds l's name and settings to the request body, sends the request, and waits for the result.
 func (l *Limiter) change(ctx context.Context, op string, body *coordv1.LimiterOp) (*coordv1.Outcome, error) {
 	if err := l.validate(); err != nil {
 		return nil, opError(op, err)

@@ -51,7 +51,7 @@ type link struct {
 	cluster           endpoint.Cluster  // sent with every call except Status; set before first use
 }
 
-// stale reports whether the node's status has changed in a way that warrants searching for a new link.
+// stale reports whether the client should replace this link because the node's status has changed.
 func (l *link) stale(st *coordv1.StatusResponse) bool {
 	if !l.cluster.Matches(endpoint.ClusterOf(st)) { // gRPC reconnected to a different node at the same address
 		return true

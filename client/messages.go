@@ -53,7 +53,8 @@ func seqRanges(rs []clientsession.Range) []*coordv1.SeqRange {
 	return out
 }
 
-// answersFrom converts outcomes and appends them to answers.
+// answersFrom converts protobuf outcomes to their clientsession form and appends them to the given
+// slice.
 func answersFrom(answers []clientsession.Answer, outcomes []*coordv1.Outcome) []clientsession.Answer {
 	for _, o := range outcomes {
 		answers = append(answers, clientsession.Answer{
@@ -82,8 +83,8 @@ func statusOf(c coordv1.Code) clientsession.Status {
 	}
 }
 
-// An endMessage bundles the parts of an End message, so that all Ends in a frame can share one
-// allocation.
+// An endMessage groups the structs that make up an End message, so that all End messages in a frame
+// can be allocated at once.
 type endMessage struct {
 	op   coordv1.Op
 	body coordv1.Op_End
@@ -135,9 +136,9 @@ func opsRequest(ops []*coordv1.Op, acks []*coordv1.SeqRange) *coordv1.AttachRequ
 	return &coordv1.AttachRequest{Frame: &coordv1.AttachRequest_Ops{Ops: &coordv1.Ops{Ops: ops, Acknowledged: acks}}}
 }
 
-// opMessage returns the message for any op except End. It does not set the sequence number. If the op
-// is a call, opMessage modifies the call's original message in place. This is safe because only one
-// stream sends that message at a time.
+// opMessage returns the protobuf message for any operation except End. It does not set the sequence
+// number. For a call, opMessage modifies the original message instead of copying it. This is safe
+// because only one stream sends that message at a time.
 func opMessage(op *clientsession.Op) *coordv1.Op {
 	switch op.Type {
 	case clientsession.OpNoop:

@@ -28,8 +28,8 @@ func (s *session) warnIfFailed(ref Ref, e clientsession.Event) {
 	s.conn.wg.Go(func() { s.warnOnce("a Signal, Broadcast or Release failed in the background", "err", err) })
 }
 
-// watchOwner detects leaked holds. If owner is garbage collected while h is still held, the client
-// logs where h was acquired.
+// watchOwner detects leaked holds. If the owner object is garbage collected while h is still held, the
+// client logs where h was acquired.
 //
 // The owner must be the only value through which the program can release h, and h must not reference
 // the owner. Methods that release h must keep the owner alive until they return.

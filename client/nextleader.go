@@ -15,9 +15,9 @@ import (
 // falls back on the timeouts in stall.go.
 
 const (
-	// The client waits minFollowerPause before connecting to a follower. This avoids the extra
-	// connection in short-lived programs and during a failover. The delay doubles each time the client
-	// fails to find a usable follower.
+	// minFollowerPause is the initial delay before the client connects to a follower. The delay avoids
+	// opening an extra connection in a short-lived program or in the middle of a failover. It doubles
+	// each time the client fails to find a usable follower.
 	minFollowerPause = time.Second
 	maxFollowerPause = 30 * time.Second
 
@@ -64,9 +64,9 @@ func (c *conn) otherNodes(except string) []string {
 	return slices.DeleteFunc(addrs, func(a string) bool { return a == except })
 }
 
-// awaitNextLeader blocks until the node at addr reports that the leader reached through l has been
-// replaced. It returns nil if the node fails or is not a follower of that leader. The served result
-// reports whether at least one long poll completed normally.
+// awaitNextLeader blocks until the follower at addr reports a leader change. The link l identifies the
+// current leader. awaitNextLeader returns nil if the node at addr fails or does not follow that
+// leader. The boolean result reports whether at least one long poll completed normally.
 func (c *conn) awaitNextLeader(ctx context.Context, addr string, l *link) (next *coordv1.AwaitLeaderResponse, served bool) {
 	follower, err := c.network.link(addr)
 	if err != nil {

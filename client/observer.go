@@ -11,9 +11,9 @@ import (
 // order. It resumes automatically after a reconnect. Iteration stops when ctx is done, the client is
 // closed, or an error occurs.
 //
-// Each new leader has a higher term. If the same term appears twice, either the leader has published a
-// new value or the election no longer has a leader. After [Leadership.TransferTo], observers see the
-// new leader directly, with no leaderless state in between.
+// Each new leader has a higher term than the previous one. Observe repeats a term when the leader
+// publishes a new value, or when the election becomes leaderless. After [Leadership.TransferTo],
+// observers see the new leader directly, with no leaderless state in between.
 //
 // When Observe reports a change, Leader.Who contains only the session, name, metadata, note and token.
 //

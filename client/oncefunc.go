@@ -126,8 +126,9 @@ func (c *Client) lastingOnce(name string) *Once {
 	return o
 }
 
-// dropWhenDone calls drop if the Once is done, so that the function can be garbage collected, as in
-// package sync. This does not race with run, which checks for a result before calling the function.
+// dropWhenDone lets the user's function be garbage collected after it has run, as package sync does.
+// It invokes the drop callback if the Once is done. This does not race with the run method, which
+// checks for a result before it calls the user's function.
 func (o *Once) dropWhenDone(dropped *sync.Once, drop func()) {
 	if o.result.Load() != nil {
 		dropped.Do(drop)

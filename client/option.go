@@ -76,10 +76,11 @@ func (o networkOption) client(c *config) { o(&c.network) }
 // for more than about half the TTL.
 func WithTTL(d time.Duration) Option { return option(func(c *config) { c.ttl = d }) }
 
-// WithEndEarly gives your code extra time to stop when the lease cannot be renewed. The client reports
-// its holds as lost earlier than usual, by the duration d. The maximum is one third of the TTL.
+// WithEndEarly gives your code extra time to stop when the lease cannot be renewed. It makes the
+// client report its holds as lost earlier than usual, and d specifies how much earlier. The maximum is
+// one third of the TTL.
 //
-// The option also adds d to the time that [Client.Close] waits for callbacks, such as the function
+// The option also makes [Client.Close] wait that much longer for callbacks, such as the function
 // passed to [Mutex.Do].
 func WithEndEarly(d time.Duration) Option { return option(func(c *config) { c.endEarly = d }) }
 
@@ -102,8 +103,8 @@ func WithTLS(conf *tls.Config) Option { return networkOption(func(n *network) { 
 func WithInsecure() Option { return networkOption(func(n *network) { n.insecure = true }) }
 
 // WithCluster pins the client to the cluster with the given ID, as shown by "coordctl status -o json".
-// The client ignores endpoints that belong to other clusters, and returns [ErrWrongCluster] if all of
-// them do. Note that restoring a backup creates a cluster with a new ID.
+// The client ignores endpoints that belong to other clusters. If that leaves no endpoints, it returns
+// [ErrWrongCluster]. Note that restoring a backup creates a cluster with a new ID.
 //
 // If id is empty, the client accepts any cluster, even if COORD_CLUSTER is set.
 func WithCluster(id string) Option {
@@ -130,9 +131,9 @@ func WithDialer(dial func(ctx context.Context, addr string) (net.Conn, error)) O
 	return networkOption(func(n *network) { n.dial, n.lookup = dial, nil })
 }
 
-// WithOnLost registers f to be called in a new goroutine whenever a hold is lost. Use it when the work
-// protected by a lock cannot be cancelled, so that f can log the error and exit the program. f is not
-// called for holds released by Close.
+// WithOnLost registers a callback that runs in a new goroutine whenever a hold is lost. Use it when
+// the work protected by a lock cannot be cancelled. The callback can then log the error and exit the
+// program. It is not called for holds released by Close.
 //
 // By default, Unlock methods that take no context panic if the lock was lost. With this option, they
 // do nothing instead.

@@ -57,16 +57,17 @@ func (f *finder) classify(p probe) bool {
 // mayReplaceOwn reports whether the node's cluster might have been restored from a backup of the
 // client's cluster.
 //
-// A node that reports no process ID is running an old release, which does not report where a backup
-// came from. Such a node is accepted only if its address belonged to a member of the client's cluster.
-// Being a configured endpoint is not enough, because the endpoint might have been wrong from the
-// start.
+// Nodes that run an old release do not report which cluster a backup came from. They can be recognized
+// by their missing process ID. The client accepts such a node only if a member of its own cluster used
+// the same address. It does not trust an address merely because the user configured it, since the
+// configuration might have been wrong from the start.
 func (f *finder) mayReplaceOwn(node endpoint.NodeStatus) bool {
 	return endpoint.RestoredFrom(node.Status, f.own.Cluster) ||
 		node.Status.GetProcessId() == "" && slices.Contains(f.members, node.Endpoint)
 }
 
-// withAnswer adds node to answers, replacing any earlier response from the same endpoint.
+// withAnswer adds a node's response to the list, replacing any earlier response from the same
+// endpoint.
 func withAnswer(answers []endpoint.NodeStatus, node endpoint.NodeStatus) []endpoint.NodeStatus {
 	same := func(other endpoint.NodeStatus) bool { return other.Endpoint == node.Endpoint }
 	return append(slices.DeleteFunc(answers, same), node)
@@ -111,7 +112,8 @@ func (f *finder) askAllAddresses(ctx context.Context, timeout time.Duration) {
 	asking.Wait()
 }
 
-// statusAt requests the status of the node at addr, verifying its TLS certificate against name.
+// statusAt requests the status of the node at addr. The node's TLS certificate must be valid for the
+// given server name.
 func (n network) statusAt(ctx context.Context, name, addr string) (*coordv1.StatusResponse, error) {
 	dial := n.dial
 	n.dial = func(ctx context.Context, _ string) (net.Conn, error) { return dial(ctx, addr) }
@@ -144,9 +146,9 @@ func (f *finder) inOrder(answers []endpoint.NodeStatus) []endpoint.NodeStatus {
 	return answers
 }
 
-// successor looks for a restored cluster that the client can switch to after its own cluster stops
-// responding. It returns the zero Cluster if there is none. It returns an error if the client cannot
-// safely switch on its own.
+// successor is called when the client's cluster stops responding. It looks for a replacement cluster
+// that was restored from a backup, and returns the zero Cluster if there is none. It returns an error
+// if switching automatically would be unsafe.
 func (f *finder) successor() (endpoint.Cluster, error) {
 	switch {
 	case f.answered || len(f.foreign) == 0:
@@ -170,7 +172,8 @@ type loggedLines struct {
 	lines map[string]struct{}
 }
 
-// maxLoggedLines bounds the size of a loggedLines. Once it is reached, new messages are dropped.
+// maxLoggedLines limits how many distinct messages are remembered for deduplication. Once the limit is
+// reached, new messages are dropped.
 const maxLoggedLines = 4 * maxEndpoints
 
 // isNew records a message and reports whether it should be logged.

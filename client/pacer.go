@@ -41,8 +41,8 @@ func (p *pacer) succeeded() {
 	}
 }
 
-// admit reports whether a job may start now. A job that was requested before the failure can arrive
-// during the backoff, and admit rejects such jobs.
+// admit reports whether a job may start now. It returns false during the backoff. A job can still
+// arrive at that time if the worker requested it before the failure.
 func (p *pacer) admit() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

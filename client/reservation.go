@@ -42,7 +42,7 @@ func (l *Limiter) ReserveN(n int) (r *Reservation) {
 			return err
 		}
 		err = l.followBucket(reserve)
-		for errors.Is(err, ErrUnknown) && !errors.Is(err, ErrClientClosed) { // at worst, nobody uses the first reservation
+		for errors.Is(err, ErrUnknown) && !errors.Is(err, ErrClientClosed) { // at worst, a retry wastes the first reservation
 			l.session.conn.pause(ctx, new(backOff), err)
 			err = l.followBucket(reserve)
 		}
@@ -95,8 +95,8 @@ func (r *Reservation) Delay() time.Duration {
 // Cancel does nothing if the reservation failed or was already cancelled. It also does nothing if the
 // delay has elapsed, or if the limiter's rate has changed since the reservation was made.
 func (r *Reservation) Cancel() {
-	// Check the due time locally. The cluster's clock stops while there is no leader, so the cluster
-	// might otherwise refund tokens that have already been used.
+	// Use the local clock to check whether the delay has elapsed. The cluster's clock stops while
+	// there is no leader, so relying on it could refund tokens that have already been used.
 	if !r.OK() || r.Delay() == 0 || r.canceled.Swap(true) {
 		return
 	}

@@ -11,20 +11,21 @@ import (
 	"coordd.dev/internal/core/clientsession"
 )
 
-// A RetryPolicy controls what happens to a channel element after a failed attempt. An attempt fails
-// when its [Delivery] ends without Ack or Requeue, including when the receiver crashes. The zero
-// policy retries immediately and indefinitely.
+// A RetryPolicy controls what happens to a channel element after a failed delivery attempt. An attempt
+// counts as failed unless the receiver calls [Delivery.Ack] or [Delivery.Requeue]. For example, it
+// fails if the receiver crashes. The zero policy retries immediately and indefinitely.
 type RetryPolicy struct {
 	// MaxAttempts is the number of failed attempts after which the element moves to the dead-letter
 	// channel. Zero means no limit.
 	MaxAttempts int
 
-	// Backoff is the delay before the first retry. It doubles with each retry, up to MaxBackoff.
-	// Neither can exceed 366 days, which is the default for MaxBackoff.
+	// Backoff is the delay before the first retry. It doubles with each retry, up to MaxBackoff. The
+	// maximum for both fields is 366 days. MaxBackoff defaults to that maximum.
 	Backoff, MaxBackoff time.Duration
 
-	// DeadLetter is the name of the channel that receives permanently failed elements. It is required
-	// for MaxAttempts and [Delivery.Reject]. Receivers need the acquire permission on both channels.
+	// DeadLetter is the name of the channel that receives permanently failed elements. It must be set
+	// in order to use MaxAttempts or [Delivery.Reject]. Receivers need the "acquire" permission on
+	// both the source channel and the dead-letter channel.
 	//
 	// If the dead-letter channel does not exist, it is created with the source channel's codec and a
 	// capacity of 65,536. If it is full, dead letters remain in the source channel until there is
@@ -105,8 +106,9 @@ func (p RetryPolicy) validate(ch *untypedChan) error {
 // Redrive moves dead letters back into ch, where they start again at attempt 1. Use it after fixing
 // the cause of the failures. Call it on the source channel, not on the dead-letter channel.
 //
-// Redrive moves at most limit elements. If limit is 0, it defaults to the number of dead letters at
-// the time of the call, so Redrive terminates even if the elements fail again.
+// The limit argument is the maximum number of elements to move. A limit of 0 means the number of dead
+// letters that exist when the call starts. Redrive therefore terminates even if the moved elements
+// keep failing.
 //
 // Redrive returns the number of elements moved, even on error. It returns [ErrBusy] if ch fills up,
 // [ErrClosed] if ch is closed, and [ErrNotFound] if ch has no dead-letter channel. If the error

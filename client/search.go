@@ -21,9 +21,9 @@ const (
 	// respond. It uses their responses to verify that all endpoints belong to the same cluster.
 	minCompareTime = 100 * time.Millisecond
 
-	// electionWait is how long a search long-polls the nodes for a new leader after losing the old
-	// one. Without it, the client would repeatedly reconnect to every node until the election
-	// finished.
+	// electionWait is how long the client long-polls the nodes for a new leader after the old leader
+	// fails. Without long polling, the client would repeatedly reconnect to every node until the
+	// election finished.
 	electionWait = 300 * time.Millisecond
 )
 
@@ -86,8 +86,8 @@ func (c *conn) find(ctx context.Context, hint searchHint) (*link, error) {
 	return l, err
 }
 
-// findIn searches for the leader of the given cluster. If next is nonzero, the caller should search
-// that cluster instead.
+// findIn searches for the leader of the given cluster. If it returns a nonzero Cluster, the caller
+// should repeat the search in that cluster.
 func (c *conn) findIn(ctx context.Context, own ownCluster, hint searchHint, members []string) (_ *link, next endpoint.Cluster, _ error) {
 	probing, cancel := context.WithCancel(ctx)
 	f := &finder{
@@ -133,16 +133,16 @@ func (c *conn) findIn(ctx context.Context, own ownCluster, hint searchHint, memb
 		}
 		return nil, next, err
 	}
-	chosen.link.cluster = endpoint.ClusterOf(chosen.status).Or(own.Cluster) // the node may know less than the client
+	chosen.link.cluster = endpoint.ClusterOf(chosen.status).Or(own.Cluster) // the node might not know its cluster ID yet
 	if leader == nil {
 		chosen.link.unreachableLeader = chosen.status.GetLeaderAddress()
 	}
 	return chosen.link, next, nil
 }
 
-// ask starts probing addr, unless addr is empty or has already been probed. The probe checks that the
-// node's cluster matches want, because an advertised address might lead to an unrelated machine on the
-// client's network.
+// ask starts probing addr, unless addr is empty or has already been probed. The probe verifies that
+// the node belongs to the expected cluster, because an advertised address might lead to an unrelated
+// machine on the client's network.
 func (f *finder) ask(ctx context.Context, addr string, want endpoint.Cluster) {
 	if addr == "" || f.asked[addr] || len(f.asked) > 2*maxEndpoints {
 		return
@@ -259,9 +259,9 @@ func (f *finder) countResult(p probe) {
 	}
 }
 
-// followHint handles a response from a node that cannot serve as the leader. Usually that node is a
-// follower. It can also be the leader of a new cluster that has no ID yet. In that case the finder
-// keeps polling the same node, because the other nodes would only forward calls to it.
+// followHint handles a response from a node that is not ready to serve calls. Usually that node is a
+// follower. It can also be the leader of a new cluster that has not been assigned an ID yet. In that
+// case the finder keeps polling the leader, because the other nodes would only forward calls to it.
 func (f *finder) followHint(ctx context.Context, p probe) {
 	f.answered = true
 	leader := p.status.GetLeaderAddress()

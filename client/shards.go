@@ -25,11 +25,11 @@ var ErrShardMoved = errors.New("shard moves to another worker")
 // shards are spread as evenly as possible. When a worker joins or leaves, shards move only to or from
 // that worker.
 //
-// At most 100 workers can be active, and there are never more active workers than shards. Additional
+// The number of active workers is limited to the number of shards, and never exceeds 100. Additional
 // workers act as standbys.
 //
-// In the cluster, each worker holds one permit of a semaphore named NAME, and shard i is an election
-// named NAME/i.
+// Shards is built on other primitives. Each worker registers by acquiring one permit of a semaphore
+// named NAME. The owner of shard i is chosen by an election named NAME/i.
 type Shards struct {
 	session *session
 	name    string
@@ -56,22 +56,22 @@ func (c *Client) Shards(name string, n int, opts ...HandleOption) *Shards {
 }
 
 // Run registers the caller as a worker. Whenever the worker acquires a shard, Run calls f in a new
-// goroutine. The term passed to f is a fencing token. The value argument, typically the worker's
-// address, is published to observers and can be up to 256 bytes long.
+// goroutine. The term passed to f is a fencing token. The value argument is published to observers and
+// is typically the worker's address. It can be up to 256 bytes long.
 //
 // f must keep running until its context is cancelled. The cancellation cause is [ErrShardMoved] if the
 // shard is being reassigned, or a [*LostError] if the shard was lost. Run waits for f to return,
 // discards the result and releases the shard. If the session is lost, Run waits until every running f
 // has returned, and then registers the worker again.
 //
-// When ctx is done, Run leaves the set of workers. It cancels the shard contexts after the grace
-// period ([WithGrace], 0 by default) and releases each shard as its function returns. It then returns
-// the context's error.
+// When ctx is done, Run deregisters the worker. After the grace period ([WithGrace], 0 by default), it
+// cancels the context of every shard. Each shard is released as soon as its call to f returns. Run
+// then returns the context's error.
 //
 // If f returns before its context is cancelled, Run shuts down the whole worker and returns f's
-// result. One failing shard could therefore take down every worker in turn. To avoid this, retry
-// errors inside f, and block on the context when there is no work. A panic in f crashes the program,
-// as in any goroutine.
+// result. The shard then moves to another worker, so one failing shard could take down every worker in
+// turn. To avoid this, retry failed operations inside f, and block on ctx.Done() when there is no
+// work. A panic in f crashes the program, as in any goroutine.
 func (s *Shards) Run(ctx context.Context, value string, f func(ctx context.Context, shard int, term Token) error) error {
 	if s.invalid != nil {
 		return s.wrap(s.invalid)
@@ -86,7 +86,7 @@ func (s *Shards) Run(ctx context.Context, value string, f func(ctx context.Conte
 	if err := campaigns[0].invalid; err != nil {
 		return s.wrap(err)
 	}
-	if _, err := s.workers(ctx); err != nil { // check read permission before joining triggers a rebalance
+	if _, err := s.workers(ctx); err != nil { // check read permission first, because joining triggers a rebalance
 		return s.wrap(err)
 	}
 	workers := Semaphore{name: s.name, limit: int64(s.n), cfg: handleConfig{note: value, group: core.ShardsGroup}}
@@ -113,9 +113,9 @@ func (s *Shards) Run(ctx context.Context, value string, f func(ctx context.Conte
 	}
 }
 
-// awaitRenewal delays rejoining after the worker's permit is revoked. The whole session might have
-// been revoked, and the client does not find that out until its next lease renewal. Without the delay,
-// the worker would repeatedly acquire and lose a permit, causing a rebalance each time.
+// awaitRenewal makes a worker wait before it registers again after its permit was revoked. The whole
+// session might have been revoked, which the client only discovers at its next lease renewal. Without
+// the delay, the worker would repeatedly acquire and lose a permit, causing a rebalance each time.
 func (s *Shards) awaitRenewal(ctx context.Context) {
 	select {
 	case <-time.After(min(s.session.cfg.ttl/2, maxRejoinDelay)):
@@ -163,11 +163,12 @@ func (s *Shards) Workers(ctx context.Context) ([]Holder, error) {
 	return holdersFrom(workers), nil
 }
 
-// workers returns the active workers. The semaphore's description lists only a limited number of
-// holders. A worker that is not listed cannot determine its rank, so it is not active.
+// workers returns the active workers, which it reads from the semaphore's list of holders. The cluster
+// truncates that list. A worker that is missing from the list cannot determine its rank, so it acts as
+// a standby.
 //
-// workers also checks that n matches the semaphore's limit, because the cluster skips that check for a
-// resized semaphore.
+// This method also checks that the shard count matches the semaphore's limit, because the cluster
+// skips that check for a resized semaphore.
 func (s *Shards) workers(ctx context.Context) (workers []*coordv1.Party, err error) {
 	if s.invalid != nil {
 		return nil, s.invalid

@@ -12,15 +12,17 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// The cost of a select grows with its number of arms. If 100 workers each requested 1,024 shards,
-// other clients would stall for seconds. Each worker therefore shuffles the shards and requests them
-// in batches, called windows. A small set fits in a single window.
+// The more cases a select has, the longer the cluster takes to process it. If 100 workers each
+// requested 1,024 shards, other clients would stall for seconds. Each worker therefore shuffles the
+// shards and requests them in batches, called windows. If there are only a few shards, they all fit in
+// one window.
 const (
 	maxCampaignArms = 4 * core.MaxShards // total across all workers' windows
 
-	// If a worker finds no free shard, it waits on the shards in one window and then scans all shards
-	// again. These constants set the minimum and maximum wait. Each worker's window is random, so with
-	// many workers, every shard is likely to have a waiter.
+	// If a worker finds no free shard, it queues for one batch (window) of shards for a while, and
+	// then scans all shards again. These constants set the minimum and maximum time between scans.
+	// Each worker picks its window at random, so with many workers, every shard is likely to have a
+	// waiter.
 	minWindowWait = 20 * time.Millisecond
 	maxWindowWait = 5 * time.Second
 )
@@ -39,9 +41,9 @@ type campaignResult struct {
 	err    error
 }
 
-// campaign runs until it acquires at least one shard or the context named waiting is cancelled.
-// Non-blocking attempts use ctx instead, so that cancelling the wait does not discard a shard that
-// they are about to acquire.
+// campaign runs until it acquires at least one shard or the "waiting" context is cancelled. That
+// context applies only to blocking requests. Non-blocking requests use ctx, because cancelling one of
+// them could discard a shard that is about to be granted.
 func (w *shardWorker) campaign(ctx, waiting context.Context, c campaign) (r campaignResult) {
 	for began := time.Now(); r.isEmpty() && waiting.Err() == nil; {
 		sweep := time.Now()

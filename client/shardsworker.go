@@ -16,17 +16,19 @@ import (
 // worker count: 3 ms for 8 workers, or 500 ms for 100.
 const listPause = 50 * time.Microsecond
 
-// A shardWorker is the state of a [Shards.Run] call while it holds the semaphore permit that makes it
-// a worker. If the permit is lost, Run starts over with a new shardWorker.
+// A shardWorker contains the state of one registered worker. [Shards.Run] registers by acquiring a
+// semaphore permit. If the permit is lost, Run starts over with a new shardWorker.
 //
 // Shards are not assigned centrally. Each worker uses its rank among the workers to compute its share,
 // which is the number of shards it should own. If it owns too many shards, it releases some. If it
 // owns too few, it campaigns for more.
 //
-// Workers are ranked by age. When a worker joins, the other workers' shares can therefore only shrink,
-// and when a worker leaves, they can only grow. As a result, shards move only to or from the worker
-// that joined or left. At worst, a stale worker list delays rebalancing, because the elections decide
-// who owns each shard.
+// Workers are ranked by age. This ensures that no existing worker's share grows when a worker joins,
+// and that no share shrinks when a worker leaves. As a result, shards move only to or from the worker
+// that joined or left.
+//
+// A stale worker list can delay rebalancing. It cannot give a shard two owners, because each shard's
+// owner is chosen by an election.
 //
 // The run goroutine owns all fields. Separate goroutines recompute the share, campaign for shards, and
 // call f.
@@ -60,8 +62,8 @@ type ownedShard struct {
 	early  bool  // f returned before its context was cancelled
 }
 
-// run serves shards until the worker must leave, and then releases everything. The lost result is
-// non-nil if the worker left because it lost its permit.
+// run serves shards until the worker must stop, and then releases everything. If the worker stopped
+// because its permit was lost, run reports the loss in a separate return value.
 func (w *shardWorker) run(ctx context.Context) (lost *LostError, err error) {
 	w.order = rand.New(rand.NewPCG(w.permit.id.session, w.permit.id.seq)).Perm(w.set.n) // it only has to differ between workers
 	w.owned = make(map[int]*ownedShard)
@@ -94,8 +96,9 @@ func (w *shardWorker) run(ctx context.Context) (lost *LostError, err error) {
 	return lost, w.set.wrap(err)
 }
 
-// serve keeps the number of owned shards equal to the worker's share. It runs until an error occurs or
-// a shard's function returns early. The working argument is the parent of each shard's context.
+// serve acquires and releases shards so that the worker always owns its share. It runs until an error
+// occurs or a shard's function returns early. Each shard's context is derived from the "working"
+// context.
 func (w *shardWorker) serve(ctx, working context.Context) (finished *ownedShard, err error) {
 	member, leave := context.WithCancelCause(ContextWithoutLineage(ctx)) // no hold waits for a campaign
 	defer leave(nil)
@@ -137,7 +140,8 @@ func (w *shardWorker) serve(ctx, working context.Context) (finished *ownedShard,
 	}
 }
 
-// balance stops excess shards, or starts a campaign if the worker owns too few.
+// balance stops work on some shards if the worker owns too many, and starts a campaign if it owns too
+// few.
 func (w *shardWorker) balance(member context.Context) {
 	for len(w.kept) > w.share {
 		w.kept[len(w.kept)-1].stop(ErrShardMoved)
@@ -174,8 +178,8 @@ func (w *shardWorker) start(ctx context.Context, o *ownedShard) {
 	})
 }
 
-// resign releases a shard whose function has returned. It does not wait for the cluster, which may be
-// unreachable.
+// resign releases a shard whose function has returned. It does not wait for the cluster, which might
+// be unreachable.
 func (w *shardWorker) resign(o *ownedShard) {
 	o.stop(nil)
 	w.set.session.release(o.hold)
@@ -186,8 +190,8 @@ func (w *shardWorker) resign(o *ownedShard) {
 	}
 }
 
-// resignAll releases all of the worker's shards. Shards that the last campaign acquired but never
-// started are released immediately. Each running shard is released when its function returns.
+// resignAll releases all of the worker's shards. If a shard's function has not been started yet, the
+// shard is released immediately. Otherwise it is released when the function returns.
 func (w *shardWorker) resignAll() {
 	if w.endCampaign != nil {
 		for _, o := range (<-w.won).shards {

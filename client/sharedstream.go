@@ -26,12 +26,12 @@ type opStream interface {
 	Send(request *coordv1.AttachRequest) error
 	Recv() (*coordv1.AttachResponse, error)
 
-	// receiveWith calls receive for each response and returns the error that ended the stream. The
-	// callback must not block.
+	// receiveWith passes each response to the callback, which must not block. It returns the error
+	// that ended the stream.
 	receiveWith(receive func(*coordv1.AttachResponse)) error
 
-	// sendWith calls send whenever s might have a frame ready, repeating for as long as send returns
-	// true. It returns when ctx is done or the stream ends.
+	// sendWith invokes the send callback whenever s might have a frame ready. If the callback returns
+	// true, it is invoked again immediately. sendWith returns when ctx is done or the stream ends.
 	sendWith(ctx context.Context, s *session, send func() (more bool, err error))
 }
 
@@ -113,7 +113,7 @@ func (o ownStream) sendWith(ctx context.Context, s *session, send func() (bool, 
 		case <-s.mayHaveFrame:
 		}
 		// One response can wake many goroutines. Yield to them so that their next calls are batched
-		// into one frame, since a frame costs far more than an op.
+		// into one frame. That is much cheaper than sending a frame per call.
 		runtime.Gosched()
 		for more := true; more; {
 			var err error

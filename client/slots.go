@@ -63,7 +63,7 @@ func (h *hold) releaseSlots(ctx context.Context, slots []int) error {
 	case all:
 		return h.Unlock(ctx)
 	}
-	if _, err = h.awaitHandBack(ctx, op, c); errors.Is(err, ErrLimit) { // h still has them, and the caller can retry
+	if _, err = h.awaitHandBack(ctx, op, c); errors.Is(err, ErrLimit) { // h still holds the slots, so the caller can retry
 		h.session.mu.Lock()
 		defer h.session.mu.Unlock()
 		h.slots = slotRanges(append(slotsFrom(h.slots), slots...))
@@ -72,8 +72,8 @@ func (h *hold) releaseSlots(ctx context.Context, slots []int) error {
 }
 
 // startReleaseSlots sends a release for the given slots. It removes them from h first, because the
-// cluster might reassign them immediately. If that would leave h with no slots, it sends nothing and
-// sets the all result to true.
+// cluster might reassign them immediately. If the caller is releasing every remaining slot,
+// startReleaseSlots sends nothing and returns true.
 func (h *hold) startReleaseSlots(slots []int) (c *call, all bool, err error) {
 	s := h.session
 	defer s.wakeSender()

@@ -14,13 +14,14 @@ import (
 	"coordd.dev/internal/core/clientsession"
 )
 
-// This file detects unresponsive nodes. Sessions and renewals call suspect when a response is overdue.
-// The client then requests the node's status, and searches for a new link if the node does not
-// respond.
+// This file detects unresponsive nodes. When a response to a session's request or a lease renewal is
+// overdue, the client checks the node's health by requesting its status (see conn.suspect). If the
+// node does not respond, the client searches for the leader again.
 
 const (
-	// stallTimeout is how long a session waits for a response before triggering a health check.
-	// Silence is normal while waiting for a lock, so each frame triggers at most one check.
+	// stallTimeout is how long a session waits for a response before triggering a health check. The
+	// check runs at most once per frame sent, because a long silence is normal when a call is waiting
+	// for a lock.
 	stallTimeout = 500 * time.Millisecond
 
 	// suspectTimeout is how long a link can be silent during a health check before the node is
@@ -90,8 +91,8 @@ func (d *stallDetector) answersReceived(answers []clientsession.Answer) {
 	}
 }
 
-// check calls suspect if a response is overdue. If a response is outstanding but not yet overdue,
-// check reschedules itself.
+// check triggers a health check if a response is overdue. If a response is outstanding but not yet
+// overdue, it schedules itself to run again.
 func (d *stallDetector) check() {
 	now := d.now()
 	d.mu.Lock()
@@ -132,8 +133,8 @@ func (c *activityCounter) TagConn(ctx context.Context, _ *stats.ConnTagInfo) con
 
 func (c *activityCounter) HandleConn(context.Context, stats.ConnStats) {}
 
-// suspect schedules a background health check of l. If an earlier check is still queued, the new one
-// replaces it, because the earlier link might no longer be in use.
+// suspect schedules a background health check of l. It replaces any check that is still queued,
+// because that check might be for a link that is no longer in use.
 func (c *conn) suspect(l *link) {
 	for {
 		select {

@@ -10,9 +10,10 @@ const (
 	minClockJump     = 10 * time.Millisecond // smaller than any lease safety margin
 )
 
-// watchClock makes every session recheck its lease after the machine resumes from suspend, because
-// timers do not advance while it is suspended. The polling interval is no longer than the lease's
-// safety margin, so that hold contexts are cancelled before the cluster can reassign the locks.
+// watchClock makes every session recheck its lease when the machine resumes from suspend. Timers alone
+// are not enough, because they do not advance during suspend. watchClock polls the clock at an
+// interval no longer than the lease's safety margin. This ensures that the client cancels its holds'
+// contexts before the cluster can reassign the locks.
 func (c *conn) watchClock(ctx context.Context) {
 	t := time.NewTicker(maxClockInterval)
 	defer t.Stop()
@@ -39,7 +40,7 @@ func (c *conn) watchClock(ctx context.Context) {
 	}
 }
 
-// runTimer calls advance at each of the protocol's deadlines.
+// runTimer calls s.advance whenever one of the protocol's deadlines is reached.
 func (s *session) runTimer(ctx context.Context) {
 	t := time.NewTimer(0)
 	defer t.Stop()

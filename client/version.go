@@ -9,9 +9,9 @@ import (
 	"coordd.dev/internal/core/clientsession"
 )
 
-// requireVersion returns an error unless the cluster's state machine version is at least version. Call
-// it before using a newer feature, because older nodes silently ignore unknown fields. Failures are
-// not cached, since an upgrade may complete at any time.
+// requireVersion returns an error if the cluster's state machine version is lower than the given
+// version. Call it before using a newer feature, because older nodes silently ignore unknown fields.
+// Failures are not cached, since an upgrade might complete at any time.
 func (s *session) requireVersion(ctx context.Context, op string, version uint64, timers waitTimers) error {
 	if s.version.Load() >= version {
 		return nil

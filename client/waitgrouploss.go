@@ -14,9 +14,10 @@ import (
 // A round is one use of a wait group, from the first Add until the counter returns to zero. Calling
 // Add on a zero counter starts a new round, which lets a restarted process reuse a name.
 //
-// Losing a session can also bring the counter to zero, and the client's next Add must not then start a
-// new round by accident. The client therefore tracks the rounds in which it has added tasks. After
-// losing a session, it asks the cluster whether any of those tasks were unfinished.
+// The counter can also drop to zero because the client's session was lost. The client's next Add would
+// then start a new round and hide the loss. To prevent this, the client remembers the rounds in which
+// it has added tasks. After losing a session, it asks the cluster whether any of those tasks were
+// unfinished.
 
 // maxRounds is the number of recent rounds that a client is guaranteed to remember. It matches the
 // per-session limit.
@@ -111,8 +112,8 @@ func (s *session) awaitLease(ctx context.Context, op string) (in *lease, err err
 	return in, err
 }
 
-// checkLostRound is called after round r's session has ended. It returns ErrCutShort if any tasks were
-// lost.
+// checkLostRound returns ErrCutShort if any of this client's tasks in round r were lost. It is called
+// after the session that added them has ended.
 func (wg *WaitGroup) checkLostRound(ctx context.Context, op string, r *round) error {
 	try := &coordv1.Op{Op: &coordv1.Op_Wait{Wait: &coordv1.Wait{ // unlike Describe, this needs no extra permission
 		Commit: coordv1.Commit_COMMIT_ANY, Try: true, Arms: wg.arm().request.wait.GetArms(),
@@ -138,8 +139,8 @@ func (wg *WaitGroup) checkLostRound(ctx context.Context, op string, r *round) er
 		"call WaitContext to end the round, or use another name", op, ErrCutShort)
 }
 
-// endRound finishes round r after a wait returns. It replaces a successful result with ErrCutShort if
-// this client's tasks might have been lost.
+// endRound finishes round r after a Wait call returns. If the call succeeded but this client's tasks
+// might have been lost, endRound returns ErrCutShort.
 func (wg *WaitGroup) endRound(r *round, result error) error {
 	if last := wg.session.rounds.get(wg.ref.Name); last != nil && last.lease.ended() {
 		r = last
@@ -159,8 +160,8 @@ func (wg *WaitGroup) endRound(r *round, result error) error {
 	return nil
 }
 
-// tookBackTasks reports whether r's session ended with unfinished tasks. It consults the history,
-// because the wait group's state is reset when another process starts a new round.
+// tookBackTasks reports whether r's session ended with unfinished tasks. It reads the cluster's change
+// history, because another process might already have reset the wait group by starting a new round.
 func (wg *WaitGroup) tookBackTasks(ctx context.Context, r *round) (bool, error) {
 	l, err := wg.session.conn.leader(ctx)
 	if err != nil {

@@ -30,9 +30,9 @@ const (
 // Watch returns an iterator over changes to the map, in order. It resumes automatically after a
 // reconnect. Iteration stops when ctx is done, the client is closed, or an error occurs.
 //
-// If from is 0, Watch first yields every existing entry, followed by an [EventSynced] event. Otherwise
-// it starts with the first change after that revision. If the cluster has already discarded some of
-// those changes, Watch yields [ErrSkipped]; start over from revision 0 to recover.
+// If the starting revision is 0, Watch first yields every existing entry, followed by an [EventSynced]
+// event. Otherwise it starts with the first change after that revision. If the cluster has already
+// discarded some of those changes, Watch yields [ErrSkipped]. To recover, start over from revision 0.
 func (m *Map[K, V]) Watch(ctx context.Context, from Revision) iter.Seq2[Event[K, V], error] {
 	return func(yield func(Event[K, V], error) bool) {
 		w := &mapWatcher[K, V]{watched: m, watcher: newWatcher(m.session, m.ref), yield: yield}
@@ -50,8 +50,8 @@ func (m *Map[K, V]) Watch(ctx context.Context, from Revision) iter.Seq2[Event[K,
 	}
 }
 
-// runWatch calls run with a context that is also cancelled when the client shuts down. It returns the
-// error to yield, or nil if the user broke out of the loop.
+// runWatch calls the given function with a child of ctx that is cancelled when the client shuts down.
+// It returns the error to yield, or nil if the user broke out of the loop.
 func (s *session) runWatch(ctx context.Context, op string, run func(context.Context) error) error {
 	inner, cancel := context.WithCancelCause(ctx)
 	var wg sync.WaitGroup
@@ -267,7 +267,7 @@ func (w *mapWatcher[K, V]) handleResponse(resp *coordv1.WatchResponse) error {
 		case coordv1.ChangeType_CHANGE_TYPE_STORED:
 		case coordv1.ChangeType_CHANGE_TYPE_DELETED:
 			kind = EventDeleted
-		default: // the map itself was deleted; its entries were deleted before
+		default: // the map itself was deleted; its entries have already been deleted
 			continue
 		}
 		e, err := w.watched.entry(string(c.GetKey()), c.GetData(), Revision(c.GetRevision()))

@@ -13,29 +13,29 @@ const (
 	// period.
 	defaultWorkGrace = 20 * time.Second
 
-	// maxConcurrency is low enough that a worker cannot exceed the per-session call limit, which
-	// includes pending receives, holds and acknowledgements.
+	// maxConcurrency keeps a worker within the limit on open calls per session. Pending receives,
+	// running jobs and pending acknowledgements all count against that limit.
 	maxConcurrency = 16_384
 )
 
-// Work processes ch as a job queue, calling f for each element. The concurrency argument, from 1 to
-// 16,384, limits how many calls run at once. Elements are processed at least once, so f should be
-// idempotent.
+// Work processes ch as a job queue, calling f for each element. The concurrency argument limits how
+// many calls run at once, and must be between 1 and 16,384. Elements are processed at least once, so f
+// should be idempotent.
 //
 // If f returns nil, Work acknowledges the job. If f returns an error or panics, Work logs the failure
-// and calls [Delivery.Fail], and the channel's [RetryPolicy] determines what happens next. f may also
-// end the delivery itself, for example with [Delivery.Reject].
+// and calls [Delivery.Fail]. The channel's [RetryPolicy] then determines what happens to the job.
+// Alternatively, f can report the outcome itself, for example by calling [Delivery.Reject].
 //
 // The context passed to f is cancelled if the delivery is lost. Work itself keeps running through lost
 // deliveries and cluster outages.
 //
-// After a failure, Work backs off. Otherwise a broken worker could quickly use up the retry attempts
-// of jobs that a healthy worker would complete. While backing off, Work starts only one job per
-// interval and lets other waiting receivers go first. The first success restores full speed.
+// After a failure, Work backs off: it starts only one job per interval and lets other waiting
+// receivers go first. The next successful job restores full speed. Without this backoff, a broken
+// worker could quickly exhaust the retries of valid jobs.
 //
-// The backoff interval starts at 100 ms and doubles up to a maximum of 10 s. If a worker has completed
-// jobs before and is now failing only on retried jobs, the jobs are probably at fault. In that case
-// Work uses a shorter interval.
+// The backoff interval starts at 100 ms and doubles up to a maximum of 10 s. Work uses a shorter
+// interval when the jobs, rather than the worker, appear to be at fault. It assumes this if the worker
+// has completed other jobs and all of the failing jobs are retries.
 //
 // When ctx is done, Work shuts down gracefully. It stops receiving and gives running jobs a grace
 // period to finish ([WithGrace], 20 s by default). It then cancels their contexts and waits for them

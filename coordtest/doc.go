@@ -20,8 +20,10 @@
 // Methods report errors by failing the test. If a node's state diverges from the rest of the cluster,
 // the node stops and the test fails as well.
 //
-// To connect a Redis client, use [Node.DialRedis]. To store the log in etcd, use package
-// coordtest/onetcd, which does not work in a synctest bubble.
+// To connect a Redis client, use [Node.DialRedis].
+//
+// To store the cluster's log in etcd, use package coordtest/onetcd. That package does not work in a
+// synctest bubble.
 //
 // This package does not compile with github.com/hashicorp/go-metrics v0.7.0. See docs/go.md for a
 // workaround.

@@ -12,16 +12,16 @@ import (
 // An Engine replicates a cluster's log. The default engine runs hashicorp/raft in memory. Package
 // coordtest/onetcd provides an engine backed by etcd.
 type Engine interface {
-	// Open opens a node's log, whose entries are applied to machine. The members slice lists every
-	// node in the new cluster, including this one.
+	// Open opens a node's log, whose entries are applied to the given state machine. The members slice
+	// lists every node in the new cluster, including this one.
 	Open(node raftstore.Member, members []raftstore.Member, machine raftstore.Machine, logger *slog.Logger) (raftstore.Engine, error)
 
 	// Kill prevents the node from making further changes to the log, as if its process had crashed.
 	// The node closes its raftstore.Engine afterwards.
 	Kill(node string)
 
-	// CutOff replaces the set of nodes that are partitioned from the quorum. Messages from those nodes
-	// are delayed until a later call reconnects them.
+	// CutOff specifies which nodes are partitioned from the quorum, overriding any previous call.
+	// Messages from those nodes are delayed until a later call reconnects them.
 	CutOff(nodes map[string]bool)
 }
 
@@ -33,8 +33,9 @@ type engineOption struct{ engine Engine }
 
 func (o engineOption) cluster(c *Cluster) { c.engine = o.engine }
 
-// commitTimeout is how often an idle leader sends the commit index to its followers. With raft's
-// shorter default, simulating an hour would take three times as long.
+// commitTimeout is how often an idle leader sends the commit index to its followers. It is longer than
+// the hashicorp/raft default, which would make it three times slower to simulate an hour of cluster
+// time.
 const commitTimeout = 100 * time.Millisecond
 
 // raftEngine runs hashicorp/raft on in-memory disks.

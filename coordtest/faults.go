@@ -15,7 +15,7 @@ import (
 
 // faults records the active network faults.
 type faults struct {
-	sides    map[string]int  // the side of each node that Partition named; nil without a partition
+	sides    map[string]int  // maps each node passed to Partition to its group; nil without a partition
 	isolated map[string]bool // nodes
 	paused   map[string]bool // nodes and clients
 }
@@ -71,8 +71,8 @@ func (c *Cluster) updateFaults(update func(*faults)) {
 	c.clients.Partition(unreachable...)
 }
 
-// minorities returns the nodes whose side of the partition lacks a quorum. Unlisted nodes together
-// form one additional side.
+// minorities returns the nodes that are on a side of the partition without a quorum. Nodes that do not
+// appear in any group are treated as one additional group.
 func minorities(nodes []string, sides [][]string) map[string]bool {
 	minority := make(map[string]bool)
 	rest := slices.Clone(nodes)
@@ -93,9 +93,9 @@ func (c *Cluster) isUnreachable(host string) bool {
 	return c.faults.isUnreachable(host)
 }
 
-// Expire simulates the expiry of cl's session. Other clients can acquire its locks immediately,
-// without waiting for the lease or any lock delay. Expire also pauses cl's connections until
-// [Cluster.Resume], so cl is not notified of the loss.
+// Expire simulates the expiry of a client's session. Other clients can acquire its locks immediately,
+// without waiting for the lease or any lock delay. The client is not notified of the loss, because
+// Expire also pauses its connections. Call [Cluster.Resume] to restore them.
 func (c *Cluster) Expire(cl *client.Client) {
 	c.t.Helper()
 	id, err := strconv.ParseUint(string(cl.Session().ID), 16, 64)

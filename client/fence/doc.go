@@ -24,5 +24,5 @@
 //     checks above.
 //
 // Only exclusive holds have a token. Read locks and semaphores can have several holders at once, so
-// their token is 0, which every check rejects.
+// their token is 0. All checks in this package reject a token of 0.
 package fence

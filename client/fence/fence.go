@@ -50,8 +50,8 @@ type Guard struct {
 // Check records t as the resource's current token. It returns a [*StaleError] if it has already seen a
 // higher token, and [ErrNoToken] if t is 0.
 //
-// The caller must make the check and the write atomic, for example by holding a mutex around both.
-// Also call Check for any read that a later write may depend on.
+// The caller must make the check and the write atomic, for example by holding a mutex around both. If
+// the write depends on an earlier read, call Check before that read as well.
 func (g *Guard) Check(resource string, t client.Token) error {
 	if t == 0 {
 		return fmt.Errorf("%s: %w", resource, ErrNoToken)

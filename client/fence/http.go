@@ -39,9 +39,9 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return base.RoundTrip(r)
 }
 
-// Handler returns middleware that copies the fencing token from [Header] to the request's context,
-// where next can retrieve it with [client.TokenFrom]. It responds with status 400 if the header is
-// malformed or repeated.
+// Handler returns middleware that copies the fencing token from [Header] to the request's context. The
+// wrapped handler can retrieve the token with [client.TokenFrom]. If the header is malformed or
+// repeated, the middleware responds with status 400.
 //
 // Handler does not check whether the token is stale. The next handler must do so whenever it reads or
 // writes on behalf of a lock holder. A request without the header is passed through, but fails any

@@ -47,9 +47,10 @@ const (
 //   - SQLite: Check takes the database's write lock. If that lock is in use, Check waits up to
 //     busy_timeout and then fails with SQLITE_BUSY. It fails immediately if the database has changed
 //     since the transaction's first read. To avoid that, call Check first or use BEGIN IMMEDIATE.
-//   - MySQL: use the InnoDB storage engine. Check runs a second statement to read the token back,
-//     because the first does not report whether it changed the row. This package is tested only
-//     against PostgreSQL and SQLite, so test this dialect against your own database.
+//   - MySQL: use the InnoDB storage engine. After writing the token, Check reads it back with a second
+//     statement, because MySQL does not reliably report whether the write changed the row. This
+//     package is tested only against PostgreSQL and SQLite, so test this dialect against your own
+//     database.
 type Table struct {
 	Dialect Dialect
 	Name    string // table name, optionally schema-qualified; defaults to coord_fence
