@@ -7,9 +7,9 @@ import (
 
 // A Confirmer is an [Engine] that can confirm that it is still the leader without appending an entry.
 type Confirmer interface {
-	// Confirm returns nil if, at the start of the call, no leader had been elected in a later term. To
-	// determine this, it must use only responses to requests sent during the call. It must not rely on
-	// a clock or write anything. It may block until ctx is done.
+	// Confirm returns nil if it can prove that no newer leader had been elected when the call began.
+	// The proof must be based only on responses to requests sent during the call. Confirm must not
+	// rely on a clock or write anything. It may block until ctx is done.
 	//
 	// Call Confirm only after this node has applied an entry as the leader in the given term.
 	Confirm(ctx context.Context, term uint64) error
@@ -127,8 +127,9 @@ func (l *Log) takeRound(q *roundQueue) *round {
 	return r
 }
 
-// finishRound delivers a round's result to its callers. Their error deliberately does not wrap the
-// cause, because the cause could be ErrUnknown or an error from an unrelated context.
+// finishRound delivers a round's result to its callers. If the round failed, the error that they
+// receive deliberately does not wrap the cause. Otherwise, it could match ErrUnknown or an error from
+// an unrelated context.
 func (l *Log) finishRound(r *round, cause error) {
 	defer close(r.done)
 	if cause == nil {

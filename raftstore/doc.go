@@ -31,8 +31,8 @@
 //  3. A new leader first appends a barrier entry, which is empty unless Config.Barrier supplies a
 //     command. Once the leader has applied the barrier, its state machine reflects every acknowledged
 //     command. Only then does Leadership.Leading become true.
-//  4. If an entry fails, the Log stops leading and fails all queued commands. The cluster therefore
-//     applies a prefix of each source's commands, with no gaps.
+//  4. If an entry fails to commit, the Log stops acting as the leader and fails all queued commands.
+//     The cluster therefore applies a prefix of each source's commands, with no gaps.
 //  5. A command that fails with [ErrNotLeader], [ErrOverloaded] or [ErrClosed] is guaranteed never to
 //     take effect. If the Log cannot guarantee this, it returns [ErrUnknown].
 //  6. Every entry carries a format version and a checksum. A node that cannot decode an entry stops
@@ -49,7 +49,7 @@
 // cluster would never start one.
 //
 // Resuming is safe because engines preserve the order of appends within a term. Once the new barrier
-// has been applied, every earlier entry has either been applied or is permanently lost.
+// has been applied, any earlier entry that has not been applied never will be.
 //
 // # Scope
 //

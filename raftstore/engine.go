@@ -38,8 +38,8 @@ var (
 // An Entry is a log entry, which holds a batch of commands.
 type Entry struct {
 	// Term is the term in which the leader proposed the entry. If the entry is stored in a different
-	// term, every node skips it. Otherwise, its Increment could add the same interval to the cluster
-	// clock twice.
+	// term, every node skips it. Applying such an entry could advance the cluster clock twice for the
+	// same interval (see Increment).
 	Term uint64
 
 	// Increment is the time since the leader proposed its previous entry, measured on its monotonic
@@ -67,9 +67,8 @@ type Machine interface {
 }
 
 // A Loader is a [Machine] that can load a replacement state from a series of log entries. Engines
-// postpone automatic snapshots until the load finishes. A snapshot taken during the load would write
-// the partial data to disk a second time, and would keep that data in memory alongside the finished
-// state.
+// postpone automatic snapshots until the load finishes. An earlier snapshot would waste resources: it
+// would write the partially loaded data to disk again and keep an extra copy in memory.
 type Loader interface {
 	// Loading reports whether a load is in progress. It does not block.
 	Loading() bool
@@ -94,8 +93,8 @@ type Snapshot interface {
 // etcd. Every implementation must pass the conformance tests in package enginetest.
 type Engine interface {
 	// Append replicates one entry, which must have been encoded by AppendEntry. It blocks until this
-	// node has applied the entry, and returns the results of Machine.Apply. The engine retains data,
-	// so the caller must not modify it.
+	// node has applied the entry, and returns the results of Machine.Apply. The engine retains the
+	// data slice, so the caller must not modify it.
 	//
 	// The error wraps ErrNotLeader if the entry is guaranteed never to be applied. All other errors,
 	// including those caused by cancelling ctx, wrap ErrUnknown.
@@ -107,9 +106,10 @@ type Engine interface {
 	// Members returns this node's view of the cluster configuration.
 	Members() []Member
 
-	// SetMember adds a node to the cluster configuration. For an existing member, it updates the
-	// address and can promote the member to a voter, but never demotes it. RemoveMember removes a
-	// node, and succeeds even if the node is not a member.
+	// SetMember adds a node to the cluster configuration. If the node is already a member, SetMember
+	// updates its address. It can promote a member to voter, but never demotes a voter.
+	//
+	// RemoveMember removes a node. It succeeds even if the node is not a member.
 	//
 	// Both methods are idempotent and block until the change is committed. They must be called on the
 	// leader, and return the same errors as Append.

@@ -5,25 +5,26 @@ import (
 	"time"
 )
 
-// Many callers submit their next command as soon as the previous one completes. If the proposer did
-// not wait for these callers, they would split into two groups that take turns. Each group would have
-// to wait for the other group's entry to commit:
+// Many callers submit their next command as soon as the previous one completes. If the proposer
+// started the next entry immediately, these callers would just miss it. They would end up in two
+// alternating groups, each waiting for the other group's entry to commit:
 //
 //	two groups   │ a b │ c d │ a b │ c d │        latency: two commits
 //	one group    │ a b c d │ ·· │ a b c d │       latency: one commit plus a client round trip
 //
-// Waiting pays off only if callers submit their next command in less time than a commit takes. The Log
-// cannot predict this, especially since the command that follows an Unlock comes from a different
-// caller. It therefore experiments: it waits for all active callers, and keeps doing so as long as
-// their commands arrive in time.
+// Waiting pays off only if callers submit their next command in less time than a commit takes. This is
+// hard to predict. After an Unlock, for example, the next command comes from a different caller. The
+// Log therefore tries waiting for all active callers, and continues to do so as long as their commands
+// arrive in time.
 //
-// When it is not waiting for all callers, the proposer waits only until the batch is as large as the
-// previous one. This wait is limited to half the commit latency. Proposing sooner would produce
-// smaller batches, whose overhead slows down a busy node.
+// If waiting for all callers does not pay off, the proposer waits only until the batch is as large as
+// the previous one. This wait is limited to half the commit latency. Without it, batches would be
+// smaller, and the per-batch overhead would slow down a busy node.
 const (
 	// The gatherer uses credits to track whether waiting pays off. A successful wait earns one credit,
-	// up to maxCredit, and a failed wait costs failureCost. When no credit is left, the gatherer backs
-	// off for minRest entries. Repeated failures double the backoff, up to maxRest.
+	// and a failed wait costs failureCost credits. The balance is capped at maxCredit. When it reaches
+	// zero, the gatherer backs off for minRest entries. Repeated failures double the backoff, up to
+	// maxRest entries.
 	maxCredit   = 24
 	failureCost = 4
 	minRest     = 8
@@ -53,9 +54,9 @@ type gatherer struct {
 	lastRest int
 }
 
-// next plans the next batch. Its arguments describe the previous entry: size is the number of commands
-// in it, missed is the number that arrived too late, and took is the commit latency. It returns how
-// many commands the proposer should wait for, and a timeout for that wait.
+// next plans the next batch. It returns the number of commands to wait for and a timeout. The
+// arguments describe the previous entry: how many commands it contained, how many arrived too late to
+// be included, and how long it took to commit.
 func (g *gatherer) next(size, missed int, took time.Duration) (want int, limit time.Duration) {
 	g.score(size, missed)
 	copy(g.active[1:], g.active[:])

@@ -129,8 +129,8 @@ func NewLog(engine Engine, cfg Config) *Log {
 // entry's index and the command's result. The Log retains cmd, so the caller must not modify it.
 //
 // The command is guaranteed not to take effect if the error is [ErrNotLeader], [ErrOverloaded] or
-// [ErrClosed], or if ctx was already done before the call. If the command might take effect, for
-// example because ctx was cancelled during the call, the error wraps [ErrUnknown].
+// [ErrClosed]. The same is true if ctx was already done before the call. If the command might still
+// take effect, the error wraps [ErrUnknown]. This can happen when ctx is cancelled during the call.
 //
 // If ctx carries a trace span, Propose adds the child spans described in [Log.Submit].
 func (l *Log) Propose(ctx context.Context, cmd []byte) (index uint64, result any, err error) {
@@ -182,25 +182,25 @@ func newPendingPropose() *pendingPropose {
 // Submit is the asynchronous form of [Log.Propose]. The Log retains cmd, so the caller must not modify
 // it.
 //
-// If done is not nil, it is called exactly once with the outcome, and must not block. It normally runs
-// on the Log's goroutine. If the command is rejected immediately, done is called before Submit
+// The optional done callback is called exactly once with the outcome, and must not block. It normally
+// runs on the Log's goroutine. If the command is rejected immediately, the callback runs before Submit
 // returns.
 //
-// Commands that one goroutine submits for the same source are appended in order, unless their urgency
-// is [Ahead]. If a command fails, all subsequent commands also fail until the Log starts leading
-// again.
+// If one goroutine submits several commands for the same source, they are appended in order. Commands
+// with urgency [Ahead] are an exception. If a command fails, all subsequent commands also fail until
+// the Log resumes acting as the leader.
 //
-// The optional parents are the trace spans to which the command belongs. For each sampled parent,
-// Submit starts a coord.propose child span, which ends when done is called. A nested coord.commit span
-// measures replication.
+// The optional parents argument lists the trace spans to which the command belongs. For each sampled
+// parent, Submit starts a child span named coord.propose, which ends when the command completes. A
+// nested span named coord.commit measures replication.
 func (l *Log) Submit(cmd []byte, source Source, u Urgency, done func(index uint64, result any, err error), parents ...trace.SpanContext) {
 	l.SubmitWeighted(cmd, 0, source, u, done, parents...)
 }
 
-// SubmitWeighted is like [Log.Submit], but is meant for commands that might be slow to apply. If
-// weight exceeds the command's length, the Log uses weight as the command's size, both for
-// Config.MaxEntryBytes and for round-robin scheduling. This limits the number of expensive commands
-// per entry.
+// SubmitWeighted is like [Log.Submit], but is meant for commands that might be slow to apply. If the
+// weight exceeds the command's length in bytes, the Log treats the weight as the command's size. This
+// limits the number of expensive commands per entry (see Config.MaxEntryBytes). Round-robin scheduling
+// uses the same size.
 //
 // Keep weight well below MaxEntryBytes, so that the command fits in an entry alongside any [Ahead]
 // commands.

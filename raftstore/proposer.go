@@ -117,9 +117,9 @@ func (p *proposer) appendBarrier(ctx context.Context, term uint64) error {
 	return err
 }
 
-// fillBatch moves queued commands into the batch and reports whether an entry is due. Two conditions
-// must hold: a command or tick is pending, and the length of Log.queue has reached atLeast. Otherwise,
-// fillBatch arranges for the proposer to be woken when they do.
+// fillBatch moves queued commands into the batch and reports whether it is time to propose an entry.
+// An entry is due once a command or tick is pending and Log.queue has reached the given minimum
+// length. If no entry is due yet, fillBatch arranges for the proposer to be woken later.
 func (p *proposer) fillBatch(atLeast int) bool {
 	l := p.log
 	l.mu.Lock()
@@ -245,11 +245,12 @@ func (p *proposer) stopLeading(err error) {
 	}
 }
 
-// handOver gives another node the chance to take over after an entry fails. Usually this node has
-// already lost leadership or is about to step down. However, a leader with a stalled disk keeps
-// sending heartbeats, so no follower starts an election. If the entry's outcome is unknown, handOver
-// therefore requests a leadership transfer. If the transfer fails, run resumes leading in the same
-// term.
+// handOver gives another node the chance to take over after an entry fails to commit. Usually this
+// node has already lost leadership or is about to step down. However, a leader with a stalled disk
+// keeps sending heartbeats, so no follower starts an election.
+//
+// For this reason, handOver requests a leadership transfer if the entry's outcome is unknown. If the
+// transfer fails, this node resumes leading in the same term.
 func (p *proposer) handOver(ctx context.Context, term uint64, cause error) {
 	state, changed := p.engine.State()
 	if !state.Leader || state.Term != term {

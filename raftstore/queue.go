@@ -13,8 +13,8 @@ const (
 	Urgent
 
 	// Ahead commands are like Urgent commands, but also skip to the front of the queue. Use Ahead only
-	// when ordering does not matter, as with lease renewals. Every entry advances the cluster clock,
-	// so a lease could otherwise expire while its renewal waits in a long queue (rule A3).
+	// when ordering does not matter. Lease renewals use it because every entry advances the cluster
+	// clock, so a lease could expire while its renewal waited in a long queue (rule A3).
 	Ahead
 
 	// Commands with background urgency are like Urgent commands, but do not cause a new entry to be
@@ -38,8 +38,8 @@ type command struct {
 	traced *telemetry.Proposal                       // nil unless the caller's trace is sampled
 }
 
-// answer ends the command's trace span and calls done. The entry e is nil if the command was never
-// proposed.
+// answer ends the command's trace span and calls its done callback. The entry e is nil if the command
+// was never proposed.
 func (c *command) answer(e *telemetry.Entry, result any, err error) {
 	if c.traced != nil {
 		c.traced.End(e, err)
@@ -56,7 +56,7 @@ func (c *command) answer(e *telemetry.Entry, result any, err error) {
 // size estimates the command's memory usage, including fixed overhead.
 func (c command) size() int { return len(c.data) + 64 }
 
-// load returns the command's size in bytes for the purposes of the entry size limit.
+// load returns the number of bytes that the command counts against the entry size limit.
 func (c *command) load() int { return max(len(c.data), c.weight) }
 
 // A queue is a FIFO queue of commands. The zero value is an empty queue.
@@ -78,7 +78,7 @@ func (q *queue) push(c command) {
 
 // take moves commands from the front of the queue to the batch, stopping before the batch would exceed
 // the byte limit. The size argument is the batch's initial size. An empty batch always accepts one
-// command, however large.
+// command, regardless of its size.
 func (q *queue) take(batch []command, size, limit int) []command {
 	n := 0
 	for _, c := range q.commands[q.head:] {
@@ -150,8 +150,8 @@ func (f *fairQueue) addTurn(q *sourceQueue) {
 }
 
 // take fills the batch round-robin, moving one quantum of commands from each source per turn. It stops
-// before the batch would exceed the byte limit. An empty batch always accepts one command, however
-// large.
+// before the batch would exceed the byte limit. An empty batch always accepts one command, regardless
+// of its size.
 func (f *fairQueue) take(batch []command, limit int) []command {
 	size := 0
 	for _, c := range batch {

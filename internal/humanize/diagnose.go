@@ -27,9 +27,9 @@ type Finding struct {
 	Cycle    int32          // if nonzero, the finding is about this cycle in the contention graph
 }
 
-// Diagnose explains why an object is unavailable. The first findings describe any deadlock that blocks
-// the object, and the chain of objects that its holders are waiting for. The remaining findings
-// describe the state of each holder, followed by any other reason why the waiters are blocked.
+// Diagnose explains why an object is unavailable. It first reports any deadlock that blocks the
+// object, and what the object's holders are waiting for. It then describes the state of each holder.
+// Finally, it reports any other reason why the waiters are blocked.
 func Diagnose(x *coordv1.ExplainObjectResponse, g Graphs) (all []Finding) {
 	d := x.GetDescription()
 	if f := g.Deadlock(d); f.Cycle != 0 {
@@ -47,7 +47,7 @@ func Diagnose(x *coordv1.ExplainObjectResponse, g Graphs) (all []Finding) {
 			add(Warning, "An operator has revoked the hold, but the client has not released it yet.")
 		case past == nil || inSet || p.GetPolling():
 		case held > max(time.Second, 2*past.GetLongest().AsDuration()) && d.GetWaiting() > 0:
-			add(Warning, "This hold has lasted "+Duration(held)+", far longer than any recent hold. Expected waits are counted from its release.")
+			add(Warning, "This hold has lasted "+Duration(held)+", far longer than any recent hold. The expected wait times exclude the time until it is released.")
 		case held > past.GetLongest().AsDuration():
 			add(Detail, "This hold has lasted longer than any recent hold.")
 		case held > past.GetP90().AsDuration():

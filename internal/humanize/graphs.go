@@ -16,12 +16,12 @@ const maxChain = 8
 // Graphs holds a node's two views of who waits for whom. Either may be nil or incomplete, for example
 // because the node is too old or the user lacks permission.
 type Graphs struct {
-	// Waits contains dependencies that are known for certain. They come from each call's lineage, the
-	// list of holds that the caller keeps while it waits.
+	// Waits contains dependencies that are known for certain. They come from calls that declare which
+	// objects the caller holds while it waits (the call's lineage).
 	Waits *coordv1.GetWaitGraphResponse
-	// Contention groups holds and waits by client, so it also includes calls that declare no lineage.
-	// Its dependencies are not certain, because the thread that waits for one object might not be the
-	// thread that holds another.
+	// Contention records what each client holds and what it is waiting for, even if its calls declare
+	// no lineage. These dependencies are only inferred: a client might hold an object in one thread
+	// and wait in an unrelated thread.
 	Contention *coordv1.GetContentionResponse
 	// Names formats a list of objects for display. It must be set before calling [Diagnose].
 	Names func([]*coordv1.Ref) string
@@ -58,8 +58,8 @@ func (g Graphs) objectOf(e *coordv1.ContentionEdge) object {
 	return object{o.GetKind(), o.GetName()}
 }
 
-// holdOf returns the waiting client's hold on an object, or nil. It consults d first, because the
-// contention graph omits objects without waiters.
+// holdOf returns the waiting client's hold on an object, or nil if there is none. It checks the
+// description d first, because the contention graph omits objects that have no waiters.
 func (g Graphs) holdOf(d *coordv1.Description, on object, wait *coordv1.ContentionEdge) *coordv1.Party {
 	c := g.Contention.GetClients()[wait.GetClient()]
 	if on == (object{d.GetKind(), d.GetName()}) {
@@ -78,9 +78,9 @@ func (g Graphs) holdOf(d *coordv1.Description, on object, wait *coordv1.Contenti
 	return nil
 }
 
-// chain finds the objects that d's holders are waiting for, then repeats the search for those objects,
-// breadth first. Each object is reported once. Declared dependencies take precedence over inferred
-// ones.
+// chain follows the wait chain from the object described by d. It finds the objects that the holders
+// are waiting for, then continues breadth first from those objects. Each object is reported once.
+// Declared dependencies take precedence over inferred ones.
 func (g Graphs) chain(d *coordv1.Description) (all []Finding) {
 	for queue, i := []object{{d.GetKind(), d.GetName()}}, 0; i < len(queue); i++ {
 		for _, f := range append(g.declaredLinks(queue[i]), g.likelyLinks(d, queue[i])...) {

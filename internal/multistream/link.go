@@ -1,6 +1,6 @@
 // Package multistream multiplexes many logical streams over a single gRPC stream, and batches messages
-// that are sent at about the same time. Without batching, a leader that serves a client with hundreds
-// of sessions would spend half its time in gRPC.
+// that are sent at about the same time. Batching matters when a client has hundreds of sessions:
+// without it, the leader would spend half its time in gRPC.
 //
 // Both ends of a connection use the same types. A [Link] is the underlying stream, and a [Stream] is
 // one of its substreams. As in HTTP/2, each substream has its own flow-control window, so a slow

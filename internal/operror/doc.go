@@ -6,5 +6,5 @@
 //
 // Nodes up to release 0.3.0 send only the message, so parseReleased has to split it into parts. No
 // other function inspects the text of coordd's own errors. The separators ": " and "; " must not
-// change, because coordctl also parses messages in those releases.
+// change, because older coordctl releases rely on them to parse messages.
 package operror

@@ -92,8 +92,8 @@ func FromStatus(err error) *Error {
 	return parseReleased(message)
 }
 
-// parseReleased splits an older node's error message into its parts. If the message shows that the
-// node does not support rate limiters, the cause is set to [errors.ErrUnsupported].
+// parseReleased splits an error message from an older node into its parts. If the message shows that
+// the node does not support rate limiters, the cause is set to [errors.ErrUnsupported].
 func parseReleased(message string) *Error {
 	message, hint, _ := strings.Cut(message, "; ")
 	op, cause, ok := strings.Cut(message, ": ")

@@ -164,7 +164,7 @@ func (c *cluster) candidate(action string, p *membership.Peer) (raftstore.Member
 		return m, apierror.Unfit(action, fmt.Sprintf("node %s was removed from this cluster", p.NodeID),
 			"empty its data directory, start it again and add the new node")
 	case p.Version < version:
-		return m, apierror.Unfit(action, fmt.Sprintf("the node is too old: the cluster uses state machine version %d, but the node supports only %d", version, p.Version),
+		return m, apierror.Unfit(action, fmt.Sprintf("the node is too old: the cluster uses state machine version %d, but the node supports only version %d", version, p.Version),
 			"upgrade coordd on that node")
 	case len(members) >= maxMembers:
 		return m, apierror.Limit(action, "members", fmt.Sprintf("the cluster has reached its limit of %d members", len(members)), "remove one first")

@@ -103,8 +103,9 @@ func checkSize(what string, m proto.Message, limit int) error {
 	return nil
 }
 
-// crashOnPanic, if deferred, makes a panic end the process. An HTTP server would recover from it, and the
-// node would go on leading with whatever mutexes the handler held.
+// crashOnPanic terminates the process on a panic. It must be deferred. Without it, the HTTP server
+// would recover from the panic, and the node would remain leader with the handler's mutexes still
+// locked.
 func crashOnPanic() {
 	if v := recover(); v != nil {
 		go panic(fmt.Sprintf("%v\n\n%s", v, debug.Stack()))

@@ -1,7 +1,7 @@
 // Package server serves the coordd API on one node.
 //
-// It implements the gRPC services, with one file per primitive, routes calls to the leader, and wires
-// its subpackages together. Each package imports only those listed below it:
+// It implements the gRPC services, with one file per primitive. It also routes calls to the leader and
+// wires the subpackages together. In the following list, a package imports only the packages below it:
 //
 //	server        services, routing, forwarding, run loop
 //	  keys        execution of Redis commands
@@ -26,26 +26,26 @@
 //     applied entry, never from the local state of a node that may have lost leadership. The leader
 //     can reject a Redis command based on local state, but must first confirm its leadership with a
 //     quorum.
-//  3. Nothing is proposed until the cluster is bootstrapped, which sets the lower bound for fencing
-//     tokens (rule C1).
+//  3. Nothing is proposed until the cluster is bootstrapped. Bootstrapping sets the lower bound for
+//     fencing tokens (rule C1).
 //  4. The server never retries a command. Calls are idempotent, so clients can retry them.
 //  5. A unary call's arguments are validated here, before the state machine records its request id.
 //  6. Every queue, message and list is bounded.
-//  7. A backup captures the state right after a dedicated command is applied. A restore consists of
-//     several commands and takes effect only when the last one is applied.
+//  7. To take a backup, the server proposes a command and captures the state as soon as that command
+//     is applied. A restore consists of several commands and takes effect only when the last one is
+//     applied.
 //  8. When Stop returns, all goroutines have exited and all direct calls from the HTTP gateway have
 //     returned (direct.go).
 //
 // The cluster clock advances only when a log entry is applied. The run loop (run.go) therefore
-// proposes an empty entry whenever a deadline, such as a lease expiry, is reached. While waiting for a
-// deadline, it also proposes an entry every few seconds. There are no per-session timers.
+// proposes an empty entry whenever it reaches a deadline, such as a lease expiry. While a deadline is
+// pending, it also proposes an entry every few seconds. There are no per-session timers.
 //
 // # Message sizes
 //
-// By default, gRPC clients reject messages larger than 4 MiB. A client that rejected a frame would
-// receive the same frame again after reconnecting, so every response must stay below that limit.
-// TestAnswersFit checks each method's largest response. When forwarding, nodes accept responses of any
-// size.
+// Every response must be smaller than 4 MiB, the default limit of gRPC clients. Otherwise, a client
+// would reject the response, reconnect, and receive the same response again. TestAnswersFit checks
+// each method's largest response. A node that forwards a call accepts responses of any size.
 //
 //	response                          largest   limited by
 //	Attached                          4 MiB     results retained per session

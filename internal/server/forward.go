@@ -210,7 +210,7 @@ func (c *forwardedCall) fault(ctx context.Context, err error, reason coordv1.Rea
 		return err
 	}
 	c.f.cfg.Logger.DebugContext(ctx, "forward", "leader", c.to.node, "err", err)
-	// coordctl of earlier releases goes on waiting only if the error begins with "forward to leader".
+	// Older coordctl releases keep waiting only if the error begins with "forward to leader".
 	return apierror.New(reason, "", fmt.Sprintf("forward to leader %s: %s", c.to.node, status.Convert(err).Message()), "try again", nil)
 }
 

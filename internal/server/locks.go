@@ -47,13 +47,13 @@ func (l *locks) Unlock(ctx context.Context, req *coordv1.UnlockRequest) (*coordv
 	return &coordv1.UnlockResponse{}, nil
 }
 
-// endCall ends the call with the given request id, cancelling its wait or releasing its hold. The
-// field argument names the request field in error messages.
+// endCall cancels the call with the given request id, or releases its hold if it has been granted. The
+// field argument is the name of the request field to mention in error messages.
 func (s *Server) endCall(ctx context.Context, action string, lease *coordv1.Lease, field, request string) error {
 	return s.endCallAs(ctx, action, lease, field, request, false)
 }
 
-// endCallAs is like endCall, but can also report that the client never used the hold. The unused flag
+// endCallAs is like endCall, but takes a flag indicating that the client never used the hold. The flag
 // is ignored if the cluster version is too old to support it.
 func (s *Server) endCallAs(ctx context.Context, action string, lease *coordv1.Lease, field, request string, unused bool) error {
 	c, err := protocol.ParseLease(action, lease)

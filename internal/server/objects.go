@@ -48,7 +48,7 @@ func (s *objects) RevokeHold(ctx context.Context, req *coordv1.RevokeHoldRequest
 	}
 	admission.SetDetail(ctx, fmt.Sprintf("session=%v seq=%d now=%t", id.Session, id.Seq, req.GetNow()))
 	if version := s.cfg.Replica.State().Version; version < machine.VersionOfRevokeHold {
-		return nil, apierror.Unfit(action, fmt.Sprintf("the call needs version %d of the state machine, but the cluster uses %d", machine.VersionOfRevokeHold, version),
+		return nil, apierror.Unfit(action, fmt.Sprintf("the call needs version %d of the state machine, but the cluster uses version %d", machine.VersionOfRevokeHold, version),
 			"upgrade and start all members, or revoke the whole session")
 	}
 	result, err := s.proposeRepeatable(ctx, action, &machine.RevokeHold{Hold: id, On: on, Now: req.GetNow()})

@@ -70,7 +70,7 @@ func (s *Server) run(ctx context.Context) error {
 	}
 }
 
-// leaderTasks are the goroutines that run began for the present leadership.
+// leaderTasks tracks the goroutines that the run loop has started since the last leader change.
 type leaderTasks struct {
 	leadership    raftstore.Leadership
 	cancelLookup  context.CancelFunc // stops the lookup of the leader's address, or the wait for a leader

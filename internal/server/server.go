@@ -346,7 +346,7 @@ func (s *Server) drain(ctx context.Context) (err error) {
 // UnreachableMembers returns how many members do not answer this node. It is 0 unless this node leads.
 func (s *Server) UnreachableMembers() int64 { return s.members.Unreachable() }
 
-// gauges returns the present values for metrics.
+// gauges returns the current values of the gauge metrics.
 func (s *Server) gauges() telemetry.Gauges {
 	counts := s.cfg.Replica.State().Counts
 	g := telemetry.Gauges{

@@ -67,7 +67,8 @@ func (h *history) Apply(index uint64, e raftstore.Entry) ([]any, error) {
 // Snapshot implements [raftstore.Machine].
 func (h *history) Snapshot() raftstore.Snapshot { return h.current() }
 
-// current returns the present state. It shares the commands, because they are only appended to.
+// current returns the current state. The command list is append-only, so it does not need to be
+// copied.
 func (h *history) current() state {
 	h.mu.Lock()
 	defer h.mu.Unlock()

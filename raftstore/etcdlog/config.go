@@ -31,7 +31,7 @@ type Config struct {
 	Logger *slog.Logger // nil disables logging
 
 	// TTL is the duration of the leader's etcd lease, in whole seconds. If the leader crashes,
-	// failover takes about one TTL. etcd raises the TTL if it is too short for etcd's own election
+	// failover takes about one TTL. etcd enforces a minimum TTL, which depends on its own election
 	// timeout. The default is 2 s.
 	TTL time.Duration
 
@@ -46,8 +46,8 @@ type Config struct {
 	TrailingEntries uint64
 
 	// Compact makes the leader compact etcd's entire revision history after each log truncation.
-	// Deleted entries occupy space until the history is compacted, so if Compact is false, the
-	// operator must enable auto-compaction or compact etcd manually.
+	// Deleted entries occupy space until the history is compacted. If Compact is false, the operator
+	// must enable auto-compaction or compact etcd manually.
 	Compact bool
 
 	// MinIndex is an index that the log is known to have reached. The engine fails if the log is shorter.

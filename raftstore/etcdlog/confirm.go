@@ -11,9 +11,9 @@ import (
 
 var _ raftstore.Confirmer = (*Engine)(nil)
 
-// Confirm implements [raftstore.Confirmer] with a linearizable read of the "leader" key, which adds
-// nothing to etcd's log. It runs on the caller's goroutine, so an append in progress does not delay
-// it.
+// Confirm implements [raftstore.Confirmer] with a linearizable read of the "leader" key. The read adds
+// nothing to etcd's log. It runs on the caller's goroutine, so it does not have to wait for an append
+// in progress.
 func (e *Engine) Confirm(ctx context.Context, term uint64) error {
 	res, err := e.commit(ctx, txn{then: []clientv3.Op{clientv3.OpGet(keyLeader)}})
 	if err != nil {

@@ -27,9 +27,9 @@
 //     that the "leader" key still belongs to the leader's term and that "tail" is i-1. The second
 //     condition rejects a delayed duplicate of the transaction, even if entry i has since been
 //     truncated.
-//  3. If an append gets no response, the leader retries until etcd responds. The response shows either
-//     that the entry has been written or that it never can be. Reading the entry would not be enough,
-//     because a delayed request could still write it after the read.
+//  3. If an append gets no response, the leader retries until etcd responds. The response settles the
+//     outcome: either the entry has been written, or it can no longer be written. Checking whether the
+//     entry exists would not be enough, because a delayed request could still write it after the read.
 //  4. The leader's other writes (snapshot chunks, the manifest and log truncation) are also
 //     conditional on its term. Truncation advances "first" and deletes the preceding entries in one
 //     transaction. The previous snapshot is retained for nodes that are still reading it.
@@ -54,7 +54,7 @@
 //
 // # Limitations
 //
-// Restoring etcd from a backup can lose log entries. If a running node has applied entries beyond the
-// end of the restored log, it fails with a descriptive error. A node that starts after the restore can
-// detect the loss only by comparing the log with Config.MinIndex.
+// Restoring etcd from a backup can lose log entries. If a running node has already applied any of the
+// lost entries, it fails with a descriptive error. A node that starts after the restore can detect the
+// loss only by comparing the log with Config.MinIndex.
 package etcdlog

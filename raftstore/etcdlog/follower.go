@@ -111,7 +111,8 @@ type logState struct {
 	leadershipKeys []*mvccpb.KeyValue
 }
 
-// readLogState reads the present state of the log. If its keys are missing or invalid, the node fails.
+// readLogState reads the log's current state. If the log's keys are missing or invalid, the node
+// fails.
 func (e *Engine) readLogState(ctx context.Context) (logState, error) {
 	res, err := e.commit(ctx, txn{then: logStateReads()})
 	if err != nil {

@@ -9,9 +9,9 @@ import (
 	"go.etcd.io/etcd/client/v3/namespace"
 )
 
-// Found bootstraps a cluster by creating an empty log with the given cluster ID under prefix, unless a
-// log already exists there. It returns the cluster ID of the new or existing log. Multiple nodes may
-// call it concurrently.
+// Found bootstraps a cluster by creating an empty log under prefix, with the given cluster ID. If a
+// log already exists there, Found leaves it unchanged. In both cases, it returns the log's cluster ID.
+// Multiple nodes may call Found concurrently.
 func Found(ctx context.Context, client *clientv3.Client, prefix, cluster string) (string, error) {
 	res, err := namespace.NewKV(client.KV, prefix).Txn(ctx).
 		If(clientv3.Compare(clientv3.CreateRevision(keyCluster), "=", 0)).

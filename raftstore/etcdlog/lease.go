@@ -102,8 +102,8 @@ func (e *Engine) revokeLease(id clientv3.LeaseID) {
 	}
 }
 
-// maxPause is how long this process may be suspended, or get no processor time, and still count as
-// caught up.
+// If this process is suspended or starved of CPU time for longer than maxPause, it is no longer
+// considered up to date.
 const maxPause = 2 * time.Second
 
 // A freshness decides whether this node is up to date: whether it has applied everything that was in

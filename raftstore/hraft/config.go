@@ -22,9 +22,9 @@ type Config struct {
 	// The Engine closes Stream, even if Open fails.
 	Stream raft.StreamLayer
 
-	// Transport is used if Stream is nil. It must support pre-vote, as the transport returned by
-	// NewTransport does. With Transport, followers detect a failed leader only after HeartbeatTimeout.
-	// The Engine closes Transport, even if Open fails.
+	// Transport is used if Stream is nil. It must support pre-vote; NewTransport returns a suitable
+	// implementation. When Transport is used, followers detect a failed leader only after
+	// HeartbeatTimeout. The Engine closes Transport, even if Open fails.
 	Transport raft.Transport
 
 	// The stores usually come from OpenDisk. Close them after closing the Engine. A custom LogStore
@@ -55,8 +55,10 @@ type Config struct {
 
 	// CommitTimeout is how often an idle leader sends its commit index to followers. A follower can
 	// take up to twice this long to learn that an entry is committed. The delay affects only stale
-	// reads. The default is 20 ms. Halving it would increase an idle three-node cluster's CPU usage by
-	// 1.5% of a core.
+	// reads.
+	//
+	// The default is 20 ms. At 10 ms, an idle three-node cluster would use an additional 1.5% of a CPU
+	// core.
 	CommitTimeout time.Duration
 
 	// StallLimit is the timeout for a single write to the log store or stable store. If a write takes
@@ -65,8 +67,8 @@ type Config struct {
 	StallLimit time.Duration
 
 	// The engine takes a snapshot when the log has grown by SnapshotEntries (default 16,384) or
-	// SnapshotBytes (default 128 MiB). It checks the size after every entry, and the entry count every
-	// SnapshotInterval (default 30 s, plus up to 100% jitter).
+	// SnapshotBytes (default 128 MiB). The size is checked after every entry. The entry count is
+	// checked every SnapshotInterval (default 30 s), with up to 100% jitter added to the interval.
 	//
 	// TrailingEntries (default 4,096) is the number of entries to retain after a snapshot, so that
 	// slightly lagging followers can catch up from the log.

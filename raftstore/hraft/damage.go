@@ -17,8 +17,8 @@ import (
 // ErrDamaged means that some of this node's data is missing or corrupt. The node must not vote or
 // serve requests with the remaining data.
 //
-// Operating system errors, such as EIO, a full disk, a read-only file system or denied permission, are
-// not reported as ErrDamaged, because the data may be intact.
+// Operating system errors are not reported as ErrDamaged, because the data might be intact. Examples
+// include EIO, a full disk, a read-only file system and missing permissions.
 var ErrDamaged = errors.New("data are damaged")
 
 // wrapDamage wraps an error of a store in ErrDamaged, unless it comes from the operating system.

@@ -56,8 +56,10 @@
 //
 // Each workaround, or guard, is a wrapper that tests can omit. Tests named TestFaultN reproduce the
 // bug without the guard and then verify that the guard prevents it. Tests marked with an asterisk
-// check the guard without reproducing the bug. In addition, the mutation tests in
-// test/planted/raftbugs.go disable each guard in turn, except for the directory syncs.
+// check the guard without reproducing the bug.
+//
+// In addition, the mutation tests in test/planted/raftbugs.go disable each guard in turn. The only
+// guards without a mutation test are those that sync directories.
 //
 //  1. A delayed InstallSnapshot request deletes newer log entries. Guard: checkedTransport
 //     (TestFault1LateSnapshot).
@@ -135,8 +137,8 @@
 //   - After a failed sync, the restarted process relies on data that exists only in the page cache.
 //     Guards: repairTail and openVoteStore (TestLastWriteIsRepeated*, TestBallotIsWrittenAgain*;
 //     TestNodes and TestTermSurvives in test/jepsen-lite/disk).
-//   - If a later write partly overwrites a torn write, the leftover bytes are mistaken for entries.
-//     Guard: repairTail (TestTornWrite).
+//   - A torn write leaves stray bytes in the log. If a later write overwrites only some of them, the
+//     rest are mistaken for entries. Guard: repairTail (TestTornWrite).
 //   - If a node crashes after filling a log segment but before creating the next, all later writes
 //     fail. Guard: repairTail (TestFullSegment).
 //   - A crash during bootstrap leaves the node partially initialized. Guard: finishBootstrap
@@ -166,8 +168,10 @@
 //
 // This package cannot detect that a node's data directory has been replaced with an older copy. The
 // node then lacks entries that it acknowledged, and might vote for a candidate that also lacks them
-// (TestOldCopyLosesEntries). Package peer offers partial protection. If the node contacts a peer that
-// remembers a longer log for it, the node is not allowed to rejoin.
+// (TestOldCopyLosesEntries).
+//
+// Package peer offers partial protection, because nodes remember the length of each other's logs. If a
+// peer notices that the node's log has shrunk, the node is not allowed to rejoin.
 //
 // raft-wal's segment list has no checksum. If the list is corrupt but still well formed, the
 // corruption is not detected directly. However, it usually causes missing or misplaced entries, which

@@ -28,10 +28,10 @@ func (t *checkedTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddres
 // RequestVote implements [raft.Transport]. If the log has changed since the pre-vote, it does not send
 // the request.
 //
-// raft computes the quorum size before the pre-vote, and remains a candidate even if it then installs
-// a snapshot from the leader. If that snapshot adds voters, the quorum size is too small and a
-// minority could elect the node (fault 20). If the snapshot removes the node, the node would keep
-// campaigning.
+// raft computes the quorum size before the pre-vote. The node might then install a snapshot from the
+// leader, but it remains a candidate. If the snapshot adds voters, the computed quorum is too small
+// and a minority could elect the node (fault 20). If the snapshot removes the node from the cluster,
+// the node would keep campaigning anyway.
 func (t *checkedTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, a *raft.RequestVoteRequest, r *raft.RequestVoteResponse) error {
 	if then := t.preVoted.Load(); then != nil && *then != (position{a.LastLogIndex, a.LastLogTerm}) {
 		return errLogChanged

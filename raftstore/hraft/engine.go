@@ -186,8 +186,8 @@ func (e *Engine) numVoters() int {
 	return n
 }
 
-// toleratesStall reports whether the node goes on although its disk stalls. To fail helps only if the other voters
-// are a majority without it.
+// toleratesStall reports whether the node should keep running despite a stalled disk. Stopping the
+// node helps only if the remaining voters can form a quorum.
 func (e *Engine) toleratesStall(stall error) bool {
 	if e.numVoters() >= 3 {
 		return false
@@ -234,7 +234,8 @@ func (e *Engine) Snapshot(ctx context.Context) error {
 	return nil
 }
 
-// propose wraps await for calls that append to the log. It rejects them during a leadership transfer.
+// propose wraps the await method for operations that append to the log. It rejects these operations
+// during a leadership transfer.
 func (e *Engine) propose(ctx context.Context, call func() raft.Future) error {
 	if !e.proposals.enter() {
 		return fmt.Errorf("%w: %w", raftstore.ErrNotLeader, errTransferring)
@@ -268,8 +269,9 @@ func (e *Engine) await(ctx context.Context, call func() raft.Future) error {
 }
 
 // result waits until a future completes or raft shuts down. On shutdown, raft abandons queued futures
-// (fault 7). A future's ShutdownCh field would unblock the wait, but raft sets it only for internal
-// calls. The future types are unexported, so result sets the field by reflection.
+// (fault 7), so waiting for one would block forever unless its ShutdownCh field is set. raft sets that
+// field only for internal calls. This method therefore sets it, using reflection because the future
+// types are unexported.
 func (e *Engine) result(f raft.Future) error {
 	v := reflect.ValueOf(f)
 	if v.Kind() != reflect.Pointer { // f has already failed or is a futureFunc

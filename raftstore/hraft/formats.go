@@ -73,9 +73,9 @@ func newestSnapshotDir(dir string) (path string, newest raft.SnapshotMeta, err e
 	return path, newest, nil
 }
 
-// CheckSnapshot calls the check function on the latest snapshot in dir and returns its result. The
-// function receives the same data as Machine.Restore would. If there is no readable snapshot,
-// CheckSnapshot returns nil.
+// CheckSnapshot passes the latest snapshot in dir to the check callback and returns the callback's
+// result. The callback receives the same data as Machine.Restore would. If there is no readable
+// snapshot, CheckSnapshot returns nil.
 //
 // Use it to validate the state machine's snapshot format before calling [OpenDisk], which modifies the
 // directory.
@@ -162,7 +162,7 @@ func checkSegment(path string, s types.SegmentInfo) error {
 		return newerFormat(path+" is", header[7], segmentVersion)
 	}
 	var (
-		found  error // a newer format in the present write
+		found  error // a newer format in the current write
 		begin  int64 // offset of that write
 		buffer []byte
 	)

@@ -83,7 +83,7 @@ func (f *frameWriter) finish() error {
 type frameReader struct {
 	r         io.Reader
 	magicRead bool
-	frame     []byte // the rest of the present frame
+	frame     []byte // the rest of the current frame
 	buf       []byte
 	sum       uint32
 	err       error

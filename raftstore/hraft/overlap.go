@@ -10,7 +10,7 @@ import (
 // An overlappedLog lets the leader write entries to its disk in parallel with replicating them to
 // followers, which reduces commit latency (Ongaro's dissertation, section 10.2.1).
 //
-// raft counts the leader toward an entry's majority as soon as StoreLogs returns, but this
+// As soon as StoreLogs returns, raft assumes that the leader has stored the entry. However, this
 // implementation returns before the write is durable. Three rules prevent an entry from being
 // committed too early:
 //

@@ -6,8 +6,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A raftState gives access to the present state of raft, with which checkedTransport compares the requests of
-// a leader.
+// A raftState exposes the current Raft state, so that checkedTransport can validate a leader's
+// requests.
 type raftState struct {
 	self      raft.ServerID
 	raft      *raft.Raft
@@ -33,9 +33,10 @@ func (s raftState) hasEntry(index, term uint64) bool {
 	return s.logs.GetLog(index, &entry) == nil && entry.Term == term || s.raft.AppliedIndex() >= index
 }
 
-// checkApplied returns ErrDamaged if the leader of a term names another entry at an index that this node has
-// applied. The leader would go on to overwrite that entry or to replace it by a snapshot, but the Machine
-// cannot take it back. Every leader of the present term or a later one has all entries that were committed.
+// checkApplied returns ErrDamaged if the leader's log conflicts with an entry that this node has
+// already applied. The leader would overwrite the entry or replace it with a snapshot, but the Machine
+// cannot undo an applied entry. Such a conflict indicates corruption, because any leader in the
+// current or a later term must have every committed entry.
 func (s raftState) checkApplied(leaderTerm uint64, theirs position) error {
 	if theirs.index == 0 || theirs.index > s.raft.AppliedIndex() {
 		return nil

@@ -48,7 +48,8 @@ func (t *checkedTransport) AppendEntries(id raft.ServerID, address raft.ServerAd
 	err := t.send(to, a, r)
 	if err != nil && r.Term == 0 { // no response: even an error response carries a term
 		// After an error, raft backs off for up to 10 s, even if the follower recovers sooner (fault
-		// 17). To avoid that, probe the follower with empty requests and return its first response.
+		// 17). To avoid the backoff, probe the follower with empty requests and return its first
+		// response instead of the error.
 		a.Entries, a.LeaderCommitIndex = nil, 0
 		return t.probe(to, a, r)
 	}
@@ -88,10 +89,12 @@ func (t *checkedTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddre
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-// send sends a request without retrying, after checking that this node is still the leader in the
-// request's term. If the node has been deposed, raft keeps reading the log while the new leader
-// overwrites it. The request could then contain entries from both leaders (fault 19). Checking
-// leadership is sufficient because a leader never overwrites its own log.
+// send checks that this node is still the leader in the request's term, and then sends the request
+// without retrying.
+//
+// The check is needed because raft keeps reading the log after the node is deposed. If the new leader
+// overwrites the log meanwhile, the request could contain entries from both leaders (fault 19). This
+// cannot happen while the node is still the leader, because a leader never overwrites its own log.
 func (t *checkedTransport) send(to raft.Server, a *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
 	*r = raft.AppendEntriesResponse{}
 	if !leadsIn(t.state.raft, a.Term) {
@@ -131,9 +134,9 @@ func (t *checkedTransport) awaitLog(ctx context.Context, to raft.Server, a *raft
 // awaitRemoval reports whether a request may be sent to a follower. If the request contains the entry
 // that removes this follower, awaitRemoval first waits for that entry to be committed.
 //
-// Once a follower has stored the entry that removes it, it stops starting elections. However, it still
-// denies its vote to candidates that lack the entry. If the leader failed before committing the entry,
-// the follower could therefore block all elections (fault 22).
+// Once a follower has stored the entry that removes it, it no longer starts elections. It also refuses
+// to vote for candidates that lack the entry. If the leader failed before committing the entry, the
+// follower could therefore block all elections (fault 22).
 func (t *checkedTransport) awaitRemoval(id raft.ServerID, a *raft.AppendEntriesRequest) bool {
 	for _, l := range slices.Backward(a.Entries) {
 		if l.Type == raft.LogConfiguration && l.Term == a.Term { // a node that an earlier leader removed gets no entries
@@ -144,19 +147,21 @@ func (t *checkedTransport) awaitRemoval(id raft.ServerID, a *raft.AppendEntriesR
 	return true
 }
 
-// awaitFirstCommit blocks until an entry from term is committed. It returns false if this node loses
-// leadership first.
+// awaitFirstCommit blocks until an entry from the given term is committed. It returns false if this
+// node loses leadership first.
 //
 // The leader sends no entries to non-voters until this first commit. Otherwise, a leader failure could
 // leave a non-voter with the most up-to-date log. That node would neither start an election nor vote
-// for anyone else. If a candidate's log contains an uncommitted promotion of the node, the candidate
-// might be unable to win without its vote (fault 25).
+// for anyone else.
+//
+// This matters if a candidate's log contains an uncommitted entry that promotes the non-voter. The
+// candidate then considers the node a voter and might be unable to win without it (fault 25).
 func (t *checkedTransport) awaitFirstCommit(term uint64) bool {
 	return t.repeat(term, func() bool { return t.state.termAt(t.state.raft.CommitIndex()) == term })
 }
 
-// repeat calls the done function with exponential backoff until it returns true. If this node loses
-// leadership of the given term first, repeat returns false.
+// repeat retries the callback with exponential backoff until the callback returns true. If this node
+// stops being the leader in the given term, repeat returns false.
 func (t *checkedTransport) repeat(term uint64, done func() bool) bool {
 	for pause := minResendPause; !done(); pause = min(2*pause, maxResendPause) {
 		if !leadsIn(t.state.raft, term) {
@@ -171,10 +176,11 @@ func (t *checkedTransport) repeat(term uint64, done func() bool) bool {
 	return true
 }
 
-// extend adds entries to a request that has reached maxAppendEntries. Larger requests let a follower
-// catch up faster, because each request costs one disk sync. Simply raising maxAppendEntries would
-// leave the request's size in bytes unbounded, and would make raft allocate a larger slice for every
-// commit.
+// extend adds more entries to a request that raft has capped at maxAppendEntries. Larger requests let
+// a follower catch up faster, because each request costs one disk sync.
+//
+// Raising maxAppendEntries instead would have two drawbacks: the request's size in bytes would be
+// unbounded, and raft would allocate a larger slice for every commit.
 func (t *checkedTransport) extend(a *raft.AppendEntriesRequest) {
 	if len(a.Entries) < maxAppendEntries {
 		return

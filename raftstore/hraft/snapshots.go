@@ -23,8 +23,9 @@ type positionedStore struct {
 }
 
 // List implements [raft.SnapshotStore]. It returns only the newest snapshot, so that raft cannot fall
-// back to an older one if the newest is corrupt. The log might no longer contain the entries that
-// follow the older snapshot. The node would then vote as if it had never acknowledged those entries.
+// back to an older one if the newest is corrupt. Falling back is unsafe because the entries after the
+// older snapshot might already have been deleted. The node would then vote as if it had never
+// acknowledged those entries.
 func (s positionedStore) List() ([]*raft.SnapshotMeta, error) {
 	metas, err := s.SnapshotStore.List()
 	if err != nil {

@@ -25,7 +25,7 @@ var (
 // target that is down or far behind.
 //
 // Transfer avoids raft's LeadershipTransfer, which can leave its in-progress flag set after a failure.
-// The node would then reject all proposals whenever it is the leader (fault 8 in the package
+// While the flag is set, the node rejects all proposals, even in later terms (fault 8 in the package
 // documentation).
 func (e *Engine) Transfer(ctx context.Context, id string) error {
 	if err := e.transfer(ctx, raft.ServerID(id)); err != nil {

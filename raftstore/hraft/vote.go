@@ -37,7 +37,7 @@ const (
 // node.
 var errVoteOrder = errors.New("refusing to vote twice; restart this node (no data was lost)")
 
-// A ballot is the present term, and the last vote of this node.
+// A ballot holds the current term and this node's most recent vote.
 type ballot struct {
 	term, voteTerm uint64
 	voteFor        []byte // nil if there was no vote

@@ -3,9 +3,9 @@
 //
 //	request -> check host, origin, sign-in, CSRF token -> page -> API calls as the user -> html/template
 //
-// Each page consists of a template and a function that loads its data. The same function feeds the page's
-// event stream, which resends the dynamic part of the page. static/console.js patches that part into the
-// document.
+// Each page consists of a template and a function that loads its data. For live updates, the console
+// calls that function again and sends the dynamic part of the page over an event stream. In the
+// browser, static/console.js applies each update to the document.
 //
 // Invariants:
 //

@@ -12,9 +12,9 @@
 //     which requires a CORS preflight that the gateway never approves. The gateway also rejects
 //     requests that the browser marks as cross-origin. On a loopback address without TLS, it rejects
 //     unknown host names to prevent DNS rebinding.
-//  3. A client cannot impersonate another client or a node. Its address and certificate are taken
-//     from the connection (caller.go). The only headers passed to the server are Authorization,
-//     Coord-Cluster, the trace context and Grpc-Timeout, which becomes the deadline.
+//  3. A client cannot impersonate another client or a node. Its address and certificate are taken from
+//     the connection (caller.go). The only headers passed to the server are Authorization,
+//     Coord-Cluster, Grpc-Timeout and the trace context. Grpc-Timeout sets the call's deadline.
 //  4. For every method, the request body is limited to 1 MiB and must arrive within 10 s.
 //  5. Every error indicates whether the client should retry (errors.go). When the timeout in a
 //     Prefer header expires, the request fails with a retryable error, but the call keeps waiting

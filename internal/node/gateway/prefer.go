@@ -77,11 +77,11 @@ func splitList(list string) []string {
 
 var errPreferredWaitOver = errors.New("the preferred wait is over")
 
-// callWithin makes a unary call, and stops waiting for its result after wait, unless that is 0. The call
-// itself goes on waiting in the cluster.
+// callWithin makes a unary call. If the wait argument is not 0, it limits how long callWithin blocks.
+// After that timeout, the call remains queued in the cluster.
 //
-// The RPC is cancelled and has no deadline, because a follower would forward a deadline, and the leader's
-// error could arrive first.
+// The timeout is enforced by cancelling the RPC. A deadline would be forwarded to the leader, whose
+// error might then arrive before the local timeout.
 func (g *Gateway) callWithin(ctx context.Context, wait time.Duration, rpc string, req proto.Message) (proto.Message, error) {
 	if wait == 0 {
 		return g.server().Call(ctx, rpc, req)
@@ -97,5 +97,5 @@ func (g *Gateway) callWithin(ctx context.Context, wait time.Duration, rpc string
 		return nil, newStatus(codes.Unavailable, "NO_LEADER", "call", "no leader is known at this node", "send the same request to another node").Err()
 	}
 	return nil, newStatus(codes.Aborted, reasonWaiting,
-		"call", "no result within the time set by the Prefer header, but the call keeps its place in the queue", "send the same request again, or cancel the call").Err()
+		"call", "the timeout in the Prefer header expired, but the call keeps its place in the queue", "send the same request again, or cancel the call").Err()
 }

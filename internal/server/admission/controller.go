@@ -78,8 +78,8 @@ func (c *Controller) unauthenticated(caller *Caller, method, why string) error {
 	return apierror.New(coordv1.Reason_REASON_UNAUTHENTICATED, path.Base(method), why, "use a token or certificate listed in the credentials file", nil)
 }
 
-// permit rejects a call if the caller lacks a required permission. It runs on the node that serves the
-// call.
+// permit checks that the caller has the required permissions, and returns an error if not. It runs on
+// the node that serves the call.
 func (c *Controller) permit(ctx context.Context, method string, rule MethodRule, req any) ([]Permission, error) {
 	if c.isAboutCaller(ctx, req) {
 		return nil, nil
@@ -135,7 +135,8 @@ func (c *Controller) Serve(ctx context.Context, req any, method string, rule Met
 	return response, err
 }
 
-// served audits a call that passed the permission check. The handler may still have rejected it.
+// served records a call in the audit log after it has passed the permission check. The handler might
+// still have rejected the call.
 func (c *Controller) served(ctx context.Context, method string, rule MethodRule, permissions []Permission, response any, err error) {
 	if c.cfg.Audit == nil {
 		return

@@ -12,8 +12,8 @@
 //
 //   - A call is rejected if its method has no permission rule. Unknown operations (ops) are also
 //     rejected.
-//   - The node that the client is connected to authenticates the caller, and the node that serves the
-//     call checks permissions. Only another node may assert a caller's identity.
+//   - A client is authenticated by the node that it connects to. Its permissions are checked by the
+//     node that serves the call. Only cluster nodes may make a call on behalf of another caller.
 //   - A Redis client is both authenticated and authorized by the node that it is connected to
 //     (redis.go). Operations on Redis keys are accepted only from cluster nodes.
 //   - Quotas never block releases, renewals, cancellations or deletions.

@@ -13,8 +13,10 @@ import (
 
 // PermitOps checks the caller's permissions for each op in a frame. A forbidden op cannot simply be
 // dropped, because a session's sequence numbers must have no gaps. PermitOps therefore replaces it
-// with a placeholder that the state machine rejects, and passes the reason to the refused callback. If
-// the forbidden op is a retry, the state machine still returns the original result.
+// with a placeholder that the state machine rejects, and reports the reason through the callback.
+//
+// If the forbidden op is a retry of an op that was already applied, the state machine still returns
+// the original result.
 //
 // PermitOps returns the permissions that need auditing. They are recorded later, when the frame's log
 // index is known.
@@ -48,8 +50,9 @@ func (c *Controller) PermitOps(caller *Caller, f *machine.Frame, refused func(co
 	return allowed
 }
 
-// refusedOp returns the replacement for a forbidden op. Until all nodes support OpRefuse, it returns
-// an invalid op, which the state machine also rejects.
+// refusedOp returns the placeholder that replaces a forbidden op. The placeholder is normally
+// OpRefuse. If some nodes do not support OpRefuse yet, refusedOp uses an invalid op, which the state
+// machine also rejects.
 func (c *Controller) refusedOp(seq core.Seq) machine.Op {
 	if c.cfg.MachineVersion() < machine.VersionOfOpRefuse {
 		return machine.Op{Seq: seq, Type: machine.OpResize}
@@ -82,9 +85,9 @@ func (c *Controller) MayRead(ctx context.Context, on core.Object) bool {
 	return ok
 }
 
-// HiddenKinds returns the object kinds to omit from the response to a prefix query. Only optional
-// kinds (see core.Kind.Optional) can be omitted. To see such a kind, the caller needs permission to
-// read every object of that kind under the prefix.
+// HiddenKinds returns the object kinds to omit from the response to a prefix query. An optional kind
+// (see core.Kind.Optional) is omitted unless the caller can read all objects of that kind under the
+// prefix. Other kinds are never omitted.
 func (c *Controller) HiddenKinds(ctx context.Context, prefix string) (hidden []core.Kind) {
 	caller := CallerOf(ctx)
 	if c.cfg.Rights == nil || caller == nil {
@@ -101,7 +104,7 @@ func (c *Controller) HiddenKinds(ctx context.Context, prefix string) (hidden []c
 	return hidden
 }
 
-// Redact removes details from a deadlock cycle that the caller is not allowed to see. For each hidden
+// Redact hides the parts of a deadlock cycle that the caller is not allowed to see. For each hidden
 // object, it removes the kind, the name, the source location and the waiting call's note. The waiters
 // themselves remain visible, so that the caller knows whom to contact.
 func (c *Controller) Redact(caller *Caller, cycle []machine.CycleWait) []machine.CycleWait {

@@ -26,10 +26,10 @@ type streamUsage struct {
 // AdmitStream counts a stream against its client's quota until Leave is called. It rejects the stream
 // if the quota is exhausted.
 //
-// A client that is resuming sessions may open up to twice its stream quota. It needs this headroom to
-// release its holds after a connection failure, because its old streams use up quota until the node
-// detects the failure. AdmitStream cannot yet tell whether a stream resumes a session, so
-// checkFirstMessage enforces the regular quota later.
+// After a connection failure, a client's old streams count against its quota until the node detects
+// the failure. The client must still be able to resume its sessions and release its holds, so
+// AdmitStream allows up to twice the quota. If the first message shows that a stream is not resuming a
+// session, checkFirstMessage enforces the regular quota.
 func (c *Controller) AdmitStream(ctx context.Context, ss grpc.ServerStream, method string) (*Stream, error) {
 	u := &streamUsage{controller: c, client: c.countedClient(ctx), method: method, counts: usageWatches}
 	limit, unit := c.quotas.quota.Watches, "watches"
@@ -65,8 +65,8 @@ func (u *streamUsage) leave() {
 	}
 }
 
-// checkFirstMessage enforces the quotas that depend on a stream's first message: those for new
-// sessions and for multi-object watches.
+// checkFirstMessage enforces the quotas on new sessions and multi-object watches. These quotas cannot
+// be checked until the stream's first message arrives.
 func (u *streamUsage) checkFirstMessage(m any) error {
 	if u.checked || !u.counted() {
 		return nil
@@ -79,7 +79,7 @@ func (u *streamUsage) checkFirstMessage(m any) error {
 		if attach == nil || attach.GetSessionId() != 0 {
 			return nil
 		}
-		// A replacement session inherits the lost session's share of the stream quota.
+		// A session that replaces a lost session takes over its place in the stream quota.
 		if attach.GetReplacesId() == 0 && !u.withinShare() {
 			return errQuota(u.method, u.client, q.quota.Streams, "streams")
 		}

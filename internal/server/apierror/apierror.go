@@ -38,8 +38,8 @@ const (
 )
 
 // retryAfter returns how long a rejected client should wait before retrying. It returns 0 if the error
-// carries its own delay or if waiting will not help. For example, waiting does not help if capacity
-// can be freed only by deleting something.
+// already specifies a delay. It also returns 0 if waiting will not help, for example because something
+// must be deleted to free capacity.
 func retryAfter(reason coordv1.Reason, limit string) time.Duration {
 	switch reason {
 	case coordv1.Reason_REASON_OVERLOADED:
@@ -107,9 +107,10 @@ func codeOf(reason coordv1.Reason) codes.Code {
 	return codes.Internal
 }
 
-// New returns an error that rejects a call, with the message "action: cause; hint" and the gRPC code
-// for reason. The action and the hint may be empty. coordctl substitutes its own action, so the cause
-// must make sense alone. The optional metadata and further details are for programs.
+// New returns an error that rejects a call. The reason determines the gRPC code, and the message has
+// the form "action: cause; hint". The action and the hint may be empty. The cause must make sense on
+// its own, because coordctl replaces the action. The remaining arguments attach optional
+// machine-readable details.
 func New(reason coordv1.Reason, action, cause, hint string, metadata map[string]string, more ...proto.Message) error {
 	st := status.New(codeOf(reason), shortMessage(operror.New(action, cause, hint).Error()))
 	all := operror.New(Shorten(action, maxPartBytes), shortMessage(cause), Shorten(hint, maxPartBytes)).Metadata()
@@ -157,14 +158,14 @@ func NotFound(action, cause, hint string) error {
 	return New(coordv1.Reason_REASON_NOT_FOUND, action, cause, hint, nil)
 }
 
-// Stopping rejects or ends a call because the node is shutting down. The optional nodes are the
-// members' client addresses, to which the client can fail over.
+// Stopping returns the error for a call that fails because the node is shutting down. The optional
+// nodes argument lists the addresses to which the client can fail over.
 func Stopping(nodes ...string) error {
 	return New(coordv1.Reason_REASON_STOPPING, "", "the node is shutting down", "use another node", leaderAndNodes("", nodes))
 }
 
 // leaderAndNodes returns metadata that redirects a client to another node. It includes the current
-// members, because every other member might have been replaced since the client connected.
+// member list, because the other members that the client knows about might all have been replaced.
 func leaderAndNodes(leader string, nodes []string) map[string]string {
 	metadata := map[string]string{}
 	if leader != "" {
@@ -232,7 +233,8 @@ func Refused(action string, r machine.Refusal) error {
 }
 
 // ProposalFailed converts a proposal failure into an error for the client. Use it for unary calls that
-// have no request id. If the outcome is unknown, the next argument is used as the error's hint.
+// have no request id. If the outcome is unknown, the error includes the supplied hint about what to do
+// next.
 func ProposalFailed(ctx context.Context, action, next, leader string, err error) error {
 	switch {
 	case errors.Is(err, raftstore.ErrNotLeader):
@@ -265,8 +267,8 @@ func StreamFailed(leader string, nodes []string, err error) error {
 	return Deposed("stream", leader, nodes)
 }
 
-// CallRefused returns the error for a unary call that the state machine rejected outright, or whose
-// session ended.
+// CallRefused returns the error for a unary call that failed because the state machine rejected it
+// outright or because its session ended.
 func CallRefused(session core.SessionID, r machine.Refusal) error {
 	if r == machine.RefusedNotYours {
 		return New(coordv1.Reason_REASON_NOT_YOURS, "session "+session.String(), "the secret is wrong, or the session uses a stream",
@@ -303,8 +305,8 @@ func RPCEnded(ctx context.Context, action string) error {
 		"retry with the same request_id, or cancel it")
 }
 
-// Restored rejects a new session during the waiting period after a restore, when clients of the old
-// cluster may still consider their leases valid.
+// Restored returns the error that rejects a new session shortly after a restore. New sessions must
+// wait, because clients of the old cluster might still consider their leases valid.
 func Restored(action string, wait int64) error {
 	d := time.Duration(wait)
 	return New(coordv1.Reason_REASON_RESTORED, action, fmt.Sprintf("the cluster was restored from a backup and opens sessions in %s", roundUp(d)), "", nil,

@@ -5,9 +5,9 @@
 // these three parts separately, so that clients never have to parse the message (see package operror).
 // Package client converts reasons back into Go errors.
 //
-// This package owns the mapping from reasons to gRPC codes. It also defines the errors that several
-// services share, for state machine rejections and log failures. Package protocol explains the
-// rejection of an individual op.
+// This package maps reasons to gRPC codes. It also defines the errors that several services return
+// when the state machine rejects a command or the log fails. Errors for individual ops are built in
+// package protocol.
 //
 // Errors travel in HTTP/2 trailers, which some clients limit to 8 KiB. To stay below that limit, [New]
 // truncates long strings and drops details as needed.

@@ -192,7 +192,7 @@ func (w *writer) finish() {
 	}
 }
 
-// open opens the file at the log's path. If that fails, the writer keeps its present file.
+// open opens the file at the log's path. If that fails, the writer keeps using its current file.
 func (w *writer) open() error {
 	f, err := os.OpenFile(w.log.path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {

@@ -1,6 +1,6 @@
-// Package keys executes Redis commands against the cluster. The Redis port (internal/node/redis)
-// passes in a keyop.Op and formats the result. The state machine decides what happens to the locks. In
-// this package, a take is a command that acquires a key, such as SET NX.
+// Package keys executes Redis commands against the cluster. The Redis front end (internal/node/redis)
+// passes each command in as a keyop.Op and formats the result. The locking logic is in the state
+// machine. In this package, a command that acquires a key, such as SET NX, is called a "take".
 //
 //	Client.Do --> admission --> Checker, on the leader --> rejected, without a log entry
 //	                               |
@@ -30,40 +30,40 @@
 // no effect. If its outcome is still unknown after 5 s, it fails with ErrUnknown and the node closes
 // the Redis connection.
 //
-// R6. If the response to a take is lost, the Redis client retries and could be blocked by the key that
-// it has just acquired. The node cannot recognize a retry by its value, because competing clients
-// might all use the same value.
+// R6. If a Redis client acquires a key but the response is lost, the client retries and could be
+// blocked by its own key. The node cannot use the key's value to recognize the retry, because
+// competing clients might all use the same value.
 //
-// Instead, if the connection closes before the response is written, the node rolls back the command by
-// releasing the keys that it acquired. The keys are identified by their session ids. If the node
-// receives another command to acquire the same key with the same value, that command waits for the
-// rollback.
+// The node therefore rolls back a command if the connection closes before the response is written. It
+// releases the keys that the command acquired, identifying them by their session ids. If a retry with
+// the same key and value arrives in the meantime, it waits until the rollback is complete.
 //
-// If a later op, on any node, has already told a client that it holds the key, the state machine skips
-// the rollback. There is also no rollback if the node crashes or the response is lost after being
-// written. The key then stays locked until its TTL expires, as it would in Redis.
+// The rollback is skipped if any node has since told a client that it holds the key. A rollback is
+// impossible if the node crashes, or if the response is lost after being written. In these cases, the
+// key stays locked until its TTL expires, as it would in Redis.
 //
-// If Options.UniqueValues is set, a command with the same value as the current holder is treated as a
-// retry.
+// If Options.UniqueValues is set and a command supplies the value that the key already has, the
+// command is treated as a retry by the holder.
 //
 // R7. Polling produces almost no log entries. The leader first checks each op against its state, and
 // proposes the op only if it might change something. Before rejecting an op, the leader confirms its
 // leadership with a quorum, so rejections are linearizable too. Reads go through the log, because only
 // a log entry establishes the cluster time.
 //
-// A follower skips the leader's check if it expects the op to succeed, based on its replica or on a
-// change that it has just completed. Only one op per lock can take this shortcut at a time. The
-// shortcut becomes available again when that op succeeds or the next entry is applied.
+// A follower can often predict that an op will succeed, based on its replica or on a change that it
+// has just made. In that case, it bypasses the leader's check. Only one op per lock can take this
+// shortcut at a time. The shortcut becomes available again when that op succeeds or the next entry is
+// applied.
 //
 // R9. Options.Queue lets polling clients wait in line. If a client is rejected twice within a second
 // for the same key and value, it joins the lock's queue. It loses its place if it stops polling for
 // one second. After a leader change, this timeout restarts for every queued client.
 //
-// R12. The Redis password is a coordd token. Reads require the read permission. All other commands
-// require the acquire permission, even those that only check whether a key is held with a given value.
-// Changing another principal's key requires the admin permission.
+// R12. The Redis password is a coordd token. Reads require the read permission, and all other commands
+// require the acquire permission. Checking whether a key is held with a given value also requires the
+// acquire permission. Changing another principal's key requires the admin permission.
 //
 // R15. The cluster acts as a single Redis server, so a Redlock client must be configured with only one
-// address. A client with several addresses sends the same key and the same long value to several
-// nodes, and conflicts with itself. A node logs a warning when it rejects a command for this reason.
+// address. Otherwise, the client requests the same lock through several nodes and conflicts with
+// itself. A node detects this when the requests carry the same long value, and logs a warning.
 package keys

@@ -78,7 +78,7 @@ func (s *session) withdraw(c *call) {
 	s.dispatch()
 }
 
-// isAttached reports whether the leader has accepted the present stream.
+// isAttached reports whether the leader has accepted the current stream.
 func (s *session) isAttached() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -24,7 +24,7 @@ func checkLineage(action string, holds []*coordv1.NamedHold) error {
 	}
 	for i, h := range holds {
 		if h.GetSessionId() == 0 || h.GetSeq() == 0 {
-			return apierror.Invalid(action, fmt.Sprintf("lineage[%d] lacks session_id or seq", i), "copy them from the hold's lease and from the response that granted it")
+			return apierror.Invalid(action, fmt.Sprintf("lineage[%d] lacks session_id or seq", i), "copy session_id from the lease, and seq from the response that granted the hold")
 		}
 		same := func(o *coordv1.NamedHold) bool {
 			return o.GetSessionId() == h.GetSessionId() && o.GetSeq() == h.GetSeq()

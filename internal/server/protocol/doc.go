@@ -18,8 +18,8 @@
 //     as a whole is malformed.
 //   - A unary call is validated here, before the state machine records its request id. The caller can
 //     therefore correct the call and reuse the id.
-//   - An oversized string is truncated to one byte over its limit. It then takes little space in the
-//     log, but the state machine still rejects it.
+//   - An oversized string is truncated so that it exceeds its limit by just one byte. This saves space
+//     in the log and ensures that the state machine still rejects the string.
 //   - Every response is smaller than 4 MiB, the default limit of gRPC clients.
 //
 // The package is stateless and enforces neither permissions nor quotas.

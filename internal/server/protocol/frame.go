@@ -94,8 +94,9 @@ func ParseTerms(action string, lease *durationpb.Duration, who *coordv1.Who) (tt
 	return ttl, string(b), nil
 }
 
-// WithPrincipal sets the principal in an encoded Who, overwriting whatever the client claimed. If the
-// result is too large, the longest of the other fields are shortened or dropped.
+// WithPrincipal sets the principal in an encoded client description (Who), overwriting whatever the
+// client claimed. If the description becomes too large, other fields are shortened or dropped,
+// starting with the longest.
 func WithPrincipal(encoded, principal string) string {
 	if PrincipalOf(encoded) == principal {
 		return encoded
@@ -152,8 +153,8 @@ func parseRanges(field string, in []*coordv1.SeqRange) ([]machine.Range, error) 
 	return out, nil
 }
 
-// A FrameParser converts frames, using preallocated memory for the common case of a single op. The
-// zero value is ready to use.
+// A FrameParser converts frames to commands. It uses preallocated memory for the common case of a
+// frame with a single op. The zero value is ready to use.
 type FrameParser struct {
 	frame machine.Frame
 	op    [1]machine.Op

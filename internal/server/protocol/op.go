@@ -16,8 +16,8 @@ import (
 
 // This file converts the ops in a frame. The state machine validates their arguments.
 
-// parseOp converts one op. If the op is a wait, parseOp appends its arms (the objects that it waits
-// for) to the given slice. It returns the updated slice.
+// parseOp converts one op. If the op waits for objects, parseOp appends one arm per object to the
+// given slice. It returns the updated slice.
 func parseOp(out *machine.Op, in *coordv1.Op, arms []core.Arm) []core.Arm {
 	out.Seq = core.Seq(in.GetSeq())
 	switch op := in.GetOp().(type) {
@@ -48,8 +48,8 @@ func parseOp(out *machine.Op, in *coordv1.Op, arms []core.Arm) []core.Arm {
 	return arms
 }
 
-// parseOpOnCall converts an op that targets another call's wait or hold. It returns false for other
-// ops.
+// parseOpOnCall converts an op that refers to an earlier call, such as an op that releases that call's
+// hold. It returns false for other ops.
 func parseOpOnCall(out *machine.Op, in *coordv1.Op) bool {
 	switch op := in.GetOp().(type) {
 	case *coordv1.Op_End:
@@ -132,7 +132,8 @@ func Object(kind core.Kind, name string) core.Object {
 	return core.Object{Kind: kind, Name: Clip(name, core.MaxName)}
 }
 
-// parseCondWait converts a wait on a condition variable. The arm's Value carries the lock name.
+// parseCondWait converts an op that waits on a condition variable. The lock name is stored in the
+// arm's Value field.
 func parseCondWait(out *machine.Op, in *coordv1.CondWait, arms []core.Arm) []core.Arm {
 	out.Type, out.Target = machine.OpCondWait, core.Seq(in.GetTarget())
 	arms = append(arms, core.Arm{

@@ -32,9 +32,8 @@ type explanation struct {
 	details     []proto.Message
 }
 
-// RefusalError returns the error of a call to which the machine gave another answer than the one
-// the caller needs. stored returns the present properties of an object, which the outcome does not
-// have.
+// RefusalError converts an unsuccessful outcome into an error for the caller. Outcomes do not include
+// an object's current properties, so RefusalError looks them up with the supplied callback.
 func RefusalError(action string, c *machine.Call, o *Outcome, stored func(core.Object) core.Properties) error {
 	u := explain(&c.Op, o, stored)
 	if u.reason == coordv1.Reason_REASON_UNSPECIFIED {
@@ -73,7 +72,7 @@ func explain(op *machine.Op, o *Outcome, stored func(core.Object) core.Propertie
 		return explainLimit(o.Value)
 	case core.Full:
 		value[apierror.MetaLimit] = apierror.LimitCalls
-		return explanation{coordv1.Reason_REASON_LIMIT, fmt.Sprintf("the session has reached its limit of %d waiting or holding calls", o.Value),
+		return explanation{coordv1.Reason_REASON_LIMIT, fmt.Sprintf("the session has reached its limit of %d calls that are waiting for or holding an object", o.Value),
 			"end some, then retry", value, nil}
 	case core.Closed:
 		cause, hint := closedText(op, o.Arm)
@@ -106,7 +105,7 @@ func explainBusy(op *machine.Op, o *Outcome) explanation {
 	u := explanation{reason: coordv1.Reason_REASON_BUSY, cause: "the object was not available", hint: "retry, or omit try to wait"}
 	switch d := o.Description; {
 	case op.Type == machine.OpDelete:
-		u.cause, u.hint = fmt.Sprintf("it is in use: %d calls are waiting for it or holding it, one of its elements or one of its shards", o.Value), "end them, then retry"
+		u.cause, u.hint = fmt.Sprintf("it is in use: %d calls are waiting for it or holding it (including its elements and shards)", o.Value), "end those calls, then retry"
 	case op.Type == machine.OpResize:
 		u.cause, u.hint = fmt.Sprintf("it belongs to a set of shards, %d of which are held", o.Value), "stop all workers, then retry"
 	case op.Type == machine.OpRedrive:
@@ -321,7 +320,7 @@ func invalidText(op *machine.Op, value int64) (cause, hint string) {
 		return "the run field does not refer to a call that is running the function", "use the request_id of a Begin"
 	case machine.OpAck, machine.OpNack:
 		if op.Permanent {
-			return "permanent is allowed only if the channel has a dead-letter channel", "call SetRetryPolicy first, or omit permanent"
+			return "the permanent field is allowed only if the channel has a dead-letter channel", "call SetRetryPolicy first, or omit permanent"
 		}
 		return "the delivery field does not refer to a call that holds an element", "use the request_id of a Receive with acknowledge"
 	case machine.OpCondWait:

@@ -51,6 +51,6 @@ func CheckVersion(action string, needed, version uint64) error {
 	if needed <= version {
 		return nil
 	}
-	return apierror.Unfit(action, fmt.Sprintf("the call needs version %d of the state machine, but the cluster uses %d", needed, version),
+	return apierror.Unfit(action, fmt.Sprintf("the call needs version %d of the state machine, but the cluster uses version %d", needed, version),
 		"upgrade and start all members, check coordctl status, then retry")
 }

@@ -2,6 +2,6 @@
 // always removed. Object and client names are removed unless the user chooses to include them.
 //
 // Each name is replaced with a keyed hash, so a reader can follow an object across files without being
-// able to guess its name. In free text, such as a log line, a Redactor recognizes names that are
-// quoted or were passed to AddNames. It may miss other names.
+// able to guess its name. In free text, such as a log line, a Redactor recognizes a name if it is
+// quoted or was passed to AddNames. Other names might be missed.
 package redact

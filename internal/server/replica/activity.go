@@ -59,7 +59,7 @@ func (a *activityRing) advance(now time.Time) *ActivityCounts {
 	return &a.counts[a.last%numIntervals]
 }
 
-// setWaiting notes how many calls wait from now on, and returns the counts of the present interval.
+// setWaiting records the number of waiting calls and returns the counts for the current interval.
 func (a *activityRing) setWaiting(now time.Time, waiting int64) *ActivityCounts {
 	c := a.advance(now)
 	a.waiting, c.Waiting = waiting, max(c.Waiting, waiting)

@@ -11,8 +11,8 @@ import (
 // Loading implements raftstore.Loader.
 func (r *Replica) Loading() bool { return r.State().Restoring }
 
-// WriteBackup writes a backup of the present state. version is that of this coordd, term that of
-// the last entry.
+// WriteBackup writes a backup of the current state. The caller passes this node's coordd version and
+// the term of the last entry.
 func (r *Replica) WriteBackup(to io.Writer, version string, term uint64) (backup.Header, error) {
 	snapshot := r.Freeze()
 	about := snapshot.Info()

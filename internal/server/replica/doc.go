@@ -5,11 +5,13 @@
 //	log --> Replica.Apply --> machine.Apply --> events  --> Subscriber (this node's sessions and callers)
 //	                                       \--> changes --> Journal    (watches and object history)
 //
-// Queries that may scan the whole state run on a copy (View), without holding the mutex. Once the node
-// has caught up, Apply also tracks the last hour's activity and the most recently detected deadlocks.
+// Queries that might scan the whole state run on a copy (View), so they do not hold the mutex.
 //
-// [Renewals] batches many sessions' lease renewals into one command. [Leadership] reports the current
-// leader and the nodes' client addresses.
+// Once the node has caught up with the log, Apply also records recent deadlocks and activity
+// statistics for the last hour.
+//
+// [Renewals] batches lease renewals from many sessions into one command. [Leadership] reports the
+// current leader and the addresses at which clients can reach the nodes.
 //
 // Invariants:
 //
@@ -23,9 +25,11 @@
 //
 // The cluster clock stops while there is no leader, so it cannot be converted directly to wall-clock
 // time. The leader therefore records its wall-clock time in a machine.WallTime command, which does not
-// modify the state. It does so at the start of its term, and every few seconds while the state is
-// changing. Within a term, the cluster clock runs in real time, so a single WallTime command is enough
-// to compute a timestamp for every change (walltime.go).
+// modify the state. It proposes this command at the start of its term, and every few seconds while the
+// state is changing.
 //
-// The package serves no calls, and proposes no commands other than renewals.
+// Within a term, the cluster clock runs in real time. A single WallTime command is therefore enough to
+// compute a timestamp for every change in that term (walltime.go).
+//
+// The package does not serve client calls. The only commands that it proposes are lease renewals.
 package replica

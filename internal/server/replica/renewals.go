@@ -68,7 +68,7 @@ func (r *Renewals) Renew(ctx context.Context, ids []core.SessionID, delay time.D
 	return b.results[first : first+len(ids)], nil
 }
 
-// join adds ids to the present batch, and returns the position of the first of them.
+// join appends ids to the current batch. It returns the batch and the position of the first id.
 func (r *Renewals) join(ids []core.SessionID, delay time.Duration) (*renewalBatch, int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -92,8 +92,8 @@ func (r *Renewals) join(ids []core.SessionID, delay time.Duration) (*renewalBatc
 	return b, first
 }
 
-// Flush proposes the present batch now. Call it before another command is proposed: both share a
-// log entry.
+// Flush proposes the current batch immediately. Call it before proposing another command, so that the
+// two can share a log entry.
 func (r *Renewals) Flush() {
 	if !r.hasBatch.Load() {
 		return

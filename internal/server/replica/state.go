@@ -32,7 +32,8 @@ func (r *Replica) State() State { return *r.state.Load() }
 // Index returns the log index of the last entry.
 func (r *Replica) Index() uint64 { return r.State().Index }
 
-// Hash returns the hash of the present state. It may have to hash what the last entries have changed.
+// Hash returns the hash of the current state. It might first need to rehash data that recent entries
+// have changed.
 func (r *Replica) Hash() StateHash {
 	r.mu.Lock()
 	defer r.mu.Unlock()

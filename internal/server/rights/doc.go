@@ -11,25 +11,25 @@
 //
 //  1. A call is rejected if no rule allows it or if any rule denies it. A deny rule overrides all
 //     allow rules, even more specific ones. Only deny rules may have wildcards inside the name. If the
-//     name in a deny rule contains stray whitespace, the rule also denies the intended name
+//     name in a deny rule contains stray whitespace, the rule also matches the name without it
 //     (pattern.go).
 //  2. Only the most specific allow rule applies. An exact name beats a prefix, and a longer prefix
 //     beats a shorter one. If the names are equal, a rule for one kind beats a rule for all kinds. A
 //     narrow rule can therefore withhold verbs that a broader rule grants.
-//  3. The verbs read and acquire are independent. The verb admin includes both.
+//  3. The verbs "read" and "acquire" are independent. The verb "admin" includes both.
 //  4. Some calls, such as listing objects, apply to a whole prefix. They need a single rule that
 //     grants the verb for the entire prefix. If another rule withholds the verb for any name under the
 //     prefix, the call is rejected.
 //  5. A credentials file is loaded completely or not at all. While it is invalid or missing, the
 //     previous rules stay in effect.
 //  6. Neither the package nor the file stores tokens, only their SHA-256 hashes.
-//  7. A cron job called NAME uses a lock and a map called cron/NAME. If prefix rules allow a verb on
-//     both the lock NAME and the map NAME, the job's objects inherit that permission. Deny rules
-//     override the inherited permission. So do rules for cron/ that withhold the verb or assign the
-//     job to another team.
+//  7. A cron job called NAME uses a lock and a map called cron/NAME. These objects inherit permissions
+//     from the name without the cron/ prefix. A verb is inherited if prefix rules allow it on both the
+//     lock NAME and the map NAME. Deny rules take precedence over inherited permissions. A rule for
+//     cron/ also takes precedence if it withholds the verb or assigns the job to another team.
 //
-// There is no background goroutine. [Rights] checks the file for changes on use, at most once per
-// second.
+// There is no background goroutine. Instead, [Rights] checks whether the file has changed when it
+// handles a call. It checks at most once per second.
 //
 // Package admission determines which permissions each call needs, crypto/tls verifies certificates,
 // and package audit writes the audit log.

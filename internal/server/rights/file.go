@@ -267,7 +267,7 @@ func (p *parser) rules(at place, in []ruleJSON) []rule {
 		}
 		doubt := r.doubt(name)
 		if doubt == "" && !r.hasEffect(out) {
-			doubt = fmt.Sprintf("%q denies nothing that another rule allows; check its kind, verbs, capitalization and slashes", name)
+			doubt = fmt.Sprintf("%q denies nothing because it overlaps no allow rule; check its kind, verbs, capitalization and slashes", name)
 		}
 		p.warn(at.item("rules", i), doubt)
 	}

@@ -162,7 +162,8 @@ func (r *Rights) policy() *policy {
 	return r.current.Load()
 }
 
-// reload reads the file again if it has changed. If it cannot be used, the present policy stays.
+// reload rereads the file if it has changed. If the file is unreadable or invalid, the current policy
+// stays in effect.
 func (r *Rights) reload() {
 	if !r.mu.TryLock() {
 		return // the disk is slow, and an earlier reload is still reading

@@ -27,14 +27,14 @@ const (
 	// attachTimeout is how long a client may take to send its Attach frame.
 	attachTimeout = 10 * time.Second
 
-	// maxBytesInLog limits how many bytes a stream can have proposed but not yet applied. Above the
-	// limit, the server stops reading the stream, and flow control slows the client down. It takes
-	// sixty streams at this limit to fill the log's queue.
+	// maxBytesInLog limits the total size of a stream's commands that have been proposed but not yet
+	// applied. Above the limit, the server stops reading the stream, and flow control slows the client
+	// down. The log's queue has room for about sixty streams at this limit.
 	maxBytesInLog = 1 << 20
 )
 
-// errStreamEnded stops the reader goroutine after the server has closed the stream. It is never sent
-// to the client, which receives the error passed to outbox.cut.
+// errStreamEnded stops the reader goroutine after the server has closed the stream. The client never
+// sees this error. It receives the error passed to outbox.cut instead.
 var errStreamEnded = errors.New("stream has ended")
 
 // Config configures a Server.
@@ -64,12 +64,13 @@ func New(cfg Config, hub *Hub) *Server {
 // Wait blocks until all stream goroutines have exited. Call it after the handlers have returned.
 func (s *Server) Wait() { s.readers.Wait() }
 
-// Attach serves one session's stream. It writes on the calling goroutine and reads on a second one,
-// because gRPC unblocks Recv only when the handler returns.
+// Attach serves one session's stream. It writes on the calling goroutine. Reading needs a separate
+// goroutine, because the only way to interrupt a blocked Recv is to return from the gRPC handler.
 //
-// If ss is multiplexed with other sessions' streams, the part argument is its substream. Otherwise,
-// part is nil. Once a multiplexed session is attached, the shared stream's goroutines take over
-// reading and writing. The session's own two goroutines then only wait for the stream to end.
+// If the session shares a multiplexed stream with other sessions, pass its substream as the "part"
+// argument. Otherwise, pass nil. Once a multiplexed session is attached, the shared stream's
+// goroutines take over reading and writing. The session's own goroutines stay idle until the stream
+// ends.
 func (s *Server) Attach(ss grpc.BidiStreamingServer[coordv1.AttachRequest, coordv1.AttachResponse], part *multistream.Stream) error {
 	a := &attachment{server: s, grpc: ss, part: part, stream: newStream(&s.hub.backlog)}
 	a.admission, a.caller = s.cfg.Admission, admission.CallerOf(ss.Context())
@@ -148,8 +149,8 @@ func (a *attachment) writeShared() error {
 // sendNext sends the next message from the outbox, if any, and reports whether it should be called
 // again. If the stream has ended, it also returns a function that builds the error for the client.
 func (a *attachment) sendNext() (more bool, end func() error) {
-	// This call might have been triggered by new outcomes. If it only sends the rest of an earlier
-	// batch, request another call so that those outcomes are not missed.
+	// This call might only send the rest of an earlier batch, even though new outcomes triggered it.
+	// In that case, request another call so that the new outcomes are sent too.
 	continued := len(a.unsent.outcomes) > 0
 	if !continued {
 		a.takeOutbox()
@@ -229,8 +230,8 @@ func (a *attachment) read() {
 	a.cut(func() error { return err })
 }
 
-// readShared delegates reading to the connection's shared reader goroutine. It returns when the stream
-// has too many unapplied bytes, because the shared reader must never block waiting for the log.
+// readShared delegates reading to the connection's shared reader goroutine. That goroutine must never
+// block on the log, so readShared returns if too much of the stream's data is waiting to be applied.
 func (a *attachment) readShared() error {
 	var invalid error
 	err := a.part.ReceiveWith(func() bool {
@@ -373,9 +374,11 @@ func (a *attachment) recordOpening(attach *machine.Attach, index uint64) {
 	}
 }
 
-// submit proposes a command. On success, it passes the log index to the applied callback. On failure,
-// it closes the stream. To save memory, the callback must not retain the command: many commands can be
-// queued, and the log needs only their encoded form.
+// submit proposes a command. On success, it calls the callback with the log index. On failure, it
+// closes the stream.
+//
+// The callback must not keep a reference to the command. The log needs only the encoded form, so
+// keeping both would waste memory when many commands are queued.
 func (a *attachment) submit(c machine.Command, u raftstore.Urgency, applied func(index uint64)) {
 	data := machine.AppendCommand(make([]byte, 0, protocol.CommandSize(c)), c)
 	if err := a.admission.AdmitProposal(a.caller, "stream", len(data), u == raftstore.Urgent); err != nil {
@@ -396,8 +399,8 @@ func (a *attachment) submit(c machine.Command, u raftstore.Urgency, applied func
 	}, replica.TraceContexts(c)...)
 }
 
-// A byteWindow counts a stream's bytes that are proposed but not yet applied. Only the reader
-// increments used and calls await. The log calls release.
+// A byteWindow tracks how many bytes from a stream have been proposed but not yet applied. Only the
+// reader goroutine increases the count and calls the await method. The log calls the release method.
 type byteWindow struct {
 	used  atomic.Int64
 	freed chan struct{} // signaled by release

@@ -28,7 +28,7 @@ func NewCaller(c *machine.Call, term uint64) *Caller {
 	return &Caller{session: c.Session, request: c.Request, term: term, Answers: make(chan Answer, 1)}
 }
 
-// Deliver sends a to the caller without blocking. Only the first Answer is used.
+// Deliver sends an Answer to the caller without blocking. Only the first Answer is used.
 func (c *Caller) Deliver(a Answer) {
 	select {
 	case c.Answers <- a:

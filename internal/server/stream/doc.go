@@ -10,11 +10,11 @@
 //
 // Invariants:
 //
-//  1. A stream is registered under its instance and epoch before its Attach is proposed, so it
-//     cannot miss the result. Likewise, a unary caller is first registered under its session and
+//  1. Streams and unary callers register before their command is proposed, so they cannot miss the
+//     result. A stream is identified by its client instance and epoch, and a caller by its session and
 //     request id.
-//  2. A session has at most one stream per node: the one that attached last in log order. From the
-//     Attach response until it closes, the stream receives all of the session's events in log order.
+//  2. A session has at most one stream per node: the one that attached last in log order. While it is
+//     attached, the stream receives all of the session's events in log order.
 //  3. A stream's commands are proposed by one goroutine, in arrival order. If a proposal fails, the
 //     server closes the stream and the client reattaches. Sequence numbers ensure that each op is
 //     applied only once.

@@ -20,10 +20,11 @@ type stream struct {
 	admission *admission.Controller
 	caller    *admission.Caller
 
-	// bound is closed once the state machine has accepted the Attach and session is set.
+	// bound is closed once the state machine has accepted the Attach and the session field has been
+	// set.
 	bound chan struct{}
 
-	// Guarded by Hub.mu until bound is closed.
+	// These fields are guarded by Hub.mu until the bound channel is closed.
 	key     attachKey
 	term    uint64 // leadership term at registration; 0 until then
 	session core.SessionID
@@ -242,8 +243,8 @@ func onlyLimits(events []machine.Event) bool {
 	return true
 }
 
-// takePending removes and returns the stream that is waiting for the Attach result e. It returns nil
-// if the client has disconnected or is connected to another node.
+// takePending removes and returns the stream that is waiting for the given Attach result. It returns
+// nil if the client has disconnected or is connected to another node.
 func (h *Hub) takePending(e *machine.Event) *stream {
 	key := attachKey{e.Instance, e.Epoch}
 	st := h.pending[key]

@@ -12,17 +12,17 @@ import (
 // maxOutboxBytes limits the estimated size of the outcomes queued for a slow client. It excludes the
 // batch that the handler is currently sending, which can be just as large.
 //
-// The limit must allow for the burst of outcomes that follows an Attach. The client receives one
-// outcome for each sequence number that it requests. If its session was revoked, it also receives one
-// for each hold.
+// The limit must allow for the burst of outcomes that follows an Attach. The server sends an outcome
+// for every op that the client asks about. If the session was revoked, the server also sends an
+// outcome for each of its holds.
 //
-// Semaphore slots are exempt from this limit, because one session can hold hundreds of thousands of
-// slot ranges. They still count against maxBacklogBytes.
+// The slot numbers in semaphore outcomes are exempt from this limit, because one session can hold
+// hundreds of thousands of slot ranges. They still count against maxBacklogBytes.
 const maxOutboxBytes = (machine.MaxWanted+session.MaxOpenCalls)*protocol.OutcomeBytes + 1<<20
 
 // maxBacklogBytes limits the total size of a node's outboxes. If the total exceeds the limit, the node
-// closes streams that use more than an equal share. A per-stream limit alone would not stop a large
-// number of stalled clients from exhausting memory.
+// closes streams that use more than their fair share. With only a per-stream limit, a large number of
+// stalled clients could exhaust the node's memory.
 const maxBacklogBytes = 256 << 20
 
 // A backlog tracks the total size of a node's outboxes.
@@ -85,8 +85,9 @@ func (o *outbox) attach(e *machine.Event) {
 	o.count(o.bytes+len(e.Replaced)*protocol.OutcomeBytes, o.sending)
 }
 
-// push queues outcomes and reports whether they fit, given the number of streams on the node. It does
-// not wake the handler, so that all outcomes of one log entry are sent together.
+// push queues outcomes and reports whether they fit in the outbox. The available space depends on the
+// number of streams on the node. push does not wake the handler, so that all outcomes from one log
+// entry can be sent together.
 func (o *outbox) push(events []machine.Event, streams int) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -104,9 +105,9 @@ func (o *outbox) push(events []machine.Event, streams int) bool {
 	return o.bytes-o.slots <= maxOutboxBytes && !o.all.over(o.bytes+o.sending, streams)
 }
 
-// cut closes the stream after the remaining messages have been sent. The handler then returns the
-// result of calling why, which is nil if the stream ended normally. Subsequent calls to cut have no
-// effect.
+// cut closes the stream after the remaining messages have been sent. The handler then calls the given
+// function and returns the resulting error. A nil error means that the stream ended normally.
+// Subsequent calls to cut have no effect.
 func (o *outbox) cut(why func() error) { o.finish(why, false) }
 
 // drop is like cut, but discards the outbox. It is for clients that have stopped reading.
@@ -136,7 +137,8 @@ type contents struct {
 	end      func() error
 }
 
-// drain empties the outbox and returns its contents. The outbox reuses spare as its next buffer.
+// drain empties the outbox and returns its contents. The outbox reuses the given slice as its next
+// buffer.
 func (o *outbox) drain(spare []protocol.Outcome) contents {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -22,7 +22,7 @@ func Explain(u quota.Usage, all *quota.Ledger) *operror.Error {
 	if u.Client != quota.Cluster {
 		return operror.New("", fmt.Sprintf("%s (quota %s)", text, r), advice(u))
 	}
-	text += fmt.Sprintf(" (limit %s, whose last tenth is reserved for small clients)", r)
+	text += fmt.Sprintf(" (limit %s, of which 10%% is reserved for clients with low usage)", r)
 	if all == nil {
 		return operror.New("", text, "ask an administrator to run: coordctl usage")
 	}

@@ -20,7 +20,7 @@ var errCrashed = errors.New("disk: the node that wrote has crashed")
 // zero value is an empty disk.
 type Disk struct {
 	mu           sync.Mutex
-	current      *Stores // the stores of the present node, the only ones that can write
+	current      *Stores // the stores of the current node, the only ones that can write
 	logs         []*raft.Log
 	stable       map[string][]byte
 	snapshots    []snapshot // oldest first
@@ -32,8 +32,8 @@ type snapshot struct {
 	data []byte
 }
 
-// Stores implements raft's log store, stable store and snapshot store on a [Disk]. A node uses a new
-// Stores each time it starts.
+// Stores implements raft's log store, stable store and snapshot store on a [Disk]. A node gets a new
+// instance each time it starts.
 type Stores struct{ disk *Disk }
 
 // Open returns new stores for a node. Any further writes through previously opened stores are

@@ -33,8 +33,8 @@ func (l *Value[T]) Get() (T, <-chan struct{}) {
 // Set replaces the value. Readers are not notified if v equals the current value.
 func (l *Value[T]) Set(v T) { l.Update(func(T) T { return v }) }
 
-// Update atomically replaces the value with the result of calling change on it. The change function
-// must not call any of l's methods.
+// Update atomically replaces the value. The callback receives the current value and returns the new
+// one. It must not call any methods on l.
 func (l *Value[T]) Update(change func(T) T) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -39,7 +39,8 @@ func newReference(r *coordv1.Ref, links Links) reference {
 	return reference{objectNode(r.GetKind(), r.GetName(), links), humanize.Sanitize(r.GetSite())}
 }
 
-// refusedCycle returns a ring with a node for each wait, also if several waits belong to one client.
+// refusedCycle returns a ring with one node per waiting call, even if several calls belong to the same
+// client.
 func refusedCycle(waits []*coordv1.CycleWait, links Links) (*graph, []cycleWait) {
 	g := new(graph)
 	var sentences []cycleWait
