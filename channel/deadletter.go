@@ -28,7 +28,8 @@ func backlogsOf(obj core.Object, c channel) [2]backlog {
 	return [2]backlog{{c.policy.DeadLetter, anyCodec, obj.Name}, {c.policy.DeadLetter, c.codec, obj.Name}}
 }
 
-// setBacklog records whether elements of a channel wait aside for its present dead-letter channel.
+// setBacklog records whether a channel has elements that are waiting to move to its current
+// dead-letter channel.
 func (t *Table) setBacklog(obj core.Object, c channel, waits bool) {
 	for _, key := range backlogsOf(obj, c) {
 		if waits {
@@ -90,8 +91,8 @@ func (t *Table) openDeadLetter(obj core.Object, codec string, owner quota.Client
 // MoveDeadLetters moves set-aside elements into a dead-letter channel until no more fit, and returns
 // their source channels. If the dead-letter channel was deleted, it is recreated.
 //
-// The call can be slow when the dead-letter channel is close to MaxBytes, because it checks the first
-// set-aside element of every source channel to find one that fits.
+// MoveDeadLetters can be slow when the dead-letter channel's size is close to MaxBytes. To find an
+// element that still fits, it has to check the first set-aside element of every source channel.
 func (t *Table) MoveDeadLetters(to core.Object) (sources []core.Object) {
 	return t.moveDeadLetters(to, func(c channel) bool { return c.hasRoom("") })
 }
@@ -136,9 +137,9 @@ func (t *Table) firstAside(c channel) withheldElement {
 	return w
 }
 
-// Redrive moves up to n dead letters back to the channel obj, where they are treated as new elements.
-// The from argument identifies the dead-letter channel. Redrive first moves as many elements from that
-// channel as fit, and then moves the elements that are set aside in obj.
+// Redrive moves up to n dead letters back to their original channel, obj, where they are treated as
+// new elements. It first takes elements from the dead-letter channel (the from argument) until no more
+// fit. It then requeues the dead letters that were set aside in obj itself.
 //
 // Redrive returns Done and the number of elements moved, or Busy if none of them fit. The other
 // possible codes are Invalid, NotFound, Closed and Mismatch.
@@ -206,7 +207,8 @@ func (t *Table) moveBack(at position, c, dead *channel) bool {
 	return true
 }
 
-// revived returns a dead letter as a new element, which still counts to its sender.
+// revived converts a dead letter into a new element. The element still counts against the original
+// sender's quota.
 func (e element) revived() element { return element{value: e.value, owner: e.owner} }
 
 // DeadLetters returns the dead letters among the first n buffered elements of a channel.

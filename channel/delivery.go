@@ -55,9 +55,11 @@ func (t *Table) Release(id core.ID, a core.Arm, n int64) {
 }
 
 // GiveBack ends a hold and returns the element to the buffer. If this was the element's first
-// delivery, it regains its original position. Otherwise it moves to the back, so that an element that
-// always fails cannot block the others. In that case, it gets a new send number, and its priority is
-// lowered if necessary to match the last buffered element.
+// delivery, the element regains its original position.
+//
+// Otherwise the element moves to the back, so that repeated failures cannot block the other elements.
+// To move it there, GiveBack assigns it a new send number and, if necessary, lowers its priority to
+// that of the last buffered element.
 func (t *Table) GiveBack(id core.ID, obj core.Object) {
 	c, d := t.takeDelivery(id, obj)
 	t.requeue(obj, c, d)

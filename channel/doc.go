@@ -32,9 +32,10 @@
 //
 // E7. Channels.
 //
-//   - The first request that specifies a capacity (0 to 65,536) creates the channel and sets its
-//     capacity and codec. Later requests must specify the same values or omit them. A request without
-//     a capacity waits until the channel exists, and is then rejected if it is incompatible.
+//   - A channel is created by the first request that specifies a capacity (0 to 65,536). That request
+//     sets the channel's capacity and codec, and later requests must specify the same values or omit
+//     them. If a request omits the capacity, it waits until the channel exists, and is then validated
+//     against the channel's settings.
 //   - A channel stores up to 64 MiB of elements. A sender blocks until its element fits.
 //   - A completed send has taken effect exactly once: the element is either in the buffer or with a
 //     receiver.
@@ -49,22 +50,22 @@
 //   - Resize changes a nonzero capacity to another nonzero capacity. Requests may then specify any
 //     nonzero capacity, so that old and new versions of a program can share the channel. Elements
 //     beyond the new capacity are kept, and senders block until there is space.
-//   - A closed channel rejects all sends. Receives continue to work until no buffered, delayed or
-//     unacknowledged elements remain, and are rejected after that. A rejected call changes nothing, so
-//     its result is not stored.
-//   - A channel is removed automatically when it is open, empty and has no waiters. This does not
-//     apply if it was resized, has a retry policy, or was named as a dead-letter channel. All other
-//     channels are kept until they are deleted.
+//   - A closed channel rejects all sends. It accepts receives as long as it contains any buffered,
+//     delayed or unacknowledged elements, and rejects them afterwards. A rejected call changes
+//     nothing, so its result is not stored.
+//   - A channel is removed automatically when it is open and empty and has no waiters. The exceptions
+//     are resized channels, channels with a retry policy, and dead-letter channels. Like closed
+//     channels, they are kept until they are explicitly deleted.
 //
 // E11. Delays, retries and dead letters.
 //
 //   - A send can specify a delay, which starts when the element enters the channel. When the delay
 //     ends, the element is placed behind the buffered elements of the same priority. Delays require a
 //     capacity of at least 1.
-//   - If a hold ends without an acknowledgement, the delivery counts as a failed attempt. This
-//     includes holds that are lost with their session. However, if the client reports that it never
-//     used the element, no attempt is counted and the element regains its original position. Before
-//     state machine version 9, this exception applies only to channels with a retry policy.
+//   - If a hold ends without an acknowledgement, the delivery counts as a failed attempt. The same is
+//     true if the receiver's session is lost. However, if the client reports that it never used the
+//     element, no attempt is counted and the element regains its original position. Before state
+//     machine version 9, this exception applies only to channels with a retry policy.
 //   - If the channel's retry policy has a backoff, an element is delayed after each failed attempt.
 //     The delay doubles every time, up to the policy's maximum.
 //   - If an element fails permanently or runs out of attempts, it moves to the dead-letter channel in

@@ -16,9 +16,9 @@ func (t *Table) SetClock(now core.Clock) { t.now = now }
 // timestamps.
 func (t *Table) SetWallTime(now int64) { t.wallTime = now }
 
-// SetPolicy replaces a channel's retry policy. Like Admit, it creates the channel if necessary; it
-// also creates the dead-letter channel. Set-aside elements go to the new dead-letter channel, or back
-// into the buffer if the policy has none.
+// SetPolicy replaces a channel's retry policy. It creates the channel and its dead-letter channel if
+// they do not exist. Any dead letters that were set aside go to the new dead-letter channel. If the
+// new policy has no dead-letter channel, they return to the buffer.
 //
 // SetPolicy returns Done or one of Admit's error codes. If the dead-letter channel cannot accept this
 // channel's elements, it returns Mismatch and DeadLetterUnfit.
@@ -147,8 +147,8 @@ func (t *Table) takeWithheld(c channel, until core.Clock) withheldElement {
 	return w
 }
 
-// Rebase converts the due times of delayed elements from a backup's clock to the clock of the cluster
-// that restores it.
+// Rebase adjusts the due times of delayed elements when a backup is restored. It converts them from
+// the backup's clock to the new cluster's clock.
 func (t *Table) Rebase(from, to core.Clock) {
 	old := t.withheld.Copy()
 	for key, w := range old.All() {

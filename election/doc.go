@@ -30,9 +30,10 @@
 //   - Watchers see that a term ended and why, even if the next term starts immediately.
 //   - Proclaim changes the leader's value without starting a new term.
 //   - TransferTo atomically ends the current term and elects a waiting candidate from the given
-//     session, regardless of its queue position. If that session has several candidates, the first in
-//     the queue wins. If it has none, the call is rejected and the leader does not change. A candidate
-//     is not eligible if it is also waiting for other objects as part of a LockAll.
+//     session, regardless of that candidate's queue position. If the session has several candidates,
+//     the first in the queue wins. If the session has no candidates, the call is rejected and the
+//     leader does not change. A candidate is not eligible if it is also waiting for other objects as
+//     part of a LockAll.
 //   - A leader that acquired the election together with other objects cannot call Proclaim or
 //     TransferTo.
 //   - While a transfer is pending, the client does not consider itself the leader. If its stream

@@ -26,9 +26,8 @@
 //
 // # Once invariants
 //
-//   - A Once never has both a result and a runner. The runner is the call that is running the
-//     function, and it holds the Once exclusively. If there is neither a result nor a runner, nothing
-//     is stored.
+//   - The call that is running a Once's function is called the runner, and holds the Once exclusively.
+//     A Once never has both a result and a runner. If it has neither, nothing is stored.
 //   - A result is immutable. It is kept until it expires or the Once is deleted.
 //
 // # Rules
@@ -39,15 +38,16 @@
 //     exceed 2,147,483,647.
 //   - Done decrements the calling session's balance. If that session has no balance, Done decrements
 //     the oldest balance in the group.
-//   - When a session ends for any reason, the cluster subtracts its balances and marks the affected
-//     groups as cut short. Once such a group's counter reaches zero, current and future waits return
-//     an error, and further calls to Done have no effect.
+//   - When a session ends for any reason, the cluster subtracts its unfinished tasks from each group's
+//     counter and marks those groups as "cut short". When such a group's counter reaches zero, current
+//     and future calls to Wait return an error, and further calls to Done have no effect.
 //   - Calling Add when the counter is zero starts a new round and clears the cut-short mark. Deleting
 //     the group has the same effect. A late Done would count toward the next round, so applications
 //     should use a different name for each round.
 //   - Unless the group was cut short, a Done that would make the counter negative is rejected and has
 //     no effect.
-//   - A session can have balances in up to 10,000 groups, which bounds the work needed to end it.
+//   - A session can have unfinished tasks in up to 10,000 groups. This limit bounds the cost of ending
+//     a session.
 //   - If a session is lost while a task started by WaitGroup.Go is running, the client does not call
 //     Done for that task. The cluster has already subtracted it from the counter.
 //
@@ -55,8 +55,8 @@
 //
 //   - The function is started at least once, and exactly one result is stored. Only the call that
 //     holds the Once can store the result.
-//   - A runner that loses its hold retries like any other caller. It either receives its successor's
-//     result or runs the function again.
+//   - If a caller loses its hold while running the function, it retries like any other caller. It then
+//     either receives another caller's result or runs the function again.
 //   - A single atomic step stores the result, ends the hold and delivers the result to all waiters.
 //     [Onces] keeps one copy of the result, rather than one per caller.
 //   - Failure handling depends on whether the client method takes a context. Without a context, a

@@ -15,12 +15,14 @@ const (
 	// MaxCount is the maximum value of a wait group's counter, the same as in package sync.
 	MaxCount = 1<<31 - 1
 
-	// MaxGroups is the default wait group quota per client. Each balance uses one unit of the quota,
-	// as does each group that is marked as "cut short" (rule E4).
+	// MaxGroups is the default wait group quota per client. A session uses one unit of the quota for
+	// each group in which it has unfinished tasks. A group that is marked as "cut short" also uses one
+	// unit (rule E4).
 	MaxGroups = quota.CountShare
 
-	// MaxShares is the maximum number of wait groups in which one session can have a balance. The log
-	// entry that ends a session settles all of its balances, so this limit bounds that entry's work.
+	// MaxShares is the maximum number of wait groups in which one session can have unfinished tasks.
+	// When a session ends, a single log entry must update all of these groups, so the limit bounds
+	// that entry's cost.
 	MaxShares = 10_000
 )
 
@@ -77,7 +79,8 @@ type sessionKey core.SessionID
 // Compare orders keys by id.
 func (a sessionKey) Compare(b sessionKey) int { return cmp.Compare(a, b) }
 
-// cutShort is the record of a group that is cut short. It counts to the client of the session that did so first.
+// cutShort records that a session ended with unfinished tasks in a group. The record is charged to
+// that session's client. If several sessions end this way, only the first is charged.
 type cutShort struct{ owner quota.Client }
 
 // NewGroups returns an empty Groups, in which every counter is zero.
@@ -100,12 +103,12 @@ func (g *Groups) SetLedger(l *quota.Ledger) { g.ledger = l }
 // session's own balance first, and then from other sessions' balances, oldest first. The order
 // argument must increase with every call.
 //
-// On success, Add returns Done and the new counter. On failure, it changes nothing and returns an
-// error code and the limit that was exceeded. If delta would make the counter negative, the returned
-// limit is the current counter.
+// On success, Add returns Done and the new counter value. On failure, it changes nothing and returns
+// an error code and the limit that was exceeded. If it fails because the counter would become
+// negative, it returns the current counter value as the limit.
 //
-// If the group is marked as "cut short", a delta that would make the counter negative sets it to zero
-// instead. This is not an error, because some tasks were already subtracted when their session ended.
+// If the group is marked as "cut short", the counter is clamped to zero instead. An underflow is not
+// an error in that case, because some tasks were already subtracted when their session ended.
 func (g *Groups) Add(s core.SessionID, group core.Object, delta int64, order uint64) (core.Code, int64) {
 	count, _ := g.counters.Get(group)
 	switch {

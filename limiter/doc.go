@@ -23,19 +23,20 @@
 //
 // E10. Limiters.
 //
-//   - The first request that specifies a rate and a burst stores those settings. Later requests must
-//     omit them or specify the same values, with a tolerance of one part per million for the rate.
-//     After Set, requests may specify any values, and the stored settings apply.
+//   - A limiter's rate and burst are set by the first request that specifies them. Later requests must
+//     omit them or specify the same values. Rates are compared with a tolerance of one part per
+//     million. Once Set has been called, the values in requests are ignored and the stored settings
+//     apply.
 //   - A waiter takes its tokens when it is first in the queue and the bucket has enough. Waiters
 //     therefore get at most burst + rate × t tokens in any interval of length t, as measured by the
 //     cluster clock. The time at which tokens become available is rounded to the nearest nanosecond.
 //   - A request for more tokens than the burst is rejected. This includes requests that are already
 //     waiting when the burst is lowered. An infinite rate allows every request and keeps the bucket
 //     full.
-//   - A reservation is queued by ticket like a waiter, but has a fixed due time. That time is late
-//     enough for all earlier waiters and reservations to be served first. When the reservation is due,
-//     it takes its tokens even if the token count goes negative. Until then, it blocks later waiters
-//     and can be cancelled. A reservation outlives its session.
+//   - A reservation joins the queue like a waiter, but has a fixed due time. That time is late enough
+//     for all earlier waiters and reservations to be served first. When the reservation is due, it
+//     takes its tokens even if the token count goes negative. Until then, it blocks later waiters and
+//     can be cancelled. A reservation outlives its session.
 //   - If an earlier waiter is still queued when a reservation becomes due, the reservation overtakes
 //     it. This can happen if a log entry is late, if Adjust is called, or if a cancelled call leaves
 //     tokens unused.

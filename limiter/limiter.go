@@ -175,9 +175,10 @@ func (t *Table) Set(a core.Arm, rate *core.Rate, burst *int64) (core.Code, int64
 	return core.Done, b.burst
 }
 
-// DueAt returns the time at which a limiter next needs attention. If there are reservations, this is
-// when the first one is due and Settle should be called. If there are no reservations and no waiters,
-// it is when Tidy can remove the limiter. Otherwise DueAt returns Never.
+// DueAt returns the time of a limiter's next scheduled event. If the limiter has reservations, that is
+// the first reservation's due time, when the caller should call Settle. If the limiter has neither
+// reservations nor waiters, it is the time at which Tidy can remove the limiter. Otherwise DueAt
+// returns Never.
 func (t *Table) DueAt(obj core.Object, hasWaiters bool) core.Clock {
 	if _, first, ok := t.firstReservation(obj); ok {
 		return first.at

@@ -68,9 +68,8 @@ func (t *Table) Restore(take func() (*wire.Decoder, error)) error {
 	})
 }
 
-// Rebase converts the limiters from a backup's clock to the clock of the cluster that restores it.
-// Reservations consume their tokens immediately, because their tickets are meaningless in the new
-// cluster.
+// Rebase converts the limiters to the new cluster's clock when a backup is restored. Reservations
+// consume their tokens immediately, because their queue positions are meaningless in the new cluster.
 func (t *Table) Rebase(from, to core.Clock) {
 	old := t.buckets.Copy()
 	for obj, b := range old.All() {

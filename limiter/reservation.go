@@ -25,9 +25,9 @@ type reservation struct {
 	owner  quota.Client
 }
 
-// ExpectedWait returns how long an admitted arm would wait for its tokens, in nanoseconds. The arm
-// goes behind all reservations and existing waiters; queued is the number of tokens that those waiters
-// need. If the arm would never be served, the result exceeds core.MaxDelay.
+// ExpectedWait returns how long an admitted arm would wait for its tokens, in nanoseconds. It assumes
+// that all reservations and existing waiters are served first. The queued argument is the number of
+// tokens that those waiters need. If the arm would never be served, the result exceeds core.MaxDelay.
 func (t *Table) ExpectedWait(a core.Arm, queued int64) int64 {
 	b, _ := t.buckets.Get(a.On)
 	b.refill(t.now)
@@ -39,8 +39,8 @@ func (t *Table) ExpectedWait(a core.Arm, queued int64) int64 {
 	return int64(at - t.now)
 }
 
-// Reserve reserves tokens for an arm under a new ticket. The reservation goes behind the existing
-// waiters; queued is the number of tokens that they need.
+// Reserve reserves tokens for an arm, using a new ticket that places it behind the existing waiters.
+// The queued argument is the number of tokens that those waiters need.
 //
 // On success, Reserve returns Done and the delay in nanoseconds. A delay of 0 means that the tokens
 // have already been consumed. Reserve fails with TimedOut if the delay would exceed core.MaxDelay, and

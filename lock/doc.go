@@ -35,14 +35,14 @@
 //     goroutines at the same time. If a hold is lost, the handle's next Lock blocks until the
 //     goroutine that lost the hold calls Unlock. A late Unlock therefore never releases another
 //     goroutine's hold. Two handles with the same name share no local state.
-//   - A hold can have a lock-delay. If its session expires or is replaced, nobody can acquire the lock
-//     until the delay has elapsed, not even the replacement session. The delay does not apply if the
-//     program unlocks, cancels the call or closes the client. It is also skipped after an immediate
-//     revocation.
-//   - A hold can have a minimum hold time. If the hold is released or lost early, the lock remains
+//   - A hold can have a lock-delay. If the holder's session expires or is replaced, nobody can acquire
+//     the lock until the delay has elapsed, not even the replacement session. The delay does not apply
+//     if the program unlocks, cancels the call or closes the client. It is also skipped after an
+//     immediate revocation.
+//   - A caller can specify a minimum hold time. If the lock is released or lost sooner, it remains
 //     unavailable until that time has elapsed. The minimum does not apply after an immediate
-//     revocation, or if the client releases a grant that the program never saw. A hold with a minimum
-//     hold time cannot be delegated or used with a condition variable.
+//     revocation, or if the program never learned that it had acquired the lock. This option cannot be
+//     combined with delegation or condition variables.
 //
 // E2. Semaphores.
 //
@@ -56,20 +56,20 @@
 //     which are always below the current limit. If the limit is lowered, existing holds keep their
 //     slots.
 //   - A partial release frees the specified slots, or the highest ones if none are specified.
-//   - A hold can have up to 4,096 slots. If a request would exceed this limit, its permits are granted
-//     without slots. Such large requests typically use permits as a weight, such as a byte count, and
-//     numbering them would increasingly fragment the slot space.
+//   - A hold can have up to 4,096 slots. Larger requests are granted their permits, but no slots. Such
+//     requests typically use permits as a weight, such as a byte count, and numbering those permits
+//     would fragment the slot space over time.
 //
 // E6. Condition variables.
 //
-//   - A wait atomically releases the lock and joins the condition variable's queue, so it cannot miss
-//     a signal. It returns with a new hold on the lock.
+//   - Wait atomically releases the lock and joins the condition variable's queue, so it cannot miss a
+//     signal. It returns with a new hold on the lock.
 //   - A signal moves the first waiter to the back of the lock's queue. A broadcast moves all waiters,
 //     preserving their order.
 //   - If a signalled waiter leaves before it acquires the lock, the signal passes to the next waiter.
 //     This happens if the call is cancelled, times out or would deadlock, or if its session ends.
 //   - A call that waits on a condition variable cannot wait for anything else, so it cannot be part of
 //     a select.
-//   - If a session is lost, its waiters wake up without a signal. Each wait returns only after the
-//     client has reacquired the lock in its new session.
+//   - If a session is lost, its waiters wake up without a signal. Each call to Wait returns only after
+//     the client has reacquired the lock in its new session.
 package lock

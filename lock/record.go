@@ -65,9 +65,9 @@ func (t *Table) Rehold(n int, holds iter.Seq2[core.ID, core.Arm]) bool {
 	return ok
 }
 
-// Check verifies that the holders match the holds in package session (rule J1). The holds function
-// reports whether a call holds n permits of an object, and arms is the total number of arms across all
-// holds.
+// Check verifies that the table agrees with package session about who holds each object (rule J1). The
+// holds callback reports whether a given call has n permits of a given object. The arms argument is
+// the expected number of (holder, object) pairs.
 func (t *Table) Check(holds func(id core.ID, on core.Object, n int64) bool, arms int) (faults []error) {
 	for key, share := range t.holders.All() {
 		if !holds(key.id, key.object, share.N) {

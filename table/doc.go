@@ -23,8 +23,8 @@
 // E8. Maps.
 //
 //   - A map behaves like a sync.Map whose keys and values are the encoded bytes.
-//   - A map is limited to 4,096 entries and 512 KiB, so that it fits in a single message. Range and
-//     new watches therefore see a consistent snapshot of the whole map.
+//   - A map is limited to 4,096 entries and 512 KiB, so that it fits in a single message. A Range call
+//     or a new watch therefore sees a consistent snapshot of the whole map.
 //   - Each entry records the revision at which it was stored.
 //   - The session stores the result of every write operation, even one that changed nothing. Otherwise
 //     a retry would run the operation again, and might modify the map the second time.

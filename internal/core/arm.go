@@ -18,10 +18,10 @@ type Arm struct {
 	After int64  // delay before a sent element can be received, in nanoseconds
 	Codec string // codec of a channel's elements
 
-	// Value depends on the object's kind. For an election, it is the candidate's or leader's value.
-	// For a channel, it is the element to send. For a wait on a condition variable, it is the lock's
-	// name. When a signal moves that wait to the lock's queue, Value changes to the condition
-	// variable's name.
+	// The meaning of Value depends on the object's kind. For an election, it is the candidate's or
+	// leader's value. For a channel, it is the element to send. For a condition variable, it is the
+	// name of the associated lock. Once the waiter is signalled and moves to the lock's queue, Value
+	// contains the condition variable's name instead.
 	Value string
 }
 

@@ -38,9 +38,9 @@ func Kinds() iter.Seq[Kind] {
 // Valid reports whether k is a known kind. Messages from newer releases may contain unknown kinds.
 func (k Kind) Valid() bool { return k >= Lock && k < end }
 
-// Optional reports whether a request for all kinds is allowed even if the caller has no permission for
-// k. This exists for backward compatibility: older credentials files might list each of the original
-// kinds by name, and must keep working when new kinds are added.
+// Optional reports whether a caller without permission for k may still make a request that applies to
+// all kinds. This exists for backward compatibility: older credentials files might list each of the
+// original kinds by name, and must keep working when new kinds are added.
 func (k Kind) Optional() bool { return k > Channel }
 
 // Stored reports whether objects of this kind can persist while unused, and can therefore be deleted.
@@ -49,13 +49,14 @@ func (k Kind) Stored() bool { return k.Valid() && k != Lock && k != Election && 
 // HasRounds reports whether objects of this kind serve groups of waiters round-robin.
 func (k Kind) HasRounds() bool { return k == Semaphore }
 
-// HasTokens reports whether waiters on this kind consume tokens that refill at a known rate.
+// HasTokens reports whether objects of this kind dispense tokens that refill at a known rate.
 func (k Kind) HasTokens() bool { return k == Limiter }
 
-// HasLeader reports whether a holder of this kind can transfer its hold to a waiter of its choice.
+// HasLeader reports whether objects of this kind allow the holder to choose its successor from among
+// the waiters.
 func (k Kind) HasLeader() bool { return k == Election }
 
-// CanDeadlock reports whether waits on this kind can be part of a deadlock.
+// CanDeadlock reports whether waiting for an object of this kind can cause a deadlock.
 func (k Kind) CanDeadlock() bool { return k == Lock || k == Semaphore || k == Election || k == Once }
 
 // String returns the kind's name as used in commands, permissions and metrics, such as "waitgroup".

@@ -15,12 +15,14 @@ const (
 	MaxFailurePause = 10 * time.Second
 )
 
-// A WorkerBackoff gives the pauses of a worker from a failure until its next success. Without them, a broken worker
-// would always be free for the next job, and use up the attempts of all jobs. The zero value is for a new worker.
+// A WorkerBackoff computes the delay between a failing worker's jobs. The delay applies from a failure
+// until the next success. Without it, a broken worker would always be available for the next job, and
+// would exhaust every job's attempts. The zero value represents a new worker.
 //
-// The pause doubles up to a limit, which follows the evidence against the worker. A job that fails again is weak
-// evidence: the retries of bad jobs gather at the end of a queue, and with the longest pause for each they would keep
-// a sound worker from new jobs for hours.
+// The delay doubles up to a limit. The limit depends on how likely it is that the worker is broken. If
+// a job has failed before, another failure suggests a bad job rather than a broken worker, so the
+// limit stays low. This matters because retries of bad jobs accumulate at the end of a queue. If each
+// retry caused the maximum delay, a healthy worker might not reach new jobs for hours.
 type WorkerBackoff struct {
 	pause time.Duration // 0 unless the worker is failing
 	limit time.Duration // 0 until the first job has ended
@@ -35,7 +37,7 @@ func (b *WorkerBackoff) Failed(attempt int) {
 	if attempt == 1 {
 		limit *= 4
 	}
-	limit = max(limit, time.Duration(attempt)*MinFailurePause) // without a retry policy, a bad job comes back for ever
+	limit = max(limit, time.Duration(attempt)*MinFailurePause) // without a retry policy, a bad job is retried forever
 	b.pause, b.limit = max(b.pause, MinFailurePause), min(limit, MaxFailurePause)
 }
 

@@ -284,7 +284,7 @@ func (x *watcher) readMaps(n *node, done func()) (maps int) {
 	return maps
 }
 
-// checkMaps checks that the watcher knows the present entries.
+// checkMaps checks that the watcher's copy of each map is up to date.
 func (x *watcher) checkMaps() {
 	for on, m := range x.maps {
 		if there := x.w.model.state(on).pairs; !maps.Equal(m.pairs, there) {

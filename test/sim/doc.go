@@ -37,8 +37,8 @@
 //   - No slot has two holders (slots.go), and groups take turns (modelturns.go).
 //   - No element is lost or duplicated by delays, retries or dead-lettering (modelretries.go).
 //   - Timers fire neither early nor late, even after a restore (modeltime.go).
-//   - A key never expires while its Redis client still relies on it. Key ops never overtake a waiter,
-//     and never modify a key whose value or owner does not match (modelkeys.go).
+//   - A Redis key never expires while its client still relies on it. A Redis operation never overtakes
+//     a waiter, and modifies a key only if the value and owner match (modelkeys.go).
 //   - Replaying the changes yields the same state as replaying the events. A watcher that moves
 //     between nodes sees each change exactly once (changes.go).
 //   - Every call completes once the faults stop. Only persistent data remains after all sessions have

@@ -168,8 +168,8 @@ func (g generator) selectArms(arms []core.Arm) []core.Arm {
 	return arms
 }
 
-// mapOp returns an operation on a map. An operation that compares expects the present value in half of the
-// cases.
+// mapOp returns a random map operation. Half of the conditional operations use the key's current value
+// as the expected value.
 func (g generator) mapOp(o *object) *request {
 	op := &table.Op{Verb: table.Load + table.Verb(g.r.IntN(int(table.Range)))}
 	if op.Verb < table.Clear {

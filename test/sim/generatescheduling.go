@@ -13,8 +13,8 @@ import (
 // The functions in this file generate calls that require machine.VersionOfLimiters. They consult the
 // model, because purely random calls would rarely reach states such as a full dead-letter channel.
 
-// usesVersion6 reports whether the simulated programs currently use version 6 features. Before the
-// upgrade, the only such feature they try is rate limiters, and the cluster must reject those calls.
+// usesVersion6 reports whether the simulated programs currently use version 6 features. Even before
+// the upgrade, the programs try to use rate limiters, and the cluster must reject those calls.
 func (w *world) usesVersion6() bool {
 	return w.Version6 && w.model.version >= machine.VersionOfLimiters
 }
@@ -22,8 +22,8 @@ func (w *world) usesVersion6() bool {
 // duration returns a random positive duration of up to d, in nanoseconds.
 func (g generator) duration(d time.Duration) int64 { return int64(upTo(g.r, d)) + 1 }
 
-// addWaitOptions randomly sets the group, minimum hold time or fail-fast option on a wait that
-// supports it.
+// addWaitOptions randomly sets a request's group, minimum hold time or fail-fast option, where
+// supported.
 func (g generator) addWaitOptions(w *machine.Wait) {
 	switch kind := w.Arms[0].On.Kind; {
 	case len(w.Arms) == 1 && kind == core.Semaphore:
@@ -119,8 +119,8 @@ func (g generator) adaptChannelArm(o *object, a *core.Arm) {
 	}
 }
 
-// version6Change is like change, but generates operations added in version 6. It returns nil if none
-// applies to the hold.
+// version6Change is like the change method, but generates operations that were added in version 6. It
+// returns nil if none of them applies to the hold.
 func (g generator) version6Change(a core.Arm, slots []slot) *request {
 	switch {
 	case len(slots) > 1:

@@ -36,7 +36,7 @@ type logModel struct {
 	lostClusters   []core.SessionID // the last session of each lost cluster
 	minHoldLeft    core.Clock       // the longest rest of a minimum hold in the restored backup
 
-	// These fields are about the present step.
+	// These fields describe the current step.
 	resized   []*objectState // semaphores with a new limit
 	firstHalf rendezvousHalf // a send or receive whose peer is in the next event
 	newWait   *waiter

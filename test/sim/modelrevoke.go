@@ -11,7 +11,8 @@ import (
 
 // The functions in this file are about single holds that an operator revokes (rule A9).
 
-// revokeHold revokes one of the present holds. The command may cross its release, and may come twice.
+// revokeHold revokes a random hold. The command might race with the hold's release, and might be
+// delivered twice.
 func (w *world) revokeHold() {
 	n := w.log.leader
 	holds := slices.SortedFunc(maps.Values(w.model.holds), func(a, b *holdState) int { return a.id.Compare(b.id) })

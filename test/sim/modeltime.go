@@ -12,8 +12,8 @@ import (
 
 // The functions in this file are about what changes because time passes (rule A8).
 
-// passTime brings all holds and objects to the present clock. It returns the onces whose results have expired,
-// in the order of their times.
+// passTime advances all holds and objects to the current cluster time. It returns the Once objects
+// whose results have expired, ordered by expiry time.
 func (m *logModel) passTime(w *world) (expired []*objectState) {
 	m.expireKeys(w)
 	for _, h := range m.holds {

@@ -56,8 +56,9 @@ func (m *logModel) assignTurn(on *objectState, x *waiter) {
 	on.turns[x].round = last + 1
 }
 
-// serveTurn records a grant, and checks the purpose of rounds: the first waiter of a group sees another
-// group served at most twice, in the present round and in its own.
+// serveTurn records a grant and checks that groups are served fairly. While a waiter is first in its
+// group, any other group may be served at most twice: once in the current round, and once in the
+// waiter's round.
 func (o *objectState) serveTurn(w *world, x *waiter) {
 	round := o.turns[x].round
 	if round == 0 {

@@ -190,7 +190,8 @@ func (a *acquisition) free() {
 	a.client.send(a.op(keyop.Free, 0), func(keyop.Result) { a.client.w.after(upTo(a.client.rand, 100*time.Millisecond), a.client.startNext) })
 }
 
-// A keyHold is one key of an acquisition. Its token identifies it, also after a restore.
+// A keyHold represents one of the keys in an acquisition. It is identified by its fencing token, which
+// survives a restore.
 type keyHold struct {
 	*acquisition
 	token core.Token

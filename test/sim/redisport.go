@@ -95,8 +95,8 @@ func (s *streamCall) recordKeyResult(e clientsession.Event) {
 	}
 }
 
-// sweepKeys lets the leader end the places whose clients have stopped trying (rule R9). After the faults, an operator also
-// ends the keys that would stay for ever.
+// sweepKeys makes the leader dequeue Redis clients that have stopped polling (rule R9). Once fault
+// injection has stopped, it also simulates an operator who removes keys that would never expire.
 func (w *world) sweepKeys() {
 	w.after(keyop.PlaceTTL/10, w.sweepKeys)
 	n := w.log.leader

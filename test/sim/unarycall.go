@@ -34,7 +34,7 @@ type unaryCall struct {
 	endsByChange   bool
 }
 
-// start makes a call in the present session.
+// start makes a call in the current session.
 func (c *caller) start(call *unaryCall) {
 	c.lastRequest++
 	call.caller, call.startedAt, call.session, call.secret = c, c.w.now, c.session, c.secret

@@ -48,8 +48,8 @@ func (c *call) needsCurrent() bool { return c.oneSession || c.hold != nil && c.r
 
 func (c *call) isHeld() bool { return c != nil && c.phase == held }
 
-// lostEvent returns the event to report when a call operates on a hold that has ended. The argument c
-// is that hold, and may be nil.
+// lostEvent returns the event for a call that failed because its target hold has ended. The c argument
+// is the target hold, and may be nil.
 func (c *call) lostEvent() Event {
 	e := Event{Status: Lost, Reason: ReasonEnded}
 	if c != nil && c.reason != 0 {
@@ -105,8 +105,8 @@ func (s *Session) Start(class Class, body any) CallID {
 	return s.start(&call{class: class, body: body})
 }
 
-// StartInSession starts a change that is valid only in the current session. The call finishes with
-// Lost if no session is open, or if the session is lost before the change takes effect.
+// StartInSession starts a state-changing call that is valid only in the current session. The call
+// finishes with Lost if no session is open, or if the session is lost before the change takes effect.
 func (s *Session) StartInSession(body any) CallID {
 	c := &call{class: ClassChange, body: body, oneSession: true}
 	if s.isOpen() {
@@ -117,26 +117,27 @@ func (s *Session) StartInSession(body any) CallID {
 	return c.id
 }
 
-// StartOnHold starts a change that operates on a hold. The Op's Target is the hold's seq. The call
-// finishes with Lost if the hold has already ended, or is lost before the change takes effect.
+// StartOnHold starts a state-changing call that operates on an existing hold. Op.Target is set to the
+// hold's sequence number. The call finishes with Lost if the hold has already ended, or is lost before
+// the change takes effect.
 func (s *Session) StartOnHold(hold CallID, body any) CallID {
 	return s.startOnHold(&call{class: ClassChange, body: body, hold: s.calls[hold]})
 }
 
-// StartEndingHold starts a change that also ends the hold, such as a transfer to another client. If
-// the change succeeds, the Session emits Ended for the hold, followed by Done for the change. If the
-// change is rejected, the hold is unaffected.
+// StartEndingHold starts a call that ends the given hold as a side effect, such as a transfer to
+// another client. If the call succeeds, the Session emits Ended for the hold, followed by Done for the
+// call. If the call is rejected, the hold is unaffected.
 func (s *Session) StartEndingHold(hold CallID, body any) CallID {
 	return s.startOnHold(&call{class: ClassChange, body: body, hold: s.calls[hold], endsHold: true})
 }
 
-// StartCondWait starts a wait on a condition variable. The wait releases the given hold on the lock,
-// and later reacquires the lock as a new hold. The Session emits Ended for the old hold just before it
-// emits Granted for the new one.
+// StartCondWait starts a call that waits on a condition variable. The call releases the given hold on
+// the lock, and later reacquires the lock as a new hold. The Session emits Ended for the old hold just
+// before it emits Granted for the new one.
 //
-// The old hold can end before the wait reaches the cluster. If that might have happened, the call
-// falls back to a plain wait for the lock, using relockBody. If the cluster rejects the wait, the old
-// hold might still exist, so the user must call End on it.
+// The old hold can end before the call reaches the cluster. If the Session cannot rule this out, it
+// sends relockBody instead, which simply reacquires the lock. If the cluster rejects the call, the old
+// hold might still exist, so the user must release it with End.
 func (s *Session) StartCondWait(hold CallID, body, relockBody any) CallID {
 	return s.startOnHold(&call{class: ClassWait, body: body, hold: s.calls[hold], endsHold: true, relockBody: relockBody})
 }
@@ -173,9 +174,9 @@ func (s *Session) register(c *call) {
 	s.calls[c.id] = c
 }
 
-// Close ends the session once all earlier calls have been processed. Every hold and wait then receives
-// a Lost or Ended event, and every change with an uncertain outcome receives Unknown. Finally, the
-// call returned by Close receives Ended. Starting a call after Close panics.
+// Close ends the session once all earlier calls have been processed. Every hold and every waiting call
+// then receives a Lost or Ended event. A state-changing call receives Unknown if its outcome is
+// uncertain. Finally, the call returned by Close receives Ended. Starting a call after Close panics.
 func (s *Session) Close() CallID {
 	c := &call{}
 	s.register(c)
@@ -188,12 +189,13 @@ func (s *Session) Close() CallID {
 	return c.id
 }
 
-// End cancels a wait or releases a hold. It is idempotent. The call then receives exactly one final
-// event, which is normally Ended. A ClassChange call that was already sent cannot be cancelled, and
-// receives its result instead.
+// End cancels a waiting call or releases a hold. End is idempotent: the call receives exactly one
+// final event, which is normally Ended. A ClassChange call that was already sent cannot be cancelled,
+// and receives its result instead.
 //
-// The event is delivered once the cluster has applied the End. If the session is lost first, the event
-// is delayed until the session is replaced, because other clients may see the hold until then.
+// The final event is delivered once the cluster has applied the End request. If the session is lost
+// before that, other clients might still see the hold until the session is replaced. The event is
+// therefore delayed until then.
 //
 // If an operator revoked the hold before the End reached the cluster, the call receives Lost before
 // Ended, so that the user learns of the revocation.
@@ -211,9 +213,9 @@ func (s *Session) End(id CallID) {
 	}
 }
 
-// EndUnused is like End, but tells the cluster that the program never saw the grant. The cluster then
-// disregards the hold; for example, it does not count a delivery attempt. EndUnused is needed only
-// after a Granted event. Before that event, End has the same effect.
+// EndUnused is like End, but also informs the cluster that the program never used the hold. The
+// cluster then disregards the hold; for example, it does not count a delivery attempt. EndUnused is
+// needed only after a Granted event. Before that event, End has the same effect.
 func (s *Session) EndUnused(id CallID) {
 	if c := s.calls[id]; c != nil && !c.ending {
 		c.used = false
@@ -242,8 +244,8 @@ func (s *Session) finish(c *call, e Event) {
 	s.loseIfOverOnServer(c.hold)
 }
 
-// endHoldOf is called when c succeeds. If c ends its target hold as a side effect, endHoldOf finishes
-// that hold.
+// endHoldOf handles calls that end a hold as a side effect. After such a call succeeds, endHoldOf
+// emits the hold's final event.
 func (s *Session) endHoldOf(c *call) {
 	if c.endsHold && c.hold.isHeld() && !c.hold.ending {
 		s.finish(c.hold, Event{Status: Ended})
@@ -280,8 +282,9 @@ func (s *Session) retry(c *call) {
 	s.retries.push(c)
 }
 
-// becomeLockWait converts a wait on a condition variable into a plain wait for the lock. If the old
-// hold still exists, it would block the new wait, so an End for that hold is sent after the wait.
+// becomeLockWait converts a call that waits on a condition variable into an ordinary lock request. If
+// the old hold on the lock still exists, it would block that request, so the request is followed by an
+// End that releases the old hold.
 func (s *Session) becomeLockWait(c *call) {
 	hold := c.hold
 	c.body, c.relockBody, c.hold, c.endsHold = c.relockBody, nil, nil, false
@@ -311,9 +314,9 @@ func (s *Session) loseOneHold(c *call, reason Reason) {
 	}
 }
 
-// loseIfOverOnServer reports a hold as lost if it has ended on the server. However, one of the
-// client's own outstanding calls might have ended the hold. In that case it does nothing, and leaves
-// the decision until that call's response arrives.
+// loseIfOverOnServer reports a hold as lost if it has ended on the server. If one of the client's own
+// outstanding calls might have ended the hold, the decision is postponed until that call's response
+// arrives.
 func (s *Session) loseIfOverOnServer(hold *call) {
 	if !hold.isHeld() || !hold.overOnServer || hold.ending {
 		return

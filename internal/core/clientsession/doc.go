@@ -29,15 +29,15 @@
 // A session is lost when its deadline passes or the server reports that it has ended. If the session
 // was revoked, it is also considered lost as soon as its last hold is released.
 //
-// When a session is lost, so are all its holds, and the next Attach opens a replacement session. Two
-// kinds of calls are in doubt at that point: changes that were sent but got no response, and holds
-// that were being released. The response to the Attach reports their outcomes.
+// When a session is lost, so are all its holds, and the next Attach opens a replacement session. Until
+// then, the client does not know whether its in-flight changes and releases took effect. These calls
+// are said to be in doubt. The response to the Attach reports their outcomes.
 //
 // # Invariants
 //
-//  1. Seqs increase by one in send order, and a seq identifies the same op for the life of the
-//     session. If an abandoned call's seq must be resent, a no-op is sent in its place.
-//  2. currentSession.bySeq contains exactly the seqs that are outstanding or held. An Attach lists
+//  1. Ops are numbered consecutively in send order, and a number identifies the same op for the life
+//     of the session. If a call is abandoned before it is resent, a no-op is sent in its place.
+//  2. currentSession.bySeq contains exactly the outstanding calls and the holds. An Attach lists
 //     them, and the server ends all other calls. A hold remains listed while its End is outstanding,
 //     so that the user is still notified of a revocation.
 //  3. A call is in at most one of three lists: queue, retries or deferred. A finished call is in none
@@ -73,15 +73,18 @@
 // Hold.Err read the clock instead of relying on a timer. When a paused process resumes, a goroutine
 // can run before overdue timers fire.
 //
-// A5. A lost session is never resumed, because that could keep holds alive that the program will never
-// release. Instead, the client opens a replacement session, which immediately ends the lost session in
-// the cluster. If any holds were lost, the client first waits so that the program can stop its work.
-// The delay is Config.EndEarly plus the safety margin. For this purpose, the margin is capped at 1 s.
+// A5. A lost session is never resumed, because the cluster could then keep holds that the program will
+// never release. Instead, the client opens a replacement session, which immediately ends the lost
+// session in the cluster.
 //
-// Work can need time to stop even if it is not protected by a hold, as with a wait group's tasks. So
-// if Config.EndEarly is set and there are no calls at all, the client waits for the lost session's
-// lease to expire before replacing it. Starting a new call interrupts this wait. A session's TTL never
-// changes.
+// If any holds were lost, the client delays the replacement to give the program time to stop its work.
+// The delay is Config.EndEarly plus the safety margin. The margin adds at most 1 s to the delay.
+//
+// Some work, such as a wait group's tasks, needs time to stop even though no hold protects it.
+// Therefore, if Config.EndEarly is set and the client has no active calls, it does not replace a lost
+// session until the lease has expired. Starting a new call cancels this delay.
+//
+// A session's TTL never changes.
 //
 // B7. Unlock methods without a context parameter do not wait for the cluster. The release still takes
 // effect before any later call in the same session, and waiting processes acquire the lock in queue
@@ -89,46 +92,48 @@
 // the lock is delegated, this window is about 20 ms (F10).
 //
 // Hold.Unlock blocks until the cluster has applied the release. If the session is lost in the
-// meantime, it blocks until the session is replaced, because other clients still see the hold until
-// then. Close sends all pending releases before it ends the session.
+// meantime, Hold.Unlock blocks until the session is replaced, because other clients still see the hold
+// until then. Close sends all pending releases before it ends the session.
 //
-// B8. Calls survive the loss of their session. If the lost session stored the result of a change, the
-// user receives that result. If the outcome of a change cannot be determined, the user receives
-// Unknown.
+// B8. Calls survive the loss of their session. If a state-changing call completed in the lost session
+// and its result was stored, the user receives that result. If the outcome cannot be determined, the
+// user receives Unknown.
 //
-// Waits and reads are resent in the new session, as are changes that definitely did not take effect.
-// They keep their original order. A resent wait starts at the back of its queue, because its position
-// was lost with the session. A wait on a condition variable becomes a wait for its lock.
+// The client resends waiting calls and reads in the new session, in their original order. It also
+// resends any changes that definitely did not take effect. A waiting call starts again at the back of
+// its queue, because its position was lost with the session. A call that was waiting on a condition
+// variable waits for the associated lock instead.
 //
 // F4. A program can unlock and relock a delegated hold without contacting the cluster. The hold's
 // state is a [Usage], stored in a single atomic word. If the state were split across two words, Unlock
 // could race with another client's request and leave the hold idle instead of releasing it.
 //
 // F5. To relock, the client updates the Usage, checks whether the hold has ended, and then reads the
-// clocks. If the deadline has passed, it reverts the Usage and sends a request to the cluster. In any
-// other order, a process that paused between the steps could enter the critical section alongside the
-// next holder. Unlock also reads the clocks, because it must report a lost hold.
+// clocks. If the deadline has passed, it reverts the Usage and sends a request to the cluster. If the
+// steps ran in any other order, a process could pause between them and then enter the critical section
+// alongside the next holder. Unlock also reads the clocks, because it must report a lost hold.
 //
-// F6. An idle hold does not count as locked, so a second Unlock panics. No work depends on an idle
-// hold. Its loss is therefore not reported, and the client opens the next session without the delay in
-// rule A5.
+// F6. An idle hold does not count as locked, so a second Unlock panics. Because no work depends on an
+// idle hold, the client does not report its loss. Losing an idle hold also does not delay the
+// replacement session (rule A5).
 //
 // F7. The client releases a hold after it has been idle for 10 to 20 ms. Keeping it longer is risky:
 // if the process died, other clients would have to wait for the lease to expire. A handle requests
 // delegation only if the program locks it again within 10 ms of unlocking it.
 //
-// If another client requests an idle hold, the handle backs off: it does not request delegation for
-// its next 2 calls. This lets the other client's Try succeed on its second attempt (F10). The backoff
-// doubles each time another client requests the hold before the program has relocked it. The maximum
-// is 64 calls.
+// If another client requests the lock while the hold is idle, the handle backs off by making its next
+// 2 calls without delegation. This lets the other client's Try succeed on its second attempt (F10). If
+// this happens again before the program has reused a delegated hold, the number of calls doubles. The
+// maximum is 64 calls.
 //
-// F8. After another client requests a hold, goroutines that share the handle may keep passing the hold
-// among themselves for 1 ms. A handover to another client costs a commit, so this greatly increases
-// the throughput of a contended lock.
+// F8. After another client requests the lock, goroutines that share the handle may keep passing it
+// among themselves for 1 ms. This greatly increases the throughput of a contended lock, because every
+// handover to another client requires a Raft commit.
 //
-// F9. In two cases, the client releases a delegated hold on its own, to save the cluster from having
-// to withdraw the delegation. LockContext and TryLockContext release the handle's idle hold in the
-// same frame as their request. After Signal or Broadcast, the next Unlock releases the hold.
+// F9. In two cases, the client releases a delegated hold voluntarily, so that the cluster does not
+// have to withdraw the delegation. First, LockContext and TryLockContext release the handle's idle
+// hold in the same frame that carries their request. Second, Unlock releases the hold if the program
+// has called Signal or Broadcast.
 //
 // F10. While a hold is idle, a Try from another client fails. If the response indicates that the lock
 // is delegated, that client retries once after 5 ms.

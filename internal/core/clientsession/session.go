@@ -12,8 +12,8 @@ const (
 	renewEarlyDivisor = 12
 )
 
-// A Session manages the client side of a session with the cluster. When the session is lost, it opens
-// a replacement and carries the user's calls over.
+// A Session manages the client side of a session with the cluster. If the cluster session is lost, the
+// Session opens a new one and moves the user's calls to it.
 //
 // A Session is not safe for concurrent use. Every now parameter is the time elapsed since a fixed
 // starting point, and must include time spent in system suspend.
@@ -200,9 +200,8 @@ func (s *Session) extendDeadline(start time.Duration) {
 	s.current.deadline = max(s.current.deadline, start+s.cfg.TTL-s.margin-s.cfg.EndEarly)
 }
 
-// revoke handles a report that the cluster will no longer renew the session. It recalls every hold, so
-// that the user stops the associated work. Calls that do not operate on a hold are deferred to the
-// next session.
+// revoke handles a report that the cluster will no longer renew the session. It asks the user to stop
+// work and release every hold. Calls that do not operate on a hold are deferred to the next session.
 func (s *Session) revoke(now time.Duration) {
 	if s.current.revoked {
 		return
@@ -334,8 +333,8 @@ func (s *Session) endWithClose(c *call, reason Reason) {
 	}
 }
 
-// putInDoubt sets c aside until the response to the next Attach reveals its outcome in the lost
-// session.
+// putInDoubt records that c might or might not have taken effect before the session was lost. The
+// response to the next Attach reports the outcome.
 func (s *Session) putInDoubt(c *call) {
 	unlist(c)
 	c.phase, c.endSeq = inDoubt, 0

@@ -74,8 +74,9 @@ func (s *Session) Attached(now time.Duration, epoch uint64, a Attached) (up bool
 	return epoch == s.stream.epoch && s.stream.state == streamUp
 }
 
-// open starts a new session. It also uses the response to settle the lost session's calls, even if the
-// new session has already passed its deadline.
+// open starts a new session from the response to an Attach. The response also reports the outcomes of
+// the lost session's calls. These outcomes are applied even if the new session has already passed its
+// deadline.
 func (s *Session) open(now time.Duration, a Attached) {
 	s.stream.state = streamUp
 	s.stream.nextSeq = 1
@@ -90,7 +91,7 @@ func (s *Session) open(now time.Duration, a Attached) {
 }
 
 // settleInDoubt resolves each in-doubt call according to its outcome in the replaced session (rule
-// B8). Holds that were being released are now known to be free.
+// B8). Any releases that were in progress are now known to be complete.
 func (s *Session) settleInDoubt(a Attached) {
 	if len(s.inDoubt) == 0 {
 		return
@@ -130,11 +131,11 @@ func (s *Session) settleWithoutEffect(c *call) {
 	}
 }
 
-// resume arranges to resend every op whose seq is greater than last. If the user has cancelled one of
+// resume arranges to resend every op after sequence number last. If the user has cancelled one of
 // those calls in the meantime, the call finishes immediately, because it will never reach the cluster.
 //
-// If a granted call has a seq greater than last, the cluster has lost acknowledged data, for example
-// because a majority of its disks were rolled back. The session is then treated as lost.
+// If one of the ops to resend was already granted, the cluster must have lost acknowledged data, for
+// example because a majority of its disks were rolled back. The session is then treated as lost.
 func (s *Session) resume(now time.Duration, last uint64) {
 	// order-free: any match gives the same result
 	for seq, c := range s.current.bySeq {
@@ -231,9 +232,9 @@ func (s *Session) sortRetries() {
 	}
 }
 
-// checkHoldOf reports whether c can still be sent. The call must not have taken effect yet. If its
-// target hold has ended, c finishes with Lost. The exception is a wait on a condition variable, which
-// becomes a wait for the lock.
+// checkHoldOf reports whether c, which must not have taken effect yet, can still be sent. If c
+// operates on a hold that has ended, c finishes with Lost. However, if c waits on a condition
+// variable, it is converted into an ordinary lock request instead.
 func (s *Session) checkHoldOf(c *call) bool {
 	switch {
 	case c.hold == nil, c.hold.isHeld():
@@ -246,7 +247,8 @@ func (s *Session) checkHoldOf(c *call) bool {
 	return false
 }
 
-// assignSeq assigns the next seq to c, or to its End if c is ending.
+// assignSeq assigns the next sequence number to c. If c is being ended, the number is assigned to its
+// End op instead.
 func (s *Session) assignSeq(c *call) {
 	s.current.lastSeq++
 	seq := s.current.lastSeq
@@ -304,10 +306,10 @@ func (s *Session) Receive(now time.Duration, epoch uint64, answers []Answer) {
 
 func isFinal(status Status) bool { return status == Done || status == NoResult || status == Refused }
 
-// receiveForHold handles a response for a call that is already held. The server repeats Granted after
-// an Attach. A repeated grant matters only if it withdraws a delegation (rule F3) or reports the
-// hold's slots for the first time. Later slot lists are ignored, because they may include slots that
-// the user is releasing.
+// receiveForHold handles a response to a call that was already granted. The server sends Granted again
+// after an Attach. The duplicate matters only if it withdraws a delegation (rule F3) or is the first
+// response to list the hold's semaphore slots. Later slot lists are ignored, because they might
+// include slots that the user is releasing.
 func (s *Session) receiveForHold(c *call, a Answer) {
 	switch {
 	case a.Status == Granted && c.delegated && !a.Delegated:

@@ -65,11 +65,13 @@ type RevokeHold struct {
 }
 
 // EndPlaces dequeues Redis clients that have stopped polling for a lock (rule R9). Each queued client
-// is represented by a session called a place. Any other sessions are ignored.
+// is represented by a special session, called a place. If a listed session is not a place, it is
+// ignored.
 type EndPlaces struct{ Sessions []core.SessionID }
 
-// Sessions lists all live sessions except key sessions. It scans every hold and wait, so only releases
-// up to 0.2.0 propose it. View.Sessions returns the same list without blocking the log.
+// Sessions lists all live sessions except those that represent Redis keys. The command is expensive
+// because it scans every hold and waiter, and only releases up to 0.2.0 propose it. View.Sessions
+// returns the same list without blocking the log.
 type Sessions struct{}
 
 // Open opens a session without a stream (rule B6).
@@ -107,8 +109,9 @@ type Read struct {
 	Op table.Op
 }
 
-// Upgrade switches the cluster to a newer state machine version. It is proposed once every member
-// supports that version. A node running an older build cannot decode it and stops.
+// Upgrade switches the cluster to a newer state machine version. The command is proposed once every
+// member supports that version. A node running an older build stops, because it cannot decode the
+// command.
 type Upgrade struct{ Version uint64 }
 
 // Checkpoint makes every node record its state hash after this entry, so that the hashes can be

@@ -9,46 +9,51 @@ import (
 	"coordd.dev/internal/core/waitqueue"
 )
 
-// This file, deadlock_graph.go and deadlock_objects.go search for deadlocks (rule G). A wait that names holds
-// promises to keep them until it ends. So a set of waits can be stuck for ever, each of them blocked by another one:
+// This file, deadlock_graph.go and deadlock_objects.go implement deadlock detection (rule G). A caller
+// can promise to keep some of its holds while it waits. A set of waiting calls can therefore block
+// each other forever. Such calls are said to be stuck, according to these rules:
 //
-//   - A hold is stuck if a stuck wait names it. A hold in its lock-delay is never stuck.
-//   - An arm on a lock, an election or a once is stuck if an incompatible hold is stuck, or any
-//     waiter ahead of it in its queue.
-//   - An arm on a semaphore is stuck if the limit minus the permits of stuck holds is too low for
-//     it, or if any waiter ahead of it is stuck. Whether the limit suffices for the waiters ahead
-//     as well does not matter: if it does not, they are stuck, unless they are a select that can
-//     use another arm.
-//   - An arm on any other kind is never stuck.
-//   - A LockAll is stuck if one of its arms is; any other wait is stuck if all its arms are.
+//   - A hold is stuck if a stuck call has promised to keep it. A hold in its lock-delay is never
+//     stuck.
+//   - An arm on a lock, election or Once is stuck if it conflicts with a stuck hold, or if it is
+//     queued behind a stuck waiter.
+//   - An arm on a semaphore is stuck if stuck holds leave too few permits for it, or if it is queued
+//     behind a stuck waiter. There is no need to count the permits requested by earlier waiters. If
+//     those waiters cannot get enough permits, they are either stuck themselves or able to use another
+//     arm of a select.
+//   - An arm on any other kind of object is never stuck.
+//   - A LockAll is stuck if any of its arms is stuck. Any other call is stuck only if all its arms are
+//     stuck.
 //
-// A wait is stuck even if it has a time limit, and even if a later resize, transfer, revocation or
-// cancelled call might end it. The search also uses the present order of each queue, although a waiter
-// may move up later when calls of its group are cancelled (rule D6).
+// A call is considered stuck even if it has a timeout, or if a later resize, transfer, revocation or
+// cancellation could unblock it. The search also assumes that the queue order is fixed. In practice, a
+// waiter can move up when other calls in its group are cancelled (rule D6).
 //
-// If every client keeps its promise, the search is exact. Waits that are not stuck can be granted
-// one after the other, in the order in which the search clears them, and no wait names what they
-// hold then.
+// If every client keeps its promises, the search is exact. Calls that are not stuck can be granted one
+// at a time, in the order in which the search rules them out. The resulting holds cannot be stuck,
+// because no waiting call has promised to keep them.
 //
-// The machine refuses every wait that is stuck, unless the search was too costly. So a new stuck set
-// contains its cause, and the search only has to start there:
+// The state machine rejects every stuck call, unless the search exceeds its budget. Any new deadlock
+// must therefore involve the latest change, and the search only needs to start from there. The
+// possible changes are:
 //
-//   - A new wait adds itself. All other waits of the set could still proceed before, so the new one
-//     is refused. The same holds for a waiter that a signal moves from the queue of a cond to that
-//     of a lock. A wait with a high priority or an early round blocks all waiters that it overtakes,
-//     even if it names no hold.
-//   - A waiter that moves up to an earlier round overtakes others too. It moves back if it is in a
-//     cycle there.
-//   - A resize to a lower limit may leave too few permits. It takes effect, because an operator
-//     wants it. Then the youngest wait for the semaphore that is in a cycle is refused, until none
-//     is left.
-//   - Nothing else can make waits stuck: a wait that ends names no hold any more, and no wait can
-//     name a hold before it exists.
+//   - A call starts waiting, or a signal moves it from a condition variable's queue to a lock's queue.
+//     All other calls could still proceed until then, so this call is the one that is rejected. Even a
+//     call that has no holds can cause a deadlock, by overtaking other waiters with a higher priority
+//     or an earlier round.
+//   - A waiter moves up to an earlier round and overtakes other waiters. If this creates a cycle, the
+//     move is undone.
+//   - An operator lowers a semaphore's limit, leaving too few permits. The resize always takes effect.
+//     The state machine then rejects the semaphore's deadlocked waiters, newest first, until no cycle
+//     remains.
 //
-// Every stuck set has a part whose waits depend only on each other. If the set is new, so is this part.
-// It therefore contains the new wait, in a cycle, and the machine reports that cycle to the client.
-// Therefore all of this part can be found from the wait in two ways: by following what the wait depends
-// on, or what depends on the wait. One of them may be much shorter than the other.
+// No other change can cause a deadlock. When a call stops waiting, its promises end. When a hold is
+// granted, no call can have promised to keep it yet.
+//
+// Every set of stuck calls has a subset whose members depend only on each other. In a new deadlock,
+// this subset is also new, so it must contain a cycle through the new call. The state machine reports
+// that cycle to the client. The search can find the subset by following either the new call's
+// dependencies or its dependents. One direction can be much cheaper than the other.
 
 // Limits of searches, in edges of the wait-for graph. They are constants of this version of the machine
 // (rule H1).

@@ -6,7 +6,7 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// mayDelegate reports whether a wait's use of delegation, if any, satisfies rule F2.
+// mayDelegate returns false if a call requests delegation but is not eligible for it (rule F2).
 func (m *Machine) mayDelegate(id core.ID, op *Wait) bool {
 	if !slices.ContainsFunc(op.Arms, func(a core.Arm) bool { return a.Delegated }) {
 		return true

@@ -75,9 +75,11 @@
 // stall other commands.
 //
 // A leader change does not reset any timers, so it neither extends nor shortens a lease. To advance
-// the clock, the leader proposes an empty entry when the next timer is due. While a timer is pending,
-// it also proposes one every few seconds. This limits the time that goes uncounted in a failover,
-// because a new leader cannot know how long ago the last entry was proposed.
+// the clock, the leader proposes an empty entry when the next timer is due.
+//
+// After a failover, the new leader cannot know how long ago the last entry was proposed, so that
+// interval is never added to the clock. To keep the interval short, the leader also proposes an empty
+// entry every few seconds while a timer is pending.
 //
 // A3. Renewals are commands in the log, and the leader batches them. The batching delay is at most
 // TTL/20 and never exceeds 100 ms. As a result, thousands of idle sessions cost about ten small
@@ -86,39 +88,44 @@
 //
 // A6. An operator can revoke a session. The state machine then recalls the session's holds; that is,
 // it asks the client to release them. It also rejects further renewals, so the session cannot outlive
-// its current lease. Revoke.Now ends the session immediately. In that case the client might briefly
-// believe that it still has its holds, and only fencing tokens protect the data.
+// its current lease. If Revoke.Now is set, the session ends immediately instead. The client might then
+// briefly believe that it still has its holds, and only fencing tokens protect the data.
 //
 // A client without a stream does not learn of a revocation right away. It could finish its work and
-// then reuse the revoked session to acquire something else. To prevent this, the state machine rejects
-// new waits in such a session once all its existing holds and waits have ended.
+// then reuse the revoked session to acquire something else. The state machine prevents this: once such
+// a session has no holds or waiting calls left, any further attempt to acquire an object is rejected.
 //
-// A7. A TTL is between 500 ms and 24 h, and defaults to 10 s. When an outage begins, the last renewal
-// might already be TTL/3 old, and clients abandon their holds shortly before the lease expires. A hold
-// is therefore guaranteed to survive an outage of up to 57% of the TTL. For coordctl the figure is
-// 37%, because it also needs time to stop its command.
+// A7. A TTL is between 500 ms and 24 h, and defaults to 10 s. A hold is guaranteed to survive an
+// outage of up to 57% of the TTL. It cannot rely on the full TTL, because the last renewal might
+// already be TTL/3 old, and clients abandon their holds shortly before the lease expires. For coordctl
+// the figure is 37%, because coordctl also needs time to stop its command.
 //
 // For holds to survive the failure of the leader's host, a TTL of 3 s is sufficient (4.5 s with
 // coordctl). A TTL of 500 ms is too short for any leader change.
 //
 // A8. Some objects change over time: a limiter refills, a delayed element becomes due, or the result
-// of a Once expires. Each such object has one timer. Within an entry, timers fire after session and
-// wait expirations, and before any grants. They fire in time order, with ties broken by object. Up to
-// MaxTimersPerEntry timers fire per entry. After a restore, each timer resumes with the time that it
-// had left in the backup.
+// of a Once expires. Each such object has one timer. After a restore, each timer resumes with the time
+// that it had left in the backup.
 //
-// A9. An operator can revoke a single hold, which affects every object in that hold. The hold is
-// identified by session and seq, so a delayed request cannot affect a later hold. The state machine
-// recalls only that hold, and repeats the recall after each Attach.
+// Within a log entry, these timers fire after sessions and waiting calls have expired, but before
+// anything is granted. They fire in time order, with ties broken by object. At most MaxTimersPerEntry
+// timers fire per entry.
+//
+// A9. An operator can revoke a single hold. If the hold includes several objects, all of them are
+// affected. The hold is identified by session and sequence number, so a delayed request cannot affect
+// a later hold. The state machine asks the client to release only that hold, and repeats this recall
+// after each Attach.
 //
 // If the client has not released a recalled hold after one TTL, its next renewal causes the whole
 // session to be revoked (rule A6). The hold therefore ends within two TTLs, but never while the client
 // still relies on it. A lock-delay or minimum hold time can keep the object unavailable for longer.
 //
-// RevokeHold.Now ends the hold immediately, even during a lock-delay or minimum hold time, and stores
-// Revoked as the call's result. In-flight ops that depend on the hold return Over. A client without a
-// stream can be notified only through renewals, so both forms of RevokeHold also revoke its session. A
-// Redis key is revoked together with its session (rule R3).
+// If RevokeHold.Now is set, the hold ends immediately, even during a lock-delay or minimum hold time.
+// Revoked is stored as the call's result, and in-flight ops that depend on the hold return Over.
+//
+// A client without a stream can be notified only when it renews its lease. Revoking one of its holds
+// therefore always revokes its session too. Likewise, a Redis key is revoked together with its session
+// (rule R3).
 //
 // # Rules: fencing tokens
 //
@@ -133,9 +140,9 @@
 // in the backup. The cluster then rejects new sessions until enough time has passed for all the
 // backup's leases and lock-delays to expire.
 //
-// A restore also advances the counters for session IDs and revisions by at least 2^32. In addition,
-// the new values must exceed the current Unix time in milliseconds, shifted left by 12 bits. This
-// keeps two clusters that were restored from the same backup from issuing the same IDs and revisions.
+// A restore also advances the session ID counter and the revision counter by at least 2^32. Their new
+// values must also exceed t<<12, where t is the current Unix time in milliseconds. As a result, two
+// clusters restored from the same backup do not issue the same IDs and revisions.
 //
 // C2. Only exclusive holds have fencing tokens. These are mutexes, write locks, LockAll holds,
 // leaderships, running Once calls and unacknowledged elements. For a leadership, the token is also the
@@ -152,10 +159,10 @@
 // ticket. As soon as an arm can proceed, it is granted, and the waiter leaves all its queues in the
 // same entry.
 //
-// D2. A new call proceeds immediately only if it could also proceed after joining the queue. It
-// therefore never overtakes a waiter, although it can pair with one in a rendezvous. Arms of the same
-// call do not block or pair with each other. This allows a select to list a channel twice, for example
-// to both send and receive.
+// D2. A new call proceeds immediately only if it could also proceed after joining the queue, so it
+// never overtakes a waiter. It can, however, exchange an element directly with a waiter on an
+// unbuffered channel (a rendezvous). Arms of the same call never block each other or exchange
+// elements. This allows a select to list a channel twice, for example to both send and receive.
 //
 // D3. If several arms of a select are ready, the state machine picks one by hashing its op counter
 // with mix64. Hashing the entry index would not work, because all calls in an entry share it.
@@ -169,20 +176,22 @@
 // trying waiters until none can proceed. It tries the highest priority first, and breaks ties by
 // lowest ticket. Arrival order is defined by the order of calls in the log.
 //
-// D6. A semaphore serves groups of waiters round-robin. Only a single-arm wait can specify a group,
-// and all waits without a group form one additional group. Rounds are counted separately for each
-// priority. A new waiter gets round max(g, s)+1, where g is its group's last round and s is the
-// highest round served since the queue was last empty.
+// D6. A semaphore serves groups of waiters round-robin. A call can specify a group only if it has a
+// single arm. Calls that specify no group share a default group.
 //
-// Cancelled waits leave gaps in a group's rounds, so a group whose waits keep timing out could starve.
-// To prevent this, the state machine closes the gap whenever a waiter leaves: it moves the group's
-// first waiter up to the next round to be served. The move is skipped if the deadlock search finds
-// that it would cause a deadlock.
+// Rounds are counted separately for each priority. A new waiter is assigned to round max(g, s)+1,
+// where g is its group's last round and s is the highest round served since the queue was last empty.
+//
+// A cancelled call leaves a gap in its group's sequence of rounds, so a group could starve if its
+// calls kept timing out. To prevent this, the state machine closes the gap whenever a waiter leaves:
+// it moves the group's first waiter up to the next round to be served. The move is skipped if it is
+// found to cause a deadlock.
 //
 // # Rules: unused objects
 //
-// E9. Locks, elections, semaphore queues, empty open channels and wait groups at zero are removed
-// automatically when they have no holders or waiters. The following are kept until they are deleted:
+// E9. Some objects are removed automatically when they have no holders or waiters. This applies to
+// locks, elections, semaphore queues, channels that are open and empty, and wait groups whose counter
+// is zero. The following objects are kept until they are explicitly deleted:
 //
 //   - a Once's result, unless it expires
 //   - a channel that is closed, resized, nonempty or part of a retry policy
@@ -194,10 +203,10 @@
 // An object cannot be deleted while it has holders or waiters. Deleting a map first deletes its
 // entries, and records one change per entry.
 //
-// E12. The op that creates a semaphore or map can set an idle timeout. The timeout restarts whenever
-// the object is used through the log, whether by an arm, a release, an op or a Read. When the timeout
-// expires, the object is deleted unless it is in use. Resizing the object removes the timeout. After a
-// restore, the timeout does not start until the cluster accepts new sessions.
+// E12. The op that creates a semaphore or map can set an idle timeout. The timeout restarts whenever a
+// command in the log uses the object, including a release or a Read. When the timeout expires, the
+// object is deleted unless it is in use. Resizing the object removes the timeout. After a restore, the
+// timeout does not start until the cluster accepts new sessions.
 //
 // E13. A shard set stores its shard count in a semaphore. That semaphore cannot be deleted or resized
 // while any shard is held or in its lock-delay. Otherwise, workers that use a different shard count
@@ -206,15 +215,15 @@
 // # Rules: delegation
 //
 // F2. A client can request a delegated lock. When the program unlocks it, the client may leave the
-// hold idle instead of releasing it, so that the program can relock without a round trip. Delegation
-// requires a call with a single exclusive arm, no lock-delay, and a session with a stream. A hold is
-// not delegated if other calls are waiting for the lock when it is granted.
+// hold idle instead of releasing it, so that the program can relock without a round trip. To be
+// eligible, the call must request a single exclusive lock with no lock-delay, and its session must
+// have a stream. If other calls are waiting for the lock, it is granted without delegation.
 //
-// F3. The state machine withdraws a delegation as soon as another call waits for the lock or fails to
-// acquire it because it is busy. It notifies the holder by resending the grant without the delegated
-// flag. This notification survives a broken stream or a leader change, because the withdrawal is
-// replicated and every Attach resends all grants. Each notification identifies a specific hold, so a
-// delayed one cannot affect a later hold.
+// F3. The state machine withdraws a delegation as soon as another call waits for the lock or finds it
+// busy. It notifies the holder by resending the grant without the delegated flag. This notification
+// survives a broken stream or a leader change, because the withdrawal is replicated and every Attach
+// resends all grants. Each notification identifies a specific hold, so a delayed notification cannot
+// affect a later hold.
 //
 // Package clientsession documents the remaining F rules, which cover how a client manages an idle
 // hold.
@@ -222,40 +231,43 @@
 // # Rules: deadlocks
 //
 // G1. By passing a hold's context to a blocking call, a program promises to keep that hold until the
-// wait ends. Use client.ContextWithoutLineage to opt out. A process can also make this promise on
-// behalf of another process that it is working for. Go programs do so with client.LineageFrom and
-// client.ContextWithLineage, and coordctl uses COORD_LINEAGE.
+// call returns. Use client.ContextWithoutLineage to opt out. If a process does work for another
+// process, it can make the same promise about that process's holds. Go programs do so with
+// client.LineageFrom and client.ContextWithLineage, and coordctl uses COORD_LINEAGE.
 //
-// A wait can promise to keep up to 64 holds, which may belong to any session. If one of those holds
+// A caller can promise to keep up to 64 holds, which may belong to any session. If one of those holds
 // ends anyway, the promise no longer applies to it. As long as all clients keep their promises,
 // deadlock detection is exact for the current queue order (see rule D6). If clients make no promises,
 // no deadlock is ever reported.
 //
-// G2. A wait that could never complete is rejected. The client keeps its holds, and receives an error
-// that describes the shortest cycle of waits. The deadlock search runs when a call starts waiting, and
-// when a signal moves a waiter to a lock's queue. Lowering a semaphore's limit can also create cycles.
-// In that case, the search repeatedly rejects the newest wait in a cycle until no cycles remain. See
-// deadlock.go for the definition of a stuck wait.
+// G2. A call that would block forever is rejected. The client keeps its holds, and receives an error
+// that describes the shortest dependency cycle. See deadlock.go for the exact conditions.
 //
-// The search first checks whether the wait's objects are part of any cycle at all. The cost of this
-// check does not depend on queue length. The search then explores the wait's dependencies and its
-// dependents, following up to 4,096 edges in each direction. If that is inconclusive, it falls back to
-// checking the wait against the caller's own holds.
+// The deadlock search runs when a call starts waiting, and when a signal moves a waiter to a lock's
+// queue. Lowering a semaphore's limit can also create cycles. In that case, the search repeatedly
+// rejects the newest waiting call in a cycle until no cycles remain.
+//
+// The search first checks whether the requested objects are part of any cycle at all. The cost of this
+// check does not depend on queue length. The search then explores the call's dependencies and
+// dependents, following up to 4,096 edges in each direction. If that is inconclusive, the search
+// checks only whether the caller is blocked by its own holds.
 //
 // All searches in a log entry also share a budget. Once they have followed 8,192 edges in total, each
-// further search is limited to 16 edges. After 24,576 edges, a search checks only the holds in the
-// wait's own lineage. If a search is inconclusive, the state machine assumes that there is no deadlock
-// and increments Unsearched.
+// further search is limited to 16 edges. Once the total reaches 24,576 edges, a search checks only the
+// holds that the caller itself promised to keep. If a search is inconclusive, the state machine
+// assumes that there is no deadlock and increments Unsearched.
 //
 // # Rules: Redis keys
 //
 // Package keyop describes the ops. Packages internal/server/keys and internal/node/redis document the
 // remaining R rules.
 //
-// R2. When a Redis client acquires a lock, the state machine creates a dedicated key session to own
-// the exclusive hold. The session ends when the hold ends. Expiry, grants, tokens, changes and
-// revocation therefore work the same as for any other hold. Clients cannot attach to a key session,
-// renew it or make calls in it. Key sessions produce no events and do not appear in session listings.
+// R2. When a Redis client acquires a lock, the state machine creates a dedicated session, called a key
+// session, to own the hold. As a result, expiry, grants, fencing tokens, change events and revocation
+// work as they do for any other exclusive hold. The session ends when the hold ends.
+//
+// Clients cannot attach to a key session, renew it or make calls in it. Key sessions produce no
+// session events and do not appear in session listings.
 //
 // R3. OpKey atomically takes, extends, reads or frees up to 100 keys. It runs as a call in an ordinary
 // session, which stores the result so that retries are idempotent.
@@ -271,26 +283,27 @@
 //
 // R8. A Take succeeds only if the lock has no waiters, regardless of their priority.
 //
-// R9. If a Take fails and its Queue flag is set, the client gets a place in the lock's queue. A place
-// is a key session that waits like any other waiter. There is one place per combination of lock, owner
-// and value.
+// R9. If a Take fails and its Queue flag is set, the client gets a place in the lock's queue. The
+// place is implemented as a key session that waits for the lock like any other waiter. Requests with
+// the same lock, owner and value share one place.
 //
-// When a place is granted the lock, the client has keyop.PlaceTTL to claim it before the place
-// expires. The client does so by sending another Take with the same owner and value, which converts
-// the place into a key. Until then, ops do not treat the place as a key.
+// When a queued Redis client is granted the lock, it must claim the lock within keyop.PlaceTTL or lose
+// its place. It does so by sending another Take with the same owner and value. Only then does the
+// place become a key that other ops can see.
 //
-// A waiting place has no lease, because renewing a lease would add a log entry every time the client
-// polls. Instead, the leader proposes EndPlaces when the client stops polling. No place is created if
-// a limit has been reached or if waiting would deadlock (rule G2).
+// While a Redis client is queued, its session has no lease, because renewing a lease would add a log
+// entry every time the client polls. Instead, the leader proposes EndPlaces when the client stops
+// polling. A client is not queued if a limit has been reached or if waiting would deadlock (rule G2).
 //
-// R10. If a native (non-Redis) client holds a lock, key ops never treat that hold as a matching key.
-// If the hold is delegated, a failed Take withdraws the delegation (rule F3).
+// R10. Redis key operations never match a lock that is held by a native (non-Redis) client. If that
+// lock is delegated, a failed Take withdraws the delegation (rule F3).
 //
 // R16. Key sessions count against a client's quotas for holds and Redis keys, but not against its
 // session quota (rule Q1).
 //
-// R17. A restore recreates the keys in the backup with new sessions, their original tokens and their
-// full TTLs. Keys do not extend the waiting period in rule C1. Places are discarded.
+// R17. A restore recreates the Redis keys in the backup. Each key gets a new session, keeps its
+// original token, and starts with its full TTL. Keys do not extend the waiting period in rule C1.
+// Queued Redis clients lose their places.
 //
 // R18. A stamp identifies a version of a key. It consists of the key's session and a change counter,
 // which starts when a client first requests the stamp. An op with keyop.MatchStamp takes effect only
@@ -313,18 +326,19 @@
 // unless it has applied nothing since the last one. It then collects every member's hash and proposes
 // the list as a HashReport. A node stops if its hash differs from the majority's.
 //
-// H4. The cost of applying an entry is bounded. It depends only on the weights of the entry's commands
-// and on what they release or wake. The leader limits each entry's total weight, splitting frames if
-// necessary. The tests in cost_test.go and cost_search_test.go measure the cost.
+// H4. The cost of applying an entry is bounded. It depends only on the weights of the entry's
+// commands, the holds that they release, and the waiters that they wake. The leader limits each
+// entry's total weight, splitting frames if necessary. The tests in cost_test.go and
+// cost_search_test.go measure the cost.
 //
 // An op normally reads only the waiters, holds and elements that it affects. Any other reads must be
 // included in its Weight. There are three exceptions:
 //
 //   - Deadlock searches have their own budget (rule G2).
-//   - An op may iterate over the arms of a queue's first waiter, but performs lookups for only a few
-//     of them.
-//   - The first time a session attaches within an entry, the state machine reads any of its holds that
-//     are being retained for their minimum hold time.
+//   - An op may iterate over all arms of the first waiter in a queue. However, it performs table
+//     lookups for only a few of those arms.
+//   - An Attach also reads released holds that are still within their minimum hold time. This happens
+//     at most once per session in each entry.
 //
 // H5. A cleanup is a sequence of commands, called steps, that run outside any session. An entry
 // contains at most one step, and the state machine keeps no state between steps. Each step removes up
@@ -339,19 +353,21 @@
 // J2. All holds on an object are compatible. A semaphore's held permits do not exceed its limit,
 // unless the limit was lowered. No slot is held twice.
 //
-// J3. Every waiter is blocked, unless its object's timer was deferred to the next entry.
+// J3. No waiter that could proceed remains in a queue. The exception is a waiter that depends on a
+// timer which was deferred to the next entry.
 //
-// J4. Each waiter has a unique ticket, and appears in its arms' queues and no others. Queues are
-// sorted.
+// J4. Each waiter has a unique ticket. It appears in the queue for each of its arms, and in no other
+// queue. Queues are sorted.
 //
 // J5. Tokens are unique, and none exceeds the last token issued.
 //
-// J6. A channel's elements are in send order. Their number does not exceed the capacity, unless the
-// capacity was lowered. A closed channel has no waiting senders. An element remains set aside only if
-// the dead-letter channel cannot accept a maximum-size element from its channel.
+// J6. A channel's elements are in send order. The element count does not exceed the capacity, unless
+// the capacity was lowered. A closed channel has no waiting senders. A dead letter stays in its
+// original channel only while the dead-letter channel is unable to accept a maximum-size element from
+// that channel.
 //
-// J7. Each seq in a session is in exactly one state: waiting, holding, result stored, or over. Counts
-// and sizes are correct.
+// J7. Each call in a session is in exactly one state: waiting, holding, result stored, or over. The
+// session's recorded counts and sizes match its calls.
 //
 // J8. No session's renewal time is in the future. No session has outlived its lease, unless more than
 // MaxEndsPerEntry sessions expired at the same time.
@@ -365,7 +381,7 @@
 // J11. No limiter has more tokens than its burst, and each limiter's reservations are in time order.
 //
 // J12. Every key session is live and has exactly one call, which normally holds the lock. If the
-// session is a place (rule R9), the call might still be waiting.
+// session represents a queued Redis client (rule R9), the call might still be waiting.
 //
 // J13. If a hold has been recalled, its session is live and has a stream. The session has not been
 // renewed after the deadline for releasing that hold.

@@ -12,8 +12,8 @@ import (
 )
 
 // When an object becomes free, markRunnable marks the first waiter in its queue. Then serveRunnable
-// tries each marked waiter. If the waiter can proceed, unpark removes it from its queues and marks the
-// waiters behind it, and commit grants its request.
+// checks whether each marked waiter can proceed. If so, it calls unpark to dequeue the waiter and mark
+// its successors, and then calls commit to grant the request.
 
 // A mark records that a waiter might be able to proceed. Marks are sorted by highest priority, then by
 // lowest ticket.
@@ -126,9 +126,10 @@ func (m *Machine) markChanged(on core.Object) {
 	}
 }
 
-// refuseOverQuota rejects a receive if the receiver's session has reached its data limit. The receiver
-// is either w itself or w's partner in a rendezvous. Nothing is taken from the channel. If
-// refuseOverQuota returns true and w is still waiting, the caller must try w again.
+// refuseOverQuota rejects a receive operation if the receiver's session has reached its data limit.
+// Nothing is taken from the channel. The receiver is either w itself or, if w is sending on an
+// unbuffered channel, its peer. If refuseOverQuota returns true and w is still waiting, the caller
+// must check again whether w can proceed.
 func (m *Machine) refuseOverQuota(id core.ID, w *waitqueue.Waiter, arm int) bool {
 	if arm == allArms || w.Arms[arm].On.Kind != core.Channel {
 		return false
@@ -146,7 +147,7 @@ func (m *Machine) refuseOverQuota(id core.ID, w *waitqueue.Waiter, arm int) bool
 	return true
 }
 
-// commit carries out the arm that try selected. If parked is true, the call had to wait and has
+// commit executes the arm selected by the try method. If parked is true, the call had to wait and has
 // already been removed from its queues.
 func (m *Machine) commit(id core.ID, w *waitqueue.Waiter, arm int, parked bool) {
 	if arm == allArms {
@@ -169,9 +170,9 @@ func (m *Machine) commit(id core.ID, w *waitqueue.Waiter, arm int, parked bool) 
 	}
 }
 
-// deliver sends a call its result. For a wait group, the result is always stored for retries, because
-// the counter might increase again. For a Once, storing a copy for every waiter would be expensive, so
-// a copy is stored only if the waiter could otherwise miss the result (rule B3).
+// deliver sends a call's result to its client. For a wait group, the result is always stored for
+// retries, because the counter might increase again. For a Once, storing a copy for every waiter would
+// be expensive, so a copy is stored only if the waiter could otherwise miss the result (rule B3).
 func (m *Machine) deliver(id core.ID, w *waitqueue.Waiter, arm int, r core.Result, parked bool) {
 	stored := session.StoredResult{Code: r.Code, Value: r.Value, ArmIndex: uint16(arm), Data: r.Data} // below core.MaxArms
 	switch {
@@ -235,8 +236,8 @@ func (m *Machine) grant(id core.ID, w *waitqueue.Waiter, arm int, r core.Result,
 	}
 }
 
-// recordPermitsAndData does the bookkeeping for a new hold: rounds and slots for semaphores, and the
-// element size for channels.
+// recordPermitsAndData does the bookkeeping for a new hold. For a semaphore, it updates the rounds and
+// slots. For a channel, it records the element's size.
 func (m *Machine) recordPermitsAndData(id core.ID, w *waitqueue.Waiter, h *session.Hold) {
 	for _, a := range h.Arms {
 		if isSemaphore(a) {
@@ -249,9 +250,9 @@ func (m *Machine) recordPermitsAndData(id core.ID, w *waitqueue.Waiter, h *sessi
 	m.sessions.AddHeldBytes(id, m.elementBytes(id, h))
 }
 
-// armForHold returns the granted arm in the form that the hold stores. It drops the waiter's other
-// arms so that they can be freed, and clears fields that only waits use. It also disables delegation
-// if other calls are waiting for the object (rule F2).
+// armForHold prepares a granted arm to be stored in a hold. It drops the waiter's other arms so that
+// their memory can be freed, and clears the fields that are needed only while waiting. It also
+// disables delegation if other calls are waiting for the object (rule F2).
 func (m *Machine) armForHold(arms []core.Arm, arm int) []core.Arm {
 	_, signalled := lock.TookSignal(arms[arm])
 	wanted := arms[arm].Delegated && m.queues.NumArmsOn(arms[arm].On) > 0

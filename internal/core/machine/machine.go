@@ -32,12 +32,12 @@ const (
 	// next entry.
 	MaxTimersPerEntry = 4_096
 
-	// MaxValueBytes limits the total size of the values in one wait, so that the waiter fits in a
-	// snapshot chunk.
+	// MaxValueBytes limits the total size of the values in one waiting call, so that the call fits in
+	// a snapshot chunk.
 	MaxValueBytes = 8 << 20
 
-	// MaxWanted is the maximum number of seqs that an Attach can list. The state machine sends a
-	// response for each one. The value equals the limit on open calls per session.
+	// MaxWanted is the maximum number of calls that an Attach can list. The state machine sends a
+	// response for each listed call. MaxWanted equals the limit on open calls per session.
 	MaxWanted = 2 * session.MaxOpenCalls
 
 	// MaxTokenFloor is the highest allowed token floor, and corresponds to the year 2109 (rule C1).
@@ -266,8 +266,10 @@ func (m *Machine) bootstrap(b *Bootstrap) core.Code {
 }
 
 // renew renews leases as of the current clock, which already includes this entry's increment (rule
-// A2). The before argument is the clock value before that increment. Because of MaxEndsPerEntry, a
-// session whose lease ran out in an earlier entry might still exist. Such a session is not renewed.
+// A2). The before argument is the clock value without that increment.
+//
+// A session whose lease expired in an earlier entry is not renewed. Such a session can still exist,
+// because each entry ends at most MaxEndsPerEntry sessions.
 func (m *Machine) renew(r *Renew, before core.Clock) []Renewal {
 	answers := make([]Renewal, len(r.Sessions))
 	for i, s := range r.Sessions {
@@ -312,7 +314,8 @@ func (m *Machine) expire() {
 	m.serveRunnable()
 }
 
-// expireCall ends a wait that has timed out, or a hold whose lock-delay is over.
+// expireCall handles a call's timer. It either times out a waiting call or releases a hold whose
+// lock-delay has elapsed.
 func (m *Machine) expireCall(id core.ID) {
 	if m.cancelWait(id) {
 		m.answer(id, core.TimedOut, 0)

@@ -39,8 +39,8 @@ func (m *Machine) giveUp(id core.ID, unused bool) {
 	}
 }
 
-// keptUntil returns the time until which a hold would be retained if its client lost or released it
-// now. It accounts for the lock-delay and the minimum hold time (rule E1).
+// keptUntil returns the time at which a hold would actually end if its client lost or released it now.
+// A lock-delay or minimum hold time can postpone the end (rule E1).
 func (m *Machine) keptUntil(h *session.Hold, why Ending) core.Clock {
 	o := h.Options.Get()
 	until := h.Since + core.Clock(o.MinHold)
@@ -69,8 +69,8 @@ func (m *Machine) startLockDelay(id core.ID, h session.Hold, why Ending) {
 // release releases every object that a call holds, and records the reason.
 func (m *Machine) release(id core.ID, why Ending) { m.endHold(id, why, attempt{}) }
 
-// endHold is like release, but also takes the outcome of the delivery attempt for a channel element.
-// It reports whether the element became a dead letter.
+// endHold is like release, but takes an extra argument for holds on channel elements: the outcome of
+// the delivery attempt. It reports whether the element became a dead letter.
 func (m *Machine) endHold(id core.ID, why Ending, how attempt) (dead bool) {
 	h, ok := m.sessions.RemoveHold(id)
 	if !ok {

@@ -82,7 +82,7 @@ func (m *Machine) setPolicy(id core.ID, op *Op) {
 	_, existed := m.channels.Traits(op.On)
 	_, deadExisted := m.channels.Traits(dead)
 	code, value := m.channels.SetPolicy(op.On, op.N, op.Codec, *op.Policy)
-	_, exists := m.channels.Traits(op.On) // also if the dead-letter channel does not fit
+	_, exists := m.channels.Traits(op.On) // can be true even if the dead-letter channel was rejected
 	m.channelChanged(op.On, exists && !existed)
 	if code != core.Done {
 		m.answer(id, code, value)

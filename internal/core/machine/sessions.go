@@ -11,9 +11,9 @@ import (
 // When an Attach replaces a session, the response contains all of the old session's stored results in
 // a single message. These limits keep that message within the 4 MiB that clients accept.
 const (
-	// maxReplacedBytes limits the size of a session's stored results. Once it is reached, the session
-	// cannot receive more data. The limit leaves room in the response for one more value or element,
-	// and for results that carry no data.
+	// maxReplacedBytes limits the total size of a session's stored results. A session that reaches the
+	// limit cannot receive more data. The limit leaves room in the Attach response for one more value
+	// or element, and for results that carry no data.
 	maxReplacedBytes = 4<<20 - 64<<10 - 64<<10
 
 	// replacedOverhead is the encoded size of one result in the response, excluding its data.
@@ -90,8 +90,9 @@ func (m *Machine) resume(a *Attach) Refusal {
 	return 0
 }
 
-// openSession opens a session and ends the one that it replaces, if any. Replacing a live session is
-// allowed even at the session limit, so that a client's own lost session cannot lock it out.
+// openSession opens a session. If the new session replaces an old one, the old session is ended.
+// Replacing a live session is allowed even at the session limit, so that a client is never locked out
+// by its own lost session.
 func (m *Machine) openSession(a *Attach) Refusal {
 	if a.TTL < MinTTL || a.TTL > MaxTTL || len(a.Metadata) > core.MaxMetadata || a.Epoch == 0 {
 		return RefusedInvalid
@@ -163,10 +164,12 @@ type listedSeqs struct {
 	last core.Seq
 }
 
-// holdsToResume yields a session's active holds. If the session has already attached in this entry,
-// that Attach ended every call it did not list. It is then enough to check the listed calls and any
-// newer ones, up to the session's last seq. This avoids rescanning holds that are retained for their
-// minimum hold time (rule H4).
+// holdsToResume yields a session's active holds.
+//
+// If the session attaches again within one entry, a full scan is unnecessary, because the previous
+// Attach ended every call that it did not list. In that case, only the listed calls and any newer
+// calls are checked. This avoids rescanning holds that are retained for their minimum hold time (rule
+// H4).
 func (m *Machine) holdsToResume(s core.SessionID, last core.Seq) iter.Seq2[core.ID, session.Hold] {
 	listed, ok := m.resumed[s]
 	if !ok {
@@ -261,9 +264,9 @@ func (m *Machine) overQuota(s core.SessionID) bool {
 	return m.version >= versionOfReplaced && st.Epoch != 0 && st.ResultBytes()+replacedOverhead*int64(st.OpenCalls) > maxReplacedBytes
 }
 
-// endSession ends a live session and cancels its waits. Each hold is either released or retained until
-// the time returned by keptUntil. Waiters that become unblocked are marked as runnable, but not served
-// yet.
+// endSession ends a live session and cancels its waiting calls. Each hold is either released or
+// retained until the time returned by keptUntil. Waiters that become unblocked are marked as runnable,
+// but not served yet.
 func (m *Machine) endSession(s core.SessionID, why Ending) {
 	for _, id := range unlisted(m.queues.OfSession(s), nil) {
 		m.cancelWait(id)
@@ -297,7 +300,8 @@ func (m *Machine) endSession(s core.SessionID, why Ending) {
 	}
 }
 
-// revoke takes a session away from its client, either immediately or by recalling its holds (rule A6).
+// revoke revokes a session. It either ends the session immediately or asks the client to release its
+// holds (rule A6).
 func (m *Machine) revoke(r *Revoke) core.Code {
 	if _, live := m.sessions.Live(r.Session); !live {
 		return core.NotFound

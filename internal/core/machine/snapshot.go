@@ -42,11 +42,11 @@ var (
 	ErrNewer = errors.New("a later version of coordd wrote it")
 )
 
-// A Snapshot is a copy of a Machine at one entry. Another goroutine may use it while the machine
-// goes on.
+// A Snapshot is a copy of a Machine as of one log entry. Another goroutine may use the snapshot while
+// the Machine continues to apply entries.
 type Snapshot struct{ m Machine }
 
-// Snapshot returns a copy of the present state in O(1).
+// Snapshot returns a copy of the current state in constant time.
 func (m *Machine) Snapshot() *Snapshot {
 	c := *m
 	c.sessions, c.queues, c.locks = m.sessions.Copy(), m.queues.Copy(), m.locks.Copy()

@@ -131,8 +131,8 @@ func (m *Machine) endRequest(c *Call, was session.RequestRecord, known bool) {
 	m.giveUp(id, c.Op.Unused)
 }
 
-// answerRequestRetry answers a retry with the present state of its request. While the request waits, the
-// retry waits with it.
+// answerRequestRetry responds to a retry with the current state of the original request. If that
+// request is still waiting, the retry waits too.
 func (m *Machine) answerRequestRetry(id core.ID, was session.RequestRecord, arms []core.Arm) {
 	if h, ok := m.activeHold(id); ok {
 		m.emitHold(id, h)
@@ -147,10 +147,10 @@ func (m *Machine) answerRequestRetry(id core.ID, was session.RequestRecord, arms
 	}
 }
 
-// expiryOfRetry returns Event.ExpiresIn for a stored result. The result does not record which Once it
-// came from, so the name is taken from the retry's arms. If the Once no longer has a result,
-// expiryOfRetry returns the smallest positive duration, because 0 would mean that the result never
-// expires.
+// expiryOfRetry computes Event.ExpiresIn when a retry is served from a stored result. The stored
+// result does not identify its Once object, so the name is taken from the retried request. If that
+// object no longer has a result, expiryOfRetry returns the smallest positive duration, because 0 would
+// mean "never expires".
 func (m *Machine) expiryOfRetry(r session.StoredResult, arms []core.Arm) int64 {
 	if m.version < core.VersionOfOnceExpiry || r.Code != core.Done || int(r.ArmIndex) >= len(arms) {
 		return 0

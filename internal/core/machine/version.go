@@ -5,8 +5,8 @@ import (
 	"coordd.dev/internal/core/keyop"
 )
 
-// State machine versions. A cluster starts using a version when the Upgrade to it is applied (rule
-// H2).
+// These constants are state machine versions. A cluster starts using a version when it applies the
+// corresponding Upgrade command (rule H2).
 //
 //	2  adds Checkpoint, HashReport, restores and OpRefuse; snapshots record their version
 //	3  derives session IDs and revisions after a restore from the time of the restore

@@ -48,8 +48,8 @@ func (m *Machine) wait(id core.ID, op *Wait) {
 	}
 }
 
-// isPlainLock reports whether a wait requests a single lock, with no delegation and no options that
-// need validation. This is the common case, and it takes a fast path that skips all other features.
+// isPlainLock reports whether a call requests a single lock, with no delegation and no options that
+// need validation. This common case takes a fast path that skips all other features.
 func (w *Wait) isPlainLock() bool {
 	return isOneLock(w.Arms) && !w.Arms[0].Delegated && w.Arms[0].Value == "" && w.Commit == core.CommitAny &&
 		w.LockDelay == 0 && w.TimeLimit == 0 && w.MinHold == 0 && !w.FailFast &&
@@ -60,8 +60,8 @@ func (w *Wait) isPlainLock() bool {
 // timers.
 func isOneLock(arms []core.Arm) bool { return len(arms) == 1 && arms[0].On.Kind == core.Lock }
 
-// checkFeatures validates the wait features that the plain-lock fast path skips. It returns 0 on
-// success, or an error code and the limit that was exceeded.
+// checkFeatures validates a request's optional features. Plain lock requests skip this step. It
+// returns 0 on success, or an error code and the limit that was exceeded.
 func (m *Machine) checkFeatures(id core.ID, op *Wait) (core.Code, int64) {
 	switch {
 	case slices.ContainsFunc(op.Arms, receives) && m.overQuota(id.Session):
@@ -79,7 +79,8 @@ func receives(a core.Arm) bool {
 	return a.On.Kind == core.Channel && a.Side == core.SideRecv
 }
 
-// isCond reports whether an arm waits on a condition variable. Such a wait has no other arms.
+// isCond reports whether an arm waits on a condition variable. Such an arm is always the only one in
+// its call.
 func isCond(a core.Arm) bool { return a.On.Kind == core.Cond }
 
 // newWaiter creates a waiter with a new ticket, which places it at the back of its queues.
@@ -93,8 +94,8 @@ func (m *Machine) newWaiter(op *Wait) waitqueue.Waiter {
 	}
 }
 
-// checkWait performs the stateless checks on a wait. It returns 0 on success, or Invalid and the limit
-// that was exceeded.
+// checkWait checks that a Wait request is well formed, without reading any state. It returns 0 on
+// success, or Invalid and the limit that was exceeded.
 func checkWait(op *Wait) (core.Code, int64) {
 	switch {
 	case len(op.Arms) == 0 || len(op.Arms) > core.MaxArms:
@@ -120,8 +121,8 @@ func checkWait(op *Wait) (core.Code, int64) {
 	return checkLineage(op.Lineage)
 }
 
-// admit checks a well-formed wait against its objects and the client's quotas. It returns 0 on
-// success, or an error code and the limit that was exceeded.
+// admit checks a well-formed request against the requested objects and the client's quotas. It returns
+// 0 on success, or an error code and the limit that was exceeded.
 func (m *Machine) admit(op *Wait) (core.Code, int64) {
 	for _, a := range op.Arms {
 		if op.Commit == core.CommitAll && !AllowedInLockAll(a.On.Kind) {
@@ -167,7 +168,7 @@ func (m *Machine) admitArm(a core.Arm) (core.Code, int64) {
 	return code, value
 }
 
-// checkWaitOptions validates options that apply only to certain kinds of waits. It returns 0 on
+// checkWaitOptions validates options that apply only to certain kinds of requests. It returns 0 on
 // success, or Invalid and the limit that was exceeded.
 func checkWaitOptions(op *Wait) (core.Code, int64) {
 	single := func(k core.Kind) bool { return len(op.Arms) == 1 && op.Arms[0].On.Kind == k }
@@ -184,8 +185,8 @@ func checkWaitOptions(op *Wait) (core.Code, int64) {
 	return 0, 0
 }
 
-// checkLineage validates the list of holds that a wait promises to keep. It returns 0 on success, or
-// an error code and the limit that was exceeded.
+// checkLineage validates the list of holds that a caller promises to keep while it waits. It returns 0
+// on success, or an error code and the limit that was exceeded.
 func checkLineage(l *waitqueue.Lineage) (core.Code, int64) {
 	if l == nil {
 		return 0, 0
@@ -208,8 +209,8 @@ func checkLineage(l *waitqueue.Lineage) (core.Code, int64) {
 	return 0, 0
 }
 
-// liveLineage filters out holds that have already ended, because a wait cannot promise to keep them.
-// It returns nil if the resulting lineage is empty.
+// liveLineage filters out holds that have already ended, because the caller cannot promise to keep
+// them. It returns nil if the resulting lineage is empty.
 func (m *Machine) liveLineage(l *waitqueue.Lineage) *waitqueue.Lineage {
 	dead := func(n waitqueue.NamedHold) bool {
 		_, live := m.sessions.Hold(n.ID)
@@ -344,8 +345,8 @@ func (m *Machine) answerBusy(id core.ID, w *waitqueue.Waiter) {
 	m.withdraw(w.Arms)
 }
 
-// park queues a call, unless waiting would deadlock (rule G2). The limit is the wait's timeout in
-// nanoseconds, or 0 for none.
+// park queues a call, unless waiting would deadlock (rule G2). The limit argument is the timeout in
+// nanoseconds, or 0 for no timeout.
 func (m *Machine) park(id core.ID, w waitqueue.Waiter, limit int64) {
 	if limit > 0 {
 		w.Deadline = m.clock + core.Clock(limit)
@@ -383,8 +384,8 @@ func (m *Machine) unpark(id core.ID) {
 	}
 }
 
-// cancelWait ends a wait without granting anything, and reports whether the call was waiting. If the
-// waiter had consumed a Signal, the signal passes to the condition variable's next waiter.
+// cancelWait cancels a call without granting anything, and reports whether the call was waiting. If
+// the call had consumed a Signal, the signal passes to the condition variable's next waiter.
 func (m *Machine) cancelWait(id core.ID) bool {
 	w, waits := m.queues.Get(id)
 	if !waits {

@@ -21,8 +21,8 @@ type Process struct {
 	Client    string // distinguishes clients with the same host and PID, in one process or in different containers
 }
 
-// A clientGraph records which clients hold and wait for each contended object. It extends a waitList
-// with holds and clients.
+// A clientGraph records the clients that are holding or waiting for each contended object. It extends
+// a waitList with information about holds and clients.
 type clientGraph struct {
 	*waitList
 	v      view
@@ -75,7 +75,8 @@ type graphObject struct {
 	pending    bool  // the queue is in todo
 }
 
-// buildClientGraph builds the graph for the waits in l. Every wait is initially marked as stuck.
+// buildClientGraph builds the graph for the waiting calls in l. Every call is initially marked as
+// stuck.
 func (v view) buildClientGraph(l *waitList, minAge int64, processOf func(metadata string) Process) *clientGraph {
 	g := &clientGraph{
 		waitList: l, v: v, latest: v.Clock - core.Clock(minAge),
@@ -136,9 +137,9 @@ func (g *clientGraph) addHolds() {
 	}
 }
 
-// scanHolders adds the holds on locks and semaphores in a single pass over the lock table. These kinds
-// sort before all others, so their queues come first. It returns the index of the first unprocessed
-// queue.
+// scanHolders adds the holds on locks and semaphores in a single pass over the lock table. Their
+// queues come first in the list, because locks and semaphores sort before all other kinds. scanHolders
+// returns the index of the first queue that it did not process.
 func (g *clientGraph) scanHolders() (queue int32) {
 	for h := range prefetch(g.v.LockTable.AllHolders(), func(h *lock.Holder) string { return h.On.Name }) {
 		for ; int(queue) < len(g.queues); queue++ {
@@ -166,8 +167,8 @@ func (g *clientGraph) addHold(queue int32, id core.ID, share lock.Share) {
 	info.end, info.shared = int32(len(g.holds)), share.Shared
 }
 
-// addClients adds the clients that own the graph's waits and holds. It returns a map from session ID
-// to client index.
+// addClients adds the client that owns each waiting call and each hold in the graph. It returns a map
+// from session ID to client index.
 //
 // A streaming client needs only one session, so each session with a stream is treated as a separate
 // client. Sessions without a stream are grouped by process, if the process is known.

@@ -57,8 +57,8 @@ type ContentionEdge struct {
 
 // FindContention returns the contended objects in scope, along with their holders and waiters.
 //
-// It also searches for cycles, ignoring waits and holds that are less than minAge nanoseconds old. The
-// search examines the whole cluster, but the result includes only objects in scope.
+// It also searches for cycles, ignoring waiting calls and holds that are less than minAge nanoseconds
+// old. The search examines the whole cluster, but the result includes only objects in scope.
 //
 // Sessions without a stream are treated as one client if they belong to the same process. The
 // processOf function identifies the process from a session's metadata.
@@ -139,8 +139,8 @@ func (b *contentionBuilder) addObject(queue int32) {
 	})
 }
 
-// addEdges adds the holder edges or the waiter edges for the object that is about to be appended. Each
-// selected client gets one edge. The call function returns the hold or wait at a given index.
+// addEdges connects the next object in the result to either its holders or its waiters. It adds one
+// edge per selected client. The call argument is a function that looks up a holder or waiter by index.
 func (b *contentionBuilder) addEdges(first, end int32, holds bool, call func(int32) candidate) {
 	chosen := b.chooseClients(first, end, holds, call)
 	edges := make([]ContentionEdge, len(chosen))
@@ -162,9 +162,9 @@ func (b *contentionBuilder) addEdges(first, end int32, holds bool, call func(int
 	}
 }
 
-// chooseClients selects the clients to display for an object. It prefers clients that are in a cycle,
-// followed by clients that both hold and wait for displayed objects. It then adds up to maxPlainEdges
-// other clients.
+// chooseClients selects the clients to display for an object. Clients in a cycle come first. Next are
+// clients that are holding a displayed object and also waiting for one. Up to maxPlainEdges other
+// clients follow.
 func (b *contentionBuilder) chooseClients(first, end int32, holds bool, call func(int32) candidate) (chosen []int32) {
 	choose := func(limit int, wanted func(candidate) bool) {
 		for i := first; i < end && len(chosen) < limit; i++ {

@@ -2,15 +2,15 @@ package query
 
 import "slices"
 
-// A cycleGraph is the dependency graph for the stuck waits in a clientGraph. Its nodes are clients,
-// waits and objects, numbered in that order. It has the following edges:
+// A cycleGraph is the dependency graph for the stuck calls in a clientGraph. Its nodes are clients,
+// waiting calls and objects, numbered in that order. It has the following edges:
 //
 //	client -> each of its stuck waits
 //	wait   -> the object whose holds block it, or else the stuck wait ahead of it (one edge per stuck arm)
 //	object -> each client that has a kept hold on it
 //
-// A cycle is a strongly connected component that contains waits from at least two clients. A wait does
-// not belong to a cycle just because it is queued on one of the cycle's objects.
+// A cycle is a strongly connected component that contains waiting calls from at least two clients.
+// Merely waiting for one of the cycle's objects does not make a call part of the cycle.
 type cycleGraph struct {
 	*clientGraph
 	starts    []int32 // offset of each node's first edge, followed by len(edges)
@@ -19,7 +19,7 @@ type cycleGraph struct {
 }
 
 // A cycleSet maps each arm, hold and queue to its cycle number, or to 0 if it is not in a cycle.
-// Cycles are numbered from 1, starting with the cycle that has the oldest wait.
+// Cycles are numbered from 1, starting with the cycle that contains the oldest waiting call.
 type cycleSet struct {
 	ofArm, ofHold, ofQueue []int32
 	count                  int32
@@ -151,7 +151,7 @@ func (g *cycleGraph) findComponents() {
 	}
 }
 
-// mark flags every arm, hold and queue that is part of a cycle by setting its entry in set to 1. It
+// mark flags every arm, hold and queue that is part of a cycle, by writing 1 to its cycleSet entry. It
 // also merges each cycle's clients and objects into one group, so cycles that share a client or an
 // object end up in the same group.
 func (g *cycleGraph) mark(set *cycleSet, groups unionFind) {
@@ -177,7 +177,7 @@ func (g *cycleGraph) mark(set *cycleSet, groups unionFind) {
 	}
 }
 
-// componentsOfSeveralClients reports which components contain waits from two or more clients.
+// componentsOfSeveralClients reports which components contain waiting calls from two or more clients.
 func (g *cycleGraph) componentsOfSeveralClients() []bool {
 	several := make([]bool, len(g.component))
 	last := make([]int32, len(g.component)) // client index of the last wait seen, plus 1

@@ -150,8 +150,8 @@ func (c *idleScan) addKind(kind core.Kind) {
 	}
 }
 
-// heldLocksWithWaiters counts the locks that are held and also have waiters. A lock with waiters is
-// always held unless its first waiter is a LockAll, so only that case requires a lookup.
+// heldLocksWithWaiters counts the locks that have both a holder and waiters. A lock with waiters can
+// be free only if its first waiter is a LockAll, so only that case requires a lookup.
 func (c *idleScan) heldLocksWithWaiters() (n int64) {
 	for _, q := range c.waits.queues {
 		if q.on.Kind != core.Lock {
@@ -232,8 +232,8 @@ func (o *sessionObjects) waitsFor(on core.Object) bool {
 	return found
 }
 
-// heldFrom yields the session's held objects in order, starting at first. Like Tables.Objects, it is
-// only guaranteed to yield objects of the same kind as first.
+// heldFrom yields the objects that the session holds, in order, starting at the given object. As with
+// Tables.Objects, objects of other kinds might not be included.
 func (o *sessionObjects) heldFrom(first core.Object) iter.Seq[core.Object] {
 	list := o.held(first.Kind)
 	i, _ := slices.BinarySearchFunc(list, first, core.Object.Compare)

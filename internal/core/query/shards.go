@@ -8,8 +8,8 @@ import (
 	"coordd.dev/internal/core/waitqueue"
 )
 
-// Shards returns a summary of each held shard in a set, ordered by shard number. Each shard is
-// represented by an election.
+// Shards returns a summary of each shard in a set that has an owner, ordered by shard number. Each
+// shard's owner is chosen by a separate election.
 func Shards(state machine.View, set string) (held []machine.Summary) {
 	v := view{machine.TablesOf(state)}
 	for shard := range v.NumShards(set) {
@@ -32,9 +32,9 @@ type shardGroups struct {
 	unowned []core.Object           // sorted semaphores of the sets that have an unowned shard
 }
 
-// groupShards returns the shard sets whose semaphores match the search. If the search is restricted to
-// one kind, it returns no sets. A set consists of both a semaphore and elections, and the caller might
-// not have permission to see both.
+// groupShards returns the shard sets whose semaphores match the search. A shard set consists of a
+// semaphore and several elections. If the search is restricted to one kind of object, the caller might
+// not have permission to see both kinds, so no sets are returned.
 func (v view) groupShards(s *ObjectSearch, matches func(core.Object) bool) (g shardGroups) {
 	if len(s.ShardSets) == 0 || !s.hasKind(core.Election) {
 		return g
@@ -115,8 +115,8 @@ func (v view) countWorkers(semaphore core.Object) (workers, standbys int) {
 	return workers, standbys
 }
 
-// isWorkerWait reports whether a wait belongs to a shard worker that is waiting for a shard or is on
-// standby. Such a wait cannot deadlock, because the worker keeps running and still releases its own
+// isWorkerWait reports whether a call comes from a shard worker that is waiting for a shard or is on
+// standby. Such a call cannot deadlock, because the worker keeps running and still releases its own
 // shards when required.
 func (v view) isWorkerWait(arms []core.Arm, options *waitqueue.Options) bool {
 	return options != nil && len(arms) > 0 && (options.Group == core.ShardsGroup || v.ShardSetOf(arms[0].On, options.Note) != "")

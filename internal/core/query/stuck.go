@@ -7,27 +7,29 @@ import "coordd.dev/internal/core"
 // Instead, it assumes that a client releases nothing while one of its calls is stuck, so it can report
 // false positives. It uses the following rules:
 //
-//   - If a client has a stuck wait, its holds are considered "kept". Delegated holds and holds in
-//     their lock-delay are exceptions.
-//   - An arm is stuck if it is blocked by other clients' kept holds, or if it is queued behind a stuck
-//     wait. This applies only to object kinds that can deadlock.
+//   - If one of a client's calls is stuck, the client is assumed to keep its holds. This does not
+//     apply to delegated holds or to holds in their lock-delay.
+//   - An arm is stuck if it is blocked by holds that other clients are assumed to keep. It is also
+//     stuck if it is queued behind a stuck call. This rule applies only to object kinds that can
+//     deadlock.
 //   - If a client waits for an object that it already holds, it probably has several threads that take
 //     turns. The search therefore ignores the client's own holds. It also ignores the waiters ahead of
 //     the client, since they are waiting for the same holds. Readers are an exception: a second read
 //     lock does not conflict with the first, so it can still be stuck behind a writer.
-//   - Recent holds are never considered kept, and recent waits are never considered stuck. Busy
-//     multithreaded clients constantly form short-lived cycles that disappear at the next release.
-//   - A LockAll is stuck if any of its arms is stuck. Other waits are stuck only if all their arms are
+//   - Recently acquired holds are not assumed to be kept, and calls that only recently started waiting
+//     are not considered stuck. The reason is that busy multithreaded clients constantly form
+//     short-lived cycles, which disappear at the next release.
+//   - A LockAll is stuck if any of its arms is stuck. Any other call is stuck only if all its arms are
 //     stuck.
 //
-// The search starts by marking every wait as stuck. It then repeatedly unmarks waits that do not
-// satisfy these rules, until nothing changes.
+// The search starts by marking every waiting call as stuck. It then repeatedly unmarks calls that do
+// not satisfy these rules, until nothing changes.
 
 // maxStuckSteps bounds the cost of the search. Visiting an arm or hold is one step. The budget is
 // maxStuckSteps plus four steps for each arm and hold in the graph.
 const maxStuckSteps = 1 << 20
 
-// findStuck determines which waits are stuck, and clears the stuck flag on all others.
+// findStuck determines which waiting calls are stuck, and clears the stuck flag on all others.
 func (g *clientGraph) findStuck() {
 	for i, a := range g.arms { // a separate loop lets the cache misses overlap
 		arm := &g.waits[a.wait].arms[a.arm]
@@ -95,8 +97,8 @@ func (g *clientGraph) review(queue int32) (steps int) {
 	return len(holds) + int(q.end-q.first)
 }
 
-// clearArm marks an arm as not stuck. If the arm's wait can now complete, clearArm unmarks the wait
-// too. That might unblock other arms, so the affected queues are scheduled for another review.
+// clearArm marks an arm as not stuck. If the waiting call can now complete, clearArm unmarks the call
+// too. That might unblock other arms, so the affected queues are scheduled to be checked again.
 func (g *clientGraph) clearArm(arm int32) {
 	wait := g.arms[arm].wait
 	w := &g.waitInfo[wait]

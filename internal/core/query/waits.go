@@ -22,7 +22,7 @@ type listedWait struct {
 	ofWorker bool // the wait belongs to a shard worker
 }
 
-// A waitStart is a sort key that orders waits from oldest to newest.
+// A waitStart is a sort key that orders waiting calls from oldest to newest.
 type waitStart struct {
 	since  core.Clock
 	ticket uint64
@@ -35,7 +35,8 @@ func (a waitStart) Compare(b waitStart) int {
 	return cmp.Compare(a.ticket, b.ticket)
 }
 
-// A listedArm identifies an arm by its wait's index and its position within that wait.
+// A listedArm identifies an arm by two indexes: one for the waiting call, and one for the arm within
+// that call.
 type listedArm struct{ wait, arm int32 }
 
 // A listedQueue describes the arms that are waiting for one object.
@@ -76,8 +77,8 @@ func (l *waitList) addQueue(on core.Object, first, end int32) {
 	l.queues = append(l.queues, queue)
 }
 
-// withoutWorkers filters out the waits that belong to shard workers. It returns the remaining list and
-// the number of removed waits that were in scope.
+// withoutWorkers filters out the waiting calls made by shard workers. It returns the filtered list,
+// and reports how many of the removed calls were in scope.
 func (l *waitList) withoutWorkers(scope *Scope) (rest *waitList, inScope int64) {
 	if !slices.ContainsFunc(l.waits, func(w listedWait) bool { return w.ofWorker }) {
 		return l, 0
@@ -105,8 +106,8 @@ func (l *waitList) withoutWorkers(scope *Scope) (rest *waitList, inScope int64) 
 	return rest, inScope
 }
 
-// indexOf returns the index of a wait. It does not use slices.BinarySearchFunc, which would copy a
-// wait for every comparison.
+// indexOf returns the index of a waiting call. It avoids slices.BinarySearchFunc, which would copy a
+// list element for every comparison.
 func (l *waitList) indexOf(id core.ID) int32 {
 	low, high := 0, len(l.waits)
 	for low < high {
@@ -147,7 +148,7 @@ func (l *waitList) longestWaits(queues []int32, n int) []int32 {
 	return best[:min(n, len(best))]
 }
 
-// longestWait returns the age of a queue's oldest wait, in nanoseconds.
+// longestWait returns how long a queue's oldest call has been waiting, in nanoseconds.
 func (l *waitList) longestWait(queue int32, now core.Clock) int64 {
 	return int64(now - l.queues[queue].oldest.since)
 }

@@ -1,10 +1,10 @@
 // Package quota tracks each client's use of the cluster's limited resources, and decides whether the
 // client may use more.
 //
-// Q1. All usage is charged to exactly one [Client]. A session and its holds, waits and tasks are
-// charged to the client that opened it. An object is charged to the client that created it. A map
-// entry, channel element, result or reservation is charged to the client that stored it. A client that
-// floods a shared channel therefore exhausts its own quota, not the receivers' quotas.
+// Q1. All usage is charged to exactly one [Client]. A session is charged to the client that opened it,
+// as are the session's holds, waiting calls and tasks. An object is charged to the client that created
+// it. A map entry, channel element, result or reservation is charged to the client that stored it. A
+// client that floods a shared channel therefore exhausts its own quota, not the receivers' quotas.
 //
 // Q2. A client may use half of each cluster limit, unless it has been assigned a different [Quota].
 // The last 10% of each limit is reserved for small clients, so that two large clients cannot lock

@@ -177,7 +177,8 @@ func (l *Ledger) Exceeds(c Client, r Resource, n int64) (Usage, bool) {
 // SetCaller begins an op of a client.
 func (l *Ledger) SetCaller(c Client) { l.caller, l.refusal = c, Usage{} }
 
-// Caller returns the client of the present op, who owns what the op creates.
+// Caller returns the client that issued the current op. Anything that the op creates is charged to
+// this client.
 func (l *Ledger) Caller() Client { return l.caller }
 
 // Admit returns 0 if the caller may have n more of a resource, and otherwise core.Limit and the limit.
@@ -190,7 +191,8 @@ func (l *Ledger) Admit(r Resource, n int64) (core.Code, int64) {
 	return core.Limit, u.Limit
 }
 
-// Refusal returns the encoded Usage for which Admit has refused the present op, or "".
+// Refusal returns the encoded Usage that caused Admit to reject the current op. It returns "" if the
+// op was not rejected.
 func (l *Ledger) Refusal() string {
 	if l.refusal == (Usage{}) {
 		return ""

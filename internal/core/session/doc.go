@@ -11,25 +11,27 @@
 //
 // A session consists of two records: an immutable [Lease], and a [State] that changes with every call.
 //
-// A key session represents a single lock that belongs to a Redis client. Its lease contains a [Key]
-// and can be replaced. It has exactly one call, and leaves no state behind when it ends.
+// A key session represents a single lock that belongs to a Redis client. Unlike other leases, its
+// lease contains a [Key] and can be replaced. A key session has exactly one call, and leaves no state
+// behind when it ends.
 //
 // # Invariants
 //
-//   - Each seq up to State.LastSeq is in exactly one state: waiting, holding, result stored, or over.
-//   - State.OpenCalls counts the calls that are waiting, holding or have a stored result. It is
-//     normally limited to MaxOpenCalls. Calls that release something are exempt from load shedding, so
-//     the limit for them is twice as high.
+//   - Each call numbered up to State.LastSeq is in exactly one state: waiting, holding, result stored,
+//     or over.
+//   - State.OpenCalls counts the calls that are waiting, that hold an object, or that have a stored
+//     result. The count is normally limited to MaxOpenCalls. Calls that release something must still
+//     work under load, so they are accepted until the count reaches twice that limit.
 //   - When a session ends, its results are kept for GracePeriod, or longer if one of its holds is
 //     still in its lock-delay. If the client closes the session itself, all its state is removed
 //     immediately, unless a minimum hold time is still running.
 //   - Each session has one timer, and each call has at most one. A lease timer can fire early, because
 //     most renewals do not reschedule it. All other timers are exact.
 //   - A recall is a request to release a hold. Recalls exist only in live sessions that have a stream.
-//     A recall is removed when its hold ends, even if the cluster still retains the hold for a
-//     lock-delay or minimum hold time.
-//   - Only live sessions without a stream have request records. There is one record for each waiting
-//     or holding call, and one for each recently ended call (rule B6).
+//     A recall is removed as soon as the client releases or loses the hold, even if a lock-delay or
+//     minimum hold time follows.
+//   - Request records are kept only for live sessions that have no stream. There is one record for
+//     each call that is waiting, holds an object, or ended recently (rule B6).
 //
 // # Rules
 //
@@ -38,9 +40,10 @@
 // a new one (rule A5). To move a session, the client must present a higher epoch than before, and
 // prove ownership with a secret that it keeps only in memory.
 //
-// The Attach lists the seqs that the client still wants: its outstanding calls and its holds. The
-// state machine responds to those calls and ends all others. It also reports the last seq that it has
-// seen, so that the client can resend later ones. From then on, it rejects frames with an older epoch.
+// The Attach lists the sequence numbers of the client's outstanding calls and holds. The state machine
+// responds to those calls and ends all others. It also reports the last sequence number that it has
+// seen, so that the client can resend any later calls. From then on, the state machine rejects frames
+// with an older epoch.
 //
 // An Attach does not renew the lease. Requests to open a session are not deduplicated: if the response
 // is lost, the session simply expires.
@@ -49,13 +52,13 @@
 // identified only by its instance ID and epoch. A process that opens several sessions concurrently
 // must therefore use a different instance ID for each.
 //
-// B2. A session's calls have consecutive seqs and enter the log in that order. If a frame skips a seq,
-// the state machine closes the stream. A client that no longer wants a call therefore sends a no-op
-// with that call's seq.
+// B2. A session's calls have consecutive sequence numbers and enter the log in that order. If a frame
+// skips a number, the state machine closes the stream. To drop a call that is already numbered, a
+// client must therefore send a no-op in its place.
 //
-// A repeated seq is a retry, and gets the same response as the original call. If the call is still
-// waiting, the retry joins it. If the call has a hold or a stored result, the grant or result is sent
-// again. Otherwise the response is Over.
+// A call that repeats a sequence number is a retry, and gets the same response as the original call.
+// If the original call is still waiting, the retry waits too. If the original call has a hold or a
+// stored result, the grant or result is sent again. Otherwise the response is Over.
 //
 // B3. If a call changes something without creating a hold, the state machine stores its result until
 // the client acknowledges it. Stored results are included in snapshots. Grants need not be stored,
@@ -78,10 +81,12 @@
 // also copied to the session of each call that was waiting to run the function. The copy is skipped if
 // the session is full.
 //
-// B4. The same op, End, is used to cancel a wait and to release a hold. It identifies the target call
-// by seq. If that call has a stored result, the result is kept until it is acknowledged, so that a
-// received element is never lost. If the call acquired anything, the client is notified before it gets
-// the response to the End. A different op is used to release only some of a hold's semaphore permits.
+// B4. A single op, End, both cancels waiting calls and releases holds. It identifies the target call
+// by sequence number. A different op is used to release only some of a hold's semaphore permits.
+//
+// If the target call has a stored result, the result is kept until it is acknowledged, so that a
+// received element is never lost. If the call acquired anything, the client is notified of the grant
+// before it gets the response to End.
 //
 // B5. A session receives events in log order, so a recall never arrives before its grant. Each of the
 // following is recorded as a change to an object:
@@ -94,23 +99,25 @@
 //   - a wait group is cut short
 //   - a stored object is deleted
 //
-// Waits, channel elements and counter updates are not recorded as changes. Changes have consecutive
-// revision numbers that are identical on all nodes, so a watch can resume on any node. If that node no
-// longer has the next change, the watch is notified of the gap and receives the current state. Every
-// description or listing of objects includes the revision of the most recent change.
+// Changes are not recorded for waiting calls, channel elements or counter updates.
+//
+// Changes have consecutive revision numbers that are identical on all nodes, so a watch can resume on
+// any node. If that node has already discarded the next change, the watch is notified of the gap and
+// receives the current state. Every description or listing of objects includes the revision of the
+// most recent change.
 //
 // B6. Clients that make unary calls use a session without a stream. Each call carries the session's
 // secret and a request ID that is unique within the session. Only the first call with a given ID is
 // executed. Later calls with that ID are retries and get the same result, even if it is a rejection.
 // If the original call is still waiting, the retry waits too.
 //
-// An End identifies its target call by request ID. If the call is waiting, it returns Over; if it has
-// a hold, the hold is released. An End can also arrive before its target. In that case the session
-// marks the ID as used, and the target returns Over when it arrives. Nothing is executed twice,
-// regardless of arrival order.
+// An End op identifies its target call by request ID. If the target is waiting, it is cancelled and
+// returns Over. If the target has a hold, the hold is released. An End can also arrive before its
+// target. In that case the session marks the ID as used, and the target returns Over when it arrives.
+// Nothing is executed twice, regardless of arrival order.
 //
-// The session remembers the request IDs of all waiting and holding calls. It also remembers the last
-// MaxEndedRequests finished calls, but drops the oldest ones early if their data exceeds MaxDataBytes.
-// A call with a forgotten ID is treated as new, so clients must stop retrying before that happens. All
-// request IDs are discarded when the session ends.
+// The session remembers the request ID of every call that is waiting or has a hold. It also remembers
+// the last MaxEndedRequests finished calls, but drops the oldest ones early if their data exceeds
+// MaxDataBytes. Clients must stop retrying a call before its ID is forgotten, because a later retry
+// would be treated as a new call. All request IDs are discarded when the session ends.
 package session

@@ -7,10 +7,12 @@ import (
 	"coordd.dev/internal/core/cow"
 )
 
-// A holdTable stores the holds of all sessions. Most holds are released before their session acquires
-// another, so a new hold starts out in a cache slot, where it needs no tree lookups or hashing. It
-// moves to the table only when another hold needs the slot or all holds are scanned. A hold is always
-// in exactly one of the two places, and its location never affects results.
+// A holdTable stores the holds of all sessions.
+//
+// A session usually releases one hold before it acquires the next. Each new hold therefore starts out
+// in a small cache, which avoids tree lookups and hashing. The hold moves to the main table only when
+// it is evicted or when all holds are scanned. A hold is never in both places, and its location never
+// affects results.
 type holdTable struct {
 	table     cow.Table[core.ID, Hold]
 	recent    []recentHold // cacheSize slots, by session; nil before the first add

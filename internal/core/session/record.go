@@ -52,7 +52,7 @@ type State struct {
 // Lease returns the session's lease. The caller must not modify it.
 func (s State) Lease() *Lease { return s.lease }
 
-// HeldBytes returns the size of the data delivered with the session's holds.
+// HeldBytes returns the total size of the channel elements that the session holds.
 func (s State) HeldBytes() int64 { return s.heldBytes }
 
 // ResultBytes returns the size of the data in the session's stored results.
@@ -185,7 +185,8 @@ func decodeHold(d *wire.Decoder) Hold {
 // are encoded as in the first version, which had no such fields.
 const flagMore core.Code = 1 << 7
 
-// flagExpires is set in a result's encoded arm index if Expires is true.
+// flagExpires is the bit that encodes a result's Expires field. It is stored together with the arm
+// index.
 const flagExpires = 1 << 16
 
 // Append appends the encoding of the result.

@@ -14,8 +14,8 @@ const (
 	// GracePeriod is how long stored results are kept after their session ends, in nanoseconds.
 	GracePeriod = int64(time.Minute)
 
-	// MaxOpenCalls limits the number of calls per session that are waiting, holding, or have a stored
-	// result.
+	// MaxOpenCalls limits the number of open calls per session. A call is open if it is waiting, has a
+	// hold, or has a stored result.
 	MaxOpenCalls = 65_536
 
 	// MaxDataBytes limits the data in a session's stored results and holds, because all of it is
@@ -160,10 +160,9 @@ func (t *Table) Attach(s core.SessionID, epoch uint64) { t.modify(s).Epoch = epo
 // UseSeq records that id.Seq is the last seq that the session has used.
 func (t *Table) UseSeq(id core.ID) { t.modify(id.Session).LastSeq = id.Seq }
 
-// Renew renews a lease at the given time. To keep renewals cheap, it usually leaves the session's
-// timer unchanged. It reschedules the timer only if the timer would fire during the first half of the
-// new lease. That is enough to keep the timer from firing, and costing a log entry, as long as the
-// client keeps renewing.
+// Renew renews a lease at the given time. To keep renewals cheap, it reschedules the session's timer
+// only if the timer would fire during the first half of the new lease. As long as the client keeps
+// renewing, the timer therefore never fires and never costs a log entry.
 func (t *Table) Renew(s core.SessionID, clock core.Clock) {
 	st := t.modify(s)
 	st.RenewedAt = clock
@@ -182,13 +181,15 @@ func (t *Table) Expired(s core.SessionID, clock core.Clock) bool {
 // Revoke marks a session as revoked, so that future renewals are rejected.
 func (t *Table) Revoke(s core.SessionID) { t.modify(s).Revoked = true }
 
-// End ends a session at the given time. The caller must already have removed its waits and released
-// its holds, except those in a lock-delay.
+// End ends a session at the given time. The caller must already have cancelled the session's waiting
+// calls and released its holds. Only holds in their lock-delay may remain.
 //
-// The session's records are kept until both GracePeriod and its last lock-delay have elapsed, so that
-// an object's description can show which session caused the delay. The removal time is stored
-// explicitly. If it were derived from the remaining holds, a node that restored a snapshot could
-// compute a different value. A key session is removed immediately.
+// The session's records are kept for GracePeriod. If a lock-delay is still running at that point, they
+// are kept until it ends, so that the lock's description can show which session caused the delay. A
+// key session is removed immediately.
+//
+// The removal time is stored explicitly. If it were derived from the remaining holds, a node that
+// restored a snapshot could compute a different value.
 func (t *Table) End(s core.SessionID, clock core.Clock) {
 	t.charge(t.load(s).state.lease, -1)
 	if k := t.Key(s); k != nil {
@@ -262,8 +263,8 @@ func (t *Table) StoreResult(id core.ID, k StoredResult) {
 	t.modify(id.Session).resultBytes += int64(len(k.Data))
 }
 
-// AddHeldBytes adds n to the amount of data delivered with a session's holds. Pass a negative n when a
-// hold ends. The data itself is stored with the object.
+// AddHeldBytes adds n to the total size of the channel elements that a session holds. Pass a negative
+// n when a hold ends. The elements themselves are stored in their channels.
 func (t *Table) AddHeldBytes(id core.ID, n int) { t.modify(id.Session).heldBytes += int64(n) }
 
 // AtByteLimit reports whether a session has reached MaxDataBytes. The limit does not apply to sessions
@@ -273,7 +274,7 @@ func (t *Table) AtByteLimit(s core.SessionID) bool {
 	return c != nil && c.state.Epoch != 0 && c.state.resultBytes+c.state.heldBytes >= MaxDataBytes
 }
 
-// Ack removes a session's stored results with seqs from first to last, inclusive.
+// Ack removes a session's stored results whose sequence numbers are in the range [first, last].
 func (t *Table) Ack(s core.SessionID, first, last core.Seq) {
 	for {
 		id, ok := t.results.First(core.ID{Session: s, Seq: first})

@@ -8,8 +8,8 @@ import (
 )
 
 // A timer fires at a given cluster time. If id.Seq is 0, the timer belongs to a session: it expires
-// the lease or, if the session has already ended, removes its records. Otherwise the timer belongs to
-// a call, and marks a wait timeout or the end of a lock-delay.
+// the lease or, if the session has already ended, removes the session's records. Otherwise the timer
+// belongs to a call, and fires when the call times out or its lock-delay ends.
 type timer struct {
 	at core.Clock
 	id core.ID
@@ -22,7 +22,7 @@ func (a timer) Compare(b timer) int {
 	return a.id.Compare(b.id)
 }
 
-// SetTimer sets the timer for a wait or hold.
+// SetTimer sets the timer for a waiting call or a hold.
 func (t *Table) SetTimer(at core.Clock, id core.ID) {
 	t.timers.Put(timer{at, id}, struct{}{})
 }
@@ -50,12 +50,12 @@ func (t *Table) NextDue() (core.Clock, bool) {
 	return a.at, ok && a.at != core.Never
 }
 
-// Due returns the first session or call that is due at the given time. It keeps returning the same one
-// until the caller handles it.
+// Due returns the first session or call that is due at the given time. It keeps returning the same
+// result until the caller has handled it.
 //
-// If a lease timer was set for a time before the lease's actual expiry, Due reschedules it, even if
-// the lease has since expired. This keeps the expiry order the same on all nodes, because a node that
-// has restored a snapshot has exact timers.
+// A lease timer can be set earlier than the lease's actual expiry time. Due first corrects such a
+// timer, even if the actual time has also passed. Otherwise nodes could expire sessions in different
+// orders, because a node that has restored a snapshot has no early timers.
 func (t *Table) Due(clock core.Clock) (core.ID, bool) {
 	for {
 		next, _, ok := t.timers.First(timer{at: math.MinInt64})

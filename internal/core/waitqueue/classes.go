@@ -133,8 +133,8 @@ func (q *Queues) FirstCandidate(obj core.Object, of core.SessionID) (core.ID, bo
 	return core.ID{}, false
 }
 
-// Joint yields the multi-arm waiters that are queued on an object. It yields nothing if objects of
-// that kind cannot deadlock. The queues must not be modified during iteration.
+// Joint yields those of an object's waiters that have more than one arm. It yields nothing if the
+// object's kind cannot be part of a deadlock. The queues must not be modified during iteration.
 func (q *Queues) Joint(obj core.Object) iter.Seq[core.ID] { return q.inClass(classJoint, obj, 0) }
 
 func (q *Queues) checkClasses() error {

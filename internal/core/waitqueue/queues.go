@@ -58,7 +58,7 @@ func (a position) Compare(b position) int {
 	return cmp.Compare(a.arm, b.arm)
 }
 
-// A naming is an index entry that maps a hold to a wait whose lineage includes that hold.
+// A naming is an index entry. It records that a waiting call has promised to keep a particular hold.
 type naming struct{ hold, wait core.ID }
 
 func (a naming) Compare(b naming) int {
@@ -80,8 +80,8 @@ func New() Queues {
 	}
 }
 
-// SetLedger sets the ledger that tracks and enforces quotas for waits. A copy made by Copy shares the
-// ledger until SetLedger is called on the copy.
+// SetLedger sets the ledger that tracks and enforces quotas for waiting calls. A copy made by Copy
+// shares the ledger until SetLedger is called on the copy.
 func (q *Queues) SetLedger(l *quota.Ledger) { q.ledger = l }
 
 // NextTicket returns a new ticket that is higher than all previous ones.
@@ -202,8 +202,8 @@ func (q *Queues) HeadExcept(obj core.Object, side core.Side, except core.ID) (co
 	return core.ID{}, false
 }
 
-// AnyAhead reports whether any waiter is ahead of the given place in a queue. It ignores the waiter
-// identified by except.
+// AnyAhead reports whether any waiter is ahead of the given place in a queue. The except argument
+// identifies a waiter to ignore.
 func (q *Queues) AnyAhead(obj core.Object, side core.Side, at Place, except core.ID) bool {
 	here := at.position(obj, side, 0)
 	for p, id := range q.waitersFrom(queueStart(obj, side)) {
@@ -295,7 +295,7 @@ func (q *Queues) Scan(from core.SessionID) iter.Seq2[core.ID, Waiter] {
 	return q.waiters.Scan(core.ID{Session: from})
 }
 
-// WaitsNaming yields the waits whose lineage includes the given hold, in ID order.
+// WaitsNaming yields the waiting calls that have promised to keep the given hold, in ID order.
 func (q *Queues) WaitsNaming(hold core.ID) iter.Seq[core.ID] {
 	return func(yield func(core.ID) bool) {
 		for n := range q.named.From(naming{hold: hold}) {
@@ -306,23 +306,25 @@ func (q *Queues) WaitsNaming(hold core.ID) iter.Seq[core.ID] {
 	}
 }
 
-// IsNamed reports whether any wait's lineage includes the given hold.
+// IsNamed reports whether any waiting call has promised to keep the given hold.
 func (q *Queues) IsNamed(hold core.ID) bool {
 	next, ok := q.NextNamed(hold)
 	return ok && next == hold
 }
 
-// NextNamed returns the first hold at or after the given one that appears in any wait's lineage.
+// NextNamed returns the next hold that a waiting call has promised to keep. The search starts at the
+// given hold, inclusive.
 func (q *Queues) NextNamed(from core.ID) (core.ID, bool) {
 	n, _, ok := q.named.First(naming{hold: from})
 	return n.hold, ok
 }
 
-// NumNamed returns the total number of holds in all lineages. A hold is counted once per wait that
-// lists it.
+// NumNamed returns the total number of holds that waiting calls have promised to keep. If several
+// calls list the same hold, it is counted once per call.
 func (q *Queues) NumNamed() int { return q.named.Len() }
 
-// NextObject returns the first object at or after the given one that has waiters.
+// NextObject returns the next object that has waiters. The search starts at the given object,
+// inclusive.
 func (q *Queues) NextObject(from core.Object) (core.Object, bool) {
 	obj, _, ok := q.armsOn.First(from)
 	return obj, ok

@@ -41,8 +41,8 @@ func (w *Waiter) PlaceIn(obj core.Object) Place {
 	return Place{w.Priority, 0, w.Ticket}
 }
 
-// Options are the optional settings of a wait and the resulting hold. Most calls have none and use a
-// nil pointer, which saves memory when there are millions of holds.
+// Options are the optional settings of a waiting call and the resulting hold. Most calls have no
+// options and use a nil pointer, which saves memory when there are millions of holds.
 type Options struct {
 	Delay int64 // lock-delay of the hold, in nanoseconds
 	Note  string
@@ -71,8 +71,8 @@ func (o *Options) Get() Options {
 	return *o
 }
 
-// Held returns the options that a hold inherits from its wait. It drops the lineage, which matters
-// only while waiting and would waste memory.
+// Held returns the options to store in the hold when a call is granted. To save memory, it drops the
+// lineage, which is needed only while the call is waiting.
 func (o *Options) Held() *Options {
 	if o == nil || o.Lineage == nil {
 		return o
@@ -85,7 +85,7 @@ func (o *Options) Held() *Options {
 // MaxSite is the maximum length of a Site, in bytes.
 const MaxSite = 256
 
-// A Lineage lists the holds that a call promises to keep until its wait ends (rule G1). It is
+// A Lineage lists the holds that a caller promises to keep while it waits (rule G1). A Lineage is
 // immutable.
 type Lineage struct {
 	Site  string // where the program waits, as file:line

@@ -118,7 +118,8 @@ func (d *Decoder) Len() int {
 // String reads a string. The result is a copy, so that it does not keep the input in memory.
 func (d *Decoder) String() string { return string(d.view()) }
 
-// Shared reads a string that many records have. Equal results share their memory, also after Reset.
+// Shared reads and interns a string that is likely to appear in many records. Equal strings share
+// memory, even across calls to Reset.
 func (d *Decoder) Shared() string {
 	b := d.view()
 	s, ok := d.shared[string(b)]
