@@ -29,16 +29,16 @@ type SendRequest struct {
 	Name      string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	// The element to send, up to 64 KiB.
 	Element []byte `protobuf:"bytes,4,opt,name=element,proto3" json:"element,omitempty"`
-	// The channel's capacity. If unset, the call accepts any capacity and waits for the channel to be
-	// created.
+	// The channel's expected capacity. If unset, the capacity is not checked, and the call waits until
+	// the channel exists.
 	Capacity *int64 `protobuf:"varint,5,opt,name=capacity,proto3,oneof" json:"capacity,omitempty"`
 	// The name of the codec, up to 64 bytes. The Go client uses "json" by default. If empty, any codec
 	// is accepted.
 	Codec string `protobuf:"bytes,6,opt,name=codec,proto3" json:"codec,omitempty"`
 	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,7,opt,name=try,proto3" json:"try,omitempty"`
-	// The maximum time to wait, measured on the cluster clock. Defaults to 30 s if 0 or unset. Must not
-	// exceed 366 days.
+	// The maximum time to wait, measured on the cluster clock. If it is 0 or unset, the default of 30 s
+	// applies. It must not exceed 366 days.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,8,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
 	// Higher priorities are served first. This applies to both waiting sends and buffered elements.
 	Priority int32 `protobuf:"zigzag32,9,opt,name=priority,proto3" json:"priority,omitempty"`
@@ -208,8 +208,8 @@ type ReceiveRequest struct {
 	Acknowledge bool `protobuf:"varint,6,opt,name=acknowledge,proto3" json:"acknowledge,omitempty"`
 	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,7,opt,name=try,proto3" json:"try,omitempty"`
-	// The maximum time to wait, measured on the cluster clock. Defaults to 30 s if 0 or unset. Must not
-	// exceed 366 days.
+	// The maximum time to wait, measured on the cluster clock. If it is 0 or unset, the default of 30 s
+	// applies. It must not exceed 366 days.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,8,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
 	// Calls with a higher priority are served first.
 	Priority int32 `protobuf:"zigzag32,9,opt,name=priority,proto3" json:"priority,omitempty"`
@@ -326,8 +326,8 @@ type ReceiveResponse struct {
 	Token uint64 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
 	// The delivery attempt, starting at 1. Set only if the element requires acknowledgement.
 	Attempt int64 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	// Why the element was dead-lettered. Set only if the element is a dead letter from another channel
-	// and requires acknowledgement.
+	// Why the element was dead-lettered. This field is set only when you receive from a dead-letter
+	// channel with acknowledgement enabled.
 	DeadLetter *DeadLetter `protobuf:"bytes,4,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
 	// See LockResponse.waited_for.
 	WaitedFor     string `protobuf:"bytes,5,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
@@ -503,9 +503,9 @@ type GiveBackRequest struct {
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	// The request ID of the Receive call.
 	Delivery string `protobuf:"bytes,2,opt,name=delivery,proto3" json:"delivery,omitempty"`
-	// If true, the attempt is not counted and the element returns to its original position. Set this if
-	// the receiver is shutting down or never saw the element. See End.unused for how older clusters
-	// behave.
+	// If true, this delivery does not count as an attempt, and the element returns to its original
+	// position. Set this if the receiver is shutting down or never saw the element. See End.unused for
+	// how older clusters behave.
 	Unused        bool `protobuf:"varint,3,opt,name=unused,proto3" json:"unused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -827,8 +827,9 @@ type NackRequest struct {
 	RequestId string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Why the attempt failed, up to 1,024 bytes.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
-	// If true, moves the element to the dead-letter channel even if it has attempts left. If no
-	// dead-letter channel is configured, the call fails with INVALID and the caller keeps the element.
+	// If true, moves the element to the dead-letter channel even if it has not reached the maximum
+	// number of attempts. If no dead-letter channel is configured, the call fails with INVALID and the
+	// caller keeps the element.
 	Permanent     bool `protobuf:"varint,5,opt,name=permanent,proto3" json:"permanent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

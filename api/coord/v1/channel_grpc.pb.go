@@ -34,40 +34,42 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// ChannelService provides channels for sessions without a stream. A retried Send never duplicates an
-// element, and a retried Receive returns the same element. See LockService for how request IDs work.
+// ChannelService lets sessions that have no stream send and receive on channels. A retried Send never
+// duplicates an element, and a retried Receive returns the same element. See LockService for how
+// request IDs work.
 //
 // The first call that specifies a capacity (0 to 65,536 elements) creates the channel and sets its
 // codec. A channel with capacity 0 is unbuffered: each send waits for a receiver. Regardless of
 // capacity, a channel is full once its elements total 64 MiB. An open channel with no elements and no
 // waiters is removed automatically.
 type ChannelServiceClient interface {
-	// Send adds an element to the buffer, or hands it to a receiver, exactly once. If it fails with
-	// CLOSED, BUSY or TIMED_OUT, nothing was sent.
+	// Send adds an element to the channel's buffer or hands it directly to a receiver. The element is
+	// sent exactly once. If the call fails with CLOSED, BUSY or TIMED_OUT, nothing was sent.
 	Send(ctx context.Context, in *SendRequest, opts ...grpc.CallOption) (*SendResponse, error)
 	// Receive takes the highest-priority element, choosing the oldest if there is a tie. It fails with
 	// CLOSED once the channel is closed and no more elements can be delivered. If it fails with BUSY or
 	// TIMED_OUT (ABORTED), nothing was received.
 	Receive(ctx context.Context, in *ReceiveRequest, opts ...grpc.CallOption) (*ReceiveResponse, error)
 	// Acknowledge permanently removes a received element. NOT_FOUND means that the caller no longer
-	// holds the element, which will be delivered to another receiver.
+	// holds the element. In that case, the element will be delivered to another receiver.
 	Acknowledge(ctx context.Context, in *AcknowledgeRequest, opts ...grpc.CallOption) (*AcknowledgeResponse, error)
 	// GiveBack returns an unacknowledged element to the channel. The first time an element is returned,
 	// it keeps its position. If it is returned again, it moves to the back of the buffer regardless of
 	// its priority. Like CancelCall, GiveBack is idempotent and also cancels a Receive that is still
 	// waiting.
 	//
-	// The delivery counts as a failed attempt unless GiveBackRequest.unused is set. When a session ends,
-	// its unacknowledged elements are returned automatically, and those deliveries also count as failed
-	// attempts.
+	// A returned delivery counts as a failed attempt unless GiveBackRequest.unused is set. When a
+	// session ends, its unacknowledged elements are returned automatically, and those deliveries also
+	// count as failed attempts.
 	GiveBack(ctx context.Context, in *GiveBackRequest, opts ...grpc.CallOption) (*GiveBackResponse, error)
 	// CloseChannel closes a channel. Waiting sends fail, and receivers can drain the remaining elements.
-	// If the channel does not exist and a capacity is given, the channel is created first. The call
-	// fails with CLOSED if the channel is already closed.
+	// If the request specifies a capacity, the channel is first created if necessary. The call fails
+	// with CLOSED if the channel is already closed.
 	CloseChannel(ctx context.Context, in *CloseChannelRequest, opts ...grpc.CallOption) (*CloseChannelResponse, error)
-	// ResizeChannel changes a channel's capacity. Afterwards, calls may specify any nonzero capacity, so
-	// old and new versions of a program can run side by side. A resized channel persists until it is
-	// deleted. Shrinking a channel does not drop elements; sends block until there is room again.
+	// ResizeChannel changes a channel's capacity. After a resize, the channel accepts calls that specify
+	// any nonzero capacity, so old and new versions of a program can run side by side. A resized channel
+	// persists until it is deleted. Shrinking a channel does not drop elements; sends block until there
+	// is room again.
 	//
 	// The call fails with NOT_FOUND if the channel does not exist, MISMATCH if it is unbuffered, or
 	// UNFIT if any node is too old to support resizing.
@@ -76,14 +78,15 @@ type ChannelServiceClient interface {
 	// with NOT_FOUND if the caller no longer holds the element.
 	Nack(ctx context.Context, in *NackRequest, opts ...grpc.CallOption) (*NackResponse, error)
 	// SetRetryPolicy replaces a channel's retry policy, or removes it if the new policy is empty. If the
-	// channel does not exist and a capacity is given, the channel is created first. A channel with a
-	// policy persists until it is deleted.
+	// request specifies a capacity, the channel is first created if necessary. A channel with a policy
+	// persists until it is deleted.
 	//
 	// The call fails with MISMATCH if the dead-letter channel is closed, is unbuffered or uses a
 	// different codec.
 	SetRetryPolicy(ctx context.Context, in *SetRetryPolicyRequest, opts ...grpc.CallOption) (*SetRetryPolicyResponse, error)
-	// Redrive moves dead letters back to their source channel and resets their attempt counts. It fails
-	// with BUSY if the source channel has no room for any of them, or CLOSED if that channel is closed.
+	// Redrive moves dead letters back to their source channel and resets their attempt counts. The call
+	// fails with BUSY if the source channel is too full to accept even one dead letter. It fails with
+	// CLOSED if the source channel is closed.
 	Redrive(ctx context.Context, in *RedriveRequest, opts ...grpc.CallOption) (*RedriveResponse, error)
 }
 
@@ -189,40 +192,42 @@ func (c *channelServiceClient) Redrive(ctx context.Context, in *RedriveRequest, 
 // All implementations must embed UnimplementedChannelServiceServer
 // for forward compatibility.
 //
-// ChannelService provides channels for sessions without a stream. A retried Send never duplicates an
-// element, and a retried Receive returns the same element. See LockService for how request IDs work.
+// ChannelService lets sessions that have no stream send and receive on channels. A retried Send never
+// duplicates an element, and a retried Receive returns the same element. See LockService for how
+// request IDs work.
 //
 // The first call that specifies a capacity (0 to 65,536 elements) creates the channel and sets its
 // codec. A channel with capacity 0 is unbuffered: each send waits for a receiver. Regardless of
 // capacity, a channel is full once its elements total 64 MiB. An open channel with no elements and no
 // waiters is removed automatically.
 type ChannelServiceServer interface {
-	// Send adds an element to the buffer, or hands it to a receiver, exactly once. If it fails with
-	// CLOSED, BUSY or TIMED_OUT, nothing was sent.
+	// Send adds an element to the channel's buffer or hands it directly to a receiver. The element is
+	// sent exactly once. If the call fails with CLOSED, BUSY or TIMED_OUT, nothing was sent.
 	Send(context.Context, *SendRequest) (*SendResponse, error)
 	// Receive takes the highest-priority element, choosing the oldest if there is a tie. It fails with
 	// CLOSED once the channel is closed and no more elements can be delivered. If it fails with BUSY or
 	// TIMED_OUT (ABORTED), nothing was received.
 	Receive(context.Context, *ReceiveRequest) (*ReceiveResponse, error)
 	// Acknowledge permanently removes a received element. NOT_FOUND means that the caller no longer
-	// holds the element, which will be delivered to another receiver.
+	// holds the element. In that case, the element will be delivered to another receiver.
 	Acknowledge(context.Context, *AcknowledgeRequest) (*AcknowledgeResponse, error)
 	// GiveBack returns an unacknowledged element to the channel. The first time an element is returned,
 	// it keeps its position. If it is returned again, it moves to the back of the buffer regardless of
 	// its priority. Like CancelCall, GiveBack is idempotent and also cancels a Receive that is still
 	// waiting.
 	//
-	// The delivery counts as a failed attempt unless GiveBackRequest.unused is set. When a session ends,
-	// its unacknowledged elements are returned automatically, and those deliveries also count as failed
-	// attempts.
+	// A returned delivery counts as a failed attempt unless GiveBackRequest.unused is set. When a
+	// session ends, its unacknowledged elements are returned automatically, and those deliveries also
+	// count as failed attempts.
 	GiveBack(context.Context, *GiveBackRequest) (*GiveBackResponse, error)
 	// CloseChannel closes a channel. Waiting sends fail, and receivers can drain the remaining elements.
-	// If the channel does not exist and a capacity is given, the channel is created first. The call
-	// fails with CLOSED if the channel is already closed.
+	// If the request specifies a capacity, the channel is first created if necessary. The call fails
+	// with CLOSED if the channel is already closed.
 	CloseChannel(context.Context, *CloseChannelRequest) (*CloseChannelResponse, error)
-	// ResizeChannel changes a channel's capacity. Afterwards, calls may specify any nonzero capacity, so
-	// old and new versions of a program can run side by side. A resized channel persists until it is
-	// deleted. Shrinking a channel does not drop elements; sends block until there is room again.
+	// ResizeChannel changes a channel's capacity. After a resize, the channel accepts calls that specify
+	// any nonzero capacity, so old and new versions of a program can run side by side. A resized channel
+	// persists until it is deleted. Shrinking a channel does not drop elements; sends block until there
+	// is room again.
 	//
 	// The call fails with NOT_FOUND if the channel does not exist, MISMATCH if it is unbuffered, or
 	// UNFIT if any node is too old to support resizing.
@@ -231,14 +236,15 @@ type ChannelServiceServer interface {
 	// with NOT_FOUND if the caller no longer holds the element.
 	Nack(context.Context, *NackRequest) (*NackResponse, error)
 	// SetRetryPolicy replaces a channel's retry policy, or removes it if the new policy is empty. If the
-	// channel does not exist and a capacity is given, the channel is created first. A channel with a
-	// policy persists until it is deleted.
+	// request specifies a capacity, the channel is first created if necessary. A channel with a policy
+	// persists until it is deleted.
 	//
 	// The call fails with MISMATCH if the dead-letter channel is closed, is unbuffered or uses a
 	// different codec.
 	SetRetryPolicy(context.Context, *SetRetryPolicyRequest) (*SetRetryPolicyResponse, error)
-	// Redrive moves dead letters back to their source channel and resets their attempt counts. It fails
-	// with BUSY if the source channel has no room for any of them, or CLOSED if that channel is closed.
+	// Redrive moves dead letters back to their source channel and resets their attempt counts. The call
+	// fails with BUSY if the source channel is too full to accept even one dead letter. It fails with
+	// CLOSED if the source channel is closed.
 	Redrive(context.Context, *RedriveRequest) (*RedriveResponse, error)
 	mustEmbedUnimplementedChannelServiceServer()
 }

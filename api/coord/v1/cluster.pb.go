@@ -88,17 +88,19 @@ type StatusResponse struct {
 	// A random ID for the node's process. If two running nodes report the same node_id but different
 	// process IDs, one of them is using a copy of the other's data directory.
 	ProcessId string `protobuf:"bytes,19,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"`
-	// The ID of the etcd cluster that stores the log. Empty for the raft engine. Two clusters restored
-	// from the same etcd backup share a cluster_id, but differ in this field.
+	// The ID of the etcd cluster that stores the log. Empty for the raft engine. If two coordd clusters
+	// are restored from the same etcd backup, they have the same cluster_id, and this field tells them
+	// apart.
 	EngineClusterId string `protobuf:"bytes,20,opt,name=engine_cluster_id,json=engineClusterId,proto3" json:"engine_cluster_id,omitempty"`
-	// After a restore, the time until the cluster accepts new sessions.
+	// How much longer a restored cluster will wait before it accepts new sessions.
 	SessionsOpenIn *durationpb.Duration `protobuf:"bytes,21,opt,name=sessions_open_in,json=sessionsOpenIn,proto3" json:"sessions_open_in,omitempty"`
 	// The cluster's state machine version, or 0 if the node is too old to report it. The version
 	// increases when the last node is upgraded or when FinishUpgrade is called.
 	MachineVersion uint64 `protobuf:"varint,22,opt,name=machine_version,json=machineVersion,proto3" json:"machine_version,omitempty"`
 	// The latest state machine version that the node supports, or 0 if the node is too old to report it.
 	LatestMachineVersion uint64 `protobuf:"varint,23,opt,name=latest_machine_version,json=latestMachineVersion,proto3" json:"latest_machine_version,omitempty"`
-	// True if the node keeps the cluster at its current version until FinishUpgrade is called.
+	// True if the node prevents automatic upgrades. The cluster then stays at its current version until
+	// FinishUpgrade is called.
 	ManualUpgrade bool `protobuf:"varint,24,opt,name=manual_upgrade,json=manualUpgrade,proto3" json:"manual_upgrade,omitempty"`
 	// Unset if scheduled backups are disabled on this node.
 	ScheduledBackups *ScheduledBackups `protobuf:"bytes,25,opt,name=scheduled_backups,json=scheduledBackups,proto3" json:"scheduled_backups,omitempty"`
@@ -729,7 +731,7 @@ type AddMemberRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The host:port that other nodes use to reach the new node.
 	PeerAddress string `protobuf:"bytes,1,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"`
-	// The expected ID of the node at peer_address. If empty, any node is accepted.
+	// The expected ID of the node at peer_address. If empty, the ID is not checked.
 	NodeId        string `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

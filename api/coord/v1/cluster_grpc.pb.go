@@ -48,12 +48,13 @@ type ClusterServiceClient interface {
 	// because a leader cannot report its own failure.
 	AwaitLeader(ctx context.Context, in *AwaitLeaderRequest, opts ...grpc.CallOption) (*AwaitLeaderResponse, error)
 	// AddMember adds the node at the given peer address to the cluster. The node must be running with
-	// --join and must not belong to another cluster. It becomes a voter once it has caught up, which you
-	// can check with Status. If the node is already a member, the call only updates its address.
+	// --join and must not belong to another cluster. It becomes a voter once it has caught up with the
+	// log. Use Status to check its progress. If the node is already a member, the call only updates its
+	// address.
 	AddMember(ctx context.Context, in *AddMemberRequest, opts ...grpc.CallOption) (*AddMemberResponse, error)
 	// RemoveMember permanently removes a node. The node can rejoin only as a new member, with an empty
-	// data directory. A leader transfers leadership before removing itself. The call is rejected if the
-	// remaining nodes could not form a quorum.
+	// data directory. If the node is the leader, it transfers leadership first. The call is rejected if
+	// the remaining nodes could not form a quorum.
 	RemoveMember(ctx context.Context, in *RemoveMemberRequest, opts ...grpc.CallOption) (*RemoveMemberResponse, error)
 	// TransferLeader transfers cluster leadership to a member and returns once that member is the
 	// leader.
@@ -65,14 +66,16 @@ type ClusterServiceClient interface {
 	// The call is rejected if a member is unreachable, or if a member's release is too old to support
 	// the new version.
 	FinishUpgrade(ctx context.Context, in *FinishUpgradeRequest, opts ...grpc.CallOption) (*FinishUpgradeResponse, error)
-	// SaveSnapshot streams a backup that includes everything acknowledged before the call. Concatenate
-	// the data from all responses to get the backup file. The file is complete if its trailing checksum
-	// is valid.
+	// SaveSnapshot streams a backup that includes every write that was acknowledged before the call.
+	// Concatenate the data from all responses to get the backup file. The file is complete if its
+	// trailing checksum is valid.
 	SaveSnapshot(ctx context.Context, in *SaveSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SaveSnapshotResponse], error)
-	// RestoreSnapshot restores a backup into a new, empty cluster, which keeps its own ID. The restore
-	// ends all sessions in the backup. Fencing tokens issued after the restore are greater than all
-	// earlier tokens. Before accepting new sessions, the cluster waits until every lease in the backup
-	// is certain to have expired.
+	// RestoreSnapshot restores a backup into a new, empty cluster. The cluster keeps its own ID, and all
+	// sessions in the backup are closed. Fencing tokens issued after the restore are greater than all
+	// earlier tokens.
+	//
+	// The cluster does not accept new sessions until every lease in the backup is certain to have
+	// expired.
 	RestoreSnapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[RestoreSnapshotRequest, RestoreSnapshotResponse], error)
 	// SkipRestoreWait makes a restored cluster accept sessions immediately. Use it only after all nodes
 	// and clients of the old cluster have stopped. Otherwise, a client that still holds a lock in the
@@ -231,12 +234,13 @@ type ClusterServiceServer interface {
 	// because a leader cannot report its own failure.
 	AwaitLeader(context.Context, *AwaitLeaderRequest) (*AwaitLeaderResponse, error)
 	// AddMember adds the node at the given peer address to the cluster. The node must be running with
-	// --join and must not belong to another cluster. It becomes a voter once it has caught up, which you
-	// can check with Status. If the node is already a member, the call only updates its address.
+	// --join and must not belong to another cluster. It becomes a voter once it has caught up with the
+	// log. Use Status to check its progress. If the node is already a member, the call only updates its
+	// address.
 	AddMember(context.Context, *AddMemberRequest) (*AddMemberResponse, error)
 	// RemoveMember permanently removes a node. The node can rejoin only as a new member, with an empty
-	// data directory. A leader transfers leadership before removing itself. The call is rejected if the
-	// remaining nodes could not form a quorum.
+	// data directory. If the node is the leader, it transfers leadership first. The call is rejected if
+	// the remaining nodes could not form a quorum.
 	RemoveMember(context.Context, *RemoveMemberRequest) (*RemoveMemberResponse, error)
 	// TransferLeader transfers cluster leadership to a member and returns once that member is the
 	// leader.
@@ -248,14 +252,16 @@ type ClusterServiceServer interface {
 	// The call is rejected if a member is unreachable, or if a member's release is too old to support
 	// the new version.
 	FinishUpgrade(context.Context, *FinishUpgradeRequest) (*FinishUpgradeResponse, error)
-	// SaveSnapshot streams a backup that includes everything acknowledged before the call. Concatenate
-	// the data from all responses to get the backup file. The file is complete if its trailing checksum
-	// is valid.
+	// SaveSnapshot streams a backup that includes every write that was acknowledged before the call.
+	// Concatenate the data from all responses to get the backup file. The file is complete if its
+	// trailing checksum is valid.
 	SaveSnapshot(*SaveSnapshotRequest, grpc.ServerStreamingServer[SaveSnapshotResponse]) error
-	// RestoreSnapshot restores a backup into a new, empty cluster, which keeps its own ID. The restore
-	// ends all sessions in the backup. Fencing tokens issued after the restore are greater than all
-	// earlier tokens. Before accepting new sessions, the cluster waits until every lease in the backup
-	// is certain to have expired.
+	// RestoreSnapshot restores a backup into a new, empty cluster. The cluster keeps its own ID, and all
+	// sessions in the backup are closed. Fencing tokens issued after the restore are greater than all
+	// earlier tokens.
+	//
+	// The cluster does not accept new sessions until every lease in the backup is certain to have
+	// expired.
 	RestoreSnapshot(grpc.ClientStreamingServer[RestoreSnapshotRequest, RestoreSnapshotResponse]) error
 	// SkipRestoreWait makes a restored cluster accept sessions immediately. Use it only after all nodes
 	// and clients of the old cluster have stopped. Otherwise, a client that still holds a lock in the

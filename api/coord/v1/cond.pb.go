@@ -25,7 +25,7 @@ const (
 type AwaitSignalRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	// Identifies this call and its hold on the reacquired lock.
+	// Identifies this call. After the call reacquires the lock, use this ID to release it.
 	RequestId string `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// The name of the condition variable.
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
@@ -34,7 +34,7 @@ type AwaitSignalRequest struct {
 	// The name of the lock.
 	Lock string `protobuf:"bytes,5,opt,name=lock,proto3" json:"lock,omitempty"`
 	// The maximum total time to wait for the signal and reacquire the lock, measured on the cluster
-	// clock. Defaults to 30 s if 0 or unset. Must not exceed 366 days.
+	// clock. If it is 0 or unset, the default of 30 s applies. It must not exceed 366 days.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,6,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
 	// A note that explains the call's purpose to other users. Limited to 4 KiB.
 	Note string `protobuf:"bytes,7,opt,name=note,proto3" json:"note,omitempty"`
@@ -142,7 +142,7 @@ type AwaitSignalResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The fencing token of the lock.
 	Token uint64 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
-	// See LockResponse for `seq` and `waited_for`.
+	// The `seq` and `waited_for` fields have the same meaning as in LockResponse.
 	Seq           uint64 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
 	WaitedFor     string `protobuf:"bytes,3,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -36,8 +36,8 @@ type CondServiceClient interface {
 	// missed. Once signalled, the call reacquires the lock and returns. The new hold is identified by
 	// this call's request ID.
 	//
-	// The call returns without a signal only if it times out or its session ends. If it fails with
-	// TIMED_OUT (ABORTED), the caller no longer holds the lock.
+	// There are no spurious wakeups: the call waits until it is signalled, it times out or its session
+	// ends. If it fails with TIMED_OUT (ABORTED), the caller no longer holds the lock.
 	AwaitSignal(ctx context.Context, in *AwaitSignalRequest, opts ...grpc.CallOption) (*AwaitSignalResponse, error)
 	// Signal wakes the longest-waiting call.
 	Signal(ctx context.Context, in *SignalRequest, opts ...grpc.CallOption) (*SignalResponse, error)
@@ -95,8 +95,8 @@ type CondServiceServer interface {
 	// missed. Once signalled, the call reacquires the lock and returns. The new hold is identified by
 	// this call's request ID.
 	//
-	// The call returns without a signal only if it times out or its session ends. If it fails with
-	// TIMED_OUT (ABORTED), the caller no longer holds the lock.
+	// There are no spurious wakeups: the call waits until it is signalled, it times out or its session
+	// ends. If it fails with TIMED_OUT (ABORTED), the caller no longer holds the lock.
 	AwaitSignal(context.Context, *AwaitSignalRequest) (*AwaitSignalResponse, error)
 	// Signal wakes the longest-waiting call.
 	Signal(context.Context, *SignalRequest) (*SignalResponse, error)

@@ -34,8 +34,8 @@ type CampaignRequest struct {
 	Priority int32 `protobuf:"zigzag32,5,opt,name=priority,proto3" json:"priority,omitempty"`
 	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,6,opt,name=try,proto3" json:"try,omitempty"`
-	// The maximum time to wait, measured on the cluster clock. Defaults to 30 s if 0 or unset. Must not
-	// exceed 366 days.
+	// The maximum time to wait, measured on the cluster clock. If it is 0 or unset, the default of 30 s
+	// applies. It must not exceed 366 days.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,7,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
 	// How long other candidates must wait to take over if this leader fails.
 	LockDelay *durationpb.Duration `protobuf:"bytes,8,opt,name=lock_delay,json=lockDelay,proto3" json:"lock_delay,omitempty"`
@@ -159,7 +159,7 @@ type CampaignResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The leader's fencing token.
 	Term uint64 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
-	// See LockResponse for `seq` and `waited_for`.
+	// The `seq` and `waited_for` fields have the same meaning as in LockResponse.
 	Seq           uint64 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
 	WaitedFor     string `protobuf:"bytes,3,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -30,9 +30,9 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// ElectionService provides leader election for sessions without a stream. Leadership is an exclusive
-// hold that carries a value, and its fencing token is called the term. Use InspectService.Watch to
-// follow leader changes. See LockService for how request IDs work.
+// ElectionService provides leader election for sessions without a stream. The leader holds the
+// election exclusively, like a lock, and publishes a value. The leader's fencing token is called the
+// term. Use InspectService.Watch to follow leader changes. See LockService for how request IDs work.
 type ElectionServiceClient interface {
 	// Campaign blocks until this session becomes the leader. It never succeeds for a session that has
 	// ended. BUSY and TIMED_OUT are returned as errors with the gRPC code ABORTED.
@@ -111,9 +111,9 @@ func (c *electionServiceClient) GetLeader(ctx context.Context, in *GetLeaderRequ
 // All implementations must embed UnimplementedElectionServiceServer
 // for forward compatibility.
 //
-// ElectionService provides leader election for sessions without a stream. Leadership is an exclusive
-// hold that carries a value, and its fencing token is called the term. Use InspectService.Watch to
-// follow leader changes. See LockService for how request IDs work.
+// ElectionService provides leader election for sessions without a stream. The leader holds the
+// election exclusively, like a lock, and publishes a value. The leader's fencing token is called the
+// term. Use InspectService.Watch to follow leader changes. See LockService for how request IDs work.
 type ElectionServiceServer interface {
 	// Campaign blocks until this session becomes the leader. It never succeeds for a session that has
 	// ended. BUSY and TIMED_OUT are returned as errors with the gRPC code ABORTED.

@@ -40,7 +40,8 @@ const (
 	EndReason_END_REASON_LEFT EndReason = 5
 	// The leader transferred leadership to another candidate.
 	EndReason_END_REASON_TRANSFERRED EndReason = 6
-	// The hold outlived its holder because of lock_delay or min_hold, and that period has now elapsed.
+	// The object stayed locked after its holder was gone, because of lock_delay or min_hold. It was
+	// released when that period elapsed.
 	EndReason_END_REASON_DELAY_OVER EndReason = 7
 	// The element was acknowledged.
 	EndReason_END_REASON_ACKNOWLEDGED EndReason = 8
@@ -110,9 +111,9 @@ const (
 	WaitGraphEdgeType_WAIT_GRAPH_EDGE_TYPE_UNSPECIFIED WaitGraphEdgeType = 0
 	// The target call holds the object.
 	WaitGraphEdgeType_WAIT_GRAPH_EDGE_TYPE_HELD WaitGraphEdgeType = 1
-	// The target call is immediately ahead in the queue.
+	// The target call is immediately ahead of the source call in the wait queue.
 	WaitGraphEdgeType_WAIT_GRAPH_EDGE_TYPE_AHEAD WaitGraphEdgeType = 2
-	// The source is a hold that will not be released until the target call stops waiting.
+	// The source call holds an object and will not release it while the target call is waiting.
 	WaitGraphEdgeType_WAIT_GRAPH_EDGE_TYPE_KEPT WaitGraphEdgeType = 3
 )
 
@@ -180,9 +181,9 @@ const (
 	ChangeType_CHANGE_TYPE_DELETED ChangeType = 7
 	// A channel was closed.
 	ChangeType_CHANGE_TYPE_CLOSED ChangeType = 8
-	// A wait group was cut short because a session ended without calling Done.
+	// A session ended without calling Done, so the wait group was marked as "cut short".
 	ChangeType_CHANGE_TYPE_CUT ChangeType = 9
-	// An object's stored state was deleted, or a once's result expired.
+	// An object's stored state was deleted, or the result of a Once expired.
 	ChangeType_CHANGE_TYPE_REMOVED ChangeType = 10
 )
 
@@ -320,8 +321,8 @@ type ListObjectsResponse struct {
 	// The log index at which the list was read.
 	Index   uint64           `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Objects []*ObjectSummary `protobuf:"bytes,2,rep,name=objects,proto3" json:"objects,omitempty"`
-	// The token for the next page, or empty on the last page. Each page may be read at a different log
-	// index.
+	// The token for the next page, or empty on the last page. Different pages might be read at different
+	// log indexes.
 	NextPageToken string `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -395,7 +396,7 @@ type ObjectSummary struct {
 	// See Description.stored. For a channel, true means that the channel exists and `limit` is its
 	// capacity.
 	Stored bool `protobuf:"varint,9,opt,name=stored,proto3" json:"stored,omitempty"`
-	// See Description for `bucket`, `tokens`, `delayed` and `set_aside`.
+	// The `bucket`, `tokens`, `delayed` and `set_aside` fields have the same meaning as in Description.
 	Bucket        *TokenBucket `protobuf:"bytes,10,opt,name=bucket,proto3" json:"bucket,omitempty"`
 	Tokens        float64      `protobuf:"fixed64,11,opt,name=tokens,proto3" json:"tokens,omitempty"`
 	Delayed       int64        `protobuf:"varint,12,opt,name=delayed,proto3" json:"delayed,omitempty"`
@@ -685,7 +686,7 @@ func (x *ExplainObjectRequest) GetName() string {
 type ExplainObjectResponse struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Description *Description           `protobuf:"bytes,1,opt,name=description,proto3" json:"description,omitempty"`
-	// How long recent holds lasted. Unset if no history is available.
+	// Statistics on how long the object was held recently. Unset if no history is available.
 	HoldTimes *HoldTimes `protobuf:"bytes,2,opt,name=hold_times,json=holdTimes,proto3" json:"hold_times,omitempty"`
 	// The estimated remaining wait for each entry in description.waiters. The expected_wait_of_next
 	// field estimates how long a new call would wait.
@@ -932,8 +933,8 @@ func (x *GetHistoryResponse) GetHolds() []*PastHold {
 	return nil
 }
 
-// PastHold describes a hold that has ended. For a wait group, it describes a session that ended with
-// unfinished tasks.
+// PastHold describes a hold that has ended. In a wait group's history, each PastHold represents a
+// session that ended without finishing its tasks.
 type PastHold struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	SessionId uint64                 `protobuf:"varint,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
@@ -1123,8 +1124,9 @@ func (x *GetWaitGraphRequest) GetLimit() int32 {
 	return 0
 }
 
-// GetWaitGraphResponse is the wait-for graph at a given log index. It shows which holds each blocked
-// call is waiting for, and which calls must finish before those holds can be released.
+// GetWaitGraphResponse is the wait-for graph at a given log index. It links each blocked call to the
+// holders that block it. If a holder is itself waiting for something, the graph also links the holder
+// to its own blocked call.
 //
 // A cycle is not necessarily a deadlock, because a waiting call might have another way to proceed. The
 // cluster rejects any call that would actually deadlock, unless the graph is too large to search (see
@@ -1212,8 +1214,8 @@ func (x *GetWaitGraphResponse) GetUnsearched() uint64 {
 // WaitGraphCall is a holder or waiter, identified by its session ID and sequence number.
 type WaitGraphCall struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The caller and how long it has been waiting or holding. The value, token and count fields are
-	// unset.
+	// The caller, and how long it has held or waited for the object. The value, token and count fields
+	// are unset.
 	Party *Party `protobuf:"bytes,1,opt,name=party,proto3" json:"party,omitempty"`
 	Seq   uint64 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
 	// Up to 8 objects that the call holds or is waiting for, with call sites if known.
@@ -1376,9 +1378,11 @@ type WatchRequest struct {
 	// The last revision that the client has seen, or 0 to start from the beginning. If unset, the watch
 	// starts with the object's current state. The first response is always sent immediately.
 	After *uint64 `protobuf:"varint,3,opt,name=after,proto3,oneof" json:"after,omitempty"`
-	// If set instead of `name`, watches all objects whose names start with this prefix. The caller needs
-	// permission only for those objects. If `kind` is set and the prefix ends in a slash, the watch does
-	// not count against the limit on multi-object watches.
+	// Watches all objects whose names start with this prefix. Set this field instead of `name`. The
+	// caller needs permission only for the matching objects.
+	//
+	// The number of multi-object watches is limited. A watch is exempt from that limit if `kind` is set
+	// and the prefix ends in a slash.
 	//
 	// Nodes running release 0.2.0 or earlier do not support this field. They ignore it in a gRPC request
 	// and reject it as a URL parameter.
@@ -1449,12 +1453,12 @@ func (x *WatchRequest) GetPrefix() string {
 type WatchResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Changes []*ObjectChange        `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
-	// The object's current state. Used only when watching a single object. If `after` was unset, the
-	// first response includes the state. So does any response that reports skipped changes. An object
-	// with no holders or waiters is free.
+	// The object's current state, for watches on a single object. It is included in the first response
+	// if `after` was unset, and in any response that reports skipped changes. If the state lists no
+	// holders or waiters, the object is free.
 	Present *Description `protobuf:"bytes,2,opt,name=present,proto3" json:"present,omitempty"`
-	// An upper bound on the number of changes that the client missed because this node no longer retains
-	// them.
+	// An upper bound on the number of changes that the client missed. A client misses changes if this
+	// node has already discarded them.
 	Skipped uint64 `protobuf:"varint,3,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	// All changes up to this revision have been sent.
 	Revision      uint64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`

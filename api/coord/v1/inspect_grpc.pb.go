@@ -43,14 +43,15 @@ type InspectServiceClient interface {
 	DescribeObject(ctx context.Context, in *DescribeObjectRequest, opts ...grpc.CallOption) (*DescribeObjectResponse, error)
 	// ExplainObject describes an object and estimates wait times based on its recent holds.
 	ExplainObject(ctx context.Context, in *ExplainObjectRequest, opts ...grpc.CallOption) (*ExplainObjectResponse, error)
-	// GetHistory lists an object's past holds, most recent first. It returns only the history that this
-	// node has retained.
+	// GetHistory lists the past acquisitions of an object, most recent first. It returns only the
+	// history that this node has retained.
 	GetHistory(ctx context.Context, in *GetHistoryRequest, opts ...grpc.CallOption) (*GetHistoryResponse, error)
-	// GetWaitGraph returns the wait-for graph of calls, either for one object or for the whole cluster.
+	// GetWaitGraph returns the wait-for graph for one object or for the whole cluster. The graph shows
+	// which calls are blocked by which other calls.
 	GetWaitGraph(ctx context.Context, in *GetWaitGraphRequest, opts ...grpc.CallOption) (*GetWaitGraphResponse, error)
 	// Watch streams changes in revision order. It can watch a single object, all objects of a kind, or
-	// all objects with a name prefix. The stream ends only with an error. To resume, call Watch again
-	// with the last revision received.
+	// all objects with a name prefix. The stream stays open until an error occurs. To resume, call Watch
+	// again with the last revision received.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchResponse], error)
 	// CheckRight reports whether the leader's credentials file grants a permission to a principal, and
 	// which rule applies.
@@ -159,14 +160,15 @@ type InspectServiceServer interface {
 	DescribeObject(context.Context, *DescribeObjectRequest) (*DescribeObjectResponse, error)
 	// ExplainObject describes an object and estimates wait times based on its recent holds.
 	ExplainObject(context.Context, *ExplainObjectRequest) (*ExplainObjectResponse, error)
-	// GetHistory lists an object's past holds, most recent first. It returns only the history that this
-	// node has retained.
+	// GetHistory lists the past acquisitions of an object, most recent first. It returns only the
+	// history that this node has retained.
 	GetHistory(context.Context, *GetHistoryRequest) (*GetHistoryResponse, error)
-	// GetWaitGraph returns the wait-for graph of calls, either for one object or for the whole cluster.
+	// GetWaitGraph returns the wait-for graph for one object or for the whole cluster. The graph shows
+	// which calls are blocked by which other calls.
 	GetWaitGraph(context.Context, *GetWaitGraphRequest) (*GetWaitGraphResponse, error)
 	// Watch streams changes in revision order. It can watch a single object, all objects of a kind, or
-	// all objects with a name prefix. The stream ends only with an error. To resume, call Watch again
-	// with the last revision received.
+	// all objects with a name prefix. The stream stays open until an error occurs. To resume, call Watch
+	// again with the last revision received.
 	Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error
 	// CheckRight reports whether the leader's credentials file grants a permission to a principal, and
 	// which rule applies.

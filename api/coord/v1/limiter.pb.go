@@ -34,8 +34,8 @@ type TakeTokensRequest struct {
 	Bucket *TokenBucket `protobuf:"bytes,5,opt,name=bucket,proto3" json:"bucket,omitempty"`
 	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,6,opt,name=try,proto3" json:"try,omitempty"`
-	// The maximum time to wait, measured on the cluster clock. Defaults to 30 s if 0 or unset. Must not
-	// exceed 366 days.
+	// The maximum time to wait, measured on the cluster clock. If it is 0 or unset, the default of 30 s
+	// applies. It must not exceed 366 days.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,7,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
 	// If true, fails immediately with TIMED_OUT when the expected wait exceeds wait_limit.
 	FailFast bool `protobuf:"varint,8,opt,name=fail_fast,json=failFast,proto3" json:"fail_fast,omitempty"`
@@ -396,8 +396,8 @@ func (x *CancelReservationRequest) GetReservation() []byte {
 
 type CancelReservationResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The number of tokens freed. It is 0 if the reservation was already due or cancelled, or if the
-	// rate has changed.
+	// The number of tokens freed. It is 0 if the reservation was already cancelled, if its delay has
+	// elapsed, or if the rate has changed.
 	Freed         int64 `protobuf:"varint,1,opt,name=freed,proto3" json:"freed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -445,8 +445,8 @@ type AdjustTokensRequest struct {
 	Lease     *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	Name      string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// The number of additional tokens used. A negative value returns tokens, up to the bucket's
-	// capacity.
+	// The number of additional tokens used. A negative value puts tokens back in the bucket. Tokens that
+	// do not fit are discarded.
 	Delta int64 `protobuf:"zigzag64,4,opt,name=delta,proto3" json:"delta,omitempty"`
 	// See TakeTokensRequest.bucket.
 	Bucket        *TokenBucket `protobuf:"bytes,5,opt,name=bucket,proto3" json:"bucket,omitempty"`
@@ -560,9 +560,9 @@ type SetLimiterRequest struct {
 	Lease     *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	Name      string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// The new rate and burst; see TokenBucket. An unset field keeps its current value. If the limiter
-	// does not exist, both fields are required to create it. The call then fails with NOT_FOUND if
-	// either is unset.
+	// The new rate and burst; see TokenBucket. An unset field keeps its current value. To create a
+	// limiter, set both fields. If you set only one and the limiter does not exist, the call fails with
+	// NOT_FOUND.
 	Rate          *float64 `protobuf:"fixed64,4,opt,name=rate,proto3,oneof" json:"rate,omitempty"`
 	Burst         *int64   `protobuf:"varint,5,opt,name=burst,proto3,oneof" json:"burst,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -35,8 +35,8 @@ const (
 //
 // A limiter is a token bucket that refills according to the cluster clock. The first call that
 // specifies bucket settings creates the limiter with a full bucket. Later calls must specify the same
-// settings or omit them; otherwise they fail with MISMATCH. A limiter that has been full for a minute
-// is removed automatically, unless it was changed with SetLimiter.
+// settings or omit them; otherwise they fail with MISMATCH. If the bucket stays full for a minute, the
+// limiter is removed automatically. Limiters that were configured with SetLimiter are kept.
 //
 // All calls fail with UNFIT until every node supports limiters.
 type LimiterServiceClient interface {
@@ -49,15 +49,16 @@ type LimiterServiceClient interface {
 	// the caller must wait before using the tokens. It fails with TIMED_OUT if that delay would exceed
 	// 366 days.
 	ReserveTokens(ctx context.Context, in *ReserveTokensRequest, opts ...grpc.CallOption) (*ReserveTokensResponse, error)
-	// CancelReservation frees the tokens of a reservation that is not yet due.
+	// CancelReservation cancels a reservation and frees its tokens. It has no effect if the
+	// reservation's delay has already elapsed.
 	CancelReservation(ctx context.Context, in *CancelReservationRequest, opts ...grpc.CallOption) (*CancelReservationResponse, error)
-	// AdjustTokens corrects the number of tokens taken, for callers that learn the actual cost of an
-	// operation only afterwards. It can return tokens to the bucket or take more. Additional tokens are
-	// taken immediately, even if the balance becomes negative.
+	// AdjustTokens corrects the number of tokens taken. Use it if you learn the actual cost of an
+	// operation only after running it. It can return tokens to the bucket or take more. Additional
+	// tokens are taken immediately, even if the balance becomes negative.
 	AdjustTokens(ctx context.Context, in *AdjustTokensRequest, opts ...grpc.CallOption) (*AdjustTokensResponse, error)
-	// SetLimiter changes the rate, the burst or both. Afterwards, calls may specify any bucket settings,
-	// and the limiter persists until it is deleted. Waiting calls that need more tokens than the new
-	// burst are rejected.
+	// SetLimiter changes the rate, the burst or both. After this change, the limiter no longer rejects
+	// calls that specify different bucket settings, and it persists until it is deleted. Waiting calls
+	// that need more tokens than the new burst are rejected.
 	SetLimiter(ctx context.Context, in *SetLimiterRequest, opts ...grpc.CallOption) (*SetLimiterResponse, error)
 }
 
@@ -128,8 +129,8 @@ func (c *limiterServiceClient) SetLimiter(ctx context.Context, in *SetLimiterReq
 //
 // A limiter is a token bucket that refills according to the cluster clock. The first call that
 // specifies bucket settings creates the limiter with a full bucket. Later calls must specify the same
-// settings or omit them; otherwise they fail with MISMATCH. A limiter that has been full for a minute
-// is removed automatically, unless it was changed with SetLimiter.
+// settings or omit them; otherwise they fail with MISMATCH. If the bucket stays full for a minute, the
+// limiter is removed automatically. Limiters that were configured with SetLimiter are kept.
 //
 // All calls fail with UNFIT until every node supports limiters.
 type LimiterServiceServer interface {
@@ -142,15 +143,16 @@ type LimiterServiceServer interface {
 	// the caller must wait before using the tokens. It fails with TIMED_OUT if that delay would exceed
 	// 366 days.
 	ReserveTokens(context.Context, *ReserveTokensRequest) (*ReserveTokensResponse, error)
-	// CancelReservation frees the tokens of a reservation that is not yet due.
+	// CancelReservation cancels a reservation and frees its tokens. It has no effect if the
+	// reservation's delay has already elapsed.
 	CancelReservation(context.Context, *CancelReservationRequest) (*CancelReservationResponse, error)
-	// AdjustTokens corrects the number of tokens taken, for callers that learn the actual cost of an
-	// operation only afterwards. It can return tokens to the bucket or take more. Additional tokens are
-	// taken immediately, even if the balance becomes negative.
+	// AdjustTokens corrects the number of tokens taken. Use it if you learn the actual cost of an
+	// operation only after running it. It can return tokens to the bucket or take more. Additional
+	// tokens are taken immediately, even if the balance becomes negative.
 	AdjustTokens(context.Context, *AdjustTokensRequest) (*AdjustTokensResponse, error)
-	// SetLimiter changes the rate, the burst or both. Afterwards, calls may specify any bucket settings,
-	// and the limiter persists until it is deleted. Waiting calls that need more tokens than the new
-	// burst are rejected.
+	// SetLimiter changes the rate, the burst or both. After this change, the limiter no longer rejects
+	// calls that specify different bucket settings, and it persists until it is deleted. Waiting calls
+	// that need more tokens than the new burst are rejected.
 	SetLimiter(context.Context, *SetLimiterRequest) (*SetLimiterResponse, error)
 	mustEmbedUnimplementedLimiterServiceServer()
 }

@@ -33,12 +33,12 @@ type LockRequest struct {
 	Shared bool `protobuf:"varint,4,opt,name=shared,proto3" json:"shared,omitempty"`
 	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,5,opt,name=try,proto3" json:"try,omitempty"`
-	// The maximum time to wait, measured on the cluster clock. Defaults to 30 s if 0 or unset. Must not
-	// exceed 366 days.
+	// The maximum time to wait, measured on the cluster clock. If it is 0 or unset, the default of 30 s
+	// applies. It must not exceed 366 days.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,6,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
 	// Calls with a higher priority are served first.
 	Priority int32 `protobuf:"zigzag32,7,opt,name=priority,proto3" json:"priority,omitempty"`
-	// How long the lock stays unavailable after its holder fails. The delay does not apply to a normal
+	// How long the lock stays unavailable after its holder fails. There is no delay after a normal
 	// release.
 	LockDelay *durationpb.Duration `protobuf:"bytes,8,opt,name=lock_delay,json=lockDelay,proto3" json:"lock_delay,omitempty"`
 	// A note that explains the call's purpose to other users. Limited to 4 KiB.
@@ -46,9 +46,9 @@ type LockRequest struct {
 	// The minimum time that the lock stays held, up to 24 h. The minimum applies even if the caller
 	// releases the lock sooner or its session ends.
 	MinHold *durationpb.Duration `protobuf:"bytes,10,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
-	// The holds that the caller will not release while this call is waiting, used for deadlock
-	// detection. The list can contain up to 64 distinct holds from any session. If the call could never
-	// be granted while these holds exist, it fails with DEADLOCK.
+	// The holds that the caller already owns and will keep while this call waits. The cluster uses this
+	// list to detect deadlocks: if these holds would block the call forever, it fails with DEADLOCK. The
+	// list can contain up to 64 distinct holds, which may belong to any session.
 	Lineage []*NamedHold `protobuf:"bytes,11,rep,name=lineage,proto3" json:"lineage,omitempty"`
 	// The call site as file:line. Deadlock reports show its last 256 bytes.
 	Site          string `protobuf:"bytes,12,opt,name=site,proto3" json:"site,omitempty"`
@@ -177,8 +177,8 @@ type LockResponse struct {
 	// The hold's sequence number within its session. Use it to identify the hold in `lineage` and
 	// RevokeHold.
 	Seq uint64 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
-	// The W3C traceparent of the hold that this call waited for. Empty if that hold had no sampled
-	// trace, or if this request is a retry of a call that was already granted.
+	// The previous holder's W3C traceparent, if this call had to wait. It is empty if that holder had no
+	// sampled trace. It is also empty if you retry a call that was already granted.
 	WaitedFor     string `protobuf:"bytes,3,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -33,15 +33,19 @@ const (
 // Every call that acquires or modifies something carries a request ID of 1 to 128 bytes, which must be
 // unique within the session. A retry with the same ID gets the same result as the original call, even
 // if its other fields differ. If the original call is still waiting, the retry waits for the same
-// result. The cluster remembers each session's last 128 completed calls, or fewer if their results
-// total more than 4 MiB.
+// result.
 //
-// The cluster also remembers rejections, so use a new ID to make another attempt after a call is
-// rejected. There are two exceptions. Keep the same ID after NO_LEADER, STOPPING or OVERLOADED. Also
-// keep it after INVALID or LIMIT if the node rejected the request before writing it to the log.
+// The cluster remembers each session's last 128 completed calls. It remembers fewer calls if their
+// results total more than 4 MiB.
 //
-// Cancelling an RPC does not cancel the call in the cluster, which keeps waiting until its wait limit
-// expires or its session ends. After an interrupted RPC, either retry with the same ID or use
+// The cluster also remembers rejections, so retrying a rejected call with the same ID returns the same
+// error. To make a new attempt, use a new ID.
+//
+// However, keep the same ID if the error is NO_LEADER, STOPPING or OVERLOADED. Also keep it if the
+// node returned INVALID or LIMIT before writing the request to the log.
+//
+// Cancelling an RPC does not cancel the call in the cluster. The call keeps waiting until its wait
+// limit expires or its session ends. After an interrupted RPC, either retry with the same ID or use
 // CancelCall.
 //
 // During an upgrade, a call that uses a new feature fails with UNFIT until every node supports that
@@ -52,8 +56,8 @@ type LockServiceClient interface {
 	// Lock acquires one or more locks atomically. BUSY and TIMED_OUT are returned as errors with the
 	// gRPC code ABORTED.
 	Lock(ctx context.Context, in *LockRequest, opts ...grpc.CallOption) (*LockResponse, error)
-	// Unlock releases everything that a call holds. Like CancelCall, it is idempotent and also cancels a
-	// call that is still waiting.
+	// Unlock releases all locks that were acquired by the given call. Like CancelCall, it is idempotent
+	// and also cancels a call that is still waiting.
 	Unlock(ctx context.Context, in *UnlockRequest, opts ...grpc.CallOption) (*UnlockResponse, error)
 }
 
@@ -95,15 +99,19 @@ func (c *lockServiceClient) Unlock(ctx context.Context, in *UnlockRequest, opts 
 // Every call that acquires or modifies something carries a request ID of 1 to 128 bytes, which must be
 // unique within the session. A retry with the same ID gets the same result as the original call, even
 // if its other fields differ. If the original call is still waiting, the retry waits for the same
-// result. The cluster remembers each session's last 128 completed calls, or fewer if their results
-// total more than 4 MiB.
+// result.
 //
-// The cluster also remembers rejections, so use a new ID to make another attempt after a call is
-// rejected. There are two exceptions. Keep the same ID after NO_LEADER, STOPPING or OVERLOADED. Also
-// keep it after INVALID or LIMIT if the node rejected the request before writing it to the log.
+// The cluster remembers each session's last 128 completed calls. It remembers fewer calls if their
+// results total more than 4 MiB.
 //
-// Cancelling an RPC does not cancel the call in the cluster, which keeps waiting until its wait limit
-// expires or its session ends. After an interrupted RPC, either retry with the same ID or use
+// The cluster also remembers rejections, so retrying a rejected call with the same ID returns the same
+// error. To make a new attempt, use a new ID.
+//
+// However, keep the same ID if the error is NO_LEADER, STOPPING or OVERLOADED. Also keep it if the
+// node returned INVALID or LIMIT before writing the request to the log.
+//
+// Cancelling an RPC does not cancel the call in the cluster. The call keeps waiting until its wait
+// limit expires or its session ends. After an interrupted RPC, either retry with the same ID or use
 // CancelCall.
 //
 // During an upgrade, a call that uses a new feature fails with UNFIT until every node supports that
@@ -114,8 +122,8 @@ type LockServiceServer interface {
 	// Lock acquires one or more locks atomically. BUSY and TIMED_OUT are returned as errors with the
 	// gRPC code ABORTED.
 	Lock(context.Context, *LockRequest) (*LockResponse, error)
-	// Unlock releases everything that a call holds. Like CancelCall, it is idempotent and also cancels a
-	// call that is still waiting.
+	// Unlock releases all locks that were acquired by the given call. Like CancelCall, it is idempotent
+	// and also cancels a call that is still waiting.
 	Unlock(context.Context, *UnlockRequest) (*UnlockResponse, error)
 	mustEmbedUnimplementedLockServiceServer()
 }

@@ -98,7 +98,8 @@ type LoadResponse struct {
 	// True if the key is present.
 	Found bool   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
 	Value []byte `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	// The cluster's revision at `index`. Pass it to Watch to receive subsequent changes.
+	// The cluster's revision as of the log index in `index`. Pass it to Watch to receive subsequent
+	// changes.
 	Revision uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The log index at which the result was read.
 	Index         uint64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`

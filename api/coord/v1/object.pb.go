@@ -130,8 +130,8 @@ type RevokeHoldRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
 	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// The session_id and seq from the holder's Party. They identify exactly one hold, so the call never
-	// affects a later hold on the same object.
+	// The hold to revoke. Copy session_id and seq from the holder's Party message. Together, they
+	// identify exactly one hold, so the call never affects a later hold on the same object.
 	SessionId     uint64 `protobuf:"varint,3,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	Seq           uint64 `protobuf:"varint,4,opt,name=seq,proto3" json:"seq,omitempty"`
 	Now           bool   `protobuf:"varint,5,opt,name=now,proto3" json:"now,omitempty"`
@@ -212,8 +212,8 @@ type RevokeHoldResponse struct {
 	// True if the entire session was revoked. This always happens for a session without a stream,
 	// because its client cannot be notified about an individual hold.
 	SessionRevoked bool `protobuf:"varint,2,opt,name=session_revoked,json=sessionRevoked,proto3" json:"session_revoked,omitempty"`
-	// The number of other objects acquired by the same call, for example by LockAll. They are released
-	// too.
+	// The number of other objects that were acquired together with this one, for example by LockAll.
+	// Revoking the hold also releases those objects.
 	OtherObjects  int64 `protobuf:"varint,3,opt,name=other_objects,json=otherObjects,proto3" json:"other_objects,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -30,9 +30,12 @@ const (
 // ObjectService provides operations on objects of any kind, for sessions without a stream. To list
 // objects, use InspectService. See LockService for how request IDs work.
 type ObjectServiceClient interface {
-	// DeleteObject removes an object's stored state: a once's result, a channel and its elements, a map
-	// and its entries, a semaphore's limit, a limiter, or a wait group that was cut short. It fails with
-	// BUSY if the object is in use, or NOT_FOUND if nothing is stored.
+	// DeleteObject removes an object's stored state. It can delete a channel, a map, a limiter, the
+	// result of a Once or a semaphore's limit. It can also delete a wait group that is marked as "cut
+	// short" (see WaitGroupService).
+	//
+	// The call fails with BUSY if the object is in use, or with NOT_FOUND if the object has no stored
+	// state.
 	DeleteObject(ctx context.Context, in *DeleteObjectRequest, opts ...grpc.CallOption) (*DeleteObjectResponse, error)
 	// RevokeHold revokes a single hold. The cluster first asks the holder to release the hold. If the
 	// hold still exists after one TTL, the cluster revokes the holder's entire session. The caller of
@@ -82,9 +85,12 @@ func (c *objectServiceClient) RevokeHold(ctx context.Context, in *RevokeHoldRequ
 // ObjectService provides operations on objects of any kind, for sessions without a stream. To list
 // objects, use InspectService. See LockService for how request IDs work.
 type ObjectServiceServer interface {
-	// DeleteObject removes an object's stored state: a once's result, a channel and its elements, a map
-	// and its entries, a semaphore's limit, a limiter, or a wait group that was cut short. It fails with
-	// BUSY if the object is in use, or NOT_FOUND if nothing is stored.
+	// DeleteObject removes an object's stored state. It can delete a channel, a map, a limiter, the
+	// result of a Once or a semaphore's limit. It can also delete a wait group that is marked as "cut
+	// short" (see WaitGroupService).
+	//
+	// The call fails with BUSY if the object is in use, or with NOT_FOUND if the object has no stored
+	// state.
 	DeleteObject(context.Context, *DeleteObjectRequest) (*DeleteObjectResponse, error)
 	// RevokeHold revokes a single hold. The cluster first asks the holder to release the hold. If the
 	// hold still exists after one TTL, the cluster revokes the holder's entire session. The caller of

@@ -32,8 +32,8 @@ type BeginRequest struct {
 	ResultOnly bool `protobuf:"varint,4,opt,name=result_only,json=resultOnly,proto3" json:"result_only,omitempty"`
 	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,5,opt,name=try,proto3" json:"try,omitempty"`
-	// The maximum time to wait, measured on the cluster clock. Defaults to 30 s if 0 or unset. Must not
-	// exceed 366 days.
+	// The maximum time to wait, measured on the cluster clock. If it is 0 or unset, the default of 30 s
+	// applies. It must not exceed 366 days.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,6,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
 	// Calls with a higher priority are served first.
 	Priority int32 `protobuf:"zigzag32,7,opt,name=priority,proto3" json:"priority,omitempty"`
@@ -148,14 +148,15 @@ func (x *BeginRequest) GetSite() string {
 
 type BeginResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The run's fencing token if the caller must run the function; otherwise 0.
+	// If the caller was chosen to run the function, this is its fencing token. Otherwise it is 0.
 	Token uint64 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
 	// How the function ended. This field and `result` are set only if the function has completed.
 	End    OnceEnd `protobuf:"varint,2,opt,name=end,proto3,enum=coord.v1.OnceEnd" json:"end,omitempty"`
 	Result []byte  `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"`
 	// The time until the result expires. Unset if it never expires.
 	ExpiresIn *durationpb.Duration `protobuf:"bytes,4,opt,name=expires_in,json=expiresIn,proto3" json:"expires_in,omitempty"`
-	// See LockResponse for `seq` and `waited_for`. If the call holds nothing, `seq` is 0.
+	// The `seq` and `waited_for` fields have the same meaning as in LockResponse. If the call did not
+	// acquire anything, `seq` is 0.
 	Seq           uint64 `protobuf:"varint,5,opt,name=seq,proto3" json:"seq,omitempty"`
 	WaitedFor     string `protobuf:"bytes,6,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -246,7 +247,7 @@ type CompleteRequest struct {
 	// How the function ended. Defaults to ONCE_END_RETURNED.
 	End OnceEnd `protobuf:"varint,5,opt,name=end,proto3,enum=coord.v1.OnceEnd" json:"end,omitempty"`
 	// How long the cluster keeps the result, up to 3,660 days. After the result expires, the next caller
-	// runs the function again. If unset, the result is kept until the once is deleted.
+	// runs the function again. If unset, the result is kept until the Once is deleted.
 	Keep          *durationpb.Duration `protobuf:"bytes,6,opt,name=keep,proto3" json:"keep,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -33,13 +33,13 @@ const (
 //
 // The first caller of Begin runs the function and then calls Complete, while the others wait for the
 // result. If the first caller's session ends before Complete, the next caller runs the function. The
-// function may therefore start more than once, but only one result is stored.
+// function might therefore start more than once, but only one result is stored.
 type OnceServiceClient interface {
 	// Begin blocks until the result is available or this caller is chosen to run the function. BUSY and
 	// TIMED_OUT are returned as errors with the gRPC code ABORTED.
 	Begin(ctx context.Context, in *BeginRequest, opts ...grpc.CallOption) (*BeginResponse, error)
-	// Complete stores the function's result. It fails with NOT_FOUND if the caller no longer has the
-	// hold that Begin granted.
+	// Complete stores the function's result. It fails with NOT_FOUND if the caller no longer holds the
+	// Once that it acquired with Begin.
 	Complete(ctx context.Context, in *CompleteRequest, opts ...grpc.CallOption) (*CompleteResponse, error)
 	// Abandon ends a run without storing a result, so that the next caller runs the function. Like
 	// CancelCall, it is idempotent and also cancels a Begin that is still waiting.
@@ -93,13 +93,13 @@ func (c *onceServiceClient) Abandon(ctx context.Context, in *AbandonRequest, opt
 //
 // The first caller of Begin runs the function and then calls Complete, while the others wait for the
 // result. If the first caller's session ends before Complete, the next caller runs the function. The
-// function may therefore start more than once, but only one result is stored.
+// function might therefore start more than once, but only one result is stored.
 type OnceServiceServer interface {
 	// Begin blocks until the result is available or this caller is chosen to run the function. BUSY and
 	// TIMED_OUT are returned as errors with the gRPC code ABORTED.
 	Begin(context.Context, *BeginRequest) (*BeginResponse, error)
-	// Complete stores the function's result. It fails with NOT_FOUND if the caller no longer has the
-	// hold that Begin granted.
+	// Complete stores the function's result. It fails with NOT_FOUND if the caller no longer holds the
+	// Once that it acquired with Begin.
 	Complete(context.Context, *CompleteRequest) (*CompleteResponse, error)
 	// Abandon ends a run without storing a result, so that the next caller runs the function. Like
 	// CancelCall, it is idempotent and also cancels a Begin that is still waiting.

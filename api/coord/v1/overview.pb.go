@@ -38,9 +38,9 @@ type SearchObjectsRequest struct {
 	Offset int32 `protobuf:"varint,5,opt,name=offset,proto3" json:"offset,omitempty"`
 	// The maximum number of objects to return, up to 200. Defaults to 50.
 	Limit int32 `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`
-	// If true, each matching shard set is returned as one object: its semaphore is listed and its
-	// elections are omitted. Sets with an unowned shard are listed first. Applies only if `kind` is
-	// unset.
+	// If true, each matching shard set is returned as a single object. A set is stored as one semaphore
+	// plus one election per shard, and only the semaphore is listed. Sets with an unowned shard are
+	// listed first. This field is ignored if `kind` is set.
 	GroupShards   bool `protobuf:"varint,7,opt,name=group_shards,json=groupShards,proto3" json:"group_shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -129,7 +129,8 @@ type SearchObjectsResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Index   uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Objects []*FoundObject         `protobuf:"bytes,2,rep,name=objects,proto3" json:"objects,omitempty"`
-	// The total number of matching objects. `contended` counts those that have waiters.
+	// The total number of matching objects. The `contended` field is the number of matching objects that
+	// have waiters.
 	Total         int64 `protobuf:"varint,3,opt,name=total,proto3" json:"total,omitempty"`
 	Contended     int64 `protobuf:"varint,4,opt,name=contended,proto3" json:"contended,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -197,14 +198,15 @@ func (x *SearchObjectsResponse) GetContended() int64 {
 // FoundObject is a single search result.
 type FoundObject struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The object's summary. Its `holder` field contains the oldest of the holders in the object's
-	// Description. The holder's slots are omitted.
+	// The object's summary. Its `holder` field describes the oldest holder listed in the object's
+	// Description, without semaphore slot numbers.
 	Summary *ObjectSummary `protobuf:"bytes,1,opt,name=summary,proto3" json:"summary,omitempty"`
 	// How long the oldest waiter has been waiting. Unset if there are no waiters.
 	LongestWait *durationpb.Duration `protobuf:"bytes,2,opt,name=longest_wait,json=longestWait,proto3" json:"longest_wait,omitempty"`
 	// The name of this channel's dead-letter channel. The dead_letters field is the number of elements
-	// that this channel has dead-lettered, including those still waiting for room in the dead-letter
-	// channel. Both fields are set only if the caller has read permission on the dead-letter channel.
+	// that this channel has dead-lettered. This number includes elements that are still waiting for room
+	// in the dead-letter channel. Both fields are set only if the caller has read permission on the
+	// dead-letter channel.
 	DeadLetter  string `protobuf:"bytes,3,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
 	DeadLetters int64  `protobuf:"varint,4,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
 	// Whether the session specified in the request holds the object, and whether it is waiting for the
@@ -301,7 +303,8 @@ func (x *FoundObject) GetShards() *ShardCounts {
 // the node restarts, the node might forget the set.
 type ShardCounts struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The number of shards without an owner, including those in a lock delay.
+	// The number of shards without an owner, including shards that are waiting for a lock delay to
+	// expire.
 	Unowned int64 `protobuf:"varint,1,opt,name=unowned,proto3" json:"unowned,omitempty"`
 	// The number of workers among which the shards are divided. `standbys` is the number of additional
 	// workers on standby.
@@ -372,9 +375,9 @@ type GetObjectRequest struct {
 	WaiterLimit int32 `protobuf:"varint,4,opt,name=waiter_limit,json=waiterLimit,proto3" json:"waiter_limit,omitempty"`
 	// The maximum number of past holds to return, up to 200. Defaults to 30.
 	HistoryLimit int32 `protobuf:"varint,5,opt,name=history_limit,json=historyLimit,proto3" json:"history_limit,omitempty"`
-	// If true, requests shard details. Applies only if the object is a shard set's semaphore. The
-	// response then contains `shards` instead of the history and expected waits, and always lists the
-	// first 100 waiters.
+	// If true, requests the details of a shard set. This field is ignored unless the object is the
+	// semaphore that represents a set. The response contains `shards` instead of the history and wait
+	// estimates, and it always lists the first 100 waiters.
 	GroupShards   bool `protobuf:"varint,6,opt,name=group_shards,json=groupShards,proto3" json:"group_shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -454,7 +457,8 @@ func (x *GetObjectRequest) GetGroupShards() bool {
 
 type GetObjectResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The same result as ExplainObject, with waiters and expected waits limited to the requested page.
+	// The same result that ExplainObject returns, except that it includes only the requested page of
+	// waiters and their wait estimates.
 	Explanation *ExplainObjectResponse `protobuf:"bytes,1,opt,name=explanation,proto3" json:"explanation,omitempty"`
 	// Past holds, most recent first.
 	History []*PastHold `protobuf:"bytes,2,rep,name=history,proto3" json:"history,omitempty"`
@@ -546,8 +550,9 @@ func (x *GetObjectResponse) GetShards() *ShardOwners {
 // ShardOwners lists the owners of a set's shards at a given log index.
 type ShardOwners struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One election for each shard that has an owner. Notes and values are truncated to 256 bytes. If the
-	// holders' metadata exceeds 768 KiB in total, the remaining holders are listed without metadata.
+	// The election that chose each shard's owner. Shards without an owner are omitted. Notes and values
+	// are truncated to 256 bytes. If the holders' metadata exceeds 768 KiB in total, the remaining
+	// holders are listed without metadata.
 	Elections []*ObjectSummary `protobuf:"bytes,1,rep,name=elections,proto3" json:"elections,omitempty"`
 	// True if the caller does not have read permission on every election in the set. In that case,
 	// `elections` is empty.
@@ -611,7 +616,7 @@ type SearchSessionsRequest struct {
 	Offset int32 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
 	// The maximum number of sessions to return, up to 200. Defaults to 50.
 	Limit int32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
-	// See ListSessionsRequest for `principal` and `own`.
+	// The `principal` and `own` fields have the same meaning as in ListSessionsRequest.
 	Principal     string `protobuf:"bytes,5,opt,name=principal,proto3" json:"principal,omitempty"`
 	Own           bool   `protobuf:"varint,6,opt,name=own,proto3" json:"own,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -807,11 +812,11 @@ func (x *GetContentionRequest) GetPrefix() string {
 // GetContentionResponse is a graph that links clients to the objects they hold or are waiting for.
 //
 // The graph is limited to 30 objects. Objects in cycles are selected first, followed by those with the
-// longest waits. If a cycle extends beyond the requested kind or prefix, only the matching part is
-// included.
+// longest waits. Objects that do not match the requested kind or prefix are omitted, even if they are
+// part of a cycle.
 //
-// For each object, the graph shows the holders and waiters that are part of a cycle or a longer chain
-// of waits, plus the first 3 others. It never shows more than 6 holders and 6 waiters per object.
+// The graph shows at most 6 holders and 6 waiters per object. Within that limit, it shows those that
+// are part of a cycle or a chain of blocked clients. It also shows the first 3 that are not.
 type GetContentionResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Index   uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -827,8 +832,8 @@ type GetContentionResponse struct {
 	// True if the node abandoned cycle detection because it would have taken too long. In that case, no
 	// cycles are marked.
 	Cut bool `protobuf:"varint,8,opt,name=cut,proto3" json:"cut,omitempty"`
-	// The number of waiting calls made by shard workers, which are either on standby or waiting for a
-	// shard. These calls do not block the application, so they are excluded from all other fields.
+	// The number of calls from shard workers that are on standby or waiting for a shard. These calls do
+	// not block the application, so they are excluded from all other fields.
 	WorkerWaits   int64 `protobuf:"varint,9,opt,name=worker_waits,json=workerWaits,proto3" json:"worker_waits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -928,8 +933,8 @@ func (x *GetContentionResponse) GetWorkerWaits() int64 {
 }
 
 // ContendingClient is a client that holds or is waiting for an object. Each session with a stream is
-// treated as a separate client. Sessions without a stream are grouped into one client if they have the
-// same values for the metadata keys "host", "pid" and, if present, "client".
+// treated as a separate client. Sessions without a stream are grouped into clients by the metadata
+// keys "host" and "pid". The "client" key is also compared if it is present.
 type ContendingClient struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One of the client's sessions.
@@ -1080,12 +1085,12 @@ type ContentionEdge struct {
 	SessionId uint64               `protobuf:"varint,4,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	Note      string               `protobuf:"bytes,5,opt,name=note,proto3" json:"note,omitempty"`
 	For       *durationpb.Duration `protobuf:"bytes,6,opt,name=for,proto3" json:"for,omitempty"`
-	// Identifies the cycle that contains this edge, or is 0 if the edge is not in a cycle. Cycles are
-	// numbered from 1. Cycles that share a client or object have the same number.
+	// The ID of the cycle that contains this edge, or 0 if there is none. Cycles are numbered from 1.
+	// Cycles that share a client or object have the same ID.
 	//
-	// A cycle is reported when two or more clients have been waiting for each other's holds for 2 s, and
-	// no outside client can unblock them. This is a deadlock unless a wait times out or a client
-	// releases its hold from another thread.
+	// A cycle is reported when two or more clients have blocked each other for 2 s and no other client
+	// can unblock them. The clients stay deadlocked until one of their calls times out, or until one
+	// client releases an object from another thread.
 	Cycle         int32 `protobuf:"varint,7,opt,name=cycle,proto3" json:"cycle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1328,7 +1333,7 @@ type Activity struct {
 	Grants  int64 `protobuf:"varint,4,opt,name=grants,proto3" json:"grants,omitempty"`
 	// The peak number of concurrent waiters.
 	Waiting int64 `protobuf:"varint,5,opt,name=waiting,proto3" json:"waiting,omitempty"`
-	// The mean and maximum wait times of calls that were granted a hold.
+	// The mean and maximum wait times of successful acquisitions.
 	MeanWait      *durationpb.Duration `protobuf:"bytes,6,opt,name=mean_wait,json=meanWait,proto3" json:"mean_wait,omitempty"`
 	LongestWait   *durationpb.Duration `protobuf:"bytes,7,opt,name=longest_wait,json=longestWait,proto3" json:"longest_wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1499,11 +1504,11 @@ type MemberHealth struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Member  *Member                `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
 	Answers bool                   `protobuf:"varint,2,opt,name=answers,proto3" json:"answers,omitempty"`
-	// Why the member is unreachable or not ready. Empty if the member is healthy, or if it responded but
-	// runs an older release.
+	// Why the member is unreachable or not ready. Empty if the member is healthy. It is also empty for a
+	// reachable member that runs an older release.
 	Problem string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
-	// The member's applied log index. `lag` is the difference between this index and that of the most
-	// up-to-date member. Both fields are set only if the member responded.
+	// The member's applied log index. The `lag` field is the number of entries by which this member
+	// trails the most up-to-date member. Both fields are set only if the member responded.
 	AppliedIndex  uint64 `protobuf:"varint,4,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
 	Lag           uint64 `protobuf:"varint,5,opt,name=lag,proto3" json:"lag,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -35,8 +35,8 @@ const (
 // local state without writing to the log, even when there is no leader. Responses may therefore be
 // stale and are meant for display. Programs that make decisions should use InspectService.
 //
-// Reported durations keep advancing between log entries, because the node adds the time elapsed since
-// it applied the last entry. It does so only while it knows of a leader.
+// To keep durations up to date between log entries, the node adds the time that has elapsed since it
+// applied the last entry. It skips this adjustment if it does not know of a leader.
 type OverviewServiceClient interface {
 	// SearchObjects lists matching objects in the following order:
 	//
@@ -51,9 +51,9 @@ type OverviewServiceClient interface {
 	// SearchSessions lists sessions ordered by ID, excluding the sessions of Redis clients.
 	SearchSessions(ctx context.Context, in *SearchSessionsRequest, opts ...grpc.CallOption) (*SearchSessionsResponse, error)
 	// GetContention reports which clients are waiting for which objects, who holds those objects, and
-	// whether the waits form cycles.
+	// whether any clients are waiting for each other in a cycle.
 	GetContention(ctx context.Context, in *GetContentionRequest, opts ...grpc.CallOption) (*GetContentionResponse, error)
-	// GetActivity returns wait, grant and commit statistics for the last hour.
+	// GetActivity returns statistics on wait times, acquisitions and log commits for the last hour.
 	GetActivity(ctx context.Context, in *GetActivityRequest, opts ...grpc.CallOption) (*GetActivityResponse, error)
 	// SurveyMembers queries every member's applied log index. It takes up to half a second if a member
 	// does not respond. The result is cached for one second.
@@ -136,8 +136,8 @@ func (c *overviewServiceClient) SurveyMembers(ctx context.Context, in *SurveyMem
 // local state without writing to the log, even when there is no leader. Responses may therefore be
 // stale and are meant for display. Programs that make decisions should use InspectService.
 //
-// Reported durations keep advancing between log entries, because the node adds the time elapsed since
-// it applied the last entry. It does so only while it knows of a leader.
+// To keep durations up to date between log entries, the node adds the time that has elapsed since it
+// applied the last entry. It skips this adjustment if it does not know of a leader.
 type OverviewServiceServer interface {
 	// SearchObjects lists matching objects in the following order:
 	//
@@ -152,9 +152,9 @@ type OverviewServiceServer interface {
 	// SearchSessions lists sessions ordered by ID, excluding the sessions of Redis clients.
 	SearchSessions(context.Context, *SearchSessionsRequest) (*SearchSessionsResponse, error)
 	// GetContention reports which clients are waiting for which objects, who holds those objects, and
-	// whether the waits form cycles.
+	// whether any clients are waiting for each other in a cycle.
 	GetContention(context.Context, *GetContentionRequest) (*GetContentionResponse, error)
-	// GetActivity returns wait, grant and commit statistics for the last hour.
+	// GetActivity returns statistics on wait times, acquisitions and log commits for the last hour.
 	GetActivity(context.Context, *GetActivityRequest) (*GetActivityResponse, error)
 	// SurveyMembers queries every member's applied log index. It takes up to half a second if a member
 	// does not respond. The result is cached for one second.

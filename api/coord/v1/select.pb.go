@@ -27,26 +27,27 @@ type SelectRequest struct {
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	// Identifies this call and the resulting hold.
 	RequestId string `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// The objects to wait for: 1 to 1,024 arms of any kind except condition variables and maps.
+	// The objects to wait for. Specify 1 to 1,024 objects. Condition variables and maps are not allowed.
 	Arms []*Arm `protobuf:"bytes,3,rep,name=arms,proto3" json:"arms,omitempty"`
 	// If true, chooses the first arm in the list that is ready. Otherwise, chooses fairly among the
 	// ready arms.
 	InOrder bool `protobuf:"varint,4,opt,name=in_order,json=inOrder,proto3" json:"in_order,omitempty"`
 	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,5,opt,name=try,proto3" json:"try,omitempty"`
-	// The maximum time to wait, measured on the cluster clock. Defaults to 30 s if 0 or unset. Must not
-	// exceed 366 days.
+	// The maximum time to wait, measured on the cluster clock. If it is 0 or unset, the default of 30 s
+	// applies. It must not exceed 366 days.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,6,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
 	// Calls with a higher priority are served first.
 	Priority int32 `protobuf:"zigzag32,7,opt,name=priority,proto3" json:"priority,omitempty"`
-	// How long a lock or leadership stays unavailable after its holder fails. The delay does not apply
-	// to a normal release.
+	// How long a lock or election stays unavailable after its holder fails. There is no delay after a
+	// normal release.
 	LockDelay *durationpb.Duration `protobuf:"bytes,8,opt,name=lock_delay,json=lockDelay,proto3" json:"lock_delay,omitempty"`
 	// A note that explains the call's purpose to other users. Limited to 4 KiB.
 	Note string `protobuf:"bytes,9,opt,name=note,proto3" json:"note,omitempty"`
 	// See LockRequest.min_hold. Valid only if all arms are locks.
 	MinHold *durationpb.Duration `protobuf:"bytes,10,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
-	// See AcquireRequest.group. Valid only if the call's only arm is a semaphore.
+	// See AcquireRequest.group. This field is valid only if the call waits for a single semaphore and
+	// nothing else.
 	Group string `protobuf:"bytes,11,opt,name=group,proto3" json:"group,omitempty"`
 	// See LockRequest for `lineage` and `site`.
 	Lineage       []*NamedHold `protobuf:"bytes,12,rep,name=lineage,proto3" json:"lineage,omitempty"`
@@ -194,9 +195,10 @@ type SelectResponse struct {
 	DeadLetter *DeadLetter `protobuf:"bytes,7,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
 	// Set for a limiter. See TakeTokensResponse.clock.
 	Clock *durationpb.Duration `protobuf:"bytes,8,opt,name=clock,proto3" json:"clock,omitempty"`
-	// The time until a once's result expires. Unset if it never expires.
+	// The time until the result of a Once expires. Unset if it never expires.
 	ExpiresIn *durationpb.Duration `protobuf:"bytes,9,opt,name=expires_in,json=expiresIn,proto3" json:"expires_in,omitempty"`
-	// See LockResponse for `seq` and `waited_for`. If the call holds nothing, `seq` is 0.
+	// The `seq` and `waited_for` fields have the same meaning as in LockResponse. If the call did not
+	// acquire anything, `seq` is 0.
 	Seq           uint64 `protobuf:"varint,10,opt,name=seq,proto3" json:"seq,omitempty"`
 	WaitedFor     string `protobuf:"bytes,11,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -319,19 +321,20 @@ type LockAllRequest struct {
 	Arms []*Arm `protobuf:"bytes,3,rep,name=arms,proto3" json:"arms,omitempty"`
 	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,4,opt,name=try,proto3" json:"try,omitempty"`
-	// The maximum time to wait, measured on the cluster clock. Defaults to 30 s if 0 or unset. Must not
-	// exceed 366 days.
+	// The maximum time to wait, measured on the cluster clock. If it is 0 or unset, the default of 30 s
+	// applies. It must not exceed 366 days.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,5,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
 	// Calls with a higher priority are served first.
 	Priority int32 `protobuf:"zigzag32,6,opt,name=priority,proto3" json:"priority,omitempty"`
-	// How long the objects stay unavailable after the holder fails. The delay does not apply to a normal
+	// How long the objects stay unavailable after the holder fails. There is no delay after a normal
 	// release.
 	LockDelay *durationpb.Duration `protobuf:"bytes,7,opt,name=lock_delay,json=lockDelay,proto3" json:"lock_delay,omitempty"`
 	// A note that explains the call's purpose to other users. Limited to 4 KiB.
 	Note string `protobuf:"bytes,8,opt,name=note,proto3" json:"note,omitempty"`
 	// See LockRequest.min_hold. Valid only if all arms are locks.
 	MinHold *durationpb.Duration `protobuf:"bytes,9,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
-	// See AcquireRequest.group. Valid only if the call's only arm is a semaphore.
+	// See AcquireRequest.group. This field is valid only if the call waits for a single semaphore and
+	// nothing else.
 	Group string `protobuf:"bytes,10,opt,name=group,proto3" json:"group,omitempty"`
 	// See LockRequest for `lineage` and `site`.
 	Lineage       []*NamedHold `protobuf:"bytes,11,rep,name=lineage,proto3" json:"lineage,omitempty"`
@@ -461,7 +464,7 @@ type LockAllResponse struct {
 	// The slots acquired in each semaphore, ordered by semaphore name. A hold can have up to 4,096 slots
 	// in total. If a semaphore's slots would exceed that total, the semaphore is omitted from the list.
 	Semaphores []*SemaphoreSlots `protobuf:"bytes,2,rep,name=semaphores,proto3" json:"semaphores,omitempty"`
-	// See LockResponse for `seq` and `waited_for`.
+	// The `seq` and `waited_for` fields have the same meaning as in LockResponse.
 	Seq           uint64 `protobuf:"varint,3,opt,name=seq,proto3" json:"seq,omitempty"`
 	WaitedFor     string `protobuf:"bytes,4,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -526,7 +529,7 @@ func (x *LockAllResponse) GetWaitedFor() string {
 	return ""
 }
 
-// SemaphoreSlots lists a hold's slots in one semaphore.
+// SemaphoreSlots lists the slot numbers that a call acquired in one semaphore.
 type SemaphoreSlots struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`

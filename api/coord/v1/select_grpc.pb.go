@@ -30,16 +30,17 @@ const (
 // SelectService lets sessions without a stream wait for several objects at once. See LockService for
 // how request IDs work.
 type SelectServiceClient interface {
-	// Select blocks until one of its arms is ready, and acquires only that arm. An arm is like a case in
-	// a Go select statement. To refer to the resulting hold, pass this call's request ID to a method
-	// such as Unlock, Release, Acknowledge or Complete.
+	// Select waits for several objects and acquires only one of them. Each object is specified by an
+	// arm, which is like a case in a Go select statement. To refer to the resulting hold, pass this
+	// call's request ID to a method such as Unlock, Release, Acknowledge or Complete.
 	//
 	// BUSY and TIMED_OUT are returned as errors with the gRPC code ABORTED. CLOSED and CUT_SHORT are
-	// also errors, and report the arm's index under the metadata key "arm".
+	// also returned as errors. For those two, the metadata key "arm" contains the index of the affected
+	// arm.
 	Select(ctx context.Context, in *SelectRequest, opts ...grpc.CallOption) (*SelectResponse, error)
-	// LockAll acquires all its arms atomically and holds none of them while it waits. Callers that
+	// LockAll acquires several objects atomically and holds none of them while it waits. Callers that
 	// acquire everything they need in a single LockAll therefore cannot deadlock. Unlock releases all
-	// the arms. BUSY and TIMED_OUT are returned as errors with the gRPC code ABORTED.
+	// the objects. BUSY and TIMED_OUT are returned as errors with the gRPC code ABORTED.
 	LockAll(ctx context.Context, in *LockAllRequest, opts ...grpc.CallOption) (*LockAllResponse, error)
 }
 
@@ -78,16 +79,17 @@ func (c *selectServiceClient) LockAll(ctx context.Context, in *LockAllRequest, o
 // SelectService lets sessions without a stream wait for several objects at once. See LockService for
 // how request IDs work.
 type SelectServiceServer interface {
-	// Select blocks until one of its arms is ready, and acquires only that arm. An arm is like a case in
-	// a Go select statement. To refer to the resulting hold, pass this call's request ID to a method
-	// such as Unlock, Release, Acknowledge or Complete.
+	// Select waits for several objects and acquires only one of them. Each object is specified by an
+	// arm, which is like a case in a Go select statement. To refer to the resulting hold, pass this
+	// call's request ID to a method such as Unlock, Release, Acknowledge or Complete.
 	//
 	// BUSY and TIMED_OUT are returned as errors with the gRPC code ABORTED. CLOSED and CUT_SHORT are
-	// also errors, and report the arm's index under the metadata key "arm".
+	// also returned as errors. For those two, the metadata key "arm" contains the index of the affected
+	// arm.
 	Select(context.Context, *SelectRequest) (*SelectResponse, error)
-	// LockAll acquires all its arms atomically and holds none of them while it waits. Callers that
+	// LockAll acquires several objects atomically and holds none of them while it waits. Callers that
 	// acquire everything they need in a single LockAll therefore cannot deadlock. Unlock releases all
-	// the arms. BUSY and TIMED_OUT are returned as errors with the gRPC code ABORTED.
+	// the objects. BUSY and TIMED_OUT are returned as errors with the gRPC code ABORTED.
 	LockAll(context.Context, *LockAllRequest) (*LockAllResponse, error)
 	mustEmbedUnimplementedSelectServiceServer()
 }

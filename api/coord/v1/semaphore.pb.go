@@ -35,8 +35,8 @@ type AcquireRequest struct {
 	Limit int64 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
 	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,6,opt,name=try,proto3" json:"try,omitempty"`
-	// The maximum time to wait, measured on the cluster clock. Defaults to 30 s if 0 or unset. Must not
-	// exceed 366 days.
+	// The maximum time to wait, measured on the cluster clock. If it is 0 or unset, the default of 30 s
+	// applies. It must not exceed 366 days.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,7,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
 	// Calls with a higher priority are served first.
 	Priority int32 `protobuf:"zigzag32,8,opt,name=priority,proto3" json:"priority,omitempty"`
@@ -177,11 +177,11 @@ func (x *AcquireRequest) GetSite() string {
 
 type AcquireResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The permits' slot numbers, in ascending order. Each slot is less than the limit and belongs to
-	// only one hold at a time. Empty if the hold has more than 4,096 permits, or if any node is too old
-	// to support slots.
+	// The permits' slot numbers, in ascending order. Each number is less than the semaphore's limit, and
+	// no two holders have the same number at the same time. Empty if the hold has more than 4,096
+	// permits, or if any node is too old to support slots.
 	Slots []int64 `protobuf:"varint,1,rep,packed,name=slots,proto3" json:"slots,omitempty"`
-	// See LockResponse for `seq` and `waited_for`.
+	// The `seq` and `waited_for` fields have the same meaning as in LockResponse.
 	Seq           uint64 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
 	WaitedFor     string `protobuf:"bytes,3,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
 	unknownFields protoimpl.UnknownFields

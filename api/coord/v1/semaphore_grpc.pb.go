@@ -34,8 +34,8 @@ type SemaphoreServiceClient interface {
 	// Acquire blocks until it can acquire the requested permits. BUSY and TIMED_OUT are returned as
 	// errors with the gRPC code ABORTED.
 	Acquire(ctx context.Context, in *AcquireRequest, opts ...grpc.CallOption) (*AcquireResponse, error)
-	// Release releases some or all of a hold's permits. Releasing all permits is idempotent. A partial
-	// release requires its own request ID.
+	// Release releases some or all of the permits that a call acquired. Releasing all permits is
+	// idempotent. A partial release requires its own request ID.
 	Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*ReleaseResponse, error)
 	// Resize changes a semaphore's limit, creating the semaphore if it does not exist. Waiting calls
 	// that need more permits than the new limit are rejected.
@@ -90,8 +90,8 @@ type SemaphoreServiceServer interface {
 	// Acquire blocks until it can acquire the requested permits. BUSY and TIMED_OUT are returned as
 	// errors with the gRPC code ABORTED.
 	Acquire(context.Context, *AcquireRequest) (*AcquireResponse, error)
-	// Release releases some or all of a hold's permits. Releasing all permits is idempotent. A partial
-	// release requires its own request ID.
+	// Release releases some or all of the permits that a call acquired. Releasing all permits is
+	// idempotent. A partial release requires its own request ID.
 	Release(context.Context, *ReleaseRequest) (*ReleaseResponse, error)
 	// Resize changes a semaphore's limit, creating the semaphore if it does not exist. Waiting calls
 	// that need more permits than the new limit are rejected.

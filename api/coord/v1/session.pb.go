@@ -42,8 +42,8 @@ const (
 	// No leader is known, or the leader changed during the call. The call may have taken effect. Retry
 	// it, using the same request ID if it has one.
 	Reason_REASON_NO_LEADER Reason = 2
-	// The call may or may not have taken effect. Only methods that are not marked as idempotent return
-	// this reason.
+	// The call may or may not have taken effect. Methods that are marked as idempotent never return this
+	// reason.
 	Reason_REASON_UNKNOWN_OUTCOME Reason = 3
 	// The session has ended or never existed.
 	Reason_REASON_SESSION_OVER Reason = 4
@@ -62,24 +62,24 @@ const (
 	Reason_REASON_STOPPING Reason = 10
 	// The session or object does not exist.
 	Reason_REASON_NOT_FOUND Reason = 11
-	// A non-blocking call would have had to wait. The error details contain a Description of the object,
-	// unless the call was a retry.
+	// The call is non-blocking and could not be completed without waiting. The error details contain a
+	// Description of the object. The details are omitted if the call was a retry.
 	Reason_REASON_BUSY Reason = 12
 	// The wait limit was exceeded.
 	Reason_REASON_TIMED_OUT Reason = 13
-	// The object has a different limit, capacity or codec. The metadata key "value" or "codec" contains
-	// the actual setting.
+	// The limit, capacity or codec in the request does not match the object's. The metadata key "value"
+	// or "codec" contains the actual setting.
 	Reason_REASON_MISMATCH Reason = 14
 	// The call with this request ID has ended: it was cancelled, or its hold was released or revoked.
 	Reason_REASON_CALL_OVER Reason = 15
 	// The channel is closed. If the call has several arms, the metadata key "arm" contains the index of
 	// the affected arm.
 	Reason_REASON_CLOSED Reason = 16
-	// The wait group reached zero because a session ended without calling Done. If the call has several
-	// arms, the metadata key "arm" contains the index of the affected arm.
+	// The wait group's counter reached zero because a session ended without calling Done. If the call
+	// has several arms, the metadata key "arm" contains the index of the affected arm.
 	Reason_REASON_CUT_SHORT Reason = 17
-	// Waiting would cause a deadlock. The error details contain a CycleWait for each call in the cycle,
-	// unless the call was a retry.
+	// Waiting would cause a deadlock. The error details contain a CycleWait for each call in the cycle.
+	// The details are omitted if the call was a retry.
 	Reason_REASON_DEADLOCK Reason = 18
 	// The caller's credentials are missing, invalid or expired.
 	Reason_REASON_UNAUTHENTICATED Reason = 19
@@ -255,16 +255,16 @@ func (Kind) EnumDescriptor() ([]byte, []int) {
 	return file_coord_v1_session_proto_rawDescGZIP(), []int{1}
 }
 
-// Side selects which of an object's queues an arm waits in.
+// Side selects a wait queue on objects that have more than one, such as channels.
 type Side int32
 
 const (
-	// The default side. Most kinds of object have only this queue. For a once, it means that the caller
-	// is willing to run the function if there is no result yet.
+	// The default wait queue, which is the only one for most kinds of object. On a Once, a caller in
+	// this queue is willing to run the function if there is no result yet.
 	Side_SIDE_UNSPECIFIED Side = 0
 	// Sends to a channel.
 	Side_SIDE_SEND Side = 1
-	// For a channel, the caller receives an element. For a once, the caller waits for the result and is
+	// For a channel, the caller receives an element. For a Once, the caller waits for the result and is
 	// never chosen to run the function.
 	Side_SIDE_RECEIVE Side = 2
 )
@@ -310,7 +310,7 @@ func (Side) EnumDescriptor() ([]byte, []int) {
 	return file_coord_v1_session_proto_rawDescGZIP(), []int{2}
 }
 
-// Commit specifies which of its arms a Wait acquires.
+// Commit specifies whether a Wait op acquires one of the requested objects or all of them.
 type Commit int32
 
 const (
@@ -372,20 +372,21 @@ type LimiterVerb int32
 
 const (
 	LimiterVerb_LIMITER_VERB_UNSPECIFIED LimiterVerb = 0
-	// Reserves tokens, queuing behind all waiting calls. Returns DONE with the delay in nanoseconds in
-	// Outcome.value. If the delay is nonzero, Outcome.data identifies the reservation.
+	// Reserves tokens. The reservation is queued behind all waiting calls. The op returns DONE, and
+	// Outcome.value is the number of nanoseconds to wait before using the tokens. If that delay is
+	// nonzero, Outcome.data contains the reservation ID.
 	//
-	// If the request exceeds the burst, returns INVALID with the burst as the value. If the delay would
-	// exceed 366 days, returns TIMED_OUT.
+	// If more tokens are requested than the burst allows, the op returns INVALID and reports the burst
+	// in Outcome.value. If the delay would exceed 366 days, the op returns TIMED_OUT.
 	LimiterVerb_LIMITER_VERB_RESERVE LimiterVerb = 1
-	// Cancels a reservation. Returns DONE with the number of tokens freed, which is 0 if the reservation
-	// is already due.
+	// Cancels a reservation. Returns DONE with the number of tokens freed, which is 0 if the
+	// reservation's delay has already elapsed.
 	LimiterVerb_LIMITER_VERB_CANCEL LimiterVerb = 2
 	// Takes additional tokens immediately, even if the balance becomes negative. A negative count
 	// returns tokens to the bucket.
 	LimiterVerb_LIMITER_VERB_ADJUST LimiterVerb = 3
-	// Changes the rate or burst. Afterwards, calls may specify any bucket settings, and the limiter
-	// persists until it is deleted.
+	// Changes the rate or burst. After this change, the limiter no longer rejects calls that specify
+	// different bucket settings, and it persists until it is deleted.
 	LimiterVerb_LIMITER_VERB_SET LimiterVerb = 4
 )
 
@@ -434,7 +435,8 @@ func (LimiterVerb) EnumDescriptor() ([]byte, []int) {
 	return file_coord_v1_session_proto_rawDescGZIP(), []int{4}
 }
 
-// OnceEnd describes how a once's function ended. On a stream, it is reported in Outcome.value.
+// OnceEnd describes how the function run by a Once ended. On a stream, it is reported in
+// Outcome.value.
 type OnceEnd int32
 
 const (
@@ -625,14 +627,14 @@ const (
 	Code_CODE_GRANTED Code = 1
 	// The call took effect and holds nothing.
 	Code_CODE_DONE Code = 2
-	// A non-blocking call would have had to wait.
+	// The call is non-blocking and could not be completed without waiting.
 	Code_CODE_BUSY Code = 3
 	// The call was already applied, and its result is no longer stored. If the call was a read or was
 	// rejected, it had no effect and can be sent again.
 	Code_CODE_OVER Code = 4
 	// An argument exceeds a limit.
 	Code_CODE_INVALID Code = 5
-	// The object has a different limit, capacity or codec.
+	// The limit, capacity or codec in the request does not match the object's.
 	Code_CODE_MISMATCH Code = 6
 	// The cluster has reached a limit.
 	Code_CODE_LIMIT Code = 7
@@ -651,11 +653,11 @@ const (
 	Code_CODE_ENDED Code = 13
 	// The channel is closed.
 	Code_CODE_CLOSED Code = 14
-	// The wait group reached zero because a session ended without calling Done.
+	// The wait group's counter reached zero because a session ended without calling Done.
 	Code_CODE_CUT_SHORT Code = 15
 	// Waiting would cause a deadlock. Outcome.cycle lists the calls involved.
 	Code_CODE_DEADLOCK Code = 16
-	// The caller lacks permission for the object, or for one of the call's arms.
+	// The caller lacks permission for at least one of the requested objects.
 	Code_CODE_FORBIDDEN Code = 17
 )
 
@@ -730,7 +732,7 @@ func (Code) EnumDescriptor() ([]byte, []int) {
 	return file_coord_v1_session_proto_rawDescGZIP(), []int{8}
 }
 
-// ObjectState is a persistent state of an object.
+// ObjectState is a status that an object keeps between calls.
 type ObjectState int32
 
 const (
@@ -842,7 +844,7 @@ func (Renewal) EnumDescriptor() ([]byte, []int) {
 	return file_coord_v1_session_proto_rawDescGZIP(), []int{10}
 }
 
-// CheckKeysRequest contains Redis commands in their log encoding.
+// CheckKeysRequest contains Redis commands in the encoding used by the replicated log.
 type CheckKeysRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ops           [][]byte               `protobuf:"bytes,1,rep,name=ops,proto3" json:"ops,omitempty"`
@@ -937,7 +939,8 @@ type KeyCheck struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The encoded result if the op is rejected. Empty if the op must go through the log.
 	Refusal []byte `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
-	// True if the client is polling for the lock, in which case the op may request a place in the queue.
+	// True if the Redis client is polling for the lock. In that case, the op may add the client to the
+	// lock's wait queue.
 	Queue         bool `protobuf:"varint,2,opt,name=queue,proto3" json:"queue,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1083,13 +1086,14 @@ type StreamPart struct {
 	// An encoded AttachRequest (from the client) or AttachResponse (from the server). Empty if this part
 	// carries no message.
 	Message []byte `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	// The number of message bytes that the sender of this frame has read from the stream since it last
-	// set this field. Used for flow control: each side may send at most 1 MiB that its peer has not yet
-	// read. A single message may exceed this limit.
+	// Acknowledges received data, for flow control. The value is the number of message bytes read since
+	// the previous acknowledgement on this stream. Each side may have up to 1 MiB of unacknowledged data
+	// in flight. A single message may exceed this limit.
 	ReadBytes int64 `protobuf:"varint,3,opt,name=read_bytes,json=readBytes,proto3" json:"read_bytes,omitempty"`
 	// True if the sender will send nothing more on this stream.
 	End bool `protobuf:"varint,4,opt,name=end,proto3" json:"end,omitempty"`
-	// If `end` is set and the stream failed, the error as an encoded google.rpc.Status. Otherwise empty.
+	// The stream's error, as an encoded google.rpc.Status. Empty unless `end` is set and the stream
+	// failed.
 	Error         []byte `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1255,8 +1259,9 @@ type Attach struct {
 	Instance uint64 `protobuf:"varint,3,opt,name=instance,proto3" json:"instance,omitempty"`
 	// A counter that must increase with each Attach from this instance.
 	Epoch uint64 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// The sequence numbers of the calls whose results or holds the client still needs. They refer to the
-	// session being resumed or replaced. The cluster releases everything else in that session.
+	// The calls to keep from the session that is being resumed or replaced, identified by sequence
+	// number. List a call if the client still needs its result or still uses what it acquired. The
+	// cluster releases everything else in that session.
 	Wanted []*SeqRange `protobuf:"bytes,5,rep,name=wanted,proto3" json:"wanted,omitempty"`
 	// The lease TTL for a new session, from 500 ms to 24 h.
 	Ttl *durationpb.Duration `protobuf:"bytes,6,opt,name=ttl,proto3" json:"ttl,omitempty"`
@@ -1535,8 +1540,8 @@ func (x *Ops) GetAcknowledged() []*SeqRange {
 }
 
 // Op is a call on a session's stream. A new call takes the session's next sequence number (seq), and a
-// retry reuses the original number. Ops that act on an earlier call or its hold specify that call's
-// seq as their target.
+// retry reuses the original number. Some ops act on an earlier call, for example to release its lock.
+// They specify that call's seq as their target.
 type Op struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Seq   uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
@@ -1942,7 +1947,7 @@ type Op_Redrive struct {
 }
 
 type Op_Key struct {
-	// A Redis command in its log encoding. Only cluster nodes may send it.
+	// A Redis command in the encoding used by the replicated log. Only cluster nodes may send it.
 	Key []byte `protobuf:"bytes,26,opt,name=key,proto3,oneof"`
 }
 
@@ -2006,12 +2011,12 @@ type Arm struct {
 	Shared bool `protobuf:"varint,3,opt,name=shared,proto3" json:"shared,omitempty"`
 	// The number of semaphore permits or limiter tokens to acquire. Must be at least 1.
 	Count int64 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
-	// For a semaphore, this is the limit, or 0 to use the stored limit. For a channel, it is the
-	// capacity (0 to 65,536), or -1 to accept any capacity.
+	// For a semaphore, this is the limit; 0 selects the stored limit. For a channel, this is the
+	// capacity, from 0 to 65,536; -1 matches any capacity.
 	Limit int64 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The candidate's value, up to 4 KiB. Valid only for elections.
 	Value string `protobuf:"bytes,6,opt,name=value,proto3" json:"value,omitempty"`
-	// The queue to wait in. Required for a channel and optional for a once.
+	// The queue to wait in. Required for a channel and optional for a Once.
 	Side Side `protobuf:"varint,7,opt,name=side,proto3,enum=coord.v1.Side" json:"side,omitempty"`
 	// If true, the cluster keeps a received element until it is acknowledged.
 	Acknowledge bool `protobuf:"varint,8,opt,name=acknowledge,proto3" json:"acknowledge,omitempty"`
@@ -2019,11 +2024,11 @@ type Arm struct {
 	Element []byte `protobuf:"bytes,9,opt,name=element,proto3" json:"element,omitempty"`
 	// The name of the codec for the channel's elements, up to 64 bytes. If empty, any codec is accepted.
 	Codec string `protobuf:"bytes,10,opt,name=codec,proto3" json:"codec,omitempty"`
-	// If true, requests a delegated lock, which the client may keep after the application unlocks it.
+	// If true, requests a delegated lock, which the client may cache after the application unlocks it.
 	// When another client requests the lock, the cluster resends the GRANTED outcome with `delegated`
-	// unset. The client must then end the hold as soon as the application is not using it.
+	// unset. The client must then release the lock as soon as the application is not using it.
 	//
-	// The lock must be exclusive and must be the op's only arm. The op must not set lock_delay. A node
+	// To use delegation, the op must request a single exclusive lock and must not set lock_delay. A node
 	// that does not support this field grants an ordinary lock.
 	Delegated bool `protobuf:"varint,11,opt,name=delegated,proto3" json:"delegated,omitempty"`
 	// The limiter's rate and burst. If unset, the limiter must already exist.
@@ -2157,11 +2162,12 @@ func (x *Arm) GetDelay() *durationpb.Duration {
 }
 
 // TokenBucket contains a limiter's settings. The first call stores them. Later calls must specify the
-// same settings or omit them, unless the settings have been changed with LIMITER_VERB_SET.
+// same settings or omit them. This requirement is lifted once the settings have been changed with
+// LIMITER_VERB_SET.
 type TokenBucket struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The refill rate in tokens per second. Must not be negative. Infinity or the largest finite double
-	// disables rate limiting.
+	// The refill rate in tokens per second. Must not be negative. To disable rate limiting, use infinity
+	// or the largest finite double.
 	Rate float64 `protobuf:"fixed64,1,opt,name=rate,proto3" json:"rate,omitempty"`
 	// The maximum number of tokens in the bucket. Must not be negative.
 	Burst         int64 `protobuf:"varint,2,opt,name=burst,proto3" json:"burst,omitempty"`
@@ -2213,7 +2219,8 @@ func (x *TokenBucket) GetBurst() int64 {
 	return 0
 }
 
-// Wait blocks until it can acquire one or all of its arms. The op's seq identifies the resulting hold.
+// Wait blocks until it can acquire one or all of the requested objects, which are called arms. The
+// op's sequence number identifies the resulting hold.
 type Wait struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The objects to wait for: 1 to 1,024 arms.
@@ -2224,7 +2231,7 @@ type Wait struct {
 	Try bool `protobuf:"varint,3,opt,name=try,proto3" json:"try,omitempty"`
 	// Calls with a higher priority are served first.
 	Priority int32 `protobuf:"zigzag32,4,opt,name=priority,proto3" json:"priority,omitempty"`
-	// How long the lock stays unavailable after its holder fails. The delay does not apply to a normal
+	// How long the lock stays unavailable after its holder fails. There is no delay after a normal
 	// release.
 	LockDelay *durationpb.Duration `protobuf:"bytes,5,opt,name=lock_delay,json=lockDelay,proto3" json:"lock_delay,omitempty"`
 	// The maximum time to wait, measured on the cluster clock. 0 means no limit.
@@ -2234,24 +2241,25 @@ type Wait struct {
 	// The optional W3C trace context of the hold's span: the trace ID (16 bytes), span ID (8 bytes) and
 	// flags (1 byte).
 	Trace []byte `protobuf:"bytes,8,opt,name=trace,proto3" json:"trace,omitempty"`
-	// Up to 64 holds that the caller will not release while this call is waiting. Used for deadlock
-	// detection.
+	// The holds that the caller already owns and will keep while this call waits. The cluster uses them
+	// to detect deadlocks. The list is limited to 64 entries.
 	Lineage []*NamedHold `protobuf:"bytes,9,rep,name=lineage,proto3" json:"lineage,omitempty"`
 	// The call site as file:line, up to 256 bytes. It appears in deadlock reports.
 	Site string `protobuf:"bytes,10,opt,name=site,proto3" json:"site,omitempty"`
 	// The caller's group, such as a tenant name, up to 256 bytes. A semaphore serves groups round-robin.
-	// Valid only if the call's only arm is a semaphore. Requires cluster version 6.
+	// This field is valid only if the call waits for a single semaphore and nothing else. Requires
+	// cluster version 6.
 	Group string `protobuf:"bytes,11,opt,name=group,proto3" json:"group,omitempty"`
 	// The minimum time that the locks stay held, up to 24 h. The minimum applies even if the caller
 	// releases them sooner or its session ends. Valid only if all arms are locks and none is delegated.
 	// Requires cluster version 6.
 	MinHold *durationpb.Duration `protobuf:"bytes,12,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
-	// If true, returns TIMED_OUT immediately when the expected wait exceeds wait_limit. Valid only if
-	// the call's only arm is a limiter.
+	// If true, returns TIMED_OUT immediately when the expected wait exceeds wait_limit. This field is
+	// valid only if the call waits for a single limiter and nothing else.
 	FailFast bool `protobuf:"varint,13,opt,name=fail_fast,json=failFast,proto3" json:"fail_fast,omitempty"`
-	// The idle timeout for a semaphore created by this call, from 1 s to 3,660 days. The semaphore is
-	// deleted once nobody has held or requested it for this long. Resizing the semaphore removes the
-	// timeout. Requires cluster version 9.
+	// If this call creates a semaphore, this field sets its idle timeout, from 1 s to 3,660 days. The
+	// semaphore is deleted once nobody has held or requested it for this long. Resizing the semaphore
+	// removes the timeout. Requires cluster version 9.
 	IdleTimeout   *durationpb.Duration `protobuf:"bytes,14,opt,name=idle_timeout,json=idleTimeout,proto3" json:"idle_timeout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2448,16 +2456,17 @@ func (x *NamedHold) GetSite() string {
 	return ""
 }
 
-// End cancels a waiting call or releases its hold, and returns DONE. If the target call has an
-// outcome, the server sends that outcome first.
+// End cancels the target call if it is still waiting, and otherwise releases what the call acquired.
+// It returns DONE. If the target call has an outcome, the server sends that outcome first.
 type End struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Target uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
-	// Set this if the application never saw the grant, or is returning a channel element because it is
-	// shutting down. The grant then does not count as a delivery attempt, and min_hold does not apply.
+	// Set this field if the application never used what the call acquired. Also set it when returning a
+	// channel element during shutdown. The cluster then does not count a delivery attempt or enforce
+	// min_hold.
 	//
-	// Clusters below version 6 ignore this field. Clusters below version 9 still count the delivery
-	// attempt unless the channel has a retry policy.
+	// Clusters below version 6 ignore this field. In versions 6 to 8, the delivery attempt is still
+	// counted if the channel has no retry policy.
 	Unused        bool `protobuf:"varint,2,opt,name=unused,proto3" json:"unused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2615,8 +2624,8 @@ func (x *ReleaseSlots) GetSlots() []int64 {
 }
 
 // SlotRange is a range of consecutive semaphore slots. A slot is a permit's number, and belongs to
-// only one hold at a time. A hold can have up to 4,096 slots in total. If an arm's slots would exceed
-// that total, the arm is assigned none.
+// only one hold at a time. A hold can have up to 4,096 slots in total. If a semaphore's slots would
+// exceed that total, its permits are granted without slot numbers.
 type SlotRange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	First int64                  `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"`
@@ -2734,7 +2743,8 @@ type LimiterOp struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Verb  LimiterVerb            `protobuf:"varint,2,opt,name=verb,proto3,enum=coord.v1.LimiterVerb" json:"verb,omitempty"`
-	// See Arm.bucket. SET uses this field only to create the limiter, and CANCEL ignores it.
+	// See Arm.bucket. The SET verb uses this field only if it has to create the limiter. The CANCEL verb
+	// ignores it.
 	Bucket *TokenBucket `protobuf:"bytes,3,opt,name=bucket,proto3" json:"bucket,omitempty"`
 	// The number of tokens for RESERVE or ADJUST.
 	Tokens int64 `protobuf:"zigzag64,4,opt,name=tokens,proto3" json:"tokens,omitempty"`
@@ -2879,7 +2889,8 @@ func (x *Resize) GetLimit() int64 {
 	return 0
 }
 
-// ResizeChannel changes a channel's capacity. Afterwards, calls may specify any nonzero capacity.
+// ResizeChannel changes a channel's capacity. After a resize, the channel accepts calls that specify
+// any nonzero capacity.
 type ResizeChannel struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -2986,8 +2997,8 @@ func (x *Proclaim) GetValue() string {
 	return ""
 }
 
-// Transfer hands leadership to a specific waiting candidate, bypassing the queue. If it returns DONE,
-// the target call is no longer the leader. If it returns NOT_FOUND, leadership is unchanged.
+// Transfer hands leadership to a specific waiting candidate, bypassing the queue. If the op returns
+// DONE, the caller is no longer the leader. If it returns NOT_FOUND, leadership is unchanged.
 type Transfer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Target        uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
@@ -3041,7 +3052,7 @@ func (x *Transfer) GetToSessionId() uint64 {
 }
 
 // Add adds delta to a wait group's counter and returns DONE with the new value. A negative delta marks
-// tasks as done, starting with this session's tasks and continuing with the oldest tasks of other
+// tasks as done. This session's own tasks are marked first, followed by the oldest tasks of other
 // sessions. If the counter would become negative, Add returns INVALID with the current value.
 type Add struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3095,15 +3106,15 @@ func (x *Add) GetDelta() int64 {
 	return 0
 }
 
-// Complete stores the result of a once's function and releases the hold on the once. It returns
-// NOT_FOUND if the target call no longer has that hold.
+// Complete stores the function's result in a Once and releases the Once. It returns NOT_FOUND if the
+// target call no longer holds the Once.
 type Complete struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Target uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
 	// The function's result, up to 64 KiB.
 	Result []byte  `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"`
 	End    OnceEnd `protobuf:"varint,3,opt,name=end,proto3,enum=coord.v1.OnceEnd" json:"end,omitempty"`
-	// How long the cluster keeps the result, up to 3,660 days. If 0, the result is kept until the once
+	// How long the cluster keeps the result, up to 3,660 days. If 0, the result is kept until the Once
 	// is deleted. Requires cluster version 6.
 	Keep          *durationpb.Duration `protobuf:"bytes,4,opt,name=keep,proto3" json:"keep,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3213,15 +3224,17 @@ func (x *Acknowledge) GetTarget() uint64 {
 	return 0
 }
 
-// Nack ends a delivery attempt, like End, and also records why the attempt failed. It returns either
-// DONE, with a NackResult in Outcome.value, or NOT_FOUND. Requires cluster version 6.
+// Nack ends a delivery attempt, like End, and also records why the attempt failed. On success, it
+// returns DONE with a NackResult in Outcome.value. It returns NOT_FOUND if the caller no longer holds
+// the element. Requires cluster version 6.
 type Nack struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Target uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
 	// Why the attempt failed, up to 1,024 bytes.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	// If true, moves the element to the dead-letter channel even if it has attempts left. If no
-	// dead-letter channel is configured, the op returns INVALID and the target call keeps the element.
+	// If true, moves the element to the dead-letter channel even if it has not reached the maximum
+	// number of attempts. If no dead-letter channel is configured, the op returns INVALID and the target
+	// call keeps the element.
 	Permanent     bool `protobuf:"varint,3,opt,name=permanent,proto3" json:"permanent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3285,7 +3298,7 @@ type RetryPolicy struct {
 	MaxAttempts int64 `protobuf:"varint,1,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"`
 	// The backoff after the first attempt, up to 366 days. It doubles after each subsequent attempt.
 	Backoff *durationpb.Duration `protobuf:"bytes,2,opt,name=backoff,proto3" json:"backoff,omitempty"`
-	// The maximum backoff. Must not be less than `backoff`. 0 means 366 days.
+	// The maximum backoff, which must be at least `backoff`. If it is 0, the maximum is 366 days.
 	MaxBackoff *durationpb.Duration `protobuf:"bytes,3,opt,name=max_backoff,json=maxBackoff,proto3" json:"max_backoff,omitempty"`
 	// The name of the dead-letter channel, which must differ from the source channel. Required if
 	// max_attempts is set. If the channel does not exist, it is created with the source channel's codec
@@ -3355,7 +3368,7 @@ func (x *RetryPolicy) GetDeadLetter() string {
 }
 
 // SetRetryPolicy replaces a channel's retry policy, or removes it if the new policy is empty. If the
-// channel does not exist and a capacity is given, the channel is created first.
+// request specifies a capacity, the channel is first created if necessary.
 //
 // The op returns MISMATCH with the value -3 if the dead-letter channel is closed, is unbuffered or
 // uses a different codec. Requires cluster version 6.
@@ -3428,12 +3441,12 @@ func (x *SetRetryPolicy) GetPolicy() *RetryPolicy {
 	return nil
 }
 
-// Redrive moves dead letters back to their source channel, as long as it has room, and resets their
-// attempt counts. Elements in the dead-letter channel are moved first, followed by elements that were
-// set aside because the dead-letter channel was full.
+// Redrive moves dead letters back to their source channel and resets their attempt counts. It stops
+// when the source channel is full. Elements in the dead-letter channel are moved first, followed by
+// elements that were set aside because the dead-letter channel was full.
 //
-// The op returns DONE with the number of elements moved, or BUSY if there was no room for any.
-// Requires cluster version 6.
+// The op returns DONE with the number of elements moved. It returns BUSY if the source channel was
+// already full. Requires cluster version 6.
 type Redrive struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Name       string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -3558,8 +3571,8 @@ func (x *DeadLetter) GetReason() string {
 	return ""
 }
 
-// CloseChannel closes a channel. If the channel does not exist and a capacity is given, the channel is
-// created first.
+// CloseChannel closes a channel. If the request specifies a capacity, the channel is first created if
+// necessary.
 type CloseChannel struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -3793,9 +3806,9 @@ type MapOp struct {
 	Old []byte `protobuf:"bytes,5,opt,name=old,proto3" json:"old,omitempty"`
 	// The name of the codec for keys and values. If empty, any codec is accepted.
 	Codec string `protobuf:"bytes,6,opt,name=codec,proto3" json:"codec,omitempty"`
-	// The idle timeout for a map created by this op, from 1 s to 3,660 days. The map and its entries are
-	// deleted once nobody has read or modified the map for this long. Watches and stale reads do not
-	// reset the timeout. Requires cluster version 9.
+	// If this op creates the map, this field sets its idle timeout, from 1 s to 3,660 days. The map and
+	// its entries are deleted once nobody has read or modified the map for this long. Watches and stale
+	// reads do not reset the timeout. Requires cluster version 9.
 	IdleTimeout   *durationpb.Duration `protobuf:"bytes,7,opt,name=idle_timeout,json=idleTimeout,proto3" json:"idle_timeout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3880,8 +3893,8 @@ func (x *MapOp) GetIdleTimeout() *durationpb.Duration {
 	return nil
 }
 
-// Delete removes an object's stored state: a once, a channel, a map, a wait group that was cut short,
-// or a semaphore's limit. It returns BUSY if the object is in use.
+// Delete removes an object's stored state. It can delete a Once, a channel, a map, a semaphore's
+// limit, or a wait group that is marked as "cut short". It returns BUSY if the object is in use.
 type Delete struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
@@ -4156,9 +4169,9 @@ type Attached struct {
 	ReplacedLastSeq uint64 `protobuf:"varint,3,opt,name=replaced_last_seq,json=replacedLastSeq,proto3" json:"replaced_last_seq,omitempty"`
 	// The outcomes of calls in the replaced session. Only calls requested in Attach.wanted are included.
 	//
-	// If a requested call is missing and its seq is greater than replaced_last_seq, the call had no
-	// effect. If an entry has no code, that call's outcome is unknown. If replaced_gone is set, all
-	// outcomes are unknown.
+	// A requested call might be missing from the list. If its seq is greater than replaced_last_seq, the
+	// call had no effect. If a call is listed without a code, its outcome is unknown. If replaced_gone
+	// is set, all outcomes are unknown.
 	Replaced     []*Outcome `protobuf:"bytes,4,rep,name=replaced,proto3" json:"replaced,omitempty"`
 	ReplacedGone bool       `protobuf:"varint,5,opt,name=replaced_gone,json=replacedGone,proto3" json:"replaced_gone,omitempty"`
 	// The responding node, for display.
@@ -4307,17 +4320,17 @@ type Outcome struct {
 	//   - MISMATCH: the object's limit, or -2 if the codec differs.
 	//   - INVALID or LIMIT: the limit that was exceeded.
 	//   - A received element: the delivery attempt, starting at 1.
-	//   - A once: its OnceEnd.
+	//   - A Once: its OnceEnd.
 	//   - Limiter tokens: the cluster clock in nanoseconds.
 	//
 	// Other ops document their own use of this field.
 	Value int64 `protobuf:"varint,5,opt,name=value,proto3" json:"value,omitempty"`
-	// For BUSY, the first object that was unavailable. For Describe, the requested object.
+	// If the code is BUSY, this field describes the first object that was unavailable. In response to a
+	// Describe op, it describes the requested object.
 	Description *Description `protobuf:"bytes,6,opt,name=description,proto3" json:"description,omitempty"`
-	// The trace context of the previous hold, if it had one. Set only if the call was granted after
-	// waiting.
+	// The previous holder's trace context, if any. Set only if this call had to wait.
 	WaitedFor []byte `protobuf:"bytes,7,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
-	// A received channel element, the result of a once's function, or a map value.
+	// A received channel element, the result of a Once, or a map value.
 	//
 	// For FORBIDDEN, this field contains a message that names the principal and the missing permission.
 	// The message might be empty if the client has reattached. For LIMIT, the message describes the
@@ -4328,15 +4341,15 @@ type Outcome struct {
 	// For DEADLOCK, the calls in the cycle, starting with this one. Each call waits for the next, and
 	// the last waits for the first.
 	Cycle []*CycleWait `protobuf:"bytes,10,rep,name=cycle,proto3" json:"cycle,omitempty"`
-	// For GRANTED, whether the lock is delegated. See Arm.delegated.
+	// In a GRANTED outcome, reports whether the client may cache the lock. See Arm.delegated.
 	Delegated bool `protobuf:"varint,11,opt,name=delegated,proto3" json:"delegated,omitempty"`
-	// The slot numbers of the granted permits, in ascending order within each arm. Holds granted before
-	// cluster version 6 have no slots. When the cluster upgrades to that version, it sends each such
-	// hold a second GRANTED outcome that contains its slots.
+	// The slot numbers of the granted permits, in ascending order within each arm. Slots require cluster
+	// version 6. When the cluster upgrades to that version, it assigns slots to existing holders and
+	// sends each of them a second GRANTED outcome.
 	Slots []*SlotRange `protobuf:"bytes,12,rep,name=slots,proto3" json:"slots,omitempty"`
-	// Set for GRANTED if the element is a dead letter from another channel.
+	// Set in a GRANTED outcome if the received element was dead-lettered by another channel.
 	DeadLetter *DeadLetter `protobuf:"bytes,13,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
-	// The time until a once's result expires. Unset if it never expires.
+	// The time until the result of a Once expires. Unset if it never expires.
 	ExpiresIn     *durationpb.Duration `protobuf:"bytes,14,opt,name=expires_in,json=expiresIn,proto3" json:"expires_in,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4592,7 +4605,7 @@ type CycleWait struct {
 	SessionId uint64                 `protobuf:"varint,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	Who       *Who                   `protobuf:"bytes,2,opt,name=who,proto3" json:"who,omitempty"`
 	Note      string                 `protobuf:"bytes,3,opt,name=note,proto3" json:"note,omitempty"`
-	// The holds that the caller keeps until its wait ends.
+	// The objects that the caller holds while it is waiting.
 	Holds []*Ref `protobuf:"bytes,4,rep,name=holds,proto3" json:"holds,omitempty"`
 	Wants *Ref   `protobuf:"bytes,5,opt,name=wants,proto3" json:"wants,omitempty"`
 	// The number of calls omitted between this entry and the next.
@@ -4673,8 +4686,8 @@ func (x *CycleWait) GetSkipped() int64 {
 	return 0
 }
 
-// Ref identifies an object and the call site that requested it. It is empty if the caller has neither
-// read nor acquire permission on the object.
+// Ref identifies an object and the call site that requested it. It is empty unless the caller has read
+// or acquire permission on the object.
 type Ref struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
@@ -4755,21 +4768,22 @@ type Description struct {
 	//   - Map: `held` is the number of entries.
 	Limit int64 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`
 	Held  int64 `protobuf:"varint,8,opt,name=held,proto3" json:"held,omitempty"`
-	// The cluster's revision at `index`. Pass it to Watch to receive subsequent changes.
+	// The cluster's revision as of the log index in `index`. Pass it to Watch to receive subsequent
+	// changes.
 	Revision uint64 `protobuf:"varint,9,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The number of elements that were received but not acknowledged.
 	Unacknowledged int64 `protobuf:"varint,10,opt,name=unacknowledged,proto3" json:"unacknowledged,omitempty"`
-	// The total size of the channel's elements, the map's entries or the once's result.
+	// The total size of the channel's elements, the map's entries or the result of the Once.
 	Bytes int64       `protobuf:"varint,11,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Codec string      `protobuf:"bytes,12,opt,name=codec,proto3" json:"codec,omitempty"`
 	State ObjectState `protobuf:"varint,13,opt,name=state,proto3,enum=coord.v1.ObjectState" json:"state,omitempty"`
 	// True if the object has stored state other than its holders and waiters.
 	Stored bool `protobuf:"varint,14,opt,name=stored,proto3" json:"stored,omitempty"`
-	// A limiter's settings. `tokens` is its balance after subtracting tokens that are reserved or
-	// requested by waiting calls.
+	// A limiter's settings. The `tokens` field is the limiter's balance. The balance excludes reserved
+	// tokens and tokens that waiting calls have requested.
 	Bucket *TokenBucket `protobuf:"bytes,15,opt,name=bucket,proto3" json:"bucket,omitempty"`
 	Tokens float64      `protobuf:"fixed64,16,opt,name=tokens,proto3" json:"tokens,omitempty"`
-	// The number of limiter tokens in reservations that are not yet due.
+	// The number of limiter tokens that are reserved for future use.
 	Reserved int64 `protobuf:"varint,17,opt,name=reserved,proto3" json:"reserved,omitempty"`
 	// A channel's retry policy. `delayed` is the number of delayed elements, and `set_aside` is the
 	// number of dead letters waiting for room in the dead-letter channel. Both numbers are included in
@@ -4777,9 +4791,10 @@ type Description struct {
 	RetryPolicy *RetryPolicy `protobuf:"bytes,18,opt,name=retry_policy,json=retryPolicy,proto3" json:"retry_policy,omitempty"`
 	Delayed     int64        `protobuf:"varint,19,opt,name=delayed,proto3" json:"delayed,omitempty"`
 	SetAside    int64        `protobuf:"varint,20,opt,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"`
-	// The dead letters among a channel's first 10 buffered elements.
+	// Describes any dead letters found in the first 10 elements of a channel's buffer.
 	DeadLetters []*DeadLetter `protobuf:"bytes,21,rep,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
-	// The time until a once's result expires, or until a channel's next delayed element can be received.
+	// For a Once, the time until its result expires. For a channel, the time until the next delayed
+	// element can be received.
 	DueIn *durationpb.Duration `protobuf:"bytes,22,opt,name=due_in,json=dueIn,proto3" json:"due_in,omitempty"`
 	// True if the list of holders is truncated.
 	MoreHolders   bool `protobuf:"varint,23,opt,name=more_holders,json=moreHolders,proto3" json:"more_holders,omitempty"`
@@ -4987,7 +5002,7 @@ type Party struct {
 	Token     uint64                 `protobuf:"varint,4,opt,name=token,proto3" json:"token,omitempty"`
 	Shared    bool                   `protobuf:"varint,5,opt,name=shared,proto3" json:"shared,omitempty"`
 	Count     int64                  `protobuf:"varint,6,opt,name=count,proto3" json:"count,omitempty"`
-	// How long the call has been holding or waiting, measured on the cluster clock.
+	// How long the call has held or waited for the object, measured on the cluster clock.
 	For *durationpb.Duration `protobuf:"bytes,7,opt,name=for,proto3" json:"for,omitempty"`
 	// The remaining lock_delay or min_hold time. Set only if the holder is gone.
 	Delayed *durationpb.Duration `protobuf:"bytes,8,opt,name=delayed,proto3" json:"delayed,omitempty"`
@@ -5000,11 +5015,11 @@ type Party struct {
 	Ttl     *durationpb.Duration `protobuf:"bytes,12,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	// The hold's trace ID in hexadecimal, if any.
 	TraceId string `protobuf:"bytes,13,opt,name=trace_id,json=traceId,proto3" json:"trace_id,omitempty"`
-	// For a channel or once, the queue that the call is waiting in. A call that is waiting both to send
+	// For a channel or Once, the queue that the call is waiting in. A call that is waiting both to send
 	// and to receive is listed twice.
 	Side Side `protobuf:"varint,14,opt,name=side,proto3,enum=coord.v1.Side" json:"side,omitempty"`
-	// True if the lock is delegated, meaning that the application may already have unlocked it. See
-	// Arm.delegated.
+	// True if the lock is delegated (cached by the client). In that case, the application might already
+	// have unlocked it. See Arm.delegated.
 	Delegated bool `protobuf:"varint,15,opt,name=delegated,proto3" json:"delegated,omitempty"`
 	// For a semaphore, the caller's group. If the caller is a holder, `slots` lists its slots.
 	Group string       `protobuf:"bytes,16,opt,name=group,proto3" json:"group,omitempty"`
@@ -5013,7 +5028,7 @@ type Party struct {
 	// lock. If `ttl` is 0, the session never expires.
 	Redis bool `protobuf:"varint,18,opt,name=redis,proto3" json:"redis,omitempty"`
 	// True if the Redis client is polling for the lock. If the client is listed as a holder, the lock is
-	// reserved for its next attempt.
+	// reserved for that client until it polls again.
 	Polling bool `protobuf:"varint,19,opt,name=polling,proto3" json:"polling,omitempty"`
 	// The call's sequence number. Together with session_id, it identifies a hold.
 	Seq uint64 `protobuf:"varint,20,opt,name=seq,proto3" json:"seq,omitempty"`
@@ -5698,8 +5713,8 @@ type ListSessionsResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Index    uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Sessions []*Session             `protobuf:"bytes,2,rep,name=sessions,proto3" json:"sessions,omitempty"`
-	// The token for the next page, or empty on the last page. Each page may be read at a different log
-	// index.
+	// The token for the next page, or empty on the last page. Different pages might be read at different
+	// log indexes.
 	NextPageToken string `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -46,7 +46,7 @@ const (
 type SessionServiceClient interface {
 	// Attach opens a session's stream. The client first sends an Attach message, and the server responds
 	// with Attached. After that, the client sends batches of ops and the server sends batches of
-	// outcomes. Attaching to the same session again ends the previous stream.
+	// outcomes. Attaching to the same session again closes the previous stream.
 	Attach(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AttachRequest, AttachResponse], error)
 	// AttachMany multiplexes many session streams over one gRPC stream, which avoids most of the
 	// per-message overhead. Each multiplexed stream behaves like Attach. Only the leader serves
@@ -71,8 +71,8 @@ type SessionServiceClient interface {
 	// renew the lease. If `now` is set, the session ends immediately, even though the client may still
 	// be working. In that case, only fencing tokens protect the data.
 	RevokeSession(ctx context.Context, in *RevokeSessionRequest, opts ...grpc.CallOption) (*RevokeSessionResponse, error)
-	// CheckKeys asks the leader which Redis commands can be rejected without writing a log entry. Only
-	// cluster nodes may call it.
+	// CheckKeys sends a batch of Redis commands to the leader, which reports the ones that can be
+	// rejected without writing a log entry. Only cluster nodes may call this method.
 	CheckKeys(ctx context.Context, in *CheckKeysRequest, opts ...grpc.CallOption) (*CheckKeysResponse, error)
 }
 
@@ -196,7 +196,7 @@ func (c *sessionServiceClient) CheckKeys(ctx context.Context, in *CheckKeysReque
 type SessionServiceServer interface {
 	// Attach opens a session's stream. The client first sends an Attach message, and the server responds
 	// with Attached. After that, the client sends batches of ops and the server sends batches of
-	// outcomes. Attaching to the same session again ends the previous stream.
+	// outcomes. Attaching to the same session again closes the previous stream.
 	Attach(grpc.BidiStreamingServer[AttachRequest, AttachResponse]) error
 	// AttachMany multiplexes many session streams over one gRPC stream, which avoids most of the
 	// per-message overhead. Each multiplexed stream behaves like Attach. Only the leader serves
@@ -221,8 +221,8 @@ type SessionServiceServer interface {
 	// renew the lease. If `now` is set, the session ends immediately, even though the client may still
 	// be working. In that case, only fencing tokens protect the data.
 	RevokeSession(context.Context, *RevokeSessionRequest) (*RevokeSessionResponse, error)
-	// CheckKeys asks the leader which Redis commands can be rejected without writing a log entry. Only
-	// cluster nodes may call it.
+	// CheckKeys sends a batch of Redis commands to the leader, which reports the ones that can be
+	// rejected without writing a log entry. Only cluster nodes may call this method.
 	CheckKeys(context.Context, *CheckKeysRequest) (*CheckKeysResponse, error)
 	mustEmbedUnimplementedSessionServiceServer()
 }

@@ -29,8 +29,9 @@ type GetUsageRequest struct {
 	Host      string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
 	// If true, also reports usage by name prefix. This requires the node to scan its entire state.
 	ByPrefix bool `protobuf:"varint,3,opt,name=by_prefix,json=byPrefix,proto3" json:"by_prefix,omitempty"`
-	// Restricts the report to prefixes that start with this string. Unless the caller has read
-	// permission on all matching objects, the report includes only the caller's own usage.
+	// Restricts the report to prefixes that start with this string. To see other clients' usage, the
+	// caller needs read permission on all matching objects. Otherwise, the report includes only the
+	// caller's own usage.
 	Prefix string `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	// If true, the node responds from its local state instead of asking the leader.
 	Stale         bool `protobuf:"varint,5,opt,name=stale,proto3" json:"stale,omitempty"`
@@ -107,14 +108,16 @@ type GetUsageResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The total usage of each resource across all clients.
 	Cluster []*ResourceUsage `protobuf:"bytes,1,rep,name=cluster,proto3" json:"cluster,omitempty"`
-	// Up to 200 clients, starting with the one closest to a limit. more_clients is the number omitted.
+	// Usage per client, starting with the client that is closest to a limit. The list contains up to 200
+	// clients, and more_clients reports how many were omitted.
 	Clients     []*ClientUsage `protobuf:"bytes,2,rep,name=clients,proto3" json:"clients,omitempty"`
 	MoreClients int64          `protobuf:"varint,3,opt,name=more_clients,json=moreClients,proto3" json:"more_clients,omitempty"`
-	// Up to 200 prefixes, starting with the one closest to a limit. more_prefixes is the number omitted.
+	// Usage per name prefix, starting with the prefix that is closest to a limit. The list contains up
+	// to 200 prefixes, and more_prefixes reports how many were omitted.
 	Prefixes     []*PrefixUsage `protobuf:"bytes,4,rep,name=prefixes,proto3" json:"prefixes,omitempty"`
 	MorePrefixes int64          `protobuf:"varint,5,opt,name=more_prefixes,json=morePrefixes,proto3" json:"more_prefixes,omitempty"`
-	// Up to 20 warnings, one for each limit that is at least 80% used. Each warning suggests a command
-	// to address the problem.
+	// One warning for each resource whose usage has reached 80% of its limit. Each warning suggests a
+	// command to address the problem. At most 20 warnings are returned.
 	Warnings []string `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// True if the cluster tracks usage per client and enforces quotas, which requires cluster version 9.
 	QuotasApply   bool `protobuf:"varint,7,opt,name=quotas_apply,json=quotasApply,proto3" json:"quotas_apply,omitempty"`
@@ -203,8 +206,8 @@ func (x *GetUsageResponse) GetQuotasApply() bool {
 
 type ResourceUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The resource's name as used in the credentials file, such as "maps". Resources ending in "_bytes"
-	// are measured in bytes.
+	// The resource's name as used in the credentials file, such as "maps". Resources whose names end in
+	// "_bytes" are measured in bytes.
 	Resource      string `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
 	Used          int64  `protobuf:"varint,2,opt,name=used,proto3" json:"used,omitempty"`
 	Limit         int64  `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
@@ -336,9 +339,12 @@ func (x *ClientUsage) GetResources() []*ResourceUsage {
 
 type PrefixUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The prefix shared by this group of names. It extends the requested prefix through the next slash
-	// or colon. If a name has no such separator, it is counted under the requested prefix itself. Once
-	// 10,000 prefixes have been found, names with any other prefix are also counted there.
+	// The prefix shared by this group of names. It consists of the requested prefix plus the next part
+	// of the name, up to and including a slash or colon. Names without a further separator are grouped
+	// under the requested prefix itself.
+	//
+	// The node tracks up to 10,000 groups. Names that would need an additional group are also grouped
+	// under the requested prefix.
 	Prefix string `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	// Like ClientUsage.resources, but measured against the cluster-wide limits.
 	Resources     []*ResourceUsage `protobuf:"bytes,2,rep,name=resources,proto3" json:"resources,omitempty"`
@@ -397,9 +403,9 @@ type CleanupProgress struct {
 	// The number of objects, sessions or elements removed.
 	Removed int64 `protobuf:"varint,1,opt,name=removed,proto3" json:"removed,omitempty"`
 	// The number of items that were not removed. An object is skipped if it is in use, or if it was
-	// created or changed after the dry run. A session remains open while the cluster waits for its
-	// client to release its holds. For a channel, only the dry run reports the number of skipped
-	// elements.
+	// created or changed after the dry run. A session is included in this number if it is still open
+	// because its client has not yet released everything. For a channel, only the dry run reports the
+	// number of skipped elements.
 	Left int64 `protobuf:"varint,2,opt,name=left,proto3" json:"left,omitempty"`
 	// A sample of the object names. Set only in a DeleteObjects dry run.
 	Examples []string `protobuf:"bytes,3,rep,name=examples,proto3" json:"examples,omitempty"`
@@ -477,7 +483,8 @@ type DeleteObjectsRequest struct {
 	// set this field to "" in the first dry run. Whenever a dry run returns next_name, run another
 	// cleanup starting from that name.
 	//
-	// If this field is unset, objects beyond the first 100,000 are reported in CleanupProgress.left.
+	// If this field is unset, only the first 100,000 objects are deleted. CleanupProgress.left reports
+	// how many remain.
 	FromName      *string `protobuf:"bytes,4,opt,name=from_name,json=fromName,proto3,oneof" json:"from_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -597,7 +604,7 @@ func (x *DeleteObjectsResponse) GetNextName() string {
 
 type RevokeSessionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The client whose sessions to revoke. Set exactly one of `principal` and `host`. Clients are
+	// The client whose sessions will be revoked. Set exactly one of `principal` and `host`. Clients are
 	// identified by host only if the cluster has no credentials file.
 	Principal string `protobuf:"bytes,1,opt,name=principal,proto3" json:"principal,omitempty"`
 	Host      string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
@@ -714,7 +721,7 @@ func (x *RevokeSessionsResponse) GetProgress() *CleanupProgress {
 type PurgeChannelRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// If true, deletes only delayed elements that are not yet due.
+	// If true, deletes only elements whose delay has not yet expired.
 	OnlyDelayed   bool   `protobuf:"varint,2,opt,name=only_delayed,json=onlyDelayed,proto3" json:"only_delayed,omitempty"`
 	PageToken     string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -818,7 +825,7 @@ func (x *PurgeChannelResponse) GetProgress() *CleanupProgress {
 
 type ListDeadLettersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The source channel whose dead letters to list.
+	// The channel that the dead letters originally came from.
 	Name   string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Offset int32  `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
 	// The maximum number of dead letters to return, from 1 to 50. Defaults to 50.

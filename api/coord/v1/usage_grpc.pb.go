@@ -36,8 +36,8 @@ const (
 //
 // A cleanup takes several calls. The first call, which has no page_token, is a dry run that reports
 // what the cleanup would do. For each subsequent call, send the same fields along with the
-// next_page_token from the previous response. Each of these calls runs for about half a second and
-// reports what it did. A failed call may have done part of its work, and is safe to retry.
+// next_page_token from the previous response. Each of these calls works for about half a second and
+// then reports its progress. A failed call might have done part of its work, but it is safe to retry.
 //
 // Calls that modify state fail with UNFIT if the cluster version is below 9.
 type UsageServiceClient interface {
@@ -49,14 +49,14 @@ type UsageServiceClient interface {
 	// not changed since. The call requires admin permission on all names with the prefix.
 	DeleteObjects(ctx context.Context, in *DeleteObjectsRequest, opts ...grpc.CallOption) (*DeleteObjectsResponse, error)
 	// RevokeSessions revokes all sessions and Redis keys that a client had at the time of the dry run;
-	// see RevokeSession. Sessions with no holds and no unfinished tasks end immediately. The call
-	// requires admin permission on all sessions.
+	// see RevokeSession. If a session holds nothing and has no unfinished wait group tasks, it is closed
+	// immediately. The call requires admin permission on all sessions.
 	RevokeSessions(ctx context.Context, in *RevokeSessionsRequest, opts ...grpc.CallOption) (*RevokeSessionsResponse, error)
 	// PurgeChannel deletes the elements that were in a channel at the time of the dry run. The channel
 	// can remain in use during the purge. The call requires admin permission.
 	//
-	// If a receiver held an element during the dry run or has received it since, that element is
-	// skipped. Delayed elements that become due during the purge are also skipped.
+	// The purge skips elements that a receiver was processing during the dry run, and elements that have
+	// been received since then. It also skips a delayed element if the delay expires during the purge.
 	PurgeChannel(ctx context.Context, in *PurgeChannelRequest, opts ...grpc.CallOption) (*PurgeChannelResponse, error)
 	// ListDeadLetters returns a channel's dead letters without consuming them. It requires read
 	// permission on both the channel and its dead-letter channel.
@@ -144,8 +144,8 @@ func (c *usageServiceClient) RedriveDeadLetter(ctx context.Context, in *RedriveD
 //
 // A cleanup takes several calls. The first call, which has no page_token, is a dry run that reports
 // what the cleanup would do. For each subsequent call, send the same fields along with the
-// next_page_token from the previous response. Each of these calls runs for about half a second and
-// reports what it did. A failed call may have done part of its work, and is safe to retry.
+// next_page_token from the previous response. Each of these calls works for about half a second and
+// then reports its progress. A failed call might have done part of its work, but it is safe to retry.
 //
 // Calls that modify state fail with UNFIT if the cluster version is below 9.
 type UsageServiceServer interface {
@@ -157,14 +157,14 @@ type UsageServiceServer interface {
 	// not changed since. The call requires admin permission on all names with the prefix.
 	DeleteObjects(context.Context, *DeleteObjectsRequest) (*DeleteObjectsResponse, error)
 	// RevokeSessions revokes all sessions and Redis keys that a client had at the time of the dry run;
-	// see RevokeSession. Sessions with no holds and no unfinished tasks end immediately. The call
-	// requires admin permission on all sessions.
+	// see RevokeSession. If a session holds nothing and has no unfinished wait group tasks, it is closed
+	// immediately. The call requires admin permission on all sessions.
 	RevokeSessions(context.Context, *RevokeSessionsRequest) (*RevokeSessionsResponse, error)
 	// PurgeChannel deletes the elements that were in a channel at the time of the dry run. The channel
 	// can remain in use during the purge. The call requires admin permission.
 	//
-	// If a receiver held an element during the dry run or has received it since, that element is
-	// skipped. Delayed elements that become due during the purge are also skipped.
+	// The purge skips elements that a receiver was processing during the dry run, and elements that have
+	// been received since then. It also skips a delayed element if the delay expires during the purge.
 	PurgeChannel(context.Context, *PurgeChannelRequest) (*PurgeChannelResponse, error)
 	// ListDeadLetters returns a channel's dead letters without consuming them. It requires read
 	// permission on both the channel and its dead-letter channel.

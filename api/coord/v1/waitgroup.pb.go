@@ -142,8 +142,8 @@ type WaitRequest struct {
 	Name      string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,4,opt,name=try,proto3" json:"try,omitempty"`
-	// The maximum time to wait, measured on the cluster clock. Defaults to 30 s if 0 or unset. Must not
-	// exceed 366 days.
+	// The maximum time to wait, measured on the cluster clock. If it is 0 or unset, the default of 30 s
+	// applies. It must not exceed 366 days.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,5,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
 	// Calls with a higher priority are served first.
 	Priority int32 `protobuf:"zigzag32,6,opt,name=priority,proto3" json:"priority,omitempty"`

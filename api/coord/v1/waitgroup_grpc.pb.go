@@ -27,8 +27,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// WaitGroupService provides wait groups, which count outstanding tasks, for sessions without a stream.
-// A retried call is never counted twice. See LockService for how request IDs work.
+// WaitGroupService provides wait groups for sessions without a stream. A wait group counts outstanding
+// tasks. A retried call is never counted twice. See LockService for how request IDs work.
 //
 // If a session ends before its tasks are done, the cluster subtracts those tasks from the counter and
 // marks the group as "cut short". When the counter then reaches zero, Wait fails with CUT_SHORT. It
@@ -36,7 +36,7 @@ const (
 // clears the error, use a different name for each round.
 type WaitGroupServiceClient interface {
 	// Add adds delta to the counter. A delta of -1 is equivalent to Done. A negative delta marks tasks
-	// as done, starting with this session's tasks and continuing with the oldest tasks of other
+	// as done. This session's own tasks are marked first, followed by the oldest tasks of other
 	// sessions. If the counter would become negative, the call fails with INVALID and reports the
 	// counter under the metadata key "value".
 	Add(ctx context.Context, in *AddRequest, opts ...grpc.CallOption) (*AddResponse, error)
@@ -76,8 +76,8 @@ func (c *waitGroupServiceClient) Wait(ctx context.Context, in *WaitRequest, opts
 // All implementations must embed UnimplementedWaitGroupServiceServer
 // for forward compatibility.
 //
-// WaitGroupService provides wait groups, which count outstanding tasks, for sessions without a stream.
-// A retried call is never counted twice. See LockService for how request IDs work.
+// WaitGroupService provides wait groups for sessions without a stream. A wait group counts outstanding
+// tasks. A retried call is never counted twice. See LockService for how request IDs work.
 //
 // If a session ends before its tasks are done, the cluster subtracts those tasks from the counter and
 // marks the group as "cut short". When the counter then reaches zero, Wait fails with CUT_SHORT. It
@@ -85,7 +85,7 @@ func (c *waitGroupServiceClient) Wait(ctx context.Context, in *WaitRequest, opts
 // clears the error, use a different name for each round.
 type WaitGroupServiceServer interface {
 	// Add adds delta to the counter. A delta of -1 is equivalent to Done. A negative delta marks tasks
-	// as done, starting with this session's tasks and continuing with the oldest tasks of other
+	// as done. This session's own tasks are marked first, followed by the oldest tasks of other
 	// sessions. If the counter would become negative, the call fails with INVALID and reports the
 	// counter under the metadata key "value".
 	Add(context.Context, *AddRequest) (*AddResponse, error)

@@ -1,5 +1,5 @@
-// Cancels work inside the client. An AbortController takes about as much processor time as a request, so the client
-// makes one only for a signal that it hands to the program.
+// Lightweight cancellation for internal use. An AbortController costs about as much CPU time as a request, so the
+// client creates one only when it has to pass a signal to the application.
 
 /** A signal of the program, or one of the client. */
 export type Signal = AbortSignal | Cancellation;

@@ -15,8 +15,8 @@ import { Shards } from "./shards.js";
 import type { SharedCall } from "./shared-call.js";
 
 /**
- * A client for a coordd cluster. It connects on first use, and one client per process is enough. Pending calls and
- * holds keep the process alive, but an idle client does not.
+ * A client for a coordd cluster. It connects on first use, and one client per process is enough. The client keeps the
+ * process alive only while it has a pending call or holds an object.
  */
 export class Client {
   readonly #calls: Calls;
@@ -76,13 +76,13 @@ export class Client {
   }
 
   /**
-   * Shuts down gracefully. The client stops taking new work, waits up to `grace` ms (default: 20 s) for all holds to be released,
-   * and then closes. Resolves to true if the holds were released in time. Unfinished jobs are requeued without counting the
-   * attempt.
+   * Shuts down gracefully. The client stops taking new work, waits up to `grace` ms (default: 20 s) for all holds to be
+   * released, and then closes. Resolves to true if the holds were released in time. Unfinished jobs are requeued
+   * without increasing their attempt count.
    *
-   * During the shutdown, new acquisitions reject with a ClientClosedError. So that work in progress can finish, a call is still
-   * allowed if it comes from a `Queue.work`, `Election.run` or `Flight.do` callback, or if it passes the `signal` of an existing
-   * hold.
+   * During the shutdown, new acquisitions reject with a ClientClosedError. Two exceptions let work in progress finish.
+   * A call is allowed if it comes from a `Queue.work`, `Election.run` or `Flight.do` callback. It is also allowed if it
+   * passes the `signal` of an existing hold.
    *
    * Do not await this method while holding a lock, because it would wait for that lock to be released.
    */
@@ -95,8 +95,10 @@ export class Client {
   /**
    * Closes the client immediately. Pending calls reject with a ClientClosedError, and all holds are marked as lost.
    *
-   * If a callback, an `await using` block or a `for await` body is using a hold, the hold is released when that code finishes or
-   * the lease expires. This method waits up to two seconds for these holds and releases all others immediately. It never rejects.
+   * A hold might still be in use by a callback, an `await using` block or a `for await` body. In that case, it is
+   * released when that code finishes or the lease expires. All other holds are released immediately.
+   *
+   * This method waits up to two seconds for running code to finish. It never rejects.
    */
   close(): Promise<void> {
     return (this.#closed ??= this.#calls.close());
@@ -110,7 +112,8 @@ export class Client {
 let defaultCalls: Calls | undefined;
 
 /**
- * The default lock manager, which reads its settings from the environment on first use. If a new cluster replaces the original
- * one at all endpoints, the manager emits a warning and switches to the new cluster. Set `COORD_CLUSTER` to prevent this.
+ * The default lock manager, which reads its settings from the environment on first use. If all endpoints later belong
+ * to a different cluster, the manager emits a warning and switches to the new cluster. Set `COORD_CLUSTER` to prevent
+ * this.
  */
 export const locks = new LockManager(() => (defaultCalls ??= new Calls({ ...settingsOf({}), followsAnyCluster: true })));

@@ -1,4 +1,5 @@
-// One connection, which carries one request at a time. node:http would take more processor time than the whole client.
+// An HTTP connection that carries one request at a time. The client avoids node:http, which would use more CPU time
+// than the rest of the client combined.
 
 import type { OnReadOpts, Socket } from "node:net";
 import { onAbort, type Signal } from "./cancellation.js";
@@ -190,7 +191,7 @@ export class Lines {
     }
   }
 
-  /** Ends the present line. */
+  /** Treats any buffered text as a complete line. */
   flush(): void {
     if (this.#partial === "") return;
     this.#lines.push(decode(this.#partial));

@@ -36,13 +36,16 @@ export class Delivery<T> extends Hold {
 
   /**
    * Acknowledges the element, removing it permanently. If this rejects with a HoldLostError, the element will be
-   * redelivered. If it rejects with an OutcomeUnknownError, the element may be redelivered.
+   * redelivered. If it rejects with an OutcomeUnknownError, the element might be redelivered.
    */
   ack(): Promise<void> {
     return this.settle("channels:acknowledge", "delivery", {});
   }
 
-  /** Marks this attempt as failed. With `permanent`, the element moves to the dead-letter queue, which must be configured. */
+  /**
+   * Marks this attempt as failed. If `permanent` is true, the element moves to the dead-letter queue. That option
+   * requires a retry policy with a dead-letter queue.
+   */
   async nack(reason = "", options?: { permanent?: boolean | undefined }): Promise<void> {
     if (typeof reason !== "string") throw new TypeError(`reason must be a string, not ${check.show(reason)}`);
     const permanent = Boolean(check.options(options).permanent);
@@ -52,7 +55,7 @@ export class Delivery<T> extends Hold {
     await this.settle("channels:nack", "delivery", { reason: shortened, permanent });
   }
 
-  /** Returns the element to the queue without counting the attempt, for example on shutdown. See `release`. */
+  /** Returns the element to the queue without increasing its attempt count. Use this on shutdown. See `release`. */
   requeue(): Promise<void> {
     if (!this.released) this.markUnused();
     return this.release();

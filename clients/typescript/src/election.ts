@@ -16,7 +16,7 @@ export interface CampaignOptions extends AcquireOptions {
 }
 
 export interface LeadOptions extends Pick<CampaignOptions, "lockDelay"> {
-  /** Cancels the campaign. If this process is already the leader, aborting starts the grace period. */
+  /** Cancels the campaign. If this process is already the leader, aborting the signal starts the grace period. */
   signal?: AbortSignal | undefined;
   /**
    * How long the callback has to finish after `signal` aborts, in ms. When this time is up, the leadership's signal aborts too.
@@ -31,7 +31,7 @@ export interface Leader extends Identity {
   token: bigint;
 }
 
-/** The hold of an elected leader. Its signal aborts when the leader resigns or loses leadership. */
+/** Represents the leadership of an election. Its signal aborts when the leader resigns or loses leadership. */
 export class Leadership extends Hold {
   /** @internal */
   constructor(
@@ -64,7 +64,7 @@ export class Election {
     this.name = check.name("the election name", name);
   }
 
-  /** Waits to become the leader, and publishes `value` (up to 4 KiB), such as this process's address. */
+  /** Waits to become the leader, then publishes `value`, such as this process's address. The value is limited to 4 KiB. */
   campaign(value: string, options?: Waiting<CampaignOptions>): Promise<Leadership>;
   campaign(value: string, options: CampaignOptions): Promise<Leadership | null>;
   async campaign(value: string, given?: CampaignOptions): Promise<Leadership | null> {
@@ -73,7 +73,7 @@ export class Election {
   }
 
   /**
-   * Waits to become the leader, retrying during outages, and then runs the callback.
+   * Waits to become the leader and then runs the callback. It keeps retrying while the cluster is unavailable.
    *
    * If leadership is lost, `run` waits for the callback to finish and campaigns again. If the callback finishes while
    * this process is still the leader, `run` resigns and settles with the callback's result or error. While campaigning,
@@ -96,7 +96,10 @@ export class Election {
     }
   }
 
-  /** Yields the current leader and then every change, with null meaning no leader. Reconnects after outages. */
+  /**
+   * Yields the current leader, and yields again after every change. A null value means that there is no leader. The
+   * iterator reconnects after outages.
+   */
   async *observe(options?: WatchOptions): AsyncGenerator<Leader | null, void, undefined> {
     const signal = check.signal(check.options(options).signal);
     let last: Leader | null | undefined;

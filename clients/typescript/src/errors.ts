@@ -82,7 +82,10 @@ export class DeadlockError extends RefusedError {
 
   constructor(
     message: string,
-    /** The calls in the deadlock. Empty if the cluster's first response was lost or the client detected the deadlock locally. */
+    /**
+     * The calls involved in the deadlock. The list is empty if the client detected the deadlock locally. It is also
+     * empty if the request was retried because the cluster's first response was lost.
+     */
     readonly cycle: readonly CycleWait[],
   ) {
     super(message, "DEADLOCK");

@@ -12,11 +12,12 @@ export interface Connection {
 }
 
 /**
- * Checks and returns the result of `UPDATE ... SET fence = $1 WHERE ... AND fence <= $1`. Throws a StaleTokenError if
- * no row was updated, including when the row does not exist.
+ * Checks that a guarded update succeeded, and returns its result. The statement should have the form
+ * `UPDATE ... SET fence = $1 WHERE ... AND fence <= $1`. Throws a StaleTokenError if no row was updated, including when
+ * the row does not exist.
  *
- * Declare the column as BIGINT NOT NULL DEFAULT 0. If the new values depend on an earlier read, record the token before
- * that read as well, or use a Table.
+ * Declare the `fence` column as BIGINT NOT NULL DEFAULT 0. If the new values depend on an earlier read, record the
+ * token before that read as well, or use a Table.
  */
 export function changed<R extends { rowCount: number | null }>(result: R): R {
   if (check.integer("the rowCount of the result", result.rowCount, 0) > 0) return result;

@@ -40,17 +40,18 @@ export class Flight<T = unknown> {
   }
 
   /**
-   * Runs the callback and returns its result, sharing one run among all concurrent callers for `key`. If a cached value
-   * exists, it is returned instead. The call keeps waiting during outages. The flight name and key together are limited
-   * to 255 bytes.
+   * Runs the callback and returns its result. Concurrent callers with the same `key` share a single run. If a cached
+   * value exists, it is returned instead. The call keeps waiting during outages. The flight name and key together are
+   * limited to 255 bytes.
    *
-   * Each caller gets its own copy of the value, which must encode to at most 65,526 bytes of JSON; undefined becomes
-   * null. If the callback throws or its value cannot be encoded, callers on the same client get the original error and
-   * other callers get a FlightError. If the callback requests its own key, the nested call rejects with a
-   * DeadlockError.
+   * Each caller gets its own copy of the value, which must encode to at most 65,526 bytes of JSON. A value of
+   * `undefined` is converted to `null`. If the callback throws or its value cannot be encoded, callers on the same
+   * client get the original error. Callers on other clients get a FlightError. If the callback requests its own key,
+   * the nested call rejects with a DeadlockError.
    *
-   * The callback's signal aborts only when its hold ends, so the callback needs its own timeout. The callback can also run twice:
-   * if the hold is lost, the result is discarded and a waiting caller runs the callback again.
+   * The callback's signal aborts only when its hold is released or lost, so the callback needs its own timeout. The
+   * callback can also run twice: if the hold is lost, the result is discarded and a waiting caller runs the callback
+   * again.
    */
   do<R extends T>(key: string, callback: (run: OnceRun) => R | PromiseLike<R>): Promise<R>;
   do<R extends T>(key: string, options: FlightOptions, callback: (run: OnceRun) => R | PromiseLike<R>): Promise<R>;

@@ -49,7 +49,10 @@ export abstract class Hold {
     return (this.#scope.signal ??= this.#updateController().signal);
   }
 
-  /** Whether the hold was lost. This checks the lease deadline, so it is accurate even after the event loop was blocked. */
+  /**
+   * Whether the hold was lost. Each read checks the lease deadline, so the value is accurate even if the event loop has
+   * been blocked.
+   */
   get lost(): boolean {
     return this.#look() !== undefined;
   }
@@ -99,7 +102,7 @@ export abstract class Hold {
     return trace ? trace.run(scoped) : scoped();
   }
 
-  /** @internal Whether the present code runs in the scope of the hold. */
+  /** @internal Whether the caller is running inside this hold's scope. */
   get inScope(): boolean {
     return this.#grant.scopes.current().includes(this.#scope);
   }

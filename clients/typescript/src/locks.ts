@@ -28,7 +28,7 @@ export type LockAllOptions = Omit<LockOptions, "steal">;
 
 /** A held lock, as returned by `acquire`. */
 export class LockHold extends Hold {
-  /** The lock's name, or the first name if the hold covers several locks. */
+  /** The lock's name. If several locks were acquired together, this is the name of the first one. */
   readonly name: string;
 
   /** @internal */
@@ -78,7 +78,7 @@ export class LockManager {
     return this.#request(check.callback(callback), parse([name], options), this.#calls().scopes.site());
   }
 
-  /** Like `request`, but acquires 1 to 1,024 locks atomically, so their order cannot cause a deadlock. */
+  /** Like `request`, but acquires 1 to 1,024 locks atomically. You can list them in any order without risking a deadlock. */
   requestAll<T>(names: readonly string[], callback: (locks: Locks) => T): Promise<Awaited<T>>;
   requestAll<T>(names: readonly string[], options: Waiting<LockAllOptions>, callback: (locks: Locks) => T): Promise<Awaited<T>>;
   requestAll<T>(names: readonly string[], options: LockAllOptions, callback: (locks: Locks | null) => T): Promise<Awaited<T>>;

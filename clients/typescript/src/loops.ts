@@ -1,4 +1,4 @@
-// What leaders, workers and watches share: they outlast any outage, and stop in order.
+// Retry and graceful shutdown logic shared by leader loops, workers and watches.
 
 import type { Calls } from "./calls.js";
 import { onAbort, type Signal } from "./cancellation.js";

@@ -11,13 +11,13 @@ import { type Position, watch } from "./watch.js";
 const MAX_KEY_BYTES = 1024;
 
 export interface MapSettings {
-  /** Deletes the map after this many ms without a read or write. The first write to the map sets the timeout. */
+  /** Deletes the map after this many ms without a read or write. This option takes effect only when the map is created. */
   idleTimeout?: number | undefined;
 }
 
 /**
- * An event from `watch`. `deleted` carries the entry's last value. `synced` means that the events so far describe the
- * complete map.
+ * An event from `watch`. A `deleted` event contains the entry's last value. A `synced` event signals that the whole map
+ * has been reported.
  */
 export type MapEvent<V> = { type: "stored" | "deleted"; key: string; value: V } | { type: "synced" };
 
@@ -76,8 +76,8 @@ export class SharedMap<V = unknown> {
   }
 
   /**
-   * Stores `value` if the current value equals `expected`, compared as JSON. Resolves to true on success. Pass
-   * `undefined` as `expected` to require that the key is absent.
+   * Stores `value` if the current value equals `expected`. The values are compared as JSON. Resolves to true on
+   * success. Pass `undefined` as `expected` to require that the key is absent.
    */
   async compareAndSet(key: string, expected: V | undefined, value: V): Promise<boolean> {
     const fields = { key: encodeKey(key), value: encode("the value", value) };
@@ -85,7 +85,7 @@ export class SharedMap<V = unknown> {
     return this.#updateIfEqual(key, expected, "COMPARE_AND_SWAP", fields);
   }
 
-  /** Deletes the key if its value equals `expected`, compared as JSON. Resolves to true on success. */
+  /** Deletes the key if its value equals `expected`. The values are compared as JSON. Resolves to true on success. */
   async compareAndDelete(key: string, expected: V): Promise<boolean> {
     return this.#updateIfEqual(key, expected, "COMPARE_AND_DELETE", { key: encodeKey(key) });
   }
@@ -101,8 +101,9 @@ export class SharedMap<V = unknown> {
   }
 
   /**
-   * Yields a `stored` event for each existing entry, then `synced`, then an event for each change. The watch reconnects after
-   * outages. If it misses changes, it yields an event for each entry that differs, followed by another `synced`.
+   * Yields a `stored` event for each existing entry, then `synced`, then an event for each change. The watch reconnects
+   * after outages. If it misses changes, it yields an event for each entry that changed in the meantime, followed by
+   * another `synced`.
    */
   async *watch(options?: WatchOptions): AsyncGenerator<MapEvent<V>, void, undefined> {
     const signal = check.signal(check.options(options).signal);

@@ -58,7 +58,7 @@ export class Once<T = unknown> {
    *
    * If the callback throws or its hold is lost, that caller gets the error and the next caller runs its own callback.
    * The callback must therefore be idempotent. Its value must encode to at most 64 KiB of JSON, and every caller gets a
-   * decoded copy; undefined becomes null.
+   * decoded copy. A value of `undefined` is converted to `null`.
    */
   run<R extends T>(callback: (run: OnceRun) => R | PromiseLike<R>): Promise<R>;
   run<R extends T>(options: WaitOptions, callback: (run: OnceRun) => R | PromiseLike<R>): Promise<R>;

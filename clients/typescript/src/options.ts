@@ -17,7 +17,7 @@ export interface AcquireOptions extends WaitOptions {
   ifAvailable?: boolean | undefined;
 }
 
-/** Options without `ifAvailable`, so that the call never returns null. */
+/** Options that exclude `ifAvailable`. A call with these options never returns null. */
 export type Waiting<O> = O & { ifAvailable?: false | undefined };
 
 export interface WatchOptions {

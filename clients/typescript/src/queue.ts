@@ -83,13 +83,13 @@ export class Queue<T = unknown> {
   }
 
   /**
-   * Runs the callback for each element, retrying during outages. The worker calls `ack` if the callback succeeds and
-   * `nack` if it throws, unless the callback has already settled the job. The worker backs off while its jobs keep
-   * failing.
+   * Runs the callback for each element. The worker keeps retrying while the cluster is unavailable. It calls `ack` if
+   * the callback succeeds and `nack` if the callback throws. It calls neither if the callback has already acknowledged
+   * or returned the job. The worker backs off while its jobs keep failing.
    *
-   * The promise resolves when the queue is closed and empty, or when `signal` or `Client.shutdown` stops the worker. Jobs that
-   * fail during the shutdown are requeued. The promise can also reject with a RefusedError or a ClientClosedError. It settles
-   * only after all callbacks have finished.
+   * The promise resolves when the queue is closed and empty, or when `signal` or `Client.shutdown` stops the worker.
+   * Jobs that fail during the shutdown are requeued. The promise can also reject with a RefusedError or a
+   * ClientClosedError. It settles only after all callbacks have finished.
    */
   work(callback: (job: Delivery<T>) => unknown): Promise<void>;
   work(options: WorkOptions, callback: (job: Delivery<T>) => unknown): Promise<void>;

@@ -1,5 +1,6 @@
-// Knows the holds of a client, and in whose blocks the present code runs: for the refusal of deadlocks (rule K16), and
-// for a shutdown. An AsyncLocalStorage in use slows down all promises of Node 20, so a plain hold does not enter it.
+// Tracks a client's holds and which of them enclose the running code. Deadlock detection (rule K16) and graceful
+// shutdown need this information. In Node 20, using an AsyncLocalStorage slows down every promise, so ordinary holds
+// do not use it.
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import type { Signal } from "./cancellation.js";

@@ -4,12 +4,15 @@ import { Hold } from "./hold.js";
 import { type AcquireOptions, durationOf, splitArguments, type Waiting, waitOf } from "./options.js";
 
 export interface SemaphoreSettings {
-  /** Deletes the semaphore after this many ms without use. The first use of the semaphore sets the timeout. */
+  /** Deletes the semaphore after this many ms without use. This option takes effect only when the semaphore is created. */
   idleTimeout?: number | undefined;
 }
 
 export interface SemaphoreOptions extends AcquireOptions {
-  /** The caller's group, such as a tenant. Groups are served round-robin, and calls within a group in FIFO order. */
+  /**
+   * The caller's group, such as a tenant. Groups are served round-robin, and calls within a group are served in FIFO
+   * order.
+   */
   group?: string | undefined;
   /** The number of permits to acquire atomically, up to the semaphore's limit. Default: 1. */
   permits?: number | undefined;
@@ -24,8 +27,8 @@ export class Permit extends Hold {
   constructor(
     grant: Grant,
     /**
-     * The numbers of this hold's permits, from 0 to limit - 1. No other hold has the same numbers. Empty for a hold of more than
-     * 4,096 permits.
+     * The slot numbers of the acquired permits, from 0 to limit - 1. Each slot has only one holder at a time. The array
+     * is empty if more than 4,096 permits were acquired.
      */
     readonly slots: readonly number[],
   ) {

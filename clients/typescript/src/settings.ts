@@ -35,9 +35,9 @@ export interface ClientOptions {
   /** The expected cluster ID. Nodes from other clusters are ignored. Default: `COORD_CLUSTER`. */
   cluster?: string | undefined;
   /**
-   * If true, a call that would deadlock rejects with a DeadlockError. If a call starts inside a hold's callback or `await using`
-   * block, the client assumes that the hold is kept until the call finishes. It assumes this even if the call is not awaited.
-   * Default: false.
+   * If true, a call that would deadlock rejects with a DeadlockError. The client assumes that a callback or
+   * `await using` block keeps its lock until every call that it started has finished. This includes calls that are not
+   * awaited. Default: false.
    */
   detectDeadlocks?: boolean | undefined;
 }

@@ -14,7 +14,10 @@ import { backoff, sleep, Waiters } from "./waiting.js";
 const MAX_JSON_BYTES = MAX_VALUE_BYTES - '{"value":}'.length;
 const MAX_ERROR_BYTES = 1024;
 
-/** A `keep` so short that only calls already waiting get the result. A `keep` of 0 would store it forever. */
+/**
+ * The `keep` duration for uncached results. It is so short that only calls that are already waiting receive the result.
+ * Zero cannot be used because it means "forever".
+ */
 const SHORTEST_KEEP = "0.000000001s";
 
 /** A node up to release 0.3.0 ignores `try` in a repeated call, and waits. */

@@ -53,7 +53,7 @@ export function sleep(ms: number, signal?: Signal): Promise<void> {
   return abortable(elapsed, signal).finally(() => clearTimeout(timer));
 }
 
-/** Waits for the work, or rejects with the reason of the signal while the work goes on. */
+/** Waits for `work`. If the signal aborts first, rejects with the signal's reason but does not cancel the work. */
 export function abortable<T>(work: Promise<T>, signal: Signal | undefined): Promise<T> {
   return new Promise((resolve, reject) => void work.then(resolve, reject).finally(onAbort(signal, reject)));
 }
@@ -113,7 +113,7 @@ export function afterSilence(ms: number, fail: (error: Error) => void): () => vo
   return () => watchdog.close();
 }
 
-/** Waits for the work, or rejects after so many ms while the work goes on. */
+/** Waits up to `ms` milliseconds for `work`. On timeout, rejects but does not cancel the work. */
 export function within<T>(ms: number, work: Promise<T>): Promise<T> {
   return new Promise((resolve, reject) => void work.then(resolve, reject).finally(afterSilence(ms, reject)));
 }

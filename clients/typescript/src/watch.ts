@@ -27,8 +27,9 @@ export interface Position {
 export type Selector = { name: string } | { prefix: string };
 
 /**
- * Yields the changes after a position or, without one, the present state of a single object and then the changes. It
- * returns if the position has lost its meaning, as in a restored cluster; the caller then reads the state again.
+ * Yields the changes that follow the position `after`. If no position is given and a single object is being watched,
+ * the object's current state is yielded first. The generator returns if the position becomes invalid, for example
+ * after a cluster restore. The caller must then read the state again.
  */
 export async function* watch(calls: Calls, kind: string, of: Selector, signal: Signal | undefined, after?: Position): AsyncGenerator<Changes> {
   const { transport } = calls;

@@ -65,7 +65,7 @@ class NotAcquired(Error, TimeoutError):
 
 
 class ReentrantUse(Error, RuntimeError):
-    """A thread or task requested a lock or flight key that it already holds, which would block forever."""
+    """A thread or task requested a lock or flight key that it already holds. The call would block forever."""
 
 
 class FlightError(Error):

@@ -143,7 +143,7 @@ class _Statements(NamedTuple):
 
 def _statements(dialect: str, name: str) -> _Statements:
     create = f"CREATE TABLE IF NOT EXISTS {name}"
-    # The alias f names the existing row, also if the name of the table has a schema.
+    # The alias f refers to the existing row, even if the table name is qualified with a schema.
     insert = f"INSERT INTO {name} AS f (resource, token) VALUES"
     upsert = "ON CONFLICT (resource) DO UPDATE SET token = excluded.token WHERE f.token <= excluded.token"
     read = f"SELECT token FROM {name} WHERE resource ="

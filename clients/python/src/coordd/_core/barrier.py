@@ -2,10 +2,10 @@
 
 The objects of the barrier NAME are:
 
-    semaphore NAME/barrier         has a permit for each party; its slot is the party's index
-    map NAME/barrier               has the random id of the present round, and whether that is broken
-    wait group NAME/barrier/ROUND  counts the parties that have arrived, each in the session of its permit
-    once NAME/barrier/ROUND        has the result of the round, for which the parties wait
+    semaphore NAME/barrier         has one permit per party; the permit's slot number is the party's index
+    map NAME/barrier               stores the current round's random ID and whether the round is broken
+    wait group NAME/barrier/ROUND  counts the parties that have arrived; each uses the session that holds its permit
+    once NAME/barrier/ROUND        stores the round's result, which the parties wait for
 
 The first result that is stored in the once decides the round. Everybody who sees it moves the map on before going on
 themselves, so the barrier does not depend on any one process.
@@ -118,7 +118,7 @@ class Rounds:
         return present
 
     async def reset(self, calls: Calls) -> None:
-        """End the present round, and begin a new one."""
+        """End the current round and start a new one."""
         while not (present := await self._present(calls)).broken:
             if await self._once(present).store(calls, _RESET, _KEEP_RESULT) != BROKEN:
                 break
@@ -129,7 +129,7 @@ class Rounds:
         return (await self._present(calls)).broken
 
     async def waiting(self, calls: Calls) -> int:
-        """Return the number of parties that wait in the present round."""
+        """Return the number of parties that are waiting in the current round."""
         present = await self._present(calls)
         group = {} if present.broken else await describe(calls, "wait_group", self._once(present).name)
         return int(group.get("held", 0))

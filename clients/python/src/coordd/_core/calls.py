@@ -25,8 +25,8 @@ from .watchdog import Watchdog
 
 # Seconds.
 LONGEST_WAIT = 366 * 86_400.0
-RELEASE_WAIT = 2.0  # after which a release goes on in the background
-_GRACE = 5.0  # after a timeout, for its answer
+RELEASE_WAIT = 2.0  # a release that takes longer than this continues in the background
+_GRACE = 5.0  # how long to wait for the cluster's response after a call's timeout expires
 
 _MAX_WAITING = 1_000  # each has a connection, and a node allows 2,000 for each host
 _MAX_WAITING_WITHOUT_POLL = 400  # select takes at most 512 sockets on Windows

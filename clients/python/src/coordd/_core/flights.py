@@ -26,9 +26,9 @@ from .sessions import Session
 from .waiting import Deadline, Flag, Job, Stopped, within
 
 _ONLY_FOR_WAITERS = "0.000000001s"  # a keep of 0 means forever
-_OLD_NODE_DELAY = 50.0  # seconds; a node up to release 0.3.0 ignores `try` in a repeated call, and waits
+_OLD_NODE_DELAY = 50.0  # seconds; nodes running 0.3.0 or earlier ignore `try` in a retried call and block
 
-# The calls in whose functions the present code runs or was started.
+# The flight calls that enclose the current code. Tasks inherit this list from the code that starts them.
 _running: contextvars.ContextVar[tuple[SharedCall, ...]] = contextvars.ContextVar("coordd.flights", default=())
 
 

@@ -37,7 +37,7 @@ class Grant:
         self.lost = Flag()  # the work under the hold must end
         self.overdue = Flag()  # the work has had its time to end at a safe point
         self.watchdog = watchdog
-        self.cancelled = False  # by the end of a grace period; the program sees a loss, but the lease goes on
+        self.cancelled = False  # the grace period expired; the hold is reported as lost but is still renewed
         self._faults = faults
         self._stack: native.Stack | None = None  # of the block
         self._loss = ""

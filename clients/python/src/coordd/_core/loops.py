@@ -1,4 +1,4 @@
-"""What workers, leaders and watches need to go on through faults, and to stop in order (rules K13 and K14)."""
+"""Retry and graceful shutdown logic shared by workers, leader loops and watches (rules K13 and K14)."""
 
 from __future__ import annotations
 

@@ -16,7 +16,7 @@ class Change:
     """An event yielded by `Map.watch`."""
 
     type: Literal["stored", "deleted", "synced"]
-    """The event type. "synced" has no key, and means that the events so far describe the complete map."""
+    """The event type. A "synced" event has no key and signals that the whole map has been reported."""
     key: str = ""
     value: Any = None
     """The new value or, for a deleted entry, its last value."""
@@ -86,7 +86,7 @@ class MapWatch(Watch[Change]):
         return events
 
     async def _compare(self, calls: Calls) -> list[Change]:
-        """Return the difference between the present entries and those that were reported."""
+        """Read the map and return the changes that have not been reported yet."""
         answer = await self._entries.range(calls)
         present, revision = {entry["key"]: entry for entry in answer["entries"]}, answer["revision"]
         self._revision, self._cluster = revision, calls.nodes.cluster

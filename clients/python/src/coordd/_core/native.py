@@ -28,7 +28,7 @@ LONGEST_SLEEP = 0.5 if os.name == "nt" else 86_400.0  # seconds; on Windows, Ctr
 # A lease runs in real time, also while a test of the program replaces functions of `time`, or references to them.
 monotonic: Callable[[], float] = partial(time.monotonic)
 wall: Callable[[], float] = partial(time.time)
-if hasattr(time, "clock_gettime"):  # freezegun leaves this one alone, also if it began before this import
+if hasattr(time, "clock_gettime"):  # freezegun never patches this function, even if it is already active
     monotonic, wall = (partial(time.clock_gettime, clock) for clock in (time.CLOCK_MONOTONIC, time.CLOCK_REALTIME))
 
 

@@ -40,7 +40,7 @@ class OpenBlock(Protocol):
 
 
 open_blocks: ContextVar[tuple[OpenBlock, ...]] = ContextVar("coordd.open_blocks", default=())
-"""The blocks in which the present code runs or was started, the outermost first. Some may have ended."""
+"""The `with` blocks that enclose the current code, outermost first. Inherited blocks might have exited already."""
 
 _in_call = ContextVar("coordd.in_call", default=False)  # only a signal handler or a finalizer finds this set
 
@@ -75,8 +75,8 @@ def call_in_loop(loop: asyncio.AbstractEventLoop, function: Callable[[], object]
 class Runner:
     """Has the link of a client, which it makes on first use and again after a fork.
 
-    If a caller is interrupted or cancelled, its work is undone. Work that must run `to_the_end`, because it ends a
-    hold, goes on in the client's thread instead, and may also begin after the client was closed.
+    If a caller is interrupted or cancelled, its work is undone. The exception is work that releases a hold, which
+    is marked `to_the_end`. Such work continues in the client's thread, and can start even after the client is closed.
     """
 
     def __init__(self, settings: Settings) -> None:

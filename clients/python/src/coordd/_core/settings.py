@@ -41,7 +41,7 @@ class Endpoint:
 
 @dataclass(frozen=True)
 class Settings:
-    """Checked settings. Times are seconds. `tls` and `token` return the present content of their files."""
+    """Validated settings. Durations are in seconds. `tls` and `token` return their files' current contents."""
 
     endpoints: Sequence[Endpoint]
     ttl: float

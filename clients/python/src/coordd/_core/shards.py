@@ -60,7 +60,7 @@ class OwnersWatch(Watch[list[Optional[Holder]]]):
         super().__init__(f"shards {shards.name}", kind="election", prefix=f"{shards.name}/")
         self._shards = shards
         self._owners: list[Holder | None] = []
-        self._terms: list[int] = []  # the highest known one of each shard, also if it is vacant
+        self._terms: list[int] = []  # the highest term seen for each shard, even if the shard has no owner
         self._reported: list[tuple[int, str] | None] = []
 
     async def _events(self, calls: Calls) -> list[list[Holder | None]]:

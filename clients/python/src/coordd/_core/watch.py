@@ -27,8 +27,8 @@ class Watch(abc.ABC, Generic[T]):
         """Connect nothing yet. Call `close` in the end."""
         self._query = query
         self._what = what
-        self._revision: str | None = None  # up to which the changes were seen; None to begin with the present state
-        self._cluster = ""  # of that revision
+        self._revision: str | None = None  # the last revision seen, or None to start from the current state
+        self._cluster = ""  # the cluster that issued that revision
         self._streams: dict[str, Request] = {}  # the open one, unless `_read` has taken it out
         self._closed = False
 

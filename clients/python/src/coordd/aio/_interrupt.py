@@ -33,7 +33,7 @@ class Guard:
         grant.lost.listen(self._fire_soon)
 
     def guards_caller(self) -> bool:
-        """Report whether the present task is the one that the guard would cancel."""
+        """Report whether the guard would cancel the current task."""
         try:
             return self._task is asyncio.current_task()
         except RuntimeError:  # a thread without an event loop

@@ -87,7 +87,7 @@ class Queue(abc.ABC):
     async def _get(self, timeout: float | None) -> Delivery: ...
 
     async def put(self, item: object, *, timeout: float | None = None, delay: float = 0) -> None:
-        """Add an item to the queue exactly once. It becomes available after `delay` seconds.
+        """Add an item to the queue exactly once. Receivers can get the item after `delay` seconds.
 
         The item must encode to at most 64 KiB of JSON. If the task is cancelled, the item may or may not have been
         added.
@@ -117,10 +117,10 @@ class Election(abc.ABC):
     async def _campaign(self, value: str, timeout: float | None) -> Leadership: ...
 
     def campaign(self, value: str = "", timeout: float | None = None) -> PendingHold[Leadership]:
-        """Wait to become the leader, and publish `value` (up to 4 KiB), such as this process's address.
+        """Wait to become the leader, then publish `value`, such as this process's address.
 
-        Await the result or use it in `async with`. Raises NotAcquired after `timeout` seconds. May also raise
-        Unavailable.
+        The value is limited to 4 KiB. Await the result or use it in `async with`. Raises NotAcquired after `timeout`
+        seconds. May also raise Unavailable.
         """
         return PendingHold(self._campaign(value, timeout))
 
@@ -133,7 +133,7 @@ class PendingHold(Coroutine[Any, Any, H]):
         self._acquisition = acquisition
 
     async def __aenter__(self) -> H:
-        """Wait for the hold and enter its context."""
+        """Wait until the object is acquired, then enter the hold as a context manager."""
         self._hold = await self._acquisition
         return await self._hold.__aenter__()
 

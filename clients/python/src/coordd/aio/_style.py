@@ -24,7 +24,7 @@ _spawned: set[asyncio.Future[None]] = set()  # a loop has only weak references t
 
 
 def current() -> object:
-    """Return the present task."""
+    """Return the current task."""
     return asyncio.current_task()
 
 
@@ -83,7 +83,7 @@ async def call_program(function: Callable[..., object], *arguments: object) -> A
 
 
 async def run_job(function: Callable[..., object], job: object) -> None:
-    """Run a worker's function. If something that it awaits is cancelled, fail the job but not the worker."""
+    """Run a worker's function. If it awaits something that is cancelled, the job fails and the worker continues."""
     try:
         await call_program(function, job)
     except asyncio.CancelledError as error:

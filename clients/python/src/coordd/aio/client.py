@@ -48,9 +48,9 @@ class AsyncClient(BaseClient[Hold]):
     async def shutdown(self, timeout: float = 20) -> None:
         """Shut down gracefully: wait up to `timeout` seconds for all holds to be released, then close the client.
 
-        Workers stop taking jobs, and candidates stop campaigning. New calls to acquire or receive raise
-        ClientClosed, unless they are made inside an existing hold's `async with` block. Unfinished jobs are
-        requeued without counting the attempt.
+        Workers stop taking jobs, and candidates stop campaigning. New calls that acquire an object or receive an item
+        raise ClientClosed. Such calls are still allowed inside an `async with` block that already holds an object.
+        Unfinished jobs are requeued without increasing their attempt count.
 
         If you call this method from inside such a block or from a signal handler, it returns immediately and the client
         closes later. Waiting there would prevent the work from finishing.
@@ -85,9 +85,9 @@ class AsyncClient(BaseClient[Hold]):
     ) -> Semaphore:
         """Return the named semaphore, which has `value` permits.
 
-        The first use sets the semaphore's value, and the cluster rejects calls that specify a different one. Each
-        acquisition takes `weight` permits atomically. Waiters in different groups, such as tenants, are served
-        round-robin. See `lock` for `timeout` and `note`.
+        The first client to use the semaphore sets the number of permits. The cluster rejects later calls that specify a
+        different number. Each acquisition takes `weight` permits atomically. Waiters in different groups, such as
+        tenants, are served round-robin. See `lock` for `timeout` and `note`.
 
         If `idle_timeout` is set on first use, the semaphore is deleted after that many seconds without use.
         """
@@ -108,8 +108,8 @@ class AsyncClient(BaseClient[Hold]):
     ) -> Barrier:
         """Return the named barrier. The name is limited to 231 bytes.
 
-        The last party to arrive calls `action`. `timeout` is the default timeout for `Barrier.wait`. The first use
-        sets the number of parties, and the cluster rejects calls that specify a different number.
+        The last party to arrive calls `action`. `timeout` is the default timeout for `Barrier.wait`. The first client
+        to use the barrier sets the number of parties, and the cluster rejects calls that specify a different number.
         """
         return Barrier(self._runner, name, parties, action, timeout)
 

@@ -34,9 +34,9 @@ class Election(_signatures.Election):
     ) -> T | None:
         """Wait to become the leader, then call `function(leadership)`.
 
-        If leadership is lost, this method campaigns again, retrying during outages. If the function finishes while
-        this process is still the leader, the method resigns and returns the function's result or raises its
-        exception.
+        If leadership is lost, this method campaigns again. It keeps retrying while the cluster is unavailable. If the
+        function finishes while this process is still the leader, the method resigns and returns the function's result
+        or raises its exception.
 
         When the `stop` event is set or the client shuts down, the function has `grace` seconds to finish. After
         that, it is interrupted as if leadership had been lost, and this method returns None.
@@ -63,10 +63,10 @@ class Election(_signatures.Election):
         return await run(self._runner, lambda calls: operations.leader(calls, self.name))
 
     async def observe(self) -> AsyncIterator[Holder | None]:
-        """Yield the current leader (None if there is none), then each change of the leader or its value.
+        """Yield the current leader, and yield again whenever the leader or its value changes.
 
-        The iterator reconnects after outages. If the consumer falls far behind, it skips to the current state. May
-        raise Refused or ClientClosed.
+        None means that there is no leader. The iterator reconnects after outages. If the consumer falls far behind, the
+        iterator skips to the current state. May raise Refused or ClientClosed.
         """
         with contextlib.closing(LeaderWatch(self.name)) as watch:
             while True:

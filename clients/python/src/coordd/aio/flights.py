@@ -28,13 +28,13 @@ class Flight:
         self._interrupt = interrupt
 
     async def do(self, key: str, function: Callable[[Hold], object], timeout: float | None = None) -> Any:
-        """Call `function(hold)` and return its result, sharing one call among all concurrent callers for `key`.
+        """Call `function(hold)` and return its result. Concurrent callers with the same `key` share one call.
 
         If a cached value exists, it is returned instead. Each caller gets its own copy of the value, which must
         encode to at most 65,526 bytes of JSON. The flight name and key together are limited to 255 bytes.
 
-        If the function raises an exception or its value cannot be encoded, callers on the same client get the
-        original exception and other callers get FlightError. Errors are never cached.
+        If the function raises an exception or its value cannot be encoded, callers on the same client get the original
+        exception. Callers on other clients get FlightError. Errors are never cached.
 
         The function runs in a new task with the caller's context variables. It keeps running if its callers stop
         waiting, so it needs its own timeout. It can also run twice: if its hold is lost or its process dies, a waiting

@@ -30,7 +30,7 @@ class Event:
         await run(self._runner, lambda calls: self._once.store(calls, b""))
 
     async def clear(self) -> None:
-        """Clear the event. This requires `admin` permission on the underlying Once, which has the same name."""
+        """Clear the event. It is stored as a Once with the same name, so you need `admin` permission on that Once."""
         await run(self._runner, self._once.delete)
 
     async def wait(self, timeout: float | None = None) -> bool:
@@ -42,7 +42,8 @@ class Event:
 class Barrier(_signatures.Barrier):
     """An `asyncio.Barrier` shared across processes. Create one with `AsyncClient.barrier`.
 
-    If a waiting party's process dies, the party is removed when its lease expires, and another can take its place.
+    If a process dies while waiting at the barrier, it is no longer counted once its lease expires. Another process can
+    then take its place.
     """
 
     def __init__(

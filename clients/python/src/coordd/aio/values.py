@@ -92,7 +92,7 @@ class Map:
         return parse_value(await self._update("LOAD_OR_STORE", key=map_key(key), value=value) or value)
 
     async def pop(self, key: str, default: object = _MISSING) -> Any:
-        """Remove the key and return its value. If it is absent, return `default` if given, or raise KeyError."""
+        """Remove the key and return its value. For a missing key, return `default` if given, else raise KeyError."""
         value = await self._update("LOAD_AND_DELETE", key=map_key(key))
         if value is None and default is _MISSING:
             raise KeyError(key)
@@ -114,8 +114,8 @@ class Map:
         """Yield a "stored" event for each existing entry, then "synced", then an event for each change.
 
         The iterator reconnects after outages. If the consumer falls far behind, intermediate changes are skipped. The
-        iterator then yields an event for each entry that differs, followed by another "synced". May raise Refused or
-        ClientClosed.
+        iterator then yields an event for each entry that changed in the meantime, followed by another "synced". May
+        raise Refused or ClientClosed.
         """
         with contextlib.closing(MapWatch(self._entries)) as watch:
             while True:

@@ -91,7 +91,7 @@ class Queue(abc.ABC):
     def _get(self, timeout: float | None) -> Delivery: ...
 
     def put(self, item: object, block: bool = True, timeout: float | None = None, *, delay: float = 0) -> None:
-        """Add an item to the queue exactly once. It becomes available after `delay` seconds.
+        """Add an item to the queue exactly once. Receivers can get the item after `delay` seconds.
 
         The item must encode to at most 64 KiB of JSON. Raises queue.Full if the queue is still full after `timeout`
         seconds. May also raise QueueClosed, Unavailable or OutcomeUnknown.
@@ -117,9 +117,9 @@ class Election(abc.ABC):
     def _campaign(self, value: str, timeout: float | None) -> Leadership: ...
 
     def campaign(self, value: str = "", timeout: float | None = None) -> Leadership:
-        """Wait to become the leader, and publish `value` (up to 4 KiB), such as this process's address.
+        """Wait to become the leader, then publish `value`, such as this process's address.
 
-        Raises NotAcquired after `timeout` seconds. May also raise Unavailable.
+        The value is limited to 4 KiB. Raises NotAcquired after `timeout` seconds. May also raise Unavailable.
         """
         return self._campaign(value, timeout)
 

@@ -35,7 +35,7 @@ class Hold:
         self, runner: Runner, grant: Grant, interrupt: bool, holdings: Holdings[Hold] | None = None,
         function: object = None,
     ) -> None:
-        """Wrap a grant. For internal use; `function` is the callback that the client runs under the hold, if any."""
+        """Initialize the hold (internal). `function` is an optional callback that runs while the object is held."""
         self._runner = runner
         self._grant = grant
         self._interrupt = interrupt
@@ -89,7 +89,7 @@ class Hold:
 
     @property
     def slots(self) -> list[int]:
-        """The zero-based numbers of this hold's semaphore permits, if any. No other hold has the same numbers."""
+        """The slot numbers of the acquired semaphore permits, starting at 0. Each slot has one holder at a time."""
         return [int(slot) for slot in self._grant.answer.get("slots", [])]
 
     @property
@@ -114,7 +114,7 @@ class Hold:
         self._grant.check()
 
     def on_lost(self, callback: Callable[[], object]) -> None:
-        """Register a callback to run concurrently if the hold is lost, for example to cancel a query."""
+        """Register a callback that runs in the background if the hold is lost. It could cancel a query, for example."""
         unstarted = {"callback": _style.starter(callback)}
 
         def start_once() -> None:
@@ -164,7 +164,7 @@ class Hold:
 
 
 class Leadership(Hold):
-    """The hold of an elected leader. Its fencing token is the election term."""
+    """Represents the leadership of an election. Its fencing token is the election term."""
 
     def proclaim(self, value: str) -> None:
         """Publish a new leader value of up to 4 KiB. May raise HoldLost or OutcomeUnknown."""
@@ -207,7 +207,7 @@ class Delivery(Hold):
     def nack(self, reason: str = "", *, permanent: bool = False) -> None:
         """Reject the item, so that it is redelivered according to the retry policy.
 
-        With `permanent`, the item moves straight to the dead-letter queue. This raises Refused if no dead-letter
+        If `permanent` is true, the item moves straight to the dead-letter queue. This raises Refused if no dead-letter
         queue is configured.
         """
         if self._worker and not permanent:
@@ -215,7 +215,7 @@ class Delivery(Hold):
         self._settle("nack", reason=arguments.failure_reason(reason), permanent=permanent)
 
     def requeue(self) -> None:
-        """Return the item to the queue without counting the attempt, for example on shutdown. See `release`."""
+        """Return the item to the queue without increasing its attempt count. Use this on shutdown. See `release`."""
         self._release(requeue=True)
         self.release()
 

@@ -77,8 +77,9 @@ class _Acquirable:
     def hold(self) -> Hold:
         """The client's current hold on the object.
 
-        If the client has several holds, this property prefers one that the calling thread acquired through this handle.
-        If the client has none, it raises the same exception as `release`.
+        A client can hold the same object more than once. In that case, this property prefers a hold that the calling
+        thread acquired through this handle. If the client does not hold the object, the property raises the same
+        exception as `release`.
         """
         return self._find(1)[0]
 
@@ -87,7 +88,7 @@ class _Acquirable:
         return run(self._runner, self._target.holders)
 
     def locked(self) -> bool:
-        """Return True if any client holds the lock or, for a semaphore, if too few permits are available."""
+        """Return True if any client holds the lock. For a semaphore, return True if too few permits are available."""
         return run(self._runner, self._target.is_taken)
 
     def _acquire(self, timeout: float | None) -> bool:
@@ -155,9 +156,10 @@ class Semaphore(_Acquirable, _signatures.Semaphore):
     _NOT_HELD = ValueError
 
     def release(self, n: int = 1) -> None:
-        """Release the permits from `n` calls to `acquire`. This can be called from any thread.
+        """Release the permits taken by `n` earlier `acquire` calls. This method can be called from any thread.
 
-        Raises ValueError if this client has fewer than `n` holds on the semaphore, or HoldLost if one of them was lost.
+        Raises ValueError if this client has fewer than `n` acquisitions left to release. Raises HoldLost if any of the
+        permits was lost.
         """
         with contextlib.ExitStack() as releases:
             for hold in self._find(arguments.check_count("n", n)):
@@ -203,8 +205,9 @@ class Condition(_signatures.Lock):
         Returns False if `timeout` seconds pass first. The timeout includes the time spent reacquiring the lock.
         Failures can cause spurious wakeups, so call this in a loop or use `wait_for`.
 
-        Raises RuntimeError if the lock is not held. If the wait fails with a coordd.Error, the hold is lost. If the
-        wait is interrupted, the client tries to reacquire the lock, and the hold is lost only if that fails.
+        Raises RuntimeError if the lock is not held. If the wait fails with a coordd.Error, the lock is reported as
+        lost. If the wait is interrupted, the client tries to reacquire the lock first. It reports the lock as lost only
+        if that attempt fails.
         """
         deadline, hold, target = Deadline(timeout), self._own_hold(), self._lock._target
         held = hold._grant

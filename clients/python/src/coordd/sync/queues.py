@@ -55,15 +55,15 @@ class Queue(_signatures.Queue):
         self, function: Callable[[Delivery], object], concurrency: int = 1, *, stop: StopEvent | None = None,
         grace: float = 20,
     ) -> None:
-        """Call `function(job)` for each item, using `concurrency` threads, until the queue is closed and empty.
+        """Call `function(job)` for each item until the queue is closed and empty.
 
-        If the function returns, the job is acknowledged. If it raises an exception, the exception is logged and the
-        attempt counts as failed. The worker keeps running after an outage or a lost hold. It backs off if its jobs keep
-        failing.
+        Up to `concurrency` jobs run at a time, in separate threads. If the function returns, the job is acknowledged.
+        If it raises an exception, the exception is logged and the attempt counts as failed. The worker keeps
+        running after an outage or a lost hold. It backs off if its jobs keep failing.
 
-        The worker stops taking jobs when the `stop` event is set, the client shuts down or this call is
-        interrupted. Running jobs have `grace` seconds to finish. After that, they are interrupted and requeued
-        without counting the attempt.
+        The worker stops taking jobs when the `stop` event is set, the client shuts down or this call is interrupted.
+        Running jobs have `grace` seconds to finish. After that, they are interrupted and requeued without increasing
+        their attempt count.
 
         May raise ClientClosed or Refused (for example, if the client lacks permission to receive).
         """

@@ -47,7 +47,8 @@ class Shards:
     def observe(self) -> Iterator[list[Holder | None]]:
         """Yield the list of shard owners, then a new list after each change. Unassigned shards are None.
 
-        The iterator reconnects after outages. If the consumer falls far behind, it skips to the current state.
+        The iterator reconnects after outages. If the consumer falls far behind, the iterator skips to the current
+        state.
 
         May raise ClientClosed or Refused. The reason is "MISMATCH" if the workers use a different shard count.
         """
