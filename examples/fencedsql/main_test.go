@@ -37,7 +37,7 @@ A holds orders/42, with token \d+
 A is stopped .*
 B holds orders/42, with token (\d+)
 B has written
-A goes on .*
+A resumes .*
 A is refused: orders/42: stale fencing token \d+: (\d+) was seen(?s:.*)
 the order is paid by B; payments in the ledger: 1
 $`},
@@ -46,7 +46,7 @@ A holds orders/42, with token \d+
 A is stopped .*
 B holds orders/42, with token \d+
 B has written
-A goes on .*
+A resumes .*
 A has written
 A learns of it only now: .*
 the order is paid by A; payments in the ledger: 2

@@ -60,7 +60,7 @@ func TestOldCopyIsDetectedBeforeRaftStarts(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	err = Serve(ctx, cfg, nil, io.Discard)
-	if !errors.Is(err, peer.ErrOldCopy) || !strings.Contains(err.Error(), "ends at entry 0") || !strings.Contains(err.Error(), "with entry 7") {
+	if !errors.Is(err, peer.ErrOldCopy) || !strings.Contains(err.Error(), "ends at entry 0") || !strings.Contains(err.Error(), "applied entry 7") {
 		t.Errorf("ended with %v", err)
 	}
 }

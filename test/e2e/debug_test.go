@@ -89,7 +89,7 @@ func TestDebugArchiveHasNoSecrets(t *testing.T) {
 	flags := []string{"--cacert", certs.file("ca"), "--token-file", tokenFile}
 	out, err := coordctl(ctx, t, c, append(flags, "debug", archive)...)
 	// If the third node was killed before the others learned its address, they count it besides its endpoint.
-	if err != nil || !strings.Contains(out, "complete for 2 of ") {
+	if err != nil || !strings.Contains(out, "complete data from 2 of ") {
 		t.Fatalf("coordctl debug: %v\n%s", err, out)
 	}
 	files := unpack(t, archive)

@@ -112,7 +112,7 @@ func (n *faultyNode) waitUntilSeen(ctx context.Context, t *testing.T, others ...
 
 // oldCopyTexts returns what the node says if its data are an old copy. id is the node's former id.
 func (n *faultyNode) oldCopyTexts(id string) []string {
-	return []string{n.Data + " is an old copy", "its log ends at entry", "has seen this node with entry", "member replace " + id + " " + n.Peer}
+	return []string{n.Data + " is an old copy", "its log ends at entry", "recorded that this node had applied entry", "member replace " + id + " " + n.Peer}
 }
 
 // repair follows the advice of a node whose data are an old copy.

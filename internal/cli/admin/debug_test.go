@@ -47,7 +47,7 @@ func TestDebug(t *testing.T) {
 		return code, text.String()
 	}
 	code, out := debug()
-	if code != 0 || !strings.Contains(out, "complete for 1 of 3 nodes") || !strings.Contains(out, "n2: this node runs v1, which cannot collect") {
+	if code != 0 || !strings.Contains(out, "complete data from 1 of 3 nodes") || !strings.Contains(out, "n2: this node runs v1, which cannot collect") {
 		t.Fatalf("exit code %d: %s", code, out)
 	}
 	files := readArchive(t, file)

@@ -60,7 +60,7 @@ func parseSchedule(a *app.App, cmd *cobra.Command, spec, zoneName string) (*sche
 	switch {
 	case err != nil:
 		if s, err = schedule.Parse(spec, zone); err == nil && !cmd.Flags().Changed("tz") {
-			warnOfLocalZone(a, time.Now())
+			warnOfLocalZone(a, wallClock())
 		}
 	case zone != time.UTC:
 		err = errors.New("an interval has no time zone: omit --tz, or use crontab fields or a unit such as day")
