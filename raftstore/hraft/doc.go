@@ -51,7 +51,7 @@
 //
 // # Library bugs and their guards
 //
-// Comments and test names refer to the following bugs by number, as in "fault 3". RULES.md in this
+// Comments and test names refer to the following bugs by number, as in "fault 3". raftstore/hraft/RULES.md in this
 // directory compares the library with the Raft algorithm rule by rule.
 //
 // Each workaround, or guard, is a wrapper that tests can omit. Tests named TestFaultN reproduce the
