@@ -88,18 +88,20 @@ func (t *Table) openDeadLetter(obj core.Object, codec string, owner quota.Client
 	return c, true
 }
 
-// MoveDeadLetters moves set-aside elements into a dead-letter channel until no more fit, and returns
-// their source channels. If the dead-letter channel was deleted, it is recreated.
+// MoveDeadLetters fills a dead-letter channel with the dead letters that were set aside for it in
+// other channels. It moves as many as fit, and returns the channels that they came from. If the
+// dead-letter channel was deleted, it is recreated.
 //
-// MoveDeadLetters can be slow when the dead-letter channel's size is close to MaxBytes. To find an
-// element that still fits, it has to check the first set-aside element of every source channel.
+// MoveDeadLetters can be slow when the dead-letter channel has almost reached MaxBytes. Even if one
+// element is too large for the remaining space, a smaller one might fit, so the method has to check
+// every source channel.
 func (t *Table) MoveDeadLetters(to core.Object) (sources []core.Object) {
 	return t.moveDeadLetters(to, func(c channel) bool { return c.hasRoom("") })
 }
 
-// MoveDeadLettersQuickly is like MoveDeadLetters, but avoids scanning every source channel. Before
-// moving on to the next source, it checks that there is still room for a maximum-size element, and
-// stops if there is not. State machine versions 9 and later use this method.
+// MoveDeadLettersQuickly is like MoveDeadLetters, but does not search for small elements to fill the
+// last of the space. Once the dead-letter channel has no room for a maximum-size element, the
+// remaining source channels are skipped. State machine versions 9 and later use this method.
 func (t *Table) MoveDeadLettersQuickly(to core.Object) (sources []core.Object) {
 	return t.moveDeadLetters(to, channel.hasRoomForAny)
 }
@@ -137,9 +139,9 @@ func (t *Table) firstAside(c channel) withheldElement {
 	return w
 }
 
-// Redrive moves up to n dead letters back to their original channel, obj, where they are treated as
-// new elements. It first takes elements from the dead-letter channel (the from argument) until no more
-// fit. It then requeues the dead letters that were set aside in obj itself.
+// Redrive requeues up to n dead letters in their original channel, obj, as new elements. It first
+// moves as many as fit out of the dead-letter channel. It then requeues any dead letters that never
+// reached the dead-letter channel and are still set aside in obj.
 //
 // Redrive returns Done and the number of elements moved, or Busy if none of them fit. The other
 // possible codes are Invalid, NotFound, Closed and Mismatch.

@@ -57,9 +57,10 @@ func (t *Table) Release(id core.ID, a core.Arm, n int64) {
 // GiveBack ends a hold and returns the element to the buffer. If this was the element's first
 // delivery, the element regains its original position.
 //
-// Otherwise the element moves to the back, so that repeated failures cannot block the other elements.
-// To move it there, GiveBack assigns it a new send number and, if necessary, lowers its priority to
-// that of the last buffered element.
+// If the element has been delivered more than once, it moves to the back, so that repeated failures
+// cannot block the other elements. The buffer is sorted by priority and then by send number. GiveBack
+// therefore assigns a new send number and, if necessary, lowers the element's priority to match the
+// last element in the buffer.
 func (t *Table) GiveBack(id core.ID, obj core.Object) {
 	c, d := t.takeDelivery(id, obj)
 	t.requeue(obj, c, d)

@@ -22,8 +22,8 @@
 //   - Each element is in exactly one state: buffered, delayed, held by one call, or set aside as a
 //     dead letter. It counts against the capacity and MaxBytes until it leaves the channel
 //     permanently.
-//   - Buffered elements are delivered highest priority first. Elements with equal priority are
-//     delivered in send number order.
+//   - Buffered elements are delivered highest priority first. Elements with equal priority are ordered
+//     by their send number, a sequence number that the channel assigns.
 //   - A channel with capacity 0 stores no elements. A sender and a receiver proceed together, and the
 //     element passes directly between them.
 //   - A closed channel stays closed.
@@ -50,9 +50,10 @@
 //   - Resize changes a nonzero capacity to another nonzero capacity. Requests may then specify any
 //     nonzero capacity, so that old and new versions of a program can share the channel. Elements
 //     beyond the new capacity are kept, and senders block until there is space.
-//   - A closed channel rejects all sends. It accepts receives as long as it contains any buffered,
-//     delayed or unacknowledged elements, and rejects them afterwards. A rejected call changes
-//     nothing, so its result is not stored.
+//   - A closed channel rejects all sends. Receivers can continue until the channel is completely
+//     drained, including its delayed and unacknowledged elements. After that, receives are rejected
+//     too. A rejected call has no effect and is safe to run again, so its result is not stored for
+//     retries.
 //   - A channel is removed automatically when it is open and empty and has no waiters. The exceptions
 //     are resized channels, channels with a retry policy, and dead-letter channels. Like closed
 //     channels, they are kept until they are explicitly deleted.
@@ -62,22 +63,24 @@
 //   - A send can specify a delay, which starts when the element enters the channel. When the delay
 //     ends, the element is placed behind the buffered elements of the same priority. Delays require a
 //     capacity of at least 1.
-//   - If a hold ends without an acknowledgement, the delivery counts as a failed attempt. The same is
-//     true if the receiver's session is lost. However, if the client reports that it never used the
-//     element, no attempt is counted and the element regains its original position. Before state
-//     machine version 9, this exception applies only to channels with a retry policy.
+//   - If a receiver releases an element without acknowledging it, or loses its session, the delivery
+//     counts as a failed attempt. However, a client can report that its program never used the
+//     element. In that case, no attempt is counted and the element regains its original position.
+//     Before state machine version 9, this exception applies only to channels with a retry policy.
 //   - If the channel's retry policy has a backoff, an element is delayed after each failed attempt.
 //     The delay doubles every time, up to the policy's maximum.
 //   - If an element fails permanently or runs out of attempts, it moves to the dead-letter channel in
 //     the same log entry. It keeps its priority, and is annotated with its original channel, its
 //     attempt count and the failure reason. In the dead-letter channel, the attempt counter starts
 //     over.
-//   - If the dead-letter channel is full, is closed or uses a different codec, the element is set
-//     aside in its original channel. It is moved as soon as the dead-letter channel can accept it,
-//     although blocked senders go first. A dead-letter channel with fewer than MaxElement bytes of
-//     free space might be treated as full.
-//   - A missing dead-letter channel is created with the maximum capacity. It accepts requests with any
-//     capacity, as if it had been resized.
-//   - Redrive moves dead letters back to their original channel as new elements. Set-aside elements
-//     need no additional space, so Redrive can make progress even if both channels are full.
+//   - A dead-letter channel cannot accept an element if it is full, is closed or uses a different
+//     codec. The element is then set aside in its original channel and moved as soon as possible. When
+//     space becomes available in the dead-letter channel, any senders that are blocked on that channel
+//     get the space first. A dead-letter channel with fewer than MaxElement bytes free might be
+//     treated as full.
+//   - If the dead-letter channel does not exist, it is created with the maximum capacity. As with a
+//     resized channel, the capacity that a request specifies does not have to match.
+//   - Redrive moves dead letters back to their original channel as new elements. A dead letter that
+//     was set aside already occupies space in its original channel, so it can be redriven even if that
+//     channel and the dead-letter channel are both full.
 package channel

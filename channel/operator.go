@@ -9,7 +9,8 @@ import (
 
 // This file lets operators inspect, purge and redrive elements without receiving them.
 
-// An ElementID identifies an element until the element is moved. IDs are never reused.
+// An ElementID identifies an element within a channel. An element gets a new ID when it is moved, for
+// example to a dead-letter channel. IDs are never reused.
 type ElementID struct {
 	Channel uint64 // number of the channel that contains the element
 	Send    uint64 // increases with each element in that channel
@@ -29,8 +30,9 @@ func (t *Table) Purge(obj core.Object, last ElementID, onlyDelayed bool, maxByte
 	return t.PurgeExcept(obj, last, nil, onlyDelayed, maxBytes)
 }
 
-// HeldElements returns the send numbers of the elements that receivers hold, in ascending order. An
-// element may keep its send number when it returns to the buffer.
+// HeldElements returns the send numbers of the elements that receivers currently hold, in ascending
+// order. A receiver might return its element to the buffer while a purge is in progress. To keep such
+// elements from being deleted, pass the result to PurgeExcept.
 func (t *Table) HeldElements(obj core.Object) (numbers []uint64) {
 	c, _ := t.channels.Get(obj)
 	for key, d := range t.deliveries.From(deliveryKey{channel: c.number}) {

@@ -17,8 +17,8 @@ func (t *Table) SetClock(now core.Clock) { t.now = now }
 func (t *Table) SetWallTime(now int64) { t.wallTime = now }
 
 // SetPolicy replaces a channel's retry policy. It creates the channel and its dead-letter channel if
-// they do not exist. Any dead letters that were set aside go to the new dead-letter channel. If the
-// new policy has no dead-letter channel, they return to the buffer.
+// they do not exist. Dead letters that are still waiting to move to the old dead-letter channel go to
+// the new one instead. If the new policy has no dead-letter channel, they return to the buffer.
 //
 // SetPolicy returns Done or one of Admit's error codes. If the dead-letter channel cannot accept this
 // channel's elements, it returns Mismatch and DeadLetterUnfit.
@@ -102,8 +102,8 @@ func backoff(p core.RetryPolicy, attempt int64) int64 {
 	return min(pause, longest)
 }
 
-// Undeliver ends a hold that the client reports as unused. The element returns to its original
-// position, and the delivery does not count as an attempt.
+// Undeliver takes back an element that was delivered to a client but never used. The element returns
+// to its original position, and the delivery does not count as an attempt.
 func (t *Table) Undeliver(id core.ID, obj core.Object) {
 	c, d := t.takeDelivery(id, obj)
 	d.attempts--

@@ -16,15 +16,17 @@
 //
 //   - An election has at most one leader. The leader is a single call within a session.
 //   - A Table stores an election only while it has a leader.
-//   - The leader's value is stored only in its hold, which package session manages.
+//   - A Table does not store the value that a leader publishes. The value is part of the leader's
+//     hold, which package session stores.
 //
 // # Rules
 //
 // E3. Elections.
 //
-//   - Leadership is an exclusive hold with a value, and its fencing token serves as the term number.
-//     Candidates are ordinary waiters, so a campaign can have a timeout and a priority, and can be
-//     part of a select or a LockAll. Lock-delay works the same way as for locks (rule E1).
+//   - Leadership works like an exclusive lock with a value attached, and the fencing token serves as
+//     the term number. Candidates wait in a queue like any other caller. A campaign can therefore have
+//     a timeout and a priority, and can be part of a select or a LockAll. Lock-delay works the same
+//     way as for locks (rule E1).
 //   - Candidates are elected in priority order, and then in arrival order. A candidate whose session
 //     has ended never becomes the leader.
 //   - Watchers see that a term ended and why, even if the next term starts immediately.
@@ -34,9 +36,9 @@
 //     the first in the queue wins. If the session has no candidates, the call is rejected and the
 //     leader does not change. A candidate is not eligible if it is also waiting for other objects as
 //     part of a LockAll.
-//   - A leader that acquired the election together with other objects cannot call Proclaim or
-//     TransferTo.
-//   - While a transfer is pending, the client does not consider itself the leader. If its stream
-//     breaks during the transfer, the client first learns that its hold has ended, and only then
-//     receives the result of the transfer.
+//   - If a candidate becomes the leader through a call that also acquires other objects, such as
+//     LockAll, it cannot call Proclaim or TransferTo.
+//   - While TransferTo is in progress, the client does not consider itself the leader, because the
+//     successor might already have taken over. If the client has to reconnect during the transfer, it
+//     first learns that it is no longer the leader, and only later that the transfer was the reason.
 package election

@@ -19,7 +19,8 @@
 //   - A session's balance is the number of unfinished tasks that it has added to a group. A session
 //     has at most one balance per group. Balances are always positive, and the group's counter is
 //     their sum.
-//   - Balances are strictly ordered by when they became positive, and the oldest is decremented first.
+//   - A group's balances are ordered by age, measured from when each became positive. There are no
+//     ties, so all nodes agree on which balance is the oldest.
 //   - A group is stored only while its counter is positive or it is marked as "cut short". That mark
 //     means that a session ended with unfinished tasks (rule E4).
 //   - A wait group has no holders, because Wait does not acquire anything.
@@ -36,16 +37,18 @@
 //
 //   - Add and Done return after the cluster has applied them. As in package sync, the counter cannot
 //     exceed 2,147,483,647.
-//   - Done decrements the calling session's balance. If that session has no balance, Done decrements
-//     the oldest balance in the group.
+//   - Done decrements the calling session's balance (its count of unfinished tasks). If that session
+//     has no balance, the task must have been added by another session, so Done decrements the oldest
+//     balance in the group.
 //   - When a session ends for any reason, the cluster subtracts its unfinished tasks from each group's
 //     counter and marks those groups as "cut short". When such a group's counter reaches zero, current
 //     and future calls to Wait return an error, and further calls to Done have no effect.
-//   - Calling Add when the counter is zero starts a new round and clears the cut-short mark. Deleting
-//     the group has the same effect. A late Done would count toward the next round, so applications
-//     should use a different name for each round.
-//   - Unless the group was cut short, a Done that would make the counter negative is rejected and has
-//     no effect.
+//   - Calling Add when the counter is zero starts a new round of tasks and clears the "cut short"
+//     mark. Deleting the group has the same effect. A late Done from the previous round would
+//     decrement the new round's counter, so applications should use a different group name for each
+//     round.
+//   - A call to Done that would make the counter negative is rejected and has no effect. If the group
+//     is marked as "cut short", the call is ignored instead.
 //   - A session can have unfinished tasks in up to 10,000 groups. This limit bounds the cost of ending
 //     a session.
 //   - If a session is lost while a task started by WaitGroup.Go is running, the client does not call
@@ -59,9 +62,9 @@
 //     either receives another caller's result or runs the function again.
 //   - A single atomic step stores the result, ends the hold and delivers the result to all waiters.
 //     [Onces] keeps one copy of the result, rather than one per caller.
-//   - Failure handling depends on whether the client method takes a context. Without a context, a
-//     panic in the function is stored as the result. With a context, a panic or an error leaves the
-//     Once incomplete, and the next caller runs the function.
+//   - If the caller uses a method without a context and the function panics, the panic is stored as
+//     the result. If the caller uses a method with a context and the function panics or returns an
+//     error, no result is stored, and the next caller runs the function again.
 //   - The runner can specify how long to keep the result after completion. When the result expires,
 //     the next caller runs the function again.
 //   - A client caches the result, and does not contact the cluster again until the result expires.

@@ -79,8 +79,9 @@ type sessionKey core.SessionID
 // Compare orders keys by id.
 func (a sessionKey) Compare(b sessionKey) int { return cmp.Compare(a, b) }
 
-// cutShort records that a session ended with unfinished tasks in a group. The record is charged to
-// that session's client. If several sessions end this way, only the first is charged.
+// cutShort records that a session ended with unfinished tasks in a group. The record counts against
+// the quota of that session's client. A group has at most one such record, so sessions that end later
+// are not charged.
 type cutShort struct{ owner quota.Client }
 
 // NewGroups returns an empty Groups, in which every counter is zero.
@@ -100,15 +101,16 @@ func NewGroups() Groups {
 func (g *Groups) SetLedger(l *quota.Ledger) { g.ledger = l }
 
 // Add adds delta to a session's balance in a wait group. A negative delta is subtracted from the
-// session's own balance first, and then from other sessions' balances, oldest first. The order
-// argument must increase with every call.
+// session's own balance first, and then from other sessions' balances, oldest first. The age of a
+// balance is determined by order, which must increase with every call.
 //
 // On success, Add returns Done and the new counter value. On failure, it changes nothing and returns
-// an error code and the limit that was exceeded. If it fails because the counter would become
-// negative, it returns the current counter value as the limit.
+// an error code and the limit that was exceeded. If the counter would become negative, it returns
+// Invalid and the current counter value.
 //
-// If the group is marked as "cut short", the counter is clamped to zero instead. An underflow is not
-// an error in that case, because some tasks were already subtracted when their session ended.
+// In a group that is marked as "cut short", the counter stops at zero and Add does not fail. The
+// cluster has already subtracted the tasks of a session that ended, but those tasks might still finish
+// and call Done.
 func (g *Groups) Add(s core.SessionID, group core.Object, delta int64, order uint64) (core.Code, int64) {
 	count, _ := g.counters.Get(group)
 	switch {

@@ -16,8 +16,9 @@
 //   - A bucket never contains more tokens than its burst. A negative token count means that the bucket
 //     is in debt.
 //   - A limiter's reservations become due in ticket order, which is the order in which they were made.
-//   - All nodes compute the same token counts regardless of CPU architecture, because each
-//     floating-point operation is rounded separately.
+//   - All nodes compute the same token counts regardless of CPU architecture. The code explicitly
+//     rounds after each floating-point operation, which prevents the compiler from fusing operations
+//     on some CPUs.
 //
 // # Rules
 //
@@ -37,9 +38,9 @@
 //     for all earlier waiters and reservations to be served first. When the reservation is due, it
 //     takes its tokens even if the token count goes negative. Until then, it blocks later waiters and
 //     can be cancelled. A reservation outlives its session.
-//   - If an earlier waiter is still queued when a reservation becomes due, the reservation overtakes
-//     it. This can happen if a log entry is late, if Adjust is called, or if a cancelled call leaves
-//     tokens unused.
+//   - A reservation's due time is fixed, so the reservation overtakes any earlier waiter that has not
+//     been served by then. Waiters can fall behind schedule if a log entry is late, if Adjust takes
+//     tokens, or if a cancelled call causes tokens to go unused.
 //   - When the rate changes, all reservations take their tokens immediately, so that due times based
 //     on the old rate do not hold up the queue.
 //   - Adjust takes or refunds tokens immediately, even if calls are waiting.

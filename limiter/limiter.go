@@ -57,8 +57,8 @@ func (t *Table) SetLedger(l *quota.Ledger) { t.ledger = l }
 func (t *Table) SetClock(now core.Clock) { t.now = now }
 
 // Admit validates an arm and returns code 0 if it is acceptable. Otherwise it returns an error code
-// and the burst or limit that the arm conflicts with. The first valid arm that specifies a rate and
-// burst creates the limiter.
+// and the relevant limit, such as the limiter's burst size. The first valid arm that specifies a rate
+// and burst creates the limiter.
 func (t *Table) Admit(a core.Arm) (core.Code, int64) {
 	if a.N < 1 || a.N > core.MaxTokens {
 		return core.Invalid, core.MaxTokens
@@ -150,9 +150,9 @@ func (t *Table) Adjust(a core.Arm) (core.Code, int64) {
 	return core.Done, 0
 }
 
-// Set changes a limiter's rate, burst or both. A nil argument leaves that setting unchanged. The arm's
-// own settings are used only to create a limiter that does not exist yet. Set returns Done and the
-// burst, or one of Admit's error codes.
+// Set changes a limiter's rate, burst or both. A nil argument leaves that setting unchanged. If the
+// limiter does not exist, Set first creates it with the settings in the arm. Set returns Done and the
+// resulting burst, or one of Admit's error codes.
 func (t *Table) Set(a core.Arm, rate *core.Rate, burst *int64) (core.Code, int64) {
 	if rate == nil && burst == nil || rate != nil && !rate.Valid() || burst != nil && *burst < 0 {
 		return core.Invalid, 0
@@ -175,10 +175,9 @@ func (t *Table) Set(a core.Arm, rate *core.Rate, burst *int64) (core.Code, int64
 	return core.Done, b.burst
 }
 
-// DueAt returns the time of a limiter's next scheduled event. If the limiter has reservations, that is
-// the first reservation's due time, when the caller should call Settle. If the limiter has neither
-// reservations nor waiters, it is the time at which Tidy can remove the limiter. Otherwise DueAt
-// returns Never.
+// DueAt returns the next time at which the state machine must update a limiter. If the limiter has
+// reservations, this is when the first one becomes due and Settle must be called. If the limiter has
+// neither reservations nor waiters, this is when Tidy can remove it. Otherwise DueAt returns Never.
 func (t *Table) DueAt(obj core.Object, hasWaiters bool) core.Clock {
 	if _, first, ok := t.firstReservation(obj); ok {
 		return first.at

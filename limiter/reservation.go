@@ -26,8 +26,8 @@ type reservation struct {
 }
 
 // ExpectedWait returns how long an admitted arm would wait for its tokens, in nanoseconds. It assumes
-// that all reservations and existing waiters are served first. The queued argument is the number of
-// tokens that those waiters need. If the arm would never be served, the result exceeds core.MaxDelay.
+// that all reservations and existing waiters are served first; queued is the number of tokens that
+// those waiters need. If the arm would never be served, the result exceeds core.MaxDelay.
 func (t *Table) ExpectedWait(a core.Arm, queued int64) int64 {
 	b, _ := t.buckets.Get(a.On)
 	b.refill(t.now)
@@ -39,8 +39,9 @@ func (t *Table) ExpectedWait(a core.Arm, queued int64) int64 {
 	return int64(at - t.now)
 }
 
-// Reserve reserves tokens for an arm, using a new ticket that places it behind the existing waiters.
-// The queued argument is the number of tokens that those waiters need.
+// Reserve reserves tokens for an arm. The ticket is the reservation's position in the queue, and must
+// come after those of all existing waiters. As in ExpectedWait, queued is the number of tokens that
+// those waiters need.
 //
 // On success, Reserve returns Done and the delay in nanoseconds. A delay of 0 means that the tokens
 // have already been consumed. Reserve fails with TimedOut if the delay would exceed core.MaxDelay, and

@@ -17,8 +17,8 @@ import (
 // MaxSlotRanges is the default limit on the number of slot ranges per client. Once a client reaches
 // the limit, Admit rejects its requests for more permits.
 //
-// DropSlots also enforces the limit, because freeing slots can split a range in two. Unlike Admit, it
-// uses this constant even if the client has a different quota.
+// DropSlots is limited too, because freeing slots in the middle of a range splits it in two. DropSlots
+// always uses MaxSlotRanges as the limit, even if a different quota is configured for the client.
 const MaxSlotRanges = quota.SlotRangeShare
 
 // A SlotRange is a run of N consecutive slots, starting at First. A slot is the number assigned to a
@@ -117,8 +117,9 @@ func (t *Table) Slots(id core.ID, obj core.Object) []SlotRange {
 // DropSlots frees specific slots of a hold and returns code 0. The caller must then call Release for
 // the same number of permits.
 //
-// DropSlots returns Invalid if a slot is listed twice or does not belong to the hold. If the client
-// would end up with too many slot ranges, it returns the code Limit and the value MaxSlotRanges.
+// DropSlots returns Invalid if a slot is listed twice or does not belong to the hold. Freeing slots
+// can split a range in two. If the number of ranges would grow and the client already has
+// MaxSlotRanges of them, DropSlots returns Limit and that maximum.
 func (t *Table) DropSlots(id core.ID, obj core.Object, slots []int64) (core.Code, int64) {
 	set := slotSet(t.Slots(id, obj))
 	held, named := set.numbers(), slices.Sorted(slices.Values(slots))

@@ -26,8 +26,9 @@
 //   - A map is limited to 4,096 entries and 512 KiB, so that it fits in a single message. A Range call
 //     or a new watch therefore sees a consistent snapshot of the whole map.
 //   - Each entry records the revision at which it was stored.
-//   - The session stores the result of every write operation, even one that changed nothing. Otherwise
-//     a retry would run the operation again, and might modify the map the second time.
+//   - The session stores the result of every write operation, so that a retry returns the same result.
+//     This includes operations that changed nothing, such as a failed CompareAndSwap, which might
+//     succeed if it ran again.
 //   - Map limits never prevent entries from being deleted.
 //   - A map is kept until it is deleted, even if it is empty. Deleting a map first deletes its entries
 //     one by one, so that watchers see a change for each.

@@ -42,9 +42,9 @@ type exporter struct {
 	stops      []func(context.Context) error
 }
 
-// openTelemetry sets up the exporters. If an environment variable has an unsupported value, it logs a
-// warning and ignores the variable, as OpenTelemetry specifies. Platforms often set these variables
-// for all programs.
+// openTelemetry sets up the exporters. Platforms often set the OpenTelemetry environment variables for
+// every program, so a variable might have a value that coordd does not support. In that case,
+// openTelemetry logs a warning and ignores the variable, as the specification requires.
 func openTelemetry(ctx context.Context, nodeID, version string, logger *slog.Logger) (*exporter, error) {
 	t := &exporter{
 		logger:     logger,

@@ -87,7 +87,8 @@
 // GOGC.
 //
 // With -teams, bench measures how well quotas isolate two tenants, teams A and B. Each resource that
-// you list is tested on a new cluster. First, team A exhausts its default quota for the resource. It
-// then retries in a tight loop, and finally its resources are cleaned up. For each phase, the report
-// shows team B's lock latency and the nodes' memory use.
+// you list is tested on a new cluster, in three phases. First, team A exhausts its default quota for
+// the resource. Next, it keeps sending requests in a tight loop, although they are rejected. Finally,
+// its resources are cleaned up. For each phase, the report shows team B's lock latency and the nodes'
+// memory use.
 package main

@@ -39,10 +39,9 @@
 // Without a timeout, a call blocks indefinitely. With a timeout of 0, it does not block.
 //
 // When a call acquires a lock or another object, the driver reports "held" and starts a simulated
-// task. If the client library cancels the task, the driver reports "cancelled" but lets the task
-// continue. The task finishes only when the driver receives a "release" command with the call's id. If
-// the call received a channel element, the command is "ack" or "nack" instead. The final result is
-// "ok" or "lost".
+// task. The task runs until the test sends a "release" command with the call's id ("ack" or "nack" for
+// a channel element). The driver then reports the final result, "ok" or "lost". If the client library
+// cancels the task before then, the driver reports "cancelled" but keeps waiting for the command.
 //
 // A failed command reports one of the following results, with the error text in the "message" field:
 //

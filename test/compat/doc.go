@@ -30,7 +30,8 @@
 // Each directory in testdata is a recording: a copy of the data that coordd wrote at a particular
 // commit. There is one recording per storage format, and it includes objects of every kind in every
 // state. Some recordings come from unreleased commits. For those, the tests check only that the
-// current code can read the data, which requires no git history and is not affected by -releases.
+// current code can read the data. That check needs no git history, and runs regardless of the
+// -releases flag.
 //
 //	commit    state machine version    snapshot format       release
 //	b9daec5   3                        5                     0.1.0

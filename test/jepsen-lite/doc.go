@@ -24,8 +24,8 @@
 // Nodes normally start at an older state machine version and are upgraded early in the run. Workloads
 // that require the current version wait for the upgrade.
 //
-// Unless -release is set, the nodes start directly at the current version in two cases: when -faults
-// excludes the upgrade, and when every selected workload requires the current version.
+// The nodes start directly at the current version if -faults excludes the upgrade, or if every
+// selected workload requires that version. This does not apply to runs that use -release.
 //
 // # Schedule
 //
@@ -71,21 +71,22 @@
 // while others survive. If a checker cannot verify a case, it reports the case without failing the
 // run.
 //
-// Rebalancing has no fixed deadline. Instead, the checker waits until the cluster has responded
-// promptly to 300 consecutive requests, and then requires the shards to be balanced. If all workers
-// run in one process and none has lost its session, the checker also verifies how shards moved between
-// workers.
+// There is no fixed deadline for rebalancing, because faults can delay it. Instead, the shards must be
+// balanced once the cluster has responded promptly to 300 consecutive requests. The checker also
+// verifies that shards do not move unnecessarily. It can determine why a shard moved only if all
+// workers run in one process and none has lost its session, so it skips this check otherwise.
 //
-// The function passed to Flight.Do records which callers are queued for its result while it runs. The
-// checker treats only those callers as waiters.
+// Every caller that is waiting for a flight must receive its result. To establish which callers were
+// waiting, the function passed to Flight.Do inspects the queue while it runs and records the callers
+// that it finds.
 //
 // # What fails a run
 //
 //   - A checker finds a result that contradicts the documentation.
 //   - A write with a stale fencing token is accepted.
-//   - The faults are too weak to test fencing. As a control, some writes omit the fencing token, and
-//     at least one of those updates should be lost. If none is, the test pauses clients up to 20 more
-//     times before it reports a failure.
+//   - The faults were too mild to test fencing. As a control, some writes omit the fencing token, so
+//     the faults should cause at least one lost update. If no update is lost, the test tries to
+//     provoke one by pausing clients up to 20 more times, and fails only if that has no effect.
 //   - The clients do not honor the -delegation flag. If the flag is set, a client must reacquire a
 //     cached lock at least once without a Raft commit. If it is not set, no client may do so.
 //   - The cluster does not recover from a fault: either no operation succeeds within the time allowed

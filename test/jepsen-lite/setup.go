@@ -133,8 +133,9 @@ func (h *harness) addRedisPorts() {
 	}
 }
 
-// startsUpgraded reports whether the nodes start at the current version. This is necessary if the run
-// needs current features but includes no upgrade, or if no workload can run before the upgrade.
+// startsUpgraded reports whether the nodes start at the current version instead of being upgraded
+// during the run. They do so if the run needs current features but the upgrade fault is disabled, or
+// if none of the workloads can run on the older version.
 func (h *harness) startsUpgraded() bool {
 	upgrades, _ := matches(h.faultPatterns, upgrade)
 	if h.release != "" {

@@ -39,8 +39,8 @@
 //   - Timers fire neither early nor late, even after a restore (modeltime.go).
 //   - A Redis key never expires while its client still relies on it. A Redis operation never overtakes
 //     a waiter, and modifies a key only if the value and owner match (modelkeys.go).
-//   - Replaying the changes yields the same state as replaying the events. A watcher that moves
-//     between nodes sees each change exactly once (changes.go).
+//   - A watcher that applies the reported changes ends up with the same state as a replay of the state
+//     machine's events. It sees each change exactly once, even if it moves between nodes (changes.go).
 //   - Every call completes once the faults stop. Only persistent data remains after all sessions have
 //     ended.
 //   - A cluster restored from a backup never reuses a token, ID or revision, and honors the old

@@ -100,8 +100,8 @@ func (g generator) policy() *core.RetryPolicy {
 	return p
 }
 
-// sends decides whether a channel arm sends or receives. When retries are enabled, it favors the
-// operation that keeps elements flowing.
+// sends decides whether a channel arm sends or receives. When retries are enabled, it keeps elements
+// flowing by usually sending if the buffer is empty and receiving otherwise.
 func (g generator) sends(o *object) bool {
 	if !g.w.usesVersion6() || o.limit == 0 || chance(g.r, 3) {
 		return chance(g.r, 2)

@@ -56,9 +56,9 @@ func (m *logModel) assignTurn(on *objectState, x *waiter) {
 	on.turns[x].round = last + 1
 }
 
-// serveTurn records a grant and checks that groups are served fairly. While a waiter is first in its
-// group, any other group may be served at most twice: once in the current round, and once in the
-// waiter's round.
+// serveTurn records a grant and checks that groups take turns fairly. Each group gets one turn per
+// round. A waiter that reaches the front of its group might have to wait for the next round, so
+// another group may be served up to twice before it. A third time is a violation.
 func (o *objectState) serveTurn(w *world, x *waiter) {
 	round := o.turns[x].round
 	if round == 0 {

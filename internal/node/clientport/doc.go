@@ -7,8 +7,9 @@
 //	http/1.1, but not h2    always
 //	both                    if the first HTTP/2 request does not have a gRPC content type
 //
-// A client that offers both HTTP/2 and HTTP/1.1 is not necessarily an HTTP client such as curl,
-// because gRPC proxies also offer both. The port therefore cannot simply choose HTTP/1.1 in that case.
+// When a client offers both protocols, it would be simpler to choose HTTP/1.1 and route the connection
+// to the HTTP server. That would work for clients such as curl, but it would break gRPC proxies, which
+// also offer both.
 //
 // Invariants:
 //

@@ -45,21 +45,28 @@
 //  7. With TLS (MuxConfig.TLS), nodes authenticate with certificates. The dialing node's certificate
 //     must be signed by the peer CA, allow both client and server authentication, and be valid for the
 //     node's advertised host. The accepting node's certificate must be valid for the host that was
-//     dialed. A valid certificate does not make a node a member, and non-members may open only info
-//     connections. For other connections, the accepting node looks up the dialing node in the member
-//     list and checks the certificate against the listed host. If the dialing node is not listed, the
-//     accepting node consults the other members. For etcd connections, any member's host is accepted,
-//     because the sender is identified only later, inside the etcd request.
+//     dialed.
 //
-//  8. Each node records the highest applied log index that each of its peers has reported. This is
-//     called the peer's last seen index, and it is sent back to the peer whenever the two connect.
-//     Applied entries are durable and are never rolled back. If the peer's log ends before that index,
-//     the peer must have lost acknowledged entries. It then rejects the raft connection and exits with
-//     ErrOldCopy. Every node queries all members before it starts raft. etcd connections do not carry a
-//     last seen index.
+//     A valid certificate is enough to open an info connection, but all other connections also require
+//     membership. The accepting node looks up the dialing node in its member list and checks the
+//     certificate against the listed host. If the dialing node is not listed, the accepting node
+//     consults the other members.
 //
-// Without TLS, ids and addresses are not verified. Any host on the network can then make a fresh node adopt a
-// nonexistent cluster, or shut a node down by sending a false last seen index.
+//     An etcd connection does not identify its sender until after the handshake, so the certificate
+//     only has to match the host of some member.
+//
+//  8. Members help each other detect lost data. Each node records the highest log index that each peer
+//     has reported as applied, called the peer's last seen index. Whenever the two connect, the node
+//     sends this index back to the peer. Applied entries are never rolled back, so if the peer's log
+//     ends before that index, the peer has lost data. It then rejects the raft connection and exits
+//     with ErrOldCopy.
+//
+//     A node also asks all members for its last seen index before it starts raft. The check does not
+//     apply to etcd connections.
+//
+// Without TLS, ids and addresses are not verified. Any host on the network can then make a new node
+// adopt the id of a nonexistent cluster. It can also make a node shut down by falsely reporting that
+// the node has lost log entries.
 //
 // # Old copies of a data directory
 //
@@ -68,32 +75,36 @@
 // entry (TestOldCopyLosesEntries in raftstore/hraft demonstrates this). Only other nodes can detect the loss,
 // which is the purpose of invariant 8.
 //
-// It is sufficient to check the index when a connection is opened. The data can only have been lost
-// before the node restarted, and a restart forces every member to reconnect. Each member therefore
-// reports its recorded index before it sends the restarted node any raft message. Indexes recorded
-// after that point refer to entries that the node really has.
+// The index needs to be checked only when a connection is opened. Any loss of data happened before the
+// node's process started, and every member must open a new connection to that process. Each member
+// therefore reports its recorded index before it sends the node any raft message. Any index that a
+// member records later comes from the running process, which still has those entries.
 //
-// The last seen index is compared with MuxConfig.LastIndex, which is the higher of two values: the end of the
-// log when it was opened, and the last entry applied since. A node that has lost nothing never falls below
-// its last seen index, even while it installs a snapshot. Truncating uncommitted entries is also safe,
-// because they were never applied.
+// To detect lost entries, a node compares its last seen index with MuxConfig.LastIndex. LastIndex
+// starts at the end of the log on disk, and advances when the node applies entries beyond that point.
+// If the node has lost nothing, LastIndex is always at least as high as the last seen index, even
+// while a snapshot is being installed. Raft sometimes truncates uncommitted entries, but this cannot
+// cause a false alarm, because those entries were never applied.
 //
-// A node trusts a last seen index only if it comes from a member, whether voting or not. On an
-// outgoing connection, the node must have dialed the member by id and, with TLS, verified its
-// certificate. On an incoming connection, invariant 7 guarantees that the sender is a member. Info
-// connections are open to non-members, so the index is ignored on incoming info connections.
+// Because a last seen index can shut a node down, the node accepts one only from a member (voting or
+// non-voting). On an outgoing connection, the node must have dialed the member by id and, with TLS,
+// verified its certificate. On an incoming connection, invariant 7 guarantees that the sender is a
+// member. The exception is an incoming info connection. Non-members can open those too, so the index
+// is ignored.
 //
-// A removed member's index is discarded, because node ids are never reused. Replacement nodes and nodes
-// restored from a backup have new ids, so they have no last seen index.
+// When a member is removed, its last seen index is discarded, because its node id will never be used
+// again. Replacement nodes and nodes restored from a backup have new ids, so they start without a last
+// seen index.
 //
 // A loss goes undetected in these cases:
 //
-//   - No reachable member has polled the node since its data was copied. For example, suppose that C
-//     is partitioned from B, and that only A and B store an entry. If A then fails and B is restored
-//     from an older copy, B and C elect a leader that lacks the entry.
+//   - The only members that could detect the loss are unreachable. For example, suppose that A and B
+//     store an entry while C is partitioned from them. A then fails, and B is restored from an older
+//     copy. C has not polled B since the copy was made, so it notices nothing, and the two elect a
+//     leader that lacks the entry.
 //   - The lost entries were applied after the most recent poll. Polls are 10 s apart.
-//   - The lost entries were acknowledged but not yet applied, so they all come after the node's last
-//     seen index.
+//   - The node had acknowledged the lost entries but had not applied them yet. Other members track
+//     only what a node has applied.
 //
 // When a node learns that its data is an old copy, it exits. It does not set the data aside as it
 // would with corrupt data (Identity.ResetDamaged), because the report might be false. The only
@@ -105,9 +116,10 @@
 // from each address, and responds to the other nodes' requests. Each request also carries the sender's
 // cluster id, if it has one.
 //
-//   - If another node has a cluster id, the fresh node normally adopts it. However, if the other node
-//     is a single-node cluster and its --join does not list the fresh node, the fresh node waits. That
-//     cluster might still be discarded when its node is restarted with --join (see below).
+//   - If another node already has a cluster id, the fresh node normally adopts it. The exception is
+//     when the other node is running as a single-node cluster and does not list the fresh node in
+//     --join. An operator might be about to restart that node with --join, which can discard its
+//     cluster (see below), so the fresh node waits.
 //   - Once all N nodes report the same address list and none has a cluster id, the node with the first
 //     address in sort order becomes the forming node. It creates a cluster id and includes it in a new
 //     request to every node. A fresh node adopts the id if the sender is on its address list.
@@ -116,18 +128,18 @@
 //     receive the configuration through replication. etcd members need the configuration before they start,
 //     so with etcd the other nodes request it (Mux.AwaitMembership).
 //
-// No node is ever in two initial configurations. First, any two initial configurations have different
-// cluster ids. Only the node that created an id can decide its configuration (invariant 5). Ids are
-// random, so no two nodes create the same id. A node also cannot decide twice, because its Phase only
-// moves forward.
+// A node can never be part of two initial configurations. The proof has two steps. First, each cluster
+// id has at most one initial configuration. Ids are random, so each id is created by only one node.
+// Only that node can decide the configuration (invariant 5), and it cannot do so twice, because its
+// Phase only moves forward.
 //
 // Second, every node in a configuration has adopted that configuration's cluster id (invariant 5), and
 // a node adopts only one id (invariant 4). Two configurations therefore have no node in common, and
 // their nodes cannot open raft connections to each other (invariants 3 and 4). A second cluster can
 // form at the same addresses only if every node's data directory has been wiped or replaced.
 //
-// The proof does not depend on address order, identical lists or timing. Those only make it likely that
-// exactly one node creates an id and that formation completes. In particular:
+// The proof holds regardless of timing and address order, and even if the nodes have different address
+// lists. These factors affect only whether a cluster forms successfully. In particular:
 //
 //   - A crash at any point is safe. Each step is one atomic, synced write, and a restarted node resumes from
 //     its recorded phase. If the forming node crashes between its decision and raft's first write, it
@@ -156,16 +168,18 @@
 //
 // # Single-node clusters
 //
-// A node that is first started without --join forms a single-node cluster. This typically happens when a
-// system package is installed. If three such nodes were then given the same --join, they would remain three
-// clusters that clients mistake for one. Two rules prevent this:
+// A node that is first started without --join forms a single-node cluster. This typically happens when
+// a system package is installed. Suppose that an operator installs three nodes this way and then
+// restarts them with the same --join. Without special handling, they would remain three separate
+// clusters, although clients would treat them as one. Two rules prevent this:
 //
 //   - If the single-node cluster was never used, the node takes a new identity (Identity.ResetUnused)
 //     and forms a cluster with the others. For the proof above, this is equivalent to wiping the node.
-//   - Otherwise, the node checks the nodes in --join for conflicts (Mux.FindConflicts), and rejects
-//     clients until there are none. A node conflicts if it belongs to another cluster, is waiting to
-//     be added to this cluster, or runs on a copy of this node's data directory. A copy has the same
-//     node id and cluster id as the original, so NodeInfo.ProcessID is used to tell them apart.
+//   - If the single-node cluster has been used, the node keeps its data and checks the nodes in --join
+//     for conflicts (Mux.FindConflicts). It rejects clients as long as any of those nodes belongs to
+//     another cluster, is waiting to be added to this cluster, or is running on a copy of this node's
+//     data directory. A copy has the same node id and cluster id as the original, so
+//     NodeInfo.ProcessID is used to tell them apart.
 //
 // Neither rule applies to a cluster that has ever had a second member.
 package peer

@@ -159,13 +159,14 @@ func (m *Mux) checkEtcdCert(conn net.Conn, cert *peerCert) error {
 	return errors.New(text)
 }
 
-// findMember returns the member selected by the matches callback. If TLS is disabled or the membership
-// is not yet known, it accepts the connection without returning a member.
+// findMember checks that a connection comes from a member, and returns the first member for which
+// matches returns true. The check is impossible if TLS is disabled or this node has yet to join a
+// cluster and learn its members. In those cases, the connection is accepted and no member is returned.
 //
 // This node's member list might be stale. For example, the current leader might have joined while this
-// node was down. If this node rejected that leader, it would never learn of the change. findMember
-// therefore also queries the known members, whose lists might be newer. A non-member cannot
-// impersonate them.
+// node was down. If this node rejected that leader, it would never receive the new list. Before
+// rejecting a connection, findMember therefore asks the known members for their lists. Their responses
+// can be trusted because they are authenticated with TLS.
 func (m *Mux) findMember(cert *peerCert, matches func(raftstore.Member) bool) (member raftstore.Member, code responseCode, text string) {
 	if cert == nil {
 		return member, accepted, ""

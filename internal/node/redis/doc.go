@@ -35,8 +35,8 @@
 // and buffered input are limited. Handshakes, authentication and writes have timeouts.
 //
 // R19. If the node is unavailable for one second, PING starts returning -LOADING and INFO reports
-// loading:1. For as long as the node stays unavailable, it also closes all connections every two
-// seconds.
+// loading:1. Until it recovers, the node also closes all connections every two seconds, so that
+// clients can reconnect to another node.
 //
 // If a connection's credentials become invalid, the client has one to two seconds to reauthenticate
 // before the connection is closed.

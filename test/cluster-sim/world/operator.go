@@ -109,8 +109,8 @@ func (w *world) addMember(*step, *server) effect {
 	return effect{text: host + " is to be added"}
 }
 
-// canSpare reports whether the cluster can survive the permanent loss of s. Operators remove only one
-// server at a time.
+// canSpare reports whether the cluster can survive the permanent loss of s. It returns false during a
+// membership change, because the simulated operator removes only one server at a time.
 func (w *world) canSpare(s *server) bool {
 	id := raft.ServerID(readIdentity(s.dir).ID)
 	return !w.operator.changing && w.isFormed() && !slices.ContainsFunc(w.configurations(), func(members []raft.Server) bool {

@@ -218,9 +218,10 @@ func finishChannels(ctx context.Context, w *Worker, series []channelSeries) erro
 	return nil
 }
 
-// drain empties the current channel and its successors. It stops at the first channel that is empty
-// but still open, because no worker has used any later channel. If a client died without acknowledging
-// an element, drain waits until that client's session expires and the element is redelivered.
+// drain receives all remaining elements. The workload uses a sequence of channels, and moves to the
+// next one when the current one is closed. drain follows that sequence until it reaches a channel that
+// is empty and still open. If a client died without acknowledging an element, drain waits until that
+// client's session expires and the element is redelivered.
 func (u *channelUser) drain(ctx context.Context) error {
 	for ctx.Err() == nil {
 		if !u.ack {

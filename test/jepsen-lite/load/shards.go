@@ -31,8 +31,8 @@ const (
 	promptRound  = 500 * time.Millisecond
 
 	// settleGrace is how long to keep waiting for the shards to be balanced after the workload
-	// finishes. During the workload, faults are usually too frequent to show that rebalancing is
-	// stuck.
+	// finishes. While the workload is running, faults interrupt rebalancing so often that the checker
+	// can rarely tell whether it is stuck or merely delayed.
 	settleGrace = 20 * time.Second
 )
 

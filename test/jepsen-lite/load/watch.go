@@ -31,7 +31,7 @@ const (
 //	watch            N is the revision to resume after, or 0 to start with a snapshot; Entries are the
 //	                 changes; Value may be skippedResult
 //
-// A deletion is recorded with its revision negated. A pair with an empty key marks the end of the
+// In Entries, a negative revision indicates a deletion, and an empty key marks the end of the
 // snapshot.
 func watchWorkload() Workload {
 	return Workload{

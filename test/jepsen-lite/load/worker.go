@@ -40,8 +40,8 @@ type Worker struct {
 	// Pace is the average pause between two steps of a worker. It limits the load on the machine.
 	Pace time.Duration
 
-	// Crowd allows Final to start more workers than a shard set can use. Doing so takes several
-	// seconds of CPU time.
+	// Crowd enables an extra check at the end of the shards workload, which starts so many workers
+	// that some must remain on standby. The check takes several seconds of CPU time.
 	Crowd bool
 
 	sessionLock *client.Hold // see sessionID

@@ -17,8 +17,7 @@
 // completes an operation that requires a quorum. If faults overlap, the entire outage is attributed to
 // each of them.
 //
-// Outages are measured from the moment a fault is injected until its recovery period is over. The
-// recovery period starts when the fault is removed, and its length is Run.RecoveryLimit. At least one
-// operation must succeed by the end of that period, unless another fault has been injected in the
-// meantime.
+// After a fault is removed, the cluster must complete at least one operation within Run.RecoveryLimit,
+// unless another fault is injected in the meantime. A fault's outages are measured from the moment it
+// is injected until that deadline.
 package report

@@ -15,8 +15,8 @@
 //
 // Rule S4: for an unknown script, EVAL and SCRIPT LOAD return an error that includes its SHA1.
 //
-// Scripts that can set a key always reject a TTL of 0. This differs from Redis, where the outcome
-// depends on the key's state.
+// If a script can set a key, coordd always rejects a TTL of 0. In Redis, whether the same call fails
+// depends on the key's current state.
 //
 // The package is pure. It neither encodes replies nor accesses lock state. It contains only hashes of other
 // projects' scripts, never their source.
