@@ -62,8 +62,9 @@ type roundQueue struct {
 	next *round        // has callers and has not begun; guarded by Log.mu
 }
 
-// joinRound returns the next round. A caller must never join the round in flight, because that round's
-// responses may predate the call.
+// joinRound returns the next round of leadership checks. A caller must not join a round that has
+// already started: followers might have responded before the call began, and a new leader could have
+// been elected since.
 func (l *Log) joinRound(term uint64) (*round, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -127,9 +128,9 @@ func (l *Log) takeRound(q *roundQueue) *round {
 	return r
 }
 
-// finishRound delivers a round's result to its callers. If the round failed, the error that they
-// receive deliberately does not wrap the cause. Otherwise, it could match ErrUnknown or an error from
-// an unrelated context.
+// finishRound delivers a round's result to its callers. If the round failed, the error includes the
+// cause as text but does not wrap it. Otherwise, a caller using errors.Is might wrongly conclude that
+// its own context was cancelled, or that a write had an unknown outcome.
 func (l *Log) finishRound(r *round, cause error) {
 	defer close(r.done)
 	if cause == nil {

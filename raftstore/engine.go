@@ -37,9 +37,10 @@ var (
 
 // An Entry is a log entry, which holds a batch of commands.
 type Entry struct {
-	// Term is the term in which the leader proposed the entry. If the entry is stored in a different
-	// term, every node skips it. Applying such an entry could advance the cluster clock twice for the
-	// same interval (see Increment).
+	// Term is the term in which the leader proposed the entry. A leader can be deposed and re-elected
+	// before the entry is stored, so the entry might end up in a later term. Every node skips such an
+	// entry, because another leader might already have added the same period to the cluster clock (see
+	// Increment).
 	Term uint64
 
 	// Increment is the time since the leader proposed its previous entry, measured on its monotonic

@@ -12,9 +12,10 @@ import (
 //	two groups   │ a b │ c d │ a b │ c d │        latency: two commits
 //	one group    │ a b c d │ ·· │ a b c d │       latency: one commit plus a client round trip
 //
-// Waiting pays off only if callers submit their next command in less time than a commit takes. This is
-// hard to predict. After an Unlock, for example, the next command comes from a different caller. The
-// Log therefore tries waiting for all active callers, and continues to do so as long as their commands
+// The proposer can keep the callers in one group by waiting briefly before it starts an entry. This
+// pays off only if their next commands arrive in less time than a commit takes, which is hard to
+// predict. After an Unlock, for example, the next command comes from a different caller. The proposer
+// therefore experiments: it waits for all active callers, and keeps doing so as long as their commands
 // arrive in time.
 //
 // If waiting for all callers does not pay off, the proposer waits only until the batch is as large as
@@ -22,9 +23,9 @@ import (
 // smaller, and the per-batch overhead would slow down a busy node.
 const (
 	// The gatherer uses credits to track whether waiting pays off. A successful wait earns one credit,
-	// and a failed wait costs failureCost credits. The balance is capped at maxCredit. When it reaches
-	// zero, the gatherer backs off for minRest entries. Repeated failures double the backoff, up to
-	// maxRest entries.
+	// up to a balance of maxCredit. A failed wait costs failureCost credits. If there are too few
+	// credits to pay for a failure, the gatherer stops waiting for all callers for the next minRest
+	// entries. Repeated failures double this backoff, up to maxRest entries.
 	maxCredit   = 24
 	failureCost = 4
 	minRest     = 8

@@ -197,10 +197,10 @@ func (l *Log) Submit(cmd []byte, source Source, u Urgency, done func(index uint6
 	l.SubmitWeighted(cmd, 0, source, u, done, parents...)
 }
 
-// SubmitWeighted is like [Log.Submit], but is meant for commands that might be slow to apply. If the
-// weight exceeds the command's length in bytes, the Log treats the weight as the command's size. This
-// limits the number of expensive commands per entry (see Config.MaxEntryBytes). Round-robin scheduling
-// uses the same size.
+// SubmitWeighted is like [Log.Submit], but is meant for commands that are short yet slow to apply. The
+// weight expresses the command's cost as an equivalent number of bytes. If it exceeds the actual
+// length, the Log uses it as the command's size. Fewer such commands then fit in an entry (see
+// Config.MaxEntryBytes) or in a source's round-robin turn.
 //
 // Keep weight well below MaxEntryBytes, so that the command fits in an entry alongside any [Ahead]
 // commands.

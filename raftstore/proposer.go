@@ -117,9 +117,10 @@ func (p *proposer) appendBarrier(ctx context.Context, term uint64) error {
 	return err
 }
 
-// fillBatch moves queued commands into the batch and reports whether it is time to propose an entry.
-// An entry is due once a command or tick is pending and Log.queue has reached the given minimum
-// length. If no entry is due yet, fillBatch arranges for the proposer to be woken later.
+// fillBatch moves queued commands into the batch and reports whether an entry should be proposed now.
+// It returns false if there is no command or tick to propose, or if Log.queue is shorter than the
+// given minimum. In that case, it leaves the commands queued and arranges for the proposer to be woken
+// when more arrive.
 func (p *proposer) fillBatch(atLeast int) bool {
 	l := p.log
 	l.mu.Lock()

@@ -17,8 +17,8 @@ const (
 	// clock, so a lease could expire while its renewal waited in a long queue (rule A3).
 	Ahead
 
-	// Commands with background urgency are like Urgent commands, but do not cause a new entry to be
-	// proposed. See Log.ProposeBackground.
+	// Background commands are accepted even when the queue is full, but they wait for other commands
+	// to trigger the next entry. See Log.ProposeBackground.
 	background
 )
 

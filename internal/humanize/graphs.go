@@ -16,8 +16,8 @@ const maxChain = 8
 // Graphs holds a node's two views of who waits for whom. Either may be nil or incomplete, for example
 // because the node is too old or the user lacks permission.
 type Graphs struct {
-	// Waits contains dependencies that are known for certain. They come from calls that declare which
-	// objects the caller holds while it waits (the call's lineage).
+	// Waits contains dependencies that are known for certain. A waiting call can declare which objects
+	// its caller already holds (the call's lineage), and this graph is built from those declarations.
 	Waits *coordv1.GetWaitGraphResponse
 	// Contention records what each client holds and what it is waiting for, even if its calls declare
 	// no lineage. These dependencies are only inferred: a client might hold an object in one thread
@@ -27,9 +27,9 @@ type Graphs struct {
 	Names func([]*coordv1.Ref) string
 }
 
-// Deadlock finds the deadlock cycle that contains an object. If the object is not in a cycle, Deadlock
-// finds the nearest cycle that blocks the object's holders. It returns the zero Finding if neither
-// exists.
+// Deadlock reports the deadlock that is blocking an object. It first looks for a cycle that includes
+// the object itself. If there is none, it follows what the object's holders are waiting for until it
+// reaches a cycle. It returns the zero Finding if there is no deadlock.
 func (g Graphs) Deadlock(d *coordv1.Description) Finding {
 	text := "It is part of a deadlock: clients are waiting for each other in a cycle."
 	for queue, i := []object{{d.GetKind(), d.GetName()}}, 0; i < len(queue); i++ {
@@ -58,13 +58,15 @@ func (g Graphs) objectOf(e *coordv1.ContentionEdge) object {
 	return object{o.GetKind(), o.GetName()}
 }
 
-// holdOf returns the waiting client's hold on an object, or nil if there is none. It checks the
-// description d first, because the contention graph omits objects that have no waiters.
+// holdOf checks whether a waiting client also holds the given object. It returns the hold, or nil if
+// there is none. The contention graph omits objects that nobody is waiting for, so holdOf first
+// searches the holders listed in d.
 func (g Graphs) holdOf(d *coordv1.Description, on object, wait *coordv1.ContentionEdge) *coordv1.Party {
 	c := g.Contention.GetClients()[wait.GetClient()]
 	if on == (object{d.GetKind(), d.GetName()}) {
 		for _, p := range d.GetHolders() {
-			// The Python and TypeScript clients use one session per hold.
+			// The Python and TypeScript clients open a separate session for each hold, so match them
+			// by their metadata as well as by session id.
 			if m := p.GetWho().GetMetadata(); p.GetSessionId() == c.GetSessionId() || m["client"] != "" && maps.Equal(m, c.GetWho().GetMetadata()) {
 				return p
 			}

@@ -42,7 +42,8 @@ func (e *Error) Error() string {
 
 func (e *Error) Unwrap() error { return e.Cause }
 
-// Parts returns e. Other error types implement Parts to expose their structure to [Strip].
+// Parts returns e itself. Other error types can implement the same method to give [Strip] access to
+// their cause and hint.
 func (e *Error) Parts() *Error { return e }
 
 // Metadata returns the non-empty parts of e as ErrorInfo metadata, which must be valid UTF-8.

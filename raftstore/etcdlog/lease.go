@@ -102,8 +102,8 @@ func (e *Engine) revokeLease(id clientv3.LeaseID) {
 	}
 }
 
-// If this process is suspended or starved of CPU time for longer than maxPause, it is no longer
-// considered up to date.
+// maxPause is how long this process can be suspended or starved of CPU time and still be considered up
+// to date. After a longer pause, the node assumes that it has missed log entries.
 const maxPause = 2 * time.Second
 
 // A freshness decides whether this node is up to date: whether it has applied everything that was in

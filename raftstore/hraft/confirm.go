@@ -17,8 +17,9 @@ const confirmRetryDelay = 10 * time.Millisecond
 var _ raftstore.Confirmer = (*Engine)(nil)
 
 // Confirm implements [raftstore.Confirmer]. It sends a heartbeat to all other voters and waits for a
-// majority to confirm that they are still in the given term. This proves that no newer leader exists,
-// because at least one of those nodes would have had to vote for it.
+// majority to confirm that they are still in the given term. A newer leader would have needed a vote
+// from one of those nodes, and voting would have advanced that node's term. The responses therefore
+// prove that no newer leader had been elected.
 //
 // Confirm does not use raft's VerifyLeader, because VerifyLeader accepts responses to heartbeats that
 // were sent before the call. If the leader's process is suspended and later resumes, it can receive

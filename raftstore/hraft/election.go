@@ -28,10 +28,10 @@ func (t *checkedTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddres
 // RequestVote implements [raft.Transport]. If the log has changed since the pre-vote, it does not send
 // the request.
 //
-// raft computes the quorum size before the pre-vote. The node might then install a snapshot from the
-// leader, but it remains a candidate. If the snapshot adds voters, the computed quorum is too small
-// and a minority could elect the node (fault 20). If the snapshot removes the node from the cluster,
-// the node would keep campaigning anyway.
+// raft computes the quorum size only once, before the pre-vote. A candidate can then receive a
+// snapshot that changes the membership, and raft continues the election regardless. If the cluster has
+// grown, the quorum size is now too small, so a minority could elect the node (fault 20). The node
+// could even campaign in a cluster from which it has been removed.
 func (t *checkedTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, a *raft.RequestVoteRequest, r *raft.RequestVoteResponse) error {
 	if then := t.preVoted.Load(); then != nil && *then != (position{a.LastLogIndex, a.LastLogTerm}) {
 		return errLogChanged

@@ -29,7 +29,8 @@ type fsm struct {
 	unthrottled  <-chan struct{} // closed when snapshots must be written at full speed
 	onUnreadable func(error)     // called if a snapshot cannot be restored
 
-	// finishing is a semaphore that blocks Restore while raft finalizes a local snapshot.
+	// finishing is a semaphore that blocks Restore while raft finalizes a local snapshot. Without it,
+	// the local snapshot could replace a newer one from the leader (fault 18).
 	finishing chan struct{}
 	restores  atomic.Uint64 // number of Restore calls
 
@@ -102,8 +103,9 @@ func (f *fsm) apply(l *raft.Log) applyResult {
 	return applyResult{results: results}
 }
 
-// Snapshot implements [raft.FSM]. It returns an error once the node has failed, because raft's applied
-// index may then be ahead of the state machine.
+// Snapshot implements [raft.FSM]. It returns an error if the node has failed. A failed node stops
+// applying entries, but raft still counts them as applied, so the snapshot would be labeled with the
+// wrong index.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if err := f.failure.get(); err != nil {
 		return nil, err

@@ -59,8 +59,9 @@ func (t *checkedTransport) AppendEntries(id raft.ServerID, address raft.ServerAd
 	return t.log.awaitWritten(a.Entries[len(a.Entries)-1].Index)
 }
 
-// InstallSnapshot implements [raft.Transport]. After an error, it sends probes until the follower
-// responds. If the follower was merely slow, it might have installed the snapshot by then.
+// InstallSnapshot implements [raft.Transport]. A request can time out even though a slow follower goes
+// on to install the snapshot. After an error, InstallSnapshot therefore probes the follower until it
+// responds, and reports success if the follower now has the snapshot's last entry.
 func (t *checkedTransport) InstallSnapshot(id raft.ServerID, address raft.ServerAddress, a *raft.InstallSnapshotRequest,
 	r *raft.InstallSnapshotResponse, data io.Reader,
 ) error {
@@ -134,9 +135,9 @@ func (t *checkedTransport) awaitLog(ctx context.Context, to raft.Server, a *raft
 // awaitRemoval reports whether a request may be sent to a follower. If the request contains the entry
 // that removes this follower, awaitRemoval first waits for that entry to be committed.
 //
-// Once a follower has stored the entry that removes it, it no longer starts elections. It also refuses
-// to vote for candidates that lack the entry. If the leader failed before committing the entry, the
-// follower could therefore block all elections (fault 22).
+// Suppose that the follower stored the entry first, and the leader then failed. The follower would
+// consider itself removed and never start an election. The other nodes might still need its vote, but
+// it would reject them because their logs lack the entry. No leader could be elected (fault 22).
 func (t *checkedTransport) awaitRemoval(id raft.ServerID, a *raft.AppendEntriesRequest) bool {
 	for _, l := range slices.Backward(a.Entries) {
 		if l.Type == raft.LogConfiguration && l.Term == a.Term { // a node that an earlier leader removed gets no entries
@@ -154,8 +155,9 @@ func (t *checkedTransport) awaitRemoval(id raft.ServerID, a *raft.AppendEntriesR
 // leave a non-voter with the most up-to-date log. That node would neither start an election nor vote
 // for anyone else.
 //
-// This matters if a candidate's log contains an uncommitted entry that promotes the non-voter. The
-// candidate then considers the node a voter and might be unable to win without it (fault 25).
+// Normally, no candidate needs a non-voter's vote. However, a candidate's log might contain an
+// uncommitted entry that promotes the node. The candidate then counts it as a voter and might be
+// unable to reach a majority without it (fault 25).
 func (t *checkedTransport) awaitFirstCommit(term uint64) bool {
 	return t.repeat(term, func() bool { return t.state.termAt(t.state.raft.CommitIndex()) == term })
 }

@@ -32,8 +32,9 @@ func isMonotonic(s raft.LogStore) bool {
 	return ok && m.IsMonotonic()
 }
 
-// GetLog implements [raft.LogStore]. If the read fails, it terminates the calling goroutine, because
-// returning the error would make raft panic. raft.ErrLogNotFound is returned normally.
+// GetLog implements [raft.LogStore]. raft can panic on a read error, so GetLog never returns any error
+// except raft.ErrLogNotFound. For other errors, it marks the node as failed and terminates the calling
+// goroutine.
 func (s failStopLog) GetLog(index uint64, l *raft.Log) error {
 	err := s.LogStore.GetLog(index, l)
 	if err == nil || errors.Is(err, raft.ErrLogNotFound) {

@@ -5,7 +5,7 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// maxDiagnosed is the maximum number of findings shown about the state of holders.
+// maxDiagnosed limits how many notices about an object's holders appear on its page.
 const maxDiagnosed = 3
 
 // A finding is a notice at the top of an object's page, with an optional link.

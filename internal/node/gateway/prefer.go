@@ -77,11 +77,12 @@ func splitList(list string) []string {
 
 var errPreferredWaitOver = errors.New("the preferred wait is over")
 
-// callWithin makes a unary call. If the wait argument is not 0, it limits how long callWithin blocks.
-// After that timeout, the call remains queued in the cluster.
+// callWithin makes a unary call with a timeout, where 0 means no timeout. If the timeout expires,
+// callWithin returns an error, but the call keeps its place in the cluster's wait queue.
 //
-// The timeout is enforced by cancelling the RPC. A deadline would be forwarded to the leader, whose
-// error might then arrive before the local timeout.
+// The timeout uses a local timer rather than a context deadline. A deadline would be forwarded to the
+// leader and might expire there first. The client would then get the leader's error instead of being
+// told to retry.
 func (g *Gateway) callWithin(ctx context.Context, wait time.Duration, rpc string, req proto.Message) (proto.Message, error) {
 	if wait == 0 {
 		return g.server().Call(ctx, rpc, req)

@@ -135,8 +135,8 @@ func (c *Controller) Serve(ctx context.Context, req any, method string, rule Met
 	return response, err
 }
 
-// served records a call in the audit log after it has passed the permission check. The handler might
-// still have rejected the call.
+// served writes the audit entry for an authorized call. Being authorized does not imply success: the
+// handler might have rejected the call for another reason.
 func (c *Controller) served(ctx context.Context, method string, rule MethodRule, permissions []Permission, response any, err error) {
 	if c.cfg.Audit == nil {
 		return

@@ -17,8 +17,8 @@
 //   - A Redis client is both authenticated and authorized by the node that it is connected to
 //     (redis.go). Operations on Redis keys are accepted only from cluster nodes.
 //   - Quotas never block releases, renewals, cancellations or deletions.
-//   - If an op on a stream is rejected, a placeholder is written to the log instead. The placeholder's
-//     only effect is to consume the op's sequence number.
+//   - Ops on a stream are numbered, and the numbers must have no gaps. A rejected op is therefore
+//     replaced in the log by a placeholder that has the same number but does nothing.
 //
 // The package does not track sessions, access the log or forward calls.
 package admission

@@ -15,8 +15,8 @@ import (
 // dropped, because a session's sequence numbers must have no gaps. PermitOps therefore replaces it
 // with a placeholder that the state machine rejects, and reports the reason through the callback.
 //
-// If the forbidden op is a retry of an op that was already applied, the state machine still returns
-// the original result.
+// A client might resend an op that was applied before the client lost its permission. In that case,
+// the state machine recognizes the sequence number and returns the original result.
 //
 // PermitOps returns the permissions that need auditing. They are recorded later, when the frame's log
 // index is known.
@@ -85,9 +85,10 @@ func (c *Controller) MayRead(ctx context.Context, on core.Object) bool {
 	return ok
 }
 
-// HiddenKinds returns the object kinds to omit from the response to a prefix query. An optional kind
-// (see core.Kind.Optional) is omitted unless the caller can read all objects of that kind under the
-// prefix. Other kinds are never omitted.
+// HiddenKinds returns the object kinds to omit from the results of a prefix query. Older credentials
+// files might not mention the kinds that were added later (see core.Kind.Optional). If the caller
+// lacks permission to read one of these kinds under the prefix, the query skips that kind instead of
+// failing.
 func (c *Controller) HiddenKinds(ctx context.Context, prefix string) (hidden []core.Kind) {
 	caller := CallerOf(ctx)
 	if c.cfg.Rights == nil || caller == nil {

@@ -19,17 +19,18 @@ type streamUsage struct {
 	counts     usageKind
 	checked    bool // the first message was checked; only the reader uses it
 
-	// Guarded by quotaTable.mu, because the reader may outlive the handler.
+	// These fields are guarded by quotaTable.mu, because the stream's reader goroutine might still be
+	// running after the handler has returned.
 	wide, left bool
 }
 
 // AdmitStream counts a stream against its client's quota until Leave is called. It rejects the stream
 // if the quota is exhausted.
 //
-// After a connection failure, a client's old streams count against its quota until the node detects
-// the failure. The client must still be able to resume its sessions and release its holds, so
-// AdmitStream allows up to twice the quota. If the first message shows that a stream is not resuming a
-// session, checkFirstMessage enforces the regular quota.
+// When a connection fails, the node might not notice immediately, so the dead streams still count
+// against the quota. Meanwhile, the client needs new streams to resume its sessions and release its
+// holds. AdmitStream therefore admits session streams up to twice the quota. If a stream turns out to
+// be opening a new session instead, checkFirstMessage applies the normal quota.
 func (c *Controller) AdmitStream(ctx context.Context, ss grpc.ServerStream, method string) (*Stream, error) {
 	u := &streamUsage{controller: c, client: c.countedClient(ctx), method: method, counts: usageWatches}
 	limit, unit := c.quotas.quota.Watches, "watches"
@@ -79,7 +80,8 @@ func (u *streamUsage) checkFirstMessage(m any) error {
 		if attach == nil || attach.GetSessionId() != 0 {
 			return nil
 		}
-		// A session that replaces a lost session takes over its place in the stream quota.
+		// If the client is replacing a lost session, skip the stream quota check, because the new
+		// stream takes the place of the old one.
 		if attach.GetReplacesId() == 0 && !u.withinShare() {
 			return errQuota(u.method, u.client, q.quota.Streams, "streams")
 		}

@@ -37,9 +37,9 @@ const (
 	MetaArm      = "arm"      // CLOSED and CUT_SHORT: index of the arm, if the call has several
 )
 
-// retryAfter returns how long a rejected client should wait before retrying. It returns 0 if the error
-// already specifies a delay. It also returns 0 if waiting will not help, for example because something
-// must be deleted to free capacity.
+// retryAfter returns how long a client should wait before retrying a rejected call. It returns 0 if
+// waiting will not help, for example because an object must be deleted first. It also returns 0 for
+// errors that supply their own delay.
 func retryAfter(reason coordv1.Reason, limit string) time.Duration {
 	switch reason {
 	case coordv1.Reason_REASON_OVERLOADED:
@@ -165,7 +165,8 @@ func Stopping(nodes ...string) error {
 }
 
 // leaderAndNodes returns metadata that redirects a client to another node. It includes the current
-// member list, because the other members that the client knows about might all have been replaced.
+// member list, because the client's list might be so old that none of the other nodes on it still
+// exist.
 func leaderAndNodes(leader string, nodes []string) map[string]string {
 	metadata := map[string]string{}
 	if leader != "" {
@@ -182,8 +183,9 @@ func Overloaded(action, why string) error {
 	return New(coordv1.Reason_REASON_OVERLOADED, action, why, "try again later", nil)
 }
 
-// Deposed terminates a stream or call because the node has lost leadership. The client closes its
-// connection as soon as it sees one of these errors, so each error must carry the full member list.
+// Deposed returns the error that ends a stream or call when the node loses leadership. Several streams
+// can share a connection, and the client closes that connection after the first such error. Any of the
+// errors could arrive first, so all of them must include the member list.
 func Deposed(action, leader string, nodes []string) error {
 	return New(coordv1.Reason_REASON_NO_LEADER, action, "this node does not lead any more", "try "+cmp.Or(leader, "another node"),
 		leaderAndNodes(leader, nodes))
@@ -267,8 +269,8 @@ func StreamFailed(leader string, nodes []string, err error) error {
 	return Deposed("stream", leader, nodes)
 }
 
-// CallRefused returns the error for a unary call that failed because the state machine rejected it
-// outright or because its session ended.
+// CallRefused returns the error for a unary call that the state machine rejected without executing it.
+// It is also used when a call's session has ended.
 func CallRefused(session core.SessionID, r machine.Refusal) error {
 	if r == machine.RefusedNotYours {
 		return New(coordv1.Reason_REASON_NOT_YOURS, "session "+session.String(), "the secret is wrong, or the session uses a stream",

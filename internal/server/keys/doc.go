@@ -30,30 +30,33 @@
 // no effect. If its outcome is still unknown after 5 s, it fails with ErrUnknown and the node closes
 // the Redis connection.
 //
-// R6. If a Redis client acquires a key but the response is lost, the client retries and could be
-// blocked by its own key. The node cannot use the key's value to recognize the retry, because
-// competing clients might all use the same value.
+// R6. Suppose that a Redis client acquires a key, but the response is lost. The client retries and
+// finds the key locked by its own first attempt. A matching value does not prove that the request is a
+// retry, because competing clients might all use the same value.
 //
-// The node therefore rolls back a command if the connection closes before the response is written. It
-// releases the keys that the command acquired, identifying them by their session ids. If a retry with
-// the same key and value arrives in the meantime, it waits until the rollback is complete.
+// To prevent a client from blocking itself, the node rolls back a command if the connection closes
+// before the response is written. Each acquired key has its own session, and the node uses the session
+// ids to release exactly those keys. If the retry reaches the same node in the meantime, it waits for
+// the rollback to finish.
 //
-// The rollback is skipped if any node has since told a client that it holds the key. A rollback is
-// impossible if the node crashes, or if the response is lost after being written. In these cases, the
-// key stays locked until its TTL expires, as it would in Redis.
+// A later command, possibly on another node, might already have confirmed to a client that it holds
+// the key. The client might be relying on the lock, so the key is not released. Nor can the node roll
+// back if it crashes, or if the response is lost after being written. In all these cases, the key
+// stays locked until its TTL expires, as it would in Redis.
 //
 // If Options.UniqueValues is set and a command supplies the value that the key already has, the
 // command is treated as a retry by the holder.
 //
-// R7. Polling produces almost no log entries. The leader first checks each op against its state, and
-// proposes the op only if it might change something. Before rejecting an op, the leader confirms its
-// leadership with a quorum, so rejections are linearizable too. Reads go through the log, because only
-// a log entry establishes the cluster time.
-//
-// A follower can often predict that an op will succeed, based on its replica or on a change that it
-// has just made. In that case, it bypasses the leader's check. Only one op per lock can take this
-// shortcut at a time. The shortcut becomes available again when that op succeeds or the next entry is
+// R7. Clients that poll for a lock produce almost no log entries. The leader first checks each op
+// against its local state, and proposes the op only if it might change something. Before rejecting an
+// op, the leader confirms its leadership with a quorum, so rejections are linearizable too. Reads do
+// go through the log: their results depend on the cluster clock, which advances only when an entry is
 // applied.
+//
+// On a follower, this check costs an extra round trip to the leader. The follower skips the check if
+// its replica or its own recent changes suggest that the op will succeed. However, a free lock would
+// look available to all polling clients at once, so only one op per lock may skip the check. Other ops
+// are checked as usual until that op succeeds or the next entry is applied.
 //
 // R9. Options.Queue lets polling clients wait in line. If a client is rejected twice within a second
 // for the same key and value, it joins the lock's queue. It loses its place if it stops polling for
@@ -65,5 +68,6 @@
 //
 // R15. The cluster acts as a single Redis server, so a Redlock client must be configured with only one
 // address. Otherwise, the client requests the same lock through several nodes and conflicts with
-// itself. A node detects this when the requests carry the same long value, and logs a warning.
+// itself. A node logs a warning if it sees this pattern: two requests arrive through different nodes
+// with the same value, and the value is too long for the match to be a coincidence.
 package keys

@@ -102,7 +102,7 @@ func WithPrincipal(encoded, principal string) string {
 		return encoded
 	}
 	given := DecodeWho(encoded)
-	// A principal taken from a certificate can have any length.
+	// Truncate the principal, because a name taken from a certificate can be arbitrarily long.
 	who := &coordv1.Who{Name: given.GetName(), Metadata: given.GetMetadata(), Principal: strings.ToValidUTF8(Clip(principal, core.MaxName), "")}
 	size := func(key string) int { return len(key) + len(who.GetMetadata()[key]) }
 	keys := slices.SortedFunc(maps.Keys(who.GetMetadata()), func(a, b string) int { return cmp.Or(size(b)-size(a), cmp.Compare(a, b)) })

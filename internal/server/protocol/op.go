@@ -16,8 +16,9 @@ import (
 
 // This file converts the ops in a frame. The state machine validates their arguments.
 
-// parseOp converts one op. If the op waits for objects, parseOp appends one arm per object to the
-// given slice. It returns the updated slice.
+// parseOp converts one op. If the op waits for objects, each object is represented by a core.Arm, like
+// a case in a select statement. parseOp appends these to the arms slice and returns the extended
+// slice.
 func parseOp(out *machine.Op, in *coordv1.Op, arms []core.Arm) []core.Arm {
 	out.Seq = core.Seq(in.GetSeq())
 	switch op := in.GetOp().(type) {

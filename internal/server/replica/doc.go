@@ -23,10 +23,10 @@
 //
 // # Timestamps
 //
-// The cluster clock stops while there is no leader, so it cannot be converted directly to wall-clock
-// time. The leader therefore records its wall-clock time in a machine.WallTime command, which does not
-// modify the state. It proposes this command at the start of its term, and every few seconds while the
-// state is changing.
+// Changes need wall-clock timestamps, but the cluster clock stops while there is no leader, so the
+// offset between the two clocks varies. To record the offset, the leader writes its wall-clock time to
+// the log in a machine.WallTime command, which does not modify the state. It does so at the start of
+// its term, and every few seconds while the state is changing.
 //
 // Within a term, the cluster clock runs in real time. A single WallTime command is therefore enough to
 // compute a timestamp for every change in that term (walltime.go).

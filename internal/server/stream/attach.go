@@ -149,8 +149,8 @@ func (a *attachment) writeShared() error {
 // sendNext sends the next message from the outbox, if any, and reports whether it should be called
 // again. If the stream has ended, it also returns a function that builds the error for the client.
 func (a *attachment) sendNext() (more bool, end func() error) {
-	// This call might only send the rest of an earlier batch, even though new outcomes triggered it.
-	// In that case, request another call so that the new outcomes are sent too.
+	// If part of the previous batch is still unsent, send that first and leave the outbox alone. New
+	// outcomes might have arrived in the outbox meanwhile, so ask to be called again afterwards.
 	continued := len(a.unsent.outcomes) > 0
 	if !continued {
 		a.takeOutbox()
@@ -230,8 +230,9 @@ func (a *attachment) read() {
 	a.cut(func() error { return err })
 }
 
-// readShared delegates reading to the connection's shared reader goroutine. That goroutine must never
-// block on the log, so readShared returns if too much of the stream's data is waiting to be applied.
+// readShared lets the connection's shared goroutine read this stream. If too much of the stream's data
+// is waiting to be applied, reading has to pause. Pausing the shared goroutine would stall other
+// sessions, so readShared returns instead, and the stream's own goroutine does the waiting.
 func (a *attachment) readShared() error {
 	var invalid error
 	err := a.part.ReceiveWith(func() bool {
@@ -294,9 +295,9 @@ func (a *attachment) attach() error {
 	}
 }
 
-// register subscribes the stream to the result of its Attach command. If the current term ends after
-// registration, the hub closes the stream. The term might also have ended just before registration, so
-// register checks it again afterwards.
+// register subscribes the stream to the result of its Attach command. When the leader's term ends, the
+// hub closes all registered streams. A stream that registers a moment later would be missed, so
+// register checks the term both before and after registering.
 func (a *attachment) register(key attachKey) error {
 	term := a.server.cfg.Leader.ServingTerm()
 	if term == 0 {

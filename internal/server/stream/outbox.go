@@ -9,8 +9,8 @@ import (
 	"coordd.dev/internal/server/protocol"
 )
 
-// maxOutboxBytes limits the estimated size of the outcomes queued for a slow client. It excludes the
-// batch that the handler is currently sending, which can be just as large.
+// maxOutboxBytes limits the estimated size of the outcomes queued for a slow client. The batch that is
+// currently being sent is not counted, so a stream can use up to twice this amount.
 //
 // The limit must allow for the burst of outcomes that follows an Attach. The server sends an outcome
 // for every op that the client asks about. If the session was revoked, the server also sends an
@@ -28,8 +28,8 @@ const maxBacklogBytes = 256 << 20
 // A backlog tracks the total size of a node's outboxes.
 type backlog struct{ held atomic.Int64 }
 
-// over reports whether an outbox of the given size must be dropped. The threshold depends on the
-// number of streams on the node.
+// over reports whether an outbox must be dropped to free memory. This is the case if the node's
+// backlog exceeds maxBacklogBytes and the outbox is using more than an equal share of that limit.
 func (b *backlog) over(bytes, streams int) bool {
 	return b.held.Load() > maxBacklogBytes && bytes > maxBacklogBytes/max(1, streams)
 }

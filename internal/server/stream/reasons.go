@@ -10,8 +10,8 @@ import (
 // rejections carry only an error code.
 const maxReasons = 1_024
 
-// reasons stores the explanation for each op that this node rejected, because the log records only the
-// rejection itself. An explanation is kept until the op's outcome is sent.
+// reasons remembers why this node rejected each op. The log records that an op was rejected but not
+// why, so the node keeps the explanation here until it sends the outcome to the client.
 type reasons struct {
 	mu    sync.Mutex
 	bySeq map[core.Seq]string

@@ -39,8 +39,9 @@ func newReference(r *coordv1.Ref, links Links) reference {
 	return reference{objectNode(r.GetKind(), r.GetName(), links), humanize.Sanitize(r.GetSite())}
 }
 
-// refusedCycle returns a ring with one node per waiting call, even if several calls belong to the same
-// client.
+// refusedCycle builds the graph and text for a deadlock that the cluster prevented by rejecting a
+// call. The graph is a ring of clients and objects. A client with several calls in the cycle appears
+// once per call.
 func refusedCycle(waits []*coordv1.CycleWait, links Links) (*graph, []cycleWait) {
 	g := new(graph)
 	var sentences []cycleWait

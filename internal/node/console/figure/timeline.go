@@ -49,8 +49,8 @@ type lane struct {
 	Bars         []*bar
 }
 
-// Timeline draws an object's past holds, current holds and current waits, with one lane per client.
-// The result is empty if there is nothing to draw.
+// Timeline draws a chart with one row per client. It shows when each client held an object, and which
+// clients are holding it or waiting for it now. The result is empty if there is nothing to draw.
 func Timeline(r *coordv1.GetObjectResponse, links Links) (template.HTML, error) {
 	lanes := timelineLanes(r, links)
 	if len(lanes) == 0 {
