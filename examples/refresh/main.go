@@ -75,9 +75,10 @@ func replicaRole(ctx context.Context, p demo.Env) (err error) {
 	return requests.Wait()
 }
 
-// serve starts an HTTP server for the database and the OAuth provider. When replica-a exchanges a
-// token, the server signals the stalled channel and blocks the exchange until ctx is cancelled.
-// Closing the proceed channel unblocks the exchange for user-1 only.
+// serve starts an HTTP server for the database and the OAuth provider. The server makes replica-a's
+// token requests hang, so that the example can kill that replica in the middle of a refresh. Each
+// hanging request is reported on the stalled channel. The request for user-1 resumes when proceed is
+// closed; the others hang until ctx is cancelled.
 func serve(ctx context.Context, db *database, oauth *provider, stalled chan<- struct{}, proceed <-chan struct{}) *httptest.Server {
 	mux := http.NewServeMux()
 	mux.Handle("/load", demo.Handler(db.load))

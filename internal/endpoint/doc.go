@@ -15,9 +15,9 @@
 //     every address that a DNS name resolves to. It fails if the responding nodes belong to different
 //     clusters. It also fails if two concurrent processes report the same node ID, which means that a
 //     data directory was copied.
-//   - Once a leader responds, the client waits up to 100 ms for the remaining endpoints. If the leader
-//     itself took longer than 100 ms, the client uses the leader's response time as the timeout
-//     instead. Endpoints that are down are not checked.
+//   - Once a leader responds, the client gives the remaining endpoints another 100 ms. On a slow
+//     network, it extends this timeout to match the leader's response time. Endpoints that do not
+//     respond in time are not checked.
 //   - After this initial check, the client ignores nodes from other clusters.
 //   - A cluster restored from a backup is distinct from the original. Likewise, two clusters restored
 //     from the same etcd backup are distinct.
@@ -28,6 +28,7 @@
 //     node in a different cluster rejects the call with WRONG_CLUSTER. This check is needed because a
 //     load balancer may route a new connection to a different node.
 //
-// When comparing two nodes, the package uses only the IDs that both nodes report. Older releases omit
-// some IDs, and a node has no cluster ID until it joins a cluster.
+// A node has no cluster ID until it joins a cluster, and older releases omit some IDs. When the
+// package checks whether two nodes belong to the same cluster, it therefore compares only the IDs that
+// both report.
 package endpoint

@@ -160,7 +160,7 @@ includes every change acknowledged before the command started. You can take a ba
 any time without interrupting clients. For scheduled backups, see coordd --backup-dir.
 
 coordctl writes to FILE.partial and renames it once the backup has been verified and
-synced to disk. --timeout limits each wait for data, not the whole transfer.
+synced to disk. The download fails if no data arrives for the duration of --timeout.
 
 Exit codes:
 

@@ -40,8 +40,8 @@ automatically. If all of the old cluster's nodes and clients have stopped, you c
 this wait by passing --old-cluster-gone, or later by running "coordctl snapshot
 skip-wait".
 
---timeout limits how long the upload may stall. After the upload, coordctl waits for the
-backup to load. That timeout is at least one minute plus four minutes per GiB.
+--timeout limits how long the upload may stall. The cluster then has one minute, plus four
+minutes per GiB, to load the backup. A longer --timeout extends this limit.
 
 Exit codes:
 
@@ -154,9 +154,9 @@ type restoreJSON struct {
 	Token    string     `json:"token_floor"`
 }
 
-// sendBackup uploads a backup. A restore is not idempotent, so failover is restricted: once a node has
-// received the whole file, sendBackup tries another node only if the first one explicitly rejects the
-// request.
+// sendBackup uploads a backup for the cluster to restore. If a node receives the whole file but does
+// not respond, the restore might have succeeded. A restore is not idempotent, so sendBackup does not
+// try another node in that case.
 func sendBackup(ctx context.Context, a *app.App, action string, f io.ReaderAt, size int64) (out *coordv1.RestoreSnapshotResponse, err error) {
 	unanswered := false
 	err = a.WithNodes(func(n *app.Nodes) error {

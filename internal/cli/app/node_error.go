@@ -125,9 +125,8 @@ func connectionHint(fault certs.Fault) string {
 }
 
 // MayHaveHappened reports whether a failed call might have taken effect. It returns false only if the
-// call never reached a node or was definitely rejected. NO_LEADER and STOPPING do not prove that a
-// call was rejected, because a node also returns these errors when an idempotent call is interrupted
-// partway through.
+// call never reached a node or was definitely rejected. It returns true for NO_LEADER and STOPPING,
+// because a node can return these errors after it has started to execute an idempotent call.
 func MayHaveHappened(err error) bool {
 	if reason := ReasonOf(err); reason != coordv1.Reason_REASON_UNSPECIFIED {
 		return reason == coordv1.Reason_REASON_UNKNOWN_OUTCOME || reason == coordv1.Reason_REASON_NO_LEADER ||

@@ -45,8 +45,9 @@ func (n *Nodes) selectCluster(ctx context.Context) error {
 // AnswersOfCluster returns the status responses that came from the given cluster. If no cluster is
 // given, it checks that all responses came from the same cluster.
 //
-// The "asked" argument is the number of endpoints that were queried. If they all responded and none
-// belongs to the given cluster, AnswersOfCluster returns an error.
+// If no response came from the given cluster, an endpoint that did not respond might still belong to
+// it. AnswersOfCluster therefore reports a wrong cluster only if every endpoint responded. Pass the
+// number of endpoints queried as "asked".
 func (a *App) AnswersOfCluster(ctx context.Context, own endpoint.Cluster, answers []endpoint.NodeStatus, asked int) ([]endpoint.NodeStatus, error) {
 	ours := slices.DeleteFunc(slices.Clone(answers), func(x endpoint.NodeStatus) bool { return !own.Matches(endpoint.ClusterOf(x.Status)) })
 	if len(ours) == 0 && len(answers) == asked {
@@ -55,9 +56,8 @@ func (a *App) AnswersOfCluster(ctx context.Context, own endpoint.Cluster, answer
 	return ours, endpoint.CheckSameCluster(ours, func(target string) (*coordv1.StatusResponse, error) { return a.StatusOf(ctx, target) })
 }
 
-// minAnswerWait is the minimum time to wait for the remaining endpoints after the first one responds.
-// If the first endpoint took longer than minAnswerWait, its response time is used as the timeout
-// instead.
+// Once one endpoint has responded, coordctl waits only briefly for the others, which might be down. It
+// waits for as long as the first response took, but for at least minAnswerWait.
 const minAnswerWait = 100 * time.Millisecond
 
 // askStatusOfAll queries all targets concurrently and returns the responses in target order.

@@ -20,9 +20,9 @@ type Route struct {
 	targets []string // starts with the node that responded most recently
 }
 
-// Discover pins n to the cluster described by s, and adds the cluster's other members as targets. A
-// member is skipped if the flags do not permit connecting to it. Discover returns a Route that
-// contains all targets.
+// Discover adds the cluster members listed in the status response s to n's targets, and returns a
+// Route that contains all targets. It skips members that the connection flags do not allow, such as
+// remote nodes when TLS is off. From then on, n accepts only nodes of that cluster.
 func (n *Nodes) Discover(s *coordv1.StatusResponse) *Route {
 	if n.cluster.ID == "" {
 		n.cluster, n.clusterSelected = endpoint.ClusterOf(s), true

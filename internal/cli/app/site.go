@@ -7,14 +7,14 @@ import (
 	"strings"
 )
 
-// ownSite matches the paths of coordctl's source files. It recognizes paths from -trimpath builds,
-// from the module cache, and from a checkout named after the project. In releases up to 0.2.0, all of
-// these files are in cmd/coordctl.
+// ownSite matches the paths of coordctl's own source files. These paths depend on how the binary was
+// built: with -trimpath, from the module cache, or in a directory whose name starts with coordd. The
+// pattern also matches releases up to 0.2.0, which kept all of their CLI code in cmd/coordctl.
 var ownSite = regexp.MustCompile(`cmd/coordctl/|\bcoordd[^/]*/internal/cli/`)
 
-// IsOwnSite reports whether a file:line location is inside coordctl, and therefore not worth showing
-// to the user. Matching on internal/cli alone is not enough, because other programs use that directory
-// name too.
+// IsOwnSite reports whether a file:line location is in coordctl's own source code. Clients record
+// where they acquired a lock, but a location inside coordctl is of no use to the user. Matching on
+// internal/cli alone is not enough, because other programs use that directory name too.
 func IsOwnSite(at string) bool {
 	_, file, _, ok := runtime.Caller(0)
 	return ownSite.MatchString(at) || ok && strings.HasPrefix(at, path.Dir(path.Dir(file))+"/")

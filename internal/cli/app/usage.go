@@ -27,9 +27,9 @@ func UsageError(cmd *cobra.Command, reason string) *Failure {
 	return f
 }
 
-// WithUsageCode sets f's exit code to [ExitUsage]. Subcommands that run a child process normally use a
-// different code for usage errors (see [RunsCommand]). They call WithUsageCode in modes that run no
-// child process, such as "sem --resize".
+// WithUsageCode sets f's exit code to [ExitUsage]. Subcommands such as sem normally avoid that code,
+// because it could be mistaken for their child process's exit code (see [RunsCommand]). They call
+// WithUsageCode when there is no child process, as in "sem --resize".
 func WithUsageCode(f *Failure) *Failure {
 	f.Code = ExitUsage
 	return f
@@ -132,9 +132,9 @@ func ArgRange(least, most int) cobra.PositionalArgs {
 	}
 }
 
-// KindAndNameArgs returns a validator for commands that take KIND and NAME arguments. If only one is
-// given, the error reports which is missing. If KIND is missing, the error suggests the kind passed as
-// "likely".
+// KindAndNameArgs returns a validator for commands that take KIND and NAME arguments. If the user
+// gives only one, the error reports which is missing. The "likely" parameter is the kind to suggest
+// when KIND is missing.
 func KindAndNameArgs(likely string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != 1 {

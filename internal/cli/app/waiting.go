@@ -11,8 +11,8 @@ const (
 	// QuietPeriod is how long a command waits silently before reporting what it is waiting for.
 	QuietPeriod = time.Second
 
-	// StatusTimeout is the timeout for looking up an object's holder. Because of this lookup, a
-	// command can exceed its -w deadline by up to StatusTimeout.
+	// StatusTimeout limits how long coordctl spends finding out who holds an object. When -w expires,
+	// coordctl looks up the holder for its error message, so it can exit up to StatusTimeout late.
 	StatusTimeout = time.Second
 )
 
@@ -39,9 +39,10 @@ func NewTimer(d time.Duration) *time.Timer {
 // RunAfter calls f after d. stop prevents the call, or waits for it if it has begun.
 func RunAfter(d time.Duration, f func()) (stop func()) { return runAfterSteps(1, d, f) }
 
-// RunAfterRunning is like [RunAfter], but compensates for stalls in this process. A stall of any
-// length advances the timer by at most d/10. If a response arrives during a stall, the process
-// therefore has a chance to read it before the timer fires. Use RunAfterRunning for short timeouts.
+// RunAfterRunning is like [RunAfter], but mostly ignores time during which this process is paused. Use
+// it for short timeouts. An ordinary timer would fire as soon as the process resumed, even if the
+// response had arrived during the pause. RunAfterRunning instead sleeps in ten steps of d/10, so even
+// a long pause uses up only one step.
 func RunAfterRunning(d time.Duration, f func()) (stop func()) {
 	return runAfterSteps(10, d/10, f)
 }

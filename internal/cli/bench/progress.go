@@ -47,8 +47,8 @@ func showProgress(ctx context.Context, a *app.App, l *workload) (end func()) {
 	}
 }
 
-// progressText returns a progress bar with the current rate. If the benchmark is waiting, it returns
-// the reason instead.
+// progressText returns a progress bar with the current rate. Once the benchmark is over, it returns a
+// notice that coordctl is waiting for the last calls to finish.
 func (o *options) progressText(elapsed time.Duration, rate float64, interrupted bool) string {
 	total := time.Duration(o.duration)
 	switch {

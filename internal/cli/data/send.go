@@ -279,8 +279,8 @@ func closeCommand(a *app.App) *cobra.Command {
 		Long: `Close a channel. Further sends fail, but receivers can still drain the remaining elements,
 including delayed ones. The channel stays closed until you remove it with coordctl delete.
 
-The cluster removes an open channel once it is empty. If that might have happened, pass
---capacity so that coordctl can recreate the channel and then close it.
+The cluster removes empty channels that are still open, so the channel might no longer
+exist. If you pass --capacity, coordctl recreates a missing channel and then closes it.
 
 Exit codes: 0 closed, 3 channel not found, 5 the channel is already closed or has a
 different capacity or codec.`,

@@ -131,7 +131,7 @@ func (d deadlock) release(a *app.App, object int32) string {
 
 // note describes the deadlock below a graph.
 func (d deadlock) note(a *app.App) string {
-	s := "DEADLOCK: these clients wait for each other in a cycle, and will block unless a call times out or another thread releases a hold"
+	s := "DEADLOCK: these clients are waiting for each other in a cycle and will remain blocked unless a call times out or another thread releases a hold"
 	for _, w := range d.waits() {
 		s += "\n  " + w.Text
 	}
@@ -145,9 +145,9 @@ func (d deadlock) note(a *app.App) string {
 func (e *explainer) addDeadlock(x *explanation, of *coordv1.Description, d *deadlock) {
 	object := d.index(of.GetKind(), of.GetName())
 	if slices.ContainsFunc(d.calls(false), func(e *coordv1.ContentionEdge) bool { return e.GetObject() == object }) {
-		x.addf("It is part of a deadlock: clients wait for each other in a cycle.")
+		x.addf("It is part of a deadlock: clients are waiting for each other in a cycle.")
 	} else {
-		x.addf("A holder is blocked by a deadlock: clients wait for each other in a cycle.")
+		x.addf("A holder is blocked by a deadlock: clients are waiting for each other in a cycle.")
 	}
 	x.Deadlock = d.waits()
 	for _, w := range x.Deadlock {

@@ -53,9 +53,9 @@ func (g *getter) reportSkipped(n uint64) error {
 	return g.PrintJSONLine(changeJSON{Type: "skipped", Skipped: strconv.FormatUint(n, 10)})
 }
 
-// printPresent prints the current objects. When watching a single object, the caller passes that
-// object as the last argument. Otherwise, printPresent fetches a list. The watch has already started
-// by then, so a concurrent change might be printed twice but is never missed.
+// printPresent prints the current state of the watched objects. If the "only" argument is non-nil, it
+// prints just that object. Otherwise, it fetches the list from the cluster. The watch starts before
+// the list is fetched, so a change made in between might be printed twice but is never missed.
 func (g *getter) printPresent(ctx context.Context, only *coordv1.Description) error {
 	t := newObjectTable(g.App, g.resources)
 	printPage := func(page []*coordv1.ObjectSummary, _ uint64) error {
@@ -205,7 +205,7 @@ func delayText(c *coordv1.ObjectChange) string {
 	case r == coordv1.EndReason_END_REASON_RELEASED, r == coordv1.EndReason_END_REASON_LEFT:
 		return "; it stays locked until its minimum hold is over"
 	}
-	return "; its lock-delay begins, or its minimum hold continues"
+	return "; it stays locked until its lock-delay or minimum hold is over"
 }
 
 func resizeText(c *coordv1.ObjectChange) string {

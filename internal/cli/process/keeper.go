@@ -35,8 +35,9 @@ type report struct {
 	Expired bool               // the keeper has killed the job at its deadline
 }
 
-// unreadInputLimit is how long the keeper continues to write to the command's standard input after the
-// command exits. It applies if the command left a subprocess running.
+// A command can exit without reading all of its standard input, and leave behind a subprocess that
+// inherited the pipe. unreadInputLimit is how long the keeper waits for that subprocess to read the
+// rest.
 const unreadInputLimit = time.Second
 
 // A keeper is the state of the helper that is the parent of the command. coordctl kills it when it has no more
@@ -163,8 +164,8 @@ func (k *keeper) reap() {
 }
 
 // killJob kills all of the job's processes, including daemons. A process can fork just before SIGKILL
-// arrives, so killJob loops until it finds no more processes that it has permission to kill. The why
-// argument describes what happened to coordctl.
+// arrives, so killJob repeats until nothing is left to kill. If it lacks permission to kill some
+// processes, it lists them on standard error in a message that starts with the "why" argument.
 func (k *keeper) killJob(why string) {
 	for pause := exitCheckInterval; k.PID != 0; pause = min(2*pause, SuspendCheckInterval) {
 		k.reap()

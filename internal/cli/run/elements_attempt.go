@@ -52,9 +52,10 @@ func (w *elementWorker) process(ctx context.Context, c *client.Client, element e
 	return err == nil, err
 }
 
-// survive decides whether the worker continues with the next element. A non-nil err means that the
-// worker might have lost the current element. With --follow, the worker continues after an outage, but
-// stops if an operator revoked the element.
+// survive reports whether the worker should continue with the next element, which it does only with
+// --follow. A non-nil err means that the current element might no longer be reserved for this worker.
+// If the cause was an outage, the worker prints a warning and continues. If an operator revoked the
+// element, the worker stops.
 func (w *elementWorker) survive(follow bool, element elementHold, err error) (goOn bool, _ error) {
 	if err == nil || !follow || isRevoked(element.Err()) {
 		return follow && err == nil, err

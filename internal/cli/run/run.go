@@ -228,7 +228,8 @@ func (r *runner) reportGrace() {
 	r.warnf("%s: stopping: %s has %s to finish", r.title(), humanize.Quote(r.argv[0]), humanize.Duration(*r.grace))
 }
 
-// reportWaiting explains why coordctl is still running after a signal has terminated the command.
+// reportWaiting tells the user that coordctl is waiting for subprocesses to exit. It is called when a
+// signal has terminated the command but not all of its subprocesses.
 func (r *runner) reportWaiting(s process.Survivors) {
 	r.warnf("%s: waiting: %s has exited, but %s", r.title(), humanize.Quote(r.argv[0]), s)
 }

@@ -177,8 +177,8 @@ func isRevoked(err error) bool {
 	return ok && lost.Reason == client.ReasonRevoked
 }
 
-// startInTurn starts the command, ensuring that only one command is being started at a time. If ctx
-// has been cancelled by the time its turn comes, it returns nil, nil.
+// startInTurn starts a shard's command. Commands are started one at a time, so the call might have to
+// wait. If ctx is cancelled in the meantime, it starts nothing and returns nil, nil.
 func (w *shardWorker) startInTurn(ctx context.Context, r *runner, hold *shardHold, cmd *process.Command) (*process.Child, error) {
 	select {
 	case w.starting <- struct{}{}:

@@ -73,10 +73,10 @@ func parseSchedule(a *app.App, cmd *cobra.Command, spec, zoneName string) (*sche
 	return s, nil
 }
 
-// warnOfLocalZone prints a warning if the user might expect the schedule to be in local time rather
-// than UTC. The system's cron takes its time zone from CRON_TZ, TZ or the host's settings (given here
-// by now.Location()). coordctl does not use these settings for scheduling, because all hosts must
-// agree on the zone.
+// warnOfLocalZone warns that the schedule is in UTC if CRON_TZ, TZ or the host's settings specify
+// another time zone. The system's cron uses those settings, so the user might expect coordctl to use
+// them too. coordctl ignores them because all hosts must agree on the zone. The host's zone is taken
+// from now.Location().
 func warnOfLocalZone(a *app.App, now time.Time) {
 	const warning = "coordctl: the schedule is in UTC, although %s; pass --tz %s, or --tz UTC to silence this warning\n"
 	for _, variable := range []string{"CRON_TZ", "TZ"} {

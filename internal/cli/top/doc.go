@@ -13,8 +13,8 @@
 //  1. The event loop never blocks on the cluster. At most one read and one action are in progress at a
 //     time.
 //  2. Every line passes through layout.clean, so client-supplied text cannot inject escape sequences.
-//  3. A confirmation prompt copies its target (a session, a hold or a number of dead letters) when it opens.
-//     The action applies to that copy, even if the views have changed in the meantime.
+//  3. The views can change while a confirmation prompt is open. The prompt therefore records its target when
+//     it opens, so that the action applies to exactly what the user confirmed.
 //  4. Colour only reinforces the text, so no information is lost on a monochrome terminal.
 //
 // Node selection and credentials are left to the [Cluster] implementation.
