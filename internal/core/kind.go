@@ -38,9 +38,10 @@ func Kinds() iter.Seq[Kind] {
 // Valid reports whether k is a known kind. Messages from newer releases may contain unknown kinds.
 func (k Kind) Valid() bool { return k >= Lock && k < end }
 
-// Optional reports whether a caller without permission for k may still make a request that applies to
-// all kinds. This exists for backward compatibility: older credentials files might list each of the
-// original kinds by name, and must keep working when new kinds are added.
+// Optional reports whether k can be omitted from the response to a request for all kinds. If the
+// caller lacks permission for an optional kind, the server omits that kind instead of rejecting the
+// request. This keeps older credentials files working, because they might list only the kinds that
+// existed when they were written.
 func (k Kind) Optional() bool { return k > Channel }
 
 // Stored reports whether objects of this kind can persist while unused, and can therefore be deleted.

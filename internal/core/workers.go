@@ -15,14 +15,14 @@ const (
 	MaxFailurePause = 10 * time.Second
 )
 
-// A WorkerBackoff computes the delay between a failing worker's jobs. The delay applies from a failure
-// until the next success. Without it, a broken worker would always be available for the next job, and
-// would exhaust every job's attempts. The zero value represents a new worker.
+// A WorkerBackoff computes how long a worker should wait between jobs after a failure. The backoff
+// continues until a job succeeds. Without it, a broken worker would take and fail jobs so quickly that
+// it would use up all their retry attempts. The zero value is ready to use.
 //
-// The delay doubles up to a limit. The limit depends on how likely it is that the worker is broken. If
-// a job has failed before, another failure suggests a bad job rather than a broken worker, so the
-// limit stays low. This matters because retries of bad jobs accumulate at the end of a queue. If each
-// retry caused the maximum delay, a healthy worker might not reach new jobs for hours.
+// The delay doubles each time, up to a limit. The limit grows quickly if the worker fails new jobs,
+// which suggests that the worker is broken. It grows slowly if the worker only fails retries, because
+// those jobs are probably bad. Otherwise, a backlog of bad jobs could keep a healthy worker at the
+// maximum delay for hours.
 type WorkerBackoff struct {
 	pause time.Duration // 0 unless the worker is failing
 	limit time.Duration // 0 until the first job has ended

@@ -48,8 +48,8 @@ func (c *call) needsCurrent() bool { return c.oneSession || c.hold != nil && c.r
 
 func (c *call) isHeld() bool { return c != nil && c.phase == held }
 
-// lostEvent returns the event for a call that failed because its target hold has ended. The c argument
-// is the target hold, and may be nil.
+// lostEvent returns the Lost event to report when a call tries to use hold c after it has ended. It is
+// safe to call on a nil receiver.
 func (c *call) lostEvent() Event {
 	e := Event{Status: Lost, Reason: ReasonEnded}
 	if c != nil && c.reason != 0 {
@@ -135,9 +135,12 @@ func (s *Session) StartEndingHold(hold CallID, body any) CallID {
 // the lock, and later reacquires the lock as a new hold. The Session emits Ended for the old hold just
 // before it emits Granted for the new one.
 //
-// The old hold can end before the call reaches the cluster. If the Session cannot rule this out, it
-// sends relockBody instead, which simply reacquires the lock. If the cluster rejects the call, the old
-// hold might still exist, so the user must release it with End.
+// The old hold might end before the call reaches the cluster, in which case there is no lock to
+// release. If that could have happened, the Session sends relockBody instead, which is an ordinary
+// request for the lock.
+//
+// If the cluster rejects the call, the old hold might still exist, so the user must release it with
+// End.
 func (s *Session) StartCondWait(hold CallID, body, relockBody any) CallID {
 	return s.startOnHold(&call{class: ClassWait, body: body, hold: s.calls[hold], endsHold: true, relockBody: relockBody})
 }
@@ -193,9 +196,9 @@ func (s *Session) Close() CallID {
 // final event, which is normally Ended. A ClassChange call that was already sent cannot be cancelled,
 // and receives its result instead.
 //
-// The final event is delivered once the cluster has applied the End request. If the session is lost
-// before that, other clients might still see the hold until the session is replaced. The event is
-// therefore delayed until then.
+// The final event is normally delivered once the cluster has applied the End request. If the session
+// is lost first, the hold might remain in the cluster until a new session replaces the lost one. In
+// that case, the event is delivered when the new session opens.
 //
 // If an operator revoked the hold before the End reached the cluster, the call receives Lost before
 // Ended, so that the user learns of the revocation.
@@ -213,9 +216,9 @@ func (s *Session) End(id CallID) {
 	}
 }
 
-// EndUnused is like End, but also informs the cluster that the program never used the hold. The
-// cluster then disregards the hold; for example, it does not count a delivery attempt. EndUnused is
-// needed only after a Granted event. Before that event, End has the same effect.
+// EndUnused is like End, but also informs the cluster that the program never used the hold. For a
+// channel element, for example, the cluster then does not count the delivery as an attempt. If the
+// user has not received Granted yet, the hold cannot have been used, so End does the same thing.
 func (s *Session) EndUnused(id CallID) {
 	if c := s.calls[id]; c != nil && !c.ending {
 		c.used = false
@@ -282,9 +285,9 @@ func (s *Session) retry(c *call) {
 	s.retries.push(c)
 }
 
-// becomeLockWait converts a call that waits on a condition variable into an ordinary lock request. If
-// the old hold on the lock still exists, it would block that request, so the request is followed by an
-// End that releases the old hold.
+// becomeLockWait converts a call that waits on a condition variable into an ordinary lock request.
+// Unlike the original call, a lock request does not release the lock first, so the caller could end up
+// waiting for itself. To prevent this, becomeLockWait also releases the old hold if it still exists.
 func (s *Session) becomeLockWait(c *call) {
 	hold := c.hold
 	c.body, c.relockBody, c.hold, c.endsHold = c.relockBody, nil, nil, false
@@ -314,9 +317,9 @@ func (s *Session) loseOneHold(c *call, reason Reason) {
 	}
 }
 
-// loseIfOverOnServer reports a hold as lost if it has ended on the server. If one of the client's own
-// outstanding calls might have ended the hold, the decision is postponed until that call's response
-// arrives.
+// loseIfOverOnServer reports a hold as lost if it has ended on the server. However, the client might
+// have ended the hold itself, for example by transferring it to another client. If such a call is
+// still in flight, the decision is postponed until its response arrives.
 func (s *Session) loseIfOverOnServer(hold *call) {
 	if !hold.isHeld() || !hold.overOnServer || hold.ending {
 		return

@@ -73,16 +73,17 @@
 // Hold.Err read the clock instead of relying on a timer. When a paused process resumes, a goroutine
 // can run before overdue timers fire.
 //
-// A5. A lost session is never resumed, because the cluster could then keep holds that the program will
-// never release. Instead, the client opens a replacement session, which immediately ends the lost
-// session in the cluster.
+// A5. Once the client has declared a session lost, it never resumes that session. The program has
+// already abandoned the session's holds, so nothing would ever release them. Instead, the client opens
+// a replacement session, which makes the cluster end the old one immediately.
 //
-// If any holds were lost, the client delays the replacement to give the program time to stop its work.
-// The delay is Config.EndEarly plus the safety margin. The margin adds at most 1 s to the delay.
+// Ending the old session lets other clients acquire its locks. So if any holds were lost, the client
+// first waits for the program to stop its work. It waits for Config.EndEarly + min(margin, 1 s).
 //
-// Some work, such as a wait group's tasks, needs time to stop even though no hold protects it.
-// Therefore, if Config.EndEarly is set and the client has no active calls, it does not replace a lost
-// session until the lease has expired. Starting a new call cancels this delay.
+// A program can also be doing work without a hold, such as running a wait group's tasks, and that work
+// needs time to stop too. The client assumes that this is the case if Config.EndEarly is set and no
+// calls are active. It then waits for the old lease to expire before it opens a new session, unless
+// the program makes a new call first.
 //
 // A session's TTL never changes.
 //
@@ -108,10 +109,13 @@
 // state is a [Usage], stored in a single atomic word. If the state were split across two words, Unlock
 // could race with another client's request and leave the hold idle instead of releasing it.
 //
-// F5. To relock, the client updates the Usage, checks whether the hold has ended, and then reads the
-// clocks. If the deadline has passed, it reverts the Usage and sends a request to the cluster. If the
-// steps ran in any other order, a process could pause between them and then enter the critical section
-// alongside the next holder. Unlock also reads the clocks, because it must report a lost hold.
+// F5. To relock an idle hold, the client first marks it as in use. It then checks that the hold has
+// not ended, and finally that the session's deadline has not passed. If the deadline has passed, the
+// client undoes the first step and requests the lock from the cluster.
+//
+// The checks must come last. Otherwise, a process could pass them, pause until its lease expired, and
+// then enter the critical section while another client holds the lock. Unlock also checks the
+// deadline, because it must report a lost hold.
 //
 // F6. An idle hold does not count as locked, so a second Unlock panics. Because no work depends on an
 // idle hold, the client does not report its loss. Losing an idle hold also does not delay the
@@ -121,10 +125,10 @@
 // if the process died, other clients would have to wait for the lease to expire. A handle requests
 // delegation only if the program locks it again within 10 ms of unlocking it.
 //
-// If another client requests the lock while the hold is idle, the handle backs off by making its next
-// 2 calls without delegation. This lets the other client's Try succeed on its second attempt (F10). If
-// this happens again before the program has reused a delegated hold, the number of calls doubles. The
-// maximum is 64 calls.
+// An idle hold makes another client's Try fail. When another client requests an idle lock, the handle
+// therefore disables delegation for its next 2 calls, so that the other client's retry can succeed
+// (F10). This backoff doubles with each further conflict, up to 64 calls. It resets once the program
+// reuses a delegated hold.
 //
 // F8. After another client requests the lock, goroutines that share the handle may keep passing it
 // among themselves for 1 ms. This greatly increases the throughput of a contended lock, because every

@@ -200,8 +200,9 @@ func (s *Session) extendDeadline(start time.Duration) {
 	s.current.deadline = max(s.current.deadline, start+s.cfg.TTL-s.margin-s.cfg.EndEarly)
 }
 
-// revoke handles a report that the cluster will no longer renew the session. It asks the user to stop
-// work and release every hold. Calls that do not operate on a hold are deferred to the next session.
+// revoke handles a report that the session has been revoked and can no longer be renewed. It asks the
+// user to stop work and release every hold. From then on, only calls that operate on an existing hold
+// are sent. Other calls wait for the next session.
 func (s *Session) revoke(now time.Duration) {
 	if s.current.revoked {
 		return
@@ -316,7 +317,8 @@ func (s *Session) carryOver(c *call, reason Reason) {
 	}
 }
 
-// endWithClose finishes a call when the last session ends after Close.
+// endWithClose finishes a call that is still active when the session ends after Close. There will be
+// no new session in which to retry it.
 func (s *Session) endWithClose(c *call, reason Reason) {
 	switch {
 	case c.phase == lost: // the user still has to call End

@@ -74,9 +74,9 @@ func (s *Session) Attached(now time.Duration, epoch uint64, a Attached) (up bool
 	return epoch == s.stream.epoch && s.stream.state == streamUp
 }
 
-// open starts a new session from the response to an Attach. The response also reports the outcomes of
-// the lost session's calls. These outcomes are applied even if the new session has already passed its
-// deadline.
+// open starts a new session from the response to an Attach. If the new session replaces a lost one,
+// open also resolves the calls that were in flight when it was lost. A very late response can mean
+// that the new session has already expired, but those calls are resolved anyway.
 func (s *Session) open(now time.Duration, a Attached) {
 	s.stream.state = streamUp
 	s.stream.nextSeq = 1
@@ -90,8 +90,9 @@ func (s *Session) open(now time.Duration, a Attached) {
 	}
 }
 
-// settleInDoubt resolves each in-doubt call according to its outcome in the replaced session (rule
-// B8). Any releases that were in progress are now known to be complete.
+// settleInDoubt resolves the calls that were in flight when the previous session was lost, using the
+// outcomes that the server reported (rule B8). Pending releases always succeed, because the old
+// session's holds ended with it.
 func (s *Session) settleInDoubt(a Attached) {
 	if len(s.inDoubt) == 0 {
 		return
@@ -134,8 +135,8 @@ func (s *Session) settleWithoutEffect(c *call) {
 // resume arranges to resend every op after sequence number last. If the user has cancelled one of
 // those calls in the meantime, the call finishes immediately, because it will never reach the cluster.
 //
-// If one of the ops to resend was already granted, the cluster must have lost acknowledged data, for
-// example because a majority of its disks were rolled back. The session is then treated as lost.
+// If the cluster has no record of a call that it granted earlier, it must have lost committed data.
+// This can happen if a majority of its disks were rolled back. The session is then treated as lost.
 func (s *Session) resume(now time.Duration, last uint64) {
 	// order-free: any match gives the same result
 	for seq, c := range s.current.bySeq {
@@ -232,9 +233,9 @@ func (s *Session) sortRetries() {
 	}
 }
 
-// checkHoldOf reports whether c, which must not have taken effect yet, can still be sent. If c
-// operates on a hold that has ended, c finishes with Lost. However, if c waits on a condition
-// variable, it is converted into an ordinary lock request instead.
+// checkHoldOf reports whether c can still be sent. If c needs a hold that has ended in the meantime, c
+// normally finishes with Lost. The exception is a call that waits on a condition variable, which is
+// sent as an ordinary lock request instead. Use checkHoldOf only on calls that have not taken effect.
 func (s *Session) checkHoldOf(c *call) bool {
 	switch {
 	case c.hold == nil, c.hold.isHeld():
@@ -247,8 +248,8 @@ func (s *Session) checkHoldOf(c *call) bool {
 	return false
 }
 
-// assignSeq assigns the next sequence number to c. If c is being ended, the number is assigned to its
-// End op instead.
+// assignSeq assigns the next sequence number to c. If the user has called End on c, the op being sent
+// is the End, so the number is stored in c.endSeq.
 func (s *Session) assignSeq(c *call) {
 	s.current.lastSeq++
 	seq := s.current.lastSeq
@@ -306,10 +307,12 @@ func (s *Session) Receive(now time.Duration, epoch uint64, answers []Answer) {
 
 func isFinal(status Status) bool { return status == Done || status == NoResult || status == Refused }
 
-// receiveForHold handles a response to a call that was already granted. The server sends Granted again
-// after an Attach. The duplicate matters only if it withdraws a delegation (rule F3) or is the first
-// response to list the hold's semaphore slots. Later slot lists are ignored, because they might
-// include slots that the user is releasing.
+// receiveForHold handles a response to a call that was already granted. The server can repeat a grant,
+// for example after an Attach. A repeated grant is ignored unless it withdraws a delegation (rule F3)
+// or reports the hold's semaphore slots for the first time.
+//
+// Only the first list of slots is used. A later list could be stale, because the user might already
+// have started to release some of the slots.
 func (s *Session) receiveForHold(c *call, a Answer) {
 	switch {
 	case a.Status == Granted && c.delegated && !a.Delegated:

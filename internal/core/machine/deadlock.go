@@ -18,9 +18,8 @@ import (
 //   - An arm on a lock, election or Once is stuck if it conflicts with a stuck hold, or if it is
 //     queued behind a stuck waiter.
 //   - An arm on a semaphore is stuck if stuck holds leave too few permits for it, or if it is queued
-//     behind a stuck waiter. There is no need to count the permits requested by earlier waiters. If
-//     those waiters cannot get enough permits, they are either stuck themselves or able to use another
-//     arm of a select.
+//     behind a stuck waiter. The permits requested by earlier waiters can be ignored: if such a waiter
+//     is not stuck, it will eventually leave the queue and release any permits that it acquired.
 //   - An arm on any other kind of object is never stuck.
 //   - A LockAll is stuck if any of its arms is stuck. Any other call is stuck only if all its arms are
 //     stuck.
@@ -29,31 +28,34 @@ import (
 // cancellation could unblock it. The search also assumes that the queue order is fixed. In practice, a
 // waiter can move up when other calls in its group are cancelled (rule D6).
 //
-// If every client keeps its promises, the search is exact. Calls that are not stuck can be granted one
-// at a time, in the order in which the search rules them out. The resulting holds cannot be stuck,
-// because no waiting call has promised to keep them.
+// If every client keeps its promises, the search misses no deadlocks and reports no false ones. To see
+// why the other calls can finish, grant them in the order in which the search found them not to be
+// stuck. Each grant creates a new hold that no waiting call has promised to keep, so that hold is
+// eventually released and the next call can proceed.
 //
-// The state machine rejects every stuck call, unless the search exceeds its budget. Any new deadlock
-// must therefore involve the latest change, and the search only needs to start from there. The
-// possible changes are:
+// The state machine rejects a call as soon as it becomes stuck, unless the search exceeds its budget.
+// There are therefore no old deadlocks to find, and the search only needs to examine the latest
+// change. Three kinds of change can create a deadlock:
 //
 //   - A call starts waiting, or a signal moves it from a condition variable's queue to a lock's queue.
-//     All other calls could still proceed until then, so this call is the one that is rejected. Even a
-//     call that has no holds can cause a deadlock, by overtaking other waiters with a higher priority
-//     or an earlier round.
+//     If this creates a deadlock, that call is rejected. Even a caller that holds nothing can cause a
+//     deadlock, because its priority or round can place it ahead of existing waiters and block them.
 //   - A waiter moves up to an earlier round and overtakes other waiters. If this creates a cycle, the
 //     move is undone.
 //   - An operator lowers a semaphore's limit, leaving too few permits. The resize always takes effect.
 //     The state machine then rejects the semaphore's deadlocked waiters, newest first, until no cycle
 //     remains.
 //
-// No other change can cause a deadlock. When a call stops waiting, its promises end. When a hold is
-// granted, no call can have promised to keep it yet.
+// No other change can cause a deadlock. A call that stops waiting only removes dependencies. A newly
+// granted hold cannot be stuck, because no call has promised to keep it yet.
 //
-// Every set of stuck calls has a subset whose members depend only on each other. In a new deadlock,
-// this subset is also new, so it must contain a cycle through the new call. The state machine reports
-// that cycle to the client. The search can find the subset by following either the new call's
-// dependencies or its dependents. One direction can be much cheaper than the other.
+// At the center of every deadlock is a group of calls that are blocked only by each other. This group
+// did not exist before the new call arrived, so the new call must be part of a cycle within it. The
+// state machine reports that cycle to the client.
+//
+// Starting from the new call, the search can find the group in two ways: by following the calls that
+// block it, or by following the calls that it blocks. The search tries both, because one can be much
+// cheaper than the other.
 
 // Limits of searches, in edges of the wait-for graph. They are constants of this version of the machine
 // (rule H1).

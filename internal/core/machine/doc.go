@@ -77,9 +77,9 @@
 // A leader change does not reset any timers, so it neither extends nor shortens a lease. To advance
 // the clock, the leader proposes an empty entry when the next timer is due.
 //
-// After a failover, the new leader cannot know how long ago the last entry was proposed, so that
-// interval is never added to the clock. To keep the interval short, the leader also proposes an empty
-// entry every few seconds while a timer is pending.
+// The cluster clock loses time in a failover, because the new leader cannot measure how long ago the
+// old leader proposed its last entry. To limit this loss, the leader proposes an empty entry every few
+// seconds while any timer is pending.
 //
 // A3. Renewals are commands in the log, and the leader batches them. The batching delay is at most
 // TTL/20 and never exceeds 100 ms. As a result, thousands of idle sessions cost about ten small
@@ -116,16 +116,18 @@
 // a later hold. The state machine asks the client to release only that hold, and repeats this recall
 // after each Attach.
 //
-// If the client has not released a recalled hold after one TTL, its next renewal causes the whole
-// session to be revoked (rule A6). The hold therefore ends within two TTLs, but never while the client
-// still relies on it. A lock-delay or minimum hold time can keep the object unavailable for longer.
+// The client has one TTL to release a recalled hold. If it tries to renew its lease after that, the
+// whole session is revoked (rule A6), and expires within one more TTL. The hold therefore ends within
+// two TTLs, without cutting short a lease that the client relies on. A lock-delay or minimum hold time
+// can keep the object unavailable for longer.
 //
 // If RevokeHold.Now is set, the hold ends immediately, even during a lock-delay or minimum hold time.
-// Revoked is stored as the call's result, and in-flight ops that depend on the hold return Over.
+// The call that acquired the hold gets the result Revoked. If the client has already sent ops that use
+// the hold, they have no effect and return Over.
 //
-// A client without a stream can be notified only when it renews its lease. Revoking one of its holds
-// therefore always revokes its session too. Likewise, a Redis key is revoked together with its session
-// (rule R3).
+// If a session has no stream, the only way to notify its client is to reject the next lease renewal.
+// Revoking one of its holds therefore revokes the whole session. Revoking a Redis key also revokes the
+// session that represents it (rule R3).
 //
 // # Rules: fencing tokens
 //
@@ -159,10 +161,10 @@
 // ticket. As soon as an arm can proceed, it is granted, and the waiter leaves all its queues in the
 // same entry.
 //
-// D2. A new call proceeds immediately only if it could also proceed after joining the queue, so it
-// never overtakes a waiter. It can, however, exchange an element directly with a waiter on an
-// unbuffered channel (a rendezvous). Arms of the same call never block each other or exchange
-// elements. This allows a select to list a channel twice, for example to both send and receive.
+// D2. A new call never jumps the queue: it proceeds immediately only if no waiter would be ahead of
+// it. On an unbuffered channel, it can pair up with a waiting sender or receiver and transfer the
+// element directly (a rendezvous). A select may list the same channel twice, for example to both send
+// and receive. Its arms never block each other or pair up with each other.
 //
 // D3. If several arms of a select are ready, the state machine picks one by hashing its op counter
 // with mix64. Hashing the entry index would not work, because all calls in an entry share it.
@@ -179,13 +181,14 @@
 // D6. A semaphore serves groups of waiters round-robin. A call can specify a group only if it has a
 // single arm. Calls that specify no group share a default group.
 //
-// Rounds are counted separately for each priority. A new waiter is assigned to round max(g, s)+1,
-// where g is its group's last round and s is the highest round served since the queue was last empty.
+// Waiters are served in numbered rounds, and each group gets one turn per round. A new waiter is
+// assigned to round max(g, s)+1. Here g is the round of the last waiter in its group, and s is the
+// highest round served since the queue was last empty. Each priority level has its own rounds.
 //
-// A cancelled call leaves a gap in its group's sequence of rounds, so a group could starve if its
-// calls kept timing out. To prevent this, the state machine closes the gap whenever a waiter leaves:
-// it moves the group's first waiter up to the next round to be served. The move is skipped if it is
-// found to cause a deadlock.
+// When a call is cancelled, its group would normally lose its turn in that round. A group whose calls
+// kept timing out might then never be served. To prevent this, whenever a waiter leaves the queue, the
+// first remaining waiter in its group moves up to the next round to be served. If the state machine
+// detects that the move causes a deadlock, it undoes the move.
 //
 // # Rules: unused objects
 //
@@ -208,9 +211,9 @@
 // object is deleted unless it is in use. Resizing the object removes the timeout. After a restore, the
 // timeout does not start until the cluster accepts new sessions.
 //
-// E13. A shard set stores its shard count in a semaphore. That semaphore cannot be deleted or resized
-// while any shard is held or in its lock-delay. Otherwise, workers that use a different shard count
-// could assign a key to a second owner.
+// E13. A shard set stores its shard count as the limit of a semaphore. Changing the count maps keys to
+// different shards, so a key could get a new owner while the old owner is still working on it. The
+// semaphore therefore cannot be deleted or resized while any shard is held or in its lock-delay.
 //
 // # Rules: delegation
 //
@@ -219,11 +222,11 @@
 // eligible, the call must request a single exclusive lock with no lock-delay, and its session must
 // have a stream. If other calls are waiting for the lock, it is granted without delegation.
 //
-// F3. The state machine withdraws a delegation as soon as another call waits for the lock or finds it
-// busy. It notifies the holder by resending the grant without the delegated flag. This notification
-// survives a broken stream or a leader change, because the withdrawal is replicated and every Attach
-// resends all grants. Each notification identifies a specific hold, so a delayed notification cannot
-// affect a later hold.
+// F3. As soon as another call tries to acquire a delegated lock, the state machine withdraws the
+// delegation. It notifies the holder by resending the grant without the delegated flag. If a broken
+// stream or a leader change drops this message, the holder receives it on reconnecting, because every
+// Attach resends all grants. The message identifies a specific hold, so it cannot affect a later hold
+// if it is delayed.
 //
 // Package clientsession documents the remaining F rules, which cover how a client manages an idle
 // hold.
@@ -272,9 +275,11 @@
 // R3. OpKey atomically takes, extends, reads or frees up to 100 keys. It runs as a call in an ordinary
 // session, which stores the result so that retries are idempotent.
 //
-// Unlike other leases, a key's lease can be shortened. This is safe because only the client that
-// relies on the lease can shorten it. A revoked key cannot be extended, and expires at the end of its
-// TTL. To revoke a key that has no TTL, the operator must use Revoke.Now.
+// Unlike other leases, a key's lease can be shortened. This is safe because the request comes from the
+// key's holder, which therefore knows the new expiry time.
+//
+// Revoking a key prevents its holder from extending it, so the key expires when its TTL runs out. A
+// key without a TTL would never expire, so the operator must use Revoke.Now to revoke it.
 //
 // R4. A key's TTL is measured on the cluster clock, starting from the log entry that sets it. That is
 // always after the client sent the command. So if a client starts its own timer when it sends the
@@ -287,9 +292,10 @@
 // place is implemented as a key session that waits for the lock like any other waiter. Requests with
 // the same lock, owner and value share one place.
 //
-// When a queued Redis client is granted the lock, it must claim the lock within keyop.PlaceTTL or lose
-// its place. It does so by sending another Take with the same owner and value. Only then does the
-// place become a key that other ops can see.
+// The cluster cannot notify a Redis client when its turn comes, so it reserves the lock for
+// keyop.PlaceTTL. The client claims the lock by repeating its Take with the same owner and value. Only
+// then does the key become visible to other ops. If the client does not claim the lock in time, it
+// loses its place.
 //
 // While a Redis client is queued, its session has no lease, because renewing a lease would add a log
 // entry every time the client polls. Instead, the leader proposes EndPlaces when the client stops
@@ -302,13 +308,16 @@
 // session quota (rule Q1).
 //
 // R17. A restore recreates the Redis keys in the backup. Each key gets a new session, keeps its
-// original token, and starts with its full TTL. Keys do not extend the waiting period in rule C1.
-// Queued Redis clients lose their places.
+// original token, and starts with its full TTL. Because the keys remain held, the cluster does not
+// have to wait for them to expire before it accepts new sessions (rule C1). Queued Redis clients lose
+// their places.
 //
-// R18. A stamp identifies a version of a key. It consists of the key's session and a change counter,
-// which starts when a client first requests the stamp. An op with keyop.MatchStamp takes effect only
-// if the stamp is unchanged. Modifying the key changes the stamp, and so does freeing the key and
-// taking it again.
+// R18. A stamp is a key's version, which lets a client detect changes. An op with keyop.MatchStamp
+// takes effect only if the stamp is unchanged.
+//
+// The stamp consists of the key's session ID and a counter. Once a client has read the stamp, every
+// modification increments the counter. Freeing the key and taking it again also changes the stamp,
+// because the key gets a new session.
 //
 // # Rules: limits, versions and hashes
 //
@@ -337,13 +346,16 @@
 //   - Deadlock searches have their own budget (rule G2).
 //   - An op may iterate over all arms of the first waiter in a queue. However, it performs table
 //     lookups for only a few of those arms.
-//   - An Attach also reads released holds that are still within their minimum hold time. This happens
-//     at most once per session in each entry.
+//   - An Attach scans all of a session's holds, including released holds that are being kept until
+//     their minimum hold time ends. This scan runs at most once per session in each entry.
 //
-// H5. A cleanup is a sequence of commands, called steps, that run outside any session. An entry
-// contains at most one step, and the state machine keeps no state between steps. Each step removes up
-// to 16 objects or sessions, or about 16 KiB of elements. Sessions and objects are removed atomically,
-// and only if they were included in the cleanup's preview; see deletion.go.
+// H5. A bulk cleanup is split into small commands, called steps, so that it does not stall other
+// commands. Each step removes up to 16 objects or sessions, or about 16 KiB of channel elements, and a
+// log entry contains at most one step. Steps run outside any session, and the state machine keeps no
+// state between them.
+//
+// A cleanup removes only the sessions and objects that the operator saw in its preview. Each one is
+// removed atomically; see deletion.go.
 //
 // # Rules: what Check verifies
 //
@@ -353,8 +365,8 @@
 // J2. All holds on an object are compatible. A semaphore's held permits do not exceed its limit,
 // unless the limit was lowered. No slot is held twice.
 //
-// J3. No waiter that could proceed remains in a queue. The exception is a waiter that depends on a
-// timer which was deferred to the next entry.
+// J3. No waiter that could proceed remains in a queue. There is one exception: if too many timers are
+// due at once, some are deferred to the next entry, and so are the waiters that they would wake.
 //
 // J4. Each waiter has a unique ticket. It appears in the queue for each of its arms, and in no other
 // queue. Queues are sorted.
@@ -362,9 +374,10 @@
 // J5. Tokens are unique, and none exceeds the last token issued.
 //
 // J6. A channel's elements are in send order. The element count does not exceed the capacity, unless
-// the capacity was lowered. A closed channel has no waiting senders. A dead letter stays in its
-// original channel only while the dead-letter channel is unable to accept a maximum-size element from
-// that channel.
+// the capacity was lowered. A closed channel has no waiting senders.
+//
+// A dead letter stays in its original channel only while the dead-letter channel cannot accept it. For
+// this check, every dead letter is assumed to have the maximum element size.
 //
 // J7. Each call in a session is in exactly one state: waiting, holding, result stored, or over. The
 // session's recorded counts and sizes match its calls.

@@ -118,18 +118,22 @@ func (m *Machine) grantRunnable() {
 	}
 }
 
-// markChanged records a change to a channel, a limiter or one of their queues. Other kinds need no
-// follow-up, because they are either persistent or removed together with their last hold.
+// markChanged schedules a channel or limiter for cleanup by serveRunnable, after the object or one of
+// its queues has changed. Other kinds of objects need no cleanup: they either persist until deleted,
+// or are removed when their last hold is released.
 func (m *Machine) markChanged(on core.Object) {
 	if on.Kind == core.Channel || on.Kind == core.Limiter {
 		m.changed = append(m.changed, on)
 	}
 }
 
-// refuseOverQuota rejects a receive operation if the receiver's session has reached its data limit.
-// Nothing is taken from the channel. The receiver is either w itself or, if w is sending on an
-// unbuffered channel, its peer. If refuseOverQuota returns true and w is still waiting, the caller
-// must check again whether w can proceed.
+// refuseOverQuota checks whether granting an arm would deliver a channel element to a session that has
+// reached its data limit. If so, it rejects the receiving call and returns true. The element is not
+// consumed.
+//
+// The receiver is usually w. But if w is sending on an unbuffered channel, the rejected call is the
+// receiver at the other end. The caller must then try w again, because another receiver might be
+// waiting.
 func (m *Machine) refuseOverQuota(id core.ID, w *waitqueue.Waiter, arm int) bool {
 	if arm == allArms || w.Arms[arm].On.Kind != core.Channel {
 		return false
@@ -170,9 +174,10 @@ func (m *Machine) commit(id core.ID, w *waitqueue.Waiter, arm int, parked bool) 
 	}
 }
 
-// deliver sends a call's result to its client. For a wait group, the result is always stored for
-// retries, because the counter might increase again. For a Once, storing a copy for every waiter would
-// be expensive, so a copy is stored only if the waiter could otherwise miss the result (rule B3).
+// deliver sends a call's result to its client, and stores it if a retry might need it (rule B3). For
+// example, a wait group's result is always stored, because the counter might no longer be zero when
+// the retry arrives. A Once keeps its own result, so a waiter needs a copy only if that result can
+// expire.
 func (m *Machine) deliver(id core.ID, w *waitqueue.Waiter, arm int, r core.Result, parked bool) {
 	stored := session.StoredResult{Code: r.Code, Value: r.Value, ArmIndex: uint16(arm), Data: r.Data} // below core.MaxArms
 	switch {
@@ -193,8 +198,9 @@ func (m *Machine) deliver(id core.ID, w *waitqueue.Waiter, arm int, r core.Resul
 	}
 }
 
-// storesOnceResults reports whether to store a copy of an expiring Once result in a session. The
-// session must both need the copy and have space for it.
+// storesOnceResults reports whether a session should get its own copy of a Once result that can
+// expire. Sessions at their data limit have no room for a copy. Sessions without a stream do not need
+// one, because they already record every result.
 func (m *Machine) storesOnceResults(s core.SessionID) bool {
 	return m.version >= versionOfOnceResults && !m.sessions.Unary(s) && !m.overQuota(s)
 }

@@ -155,9 +155,9 @@ func (m *Machine) answerRetry(id core.ID) {
 	m.answer(id, core.Over, 0)
 }
 
-// endCall cancels a waiting call or releases a hold (rule B4). If the call has a stored result, the
-// result is kept until the client acknowledges it. There is no need to report what the call acquired,
-// because an earlier event has already done so.
+// endCall cancels a waiting call or releases a hold (rule B4). The call might have completed just
+// before the cancellation arrived. In that case its result has already been sent, so endCall does not
+// repeat it. A stored result is kept until the client acknowledges it.
 func (m *Machine) endCall(id core.ID, to core.Seq, unused bool) {
 	if to == 0 || to >= id.Seq {
 		m.answer(id, core.Invalid, 0)
@@ -198,8 +198,8 @@ func (m *Machine) answer(id core.ID, code core.Code, value int64) {
 	m.answerResult(id, session.StoredResult{Code: code, Value: value})
 }
 
-// answerResult responds to a call. The response ends the call unless the code is Recalled, which
-// leaves the hold in place.
+// answerResult sends a result to a call's client and records that the call has ended. The exception is
+// Recalled, which only asks the client to release its hold, so the call remains open.
 func (m *Machine) answerResult(id core.ID, k session.StoredResult) {
 	m.emit(Event{
 		Type: EventOutcome, Session: id.Session, Seq: id.Seq, Request: m.sessions.RequestID(id),

@@ -8,8 +8,9 @@ import (
 	"coordd.dev/internal/core/waitqueue"
 )
 
-// activeHold returns a call's hold and reports whether it is active. A hold is inactive if it is being
-// retained only for its lock-delay or minimum hold time.
+// activeHold returns a call's hold and reports whether the client still owns it. After a client loses
+// or releases a hold, a lock-delay or minimum hold time can keep the hold in place. Such a hold is not
+// active.
 func (m *Machine) activeHold(id core.ID) (session.Hold, bool) {
 	h, ok := m.sessions.Hold(id)
 	return h, ok && h.DelayedUntil == 0
@@ -126,8 +127,9 @@ type releaseInfo struct {
 	ticket   uint64 // last ticket at that time; waiters with later tickets did not wait for the hold
 }
 
-// recordRelease records a release for traceWaitedFor. If the hold has no trace context, it just clears
-// the previous record.
+// recordRelease saves the trace context of a released hold, so that traceWaitedFor can report it to
+// the next holder. If the hold was not traced, the object's previous record is deleted so that it is
+// not reported by mistake.
 func (m *Machine) recordRelease(on core.Object, trace string) {
 	if trace == "" {
 		delete(m.releases, on)

@@ -12,8 +12,8 @@ import (
 // a single message. These limits keep that message within the 4 MiB that clients accept.
 const (
 	// maxReplacedBytes limits the total size of a session's stored results. A session that reaches the
-	// limit cannot receive more data. The limit leaves room in the Attach response for one more value
-	// or element, and for results that carry no data.
+	// limit cannot receive more data. The limit is slightly below 4 MiB, because the last value
+	// received can overshoot it, and results without data can still be added afterwards.
 	maxReplacedBytes = 4<<20 - 64<<10 - 64<<10
 
 	// replacedOverhead is the encoded size of one result in the response, excluding its data.
@@ -166,10 +166,10 @@ type listedSeqs struct {
 
 // holdsToResume yields a session's active holds.
 //
-// If the session attaches again within one entry, a full scan is unnecessary, because the previous
-// Attach ended every call that it did not list. In that case, only the listed calls and any newer
-// calls are checked. This avoids rescanning holds that are retained for their minimum hold time (rule
-// H4).
+// A session can attach several times in one entry, and scanning all its holds each time would be too
+// expensive (rule H4). The scan would include released holds that are being kept for their minimum
+// hold time. Each Attach releases every hold that it does not list, so the next Attach only needs to
+// check the listed calls and any calls made since.
 func (m *Machine) holdsToResume(s core.SessionID, last core.Seq) iter.Seq2[core.ID, session.Hold] {
 	listed, ok := m.resumed[s]
 	if !ok {

@@ -45,10 +45,11 @@ const (
 	versionOfSources  = 4 // remembers the clusters that the state comes from
 	versionOfReplaced = 4 // limits stored results so that they fit in the response to an Attach that replaces a session
 
-	// versionOfBounds is the version that limits the work per entry in four ways. First, deadlock
-	// searches share a budget. Second, a waiter moves to an earlier round even if its deadlock search
-	// is inconclusive. Third, a select rechecks only the objects that changed. Finally, a dead-letter
-	// channel is treated as full shortly before it reaches its size limit.
+	// versionOfBounds is the version that limits the work per log entry. It makes four changes:
+	//   - All deadlock searches in an entry share one budget.
+	//   - If a search runs out of budget, a semaphore waiter may still move up in its queue (rule D6).
+	//   - A waiting select rechecks only the objects that changed.
+	//   - A dead-letter channel is treated as full shortly before it reaches its size limit.
 	versionOfBounds = 9
 
 	versionOfRequeue     = 9 // an unused hold does not count as an attempt, even without a retry policy

@@ -384,8 +384,9 @@ func (m *Machine) unpark(id core.ID) {
 	}
 }
 
-// cancelWait cancels a call without granting anything, and reports whether the call was waiting. If
-// the call had consumed a Signal, the signal passes to the condition variable's next waiter.
+// cancelWait cancels a call without granting anything, and reports whether the call was waiting. The
+// call might have been woken by a condition variable's Signal and still be waiting to reacquire the
+// lock. In that case, cancelWait wakes another waiter, so that the signal is not lost.
 func (m *Machine) cancelWait(id core.ID) bool {
 	w, waits := m.queues.Get(id)
 	if !waits {

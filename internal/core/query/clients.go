@@ -109,9 +109,9 @@ func (v view) buildClientGraph(l *waitList, minAge int64, processOf func(metadat
 	return g
 }
 
-// lasts reports whether a hold can be part of a cycle. The hold must have reached the minimum age.
-// Delegated holds and holds in their lock-delay are excluded, because they can end without any action
-// by the program.
+// lasts reports whether a hold could be part of a deadlock. Recently acquired holds are excluded,
+// because they are likely to be released soon. Delegated holds and holds in their lock-delay are also
+// excluded, because they end even if the program is blocked.
 func (g *clientGraph) lasts(id core.ID) bool {
 	h, _ := g.v.SessionTable.Hold(id)
 	return h.Since <= g.latest && h.DelayedUntil == 0 && !h.Arms[0].Delegated
@@ -137,9 +137,9 @@ func (g *clientGraph) addHolds() {
 	}
 }
 
-// scanHolders adds the holds on locks and semaphores in a single pass over the lock table. Their
-// queues come first in the list, because locks and semaphores sort before all other kinds. scanHolders
-// returns the index of the first queue that it did not process.
+// scanHolders adds the holds on contended locks and semaphores to the graph, in a single pass over the
+// lock table. The list of queues is sorted by kind, with locks and semaphores first. scanHolders
+// returns the index of the first remaining queue, so that the caller can continue from there.
 func (g *clientGraph) scanHolders() (queue int32) {
 	for h := range prefetch(g.v.LockTable.AllHolders(), func(h *lock.Holder) string { return h.On.Name }) {
 		for ; int(queue) < len(g.queues); queue++ {
@@ -170,8 +170,9 @@ func (g *clientGraph) addHold(queue int32, id core.ID, share lock.Share) {
 // addClients adds the client that owns each waiting call and each hold in the graph. It returns a map
 // from session ID to client index.
 //
-// A streaming client needs only one session, so each session with a stream is treated as a separate
-// client. Sessions without a stream are grouped by process, if the process is known.
+// A streaming client makes all its calls in one session, so each session with a stream is treated as a
+// separate client. A client without a stream might use several sessions, so those sessions are grouped
+// by process if the process is known.
 func (g *clientGraph) addClients(processOf func(metadata string) Process) map[core.SessionID]int32 {
 	ids := make([]core.SessionID, 0, len(g.waits)+len(g.holds))
 	for i := range g.holds {

@@ -139,8 +139,9 @@ func (b *contentionBuilder) addObject(queue int32) {
 	})
 }
 
-// addEdges connects the next object in the result to either its holders or its waiters. It adds one
-// edge per selected client. The call argument is a function that looks up a holder or waiter by index.
+// addEdges adds edges between an object and its holders or, if holds is false, its waiters. Each
+// displayed client gets one edge. call(i) returns the holder or waiter at index i. The edges refer to
+// the object that the caller is about to append to the result.
 func (b *contentionBuilder) addEdges(first, end int32, holds bool, call func(int32) candidate) {
 	chosen := b.chooseClients(first, end, holds, call)
 	edges := make([]ContentionEdge, len(chosen))
@@ -162,9 +163,9 @@ func (b *contentionBuilder) addEdges(first, end int32, holds bool, call func(int
 	}
 }
 
-// chooseClients selects the clients to display for an object. Clients in a cycle come first. Next are
-// clients that are holding a displayed object and also waiting for one. Up to maxPlainEdges other
-// clients follow.
+// chooseClients selects the clients to display for an object. It prefers clients that are in a cycle,
+// followed by clients that link two displayed objects by holding one and waiting for the other. If
+// there is still room, it adds up to maxPlainEdges other clients.
 func (b *contentionBuilder) chooseClients(first, end int32, holds bool, call func(int32) candidate) (chosen []int32) {
 	choose := func(limit int, wanted func(candidate) bool) {
 		for i := first; i < end && len(chosen) < limit; i++ {

@@ -9,8 +9,8 @@ import "slices"
 //	wait   -> the object whose holds block it, or else the stuck wait ahead of it (one edge per stuck arm)
 //	object -> each client that has a kept hold on it
 //
-// A cycle is a strongly connected component that contains waiting calls from at least two clients.
-// Merely waiting for one of the cycle's objects does not make a call part of the cycle.
+// A cycle is a strongly connected component that contains waiting calls from at least two clients. A
+// call that is blocked by the cycle, but does not block any of its members, is not part of it.
 type cycleGraph struct {
 	*clientGraph
 	starts    []int32 // offset of each node's first edge, followed by len(edges)
@@ -151,9 +151,9 @@ func (g *cycleGraph) findComponents() {
 	}
 }
 
-// mark flags every arm, hold and queue that is part of a cycle, by writing 1 to its cycleSet entry. It
-// also merges each cycle's clients and objects into one group, so cycles that share a client or an
-// object end up in the same group.
+// mark finds every arm, hold and queue that is part of a cycle, and sets its entry in set to 1. The
+// caller later replaces each 1 with a cycle number. Cycles that share a client or an object should get
+// the same number, so mark also merges them in groups.
 func (g *cycleGraph) mark(set *cycleSet, groups unionFind) {
 	isCycle := g.componentsOfSeveralClients()
 	inCycle := func(from, to int32) bool { return isCycle[g.component[from]] && g.component[from] == g.component[to] }

@@ -150,8 +150,9 @@ func (c *idleScan) addKind(kind core.Kind) {
 	}
 }
 
-// heldLocksWithWaiters counts the locks that have both a holder and waiters. A lock with waiters can
-// be free only if its first waiter is a LockAll, so only that case requires a lookup.
+// heldLocksWithWaiters counts the locks that have both a holder and waiters. A lock with waiters is
+// almost always held. The exception is when its first waiter is a LockAll that is still waiting for
+// another object, so only that case requires a lookup in the lock table.
 func (c *idleScan) heldLocksWithWaiters() (n int64) {
 	for _, q := range c.waits.queues {
 		if q.on.Kind != core.Lock {
@@ -232,8 +233,8 @@ func (o *sessionObjects) waitsFor(on core.Object) bool {
 	return found
 }
 
-// heldFrom yields the objects that the session holds, in order, starting at the given object. As with
-// Tables.Objects, objects of other kinds might not be included.
+// heldFrom yields the objects of kind first.Kind that the session holds, in name order, starting at
+// first. Like Tables.Objects, it might then continue with objects of other kinds.
 func (o *sessionObjects) heldFrom(first core.Object) iter.Seq[core.Object] {
 	list := o.held(first.Kind)
 	i, _ := slices.BinarySearchFunc(list, first, core.Object.Compare)

@@ -32,9 +32,9 @@ type shardGroups struct {
 	unowned []core.Object           // sorted semaphores of the sets that have an unowned shard
 }
 
-// groupShards returns the shard sets whose semaphores match the search. A shard set consists of a
-// semaphore and several elections. If the search is restricted to one kind of object, the caller might
-// not have permission to see both kinds, so no sets are returned.
+// groupShards returns the shard sets that match the search. A set's summary combines data from a
+// semaphore and several elections, so the search must include both kinds. Otherwise groupShards
+// returns no sets, because the summary could reveal objects that the caller is not allowed to see.
 func (v view) groupShards(s *ObjectSearch, matches func(core.Object) bool) (g shardGroups) {
 	if len(s.ShardSets) == 0 || !s.hasKind(core.Election) {
 		return g
@@ -86,9 +86,9 @@ func (g *shardGroups) ofSemaphore(on core.Object) *ShardCounts {
 	return g.byName[on.Name]
 }
 
-// removes reports whether an object is omitted from its usual position in the results. Individual
-// shards are omitted because their set represents them. Sets with an unowned shard are moved to the
-// top.
+// removes reports whether the main scan should skip an object because it is displayed elsewhere.
+// Individual shards are skipped because the results contain one row for the whole set. A set with an
+// unowned shard is skipped because it is already listed at the top.
 func (g *shardGroups) removes(on core.Object) bool {
 	if c := g.ofSemaphore(on); c != nil {
 		return c.Unowned > 0
@@ -96,8 +96,9 @@ func (g *shardGroups) removes(on core.Object) bool {
 	return on.Kind == core.Election && len(g.byName) > 0 && g.ofShard(on) != nil
 }
 
-// countWorkers counts a shard set's active and standby workers. It uses the same rule as the workers
-// themselves: a worker is assigned shards only if Describe lists it as a holder of the semaphore.
+// countWorkers counts a shard set's active and standby workers. Workers discover each other by calling
+// Describe on the set's semaphore, and divide the shards among the holders that it lists. countWorkers
+// therefore counts those holders as active, and all other workers as standbys.
 func (v view) countWorkers(semaphore core.Object) (workers, standbys int) {
 	d := v.Describe(semaphore)
 	standbys = int(d.Held + d.Waiting)

@@ -12,13 +12,14 @@ import "coordd.dev/internal/core"
 //   - An arm is stuck if it is blocked by holds that other clients are assumed to keep. It is also
 //     stuck if it is queued behind a stuck call. This rule applies only to object kinds that can
 //     deadlock.
-//   - If a client waits for an object that it already holds, it probably has several threads that take
-//     turns. The search therefore ignores the client's own holds. It also ignores the waiters ahead of
-//     the client, since they are waiting for the same holds. Readers are an exception: a second read
-//     lock does not conflict with the first, so it can still be stuck behind a writer.
-//   - Recently acquired holds are not assumed to be kept, and calls that only recently started waiting
-//     are not considered stuck. The reason is that busy multithreaded clients constantly form
-//     short-lived cycles, which disappear at the next release.
+//   - If a client is waiting for an object that it already holds, it probably has several threads that
+//     take turns. Its call is therefore not considered stuck behind its own hold, or behind other
+//     waiters that are blocked by that hold. Read locks are an exception, because readers do not take
+//     turns. If a client requests a second read lock while a writer is waiting, that request can be
+//     stuck behind the writer.
+//   - Busy multithreaded clients constantly form short-lived cycles that disappear at the next
+//     release. To avoid reporting these, the search ignores holds and waiting calls that are younger
+//     than a minimum age.
 //   - A LockAll is stuck if any of its arms is stuck. Any other call is stuck only if all its arms are
 //     stuck.
 //

@@ -121,9 +121,10 @@ func (l *waitList) indexOf(id core.ID) int32 {
 	return int32(low)
 }
 
-// longestWaits ranks the given queues by longest wait and returns the top n. Idle queues rank last. To
-// save time, it skips queues that cannot make the top n instead of sorting them. The value of n must
-// be at least 1.
+// longestWaits returns the n queues whose oldest calls have been waiting the longest. Channels that
+// only have receivers waiting for work rank last, because long waits are normal there. To avoid
+// sorting the whole list, it discards a queue as soon as it cannot be in the top n. n must be at least
+// 1.
 func (l *waitList) longestWaits(queues []int32, n int) []int32 {
 	compare := func(a, b int32) int {
 		switch x, y := &l.queues[a], &l.queues[b]; {

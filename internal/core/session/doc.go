@@ -11,9 +11,9 @@
 //
 // A session consists of two records: an immutable [Lease], and a [State] that changes with every call.
 //
-// A key session represents a single lock that belongs to a Redis client. Unlike other leases, its
-// lease contains a [Key] and can be replaced. A key session has exactly one call, and leaves no state
-// behind when it ends.
+// A key session represents a single lock that belongs to a Redis client. Its Lease contains a [Key],
+// and is replaced when the client modifies or extends the key. A key session has exactly one call, and
+// leaves no state behind when it ends.
 //
 // # Invariants
 //
@@ -22,14 +22,15 @@
 //   - State.OpenCalls counts the calls that are waiting, that hold an object, or that have a stored
 //     result. The count is normally limited to MaxOpenCalls. Calls that release something must still
 //     work under load, so they are accepted until the count reaches twice that limit.
-//   - When a session ends, its results are kept for GracePeriod, or longer if one of its holds is
-//     still in its lock-delay. If the client closes the session itself, all its state is removed
-//     immediately, unless a minimum hold time is still running.
+//   - When a session ends, its results are kept for GracePeriod and until all its lock-delays have
+//     elapsed. A client that closes its own session no longer needs the results, so that session is
+//     normally removed immediately. It is kept only if one of its locks has not reached its minimum
+//     hold time.
 //   - Each session has one timer, and each call has at most one. A lease timer can fire early, because
 //     most renewals do not reschedule it. All other timers are exact.
-//   - A recall is a request to release a hold. Recalls exist only in live sessions that have a stream.
-//     A recall is removed as soon as the client releases or loses the hold, even if a lock-delay or
-//     minimum hold time follows.
+//   - A recall is a request for a client to release a hold. Only live sessions with a stream have
+//     recalls. The recall is removed as soon as the client releases or loses the hold, even if a
+//     lock-delay or minimum hold time keeps the object locked.
 //   - Request records are kept only for live sessions that have no stream. There is one record for
 //     each call that is waiting, holds an object, or ended recently (rule B6).
 //
@@ -64,9 +65,10 @@
 // the client acknowledges it. Stored results are included in snapshots. Grants need not be stored,
 // because they can be reconstructed from their holds.
 //
-// Rejections and read results are not stored either, so resending such a call returns Over. If a
-// client gets Over for a call that it has not acknowledged, the call had no effect and is safe to
-// retry.
+// Rejections and read results are not stored either. If the client resends such a call, the response
+// is Over, which means that no result is available. A call that changed something would keep its
+// result until acknowledged. So if an unacknowledged call returns Over, it had no effect and is safe
+// to retry.
 //
 // An Attach resends all of a session's outstanding results, so their number and size are limited. A
 // session can have up to MaxOpenCalls open calls, and up to MaxDataBytes of results and unacknowledged
@@ -76,17 +78,17 @@
 // After a session ends, its results are kept for GracePeriod so that the replacement session can
 // collect them.
 //
-// The result of a Once is stored in the Once object itself, where a retry can find it. If that result
-// expired, however, a late retry would run the function again. To prevent this, an expiring result is
-// also copied to the session of each call that was waiting to run the function. The copy is skipped if
-// the session is full.
+// A Once stores its own result, so a client that misses the response can simply retry. But if the
+// result expired before the retry arrived, the client would run the function a second time. To prevent
+// this, a result that can expire is also stored in the session of each caller that was waiting to run
+// the function. Sessions that have reached their data limit do not get a copy.
 //
 // B4. A single op, End, both cancels waiting calls and releases holds. It identifies the target call
 // by sequence number. A different op is used to release only some of a hold's semaphore permits.
 //
-// If the target call has a stored result, the result is kept until it is acknowledged, so that a
-// received element is never lost. If the call acquired anything, the client is notified of the grant
-// before it gets the response to End.
+// A call can complete just before the End that was meant to cancel it. Its stored result is then kept
+// until the client acknowledges it, so that a received element is never lost. If the call acquired a
+// hold, the client receives the grant before the response to End.
 //
 // B5. A session receives events in log order, so a recall never arrives before its grant. Each of the
 // following is recorded as a change to an object:

@@ -19,8 +19,8 @@ const (
 	MaxOpenCalls = 65_536
 
 	// MaxDataBytes limits the data in a session's stored results and holds, because all of it is
-	// resent when the session reattaches. Once a session reaches the limit, it receives no more data.
-	// The total can therefore exceed the limit by at most one result.
+	// resent when the session reattaches. The limit is checked before each result is added, so the
+	// last result can take the total over the limit.
 	MaxDataBytes = 4 << 20
 )
 
@@ -160,9 +160,10 @@ func (t *Table) Attach(s core.SessionID, epoch uint64) { t.modify(s).Epoch = epo
 // UseSeq records that id.Seq is the last seq that the session has used.
 func (t *Table) UseSeq(id core.ID) { t.modify(id.Session).LastSeq = id.Seq }
 
-// Renew renews a lease at the given time. To keep renewals cheap, it reschedules the session's timer
-// only if the timer would fire during the first half of the new lease. As long as the client keeps
-// renewing, the timer therefore never fires and never costs a log entry.
+// Renew renews a lease at the given time. Moving the session's timer on every renewal would be
+// expensive, so Renew moves it only if it is due within half a TTL. Clients renew more often than
+// that, so a healthy session's timer is always moved before it fires. This matters because firing a
+// timer requires a log entry.
 func (t *Table) Renew(s core.SessionID, clock core.Clock) {
 	st := t.modify(s)
 	st.RenewedAt = clock
@@ -188,8 +189,9 @@ func (t *Table) Revoke(s core.SessionID) { t.modify(s).Revoked = true }
 // are kept until it ends, so that the lock's description can show which session caused the delay. A
 // key session is removed immediately.
 //
-// The removal time is stored explicitly. If it were derived from the remaining holds, a node that
-// restored a snapshot could compute a different value.
+// The time at which to remove the records is computed now and stored. It cannot be recomputed later,
+// because the holds that it depends on might be gone by then. A node that restored a snapshot would
+// get a different time than the other nodes.
 func (t *Table) End(s core.SessionID, clock core.Clock) {
 	t.charge(t.load(s).state.lease, -1)
 	if k := t.Key(s); k != nil {

@@ -53,9 +53,10 @@ func (t *Table) NextDue() (core.Clock, bool) {
 // Due returns the first session or call that is due at the given time. It keeps returning the same
 // result until the caller has handled it.
 //
-// A lease timer can be set earlier than the lease's actual expiry time. Due first corrects such a
-// timer, even if the actual time has also passed. Otherwise nodes could expire sessions in different
-// orders, because a node that has restored a snapshot has no early timers.
+// Renew does not always move a lease's timer, so the timer can be earlier than the real expiry time.
+// On a node that has just restored a snapshot, however, all timers are exact. To ensure that every
+// node expires sessions in the same order, Due first moves an early timer to the real expiry time,
+// even if that time has also passed.
 func (t *Table) Due(clock core.Clock) (core.ID, bool) {
 	for {
 		next, _, ok := t.timers.First(timer{at: math.MinInt64})

@@ -58,7 +58,8 @@ func (a position) Compare(b position) int {
 	return cmp.Compare(a.arm, b.arm)
 }
 
-// A naming is an index entry. It records that a waiting call has promised to keep a particular hold.
+// A naming is an index entry that records a waiting call's promise not to release a hold while it
+// waits (rule G1). Deadlock detection uses the index to find all such calls for a given hold.
 type naming struct{ hold, wait core.ID }
 
 func (a naming) Compare(b naming) int {
