@@ -116,8 +116,8 @@ func (r *callError) members() []string {
 	return nil
 }
 
-// index returns the log index at which the server failed to find the object, or 0 if the index is
-// unknown.
+// index returns the log index included in a "not found" error, or 0 if there is none. The index shows
+// how current the server's state was when it looked for the object.
 func (r *callError) index() uint64 {
 	index, _ := strconv.ParseUint(r.metadata[metaIndex], 10, 64) // or 0
 	return index

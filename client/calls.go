@@ -45,9 +45,9 @@ func (s *session) invokeForEvent(ctx context.Context, op string, class clientses
 	return e, c.lease, nil
 }
 
-// invokeInSession executes a write that must not be retried in a later session. It returns
-// errSessionOver if the session that owns the lease l ends before the write takes effect. The caller
-// can interrupt the call through the channel argument.
+// invokeInSession executes a write only in the session that owns the lease l. If that session ends
+// before the write takes effect, invokeInSession returns errSessionOver instead of retrying in a new
+// session. Closing the given channel interrupts the call.
 func (s *session) invokeInSession(ctx context.Context, op string, l *lease, body *coordv1.Op, closed <-chan struct{}) (*coordv1.Outcome, error) {
 	c := &call{done: make(chan clientsession.Event, 1)}
 	s.mu.Lock()
@@ -145,9 +145,9 @@ func (s *session) startOnHold(ctx context.Context, h *hold, body *coordv1.Op, en
 	return c, nil
 }
 
-// giveBackLost tells the cluster to release a hold that the client already considers lost. This
-// matters for revoked holds: the cluster waits for the client to release them, and revokes the entire
-// session if it does not. The caller must hold s.mu.
+// giveBackLost sends a release for a hold that has been lost. The release is needed because the
+// cluster, after revoking a hold, waits for the client to release it. If no release arrives, the
+// cluster revokes the entire session. The caller must hold s.mu.
 func (s *session) giveBackLost(h *hold) {
 	s.sendEnd(h, true)
 }
@@ -163,9 +163,11 @@ func (s *session) startUnawaited(h *hold, body *coordv1.Op) {
 	s.wakeSender()
 }
 
-// awaitEvent waits for a call's result. It abandons the call if ctx is done or the client is closing.
-// However, if the result has already arrived, awaitEvent always returns it. This matters during
-// Shutdown: releasing the last hold closes the client, but the release must still report success.
+// awaitEvent waits for a call's result. It abandons the call if ctx is done or the client is closing,
+// unless the result has already arrived.
+//
+// The exception is needed during Shutdown, which closes the client as soon as the last hold is
+// released. The call that released that hold must still report success.
 func (s *session) awaitEvent(ctx context.Context, op string, class clientsession.Class, c *call, closed <-chan struct{}) (clientsession.Event, error) {
 	select {
 	case e := <-c.done:
@@ -209,9 +211,11 @@ func (h *hold) awaitHandBack(ctx context.Context, op string, c *call) (*coordv1.
 	return h.resultOf(op, e)
 }
 
-// pollEvent returns c's event if it has arrived. It locks s.mu so that it never sees a partially
-// processed response. The lock is needed because the response handler can wake the caller, by
-// cancelling a hold's context, before it has delivered the event.
+// pollEvent returns c's event if it has arrived.
+//
+// The response handler can cancel a hold's context just before it delivers the event, so a caller that
+// is woken by the cancellation could miss the event. To prevent this, pollEvent locks s.mu, which
+// blocks until the handler has finished.
 func (s *session) pollEvent(c *call) (e clientsession.Event, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

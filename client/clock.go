@@ -16,8 +16,8 @@ const skewSlack = time.Millisecond
 // suspended. Linux's monotonic clock stops during suspend, while the wall clock appears to jump
 // forward. To compensate, every forward jump is added to the monotonic time (rule A4).
 //
-// A clock never runs backwards. If the wall clock is set back, earlier forward jumps stay in the
-// total, and later ones are still added in full.
+// A clock never runs backwards. Setting the wall clock back does not reduce the elapsed time, and does
+// not cancel out a later forward jump.
 //
 // It would be unsafe to simply take the maximum of the wall clock and the monotonic clock. Suppose
 // that a lease is renewed while the wall clock is too far ahead. Once the wall clock was corrected,

@@ -22,10 +22,12 @@ const closeTimeout = time.Second // for sending the last releases
 // [Client.Close]. Requeuing does not count as a failed attempt. If ctx is done while something is
 // still held, Shutdown returns the context's error.
 //
-// While Shutdown waits, running work can still release its holds. It can also make calls with the
-// context of an active hold, such as the context that [Mutex.Do] passes to its function. All other
-// calls behave as if the client were closed. This includes calls that are already blocked, as well as
-// methods that take no context, such as [Chan.Send].
+// While Shutdown waits, code that already holds a lock or another [Hold] can finish its work and
+// release the hold. That code can also make new calls, as long as it uses the hold's context. For
+// example, it can use the context that [Mutex.Do] passes to its function.
+//
+// All other calls behave as if the client were closed. This includes calls that are already blocked,
+// as well as methods that take no context, such as [Chan.Send].
 //
 // Shutdown does not signal running work to stop. To call Shutdown while you hold a lock, use a
 // separate goroutine. Otherwise Shutdown blocks waiting for you to release that lock.
@@ -54,9 +56,12 @@ func (c *Client) Shutdown(ctx context.Context) error {
 // body of a loop over [Chan.Deliveries] is also treated as a callback. Close cannot wait for code that
 // acquired a lock with Lock or LockContext.
 //
-// Close gives callbacks one tenth of the TTL to return, but no more than one second. This is the same
-// amount of time that they get when a lease is lost, and [WithEndEarly] extends it. If a callback
-// calls Close, that call blocks for the entire period.
+// Close waits up to one tenth of the TTL for callbacks to return. The wait is capped at one second,
+// but you can extend it with [WithEndEarly]. Callbacks have the same amount of time to stop when a
+// lease is lost.
+//
+// If you call Close from inside a callback, the callback cannot return first, so Close blocks until
+// the wait times out.
 //
 // After Close, methods that cannot return an error behave as if the program were exiting: pending and
 // future Lock calls block forever, and Unlock does not panic.
@@ -155,15 +160,19 @@ func (s *session) endSession() {
 	}
 }
 
-// interrupts reports whether h is a job interrupted by a graceful shutdown. Such an interruption does
-// not count as a failed attempt. Close by itself is not a graceful shutdown, because a deferred Close
-// also runs during a panic. The caller must hold s.mu.
+// interrupts reports whether h is a job that was interrupted by a graceful shutdown. Such a job is
+// requeued without counting as a failed attempt. The caller must hold s.mu.
+//
+// A deferred Close also runs when a job panics, so Close alone does not prove that the shutdown was
+// graceful. Either Shutdown must have been called, or the job must belong to Chan.Work, which reports
+// panics itself.
 func (s *session) interrupts(h *hold) bool {
 	return s.isClosing && h.request.ref.Kind == KindChan && (s.isShutDown || h.request.worker)
 }
 
-// refusal returns a channel that is closed when the client, while shutting down, starts to reject
-// calls made with ctx.
+// refusal returns a channel that is closed when the client stops accepting calls made with ctx. For
+// most contexts, that happens as soon as Shutdown begins. If ctx carries an active hold, calls are
+// accepted until Close.
 func (s *session) refusal(ctx context.Context) <-chan struct{} {
 	for l := lineageOf(ctx); l != nil; l = l.next {
 		if h := l.hold; h != nil && h.session == s && h.endError() == nil {
@@ -178,9 +187,9 @@ func (s *session) refusal(ctx context.Context) <-chan struct{} {
 
 type untilCloseKey struct{}
 
-// servedUntilClose marks a call so that it keeps running while the client drains. It is used for a
-// call that several goroutines share. Shutdown might reject some of those goroutines while the others
-// still need the result.
+// servedUntilClose returns a copy of ctx that lets a call continue during Shutdown, until the client
+// is closed. Flight uses it for a request that several goroutines share. Shutdown lets goroutines that
+// hold a lock finish their work, and they might need the result of that request.
 func servedUntilClose(ctx context.Context) context.Context {
 	return context.WithValue(ctx, untilCloseKey{}, true)
 }

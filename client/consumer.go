@@ -60,9 +60,9 @@ func (s *consumer[T]) serve() {
 // take waits for the next job. If the job arrives while the worker is backing off or shutting down,
 // take requeues it and returns nil, nil.
 //
-// take first requests the next job and then immediately acknowledges the previous one, so that both
-// operations can be committed together. In the opposite order, the cluster might find the channel
-// empty and unused after the acknowledgement, and remove it.
+// take also acknowledges the previous job. It sends the acknowledgement right after the request for
+// the next job, so that the two can be committed together. If the acknowledgement came first, the
+// channel could briefly have no elements and no waiters, and the cluster would remove it.
 func (s *consumer[T]) take() (job *Delivery[T], err error) {
 	ch := s.channel.Load()
 	priority := ch.cfg.priority

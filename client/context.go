@@ -15,8 +15,8 @@ import (
 )
 
 // This file defines the values stored in a hold's context: the fencing token and the lineage. The
-// lineage lists the locks and other holds that the running code has acquired. They cannot be released
-// while that code is blocked, so the cluster uses the list to detect deadlocks.
+// lineage lists the locks and other holds that the running code has acquired. When that code blocks,
+// it cannot release them. The cluster uses this information to detect deadlocks.
 
 // A Token is a fencing token: a number that increases each time a lock is acquired exclusively. A
 // database or service that remembers the highest token it has seen can reject late writes from earlier
@@ -84,8 +84,9 @@ func lineageOf(ctx context.Context) *lineage {
 	return l
 }
 
-// ContextWithoutLineage returns a copy of ctx for background work that the lock holder does not wait
-// for.
+// ContextWithoutLineage returns a copy of ctx that the deadlock detector does not associate with any
+// locks. Use it when you start background work while holding a lock and do not wait for that work to
+// finish.
 //
 // A context's lineage lists the locks and other holds that the context was derived from. When a call
 // blocks, the deadlock detector assumes that these holds cannot be released until the call returns.

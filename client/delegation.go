@@ -17,13 +17,14 @@ const (
 	// between two scans, so it can be idle for up to twice this interval (rule F7).
 	idleInterval = 10 * time.Millisecond
 
-	// reuseInterval is the threshold for requesting delegation. If Lock is called within this interval
-	// after the previous Unlock, the handle asks the cluster to delegate the lock (rule F7).
+	// reuseInterval determines whether a lock is used often enough to benefit from delegation. If Lock
+	// is called within this interval after the previous Unlock, the handle asks the cluster to
+	// delegate the lock (rule F7).
 	reuseInterval = 10 * time.Millisecond
 
-	// maxPlainLocks limits how long delegation stays disabled, measured in Lock calls. A handle
-	// temporarily disables delegation when it has made another client wait for a lock that was not in
-	// use (rule F7).
+	// Retaining an unused lock can make another client wait unnecessarily. When that happens, the
+	// handle disables delegation for the next few Lock calls. The number of calls doubles each time,
+	// up to maxPlainLocks (rule F7).
 	maxPlainLocks = 64
 
 	// passInterval limits local handoffs. Once another client is waiting for a lock, this client's
@@ -86,10 +87,10 @@ func (k *keptHold) want(now time.Duration) (wasIdle bool) {
 // takeUp claims the retained hold h for a Lock call. It returns false if the lock must be requested
 // from the cluster instead. The caller must hold writeSem.
 //
-// takeUp must claim the hold before it checks the lease (rule F5), because the process can pause at
-// any point. If the lease expires during a pause after the check, the hold is already marked as in
-// use, so the client reports the loss. In the opposite order, the loss could go unreported, and the
-// goroutine could enter the critical section while another client holds the lock.
+// takeUp marks the hold as in use first, and checks the lease second (rule F5). The order matters
+// because the client reports a loss only for holds that are in use. If the check came first, the
+// process could pause right after it, and the lease could expire while the hold was still idle. The
+// goroutine would then enter the critical section without the lock, and no loss would be reported.
 func (h *hold) takeUp() bool {
 	u := h.kept.load()
 	next, ok := u.TakeUp()
@@ -111,15 +112,17 @@ func (h *hold) takeUp() bool {
 	return false
 }
 
-// takeUpKept locks the handle locally if it has a retained hold. The caller must hold writeSem.
+// takeUpKept tries to reuse the hold that the handle retained after its last Unlock, and reports
+// whether it succeeded. The caller must hold writeSem.
 func (l *localLock) takeUpKept() bool {
 	h := l.writer.Load()
 	if h == nil || h.kept == nil {
 		return false
 	}
 	if !h.takeUp() {
-		// If the hold was lost while being passed between goroutines, nobody will unlock it. Wake any
-		// Cond.Wait call that is waiting for that unlock.
+		// The previous goroutine might have passed us a hold that has since been lost. We will never
+		// call Unlock for that hold, so wake any Cond.Wait call that is waiting for the Mutex to be
+		// unlocked.
 		l.mu.Lock()
 		l.unlocked.Broadcast()
 		l.mu.Unlock()
@@ -187,8 +190,9 @@ func (d *delegation) nextRequest(last *hold, now time.Duration) *acquireRequest 
 	return d.delegated
 }
 
-// grantKept starts tracking a newly granted hold that may be retained after Unlock. If the cluster did
-// not delegate the hold, the hold is treated as contended from the start. The caller must hold s.mu.
+// grantKept starts tracking a newly granted hold so that the Mutex can retain it after Unlock. The
+// cluster might have granted the lock without delegating it. In that case, grantKept marks the hold as
+// contended so that it is never retained while idle. The caller must hold s.mu.
 func (s *session) grantKept(h *hold, delegated bool) {
 	if !delegated || s.isDraining {
 		h.kept.want(h.since)
@@ -271,8 +275,8 @@ func (l *localLock) releaseIdle() bool {
 	return true
 }
 
-// wantedByOthers makes the next Unlock release the lock, because a Cond waiter needs to reacquire it
-// (rule F9).
+// wantedByOthers stops the Mutex from retaining its lock after Unlock. Cond calls it before sending a
+// signal, because the goroutine that wakes up will need the lock (rule F9).
 func (l *localLock) wantedByOthers() {
 	h := l.writer.Load()
 	if h == nil || h.kept == nil {

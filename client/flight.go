@@ -19,9 +19,9 @@ const (
 	// maxFlightError is the length in bytes at which error messages are truncated.
 	maxFlightError = 1_024
 
-	// shortestKeep is the retention period used when caching is disabled, so that only the calls that
-	// are already waiting receive the result. It cannot be zero, because zero means that the result is
-	// kept forever.
+	// shortestKeep is how long the cluster keeps a result when caching is disabled. The result reaches
+	// the calls that are already waiting and then expires immediately. Zero cannot be used, because it
+	// means "keep forever".
 	shortestKeep = time.Nanosecond
 )
 
@@ -67,8 +67,9 @@ func NewFlight[T any](c *Client, name string, opts ...HandleOption) *Flight[T] {
 //
 // The value is encoded as JSON, which must not exceed 64 KiB. Each caller receives its own copy.
 //
-// Errors are returned to all waiting callers but never cached. If f ran on the caller's own Flight
-// handle, the caller receives the original error. Otherwise it receives a [*FlightError].
+// If f fails, all waiting callers receive an error, and nothing is cached. The original error value
+// cannot be sent through the cluster, so it is returned only to callers on the Flight handle that ran
+// f. All other callers receive a [*FlightError] containing its message.
 //
 // If f panics or its value cannot be encoded, waiting callers receive an error. A panic is also
 // re-raised in the Do call that supplied f. If that call has already returned, the panic crashes the

@@ -16,10 +16,11 @@ import (
 
 // These constants limit the extra requests that a Flight sends for deadlock detection.
 //
-// Goroutines that wait for the same key share one request. That request cannot list the locks that
-// they hold, because goroutines join and leave while it is pending. A goroutine that holds locks
-// therefore reports them in an extra request. Extra requests are costly, because the cluster responds
-// to each one with a copy of the result.
+// To detect deadlocks, the cluster needs to know which locks each waiting goroutine holds. Normally
+// the goroutine's request lists them. In a Flight, however, all goroutines that wait for a key share
+// one request, and they can join or leave after it is sent. Each goroutine that holds locks therefore
+// sends an extra request to list them. This is costly, because every response contains a copy of the
+// result.
 const (
 	declareAfter = 100 * time.Millisecond
 	maxDeclaring = 8 // per key
@@ -100,8 +101,8 @@ func (c *flightCall) await(ctx context.Context, op string, caller *flightCaller)
 	}
 }
 
-// declareHolds informs the cluster that the holds in ctx cannot be released until this flight
-// finishes. If the cluster detects a deadlock, the caller receives a deadlock error.
+// declareHolds tells the cluster which locks the caller holds while it waits for this flight. If the
+// cluster detects a deadlock, the caller receives a deadlock error.
 func (c *flightCall) declareHolds(ctx context.Context, caller *flightCaller) {
 	sleep(ctx, declareAfter)
 	select {
@@ -170,9 +171,10 @@ func (c *flightCall) serve(ctx context.Context) {
 	}
 }
 
-// ask waits until a result is available or this client is chosen to run the function. Callers are
-// numbered in the order in which they join. Only callers with a number less than or equal to upTo may
-// receive the result.
+// ask waits until a result is available or this client is chosen to run the function.
+//
+// The result might be stale for callers that joined late. Callers are numbered as they join, and ask
+// returns the number of the last caller that may use the result.
 func (c *flightCall) ask(ctx context.Context, ask *onceCase) (upTo uint64, err error) {
 	var wait atomic.Pointer[call]
 	var wg sync.WaitGroup
@@ -188,12 +190,13 @@ func (c *flightCall) ask(ctx context.Context, ask *onceCase) (upTo uint64, err e
 	return upTo, err
 }
 
-// admitCallers lets new callers share the result of a request that is already pending, by increasing
-// upTo. It runs until ctx is cancelled.
+// admitCallers lets new callers share the result of a request that is already pending. It runs until
+// ctx is cancelled, and then returns the number of the last caller that it admitted.
 //
-// When new callers join, admitCallers sends a no-op as a barrier. Responses arrive in log order. So if
-// the no-op completes while the request is still pending, the result will be produced after those
-// callers joined.
+// A new caller may share the result only if the cluster has not produced it yet. To check this,
+// admitCallers sends a no-op. Responses arrive in log order, so a result that already exists would
+// arrive before the response to the no-op. If the request is still pending after that response, the
+// caller joined in time.
 func (c *flightCall) admitCallers(ctx context.Context, wait *atomic.Pointer[call], upTo uint64) uint64 {
 	s := c.group.session
 	for ctx.Err() == nil {
@@ -219,8 +222,9 @@ type flightRun struct {
 	panicked any
 }
 
-// finish delivers the result to the callers that joined before it was produced. If the hold was lost
-// while the function was running, the callers keep waiting instead.
+// finish delivers the function's result to the waiting callers, except those that joined too late. If
+// the hold was lost while the function was running, the result is discarded and all callers keep
+// waiting.
 func (c *flightCall) finish(run flightRun) {
 	time.Sleep(shortestKeep) // let the result expire even under synctest's fake clock
 	c.group.mu.Lock()

@@ -63,8 +63,8 @@ func endingAfter(ctx context.Context, d time.Duration) (_ context.Context, stop 
 }
 
 // outlasting returns a context that stays active for settleTimeout after ctx is cancelled, so that a
-// call can still receive its response. It preserves ctx's deadline unless the deadline has already
-// passed.
+// call can still receive its response. If ctx has a deadline in the future, that deadline still
+// applies.
 func outlasting(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
 	later, stopTimer := endingAfter(ctx, settleTimeout)
 	deadline, ok := ctx.Deadline()
@@ -78,7 +78,8 @@ func outlasting(ctx context.Context) (_ context.Context, stop context.CancelFunc
 	}
 }
 
-// isIn reports whether ctx carries h. If it does, releasing h might cancel ctx.
+// isIn reports whether h is one of the holds stored in ctx. If so, ctx might be cancelled when h is
+// released.
 func (h *hold) isIn(ctx context.Context) bool {
 	for l := lineageOf(ctx); l != nil; l = l.next {
 		if l.hold == h {

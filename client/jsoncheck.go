@@ -144,9 +144,9 @@ func (l *jsonLoss) checkPromotedMarshaler(v reflect.Value) {
 	if !embedded.IsValid() || !others {
 		return
 	}
-	// The struct might have its own MarshalJSON that deliberately produces the same output as the
-	// embedded type, as a nullable time does. Decode the output to see whether anything was actually
-	// lost.
+	// Producing the same JSON as the embedded type does not prove that fields were lost. Some structs,
+	// such as a nullable time, do so on purpose. Decode the JSON and check whether any fields are
+	// missing.
 	back := reflect.New(v.Type())
 	whole, _ := json.Marshal(v.Interface()) // the caller has encoded it without an error
 	if part, _ := json.Marshal(embedded.Interface()); string(whole) != string(part) || json.Unmarshal(whole, back.Interface()) != nil {

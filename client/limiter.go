@@ -210,9 +210,9 @@ func (l *Limiter) set(ctx context.Context, action string, body *coordv1.LimiterO
 
 // Limit reads the current rate from the cluster.
 //
-// If the limiter does not exist in the cluster yet, the handle assumes a full bucket with its own rate
-// and burst size. If the handle has no settings either, the result is 0. The same applies to Burst and
-// Tokens. To read all three values with a context, use [Client.Describe].
+// If the limiter does not exist in the cluster yet, Limit, Burst and Tokens use the settings passed to
+// [Client.Limiter] and assume a full bucket. If the handle was created without settings, they return
+// 0. To read all three values with a context, use [Client.Describe].
 func (l *Limiter) Limit() Limit { return l.describe().Rate }
 
 // Burst reads the bucket size from the cluster. This is also the maximum number of tokens that a

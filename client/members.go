@@ -9,7 +9,8 @@ import (
 )
 
 // membersInterval is how often a connection refreshes the member list. Nodes are replaced one at a
-// time, and each replacement takes longer than this interval, so the list stays usable.
+// time, and each replacement takes longer than this interval. The client therefore learns the new
+// addresses before all of the old ones stop working.
 const membersInterval = 30 * time.Second
 
 // pollMembers periodically refreshes the member list, so that the client can fail over even after

@@ -31,8 +31,9 @@ func (s *session) warnIfFailed(ref Ref, e clientsession.Event) {
 // watchOwner detects leaked holds. If the owner object is garbage collected while h is still held, the
 // client logs where h was acquired.
 //
-// The owner must be the only value through which the program can release h, and h must not reference
-// the owner. Methods that release h must keep the owner alive until they return.
+// The owner must be the only value through which the program can release h. The hold must not
+// reference the owner, or the owner would never be collected. Methods that release h must keep the
+// owner alive until they return, to avoid a false leak report.
 func watchOwner[T any](owner *T, h *hold) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

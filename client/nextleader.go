@@ -64,9 +64,9 @@ func (c *conn) otherNodes(except string) []string {
 	return slices.DeleteFunc(addrs, func(a string) bool { return a == except })
 }
 
-// awaitNextLeader blocks until the follower at addr reports a leader change. The link l identifies the
-// current leader. awaitNextLeader returns nil if the node at addr fails or does not follow that
-// leader. The boolean result reports whether at least one long poll completed normally.
+// awaitNextLeader long-polls the follower at addr until it reports that the leader has changed. The
+// link l identifies the current leader. The response is nil if a poll fails or the node is not
+// following that leader. The boolean result is true if at least one poll succeeded.
 func (c *conn) awaitNextLeader(ctx context.Context, addr string, l *link) (next *coordv1.AwaitLeaderResponse, served bool) {
 	follower, err := c.network.link(addr)
 	if err != nil {

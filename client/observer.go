@@ -11,9 +11,10 @@ import (
 // order. It resumes automatically after a reconnect. Iteration stops when ctx is done, the client is
 // closed, or an error occurs.
 //
-// Each new leader has a higher term than the previous one. Observe repeats a term when the leader
-// publishes a new value, or when the election becomes leaderless. After [Leadership.TransferTo],
-// observers see the new leader directly, with no leaderless state in between.
+// Each new leader has a higher term than the previous one. The same term can appear in several
+// results, because it does not change when the leader publishes a new value or the election becomes
+// leaderless. After [Leadership.TransferTo], observers see the new leader directly, with no leaderless
+// state in between.
 //
 // When Observe reports a change, Leader.Who contains only the session, name, metadata, note and token.
 //
@@ -69,9 +70,9 @@ func (o *observer) handleResponse(resp *coordv1.WatchResponse) error {
 	return nil
 }
 
-// currentState converts a description into a Leader. If the election has no leader, it fills in the
-// previous leader's details. During a lock delay, the description still contains those details.
-// Otherwise they are copied from the last state that was yielded.
+// currentState converts an election's description into a Leader. If there is no leader, the result is
+// marked as vacant and describes the previous leader. The cluster reports the previous leader only
+// during a lock delay. At other times, currentState uses the last leader that this observer saw.
 func (o *observer) currentState(d *coordv1.Description) Leader {
 	now := leaderFrom(d)
 	if !now.Vacant {

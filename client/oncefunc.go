@@ -126,9 +126,9 @@ func (c *Client) lastingOnce(name string) *Once {
 	return o
 }
 
-// dropWhenDone lets the user's function be garbage collected after it has run, as package sync does.
-// It invokes the drop callback if the Once is done. This does not race with the run method, which
-// checks for a result before it calls the user's function.
+// dropWhenDone calls drop if the Once is done. The drop callback clears the reference to the user's
+// function so that it can be garbage collected, as in package sync. This cannot race with Once.run,
+// which never calls the function after a result has been stored.
 func (o *Once) dropWhenDone(dropped *sync.Once, drop func()) {
 	if o.result.Load() != nil {
 		dropped.Do(drop)

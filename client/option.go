@@ -76,11 +76,11 @@ func (o networkOption) client(c *config) { o(&c.network) }
 // for more than about half the TTL.
 func WithTTL(d time.Duration) Option { return option(func(c *config) { c.ttl = d }) }
 
-// WithEndEarly gives your code extra time to stop when the lease cannot be renewed. It makes the
-// client report its holds as lost earlier than usual, and d specifies how much earlier. The maximum is
-// one third of the TTL.
+// WithEndEarly gives your code extra time to stop when the lease cannot be renewed. The client always
+// reports its locks as lost shortly before the cluster can grant them to another process. This option
+// increases that safety margin by d, which can be at most one third of the TTL.
 //
-// The option also makes [Client.Close] wait that much longer for callbacks, such as the function
+// The option also adds d to the time that [Client.Close] waits for callbacks, such as the function
 // passed to [Mutex.Do].
 func WithEndEarly(d time.Duration) Option { return option(func(c *config) { c.endEarly = d }) }
 

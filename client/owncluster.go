@@ -57,10 +57,10 @@ func (f *finder) classify(p probe) bool {
 // mayReplaceOwn reports whether the node's cluster might have been restored from a backup of the
 // client's cluster.
 //
-// Nodes that run an old release do not report which cluster a backup came from. They can be recognized
-// by their missing process ID. The client accepts such a node only if a member of its own cluster used
-// the same address. It does not trust an address merely because the user configured it, since the
-// configuration might have been wrong from the start.
+// A restored node normally reports which cluster its backup came from. Old releases, which can be
+// recognized by a missing process ID, do not report this. For those, the client assumes a restore if
+// the node has the same address as a member of the original cluster. Matching a configured endpoint is
+// not enough, because the user might have listed an unrelated cluster by mistake.
 func (f *finder) mayReplaceOwn(node endpoint.NodeStatus) bool {
 	return endpoint.RestoredFrom(node.Status, f.own.Cluster) ||
 		node.Status.GetProcessId() == "" && slices.Contains(f.members, node.Endpoint)

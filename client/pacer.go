@@ -41,8 +41,9 @@ func (p *pacer) succeeded() {
 	}
 }
 
-// admit reports whether a job may start now. It returns false during the backoff. A job can still
-// arrive at that time if the worker requested it before the failure.
+// admit reports whether a received job may start now. A worker can request several jobs at once, so
+// after one job fails, another might still arrive. admit rejects such jobs until the backoff has
+// elapsed.
 func (p *pacer) admit() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -106,9 +106,9 @@ func (p RetryPolicy) validate(ch *untypedChan) error {
 // Redrive moves dead letters back into ch, where they start again at attempt 1. Use it after fixing
 // the cause of the failures. Call it on the source channel, not on the dead-letter channel.
 //
-// The limit argument is the maximum number of elements to move. A limit of 0 means the number of dead
-// letters that exist when the call starts. Redrive therefore terminates even if the moved elements
-// keep failing.
+// The limit argument is the maximum number of elements to move. If it is 0, Redrive counts the dead
+// letters first and uses that count as the limit. This ensures that Redrive finishes even if the moved
+// elements keep failing and becoming dead letters again.
 //
 // Redrive returns the number of elements moved, even on error. It returns [ErrBusy] if ch fills up,
 // [ErrClosed] if ch is closed, and [ErrNotFound] if ch has no dead-letter channel. If the error

@@ -259,9 +259,11 @@ func (f *finder) countResult(p probe) {
 	}
 }
 
-// followHint handles a response from a node that is not ready to serve calls. Usually that node is a
-// follower. It can also be the leader of a new cluster that has not been assigned an ID yet. In that
-// case the finder keeps polling the leader, because the other nodes would only forward calls to it.
+// followHint handles a response from a node that cannot serve calls itself. Usually that node is a
+// follower, and followHint probes the leader that it reports.
+//
+// The node can also be the leader of a new cluster that has no ID yet. In that case there is no better
+// node to try, so followHint keeps polling until the leader is ready.
 func (f *finder) followHint(ctx context.Context, p probe) {
 	f.answered = true
 	leader := p.status.GetLeaderAddress()

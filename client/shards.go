@@ -10,7 +10,7 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// maxRejoinDelay is the longest that a revoked worker waits before rejoining.
+// maxRejoinDelay limits how long a worker waits to register again after its registration is revoked.
 const maxRejoinDelay = 5 * time.Second
 
 // ErrShardMoved is the cancellation cause of a shard's context when the shard is being reassigned. The
@@ -113,9 +113,11 @@ func (s *Shards) Run(ctx context.Context, value string, f func(ctx context.Conte
 	}
 }
 
-// awaitRenewal makes a worker wait before it registers again after its permit was revoked. The whole
-// session might have been revoked, which the client only discovers at its next lease renewal. Without
-// the delay, the worker would repeatedly acquire and lose a permit, causing a rebalance each time.
+// awaitRenewal delays a worker's next registration after its semaphore permit has been revoked.
+//
+// The operator might have revoked the whole session, but the client does not find out until it next
+// renews its lease. Until then, any new permit would be lost as well, and each attempt to register
+// would cause a rebalance.
 func (s *Shards) awaitRenewal(ctx context.Context) {
 	select {
 	case <-time.After(min(s.session.cfg.ttl/2, maxRejoinDelay)):
@@ -163,9 +165,9 @@ func (s *Shards) Workers(ctx context.Context) ([]Holder, error) {
 	return holdersFrom(workers), nil
 }
 
-// workers returns the active workers, which it reads from the semaphore's list of holders. The cluster
-// truncates that list. A worker that is missing from the list cannot determine its rank, so it acts as
-// a standby.
+// workers returns the active workers. Each worker holds a semaphore permit, so this method reads the
+// semaphore's list of holders. The cluster returns only the first 100 holders. Any additional workers
+// do not find themselves in the list, and act as standbys.
 //
 // This method also checks that the shard count matches the semaphore's limit, because the cluster
 // skips that check for a resized semaphore.

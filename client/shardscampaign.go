@@ -19,10 +19,10 @@ import (
 const (
 	maxCampaignArms = 4 * core.MaxShards // total across all workers' windows
 
-	// If a worker finds no free shard, it queues for one batch (window) of shards for a while, and
-	// then scans all shards again. These constants set the minimum and maximum time between scans.
-	// Each worker picks its window at random, so with many workers, every shard is likely to have a
-	// waiter.
+	// If a worker finds no free shard, it blocks until a shard in one of its batches is released.
+	// After a timeout, it scans all shards again. These constants are the minimum and maximum timeout.
+	// Each worker waits on a random batch, so together the workers are likely to be waiting for every
+	// shard.
 	minWindowWait = 20 * time.Millisecond
 	maxWindowWait = 5 * time.Second
 )
@@ -41,9 +41,10 @@ type campaignResult struct {
 	err    error
 }
 
-// campaign runs until it acquires at least one shard or the "waiting" context is cancelled. That
-// context applies only to blocking requests. Non-blocking requests use ctx, because cancelling one of
-// them could discard a shard that is about to be granted.
+// campaign tries to acquire shards until it gets at least one or the "waiting" context is cancelled.
+//
+// Cancelling that context interrupts only the requests that are waiting for a busy shard. Non-blocking
+// requests use ctx instead and are allowed to finish, because they might be about to succeed.
 func (w *shardWorker) campaign(ctx, waiting context.Context, c campaign) (r campaignResult) {
 	for began := time.Now(); r.isEmpty() && waiting.Err() == nil; {
 		sweep := time.Now()
@@ -70,8 +71,9 @@ func (w *shardWorker) campaign(ctx, waiting context.Context, c campaign) (r camp
 
 func (r campaignResult) isEmpty() bool { return len(r.shards) == 0 && r.err == nil }
 
-// tryStripes splits the shards into stripes and concurrently tries to acquire one shard from each.
-// Repeatedly selecting over all shards would take quadratic time.
+// tryStripes splits the shards into groups, called stripes, and concurrently tries to acquire one
+// shard from each. A select acquires only one shard, so acquiring many shards takes many selects. If
+// each select listed every shard, the total cost would be quadratic.
 func (w *shardWorker) tryStripes(ctx context.Context, shards []int, stripes int) (all campaignResult) {
 	ctx, cancel := context.WithTimeout(ctx, w.set.session.cfg.ttl) // tryTimeout is too short for a busy cluster
 	defer cancel()

@@ -23,9 +23,9 @@ const listPause = 50 * time.Microsecond
 // which is the number of shards it should own. If it owns too many shards, it releases some. If it
 // owns too few, it campaigns for more.
 //
-// Workers are ranked by age. This ensures that no existing worker's share grows when a worker joins,
-// and that no share shrinks when a worker leaves. As a result, shards move only to or from the worker
-// that joined or left.
+// Workers are ranked by age. If the shards do not divide evenly, the oldest workers get one extra
+// shard each. With this ranking, existing workers only give up shards when a worker joins, and only
+// gain shards when a worker leaves. They never need to exchange shards with each other.
 //
 // A stale worker list can delay rebalancing. It cannot give a shard two owners, because each shard's
 // owner is chosen by an election.
@@ -96,9 +96,9 @@ func (w *shardWorker) run(ctx context.Context) (lost *LostError, err error) {
 	return lost, w.set.wrap(err)
 }
 
-// serve acquires and releases shards so that the worker always owns its share. It runs until an error
-// occurs or a shard's function returns early. Each shard's context is derived from the "working"
-// context.
+// serve acquires and releases shards to keep the worker at its target number of shards. It stops on an
+// error, or if the user's function returns before its context is cancelled. Each shard's context is
+// derived from the "working" context.
 func (w *shardWorker) serve(ctx, working context.Context) (finished *ownedShard, err error) {
 	member, leave := context.WithCancelCause(ContextWithoutLineage(ctx)) // no hold waits for a campaign
 	defer leave(nil)
@@ -114,8 +114,8 @@ func (w *shardWorker) serve(ctx, working context.Context) (finished *ownedShard,
 		case r := <-w.won:
 			w.endCampaign, w.order = nil, slices.Concat(w.order[r.passed:], w.order[:r.passed])
 			for _, o := range r.shards {
-				// Since the campaign started, the session might have been lost or the share might have
-				// shrunk.
+				// While the request was pending, the worker might have lost its session or had its
+				// share reduced. Keep the shard only if it is still needed.
 				if len(w.kept) < w.share && w.permit.Err() == nil && member.Err() == nil {
 					w.start(working, o)
 				} else {

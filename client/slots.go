@@ -72,8 +72,8 @@ func (h *hold) releaseSlots(ctx context.Context, slots []int) error {
 }
 
 // startReleaseSlots sends a release for the given slots. It removes them from h first, because the
-// cluster might reassign them immediately. If the caller is releasing every remaining slot,
-// startReleaseSlots sends nothing and returns true.
+// cluster might reassign them immediately. If no slots would remain, it sends nothing and returns
+// true, and the caller must unlock h instead.
 func (h *hold) startReleaseSlots(slots []int) (c *call, all bool, err error) {
 	s := h.session
 	defer s.wakeSender()

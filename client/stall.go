@@ -19,9 +19,9 @@ import (
 // node does not respond, the client searches for the leader again.
 
 const (
-	// stallTimeout is how long a session waits for a response before triggering a health check. The
-	// check runs at most once per frame sent, because a long silence is normal when a call is waiting
-	// for a lock.
+	// stallTimeout is how long a session waits for a response before it checks the node's health. A
+	// call that is waiting for a lock can go without a response for a long time, so the check is not
+	// repeated until the session sends another frame.
 	stallTimeout = 500 * time.Millisecond
 
 	// suspectTimeout is how long a link can be silent during a health check before the node is
@@ -29,9 +29,9 @@ const (
 	suspectTimeout = 750 * time.Millisecond
 )
 
-// A stallDetector detects when the server stops responding on a stream. Each response acknowledges the
-// ops up to a given sequence number. If later ops have been sent, the detector keeps waiting for
-// another response.
+// A stallDetector detects when the server stops responding on a stream. It compares the sequence
+// number of the last operation sent with the last one that the server acknowledged. As long as the
+// server is behind, the detector expects another response.
 type stallDetector struct {
 	clock   *clock
 	suspect func() // called when the server stalls
@@ -160,9 +160,10 @@ func (c *conn) checkSuspects(ctx context.Context) {
 	}
 }
 
-// checkSuspect requests the status of l's node. If the request times out, the client searches for a
-// new link but keeps l open until the search ends. Reconnecting immediately would only add load to an
-// overloaded node.
+// checkSuspect requests the status of l's node. If the request times out, the node might be dead or
+// merely overloaded. Reconnecting would make an overload worse, so the client keeps l open while it
+// searches for the leader. If the node responds normally in the meantime, the client continues to use
+// l.
 func (c *conn) checkSuspect(ctx context.Context, l *link) {
 	if !c.isCurrent(l) {
 		return

@@ -23,8 +23,8 @@ import (
 // per-session limit.
 const maxRounds = 10_000
 
-// A round records this client's latest Add to a wait group. Each Add creates a new, immutable round,
-// so callers can compare pointers to detect another Add.
+// A round records this client's latest Add to a wait group. The struct is never modified; each Add
+// allocates a new one. If the pointer has changed, the caller knows that another Add has happened.
 type round struct {
 	lease    *lease // of the last Add
 	reported bool   // an Add has returned ErrCutShort
@@ -139,8 +139,9 @@ func (wg *WaitGroup) checkLostRound(ctx context.Context, op string, r *round) er
 		"call WaitContext to end the round, or use another name", op, ErrCutShort)
 }
 
-// endRound finishes round r after a Wait call returns. If the call succeeded but this client's tasks
-// might have been lost, endRound returns ErrCutShort.
+// endRound stops tracking round r after a Wait call returns. Wait can succeed even though work is
+// unfinished, because losing a session also removes its tasks from the counter. If that might have
+// happened to this client's tasks, endRound returns ErrCutShort.
 func (wg *WaitGroup) endRound(r *round, result error) error {
 	if last := wg.session.rounds.get(wg.ref.Name); last != nil && last.lease.ended() {
 		r = last

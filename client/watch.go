@@ -89,9 +89,9 @@ type watcher struct {
 	hasRevision bool   // whether revision is set; 0 is a valid revision
 	stopped     bool   // the user has stopped the loop
 
-	// onResponse is called for each response, before the revision field is updated. onHistoryLost is
-	// called if that revision is not in the cluster's history, for example after a restore. If either
-	// callback returns an error, the watcher stops.
+	// onResponse is called for each response, before the watcher advances its revision. onHistoryLost
+	// is called if the watcher cannot resume because its revision is no longer in the cluster's
+	// history, for example after a restore. If either callback returns an error, the watcher stops.
 	onResponse    func(*coordv1.WatchResponse) error
 	onHistoryLost func() error
 	onRetry       func() // may be nil

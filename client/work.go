@@ -33,9 +33,9 @@ const (
 // receivers go first. The next successful job restores full speed. Without this backoff, a broken
 // worker could quickly exhaust the retries of valid jobs.
 //
-// The backoff interval starts at 100 ms and doubles up to a maximum of 10 s. Work uses a shorter
-// interval when the jobs, rather than the worker, appear to be at fault. It assumes this if the worker
-// has completed other jobs and all of the failing jobs are retries.
+// The backoff interval starts at 100 ms and doubles up to a maximum of 10 s. However, when a job fails
+// repeatedly, the job is more likely to be at fault than the worker. Work therefore keeps the interval
+// short for repeat failures, provided that the worker has completed at least one job successfully.
 //
 // When ctx is done, Work shuts down gracefully. It stops receiving and gives running jobs a grace
 // period to finish ([WithGrace], 20 s by default). It then cancels their contexts and waits for them
