@@ -34,9 +34,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// ChannelService lets sessions that have no stream send and receive on channels. A retried Send never
-// duplicates an element, and a retried Receive returns the same element. See LockService for how
-// request IDs work.
+// ChannelService provides channels for sessions without a stream. A retried Send never duplicates an
+// element, and a retried Receive returns the same element. See LockService for how request IDs work.
 //
 // The first call that specifies a capacity (0 to 65,536 elements) creates the channel and sets its
 // codec. A channel with capacity 0 is unbuffered: each send waits for a receiver. Regardless of
@@ -66,10 +65,12 @@ type ChannelServiceClient interface {
 	// If the request specifies a capacity, the channel is first created if necessary. The call fails
 	// with CLOSED if the channel is already closed.
 	CloseChannel(ctx context.Context, in *CloseChannelRequest, opts ...grpc.CallOption) (*CloseChannelResponse, error)
-	// ResizeChannel changes a channel's capacity. After a resize, the channel accepts calls that specify
-	// any nonzero capacity, so old and new versions of a program can run side by side. A resized channel
-	// persists until it is deleted. Shrinking a channel does not drop elements; sends block until there
-	// is room again.
+	// ResizeChannel changes a channel's capacity. Normally, a call fails if it specifies the wrong
+	// capacity. A resized channel accepts any nonzero capacity instead, so programs that still specify
+	// the old value keep working.
+	//
+	// A resized channel persists until it is deleted. Shrinking a channel does not drop elements; sends
+	// block until there is room again.
 	//
 	// The call fails with NOT_FOUND if the channel does not exist, MISMATCH if it is unbuffered, or
 	// UNFIT if any node is too old to support resizing.
@@ -192,9 +193,8 @@ func (c *channelServiceClient) Redrive(ctx context.Context, in *RedriveRequest, 
 // All implementations must embed UnimplementedChannelServiceServer
 // for forward compatibility.
 //
-// ChannelService lets sessions that have no stream send and receive on channels. A retried Send never
-// duplicates an element, and a retried Receive returns the same element. See LockService for how
-// request IDs work.
+// ChannelService provides channels for sessions without a stream. A retried Send never duplicates an
+// element, and a retried Receive returns the same element. See LockService for how request IDs work.
 //
 // The first call that specifies a capacity (0 to 65,536 elements) creates the channel and sets its
 // codec. A channel with capacity 0 is unbuffered: each send waits for a receiver. Regardless of
@@ -224,10 +224,12 @@ type ChannelServiceServer interface {
 	// If the request specifies a capacity, the channel is first created if necessary. The call fails
 	// with CLOSED if the channel is already closed.
 	CloseChannel(context.Context, *CloseChannelRequest) (*CloseChannelResponse, error)
-	// ResizeChannel changes a channel's capacity. After a resize, the channel accepts calls that specify
-	// any nonzero capacity, so old and new versions of a program can run side by side. A resized channel
-	// persists until it is deleted. Shrinking a channel does not drop elements; sends block until there
-	// is room again.
+	// ResizeChannel changes a channel's capacity. Normally, a call fails if it specifies the wrong
+	// capacity. A resized channel accepts any nonzero capacity instead, so programs that still specify
+	// the old value keep working.
+	//
+	// A resized channel persists until it is deleted. Shrinking a channel does not drop elements; sends
+	// block until there is room again.
 	//
 	// The call fails with NOT_FOUND if the channel does not exist, MISMATCH if it is unbuffered, or
 	// UNFIT if any node is too old to support resizing.

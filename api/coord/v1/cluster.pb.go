@@ -99,8 +99,8 @@ type StatusResponse struct {
 	MachineVersion uint64 `protobuf:"varint,22,opt,name=machine_version,json=machineVersion,proto3" json:"machine_version,omitempty"`
 	// The latest state machine version that the node supports, or 0 if the node is too old to report it.
 	LatestMachineVersion uint64 `protobuf:"varint,23,opt,name=latest_machine_version,json=latestMachineVersion,proto3" json:"latest_machine_version,omitempty"`
-	// True if the node prevents automatic upgrades. The cluster then stays at its current version until
-	// FinishUpgrade is called.
+	// True if the node runs with --manual-upgrade. In that case, the cluster stays at its current
+	// version until FinishUpgrade is called.
 	ManualUpgrade bool `protobuf:"varint,24,opt,name=manual_upgrade,json=manualUpgrade,proto3" json:"manual_upgrade,omitempty"`
 	// Unset if scheduled backups are disabled on this node.
 	ScheduledBackups *ScheduledBackups `protobuf:"bytes,25,opt,name=scheduled_backups,json=scheduledBackups,proto3" json:"scheduled_backups,omitempty"`

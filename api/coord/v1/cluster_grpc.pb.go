@@ -43,9 +43,10 @@ type ClusterServiceClient interface {
 	// AwaitLeader blocks until the node learns of a leader whose term is greater than after_term. It
 	// waits for at most 30 seconds.
 	//
-	// A client keeps one AwaitLeader call open to a follower, so that it finds out immediately when an
-	// unresponsive leader is replaced. If the node is itself the leader, it responds without waiting,
-	// because a leader cannot report its own failure.
+	// This method lets clients detect a failover even if the old leader has stopped responding. A client
+	// keeps one call open to a follower, which responds as soon as a new leader is elected. Waiting on
+	// the leader would be pointless, because a leader cannot report its own failure. The leader
+	// therefore responds immediately.
 	AwaitLeader(ctx context.Context, in *AwaitLeaderRequest, opts ...grpc.CallOption) (*AwaitLeaderResponse, error)
 	// AddMember adds the node at the given peer address to the cluster. The node must be running with
 	// --join and must not belong to another cluster. It becomes a voter once it has caught up with the
@@ -74,8 +75,8 @@ type ClusterServiceClient interface {
 	// sessions in the backup are closed. Fencing tokens issued after the restore are greater than all
 	// earlier tokens.
 	//
-	// The cluster does not accept new sessions until every lease in the backup is certain to have
-	// expired.
+	// Clients of the old cluster might still be using their locks. The restored cluster therefore does
+	// not accept new sessions until every lease in the backup is certain to have expired.
 	RestoreSnapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[RestoreSnapshotRequest, RestoreSnapshotResponse], error)
 	// SkipRestoreWait makes a restored cluster accept sessions immediately. Use it only after all nodes
 	// and clients of the old cluster have stopped. Otherwise, a client that still holds a lock in the
@@ -229,9 +230,10 @@ type ClusterServiceServer interface {
 	// AwaitLeader blocks until the node learns of a leader whose term is greater than after_term. It
 	// waits for at most 30 seconds.
 	//
-	// A client keeps one AwaitLeader call open to a follower, so that it finds out immediately when an
-	// unresponsive leader is replaced. If the node is itself the leader, it responds without waiting,
-	// because a leader cannot report its own failure.
+	// This method lets clients detect a failover even if the old leader has stopped responding. A client
+	// keeps one call open to a follower, which responds as soon as a new leader is elected. Waiting on
+	// the leader would be pointless, because a leader cannot report its own failure. The leader
+	// therefore responds immediately.
 	AwaitLeader(context.Context, *AwaitLeaderRequest) (*AwaitLeaderResponse, error)
 	// AddMember adds the node at the given peer address to the cluster. The node must be running with
 	// --join and must not belong to another cluster. It becomes a voter once it has caught up with the
@@ -260,8 +262,8 @@ type ClusterServiceServer interface {
 	// sessions in the backup are closed. Fencing tokens issued after the restore are greater than all
 	// earlier tokens.
 	//
-	// The cluster does not accept new sessions until every lease in the backup is certain to have
-	// expired.
+	// Clients of the old cluster might still be using their locks. The restored cluster therefore does
+	// not accept new sessions until every lease in the backup is certain to have expired.
 	RestoreSnapshot(grpc.ClientStreamingServer[RestoreSnapshotRequest, RestoreSnapshotResponse]) error
 	// SkipRestoreWait makes a restored cluster accept sessions immediately. Use it only after all nodes
 	// and clients of the old cluster have stopped. Otherwise, a client that still holds a lock in the

@@ -40,8 +40,8 @@ const (
 	EndReason_END_REASON_LEFT EndReason = 5
 	// The leader transferred leadership to another candidate.
 	EndReason_END_REASON_TRANSFERRED EndReason = 6
-	// The object stayed locked after its holder was gone, because of lock_delay or min_hold. It was
-	// released when that period elapsed.
+	// The holder had already released the object or lost its session, but lock_delay or min_hold kept
+	// the object locked. The hold ended when that period elapsed.
 	EndReason_END_REASON_DELAY_OVER EndReason = 7
 	// The element was acknowledged.
 	EndReason_END_REASON_ACKNOWLEDGED EndReason = 8
@@ -113,7 +113,8 @@ const (
 	WaitGraphEdgeType_WAIT_GRAPH_EDGE_TYPE_HELD WaitGraphEdgeType = 1
 	// The target call is immediately ahead of the source call in the wait queue.
 	WaitGraphEdgeType_WAIT_GRAPH_EDGE_TYPE_AHEAD WaitGraphEdgeType = 2
-	// The source call holds an object and will not release it while the target call is waiting.
+	// The source call acquired an object, and the same caller is now blocked in the target call. The
+	// caller will not release the object until the target call returns.
 	WaitGraphEdgeType_WAIT_GRAPH_EDGE_TYPE_KEPT WaitGraphEdgeType = 3
 )
 
@@ -691,9 +692,9 @@ type ExplainObjectResponse struct {
 	// The estimated remaining wait for each entry in description.waiters. The expected_wait_of_next
 	// field estimates how long a new call would wait.
 	//
-	// For a lock, semaphore or election, the estimates are available only if hold_times is set. For a
-	// limiter, they are available only if the rate is positive. The estimate for a new limiter call
-	// assumes that the call takes one token.
+	// Estimates are not always available. For a lock, semaphore or election, they are based on
+	// hold_times, so that field must be set. For a limiter, the rate must be positive, and a new call is
+	// assumed to take one token.
 	ExpectedWaits      []*durationpb.Duration `protobuf:"bytes,3,rep,name=expected_waits,json=expectedWaits,proto3" json:"expected_waits,omitempty"`
 	ExpectedWaitOfNext *durationpb.Duration   `protobuf:"bytes,4,opt,name=expected_wait_of_next,json=expectedWaitOfNext,proto3" json:"expected_wait_of_next,omitempty"`
 	unknownFields      protoimpl.UnknownFields
@@ -1124,13 +1125,13 @@ func (x *GetWaitGraphRequest) GetLimit() int32 {
 	return 0
 }
 
-// GetWaitGraphResponse is the wait-for graph at a given log index. It links each blocked call to the
-// holders that block it. If a holder is itself waiting for something, the graph also links the holder
-// to its own blocked call.
+// GetWaitGraphResponse is the wait-for graph at a given log index. Each blocked call has an edge to
+// the holders that block it. A holder might in turn be waiting for another object. In that case, a
+// further edge leads from the holder to the call in which it is waiting.
 //
-// A cycle is not necessarily a deadlock, because a waiting call might have another way to proceed. The
-// cluster rejects any call that would actually deadlock, unless the graph is too large to search (see
-// `unsearched`).
+// A cycle is not necessarily a deadlock. For example, a call that is waiting for any one of several
+// objects might still acquire an object outside the cycle. The cluster rejects any call that would
+// actually deadlock, unless the graph is too large to search (see `unsearched`).
 type GetWaitGraphResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Index uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -1381,8 +1382,8 @@ type WatchRequest struct {
 	// Watches all objects whose names start with this prefix. Set this field instead of `name`. The
 	// caller needs permission only for the matching objects.
 	//
-	// The number of multi-object watches is limited. A watch is exempt from that limit if `kind` is set
-	// and the prefix ends in a slash.
+	// For an efficient watch, set `kind` and end the prefix with a slash. Otherwise, the node has to
+	// compare every change against the watch, so it allows only a limited number of such watches.
 	//
 	// Nodes running release 0.2.0 or earlier do not support this field. They ignore it in a gRPC request
 	// and reject it as a URL parameter.
@@ -1453,9 +1454,9 @@ func (x *WatchRequest) GetPrefix() string {
 type WatchResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Changes []*ObjectChange        `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
-	// The object's current state, for watches on a single object. It is included in the first response
-	// if `after` was unset, and in any response that reports skipped changes. If the state lists no
-	// holders or waiters, the object is free.
+	// The object's current state. This field is set only when you watch a single object. If the request
+	// did not set `after`, the first response includes the state. The state is also sent whenever the
+	// client has missed changes. If it lists no holders or waiters, the object is free.
 	Present *Description `protobuf:"bytes,2,opt,name=present,proto3" json:"present,omitempty"`
 	// An upper bound on the number of changes that the client missed. A client misses changes if this
 	// node has already discarded them.

@@ -56,9 +56,11 @@ type LimiterServiceClient interface {
 	// operation only after running it. It can return tokens to the bucket or take more. Additional
 	// tokens are taken immediately, even if the balance becomes negative.
 	AdjustTokens(ctx context.Context, in *AdjustTokensRequest, opts ...grpc.CallOption) (*AdjustTokensResponse, error)
-	// SetLimiter changes the rate, the burst or both. After this change, the limiter no longer rejects
-	// calls that specify different bucket settings, and it persists until it is deleted. Waiting calls
-	// that need more tokens than the new burst are rejected.
+	// SetLimiter changes the rate, the burst or both. From then on, the limiter ignores the settings
+	// that other calls specify, so programs that still use the old settings keep working. The limiter
+	// also persists until it is deleted.
+	//
+	// If a waiting call needs more tokens than the new burst allows, that call is rejected.
 	SetLimiter(ctx context.Context, in *SetLimiterRequest, opts ...grpc.CallOption) (*SetLimiterResponse, error)
 }
 
@@ -150,9 +152,11 @@ type LimiterServiceServer interface {
 	// operation only after running it. It can return tokens to the bucket or take more. Additional
 	// tokens are taken immediately, even if the balance becomes negative.
 	AdjustTokens(context.Context, *AdjustTokensRequest) (*AdjustTokensResponse, error)
-	// SetLimiter changes the rate, the burst or both. After this change, the limiter no longer rejects
-	// calls that specify different bucket settings, and it persists until it is deleted. Waiting calls
-	// that need more tokens than the new burst are rejected.
+	// SetLimiter changes the rate, the burst or both. From then on, the limiter ignores the settings
+	// that other calls specify, so programs that still use the old settings keep working. The limiter
+	// also persists until it is deleted.
+	//
+	// If a waiting call needs more tokens than the new burst allows, that call is rejected.
 	SetLimiter(context.Context, *SetLimiterRequest) (*SetLimiterResponse, error)
 	mustEmbedUnimplementedLimiterServiceServer()
 }

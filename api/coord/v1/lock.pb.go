@@ -46,9 +46,9 @@ type LockRequest struct {
 	// The minimum time that the lock stays held, up to 24 h. The minimum applies even if the caller
 	// releases the lock sooner or its session ends.
 	MinHold *durationpb.Duration `protobuf:"bytes,10,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
-	// The holds that the caller already owns and will keep while this call waits. The cluster uses this
-	// list to detect deadlocks: if these holds would block the call forever, it fails with DEADLOCK. The
-	// list can contain up to 64 distinct holds, which may belong to any session.
+	// The caller's existing holds, for deadlock detection. List the holds that the caller will not
+	// release until this call returns. If waiting would then cause a deadlock, the call fails with
+	// DEADLOCK. The list can contain up to 64 distinct holds, which may belong to any session.
 	Lineage []*NamedHold `protobuf:"bytes,11,rep,name=lineage,proto3" json:"lineage,omitempty"`
 	// The call site as file:line. Deadlock reports show its last 256 bytes.
 	Site          string `protobuf:"bytes,12,opt,name=site,proto3" json:"site,omitempty"`

@@ -41,8 +41,8 @@ const (
 // The cluster also remembers rejections, so retrying a rejected call with the same ID returns the same
 // error. To make a new attempt, use a new ID.
 //
-// However, keep the same ID if the error is NO_LEADER, STOPPING or OVERLOADED. Also keep it if the
-// node returned INVALID or LIMIT before writing the request to the log.
+// The errors NO_LEADER, STOPPING and OVERLOADED are not remembered, so retry them with the same ID.
+// The same applies to INVALID and LIMIT if the node rejected the request before it reached the log.
 //
 // Cancelling an RPC does not cancel the call in the cluster. The call keeps waiting until its wait
 // limit expires or its session ends. After an interrupted RPC, either retry with the same ID or use
@@ -107,8 +107,8 @@ func (c *lockServiceClient) Unlock(ctx context.Context, in *UnlockRequest, opts 
 // The cluster also remembers rejections, so retrying a rejected call with the same ID returns the same
 // error. To make a new attempt, use a new ID.
 //
-// However, keep the same ID if the error is NO_LEADER, STOPPING or OVERLOADED. Also keep it if the
-// node returned INVALID or LIMIT before writing the request to the log.
+// The errors NO_LEADER, STOPPING and OVERLOADED are not remembered, so retry them with the same ID.
+// The same applies to INVALID and LIMIT if the node rejected the request before it reached the log.
 //
 // Cancelling an RPC does not cancel the call in the cluster. The call keeps waiting until its wait
 // limit expires or its session ends. After an interrupted RPC, either retry with the same ID or use

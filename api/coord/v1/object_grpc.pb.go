@@ -45,8 +45,10 @@ type ObjectServiceClient interface {
 	// still be working, so only fencing tokens protect the data.
 	//
 	// The call fails with NOT_FOUND if the hold has already ended, possibly because an earlier attempt
-	// succeeded. It fails with UNFIT if the cluster version is below 8. To revoke a Redis key that has
-	// no TTL, you must set `now`; otherwise the call also fails with UNFIT.
+	// succeeded. It fails with UNFIT if the cluster version is below 8.
+	//
+	// A Redis key without a TTL never expires, so you must set `now` to revoke it. Otherwise, the call
+	// fails with UNFIT.
 	RevokeHold(ctx context.Context, in *RevokeHoldRequest, opts ...grpc.CallOption) (*RevokeHoldResponse, error)
 }
 
@@ -100,8 +102,10 @@ type ObjectServiceServer interface {
 	// still be working, so only fencing tokens protect the data.
 	//
 	// The call fails with NOT_FOUND if the hold has already ended, possibly because an earlier attempt
-	// succeeded. It fails with UNFIT if the cluster version is below 8. To revoke a Redis key that has
-	// no TTL, you must set `now`; otherwise the call also fails with UNFIT.
+	// succeeded. It fails with UNFIT if the cluster version is below 8.
+	//
+	// A Redis key without a TTL never expires, so you must set `now` to revoke it. Otherwise, the call
+	// fails with UNFIT.
 	RevokeHold(context.Context, *RevokeHoldRequest) (*RevokeHoldResponse, error)
 	mustEmbedUnimplementedObjectServiceServer()
 }

@@ -28,8 +28,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// OnceService lets sessions without a stream run a function once and share its result with all
-// callers. See LockService for how request IDs work.
+// OnceService ensures that only one caller runs a function, and shares the result with all other
+// callers. It is intended for sessions without a stream. See LockService for how request IDs work.
 //
 // The first caller of Begin runs the function and then calls Complete, while the others wait for the
 // result. If the first caller's session ends before Complete, the next caller runs the function. The
@@ -88,8 +88,8 @@ func (c *onceServiceClient) Abandon(ctx context.Context, in *AbandonRequest, opt
 // All implementations must embed UnimplementedOnceServiceServer
 // for forward compatibility.
 //
-// OnceService lets sessions without a stream run a function once and share its result with all
-// callers. See LockService for how request IDs work.
+// OnceService ensures that only one caller runs a function, and shares the result with all other
+// callers. It is intended for sessions without a stream. See LockService for how request IDs work.
 //
 // The first caller of Begin runs the function and then calls Complete, while the others wait for the
 // result. If the first caller's session ends before Complete, the next caller runs the function. The

@@ -38,9 +38,9 @@ type SearchObjectsRequest struct {
 	Offset int32 `protobuf:"varint,5,opt,name=offset,proto3" json:"offset,omitempty"`
 	// The maximum number of objects to return, up to 200. Defaults to 50.
 	Limit int32 `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`
-	// If true, each matching shard set is returned as a single object. A set is stored as one semaphore
-	// plus one election per shard, and only the semaphore is listed. Sets with an unowned shard are
-	// listed first. This field is ignored if `kind` is set.
+	// If true, each shard set is listed as a single object. Internally, a set consists of one semaphore
+	// plus one election per shard. This option lists the semaphore and hides the elections. Sets with an
+	// unowned shard are listed first. The option is ignored if `kind` is set.
 	GroupShards   bool `protobuf:"varint,7,opt,name=group_shards,json=groupShards,proto3" json:"group_shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -198,15 +198,14 @@ func (x *SearchObjectsResponse) GetContended() int64 {
 // FoundObject is a single search result.
 type FoundObject struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The object's summary. Its `holder` field describes the oldest holder listed in the object's
-	// Description, without semaphore slot numbers.
+	// The object's summary. Its `holder` field is the oldest of the holders that DescribeObject would
+	// list. Semaphore slot numbers are omitted.
 	Summary *ObjectSummary `protobuf:"bytes,1,opt,name=summary,proto3" json:"summary,omitempty"`
 	// How long the oldest waiter has been waiting. Unset if there are no waiters.
 	LongestWait *durationpb.Duration `protobuf:"bytes,2,opt,name=longest_wait,json=longestWait,proto3" json:"longest_wait,omitempty"`
-	// The name of this channel's dead-letter channel. The dead_letters field is the number of elements
-	// that this channel has dead-lettered. This number includes elements that are still waiting for room
-	// in the dead-letter channel. Both fields are set only if the caller has read permission on the
-	// dead-letter channel.
+	// The name of this channel's dead-letter channel, and the number of dead letters that came from this
+	// channel. If the dead-letter channel is full, the number includes elements that are waiting to
+	// enter it. Both fields are set only if the caller has read permission on the dead-letter channel.
 	DeadLetter  string `protobuf:"bytes,3,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
 	DeadLetters int64  `protobuf:"varint,4,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
 	// Whether the session specified in the request holds the object, and whether it is waiting for the
@@ -298,9 +297,11 @@ func (x *FoundObject) GetShards() *ShardCounts {
 	return nil
 }
 
-// ShardCounts summarizes a shard set. A node discovers a set when it first sees an owner for one of
-// the shards. It then tracks the set until the set's semaphore is deleted. If a set has no owners when
-// the node restarts, the node might forget the set.
+// ShardCounts summarizes a shard set.
+//
+// A set is stored as an ordinary semaphore and elections, so a node recognizes it only after seeing a
+// worker own one of the shards. The node then remembers the set until the semaphore is deleted. After
+// a restart, the node might not recognize the set until a shard has an owner again.
 type ShardCounts struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The number of shards without an owner, including shards that are waiting for a lock delay to
@@ -375,9 +376,9 @@ type GetObjectRequest struct {
 	WaiterLimit int32 `protobuf:"varint,4,opt,name=waiter_limit,json=waiterLimit,proto3" json:"waiter_limit,omitempty"`
 	// The maximum number of past holds to return, up to 200. Defaults to 30.
 	HistoryLimit int32 `protobuf:"varint,5,opt,name=history_limit,json=historyLimit,proto3" json:"history_limit,omitempty"`
-	// If true, requests the details of a shard set. This field is ignored unless the object is the
-	// semaphore that represents a set. The response contains `shards` instead of the history and wait
-	// estimates, and it always lists the first 100 waiters.
+	// If true, returns the details of a shard set. To use this option, request the semaphore that has
+	// the set's name; for other objects, it is ignored. The response then contains `shards` and the
+	// first 100 waiters, but no history or wait estimates.
 	GroupShards   bool `protobuf:"varint,6,opt,name=group_shards,json=groupShards,proto3" json:"group_shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -815,8 +816,9 @@ func (x *GetContentionRequest) GetPrefix() string {
 // longest waits. Objects that do not match the requested kind or prefix are omitted, even if they are
 // part of a cycle.
 //
-// The graph shows at most 6 holders and 6 waiters per object. Within that limit, it shows those that
-// are part of a cycle or a chain of blocked clients. It also shows the first 3 that are not.
+// The graph shows at most 6 holders and 6 waiters per object. Clients in a cycle are selected first,
+// followed by clients that are holding one displayed object while waiting for another. If there is
+// still room, up to 3 other clients are added.
 type GetContentionResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Index   uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -832,8 +834,9 @@ type GetContentionResponse struct {
 	// True if the node abandoned cycle detection because it would have taken too long. In that case, no
 	// cycles are marked.
 	Cut bool `protobuf:"varint,8,opt,name=cut,proto3" json:"cut,omitempty"`
-	// The number of calls from shard workers that are on standby or waiting for a shard. These calls do
-	// not block the application, so they are excluded from all other fields.
+	// The number of waiting calls made by shard workers. It is normal for a worker to wait on standby or
+	// for a shard. These calls are therefore not treated as contention, and all other fields exclude
+	// them.
 	WorkerWaits   int64 `protobuf:"varint,9,opt,name=worker_waits,json=workerWaits,proto3" json:"worker_waits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -932,9 +935,11 @@ func (x *GetContentionResponse) GetWorkerWaits() int64 {
 	return 0
 }
 
-// ContendingClient is a client that holds or is waiting for an object. Each session with a stream is
-// treated as a separate client. Sessions without a stream are grouped into clients by the metadata
-// keys "host" and "pid". The "client" key is also compared if it is present.
+// ContendingClient is a client that holds or is waiting for an object.
+//
+// A client that uses a stream has a single session. A client without a stream can have many, so the
+// node groups those sessions by their metadata. Sessions belong to the same client if they have the
+// same values for "host", "pid" and the optional "client" key.
 type ContendingClient struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One of the client's sessions.

@@ -35,8 +35,9 @@ const (
 // local state without writing to the log, even when there is no leader. Responses may therefore be
 // stale and are meant for display. Programs that make decisions should use InspectService.
 //
-// To keep durations up to date between log entries, the node adds the time that has elapsed since it
-// applied the last entry. It skips this adjustment if it does not know of a leader.
+// The cluster clock advances only when a log entry is applied, so durations would appear frozen
+// between entries. To compensate, the node adds the time that has elapsed since the last entry. It
+// skips this adjustment if it does not know of a leader.
 type OverviewServiceClient interface {
 	// SearchObjects lists matching objects in the following order:
 	//
@@ -136,8 +137,9 @@ func (c *overviewServiceClient) SurveyMembers(ctx context.Context, in *SurveyMem
 // local state without writing to the log, even when there is no leader. Responses may therefore be
 // stale and are meant for display. Programs that make decisions should use InspectService.
 //
-// To keep durations up to date between log entries, the node adds the time that has elapsed since it
-// applied the last entry. It skips this adjustment if it does not know of a leader.
+// The cluster clock advances only when a log entry is applied, so durations would appear frozen
+// between entries. To compensate, the node adds the time that has elapsed since the last entry. It
+// skips this adjustment if it does not know of a leader.
 type OverviewServiceServer interface {
 	// SearchObjects lists matching objects in the following order:
 	//

@@ -27,8 +27,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// SelectService lets sessions without a stream wait for several objects at once. See LockService for
-// how request IDs work.
+// SelectService provides calls that wait for several objects at once. It is intended for sessions
+// without a stream. See LockService for how request IDs work.
 type SelectServiceClient interface {
 	// Select waits for several objects and acquires only one of them. Each object is specified by an
 	// arm, which is like a case in a Go select statement. To refer to the resulting hold, pass this
@@ -76,8 +76,8 @@ func (c *selectServiceClient) LockAll(ctx context.Context, in *LockAllRequest, o
 // All implementations must embed UnimplementedSelectServiceServer
 // for forward compatibility.
 //
-// SelectService lets sessions without a stream wait for several objects at once. See LockService for
-// how request IDs work.
+// SelectService provides calls that wait for several objects at once. It is intended for sessions
+// without a stream. See LockService for how request IDs work.
 type SelectServiceServer interface {
 	// Select waits for several objects and acquires only one of them. Each object is specified by an
 	// arm, which is like a case in a Go select statement. To refer to the resulting hold, pass this

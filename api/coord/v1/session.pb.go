@@ -259,8 +259,8 @@ func (Kind) EnumDescriptor() ([]byte, []int) {
 type Side int32
 
 const (
-	// The default wait queue, which is the only one for most kinds of object. On a Once, a caller in
-	// this queue is willing to run the function if there is no result yet.
+	// The default wait queue. Most kinds of object have no other queue. For a Once, waiting in this
+	// queue means that the caller can be chosen to run the function.
 	Side_SIDE_UNSPECIFIED Side = 0
 	// Sends to a channel.
 	Side_SIDE_SEND Side = 1
@@ -385,8 +385,9 @@ const (
 	// Takes additional tokens immediately, even if the balance becomes negative. A negative count
 	// returns tokens to the bucket.
 	LimiterVerb_LIMITER_VERB_ADJUST LimiterVerb = 3
-	// Changes the rate or burst. After this change, the limiter no longer rejects calls that specify
-	// different bucket settings, and it persists until it is deleted.
+	// Changes the rate or burst. From then on, the limiter ignores the settings that other calls
+	// specify, so programs that still use the old settings keep working. The limiter also persists until
+	// it is deleted.
 	LimiterVerb_LIMITER_VERB_SET LimiterVerb = 4
 )
 
@@ -629,8 +630,8 @@ const (
 	Code_CODE_DONE Code = 2
 	// The call is non-blocking and could not be completed without waiting.
 	Code_CODE_BUSY Code = 3
-	// The call was already applied, and its result is no longer stored. If the call was a read or was
-	// rejected, it had no effect and can be sent again.
+	// The cluster has already processed this call and no longer has its result. If the call was a read
+	// or was rejected, it changed nothing, so the client can safely make it again.
 	Code_CODE_OVER Code = 4
 	// An argument exceeds a limit.
 	Code_CODE_INVALID Code = 5
@@ -939,8 +940,8 @@ type KeyCheck struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The encoded result if the op is rejected. Empty if the op must go through the log.
 	Refusal []byte `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
-	// True if the Redis client is polling for the lock. In that case, the op may add the client to the
-	// lock's wait queue.
+	// True if the Redis client is polling, that is, repeatedly trying to acquire the lock. The op is
+	// then allowed to give the client a place in the lock's wait queue.
 	Queue         bool `protobuf:"varint,2,opt,name=queue,proto3" json:"queue,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1259,9 +1260,9 @@ type Attach struct {
 	Instance uint64 `protobuf:"varint,3,opt,name=instance,proto3" json:"instance,omitempty"`
 	// A counter that must increase with each Attach from this instance.
 	Epoch uint64 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// The calls to keep from the session that is being resumed or replaced, identified by sequence
-	// number. List a call if the client still needs its result or still uses what it acquired. The
-	// cluster releases everything else in that session.
+	// The sequence numbers of the calls that the client wants to keep when it resumes or replaces a
+	// session. Include a call if the client is still waiting for its result, or is still using the
+	// object that the call acquired. The cluster releases everything else in that session.
 	Wanted []*SeqRange `protobuf:"bytes,5,rep,name=wanted,proto3" json:"wanted,omitempty"`
 	// The lease TTL for a new session, from 500 ms to 24 h.
 	Ttl *durationpb.Duration `protobuf:"bytes,6,opt,name=ttl,proto3" json:"ttl,omitempty"`
@@ -2024,9 +2025,12 @@ type Arm struct {
 	Element []byte `protobuf:"bytes,9,opt,name=element,proto3" json:"element,omitempty"`
 	// The name of the codec for the channel's elements, up to 64 bytes. If empty, any codec is accepted.
 	Codec string `protobuf:"bytes,10,opt,name=codec,proto3" json:"codec,omitempty"`
-	// If true, requests a delegated lock, which the client may cache after the application unlocks it.
-	// When another client requests the lock, the cluster resends the GRANTED outcome with `delegated`
-	// unset. The client must then release the lock as soon as the application is not using it.
+	// If true, requests a delegated lock. The client may keep such a lock after the application unlocks
+	// it, so that the application can lock it again without a round trip.
+	//
+	// When another client requests the lock, the cluster recalls it by resending the GRANTED outcome
+	// with `delegated` unset. The client must then release the lock as soon as the application is not
+	// using it.
 	//
 	// To use delegation, the op must request a single exclusive lock and must not set lock_delay. A node
 	// that does not support this field grants an ordinary lock.
@@ -2461,9 +2465,9 @@ func (x *NamedHold) GetSite() string {
 type End struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Target uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
-	// Set this field if the application never used what the call acquired. Also set it when returning a
-	// channel element during shutdown. The cluster then does not count a delivery attempt or enforce
-	// min_hold.
+	// If true, the cluster treats the hold as if it had never been used: it does not count a delivery
+	// attempt or enforce min_hold. Set this field if the hold never reached the application, or if you
+	// are returning a channel element during shutdown.
 	//
 	// Clusters below version 6 ignore this field. In versions 6 to 8, the delivery attempt is still
 	// counted if the channel has no retry policy.
@@ -2623,9 +2627,11 @@ func (x *ReleaseSlots) GetSlots() []int64 {
 	return nil
 }
 
-// SlotRange is a range of consecutive semaphore slots. A slot is a permit's number, and belongs to
-// only one hold at a time. A hold can have up to 4,096 slots in total. If a semaphore's slots would
-// exceed that total, its permits are granted without slot numbers.
+// SlotRange is a range of consecutive semaphore slots. A slot is a number that identifies a permit,
+// and it belongs to only one hold at a time.
+//
+// A hold can have up to 4,096 slots across all its semaphores. If a semaphore would take the hold over
+// that limit, its permits are granted without slot numbers.
 type SlotRange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	First int64                  `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"`
@@ -2889,8 +2895,8 @@ func (x *Resize) GetLimit() int64 {
 	return 0
 }
 
-// ResizeChannel changes a channel's capacity. After a resize, the channel accepts calls that specify
-// any nonzero capacity.
+// ResizeChannel changes a channel's capacity. From then on, calls may specify any nonzero capacity, so
+// programs that still use the old value keep working.
 type ResizeChannel struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -3051,9 +3057,11 @@ func (x *Transfer) GetToSessionId() uint64 {
 	return 0
 }
 
-// Add adds delta to a wait group's counter and returns DONE with the new value. A negative delta marks
-// tasks as done. This session's own tasks are marked first, followed by the oldest tasks of other
-// sessions. If the counter would become negative, Add returns INVALID with the current value.
+// Add adds delta to a wait group's counter and returns DONE with the new value. If the counter would
+// become negative, Add returns INVALID with the current value.
+//
+// The cluster records which session added each task. A negative delta completes this session's tasks
+// first, and then the oldest tasks of other sessions.
 type Add struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -3442,8 +3450,8 @@ func (x *SetRetryPolicy) GetPolicy() *RetryPolicy {
 }
 
 // Redrive moves dead letters back to their source channel and resets their attempt counts. It stops
-// when the source channel is full. Elements in the dead-letter channel are moved first, followed by
-// elements that were set aside because the dead-letter channel was full.
+// when the source channel is full. If the dead-letter channel has overflowed, some dead letters are
+// still waiting to enter it. Redrive moves those last.
 //
 // The op returns DONE with the number of elements moved. It returns BUSY if the source channel was
 // already full. Requires cluster version 6.
@@ -4164,14 +4172,16 @@ type Attached struct {
 	// The last sequence number that the cluster received in this session. The client must resend all
 	// later calls.
 	LastSeq uint64 `protobuf:"varint,2,opt,name=last_seq,json=lastSeq,proto3" json:"last_seq,omitempty"`
-	// The last sequence number that the cluster received in the replaced session. If it is 0, `replaced`
-	// lists every call that took effect.
+	// The last sequence number that the cluster received in the replaced session. If the response would
+	// be too large, the server sets this field to 0 and omits calls that had no effect from `replaced`.
 	ReplacedLastSeq uint64 `protobuf:"varint,3,opt,name=replaced_last_seq,json=replacedLastSeq,proto3" json:"replaced_last_seq,omitempty"`
 	// The outcomes of calls in the replaced session. Only calls requested in Attach.wanted are included.
 	//
-	// A requested call might be missing from the list. If its seq is greater than replaced_last_seq, the
-	// call had no effect. If a call is listed without a code, its outcome is unknown. If replaced_gone
-	// is set, all outcomes are unknown.
+	// The client should interpret the list as follows:
+	//
+	//   - If replaced_gone is set, the outcomes of all calls are unknown.
+	//   - If a call is listed without a code, its outcome is unknown.
+	//   - If a call is not listed and its seq is greater than replaced_last_seq, it had no effect.
 	Replaced     []*Outcome `protobuf:"bytes,4,rep,name=replaced,proto3" json:"replaced,omitempty"`
 	ReplacedGone bool       `protobuf:"varint,5,opt,name=replaced_gone,json=replacedGone,proto3" json:"replaced_gone,omitempty"`
 	// The responding node, for display.
@@ -5018,8 +5028,8 @@ type Party struct {
 	// For a channel or Once, the queue that the call is waiting in. A call that is waiting both to send
 	// and to receive is listed twice.
 	Side Side `protobuf:"varint,14,opt,name=side,proto3,enum=coord.v1.Side" json:"side,omitempty"`
-	// True if the lock is delegated (cached by the client). In that case, the application might already
-	// have unlocked it. See Arm.delegated.
+	// True if the lock is delegated. A client keeps a delegated lock for reuse after the application
+	// unlocks it, so the lock might not actually be in use. See Arm.delegated.
 	Delegated bool `protobuf:"varint,15,opt,name=delegated,proto3" json:"delegated,omitempty"`
 	// For a semaphore, the caller's group. If the caller is a holder, `slots` lists its slots.
 	Group string       `protobuf:"bytes,16,opt,name=group,proto3" json:"group,omitempty"`
@@ -5027,8 +5037,9 @@ type Party struct {
 	// True if the caller is a Redis client. In that case, the session exists only to represent this
 	// lock. If `ttl` is 0, the session never expires.
 	Redis bool `protobuf:"varint,18,opt,name=redis,proto3" json:"redis,omitempty"`
-	// True if the Redis client is polling for the lock. If the client is listed as a holder, the lock is
-	// reserved for that client until it polls again.
+	// True if the caller is a Redis client that is polling for the lock. When its turn comes, the
+	// cluster reserves the lock and lists the client as the holder. The client then takes the lock on
+	// its next poll.
 	Polling bool `protobuf:"varint,19,opt,name=polling,proto3" json:"polling,omitempty"`
 	// The call's sequence number. Together with session_id, it identifies a hold.
 	Seq uint64 `protobuf:"varint,20,opt,name=seq,proto3" json:"seq,omitempty"`

@@ -339,12 +339,12 @@ func (x *ClientUsage) GetResources() []*ResourceUsage {
 
 type PrefixUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The prefix shared by this group of names. It consists of the requested prefix plus the next part
-	// of the name, up to and including a slash or colon. Names without a further separator are grouped
-	// under the requested prefix itself.
+	// The prefix shared by this group of names. Names are grouped like files in directories, with a
+	// slash or colon as the separator. For example, if the request specifies "jobs/", then "jobs/eu/1"
+	// is grouped under "jobs/eu/", and "jobs/1" is grouped under "jobs/".
 	//
-	// The node tracks up to 10,000 groups. Names that would need an additional group are also grouped
-	// under the requested prefix.
+	// The node tracks up to 10,000 groups. Once it reaches that limit, it counts names from any further
+	// groups under the requested prefix.
 	Prefix string `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	// Like ClientUsage.resources, but measured against the cluster-wide limits.
 	Resources     []*ResourceUsage `protobuf:"bytes,2,rep,name=resources,proto3" json:"resources,omitempty"`
@@ -402,10 +402,11 @@ type CleanupProgress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The number of objects, sessions or elements removed.
 	Removed int64 `protobuf:"varint,1,opt,name=removed,proto3" json:"removed,omitempty"`
-	// The number of items that were not removed. An object is skipped if it is in use, or if it was
-	// created or changed after the dry run. A session is included in this number if it is still open
-	// because its client has not yet released everything. For a channel, only the dry run reports the
-	// number of skipped elements.
+	// The number of items that were not removed. The meaning depends on the method:
+	//
+	//   - DeleteObjects: objects that are in use, or that were created or changed after the dry run.
+	//   - RevokeSessions: sessions that remain open while their clients release what they hold.
+	//   - PurgeChannel: elements that the purge will skip. Only the dry run reports this number.
 	Left int64 `protobuf:"varint,2,opt,name=left,proto3" json:"left,omitempty"`
 	// A sample of the object names. Set only in a DeleteObjects dry run.
 	Examples []string `protobuf:"bytes,3,rep,name=examples,proto3" json:"examples,omitempty"`
@@ -479,9 +480,10 @@ type DeleteObjectsRequest struct {
 	Kind      Kind   `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
 	Prefix    string `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	PageToken string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	// The name at which the cleanup starts. One cleanup deletes at most 100,000 objects. To delete more,
-	// set this field to "" in the first dry run. Whenever a dry run returns next_name, run another
-	// cleanup starting from that name.
+	// The name at which the cleanup starts. A cleanup deletes at most 100,000 objects, so deleting more
+	// takes several cleanups. For the first one, explicitly set this field to the empty string. If the
+	// dry run returns next_name, finish that cleanup and then start another with this field set to
+	// next_name.
 	//
 	// If this field is unset, only the first 100,000 objects are deleted. CleanupProgress.left reports
 	// how many remain.

@@ -31,14 +31,16 @@ const (
 // tasks. A retried call is never counted twice. See LockService for how request IDs work.
 //
 // If a session ends before its tasks are done, the cluster subtracts those tasks from the counter and
-// marks the group as "cut short". When the counter then reaches zero, Wait fails with CUT_SHORT. It
-// keeps failing until Add starts a new round of tasks or the group is deleted. Because a new round
-// clears the error, use a different name for each round.
+// marks the group as "cut short". When the counter then reaches zero, Wait fails with CUT_SHORT.
+//
+// The mark is cleared when the group is deleted or when Add starts a new round of tasks. A late call
+// to Wait could therefore miss the failure. To avoid this, use a different group name for each round.
 type WaitGroupServiceClient interface {
-	// Add adds delta to the counter. A delta of -1 is equivalent to Done. A negative delta marks tasks
-	// as done. This session's own tasks are marked first, followed by the oldest tasks of other
-	// sessions. If the counter would become negative, the call fails with INVALID and reports the
-	// counter under the metadata key "value".
+	// Add adds delta to the counter. A delta of -1 is equivalent to Done. If the counter would become
+	// negative, the call fails with INVALID and reports the counter under the metadata key "value".
+	//
+	// The cluster records which session added each task. A negative delta completes this session's tasks
+	// first, and then the oldest tasks of other sessions.
 	Add(ctx context.Context, in *AddRequest, opts ...grpc.CallOption) (*AddResponse, error)
 	// Wait blocks until the counter is zero. CUT_SHORT, BUSY and TIMED_OUT are returned as errors.
 	Wait(ctx context.Context, in *WaitRequest, opts ...grpc.CallOption) (*WaitResponse, error)
@@ -80,14 +82,16 @@ func (c *waitGroupServiceClient) Wait(ctx context.Context, in *WaitRequest, opts
 // tasks. A retried call is never counted twice. See LockService for how request IDs work.
 //
 // If a session ends before its tasks are done, the cluster subtracts those tasks from the counter and
-// marks the group as "cut short". When the counter then reaches zero, Wait fails with CUT_SHORT. It
-// keeps failing until Add starts a new round of tasks or the group is deleted. Because a new round
-// clears the error, use a different name for each round.
+// marks the group as "cut short". When the counter then reaches zero, Wait fails with CUT_SHORT.
+//
+// The mark is cleared when the group is deleted or when Add starts a new round of tasks. A late call
+// to Wait could therefore miss the failure. To avoid this, use a different group name for each round.
 type WaitGroupServiceServer interface {
-	// Add adds delta to the counter. A delta of -1 is equivalent to Done. A negative delta marks tasks
-	// as done. This session's own tasks are marked first, followed by the oldest tasks of other
-	// sessions. If the counter would become negative, the call fails with INVALID and reports the
-	// counter under the metadata key "value".
+	// Add adds delta to the counter. A delta of -1 is equivalent to Done. If the counter would become
+	// negative, the call fails with INVALID and reports the counter under the metadata key "value".
+	//
+	// The cluster records which session added each task. A negative delta completes this session's tasks
+	// first, and then the oldest tasks of other sessions.
 	Add(context.Context, *AddRequest) (*AddResponse, error)
 	// Wait blocks until the counter is zero. CUT_SHORT, BUSY and TIMED_OUT are returned as errors.
 	Wait(context.Context, *WaitRequest) (*WaitResponse, error)

@@ -112,8 +112,8 @@ export class Client {
 let defaultCalls: Calls | undefined;
 
 /**
- * The default lock manager, which reads its settings from the environment on first use. If all endpoints later belong
- * to a different cluster, the manager emits a warning and switches to the new cluster. Set `COORD_CLUSTER` to prevent
- * this.
+ * The default lock manager, which reads its settings from the environment on first use. If the cluster is later
+ * replaced by a new one at the same endpoints, the manager emits a warning and switches to the new cluster. Set
+ * `COORD_CLUSTER` to prevent this.
  */
 export const locks = new LockManager(() => (defaultCalls ??= new Calls({ ...settingsOf({}), followsAnyCluster: true })));

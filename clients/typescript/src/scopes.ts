@@ -1,6 +1,6 @@
-// Tracks a client's holds and which of them enclose the running code. Deadlock detection (rule K16) and graceful
-// shutdown need this information. In Node 20, using an AsyncLocalStorage slows down every promise, so ordinary holds
-// do not use it.
+// Tracks a client's holds, and which of them the current code is running under. Deadlock detection
+// (rule K16) and graceful shutdown need this information. The tracking relies on AsyncLocalStorage,
+// which slows down every promise in Node 20, so the client uses it only for holds that need it.
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import type { Signal } from "./cancellation.js";

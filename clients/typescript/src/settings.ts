@@ -35,9 +35,9 @@ export interface ClientOptions {
   /** The expected cluster ID. Nodes from other clusters are ignored. Default: `COORD_CLUSTER`. */
   cluster?: string | undefined;
   /**
-   * If true, a call that would deadlock rejects with a DeadlockError. The client assumes that a callback or
-   * `await using` block keeps its lock until every call that it started has finished. This includes calls that are not
-   * awaited. Default: false.
+   * If true, a call that would deadlock rejects with a DeadlockError. When you make a call while holding a lock in
+   * a callback or `await using` block, the client assumes that you will await the call before releasing the lock. A
+   * call that you do not await can therefore be rejected even though it would not deadlock. Default: false.
    */
   detectDeadlocks?: boolean | undefined;
 }

@@ -1,8 +1,9 @@
-"""Lets the callers of one key of a flight share a call in the cluster, and its result (rules K20 and K21).
+"""Combines concurrent callers of the same flight key into one call to the cluster (rules K20 and K21).
 
-The client's thread makes the shared call, so it depends on none of the callers. If the call gets the right to run,
-one caller starts its function in a new thread or task. If it ends without a result, those who still wait call again.
-So do callers that may have joined after the cluster had decided the result.
+The shared call runs in the client's background thread, so any caller can leave without affecting the others. If the
+cluster chooses this client to run the function, one caller starts it in a new thread or task. If the call ends
+without a result, the remaining callers retry. A caller also retries if it might have joined after the function
+finished, because the result could be stale.
 """
 
 from __future__ import annotations

@@ -23,9 +23,9 @@ from typing import Any, Protocol
 READ, WRITE = 1, 4  # POLLIN and POLLOUT
 THREAD_NAME = "coordd"
 
-LONGEST_SLEEP = 0.5 if os.name == "nt" else 86_400.0  # seconds; on Windows, Ctrl-C does not end a wait
+LONGEST_SLEEP = 0.5 if os.name == "nt" else 86_400.0  # seconds; on Windows, Ctrl-C cannot interrupt a wait
 
-# A lease runs in real time, also while a test of the program replaces functions of `time`, or references to them.
+# Leases expire in real time, so these clocks must keep working even if the application's tests mock `time`.
 monotonic: Callable[[], float] = partial(time.monotonic)
 wall: Callable[[], float] = partial(time.time)
 if hasattr(time, "clock_gettime"):  # freezegun never patches this function, even if it is already active

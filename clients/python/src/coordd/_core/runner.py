@@ -40,7 +40,8 @@ class OpenBlock(Protocol):
 
 
 open_blocks: ContextVar[tuple[OpenBlock, ...]] = ContextVar("coordd.open_blocks", default=())
-"""The `with` blocks that enclose the current code, outermost first. Inherited blocks might have exited already."""
+"""The `with` blocks that enclose the current code, outermost first. A new task inherits this list from its parent,
+so some of the blocks might have exited already."""
 
 _in_call = ContextVar("coordd.in_call", default=False)  # only a signal handler or a finalizer finds this set
 
@@ -73,10 +74,11 @@ def call_in_loop(loop: asyncio.AbstractEventLoop, function: Callable[[], object]
 
 
 class Runner:
-    """Has the link of a client, which it makes on first use and again after a fork.
+    """Runs a client's calls. It connects to the cluster on first use, and again after a fork.
 
-    If a caller is interrupted or cancelled, its work is undone. The exception is work that releases a hold, which
-    is marked `to_the_end`. Such work continues in the client's thread, and can start even after the client is closed.
+    If a caller is interrupted or cancelled, the runner abandons the call and releases anything that it acquired. A
+    release must not be abandoned, so it is run with `to_the_end` set. Such a call finishes in the background
+    thread, and is allowed even after the client is closed.
     """
 
     def __init__(self, settings: Settings) -> None:

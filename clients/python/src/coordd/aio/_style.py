@@ -83,7 +83,7 @@ async def call_program(function: Callable[..., object], *arguments: object) -> A
 
 
 async def run_job(function: Callable[..., object], job: object) -> None:
-    """Run a worker's function. If it awaits something that is cancelled, the job fails and the worker continues."""
+    """Run one job. Treat a CancelledError as a job failure, unless the worker itself was cancelled."""
     try:
         await call_program(function, job)
     except asyncio.CancelledError as error:

@@ -40,9 +40,10 @@ class Client(BaseClient[Hold]):
     def close(self) -> None:
         """Close the client immediately. This is called automatically at exit.
 
-        Pending calls raise ClientClosed, and all holds are marked as lost. If a `with` block is using a hold,
-        the hold is released when the block exits or the lease expires. Other holds are released immediately. This
-        method waits up to 2 s for blocks in other threads to exit.
+        Pending calls raise ClientClosed, and all holds are marked as lost. Holds are released immediately, unless
+        a `with` block is still using them. To keep other clients out while such a block runs, its hold
+        remains until the block exits or the lease expires. This method waits up to 2 s for blocks in other threads to
+        exit.
         """
         _style.wait(self._runner.close(_style.current()))
 
@@ -50,11 +51,11 @@ class Client(BaseClient[Hold]):
         """Shut down gracefully: wait up to `timeout` seconds for all holds to be released, then close the client.
 
         Workers stop taking jobs, and candidates stop campaigning. New calls that acquire an object or receive an item
-        raise ClientClosed. Such calls are still allowed inside a `with` block that already holds an object.
-        Unfinished jobs are requeued without increasing their attempt count.
+        raise ClientClosed. However, a `with` block that already holds an object can still make such calls,
+        so that it can finish its work. Unfinished jobs are requeued without increasing their attempt count.
 
-        If you call this method from inside such a block or from a signal handler, it returns immediately and the client
-        closes later. Waiting there would prevent the work from finishing.
+        If you call this method from inside such a block or from a signal handler, waiting would block the code that
+        has to finish. In that case, the method returns immediately and the client closes in the background.
         """
         _style.wait(self._runner.close(_style.current(), arguments.check_seconds("timeout", timeout)))
 
