@@ -51,8 +51,8 @@
 //
 // # Library bugs and their guards
 //
-// Comments and test names refer to the following bugs by number, as in "fault 3". raftstore/hraft/RULES.md in this
-// directory compares the library with the Raft algorithm rule by rule.
+// Comments and test names refer to the following bugs by number, as in "fault 3".
+// raftstore/hraft/RULES.md compares the library with the Raft algorithm rule by rule.
 //
 // Each workaround, or guard, is a wrapper that tests can omit. Tests named TestFaultN reproduce the
 // bug without the guard and then verify that the guard prevents it. Tests marked with an asterisk

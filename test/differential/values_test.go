@@ -37,7 +37,7 @@ func TestDifferencesAreListed(t *testing.T) {
 	_, table, _ := strings.Cut(string(manual), "## Differences from sync")
 	for _, text := range map[difference]string{
 		servedInOrder:      "Waiters are served in order",
-		sameHandle:         "Unlock with the value that locked",
+		sameHandle:         "the same `Mutex` value that you locked",
 		counterStays:       "panics, and leaves the counter unchanged",
 		selectReturnsError: "returns `ErrClosed` instead of panicking",
 		comparedAsBytes:    "compared by their encoding",

@@ -121,7 +121,7 @@ func TestMutualTLS(t *testing.T) {
 		},
 		"certificate of another CA": {
 			append(noCert, "--cert", other.file("client-alice"), "--key", other.file("client-alice-key")),
-			"it does not trust the CA of this client's certificate", "a certificate signed by a CA in the node's --trusted-ca-file",
+			"it does not trust the CA of this client's certificate", "use --cert FILE --key FILE with a certificate signed by a CA in the node's --trusted-ca-file",
 		},
 		"another host": {
 			append(alice, "--server-name", "n9.example"), "its certificate is for another host: certificate is valid for localhost, not n9.example",
