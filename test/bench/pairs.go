@@ -126,7 +126,10 @@ func (b *bench) printPairs(all []contender) {
 				etcd = r.PerSecond
 			}
 		}
-		key := []string{w.String()[:3], fmt.Sprint(w.Callers), fmt.Sprint(w.Sessions)}
+		key := []string{"own", fmt.Sprint(w.Callers), fmt.Sprint(w.Sessions)}
+		if w.OneLock {
+			key[0] = "one"
+		}
 		for _, r := range results {
 			if r.Workload != w {
 				continue
