@@ -29,7 +29,7 @@ func TestErrorsAcrossReleases(t *testing.T) {
 		}{
 			{"session revoke 00000000000000ff", 3, `^[^:]+: [^:]*no such session; .*session`},
 			{"member add 127.0.0.1:1", 5, `^member add 127.0.0.1:1: no node .*; start .*--join`},
-			{"get lock missing", 3, `no such lock`},
+			{"get lock missing", 3, `^get lock missing: nobody holds it.*; see coordctl get locks`},
 			{"lock -n held -- true", 75, `^lock held: not acquired: held`},
 			{"sem --limit 3 sem -- true", 125, `^sem sem: existing object differs: its limit is 2; .*--resize 3 sem$`},
 			{"delete semaphore sem", 4, `^delete semaphore sem: would wait`},
