@@ -1,4 +1,4 @@
 // Package deploy contains coordd's packaging: installable packages, container images and Kubernetes
-// manifests. It is a separate module so that programs that import coordd.dev do not inherit its
-// dependencies.
+// manifests. It is a separate module, which keeps its dependencies out of programs that import
+// coordd.dev.
 package deploy

@@ -11,8 +11,8 @@
 //	sum      the SHA-256 of everything before it, 32 bytes
 //
 // A frame consists of the payload length (uint32), a checksum (uint32) and the payload. Integers are
-// little-endian. The checksum is a running CRC-32C over all payloads so far, which detects missing,
-// duplicated and reordered frames.
+// little-endian. The checksum is a running CRC-32C over all payloads so far. This lets a reader detect
+// missing, duplicated and reordered frames.
 //
 // Invariants:
 //

@@ -1,5 +1,5 @@
-// Package logqueue prevents logging from blocking a program when the log's destination stalls or disappears, for
-// example because a pipe is full or a disk hangs.
+// Package logqueue keeps logging from blocking a program when the log's destination stalls or
+// disappears. Typical causes are a full pipe or a hung disk.
 //
 // A background goroutine writes queued lines in order and exits when the queue is empty. Callers
 // normally wait for their line to be written, so no lines are lost in a crash. If a write takes more

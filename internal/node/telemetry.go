@@ -42,9 +42,10 @@ type exporter struct {
 	stops      []func(context.Context) error
 }
 
-// openTelemetry sets up the exporters. Platforms often set the OpenTelemetry environment variables for
-// every program, so a variable might have a value that coordd does not support. In that case,
-// openTelemetry logs a warning and ignores the variable, as the specification requires.
+// openTelemetry sets up the exporters. If an OpenTelemetry environment variable has an unsupported
+// value, openTelemetry logs a warning and ignores the variable. This follows the OpenTelemetry
+// specification. The value might not be meant for coordd, because platforms often set these variables
+// for every program.
 func openTelemetry(ctx context.Context, nodeID, version string, logger *slog.Logger) (*exporter, error) {
 	t := &exporter{
 		logger:     logger,

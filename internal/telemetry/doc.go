@@ -13,6 +13,6 @@
 //  2. Each node records its own activity, such as applying an entry. Cluster-wide events, such as a
 //     grant, are recorded only by the leader to avoid double counting.
 //  3. This package does not allocate for untraced calls.
-//  4. Spans are created after the work finishes, with explicit start and end times, so a span is
-//     never left open.
+//  4. Spans are created after the work finishes, with explicit start and end times. A span is
+//     therefore never left open.
 package telemetry

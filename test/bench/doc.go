@@ -1,7 +1,7 @@
 // Command bench compares the performance of coordd with other lock services and with other coordd
-// builds. It runs real processes on the local machine, and they sync their data to disk. The speed of
-// a shared machine varies over time, so measurements are interleaved and should be compared only
-// within a run. Systems and libraries that are not installed are skipped.
+// builds. It runs real processes on the local machine, and they sync their data to disk. Measurements
+// are interleaved because the speed of a shared machine varies over time. Compare results only within
+// a run. If a system or library is not installed, bench skips it.
 //
 //	make bench                                     # everything, in about half an hour
 //	go run ./test/bench -settings local -parts pairs -only 'coordd,|etcd'
@@ -12,9 +12,9 @@
 // # Settings
 //
 // There are two benchmark environments, called settings. In the "local" setting, all processes share
-// the loopback interface and one disk. The "production" setting uses package latency to simulate
-// separate machines: every round trip and every sync takes 1 ms, and processes do not contend for a
-// disk.
+// the loopback interface and one disk. The "production" setting simulates separate machines with the
+// latency package. In that setting, every round trip and every sync takes 1 ms, and processes do not
+// contend for a disk.
 //
 // Results are written to the -out directory, one JSON file per setting. If you run only some of the
 // benchmarks, the earlier results of the others are kept.
@@ -48,10 +48,10 @@
 //   - queue: measures how much a permanently failing job delays the other jobs in a work queue.
 //   - worker: compares the throughput of Chan.Work with that of hand-written loops that use
 //     Deliveries. It also tracks memory use while processing a million jobs.
-//   - redis-fairness: measures how fairly a lock is shared between Redis clients, which poll, and
-//     native clients, which wait in a queue. It runs with and without --redis-queue. The Redis clients
-//     use redsync and retry with the same lock value after a random delay. Each client holds the lock
-//     for 5 ms, then sleeps for 5 ms.
+//   - redis-fairness: measures how fairly Redis clients and native clients share a lock, with and
+//     without --redis-queue. Native clients wait in a queue. Redis clients poll with redsync, retrying
+//     with the same lock value after a random delay. Each client holds the lock for 5 ms, then sleeps
+//     for 5 ms.
 //   - redis-polling: measures how the log and lease renewals are affected when 1,000 Redis clients poll a held lock.
 //     The clients are spread across the nodes and retry about every 100 ms. Half of them use redsync, which also
 //     sends its release script after each failed attempt. Meanwhile, the holder extends its key and ten native

@@ -16,7 +16,7 @@
 // version are unchanged. If either changes, the same faults are injected but their timing differs. To
 // try other interleavings, add schedule=1, schedule=2 and so on.
 //
-// The first build takes several minutes, because package seeded patches the Go runtime and every
-// package must be recompiled. If the go command downloaded your toolchain automatically, the runtime
-// cannot be patched. You can use -plain instead, but the runs will not be reproducible.
+// The first build takes several minutes, because patching the Go runtime (see package seeded) forces
+// every package to be recompiled. If the go command downloaded your toolchain automatically, the
+// runtime cannot be patched. You can use -plain instead, but the runs will not be reproducible.
 package main

@@ -4,7 +4,7 @@
 //	go test ./test/crash                 some of the points
 //	go test ./test/crash -args -full     all points: make crash
 //
-// SIGKILL does not discard unsynced writes, so these tests check only that steps happen in the right
-// order and that a node can recover after each one. Package test/jepsen-lite/disk simulates the loss
-// of unsynced data.
+// These tests check only the order of the steps and the node's recovery after each step. They cannot
+// test the loss of unsynced writes, because SIGKILL does not discard those writes. Package
+// test/jepsen-lite/disk simulates that loss.
 package crash

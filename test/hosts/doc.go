@@ -9,8 +9,8 @@
 //
 //   - every host keeps serving after each fault, and no request fails;
 //   - the counter values are consecutive, and no slot is used by two requests at once;
-//   - a graceful shutdown releases all holds. Every process holds a shared lock for its entire
-//     lifetime, so there is always a hold to release.
+//   - a graceful shutdown releases all holds. To exercise this check, every process holds a shared
+//     lock from startup until shutdown.
 //
 // All hosts run concurrently against one cluster. Once you have run `make test-hosts`, you can quickly test a subset:
 //

@@ -33,9 +33,9 @@
 // from different families are often active at the same time. Before moving on, the test removes each
 // fault and repairs the damage as an operator or process supervisor would.
 //
-// Some faults destroy a node's data, demote a voter or remove a member. coordd is not designed to
-// survive the loss of a majority, so these faults are injected only when all nodes are ready and no
-// other fault is active.
+// Some faults destroy a node's data, demote a voter or remove a member. These faults are injected only
+// when all nodes are ready and no other fault is active. Otherwise, the cluster could lose a majority
+// of its nodes, which coordd is not designed to survive.
 //
 // # Workloads that measure time
 //
@@ -50,31 +50,35 @@
 //	redis    Redis and native clients exclude each other, no key expires early, and tokens increase
 //
 // The redis workload uses go-redis with its default retry settings. Half of the clients have a timeout
-// of only 300 ms. Clients rotate through four ways of locking: using redsync, sending raw commands
-// (SET NX, SET IFEQ, DELEX and COORD.TOKEN), using the same lock value as other clients, and using the
-// native Go client.
+// of only 300 ms. Clients rotate through four ways of locking:
+//   - using redsync
+//   - sending raw commands (SET NX, SET IFEQ, DELEX and COORD.TOKEN)
+//   - using the same lock value as other clients
+//   - using the native Go client
 //
 // The seed determines which nodes enable --redis-queue: none if seed%3 is 0, all if it is 1, and every
 // second node if it is 2. A run with COORDD_REDIS_UNIQUE_VALUES=true is expected to fail, because some
 // clients deliberately use the same lock value.
 //
-// If a client gets no reply to a release command, the command might still execute later. By then, the
-// lock might have been reacquired with the same value, and the late command would release it. Redis
-// has the same problem, so the checkers ignore the affected keys.
+// If a release command gets no reply, the checkers ignore the affected keys. The command might still
+// execute later. If a client has reacquired the lock with the same value by then, the late command
+// releases that client's lock. Redis has the same problem.
 //
 // # Shards and flights
 //
 //	shards   no shard has two owners, shards become balanced, and rebalancing moves no extra shards
 //	flight   one function runs at a time, all waiters get its result, and lost runs deliver no result
 //
-// Both workloads use three different lease TTLs, so that the same fault causes some sessions to expire
+// Both workloads use three different lease TTLs. As a result, a single fault can expire some sessions
 // while others survive. If a checker cannot verify a case, it reports the case without failing the
 // run.
 //
 // There is no fixed deadline for rebalancing, because faults can delay it. Instead, the shards must be
-// balanced once the cluster has responded promptly to 300 consecutive requests. The checker also
-// verifies that shards do not move unnecessarily. It can determine why a shard moved only if all
-// workers run in one process and none has lost its session, so it skips this check otherwise.
+// balanced once the cluster has responded promptly to 300 consecutive requests.
+//
+// The checker also verifies that shards do not move unnecessarily. This check applies only if all
+// workers run in one process and no worker has lost its session. In other cases, the checker cannot
+// determine why a shard moved.
 //
 // Every caller that is waiting for a flight must receive its result. To establish which callers were
 // waiting, the function passed to Flight.Do inspects the queue while it runs and records the callers
@@ -84,13 +88,13 @@
 //
 //   - A checker finds a result that contradicts the documentation.
 //   - A write with a stale fencing token is accepted.
-//   - The faults were too mild to test fencing. As a control, some writes omit the fencing token, so
-//     the faults should cause at least one lost update. If no update is lost, the test tries to
-//     provoke one by pausing clients up to 20 more times, and fails only if that has no effect.
+//   - The faults are too mild to test fencing. As a control, some writes omit the fencing token. These
+//     unprotected writes should cause at least one lost update. If no update is lost, the test pauses
+//     clients up to 20 more times. If there is still no lost update, the run fails.
 //   - The clients do not honor the -delegation flag. If the flag is set, a client must reacquire a
 //     cached lock at least once without a Raft commit. If it is not set, no client may do so.
-//   - The cluster does not recover from a fault: either no operation succeeds within the time allowed
-//     for the engine, or a node never becomes ready again.
+//   - The cluster does not recover from a fault. Either no operation succeeds within the engine's
+//     recovery limit, or a node never becomes ready again.
 //   - Node states differ at the same log index, a process panics, or a node leaks files or memory
 //     after the clients disconnect.
 //

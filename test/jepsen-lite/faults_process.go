@@ -139,8 +139,9 @@ func rollingUpgrade(ctx context.Context, h *harness, r *rand.Rand) (string, endF
 	return target + ", to the newest version", end, err
 }
 
-// changeRelease upgrades a node from the old release to the current version, or rolls it back. The
-// last node always stays on the old release, which prevents the cluster from enabling newer features.
+// changeRelease upgrades a node from the old release to the current version, or rolls the node back.
+// The last node always stays on the old release. This prevents the cluster from enabling newer
+// features.
 func changeRelease(ctx context.Context, h *harness, r *rand.Rand) (string, endFunc, error) {
 	nodes := h.cluster.Nodes()
 	n := pickOne(r, nodes[:len(nodes)-1])

@@ -134,8 +134,9 @@ func (h *harness) addRedisPorts() {
 }
 
 // startsUpgraded reports whether the nodes start at the current version instead of being upgraded
-// during the run. They do so if the run needs current features but the upgrade fault is disabled, or
-// if none of the workloads can run on the older version.
+// during the run. Normally, it returns true if the upgrade fault is disabled or no workload supports
+// the older version. With -release, it returns true only if -delegation is set and the upgrade fault
+// is disabled.
 func (h *harness) startsUpgraded() bool {
 	upgrades, _ := matches(h.faultPatterns, upgrade)
 	if h.release != "" {

@@ -1,6 +1,6 @@
-// Package overlay builds commands and tests from patched source files, for example to introduce a
-// known bug, an older version number or a different clock. The source tree is not modified. Patched
-// files are written to a separate directory and passed to `go build -overlay`:
+// Package overlay builds commands and tests from patched source files. For example, a patch can
+// introduce a known bug, an older version number or a different clock. The source tree is not
+// modified. Patched files are written to a separate directory and passed to `go build -overlay`:
 //
 //	list, err := overlay.Write(root, t.TempDir(), edits)
 //	build := exec.Command("go", "build", "-overlay", list, "./cmd/coordd")

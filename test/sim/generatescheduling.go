@@ -11,7 +11,8 @@ import (
 )
 
 // The functions in this file generate calls that require machine.VersionOfLimiters. They consult the
-// model, because purely random calls would rarely reach states such as a full dead-letter channel.
+// model to choose each call. Purely random calls rarely reach states such as a full dead-letter
+// channel.
 
 // usesVersion6 reports whether the simulated programs currently use version 6 features. Even before
 // the upgrade, the programs try to use rate limiters, and the cluster must reject those calls.

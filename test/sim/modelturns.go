@@ -56,9 +56,10 @@ func (m *logModel) assignTurn(on *objectState, x *waiter) {
 	on.turns[x].round = last + 1
 }
 
-// serveTurn records a grant and checks that groups take turns fairly. Each group gets one turn per
-// round. A waiter that reaches the front of its group might have to wait for the next round, so
-// another group may be served up to twice before it. A third time is a violation.
+// serveTurn records a grant and checks that groups take turns fairly. Once a waiter is first in its
+// group, no other group may be served more than twice before that waiter. The limit is two because the
+// waiter might have to wait for the next round. Another group can then take one turn in the current
+// round and one in the next.
 func (o *objectState) serveTurn(w *world, x *waiter) {
 	round := o.turns[x].round
 	if round == 0 {

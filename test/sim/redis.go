@@ -190,8 +190,8 @@ func (a *acquisition) free() {
 	a.client.send(a.op(keyop.Free, 0), func(keyop.Result) { a.client.w.after(upTo(a.client.rand, 100*time.Millisecond), a.client.startNext) })
 }
 
-// A keyHold represents one key that a Redis client has acquired, possibly together with other keys. It
-// is identified by its fencing token, which does not change when a backup is restored.
+// A keyHold represents one key that a Redis client has acquired, possibly together with other keys.
+// The keyHold is identified by its fencing token. Restoring a backup does not change the token.
 type keyHold struct {
 	*acquisition
 	token core.Token

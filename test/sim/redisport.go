@@ -95,8 +95,8 @@ func (s *streamCall) recordKeyResult(e clientsession.Event) {
 	}
 }
 
-// sweepKeys makes the leader dequeue Redis clients that have stopped polling (rule R9). Once fault
-// injection has stopped, it also simulates an operator who removes keys that would never expire.
+// sweepKeys makes the leader dequeue Redis clients that have stopped polling (rule R9). After fault
+// injection stops, sweepKeys also acts as an operator and removes keys that never expire.
 func (w *world) sweepKeys() {
 	w.after(keyop.PlaceTTL/10, w.sweepKeys)
 	n := w.log.leader

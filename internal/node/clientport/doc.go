@@ -7,15 +7,14 @@
 //	http/1.1, but not h2    always
 //	both                    if the first HTTP/2 request does not have a gRPC content type
 //
-// When a client offers both protocols, it would be simpler to choose HTTP/1.1 and route the connection
-// to the HTTP server. That would work for clients such as curl, but it would break gRPC proxies, which
-// also offer both.
+// If a client offers both protocols, the port cannot simply choose HTTP/1.1. The client might be an
+// HTTP client such as curl, but it might also be a gRPC proxy that needs HTTP/2.
 //
 // Invariants:
 //
-//  1. The gRPC server receives the connection itself and uses its native transport. It also receives
-//     connections that match neither protocol, so that a gRPC client with the wrong TLS settings sees the
-//     usual gRPC error.
+//  1. The gRPC server receives the connection itself and uses its native transport. If a connection
+//     matches neither protocol, it also goes to the gRPC server. A gRPC client with the wrong TLS
+//     settings therefore sees the usual gRPC error.
 //  2. Each new connection has its own goroutine, so a slow client cannot delay others. The connection counts
 //     against the underlying listener's limits from the start.
 //  3. The connection is closed if either the handshake or protocol detection takes more than 5 s.

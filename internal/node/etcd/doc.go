@@ -1,9 +1,9 @@
 // Package etcd runs an embedded etcd member for the engine in raftstore/etcdlog. The etcd cluster consists of
 // exactly the nodes of the coordd cluster.
 //
-// The package opens no ports. Requests from other members arrive on a listener that the caller provides
-// (Config.PeerListener), which shares coordd's peer port. Requests to other members go to their peer ports.
-// The only etcd client is in-process (Member.Client).
+// The package opens no ports. Requests from other members arrive on Config.PeerListener. The caller
+// provides this listener, which shares coordd's peer port. Requests to other members go to their peer
+// ports. The only etcd client is in-process (Member.Client).
 //
 // # Members and nodes
 //
@@ -12,8 +12,8 @@
 //
 //   - The node id of every member can be read from etcd's configuration, even before that node first
 //     starts.
-//   - etcd derives an initial member's id from its URL. A node whose directory was wiped gets a new node id,
-//     so it becomes a different member and cannot vote as the old one.
+//   - etcd derives an initial member's id from its URL. If a node's directory is wiped, the node gets
+//     a new node id. It therefore becomes a different member and cannot vote as the old one.
 //
 // The URL scheme specifies whether the peer ports use TLS. Because the URLs are part of the configuration, a
 // cluster cannot switch between plaintext and TLS.
@@ -29,7 +29,7 @@
 //  3. etcd never exits the process. A fatal log message terminates only the goroutine that logs it.
 //     Member.Failed then signals the node to shut down gracefully.
 //
-//  4. At startup, a member syncs everything that it finds on disk before serving requests, because etcd
-//     assumes that any data it can read is durable. The member also reinstalls its newest database file,
-//     because a power failure might have brought back an older file.
+//  4. At startup, a member syncs all of its data to disk before serving requests. This is necessary
+//     because etcd treats any readable data as durable. The member also reinstalls its newest database
+//     file, in case a power failure brought back an older file.
 package etcd

@@ -288,7 +288,8 @@ func (id *Identity) advance(next record) error {
 }
 
 // SetMembers persists the current cluster membership. The node uses this list to query the other
-// members before starting raft, and to rejoin the cluster if it has to discard its data.
+// members before starting raft. If the node has to discard its data, it also uses the list to rejoin
+// the cluster.
 func (id *Identity) SetMembers(members []raftstore.Member) error {
 	id.mu.Lock()
 	defer id.mu.Unlock()

@@ -25,8 +25,8 @@
 // "default". Denied commands return -NOAUTH, -WRONGPASS or -NOPERM. Without a credentials file, AUTH is an
 // error.
 //
-// R13. The port uses the same certificates and rules as the client port. A "POST" or "Host:" command closes
-// the connection, because web pages can send requests to loopback addresses.
+// R13. The port uses the same certificates and rules as the client port. A "POST" or "Host:" command
+// closes the connection. This blocks HTTP requests from web pages, which can reach loopback addresses.
 //
 // R14. Clients may connect to any node. Each node presents itself as a standalone Redis 8.4.0 master, and
 // never redirects.
@@ -35,8 +35,8 @@
 // and buffered input are limited. Handshakes, authentication and writes have timeouts.
 //
 // R19. If the node is unavailable for one second, PING starts returning -LOADING and INFO reports
-// loading:1. Until it recovers, the node also closes all connections every two seconds, so that
-// clients can reconnect to another node.
+// loading:1. Until the node recovers, it also closes all connections every two seconds. This lets
+// clients reconnect to another node.
 //
 // If a connection's credentials become invalid, the client has one to two seconds to reauthenticate
 // before the connection is closed.
@@ -53,10 +53,12 @@
 //
 //  1. An error reply means that the command had no effect. If the outcome is unknown, the connection is
 //     closed without a reply (rule R5).
-//  2. Each connection has two goroutines. One executes commands and writes replies. The other only reads, so
-//     that a disconnect is detected while a command is waiting for the cluster (rule R6).
+//  2. Each connection has two goroutines. One executes commands and writes replies. The other only
+//     reads. The reader can therefore detect a disconnect while a command is waiting for the cluster
+//     (rule R6).
 //  3. If a client disconnects, its pending commands are still executed. Execution stops at the first
-//     command that would acquire a lock. A client that half-closes its connection receives all replies.
+//     attempt to acquire a lock. If a client half-closes its connection, it still receives all
+//     replies.
 //  4. A later command never delays a reply: replies are flushed before blocking on the cluster or on input.
 //  5. Command arguments are never logged, because they could contain a password.
 package redis

@@ -1,12 +1,12 @@
 // Package engine reads the COORDD_ENGINE environment variable to select the engine for a
 // coordtest.Cluster. As with coordd, the value is raft (the default) or etcd. Use this package only in
-// tests that run in real time, because etcd cannot run in a testing/synctest bubble.
+// real-time tests, because etcd cannot run in a testing/synctest bubble.
 //
 // The etcd engine also requires the onetcd build tag, which `make test-etcd` sets:
 //
 //	COORDD_ENGINE=etcd go test -tags onetcd ./client
 //
-// Without the tag, the etcd server is left out of about twenty test binaries, which reduces their link
+// Without the tag, the etcd server is left out of about twenty test binaries. This reduces their link
 // time by a third.
 package engine
 

@@ -8,8 +8,9 @@
 //     which goroutine runs next. Preemption, such as for garbage collection, does not let another
 //     goroutine run.
 //   - To expose races, the runtime sometimes makes a goroutine yield or stall before it locks a mutex.
-//   - A goroutine that is waiting for a mutex is treated as blocked, so virtual time can advance while
-//     the mutex's holder sleeps. Time also advances while a goroutine polls in a loop, as gRPC does.
+//   - A goroutine is treated as blocked while it waits for a mutex. This lets virtual time advance
+//     while the mutex's holder sleeps. Time also advances while a goroutine polls in a loop, as gRPC
+//     does.
 //   - A [Process] is a group of goroutines that can be paused to simulate SIGSTOP.
 //
 // The program must run with GOMAXPROCS=1 and use only one bubble. Maps keyed by pointers or interfaces must have

@@ -19,10 +19,10 @@
 //
 // # What is checked
 //
-//   - The five safety properties in Figure 3 of the Raft paper are checked whenever a node writes to
-//     storage or applies an entry (ledger.go). In addition, a majority must retain every committed
-//     entry, all nodes must have the same state at the same index, and a snapshot must never replace a
-//     newer one.
+//   - The five safety properties from Figure 3 of the Raft paper must hold. They are checked whenever
+//     a node writes to storage or applies an entry (ledger.go). In addition, a majority must retain
+//     every committed entry. All nodes must have the same state at the same index, and a snapshot must
+//     never replace a newer one.
 //   - Liveness is checked after some steps and at the end (progress.go). As long as a majority of
 //     nodes can communicate, calls must succeed and members must catch up within recoveryLimit. This
 //     applies even while faults are active.

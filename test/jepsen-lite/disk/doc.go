@@ -11,14 +11,14 @@
 // Invariants:
 //
 //  1. The backing directory always matches what processes read. Unsynced changes are tracked in an
-//     in-memory undo log, which Crash uses to roll them back.
+//     in-memory undo log. Crash uses this log to roll them back.
 //  2. Only fsync and fdatasync make changes durable. Syncing a file persists its contents but not its
 //     directory entry. Syncing a directory persists only the entries in that directory. It does not sync
 //     the files or the parent directory. Real file systems are usually more forgiving.
 //  3. After a failed sync, the affected data is still readable, but later syncs succeed without
 //     persisting it. As on Linux, the data must be written again.
-//  4. An operation delayed by a fault returns when the fault is removed, its process is killed, or
-//     the disk is unmounted.
+//  4. A fault can block an operation. The operation returns when the fault is removed, the calling
+//     process is killed, or the disk is unmounted.
 //
 // Changes to modes, owners and timestamps are immediately durable. Links and cross-directory renames
 // are not supported, because coordd does not use them. Syncing a file does not persist writes made

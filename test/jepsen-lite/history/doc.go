@@ -14,6 +14,6 @@
 //     [Unknown] and its Return is [Never].
 //  3. A [Failed] operation is guaranteed to have had no effect. If there is any doubt, the outcome is
 //     Unknown.
-//  4. Each line is appended with a single write, so it survives even if the process is killed
+//  4. Each line is appended with a single write. The line survives even if the process is killed
 //     immediately afterward.
 package history

@@ -40,8 +40,8 @@ type Worker struct {
 	// Pace is the average pause between two steps of a worker. It limits the load on the machine.
 	Pace time.Duration
 
-	// Crowd enables an extra check at the end of the shards workload, which starts so many workers
-	// that some must remain on standby. The check takes several seconds of CPU time.
+	// Crowd enables an extra check at the end of the shards workload. The check starts so many workers
+	// that some must remain on standby. It takes several seconds of CPU time.
 	Crowd bool
 
 	sessionLock *client.Hold // see sessionID
@@ -132,9 +132,9 @@ func (w *Worker) releaseContext(ctx context.Context) (context.Context, context.C
 	return context.WithTimeout(context.WithoutCancel(ctx), w.TTL)
 }
 
-// period divides time into periods of length d and returns the current period's number, which is the
-// same in all processes. Some workloads use a new object in each period to keep each object's history
-// short enough to check.
+// period divides time into periods of length d and returns the current period's number. All processes
+// compute the same number. Some workloads use a new object in each period to keep each object's
+// history short enough to check.
 func period(d time.Duration) int64 { return history.Now() / int64(d) }
 
 // signed converts tokens, terms and revisions for the history. They have at most 63 bits.

@@ -17,7 +17,7 @@
 // completes an operation that requires a quorum. If faults overlap, the entire outage is attributed to
 // each of them.
 //
-// After a fault is removed, the cluster must complete at least one operation within Run.RecoveryLimit,
-// unless another fault is injected in the meantime. A fault's outages are measured from the moment it
-// is injected until that deadline.
+// After a fault is removed, the cluster must complete an operation within Run.RecoveryLimit. If
+// another fault is injected in the meantime, this requirement does not apply. Outages are measured
+// from the injection of the fault until the recovery limit expires.
 package report

@@ -16,9 +16,9 @@
 //	this process  ---+  (drop, delay,  +--- rig0, host n3
 //	                     duplicate)
 //
-// All network faults are injected in the virtual switch, so a single seed controls them and netem is
-// not needed. If namespaces are unavailable, the hosts use the loopback interface and communicate
-// through TCP proxies. The proxies support fewer fault types than the switch.
+// All network faults are injected in the virtual switch, without netem. A single seed therefore
+// controls them all. If namespaces are unavailable, the hosts use the loopback interface and
+// communicate through TCP proxies. The proxies support fewer fault types than the switch.
 //
 // To inject clock skew, build the programs with ClockEdits and give each process a Clock.
 //

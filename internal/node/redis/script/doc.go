@@ -27,8 +27,8 @@
 //
 //   - rueidislock's ForceWithContext takes a key from its holder.
 //   - Spring's PUB_SUB_LOCK publishes a message when it releases a key.
-//   - Two scripts from redlock-universal: acquireBatch gives each key a different value, and the
-//     auto-extension script requires the key to have a minimum remaining TTL.
+//   - Two scripts from redlock-universal. Its acquireBatch script gives each key a different value.
+//     Its auto-extension script requires the key to have a minimum remaining TTL.
 //
 // # Adding a script
 //
@@ -41,6 +41,6 @@
 // or it has another value. Consider keys both with and without a TTL.
 //
 // The table groups scripts by behavior. Add the row to the group that matches exactly. If no group
-// matches, define a new one by combining an operation from ops.go with a reply from answers.go, and
-// add a case to TestMeanings.
+// matches, define a new one by combining an operation from ops.go with a reply from answers.go. Then
+// add a case for the new group to TestMeanings.
 package script
