@@ -65,9 +65,9 @@ type ChannelServiceClient interface {
 	// If the request specifies a capacity, the channel is first created if necessary. The call fails
 	// with CLOSED if the channel is already closed.
 	CloseChannel(ctx context.Context, in *CloseChannelRequest, opts ...grpc.CallOption) (*CloseChannelResponse, error)
-	// ResizeChannel changes a channel's capacity. Normally, a call fails if it specifies the wrong
-	// capacity. A resized channel accepts any nonzero capacity instead, so programs that still specify
-	// the old value keep working.
+	// ResizeChannel changes a channel's capacity. Normally, calls on a channel must specify the correct
+	// capacity. After a resize, the channel accepts any nonzero value. This lets existing programs keep
+	// specifying the old capacity.
 	//
 	// A resized channel persists until it is deleted. Shrinking a channel does not drop elements; sends
 	// block until there is room again.
@@ -224,9 +224,9 @@ type ChannelServiceServer interface {
 	// If the request specifies a capacity, the channel is first created if necessary. The call fails
 	// with CLOSED if the channel is already closed.
 	CloseChannel(context.Context, *CloseChannelRequest) (*CloseChannelResponse, error)
-	// ResizeChannel changes a channel's capacity. Normally, a call fails if it specifies the wrong
-	// capacity. A resized channel accepts any nonzero capacity instead, so programs that still specify
-	// the old value keep working.
+	// ResizeChannel changes a channel's capacity. Normally, calls on a channel must specify the correct
+	// capacity. After a resize, the channel accepts any nonzero value. This lets existing programs keep
+	// specifying the old capacity.
 	//
 	// A resized channel persists until it is deleted. Shrinking a channel does not drop elements; sends
 	// block until there is room again.

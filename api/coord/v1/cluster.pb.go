@@ -1168,8 +1168,8 @@ type RestoreSnapshotRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The next chunk of the backup file, up to 256 KiB.
 	Data []byte `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
-	// The total file size, or 0 if unknown. Set it in the first message, so that the cluster can
-	// immediately reject a backup that will not fit.
+	// The total file size, or 0 if unknown. Set this field in the first message, so that the cluster can
+	// reject an oversized backup immediately.
 	FileSize      int64 `protobuf:"varint,2,opt,name=file_size,json=fileSize,proto3" json:"file_size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

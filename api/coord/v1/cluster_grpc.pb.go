@@ -44,9 +44,9 @@ type ClusterServiceClient interface {
 	// waits for at most 30 seconds.
 	//
 	// This method lets clients detect a failover even if the old leader has stopped responding. A client
-	// keeps one call open to a follower, which responds as soon as a new leader is elected. Waiting on
-	// the leader would be pointless, because a leader cannot report its own failure. The leader
-	// therefore responds immediately.
+	// keeps one call open to a follower. The follower responds as soon as a new leader is elected. If
+	// the call is sent to the leader, it returns immediately, because a leader cannot report its own
+	// failure.
 	AwaitLeader(ctx context.Context, in *AwaitLeaderRequest, opts ...grpc.CallOption) (*AwaitLeaderResponse, error)
 	// AddMember adds the node at the given peer address to the cluster. The node must be running with
 	// --join and must not belong to another cluster. It becomes a voter once it has caught up with the
@@ -75,13 +75,12 @@ type ClusterServiceClient interface {
 	// sessions in the backup are closed. Fencing tokens issued after the restore are greater than all
 	// earlier tokens.
 	//
-	// Clients of the old cluster might still be using their locks. The restored cluster therefore does
-	// not accept new sessions until every lease in the backup is certain to have expired.
+	// The restored cluster accepts new sessions only after every lease in the backup has expired. Until
+	// then, clients of the old cluster might still be using their locks.
 	RestoreSnapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[RestoreSnapshotRequest, RestoreSnapshotResponse], error)
 	// SkipRestoreWait makes a restored cluster accept sessions immediately. Use it only after all nodes
-	// and clients of the old cluster have stopped. Otherwise, a client that still holds a lock in the
-	// old cluster could write concurrently with the new holder, and only fencing tokens would protect
-	// the data.
+	// and clients of the old cluster have stopped. Otherwise, an old client and a new client could hold
+	// the same lock and write concurrently. Only fencing tokens protect the data in that case.
 	SkipRestoreWait(ctx context.Context, in *SkipRestoreWaitRequest, opts ...grpc.CallOption) (*SkipRestoreWaitResponse, error)
 	// CollectDebug streams diagnostic files for the coordd maintainers: the node's settings, log,
 	// metrics, profiles and host information. The files contain no passwords, tokens, keys or stored
@@ -231,9 +230,9 @@ type ClusterServiceServer interface {
 	// waits for at most 30 seconds.
 	//
 	// This method lets clients detect a failover even if the old leader has stopped responding. A client
-	// keeps one call open to a follower, which responds as soon as a new leader is elected. Waiting on
-	// the leader would be pointless, because a leader cannot report its own failure. The leader
-	// therefore responds immediately.
+	// keeps one call open to a follower. The follower responds as soon as a new leader is elected. If
+	// the call is sent to the leader, it returns immediately, because a leader cannot report its own
+	// failure.
 	AwaitLeader(context.Context, *AwaitLeaderRequest) (*AwaitLeaderResponse, error)
 	// AddMember adds the node at the given peer address to the cluster. The node must be running with
 	// --join and must not belong to another cluster. It becomes a voter once it has caught up with the
@@ -262,13 +261,12 @@ type ClusterServiceServer interface {
 	// sessions in the backup are closed. Fencing tokens issued after the restore are greater than all
 	// earlier tokens.
 	//
-	// Clients of the old cluster might still be using their locks. The restored cluster therefore does
-	// not accept new sessions until every lease in the backup is certain to have expired.
+	// The restored cluster accepts new sessions only after every lease in the backup has expired. Until
+	// then, clients of the old cluster might still be using their locks.
 	RestoreSnapshot(grpc.ClientStreamingServer[RestoreSnapshotRequest, RestoreSnapshotResponse]) error
 	// SkipRestoreWait makes a restored cluster accept sessions immediately. Use it only after all nodes
-	// and clients of the old cluster have stopped. Otherwise, a client that still holds a lock in the
-	// old cluster could write concurrently with the new holder, and only fencing tokens would protect
-	// the data.
+	// and clients of the old cluster have stopped. Otherwise, an old client and a new client could hold
+	// the same lock and write concurrently. Only fencing tokens protect the data in that case.
 	SkipRestoreWait(context.Context, *SkipRestoreWaitRequest) (*SkipRestoreWaitResponse, error)
 	// CollectDebug streams diagnostic files for the coordd maintainers: the node's settings, log,
 	// metrics, profiles and host information. The files contain no passwords, tokens, keys or stored

@@ -692,9 +692,9 @@ type ExplainObjectResponse struct {
 	// The estimated remaining wait for each entry in description.waiters. The expected_wait_of_next
 	// field estimates how long a new call would wait.
 	//
-	// Estimates are not always available. For a lock, semaphore or election, they are based on
-	// hold_times, so that field must be set. For a limiter, the rate must be positive, and a new call is
-	// assumed to take one token.
+	// Estimates are not always available. A lock, semaphore or election has estimates only if hold_times
+	// is set. A limiter has estimates only if its rate is positive. The limiter's estimate for a new
+	// call assumes that the call takes one token.
 	ExpectedWaits      []*durationpb.Duration `protobuf:"bytes,3,rep,name=expected_waits,json=expectedWaits,proto3" json:"expected_waits,omitempty"`
 	ExpectedWaitOfNext *durationpb.Duration   `protobuf:"bytes,4,opt,name=expected_wait_of_next,json=expectedWaitOfNext,proto3" json:"expected_wait_of_next,omitempty"`
 	unknownFields      protoimpl.UnknownFields
@@ -1126,12 +1126,13 @@ func (x *GetWaitGraphRequest) GetLimit() int32 {
 }
 
 // GetWaitGraphResponse is the wait-for graph at a given log index. Each blocked call has an edge to
-// the holders that block it. A holder might in turn be waiting for another object. In that case, a
-// further edge leads from the holder to the call in which it is waiting.
+// the holders that block it. If a holder is itself waiting for another object, a further edge leads to
+// that holder's blocked call.
 //
-// A cycle is not necessarily a deadlock. For example, a call that is waiting for any one of several
-// objects might still acquire an object outside the cycle. The cluster rejects any call that would
-// actually deadlock, unless the graph is too large to search (see `unsearched`).
+// A cycle is not necessarily a deadlock. For example, a call might be waiting for any one of several
+// objects. Such a call can still acquire an object outside the cycle. The cluster prevents real
+// deadlocks by rejecting the call that causes them. However, it can miss a deadlock if the graph is
+// too large to search (see `unsearched`).
 type GetWaitGraphResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Index uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -1382,8 +1383,8 @@ type WatchRequest struct {
 	// Watches all objects whose names start with this prefix. Set this field instead of `name`. The
 	// caller needs permission only for the matching objects.
 	//
-	// For an efficient watch, set `kind` and end the prefix with a slash. Otherwise, the node has to
-	// compare every change against the watch, so it allows only a limited number of such watches.
+	// For an efficient watch, set `kind` and end the prefix with a slash. Other multi-object watches are
+	// more expensive, so the node limits their number.
 	//
 	// Nodes running release 0.2.0 or earlier do not support this field. They ignore it in a gRPC request
 	// and reject it as a URL parameter.

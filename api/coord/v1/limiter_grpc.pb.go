@@ -56,9 +56,9 @@ type LimiterServiceClient interface {
 	// operation only after running it. It can return tokens to the bucket or take more. Additional
 	// tokens are taken immediately, even if the balance becomes negative.
 	AdjustTokens(ctx context.Context, in *AdjustTokensRequest, opts ...grpc.CallOption) (*AdjustTokensResponse, error)
-	// SetLimiter changes the rate, the burst or both. From then on, the limiter ignores the settings
-	// that other calls specify, so programs that still use the old settings keep working. The limiter
-	// also persists until it is deleted.
+	// SetLimiter changes the rate, the burst or both. From then on, the limiter ignores the settings in
+	// other calls. This lets existing programs keep specifying the old settings. The limiter also
+	// persists until it is deleted.
 	//
 	// If a waiting call needs more tokens than the new burst allows, that call is rejected.
 	SetLimiter(ctx context.Context, in *SetLimiterRequest, opts ...grpc.CallOption) (*SetLimiterResponse, error)
@@ -152,9 +152,9 @@ type LimiterServiceServer interface {
 	// operation only after running it. It can return tokens to the bucket or take more. Additional
 	// tokens are taken immediately, even if the balance becomes negative.
 	AdjustTokens(context.Context, *AdjustTokensRequest) (*AdjustTokensResponse, error)
-	// SetLimiter changes the rate, the burst or both. From then on, the limiter ignores the settings
-	// that other calls specify, so programs that still use the old settings keep working. The limiter
-	// also persists until it is deleted.
+	// SetLimiter changes the rate, the burst or both. From then on, the limiter ignores the settings in
+	// other calls. This lets existing programs keep specifying the old settings. The limiter also
+	// persists until it is deleted.
 	//
 	// If a waiting call needs more tokens than the new burst allows, that call is rejected.
 	SetLimiter(context.Context, *SetLimiterRequest) (*SetLimiterResponse, error)

@@ -30,10 +30,9 @@ const (
 // LockService provides locks for sessions without a stream. A mutex and a read-write mutex with the
 // same name are the same lock.
 //
-// Every call that acquires or modifies something carries a request ID of 1 to 128 bytes, which must be
-// unique within the session. A retry with the same ID gets the same result as the original call, even
-// if its other fields differ. If the original call is still waiting, the retry waits for the same
-// result.
+// A call needs a request ID if it acquires or modifies something. The ID must be 1 to 128 bytes long
+// and unique within the session. A retry with the same ID gets the same result as the original call,
+// even if the other fields differ. If the original call is still waiting, the retry waits too.
 //
 // The cluster remembers each session's last 128 completed calls. It remembers fewer calls if their
 // results total more than 4 MiB.
@@ -41,17 +40,18 @@ const (
 // The cluster also remembers rejections, so retrying a rejected call with the same ID returns the same
 // error. To make a new attempt, use a new ID.
 //
-// The errors NO_LEADER, STOPPING and OVERLOADED are not remembered, so retry them with the same ID.
-// The same applies to INVALID and LIMIT if the node rejected the request before it reached the log.
+// The cluster does not remember NO_LEADER, STOPPING or OVERLOADED errors. After one of these errors,
+// retry with the same ID. A node can also return INVALID or LIMIT before writing the request to the
+// log. Keep the same ID in that case too.
 //
 // Cancelling an RPC does not cancel the call in the cluster. The call keeps waiting until its wait
 // limit expires or its session ends. After an interrupted RPC, either retry with the same ID or use
 // CancelCall.
 //
-// During an upgrade, a call that uses a new feature fails with UNFIT until every node supports that
-// feature. Older nodes silently ignore unknown fields, so check StatusResponse.machine_version before
-// using new ones. The fields `group`, `slots`, `min_hold`, `keep` and `delay` require cluster version
-// 6.
+// During an upgrade, a new feature is unavailable until every node supports it. Calls to that feature
+// fail with UNFIT. Older nodes silently ignore unknown fields, so check StatusResponse.machine_version
+// before using a new field. The fields `group`, `slots`, `min_hold`, `keep` and `delay` require
+// cluster version 6.
 type LockServiceClient interface {
 	// Lock acquires one or more locks atomically. BUSY and TIMED_OUT are returned as errors with the
 	// gRPC code ABORTED.
@@ -96,10 +96,9 @@ func (c *lockServiceClient) Unlock(ctx context.Context, in *UnlockRequest, opts 
 // LockService provides locks for sessions without a stream. A mutex and a read-write mutex with the
 // same name are the same lock.
 //
-// Every call that acquires or modifies something carries a request ID of 1 to 128 bytes, which must be
-// unique within the session. A retry with the same ID gets the same result as the original call, even
-// if its other fields differ. If the original call is still waiting, the retry waits for the same
-// result.
+// A call needs a request ID if it acquires or modifies something. The ID must be 1 to 128 bytes long
+// and unique within the session. A retry with the same ID gets the same result as the original call,
+// even if the other fields differ. If the original call is still waiting, the retry waits too.
 //
 // The cluster remembers each session's last 128 completed calls. It remembers fewer calls if their
 // results total more than 4 MiB.
@@ -107,17 +106,18 @@ func (c *lockServiceClient) Unlock(ctx context.Context, in *UnlockRequest, opts 
 // The cluster also remembers rejections, so retrying a rejected call with the same ID returns the same
 // error. To make a new attempt, use a new ID.
 //
-// The errors NO_LEADER, STOPPING and OVERLOADED are not remembered, so retry them with the same ID.
-// The same applies to INVALID and LIMIT if the node rejected the request before it reached the log.
+// The cluster does not remember NO_LEADER, STOPPING or OVERLOADED errors. After one of these errors,
+// retry with the same ID. A node can also return INVALID or LIMIT before writing the request to the
+// log. Keep the same ID in that case too.
 //
 // Cancelling an RPC does not cancel the call in the cluster. The call keeps waiting until its wait
 // limit expires or its session ends. After an interrupted RPC, either retry with the same ID or use
 // CancelCall.
 //
-// During an upgrade, a call that uses a new feature fails with UNFIT until every node supports that
-// feature. Older nodes silently ignore unknown fields, so check StatusResponse.machine_version before
-// using new ones. The fields `group`, `slots`, `min_hold`, `keep` and `delay` require cluster version
-// 6.
+// During an upgrade, a new feature is unavailable until every node supports it. Calls to that feature
+// fail with UNFIT. Older nodes silently ignore unknown fields, so check StatusResponse.machine_version
+// before using a new field. The fields `group`, `slots`, `min_hold`, `keep` and `delay` require
+// cluster version 6.
 type LockServiceServer interface {
 	// Lock acquires one or more locks atomically. BUSY and TIMED_OUT are returned as errors with the
 	// gRPC code ABORTED.

@@ -209,8 +209,8 @@ type RevokeHoldResponse struct {
 	// The maximum time until the hold ends, or 0 if it has already ended. This is measured on the
 	// cluster clock, which pauses while there is no leader.
 	EndsWithin *durationpb.Duration `protobuf:"bytes,1,opt,name=ends_within,json=endsWithin,proto3" json:"ends_within,omitempty"`
-	// True if the entire session was revoked. This always happens for a session without a stream,
-	// because its client cannot be notified about an individual hold.
+	// True if the entire session was revoked. If a session has no stream, the cluster cannot notify the
+	// client about an individual hold. The cluster therefore always revokes such a session as a whole.
 	SessionRevoked bool `protobuf:"varint,2,opt,name=session_revoked,json=sessionRevoked,proto3" json:"session_revoked,omitempty"`
 	// The number of other objects that were acquired together with this one, for example by LockAll.
 	// Revoking the hold also releases those objects.

@@ -44,8 +44,8 @@ type ObjectServiceClient interface {
 	// If `now` is set, the hold ends immediately, overriding lock_delay and min_hold. The holder may
 	// still be working, so only fencing tokens protect the data.
 	//
-	// The call fails with NOT_FOUND if the hold has already ended, possibly because an earlier attempt
-	// succeeded. It fails with UNFIT if the cluster version is below 8.
+	// If the hold has already ended, the call fails with NOT_FOUND. On a retry, this can mean that an
+	// earlier attempt succeeded. If the cluster version is below 8, the call fails with UNFIT.
 	//
 	// A Redis key without a TTL never expires, so you must set `now` to revoke it. Otherwise, the call
 	// fails with UNFIT.
@@ -101,8 +101,8 @@ type ObjectServiceServer interface {
 	// If `now` is set, the hold ends immediately, overriding lock_delay and min_hold. The holder may
 	// still be working, so only fencing tokens protect the data.
 	//
-	// The call fails with NOT_FOUND if the hold has already ended, possibly because an earlier attempt
-	// succeeded. It fails with UNFIT if the cluster version is below 8.
+	// If the hold has already ended, the call fails with NOT_FOUND. On a retry, this can mean that an
+	// earlier attempt succeeded. If the cluster version is below 8, the call fails with UNFIT.
 	//
 	// A Redis key without a TTL never expires, so you must set `now` to revoke it. Otherwise, the call
 	// fails with UNFIT.

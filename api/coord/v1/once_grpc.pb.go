@@ -41,8 +41,8 @@ type OnceServiceClient interface {
 	// Complete stores the function's result. It fails with NOT_FOUND if the caller no longer holds the
 	// Once that it acquired with Begin.
 	Complete(ctx context.Context, in *CompleteRequest, opts ...grpc.CallOption) (*CompleteResponse, error)
-	// Abandon ends a run without storing a result, so that the next caller runs the function. Like
-	// CancelCall, it is idempotent and also cancels a Begin that is still waiting.
+	// Abandon ends a run without storing a result. The next caller then runs the function. If the Begin
+	// call is still waiting, Abandon cancels it. Like CancelCall, Abandon is idempotent.
 	Abandon(ctx context.Context, in *AbandonRequest, opts ...grpc.CallOption) (*AbandonResponse, error)
 }
 
@@ -101,8 +101,8 @@ type OnceServiceServer interface {
 	// Complete stores the function's result. It fails with NOT_FOUND if the caller no longer holds the
 	// Once that it acquired with Begin.
 	Complete(context.Context, *CompleteRequest) (*CompleteResponse, error)
-	// Abandon ends a run without storing a result, so that the next caller runs the function. Like
-	// CancelCall, it is idempotent and also cancels a Begin that is still waiting.
+	// Abandon ends a run without storing a result. The next caller then runs the function. If the Begin
+	// call is still waiting, Abandon cancels it. Like CancelCall, Abandon is idempotent.
 	Abandon(context.Context, *AbandonRequest) (*AbandonResponse, error)
 	mustEmbedUnimplementedOnceServiceServer()
 }

@@ -299,9 +299,9 @@ func (x *FoundObject) GetShards() *ShardCounts {
 
 // ShardCounts summarizes a shard set.
 //
-// A set is stored as an ordinary semaphore and elections, so a node recognizes it only after seeing a
-// worker own one of the shards. The node then remembers the set until the semaphore is deleted. After
-// a restart, the node might not recognize the set until a shard has an owner again.
+// A set is stored as one ordinary semaphore plus one election per shard. A node recognizes these
+// objects as a set once a shard has an owner. The node then remembers the set until the semaphore is
+// deleted. After a restart, the node might not recognize the set until a shard has an owner again.
 type ShardCounts struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The number of shards without an owner, including shards that are waiting for a lock delay to
@@ -376,9 +376,9 @@ type GetObjectRequest struct {
 	WaiterLimit int32 `protobuf:"varint,4,opt,name=waiter_limit,json=waiterLimit,proto3" json:"waiter_limit,omitempty"`
 	// The maximum number of past holds to return, up to 200. Defaults to 30.
 	HistoryLimit int32 `protobuf:"varint,5,opt,name=history_limit,json=historyLimit,proto3" json:"history_limit,omitempty"`
-	// If true, returns the details of a shard set. To use this option, request the semaphore that has
-	// the set's name; for other objects, it is ignored. The response then contains `shards` and the
-	// first 100 waiters, but no history or wait estimates.
+	// If true, returns the details of a shard set. The response contains `shards` and the first 100
+	// waiters, but no history or wait estimates. The requested object must be the set's semaphore, which
+	// has the same name as the set. For other objects, this option is ignored.
 	GroupShards   bool `protobuf:"varint,6,opt,name=group_shards,json=groupShards,proto3" json:"group_shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -458,8 +458,7 @@ func (x *GetObjectRequest) GetGroupShards() bool {
 
 type GetObjectResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The same result that ExplainObject returns, except that it includes only the requested page of
-	// waiters and their wait estimates.
+	// The result of ExplainObject, limited to the requested page of waiters and their wait estimates.
 	Explanation *ExplainObjectResponse `protobuf:"bytes,1,opt,name=explanation,proto3" json:"explanation,omitempty"`
 	// Past holds, most recent first.
 	History []*PastHold `protobuf:"bytes,2,rep,name=history,proto3" json:"history,omitempty"`
@@ -813,12 +812,11 @@ func (x *GetContentionRequest) GetPrefix() string {
 // GetContentionResponse is a graph that links clients to the objects they hold or are waiting for.
 //
 // The graph is limited to 30 objects. Objects in cycles are selected first, followed by those with the
-// longest waits. Objects that do not match the requested kind or prefix are omitted, even if they are
-// part of a cycle.
+// longest waits. The kind and prefix filters apply to all objects, including those in cycles.
 //
-// The graph shows at most 6 holders and 6 waiters per object. Clients in a cycle are selected first,
-// followed by clients that are holding one displayed object while waiting for another. If there is
-// still room, up to 3 other clients are added.
+// The graph shows at most 6 holders and 6 waiters per object. Clients in a cycle are selected first.
+// Next come clients that hold one displayed object and are waiting for another. If there is still
+// room, up to 3 other clients are added.
 type GetContentionResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Index   uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`

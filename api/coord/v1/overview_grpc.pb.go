@@ -35,9 +35,9 @@ const (
 // local state without writing to the log, even when there is no leader. Responses may therefore be
 // stale and are meant for display. Programs that make decisions should use InspectService.
 //
-// The cluster clock advances only when a log entry is applied, so durations would appear frozen
-// between entries. To compensate, the node adds the time that has elapsed since the last entry. It
-// skips this adjustment if it does not know of a leader.
+// The cluster clock advances only when a log entry is applied. To keep durations up to date between
+// entries, the node adds the time elapsed since the last entry. If no leader is known, the node skips
+// this adjustment.
 type OverviewServiceClient interface {
 	// SearchObjects lists matching objects in the following order:
 	//
@@ -51,7 +51,7 @@ type OverviewServiceClient interface {
 	GetObject(ctx context.Context, in *GetObjectRequest, opts ...grpc.CallOption) (*GetObjectResponse, error)
 	// SearchSessions lists sessions ordered by ID, excluding the sessions of Redis clients.
 	SearchSessions(ctx context.Context, in *SearchSessionsRequest, opts ...grpc.CallOption) (*SearchSessionsResponse, error)
-	// GetContention reports which clients are waiting for which objects, who holds those objects, and
+	// GetContention reports contended objects, along with their holders and waiters. It also reports
 	// whether any clients are waiting for each other in a cycle.
 	GetContention(ctx context.Context, in *GetContentionRequest, opts ...grpc.CallOption) (*GetContentionResponse, error)
 	// GetActivity returns statistics on wait times, acquisitions and log commits for the last hour.
@@ -137,9 +137,9 @@ func (c *overviewServiceClient) SurveyMembers(ctx context.Context, in *SurveyMem
 // local state without writing to the log, even when there is no leader. Responses may therefore be
 // stale and are meant for display. Programs that make decisions should use InspectService.
 //
-// The cluster clock advances only when a log entry is applied, so durations would appear frozen
-// between entries. To compensate, the node adds the time that has elapsed since the last entry. It
-// skips this adjustment if it does not know of a leader.
+// The cluster clock advances only when a log entry is applied. To keep durations up to date between
+// entries, the node adds the time elapsed since the last entry. If no leader is known, the node skips
+// this adjustment.
 type OverviewServiceServer interface {
 	// SearchObjects lists matching objects in the following order:
 	//
@@ -153,7 +153,7 @@ type OverviewServiceServer interface {
 	GetObject(context.Context, *GetObjectRequest) (*GetObjectResponse, error)
 	// SearchSessions lists sessions ordered by ID, excluding the sessions of Redis clients.
 	SearchSessions(context.Context, *SearchSessionsRequest) (*SearchSessionsResponse, error)
-	// GetContention reports which clients are waiting for which objects, who holds those objects, and
+	// GetContention reports contended objects, along with their holders and waiters. It also reports
 	// whether any clients are waiting for each other in a cycle.
 	GetContention(context.Context, *GetContentionRequest) (*GetContentionResponse, error)
 	// GetActivity returns statistics on wait times, acquisitions and log commits for the last hour.

@@ -462,8 +462,8 @@ type LockAllResponse struct {
 	// The fencing token for all exclusively held objects, or 0 if there are none.
 	Token uint64 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
 	// The slot numbers acquired in each semaphore, ordered by semaphore name. A hold can have up to
-	// 4,096 slot numbers in total. If a semaphore would take the hold over that limit, its permits are
-	// granted without slot numbers, and it is omitted from this list.
+	// 4,096 slot numbers in total. If a semaphore's permits do not fit within that limit, they are
+	// granted without slot numbers. That semaphore is then omitted from this list.
 	Semaphores []*SemaphoreSlots `protobuf:"bytes,2,rep,name=semaphores,proto3" json:"semaphores,omitempty"`
 	// The `seq` and `waited_for` fields have the same meaning as in LockResponse.
 	Seq           uint64 `protobuf:"varint,3,opt,name=seq,proto3" json:"seq,omitempty"`

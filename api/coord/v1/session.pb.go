@@ -92,8 +92,8 @@ const (
 	//   - It is waiting for a backup to be restored, or the nodes listed in --join belong to different
 	//     clusters. The error message explains what to do.
 	Reason_REASON_RESTORED Reason = 21
-	// The cluster's current state does not allow the call. For example, the call would restore a backup
-	// over existing data, remove the last member, or overlap with another membership change.
+	// The cluster's current state does not allow the call. For example, you cannot restore a backup over
+	// existing data, remove the last member, or make two membership changes at once.
 	Reason_REASON_UNFIT Reason = 22
 	// The request header "coord-cluster" specifies a different cluster. The metadata key "cluster"
 	// contains the ID of this node's cluster.
@@ -379,15 +379,15 @@ const (
 	// If more tokens are requested than the burst allows, the op returns INVALID and reports the burst
 	// in Outcome.value. If the delay would exceed 366 days, the op returns TIMED_OUT.
 	LimiterVerb_LIMITER_VERB_RESERVE LimiterVerb = 1
-	// Cancels a reservation. Returns DONE with the number of tokens freed, which is 0 if the
-	// reservation's delay has already elapsed.
+	// Cancels a reservation. Returns DONE with the number of tokens freed. If the reservation's delay
+	// has already elapsed, no tokens are freed.
 	LimiterVerb_LIMITER_VERB_CANCEL LimiterVerb = 2
 	// Takes additional tokens immediately, even if the balance becomes negative. A negative count
 	// returns tokens to the bucket.
 	LimiterVerb_LIMITER_VERB_ADJUST LimiterVerb = 3
-	// Changes the rate or burst. From then on, the limiter ignores the settings that other calls
-	// specify, so programs that still use the old settings keep working. The limiter also persists until
-	// it is deleted.
+	// Changes the rate or burst. From then on, the limiter ignores the settings in other calls. This
+	// lets existing programs keep specifying the old settings. The limiter also persists until it is
+	// deleted.
 	LimiterVerb_LIMITER_VERB_SET LimiterVerb = 4
 )
 
@@ -630,8 +630,8 @@ const (
 	Code_CODE_DONE Code = 2
 	// The call is non-blocking and could not be completed without waiting.
 	Code_CODE_BUSY Code = 3
-	// The cluster has already processed this call and no longer has its result. If the call was a read
-	// or was rejected, it changed nothing, so the client can safely make it again.
+	// The cluster has already processed this call and no longer has its result. Reads and rejected calls
+	// change nothing, so the client can safely send them again.
 	Code_CODE_OVER Code = 4
 	// An argument exceeds a limit.
 	Code_CODE_INVALID Code = 5
@@ -1375,8 +1375,8 @@ type Who struct {
 	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Metadata map[string]string      `protobuf:"bytes,2,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The authenticated principal that opened the session, if any. The cluster sets this field and
-	// ignores any value sent by the client. If adding the principal would exceed the size limit, the
-	// cluster shortens the name or drops metadata entries, starting with the longest.
+	// ignores any value sent by the client. The principal counts against this message's size limit. To
+	// make room, the cluster might shorten the name or drop metadata entries, starting with the longest.
 	Principal     string `protobuf:"bytes,3,opt,name=principal,proto3" json:"principal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2025,8 +2025,8 @@ type Arm struct {
 	Element []byte `protobuf:"bytes,9,opt,name=element,proto3" json:"element,omitempty"`
 	// The name of the codec for the channel's elements, up to 64 bytes. If empty, any codec is accepted.
 	Codec string `protobuf:"bytes,10,opt,name=codec,proto3" json:"codec,omitempty"`
-	// If true, requests a delegated lock. The client may keep such a lock after the application unlocks
-	// it, so that the application can lock it again without a round trip.
+	// If true, requests a delegated lock. The client may keep a delegated lock after the application
+	// unlocks it. The application can then reacquire the lock without a round trip.
 	//
 	// When another client requests the lock, the cluster recalls it by resending the GRANTED outcome
 	// with `delegated` unset. The client must then release the lock as soon as the application is not
@@ -2460,8 +2460,9 @@ func (x *NamedHold) GetSite() string {
 	return ""
 }
 
-// End cancels the target call if it is still waiting, and otherwise releases what the call acquired.
-// It returns DONE. If the target call has an outcome, the server sends that outcome first.
+// End cancels or releases the target call and returns DONE. If the target is still waiting, End
+// cancels it. Otherwise, End releases whatever the target acquired. If the target has an outcome, the
+// server sends that outcome before DONE.
 type End struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Target uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
@@ -2630,8 +2631,8 @@ func (x *ReleaseSlots) GetSlots() []int64 {
 // SlotRange is a range of consecutive semaphore slots. A slot is a number that identifies a permit,
 // and it belongs to only one hold at a time.
 //
-// A hold can have up to 4,096 slots across all its semaphores. If a semaphore would take the hold over
-// that limit, its permits are granted without slot numbers.
+// A hold can have up to 4,096 slots across all its semaphores. If a semaphore's permits do not fit
+// within that limit, they are granted without slot numbers.
 type SlotRange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	First int64                  `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"`
@@ -2697,9 +2698,9 @@ func (x *SlotRange) GetArm() uint32 {
 // given version. It returns DONE if so, and INVALID otherwise. A cluster adopts a version only when
 // all its nodes support it.
 //
-// Send this op before using a field that requires a minimum version, because older nodes silently
-// ignore unknown fields. Nodes that predate this op return INVALID, or FORBIDDEN if access control is
-// enabled.
+// Older nodes silently ignore unknown fields, so send this op before using a newer field. If a node is
+// too old to support the op itself, the node returns INVALID. With access control enabled, such a node
+// returns FORBIDDEN instead.
 type RequireVersion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
@@ -2895,8 +2896,8 @@ func (x *Resize) GetLimit() int64 {
 	return 0
 }
 
-// ResizeChannel changes a channel's capacity. From then on, calls may specify any nonzero capacity, so
-// programs that still use the old value keep working.
+// ResizeChannel changes a channel's capacity. From then on, calls may specify any nonzero capacity.
+// This lets existing programs keep specifying the old value.
 type ResizeChannel struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -3057,8 +3058,8 @@ func (x *Transfer) GetToSessionId() uint64 {
 	return 0
 }
 
-// Add adds delta to a wait group's counter and returns DONE with the new value. If the counter would
-// become negative, Add returns INVALID with the current value.
+// Add adds delta to a wait group's counter and returns DONE with the new value. If the sum is
+// negative, Add leaves the counter unchanged and returns INVALID with the current value.
 //
 // The cluster records which session added each task. A negative delta completes this session's tasks
 // first, and then the oldest tasks of other sessions.
@@ -3375,7 +3376,7 @@ func (x *RetryPolicy) GetDeadLetter() string {
 	return ""
 }
 
-// SetRetryPolicy replaces a channel's retry policy, or removes it if the new policy is empty. If the
+// SetRetryPolicy replaces a channel's retry policy. An empty policy removes the current one. If the
 // request specifies a capacity, the channel is first created if necessary.
 //
 // The op returns MISMATCH with the value -3 if the dead-letter channel is closed, is unbuffered or
@@ -3450,8 +3451,8 @@ func (x *SetRetryPolicy) GetPolicy() *RetryPolicy {
 }
 
 // Redrive moves dead letters back to their source channel and resets their attempt counts. It stops
-// when the source channel is full. If the dead-letter channel has overflowed, some dead letters are
-// still waiting to enter it. Redrive moves those last.
+// when the source channel is full. Elements in the dead-letter channel are moved first, followed by
+// any that are still waiting for room in that channel.
 //
 // The op returns DONE with the number of elements moved. It returns BUSY if the source channel was
 // already full. Requires cluster version 6.
@@ -4008,7 +4009,7 @@ func (x *Describe) GetName() string {
 	return ""
 }
 
-// Noop takes the place of a call that the client has abandoned, so that no sequence number is skipped.
+// Noop takes the place of an abandoned call, so that no sequence number is skipped.
 type Noop struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -4172,8 +4173,9 @@ type Attached struct {
 	// The last sequence number that the cluster received in this session. The client must resend all
 	// later calls.
 	LastSeq uint64 `protobuf:"varint,2,opt,name=last_seq,json=lastSeq,proto3" json:"last_seq,omitempty"`
-	// The last sequence number that the cluster received in the replaced session. If the response would
-	// be too large, the server sets this field to 0 and omits calls that had no effect from `replaced`.
+	// The last sequence number that the cluster received in the replaced session. If the response is too
+	// large, the server shortens `replaced` by omitting calls that had no effect. The server then sets
+	// this field to 0.
 	ReplacedLastSeq uint64 `protobuf:"varint,3,opt,name=replaced_last_seq,json=replacedLastSeq,proto3" json:"replaced_last_seq,omitempty"`
 	// The outcomes of calls in the replaced session. Only calls requested in Attach.wanted are included.
 	//
@@ -5028,8 +5030,8 @@ type Party struct {
 	// For a channel or Once, the queue that the call is waiting in. A call that is waiting both to send
 	// and to receive is listed twice.
 	Side Side `protobuf:"varint,14,opt,name=side,proto3,enum=coord.v1.Side" json:"side,omitempty"`
-	// True if the lock is delegated. A client keeps a delegated lock for reuse after the application
-	// unlocks it, so the lock might not actually be in use. See Arm.delegated.
+	// True if the lock is delegated. A delegated lock might not actually be in use: the client keeps it
+	// for reuse after the application unlocks it. See Arm.delegated.
 	Delegated bool `protobuf:"varint,15,opt,name=delegated,proto3" json:"delegated,omitempty"`
 	// For a semaphore, the caller's group. If the caller is a holder, `slots` lists its slots.
 	Group string       `protobuf:"bytes,16,opt,name=group,proto3" json:"group,omitempty"`

@@ -71,9 +71,9 @@ type SessionServiceClient interface {
 	// renew the lease. If `now` is set, the session ends immediately, even though the client may still
 	// be working. In that case, only fencing tokens protect the data.
 	RevokeSession(ctx context.Context, in *RevokeSessionRequest, opts ...grpc.CallOption) (*RevokeSessionResponse, error)
-	// CheckKeys asks the leader which Redis commands in a batch are certain to fail, for example because
-	// the lock is already held. The calling node can then reject those commands without writing to the
-	// log. Only cluster nodes may call this method.
+	// CheckKeys asks the leader which Redis commands in a batch are certain to fail. For example, a
+	// command might request a lock that is already held. The calling node can then reject those commands
+	// without writing to the log. Only cluster nodes may call this method.
 	CheckKeys(ctx context.Context, in *CheckKeysRequest, opts ...grpc.CallOption) (*CheckKeysResponse, error)
 }
 
@@ -222,9 +222,9 @@ type SessionServiceServer interface {
 	// renew the lease. If `now` is set, the session ends immediately, even though the client may still
 	// be working. In that case, only fencing tokens protect the data.
 	RevokeSession(context.Context, *RevokeSessionRequest) (*RevokeSessionResponse, error)
-	// CheckKeys asks the leader which Redis commands in a batch are certain to fail, for example because
-	// the lock is already held. The calling node can then reject those commands without writing to the
-	// log. Only cluster nodes may call this method.
+	// CheckKeys asks the leader which Redis commands in a batch are certain to fail. For example, a
+	// command might request a lock that is already held. The calling node can then reject those commands
+	// without writing to the log. Only cluster nodes may call this method.
 	CheckKeys(context.Context, *CheckKeysRequest) (*CheckKeysResponse, error)
 	mustEmbedUnimplementedSessionServiceServer()
 }

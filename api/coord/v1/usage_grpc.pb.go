@@ -34,8 +34,8 @@ const (
 // UsageService reports resource usage and performs bulk cleanups. Its methods do not require a
 // session, and quotas never block a cleanup.
 //
-// A cleanup takes several calls. The first call, which has no page_token, is a dry run that reports
-// what the cleanup would do. For each subsequent call, send the same fields along with the
+// A cleanup takes several calls. The first call has no page_token and is a dry run: it only reports
+// what the cleanup will do. For each subsequent call, send the same fields along with the
 // next_page_token from the previous response. Each of these calls works for about half a second and
 // then reports its progress. A failed call might have done part of its work, but it is safe to retry.
 //
@@ -55,15 +55,16 @@ type UsageServiceClient interface {
 	// PurgeChannel deletes the elements that were in a channel at the time of the dry run. The channel
 	// can remain in use during the purge. The call requires admin permission.
 	//
-	// The purge skips elements that a receiver was processing during the dry run, and elements that have
-	// been received since then. It also skips a delayed element if the delay expires during the purge.
+	// The purge skips an element if a receiver was processing it during the dry run or has received it
+	// since. The purge also skips a delayed element if the delay expires while the purge is running.
 	PurgeChannel(ctx context.Context, in *PurgeChannelRequest, opts ...grpc.CallOption) (*PurgeChannelResponse, error)
 	// ListDeadLetters returns a channel's dead letters without consuming them. It requires read
 	// permission on both the channel and its dead-letter channel.
 	ListDeadLetters(ctx context.Context, in *ListDeadLettersRequest, opts ...grpc.CallOption) (*ListDeadLettersResponse, error)
-	// RedriveDeadLetter moves one dead letter back to its source channel, and requires the same
-	// permissions as Redrive. It fails with BUSY if the channel is full. It fails with NOT_FOUND if the
-	// dead letter is gone, possibly because an earlier attempt succeeded.
+	// RedriveDeadLetter moves one dead letter back to its source channel. It requires the same
+	// permissions as Redrive. If the source channel is full, the call fails with BUSY. If the dead
+	// letter is gone, the call fails with NOT_FOUND. On a retry, this can mean that an earlier attempt
+	// succeeded.
 	RedriveDeadLetter(ctx context.Context, in *RedriveDeadLetterRequest, opts ...grpc.CallOption) (*RedriveDeadLetterResponse, error)
 }
 
@@ -142,8 +143,8 @@ func (c *usageServiceClient) RedriveDeadLetter(ctx context.Context, in *RedriveD
 // UsageService reports resource usage and performs bulk cleanups. Its methods do not require a
 // session, and quotas never block a cleanup.
 //
-// A cleanup takes several calls. The first call, which has no page_token, is a dry run that reports
-// what the cleanup would do. For each subsequent call, send the same fields along with the
+// A cleanup takes several calls. The first call has no page_token and is a dry run: it only reports
+// what the cleanup will do. For each subsequent call, send the same fields along with the
 // next_page_token from the previous response. Each of these calls works for about half a second and
 // then reports its progress. A failed call might have done part of its work, but it is safe to retry.
 //
@@ -163,15 +164,16 @@ type UsageServiceServer interface {
 	// PurgeChannel deletes the elements that were in a channel at the time of the dry run. The channel
 	// can remain in use during the purge. The call requires admin permission.
 	//
-	// The purge skips elements that a receiver was processing during the dry run, and elements that have
-	// been received since then. It also skips a delayed element if the delay expires during the purge.
+	// The purge skips an element if a receiver was processing it during the dry run or has received it
+	// since. The purge also skips a delayed element if the delay expires while the purge is running.
 	PurgeChannel(context.Context, *PurgeChannelRequest) (*PurgeChannelResponse, error)
 	// ListDeadLetters returns a channel's dead letters without consuming them. It requires read
 	// permission on both the channel and its dead-letter channel.
 	ListDeadLetters(context.Context, *ListDeadLettersRequest) (*ListDeadLettersResponse, error)
-	// RedriveDeadLetter moves one dead letter back to its source channel, and requires the same
-	// permissions as Redrive. It fails with BUSY if the channel is full. It fails with NOT_FOUND if the
-	// dead letter is gone, possibly because an earlier attempt succeeded.
+	// RedriveDeadLetter moves one dead letter back to its source channel. It requires the same
+	// permissions as Redrive. If the source channel is full, the call fails with BUSY. If the dead
+	// letter is gone, the call fails with NOT_FOUND. On a retry, this can mean that an earlier attempt
+	// succeeded.
 	RedriveDeadLetter(context.Context, *RedriveDeadLetterRequest) (*RedriveDeadLetterResponse, error)
 	mustEmbedUnimplementedUsageServiceServer()
 }

@@ -36,8 +36,8 @@ const (
 // The mark is cleared when the group is deleted or when Add starts a new round of tasks. A late call
 // to Wait could therefore miss the failure. To avoid this, use a different group name for each round.
 type WaitGroupServiceClient interface {
-	// Add adds delta to the counter. A delta of -1 is equivalent to Done. If the counter would become
-	// negative, the call fails with INVALID and reports the counter under the metadata key "value".
+	// Add adds delta to the counter. A delta of -1 is equivalent to Done. If the sum is negative, the
+	// call fails with INVALID. The error reports the current counter under the metadata key "value".
 	//
 	// The cluster records which session added each task. A negative delta completes this session's tasks
 	// first, and then the oldest tasks of other sessions.
@@ -87,8 +87,8 @@ func (c *waitGroupServiceClient) Wait(ctx context.Context, in *WaitRequest, opts
 // The mark is cleared when the group is deleted or when Add starts a new round of tasks. A late call
 // to Wait could therefore miss the failure. To avoid this, use a different group name for each round.
 type WaitGroupServiceServer interface {
-	// Add adds delta to the counter. A delta of -1 is equivalent to Done. If the counter would become
-	// negative, the call fails with INVALID and reports the counter under the metadata key "value".
+	// Add adds delta to the counter. A delta of -1 is equivalent to Done. If the sum is negative, the
+	// call fails with INVALID. The error reports the current counter under the metadata key "value".
 	//
 	// The cluster records which session added each task. A negative delta completes this session's tasks
 	// first, and then the oldest tasks of other sessions.

@@ -1,5 +1,5 @@
-// Lightweight cancellation for internal use. An AbortController costs about as much CPU time as a request, so the
-// client creates one only when it has to pass a signal to the application.
+// Lightweight cancellation for internal use. The client creates an AbortController only when the
+// application needs a signal. Each AbortController costs about as much CPU time as a request.
 
 /** A signal of the program, or one of the client. */
 export type Signal = AbortSignal | Cancellation;

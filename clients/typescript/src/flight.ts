@@ -49,9 +49,8 @@ export class Flight<T = unknown> {
    * client get the original error. Callers on other clients get a FlightError. If the callback requests its own key,
    * the nested call rejects with a DeadlockError.
    *
-   * The callback's signal aborts only when its hold is released or lost, so the callback needs its own timeout. The
-   * callback can also run twice: if the hold is lost, the result is discarded and a waiting caller runs the callback
-   * again.
+   * Give the callback its own timeout: its signal aborts only when the hold is released or lost. The callback can
+   * also run twice. If the hold is lost, the result is discarded. A waiting caller then runs the callback again.
    */
   do<R extends T>(key: string, callback: (run: OnceRun) => R | PromiseLike<R>): Promise<R>;
   do<R extends T>(key: string, options: FlightOptions, callback: (run: OnceRun) => R | PromiseLike<R>): Promise<R>;

@@ -79,8 +79,8 @@ export abstract class Hold {
   }
 
   /**
-   * Releases the hold when an `await using` block exits. If the hold was lost, this throws a HoldLostError, unless
-   * an earlier call on the hold has already reported the loss.
+   * Releases the hold when an `await using` block exits. If the hold was lost, this method throws a HoldLostError.
+   * The error is not thrown again if an earlier call has already reported the loss.
    */
   get [Symbol.asyncDispose](): () => Promise<void> {
     this.beginWork(); // `await using` reads this property at the start of its block

@@ -1,6 +1,6 @@
-// Tracks a client's holds, and which of them the current code is running under. Deadlock detection
-// (rule K16) and graceful shutdown need this information. The tracking relies on AsyncLocalStorage,
-// which slows down every promise in Node 20, so the client uses it only for holds that need it.
+// Tracks a client's holds, and which of them protect the currently running code. Deadlock detection
+// (rule K16) and graceful shutdown need this information. The client uses AsyncLocalStorage only where
+// necessary, because it slows down every promise in Node 20.
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import type { Signal } from "./cancellation.js";

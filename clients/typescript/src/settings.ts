@@ -35,9 +35,9 @@ export interface ClientOptions {
   /** The expected cluster ID. Nodes from other clusters are ignored. Default: `COORD_CLUSTER`. */
   cluster?: string | undefined;
   /**
-   * If true, a call that would deadlock rejects with a DeadlockError. When you make a call while holding a lock in
-   * a callback or `await using` block, the client assumes that you will await the call before releasing the lock. A
-   * call that you do not await can therefore be rejected even though it would not deadlock. Default: false.
+   * If true, calls reject with a DeadlockError instead of deadlocking. The client assumes that you await every call
+   * made inside a lock's callback or `await using` block. If you do not await such a call, it might report a false
+   * deadlock. Default: false.
    */
   detectDeadlocks?: boolean | undefined;
 }

@@ -50,9 +50,9 @@ def changed(cursor: Cursor) -> None:
                        (state, hold.token, order, hold.token))
         fence.changed(cursor)
 
-    This check is not sufficient if the new values depend on an earlier read, because a previous holder could write
-    between the read and the UPDATE. In that case, record the token before reading, either with `Table.check` or
-    with a similar UPDATE that sets only the `fence` column.
+    This check is not sufficient if the new values depend on an earlier read. A previous holder could write between
+    the read and the UPDATE. To prevent this, record the token before reading, either with `Table.check` or with a
+    similar UPDATE that sets only the `fence` column.
 
     Declare the column as BIGINT NOT NULL DEFAULT 0, because the condition never matches NULL. With MySQL, set the
     FOUND_ROWS client flag so that rows are counted even if their values do not change.
@@ -73,8 +73,8 @@ class Table:
     `dialect` is "postgres" (psycopg, psycopg2), "sqlite" (sqlite3) or "mysql" (PyMySQL, mysqlclient; also for
     MariaDB). `name` is the table name, optionally qualified with a schema. Invalid values raise ValueError.
 
-    `check` locks the resource's row until the transaction ends. A process that is paused mid-transaction therefore
-    blocks other writers, even after it loses its lock. Configure the database to abort idle transactions, using
+    `check` locks the resource's row until the transaction ends. If a process pauses mid-transaction, it blocks
+    other writers even after losing its lock. Configure the database to abort idle transactions, using
     idle_in_transaction_session_timeout in PostgreSQL or wait_timeout in MySQL.
 
     - PostgreSQL: use the default isolation level, READ COMMITTED. At higher levels, `check` fails with SQLSTATE

@@ -50,11 +50,11 @@ class AsyncClient(BaseClient[Hold]):
         """Shut down gracefully: wait up to `timeout` seconds for all holds to be released, then close the client.
 
         Workers stop taking jobs, and candidates stop campaigning. New calls that acquire an object or receive an item
-        raise ClientClosed. However, an `async with` block that already holds an object can still make such calls,
-        so that it can finish its work. Unfinished jobs are requeued without increasing their attempt count.
+        raise ClientClosed. However, if an `async with` block already holds an object, the block can still make such
+        calls to finish its work. Unfinished jobs are requeued without increasing their attempt count.
 
-        If you call this method from inside such a block or from a signal handler, waiting would block the code that
-        has to finish. In that case, the method returns immediately and the client closes in the background.
+        If you call this method from inside such a block or from a signal handler, the method returns immediately.
+        The client then closes in the background, which lets the calling code finish.
         """
         await _style.wait(self._runner.close(_style.current(), arguments.check_seconds("timeout", timeout)))
 

@@ -77,8 +77,8 @@ class _Acquirable:
         """The client's current hold on the object.
 
         A client can have several holds on one object, for example if several tasks each hold a semaphore permit. In
-        that case, the property returns the hold that the calling task acquired through this handle, if there is
-        one. If the client does not hold the object, the property raises the same exception as `release`.
+        that case, the property prefers the hold that the calling task acquired through this handle. If the client
+        does not hold the object, the property raises the same exception as `release`.
         """
         return self._find(1)[0]
 
@@ -205,8 +205,8 @@ class Condition(_signatures.Lock):
         Failures can cause spurious wakeups, so call this in a loop or use `wait_for`.
 
         Raises RuntimeError if the lock is not held. If the wait fails with a coordd.Error, the lock is reported as
-        lost. If the wait is interrupted, the calling code still expects to hold the lock, so this method reacquires
-        it before propagating the exception. If it cannot, the lock is reported as lost.
+        lost. If the wait is interrupted, this method reacquires the lock before propagating the exception. If
+        reacquiring fails, the lock is reported as lost.
         """
         deadline, hold, target = Deadline(timeout), self._own_hold(), self._lock._target
         held = hold._grant

@@ -37,9 +37,9 @@ class Flight:
         If the function raises an exception or its value cannot be encoded, callers on the same client get the original
         exception. Callers on other clients get FlightError. Errors are never cached.
 
-        The function runs in a new thread with the caller's context variables. It keeps running if its callers stop
-        waiting, so it needs its own timeout. It can also run twice: if its hold is lost or its process dies, a waiting
-        caller runs the function again with a higher `hold.token`.
+        The function runs in a new thread with the caller's context variables. Give the function its own timeout: it
+        keeps running even if all callers stop waiting. The function can also run twice. If its hold is lost or its
+        process dies, a waiting caller runs the function again with a higher `hold.token`.
 
         This method keeps waiting during outages. It raises NotAcquired after `timeout` seconds, and ReentrantUse if
         the function requests its own key. It may also raise Refused, OutcomeUnknown or ClientClosed.
