@@ -1,5 +1,5 @@
-// Budget propagates a caller's deadline through three processes, so that a request that cannot finish
-// in time is rejected early.
+// Budget propagates a caller's deadline through three processes. If a request cannot finish in time,
+// it is rejected early.
 //
 //	go run ./examples/budget
 //

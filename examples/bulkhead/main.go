@@ -4,8 +4,8 @@
 //	go run ./examples/bulkhead
 //
 // Two frontends share a backend that can handle three calls at a time. Frontend "a" starts three
-// calls, so a call from "b" is rejected with an error that identifies "a" as the holder. Frontend "a"
-// is then killed with SIGKILL, and its permits are released when its 4 s lease expires.
+// calls, so a call from "b" is rejected. The error reports that "a" holds the permits. Frontend "a" is
+// then killed with SIGKILL. Its permits are released when its 4 s lease expires.
 //
 // The code to copy is in bulkhead.go.
 package main

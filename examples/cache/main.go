@@ -8,9 +8,9 @@
 // it clears its cache. It then reads directly from the database until the watch is restored. If many
 // processes need the same row at once, only one of them queries the database.
 //
-// Other processes can return a stale row between the database write and the map update. If that is
+// Between the database write and the map update, other processes can return a stale row. If that is
 // unacceptable, use a read lock instead of a cache. If the writer crashes between the two steps, the
-// stale row remains until the next update; give cached rows a TTL to bound the staleness.
+// stale row remains until the next update. To limit the staleness, give cached rows a TTL.
 //
 // The code to copy is in cache.go and fill.go.
 package main

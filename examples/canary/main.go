@@ -3,10 +3,10 @@
 //	go run ./examples/canary
 //
 // A shared map specifies the new version's share of the traffic. Each replica watches the map and
-// reports how many requests fail. The operator processes elect a leader, which reads the reports and
-// either increases the share or resets it to zero.
+// reports how many requests fail. The operator processes elect a leader. Based on the reports, the
+// leader either increases the share or resets it to zero.
 //
-// All rollout state is stored in the cluster, so if the leader is killed, its successor resumes the
+// All rollout state is stored in the cluster. If the leader is killed, its successor resumes the
 // rollout. A disconnected replica cannot learn about a rollback, so it falls back to the old version.
 //
 // The code to copy is in operator.go and replica.go.

@@ -1,12 +1,12 @@
-// Deadletter shows how a work queue survives a poison job, one that crashes any worker that processes
-// it.
+// Deadletter shows how a work queue survives a poison job. Such a job crashes every worker that
+// processes it.
 //
 //	go run ./examples/deadletter
 //
 // Two workers are killed with SIGKILL while processing job 1. The cluster counts each crash as an
 // attempt and moves the job to the dead-letter channel. Meanwhile, a third worker processes the
-// remaining jobs, one of which fails once and is retried with backoff. Finally, job 1 is returned to
-// the queue, as it would be after a bug fix.
+// remaining jobs. One of those jobs fails once and is retried with backoff. Finally, the example
+// returns job 1 to the queue, as you would after fixing the bug.
 //
 // The code to copy is in queue.go.
 package main

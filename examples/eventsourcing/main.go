@@ -10,9 +10,9 @@
 // Each process computes the balances by replaying the log, then watches for new events. A restarted
 // process replays the same log, so it arrives at the same balances.
 //
-// A map is limited to 4,096 entries and 512 KiB, and every node keeps it in memory. A production
-// system would store events in a database table with the sequence number as its primary key, so that
-// a conflicting INSERT fails. It would use the cluster only to announce the latest sequence number.
+// A map is limited to 4,096 entries and 512 KiB, and every node keeps it in memory. In production,
+// store the events in a database table instead. Make the sequence number the primary key, so that a
+// conflicting INSERT fails. Use the cluster only to announce the latest sequence number.
 //
 // The code to copy is in log.go and balances.go.
 package main

@@ -3,8 +3,8 @@
 //	go run ./examples/sagaorchestrated
 //
 // One service accepts an order, a second charges for it, and a third takes the goods from inventory.
-// No transaction spans the services, so if one rejects the order, the orchestrator asks the earlier
-// services to undo their steps in reverse order.
+// No transaction spans the services. If a service rejects the order, the orchestrator asks the earlier
+// services to undo their steps, starting with the most recent.
 //
 // Each order's state is stored in a shared map. Two orchestrators elect a leader. If the leader is
 // killed, the standby reads the map and continues where the leader left off. Each step still takes

@@ -11,24 +11,25 @@
 //
 // B9. A client belongs to one cluster.
 //
-//   - Before opening its first session, the client queries the status of every endpoint, including
-//     every address that a DNS name resolves to. It fails if the responding nodes belong to different
-//     clusters. It also fails if two concurrent processes report the same node ID, which means that a
-//     data directory was copied.
+//   - Before opening its first session, the client queries the status of every endpoint. If a DNS name
+//     resolves to several addresses, the client queries them all. The check fails if the responding
+//     nodes belong to different clusters. It also fails if two running processes report the same node
+//     ID. A duplicate ID means that a data directory was copied.
 //   - Once a leader responds, the client gives the remaining endpoints another 100 ms. On a slow
 //     network, it extends this timeout to match the leader's response time. Endpoints that do not
 //     respond in time are not checked.
 //   - After this initial check, the client ignores nodes from other clusters.
 //   - A cluster restored from a backup is distinct from the original. Likewise, two clusters restored
 //     from the same etcd backup are distinct.
-//   - If the client's cluster stops responding, the client looks for a cluster that was restored from
-//     a backup of the original, and switches to it. If there are several such clusters, the client
-//     waits instead of choosing one. A client pinned with COORD_CLUSTER or WithCluster never switches.
+//   - If the client's cluster stops responding, the client looks for a replacement restored from that
+//     cluster's backup. If there is exactly one replacement, the client switches to it. If there are
+//     several, the client waits. Pinning the cluster with COORD_CLUSTER or WithCluster disables
+//     switching.
 //   - The client sends its cluster ID in the coord-cluster metadata of every call except Status. A
 //     node in a different cluster rejects the call with WRONG_CLUSTER. This check is needed because a
 //     load balancer may route a new connection to a different node.
 //
-// A node has no cluster ID until it joins a cluster, and older releases omit some IDs. When the
-// package checks whether two nodes belong to the same cluster, it therefore compares only the IDs that
-// both report.
+// To decide whether two nodes belong to the same cluster, the package compares the IDs in their
+// responses. If either node omits an ID, that ID is ignored. For example, a node has no cluster ID
+// until it joins a cluster. Older releases also omit some IDs.
 package endpoint

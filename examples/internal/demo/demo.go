@@ -4,8 +4,8 @@
 // kill child processes. Each child runs the same binary in one of the program's Roles. The main
 // process prints the children's output, prefixing each line with the process name.
 //
-// Examples connect to the cluster at COORD_ENDPOINTS. If that variable is not set, demo builds coordd
-// and runs a temporary node, which requires the Go toolchain and the module's source.
+// Examples connect to the cluster at COORD_ENDPOINTS. If that variable is not set, this package builds
+// coordd and runs a temporary node. The build requires the Go toolchain and the module's source.
 //
 // Tests run the roles as functions, with an [Env] and a coordtest cluster in a synctest bubble.
 // Package demotest runs a whole program.

@@ -48,10 +48,10 @@ func certCommand(a *app.App) *cobra.Command {
 	group := &cobra.Command{
 		Use:   "cert",
 		Short: "Generate TLS certificates for development",
-		Long: `Generate TLS certificates for development and small clusters. The CA, its key and the
-certificates it signs are stored in one directory. Existing files are never overwritten,
-so to rotate a certificate, move the old files aside first. Running programs reload the
-certificate automatically.`,
+		Long: `Generate TLS certificates for development and small clusters. One directory holds the CA,
+its key and all issued certificates. Existing files are never overwritten. To rotate a
+certificate, move the old files aside first. Running programs reload the certificate
+automatically.`,
 		Example: `  coordctl cert init --hosts n1.example,10.0.0.1
   coordctl cert client --lifetime 30d alice
   coordctl cert node n4.example 10.0.0.4`,

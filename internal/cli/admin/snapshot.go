@@ -224,8 +224,8 @@ func writeBackup(a *app.App, path string, r io.Reader) error {
 	return nil
 }
 
-// receiveBackup downloads a backup and calls save to write it to path. Once the first bytes have
-// arrived, receiveBackup no longer fails over to another node, so save is called at most once.
+// receiveBackup downloads a backup and calls save to write it to path. It calls save at most once:
+// after the first bytes arrive, the download can no longer fail over to another node.
 func receiveBackup(ctx context.Context, a *app.App, path string, save func(io.Reader) error) error {
 	receive := func(ctx context.Context, try *app.Attempt) error {
 		stream, err := coordv1.NewClusterServiceClient(try.Conn).SaveSnapshot(ctx, &coordv1.SaveSnapshotRequest{})

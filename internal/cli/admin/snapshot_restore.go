@@ -34,11 +34,11 @@ restore, start the nodes with coordd --await-restore.
 All objects and their contents are restored. The sessions in the backup are closed and
 everything they held is released. New fencing tokens are higher than all previous ones.
 
-Clients of the old cluster may still believe they hold locks, so the new cluster accepts
-no sessions until the longest lease in the backup has expired. New clients wait
-automatically. If all of the old cluster's nodes and clients have stopped, you can skip
-this wait by passing --old-cluster-gone, or later by running "coordctl snapshot
-skip-wait".
+The new cluster accepts no sessions until the longest lease in the backup has expired.
+Until then, clients of the old cluster might still be using their locks. New clients wait
+automatically. If all of the old cluster's nodes and clients have stopped, you can pass
+--old-cluster-gone to skip this wait. You can also skip it later by running "coordctl
+snapshot skip-wait".
 
 --timeout limits how long the upload may stall. The cluster then has one minute, plus four
 minutes per GiB, to load the backup. A longer --timeout extends this limit.

@@ -24,9 +24,9 @@ func statusCommand(a *app.App) *cobra.Command {
 		Long: `Show the health of the cluster and its nodes, and suggest fixes for any problems.
 
 One endpoint is enough, because coordctl discovers the other members from it. To query
-remote members without TLS, pass --insecure-allow-remote and do not use a token. A member
-that does not respond is listed with its name and the address that was tried. The READY
-column shows "unknown" if other nodes can reach the member but this machine cannot.
+remote members without TLS, pass --insecure-allow-remote and do not use a token. If a
+member does not respond, its row shows its name and the address that was tried. If other
+nodes can still reach that member, the READY column shows "unknown".
 
 The second table describes each node's log, and may be a few seconds out of date:
 

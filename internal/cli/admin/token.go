@@ -29,9 +29,9 @@ func tokenCommand(a *app.App) *cobra.Command {
 	group.AddCommand(&cobra.Command{
 		Use:   "new FILE",
 		Short: "Write a new token to a file and print its SHA-256 hash",
-		Long: `Write a random token to FILE, which must not exist, and print the SHA-256 hash to add to
-coordd's credentials file. FILE contains the only copy of the token. Pass it to the
-client as follows:
+		Long: `Write a random token to FILE and print the token's SHA-256 hash. FILE must not exist yet.
+Add the hash to coordd's credentials file. FILE contains the only copy of the token. Pass
+the file to the client as follows:
 
   coordctl      --token-file FILE, or COORD_TOKEN_FILE=FILE
   Go programs   client.WithCredentialsFile

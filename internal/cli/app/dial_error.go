@@ -41,9 +41,9 @@ func DialError(action string, targets []string, err error, limit time.Duration, 
 	return f
 }
 
-// DialReason describes why a session could not be opened. If the leader was unreachable, it simply
-// reports that no leader is responding. The leader might have just crashed, in which case the
-// underlying connection error would not help the user.
+// DialReason describes why a session could not be opened. If the leader was unreachable, the
+// description is simply "no leader is responding". The underlying connection error is omitted, because
+// it is not helpful after a leader crash.
 func DialReason(err error) string {
 	dial, ok := errors.AsType[*client.DialError](err)
 	switch {

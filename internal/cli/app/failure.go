@@ -128,9 +128,9 @@ const (
 // NotUpgraded is the Reason reported when an operation requires a newer release on the nodes.
 const NotUpgraded = "the cluster has a node that is too old for this operation"
 
-// WithEndpointsHint adds a hint about configuring endpoints if coordctl fell back to the default
-// endpoint and could not reach it. This often happens in services and cron jobs, which do not inherit
-// an interactive shell's environment.
+// WithEndpointsHint adds a hint about configuring endpoints. The hint is added only if coordctl fell
+// back to the default endpoint and could not reach it. This often happens in services and cron jobs,
+// which do not inherit an interactive shell's environment.
 func (a *App) WithEndpointsHint(f *Failure) *Failure {
 	if !f.Unreachable || a.Endpoints != "" || a.Getenv(endpoint.EnvEndpoints) != "" {
 		return f

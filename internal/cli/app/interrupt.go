@@ -96,8 +96,8 @@ func onReaderGone(w io.Writer, f func()) (stop func()) {
 	}
 }
 
-// ReadStdin returns a reader for standard input that fails when ctx is cancelled, so that a signal can
-// interrupt a blocked read. Call it at most once.
+// ReadStdin returns a reader for standard input. Reads fail once ctx is cancelled, which lets a signal
+// interrupt a blocked read. Call ReadStdin at most once.
 func (a *App) ReadStdin(ctx context.Context) io.Reader {
 	r, w := io.Pipe()
 	context.AfterFunc(ctx, func() { w.CloseWithError(context.Cause(ctx)) })

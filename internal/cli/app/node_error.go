@@ -125,8 +125,8 @@ func connectionHint(fault certs.Fault) string {
 }
 
 // MayHaveHappened reports whether a failed call might have taken effect. It returns false only if the
-// call never reached a node or was definitely rejected. It returns true for NO_LEADER and STOPPING,
-// because a node can return these errors after it has started to execute an idempotent call.
+// call never reached a node or was definitely rejected. NO_LEADER and STOPPING are not definite
+// rejections: a node can return these errors partway through an idempotent call.
 func MayHaveHappened(err error) bool {
 	if reason := ReasonOf(err); reason != coordv1.Reason_REASON_UNSPECIFIED {
 		return reason == coordv1.Reason_REASON_UNKNOWN_OUTCOME || reason == coordv1.Reason_REASON_NO_LEADER ||
@@ -142,8 +142,8 @@ func MayHaveHappened(err error) bool {
 	}
 }
 
-// ErrorRank scores how informative err is, so that callers can report the most useful error when
-// several nodes fail. Errors from coordd rank highest, followed by TLS errors, timeouts and refused
+// ErrorRank scores how informative err is. When several nodes fail, callers use the score to choose
+// which error to report. Errors from coordd rank highest, followed by TLS errors, timeouts and refused
 // connections.
 func ErrorRank(err error) int {
 	switch {

@@ -35,10 +35,9 @@ type Attempt struct {
 	left int // nodes not tried yet, including this one
 }
 
-// Stream runs f against each node in turn. It stops when f succeeds, or when f fails and trying
-// another node would not help. There is no overall deadline. If f returns a [Failure] or an
-// [ExitCode], Stream returns it unchanged. Any other error is treated as a gRPC error and converted to
-// a Failure.
+// Stream runs f against each node in turn until f succeeds. It stops early on errors that failover
+// cannot fix. There is no overall deadline. If f returns a [Failure] or an [ExitCode], Stream returns
+// it unchanged. Any other error is treated as a gRPC error and converted to a Failure.
 //
 // Call, Retry and Watch are built on Stream. They rely on it to verify the cluster's identity, to fail
 // over, and to track whether a failed call might have taken effect.

@@ -56,8 +56,9 @@ func (a *App) AnswersOfCluster(ctx context.Context, own endpoint.Cluster, answer
 	return ours, endpoint.CheckSameCluster(ours, func(target string) (*coordv1.StatusResponse, error) { return a.StatusOf(ctx, target) })
 }
 
-// Once one endpoint has responded, coordctl waits only briefly for the others, which might be down. It
-// waits for as long as the first response took, but for at least minAnswerWait.
+// Some endpoints might be down, so coordctl waits only briefly after the first response. The timeout
+// for the remaining endpoints equals the latency of that response. minAnswerWait is the lower bound on
+// this timeout.
 const minAnswerWait = 100 * time.Millisecond
 
 // askStatusOfAll queries all targets concurrently and returns the responses in target order.

@@ -38,9 +38,8 @@ func (a *App) PrintText(s string) error {
 	return WriteError(err)
 }
 
-// WriteError converts an output error into a Failure. If the error is a broken pipe, for example
-// because the output was piped to head(1), coordctl follows Unix convention and exits silently
-// instead.
+// WriteError converts an output error into a Failure. A broken pipe is the exception: following Unix
+// convention, coordctl exits silently. This can happen when the output is piped to head(1).
 func WriteError(err error) error {
 	switch {
 	case err == nil:

@@ -17,8 +17,8 @@ import (
 )
 
 // WithSession runs f with a new session and closes the session afterwards. It is intended for
-// subcommands such as send and map, which need a session but run no child command. On a signal, the
-// session is closed and the exit code is 128 plus the signal number.
+// subcommands that run no child process, such as send and map. If a signal arrives, WithSession closes
+// the session. The exit code is then 128 plus the signal number.
 func (a *App) WithSession(ctx context.Context, action string, f func(ctx context.Context, c *client.Client) error) error {
 	targets, err := a.Targets()
 	if err != nil {

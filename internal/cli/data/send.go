@@ -279,8 +279,8 @@ func closeCommand(a *app.App) *cobra.Command {
 		Long: `Close a channel. Further sends fail, but receivers can still drain the remaining elements,
 including delayed ones. The channel stays closed until you remove it with coordctl delete.
 
-The cluster removes empty channels that are still open, so the channel might no longer
-exist. If you pass --capacity, coordctl recreates a missing channel and then closes it.
+An open channel is removed automatically when it becomes empty. To close a channel that
+might have been removed, pass --capacity. coordctl then recreates the channel if needed.
 
 Exit codes: 0 closed, 3 channel not found, 5 the channel is already closed or has a
 different capacity or codec.`,

@@ -179,8 +179,8 @@ func (e *explainer) fetch(ctx context.Context, t app.Resource) (r *coordv1.Expla
 }
 
 // fetchGraphs returns an object's wait graph and contention graph. A graph is nil if it is not needed
-// or could not be fetched, for example because the user lacks permission. Shards need no wait graph: a
-// waiting worker accepts any shard, so it is not blocked by this shard's owner.
+// or could not be fetched. For example, the user might lack permission to read it. Shards need no wait
+// graph, because workers wait for any available shard rather than a particular one.
 func (e *explainer) fetchGraphs(ctx context.Context, d *coordv1.Description) (waits *coordv1.GetWaitGraphResponse, graph *coordv1.GetContentionResponse) {
 	if _, _, shards := humanize.ShardOfObject(d, nil); shards == 0 && d.GetWaiting() > 0 && grantedInTurn(d.GetKind()) {
 		waits, _ = fetchWaitGraph(ctx, e.nodes, e.action, &coordv1.GetWaitGraphRequest{Kind: d.GetKind(), Name: d.GetName(), Limit: maxGraphEdges})

@@ -53,9 +53,9 @@ func (g *getter) reportSkipped(n uint64) error {
 	return g.PrintJSONLine(changeJSON{Type: "skipped", Skipped: strconv.FormatUint(n, 10)})
 }
 
-// printPresent prints the current state of the watched objects. If the "only" argument is non-nil, it
-// prints just that object. Otherwise, it fetches the list from the cluster. The watch starts before
-// the list is fetched, so a change made in between might be printed twice but is never missed.
+// printPresent prints the current state of the watched objects. If the "only" argument is non-nil,
+// printPresent prints just that object. Otherwise, it fetches the list from the cluster. No change is
+// missed, because the watch starts before the fetch. However, a change might be printed twice.
 func (g *getter) printPresent(ctx context.Context, only *coordv1.Description) error {
 	t := newObjectTable(g.App, g.resources)
 	printPage := func(page []*coordv1.ObjectSummary, _ uint64) error {

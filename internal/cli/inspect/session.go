@@ -31,9 +31,9 @@ func sessionCommand(a *app.App) *cobra.Command {
 	revoke := &cobra.Command{
 		Use:   "revoke [--now] ID\n  coordctl session revoke [--now] --principal NAME | --host IP [--dry-run] [--yes]",
 		Short: "Revoke a session and release everything it holds",
-		Long: `Revoke a session. The client is told to stop and can no longer renew its lease, so the
-session ends by the time the lease expires. With --now, the session ends immediately. The
-client may then still be running, leaving only fencing tokens to protect your data.
+		Long: `Revoke a session. The cluster asks the client to stop and rejects further lease renewals.
+The session ends when its lease expires, at the latest. With --now, it ends immediately.
+If the client is still running at that point, only fencing tokens protect your data.
 
 ID is the 16-digit hexadecimal session ID found in "coordctl session ls", "coordctl
 describe" and COORD_SESSION_ID. An ID of any other length is parsed as decimal, the format

@@ -21,9 +21,9 @@
 // Several jobs can run concurrently, each under its own keeper. Stricter rules apply in that case; see
 // [NewConfinedLauncher].
 //
-// On Linux, the package finds a job's processes through /proc. Other systems have more limited
-// support: if the command has its own process group, the package tracks that group, and otherwise it
-// tracks only the command.
+// On Linux, the package finds a job's processes through /proc. On other systems, it tracks the
+// command's process group instead. If the command does not have its own group, only the command itself
+// is tracked.
 //
 // The package never contacts the cluster.
 package process

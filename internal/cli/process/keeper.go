@@ -163,9 +163,9 @@ func (k *keeper) reap() {
 	})
 }
 
-// killJob kills all of the job's processes, including daemons. A process can fork just before SIGKILL
-// arrives, so killJob repeats until nothing is left to kill. If it lacks permission to kill some
-// processes, it lists them on standard error in a message that starts with the "why" argument.
+// killJob kills all of the job's processes, including daemons. It repeats until nothing is left to
+// kill, because a process can fork at the last moment. If killJob lacks permission to kill some
+// processes, it lists them on standard error. The "why" argument is the prefix of that message.
 func (k *keeper) killJob(why string) {
 	for pause := exitCheckInterval; k.PID != 0; pause = min(2*pause, SuspendCheckInterval) {
 		k.reap()

@@ -52,10 +52,10 @@ func (w *elementWorker) process(ctx context.Context, c *client.Client, element e
 	return err == nil, err
 }
 
-// survive reports whether the worker should continue with the next element, which it does only with
-// --follow. A non-nil err means that the current element might no longer be reserved for this worker.
-// If the cause was an outage, the worker prints a warning and continues. If an operator revoked the
-// element, the worker stops.
+// survive reports whether the worker should continue with the next element. Without --follow, the
+// worker always stops. A non-nil err means that the current element might no longer be reserved for
+// this worker. If an operator revoked the element, the worker stops. After any other error, such as an
+// outage, the worker prints a warning and continues.
 func (w *elementWorker) survive(follow bool, element elementHold, err error) (goOn bool, _ error) {
 	if err == nil || !follow || isRevoked(element.Err()) {
 		return follow && err == nil, err

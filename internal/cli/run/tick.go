@@ -41,8 +41,8 @@ first time. Schedules that match every hour keep running at their usual interval
 The scheduled time is passed to COMMAND in COORD_TICK and replaces {tick} in its
 arguments.`
 
-// wallClock returns the current time for comparison with ticks. It strips the monotonic reading,
-// because the schedule must follow the wall clock even when that clock is adjusted.
+// wallClock returns the current time for comparison with ticks. It strips the monotonic reading, so
+// that the schedule follows adjustments to the wall clock.
 func wallClock() time.Time { return time.Now().Round(0) }
 
 func registerZone(cmd *cobra.Command, zone *string) {
@@ -73,10 +73,9 @@ func parseSchedule(a *app.App, cmd *cobra.Command, spec, zoneName string) (*sche
 	return s, nil
 }
 
-// warnOfLocalZone warns that the schedule is in UTC if CRON_TZ, TZ or the host's settings specify
-// another time zone. The system's cron uses those settings, so the user might expect coordctl to use
-// them too. coordctl ignores them because all hosts must agree on the zone. The host's zone is taken
-// from now.Location().
+// warnOfLocalZone warns the user that the schedule is in UTC. The warning appears only if CRON_TZ, TZ
+// or the host's settings specify another time zone. Unlike the system's cron, coordctl ignores those
+// settings, because all hosts must agree on the zone. The host's zone is taken from now.Location().
 func warnOfLocalZone(a *app.App, now time.Time) {
 	const warning = "coordctl: the schedule is in UTC, although %s; pass --tz %s, or --tz UTC to silence this warning\n"
 	for _, variable := range []string{"CRON_TZ", "TZ"} {

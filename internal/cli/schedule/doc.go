@@ -1,7 +1,7 @@
 // Package schedule converts a job's schedule into ticks, the times at which the job is due.
 //
-// Ticks fall on whole seconds and depend only on the schedule and its time zone, so all hosts compute the same
-// ticks regardless of when they started.
+// Ticks fall on whole seconds and depend only on the schedule and its time zone. Every host therefore
+// computes the same ticks, regardless of its start time.
 //
 // Changes in the zone's UTC offset, such as daylight saving transitions, are handled as follows:
 //
@@ -11,9 +11,9 @@
 //   - A schedule that matches all 24 hours keeps firing at its usual interval. A skipped hour has no ticks,
 //     and a repeated hour has ticks both times.
 //
-// Fields are parsed and matched by github.com/robfig/cron. This package passes it only UTC times,
-// because the library does not follow the rules above: it ignores times that a transition skips, and
-// it fires twice for times that a transition repeats.
+// Fields are parsed and matched by github.com/robfig/cron. That library does not follow the rules
+// above. At a daylight saving transition, it ignores skipped times and fires twice for repeated times.
+// This package therefore passes only UTC times to the library.
 //
 // The package does not read the clock or start jobs.
 package schedule
