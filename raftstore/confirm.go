@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// A Confirmer is an [Engine] that can confirm that it is still the leader without appending an entry.
+// A Confirmer is an [Engine] that can confirm its leadership without appending an entry.
 type Confirmer interface {
 	// Confirm returns nil if it can prove that no newer leader had been elected when the call began.
 	// The proof must be based only on responses to requests sent during the call. Confirm must not
@@ -62,9 +62,8 @@ type roundQueue struct {
 	next *round        // has callers and has not begun; guarded by Log.mu
 }
 
-// joinRound returns the next round of leadership checks. A caller must not join a round that has
-// already started: followers might have responded before the call began, and a new leader could have
-// been elected since.
+// joinRound returns the next round of leadership checks. A caller must never join a round in progress.
+// That round's responses might predate the call, so they cannot rule out a newly elected leader.
 func (l *Log) joinRound(term uint64) (*round, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -129,8 +128,8 @@ func (l *Log) takeRound(q *roundQueue) *round {
 }
 
 // finishRound delivers a round's result to its callers. If the round failed, the error includes the
-// cause as text but does not wrap it. Otherwise, a caller using errors.Is might wrongly conclude that
-// its own context was cancelled, or that a write had an unknown outcome.
+// cause as text but does not wrap it. A wrapped cause could mislead callers by matching ErrUnknown or
+// context.Canceled in errors.Is.
 func (l *Log) finishRound(r *round, cause error) {
 	defer close(r.done)
 	if cause == nil {

@@ -28,25 +28,25 @@
 //  2. An entry takes effect only in the term in which it was proposed. If it is stored in a different
 //     term, every node skips it. This keeps the cluster clock (see [Entry]) from counting an interval
 //     twice, so the clock never runs faster than real time (rule A1).
-//  3. A new leader first appends a barrier entry, which is empty unless Config.Barrier supplies a
-//     command. Once the leader has applied the barrier, its state machine reflects every acknowledged
-//     command. Only then does Leadership.Leading become true.
+//  3. A new leader first appends a barrier entry. The barrier is empty unless Config.Barrier supplies
+//     a command. Once the leader has applied the barrier, its state machine reflects every
+//     acknowledged command. Only then does Leadership.Leading become true.
 //  4. If an entry fails to commit, the Log stops acting as the leader and fails all queued commands.
 //     The cluster therefore applies a prefix of each source's commands, with no gaps.
-//  5. A command that fails with [ErrNotLeader], [ErrOverloaded] or [ErrClosed] is guaranteed never to
-//     take effect. If the Log cannot guarantee this, it returns [ErrUnknown].
-//  6. Every entry carries a format version and a checksum. A node that cannot decode an entry stops
-//     without applying it.
+//  5. If a command fails with [ErrNotLeader], [ErrOverloaded] or [ErrClosed], it never takes effect.
+//     If the Log cannot guarantee this, it returns [ErrUnknown].
+//  6. Every entry carries a format version and a checksum. If a node cannot decode an entry, the node
+//     stops without applying it.
 //  7. [Log.Confirm] relies only on a leadership check that started after the call (confirm.go).
 //     Confirmed reads are therefore linearizable, without being written to the log or depending on a
 //     clock.
 //
 // # Recovering from a failed entry
 //
-// An entry can fail while the node is still the leader, for example because its disk stalls. The Log
-// then asks the engine to transfer leadership. If no other node takes over, the Log appends another
-// barrier and resumes leading in the same term. It cannot wait for a new term, because a single-node
-// cluster would never start one.
+// An entry can fail while the node is still the leader, for example during a disk stall. The Log then
+// asks the engine to transfer leadership. If no other node takes over, the Log appends another barrier
+// and resumes leading in the same term. The Log cannot wait for a new term, because a single-node
+// cluster has no other node to start an election.
 //
 // Resuming is safe because engines preserve the order of appends within a term. Once the new barrier
 // has been applied, any earlier entry that has not been applied never will be.

@@ -27,8 +27,8 @@ var (
 	// behind. The leader is unchanged.
 	ErrBehind = errors.New("the node is unreachable or lagging")
 
-	// ErrNewerFormat means that stored data or a message from a peer uses a format that requires a
-	// newer version of coordd. The data is intact and must not be modified.
+	// ErrNewerFormat means that a newer version of coordd is required to read stored data or a peer's
+	// message. The data is intact and must not be modified.
 	ErrNewerFormat = errors.New("written by a later version of coordd: start a newer coordd here")
 
 	// ErrClosed means that a command was not written because the Log is closed.
@@ -37,10 +37,9 @@ var (
 
 // An Entry is a log entry, which holds a batch of commands.
 type Entry struct {
-	// Term is the term in which the leader proposed the entry. A leader can be deposed and re-elected
-	// before the entry is stored, so the entry might end up in a later term. Every node skips such an
-	// entry, because another leader might already have added the same period to the cluster clock (see
-	// Increment).
+	// Term is the term in which the leader proposed the entry. If the entry is stored in a different
+	// term, every node skips it. This prevents the cluster clock from counting the same interval twice
+	// (see Increment).
 	Term uint64
 
 	// Increment is the time since the leader proposed its previous entry, measured on its monotonic
@@ -51,8 +50,8 @@ type Entry struct {
 }
 
 // A Machine is the replicated state machine to which an engine applies committed entries. The engine
-// never calls its methods concurrently. Entries are applied in log order, and no entry is applied
-// twice unless Restore is called in between.
+// applies entries in log order and never calls the Machine's methods concurrently. An entry can be
+// reapplied only after a call to Restore.
 type Machine interface {
 	// Apply executes an entry and returns one result per command. If it cannot interpret the entry, it
 	// returns an error and leaves the state unchanged. The node must then stop.
@@ -63,13 +62,13 @@ type Machine interface {
 	Snapshot() Snapshot
 
 	// Restore replaces the state with a snapshot written by Snapshot.Persist. It reads and verifies
-	// the entire snapshot first, so the state is unchanged if it returns an error.
+	// the entire snapshot first. If Restore returns an error, the state is unchanged.
 	Restore(r io.Reader) error
 }
 
 // A Loader is a [Machine] that can load a replacement state from a series of log entries. Engines
-// postpone automatic snapshots until the load finishes. An earlier snapshot would waste resources: it
-// would write the partially loaded data to disk again and keep an extra copy in memory.
+// postpone automatic snapshots until the load finishes. This avoids writing the partially loaded data
+// to disk again and keeping an extra copy in memory.
 type Loader interface {
 	// Loading reports whether a load is in progress. It does not block.
 	Loading() bool
@@ -134,9 +133,9 @@ type Engine interface {
 	// Stats returns log statistics for display. It does not block.
 	Stats() Stats
 
-	// Failed returns a channel that is closed when the engine fails permanently, for example because
-	// of a disk error or an entry that cannot be applied. Err then returns the cause, and the process
-	// should exit.
+	// Failed returns a channel that is closed when the engine fails permanently. Possible causes
+	// include a disk error and a failure to apply an entry. Err then returns the cause, and the
+	// process should exit.
 	Failed() <-chan struct{}
 	Err() error
 

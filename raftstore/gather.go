@@ -5,22 +5,22 @@ import (
 	"time"
 )
 
-// Many callers submit their next command as soon as the previous one completes. If the proposer
-// started the next entry immediately, these callers would just miss it. They would end up in two
-// alternating groups, each waiting for the other group's entry to commit:
+// Many callers submit their next command as soon as the previous one completes. If the proposer starts
+// the next entry immediately, these commands just miss the entry. The callers then split into two
+// alternating groups, and each group waits for the other group's entry to commit:
 //
 //	two groups   │ a b │ c d │ a b │ c d │        latency: two commits
 //	one group    │ a b c d │ ·· │ a b c d │       latency: one commit plus a client round trip
 //
-// The proposer can keep the callers in one group by waiting briefly before it starts an entry. This
-// pays off only if their next commands arrive in less time than a commit takes, which is hard to
-// predict. After an Unlock, for example, the next command comes from a different caller. The proposer
-// therefore experiments: it waits for all active callers, and keeps doing so as long as their commands
+// The proposer can keep the callers in one group by waiting briefly before each entry. Waiting pays
+// off only if the next commands arrive within the duration of one commit. Arrival times are hard to
+// predict: after an Unlock, for example, the next command comes from a different caller. The proposer
+// therefore tries waiting for all active callers. It keeps this strategy as long as their commands
 // arrive in time.
 //
-// If waiting for all callers does not pay off, the proposer waits only until the batch is as large as
-// the previous one. This wait is limited to half the commit latency. Without it, batches would be
-// smaller, and the per-batch overhead would slow down a busy node.
+// If waiting for all callers does not pay off, the proposer falls back to a shorter wait. It waits
+// until the batch is as large as the previous one. This wait is limited to half the commit latency. It
+// prevents small batches, whose overhead slows down a busy node.
 const (
 	// The gatherer uses credits to track whether waiting pays off. A successful wait earns one credit,
 	// up to a balance of maxCredit. A failed wait costs failureCost credits. If there are too few
@@ -36,7 +36,7 @@ const (
 	timePerCaller = 100 * time.Microsecond
 
 	// maxGroup is the maximum number of callers to wait for. With more callers, it is faster to let
-	// them split into groups, because the leader can respond to one group while replicating another
+	// them split into groups. The leader can then respond to one group while replicating another
 	// group's entry.
 	maxGroup = 32
 

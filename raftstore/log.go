@@ -37,8 +37,8 @@ type Config struct {
 	Barrier Barrier
 }
 
-// A Barrier supplies a command for the barrier entry, which is the first entry that a new leader
-// appends. The command is therefore applied before any other command from that leader.
+// A Barrier supplies a command for the barrier entry, which is a new leader's first entry. The command
+// is therefore applied before any other command from that leader.
 type Barrier interface {
 	// Command returns the command, or nil to leave the entry empty. The Log does not start leading
 	// until Command returns.

@@ -13,12 +13,13 @@ const (
 	Urgent
 
 	// Ahead commands are like Urgent commands, but also skip to the front of the queue. Use Ahead only
-	// when ordering does not matter. Lease renewals use it because every entry advances the cluster
-	// clock, so a lease could expire while its renewal waited in a long queue (rule A3).
+	// when ordering does not matter. Lease renewals use Ahead because every entry advances the cluster
+	// clock. At the back of a long queue, a renewal could be applied too late to save its lease (rule
+	// A3).
 	Ahead
 
-	// Background commands are accepted even when the queue is full, but they wait for other commands
-	// to trigger the next entry. See Log.ProposeBackground.
+	// Background commands are accepted even when the queue is full. They do not trigger a new entry
+	// themselves. See Log.ProposeBackground.
 	background
 )
 
@@ -76,9 +77,8 @@ func (q *queue) push(c command) {
 	q.commands = append(q.commands, c)
 }
 
-// take moves commands from the front of the queue to the batch, stopping before the batch would exceed
-// the byte limit. The size argument is the batch's initial size. An empty batch always accepts one
-// command, regardless of its size.
+// take moves commands from the front of the queue to the batch, up to the byte limit. The size
+// argument is the batch's initial size. An empty batch always accepts one command, however large.
 func (q *queue) take(batch []command, size, limit int) []command {
 	n := 0
 	for _, c := range q.commands[q.head:] {

@@ -58,9 +58,8 @@ func (g Graphs) objectOf(e *coordv1.ContentionEdge) object {
 	return object{o.GetKind(), o.GetName()}
 }
 
-// holdOf checks whether a waiting client also holds the given object. It returns the hold, or nil if
-// there is none. The contention graph omits objects that nobody is waiting for, so holdOf first
-// searches the holders listed in d.
+// holdOf returns a waiting client's hold on the given object, or nil if there is none. It searches the
+// holders in d first, because the contention graph omits objects without waiters.
 func (g Graphs) holdOf(d *coordv1.Description, on object, wait *coordv1.ContentionEdge) *coordv1.Party {
 	c := g.Contention.GetClients()[wait.GetClient()]
 	if on == (object{d.GetKind(), d.GetName()}) {

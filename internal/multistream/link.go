@@ -1,6 +1,6 @@
-// Package multistream multiplexes many logical streams over a single gRPC stream, and batches messages
-// that are sent at about the same time. Batching matters when a client has hundreds of sessions:
-// without it, the leader would spend half its time in gRPC.
+// Package multistream multiplexes many logical streams over a single gRPC stream. It also batches
+// messages that are sent at about the same time. Without batching, a client with hundreds of sessions
+// makes the leader spend half its time in gRPC.
 //
 // Both ends of a connection use the same types. A [Link] is the underlying stream, and a [Stream] is
 // one of its substreams. As in HTTP/2, each substream has its own flow-control window, so a slow

@@ -37,9 +37,9 @@
 //  8. When Stop returns, all goroutines have exited and all direct calls from the HTTP gateway have
 //     returned (direct.go).
 //
-// The cluster clock advances only when a log entry is applied, so leases would never expire in an idle
-// cluster. The run loop (run.go) therefore proposes an empty entry when the next deadline is due, and
-// every few seconds until then. There are no per-session timers.
+// The run loop (run.go) proposes an empty entry when the next deadline is due. Until then, it proposes
+// one every few seconds. These entries allow leases to expire in an idle cluster, because only log
+// entries advance the cluster clock. There are no per-session timers.
 //
 // # Message sizes
 //

@@ -35,8 +35,8 @@ type Suite struct {
 	// memory.
 	Bubble bool
 
-	// Parallel runs all tests concurrently, which is faster because they spend most of their time
-	// waiting. Set it only if the clusters do not compete for a limited resource.
+	// Parallel runs all tests concurrently. This is faster, because the tests spend most of their time
+	// waiting. Do not set Parallel if the test clusters compete for a limited resource.
 	Parallel bool
 
 	// Uncut skips the tests that require network partitions. Set it if the clusters cannot be

@@ -38,9 +38,9 @@ type Config struct {
 	// The leader takes a snapshot when the log has grown by SnapshotEntries (default 16,384) or
 	// SnapshotBytes (default 128 MiB).
 	//
-	// TrailingEntries (default 4,096) is the number of entries to retain after a snapshot, so that
-	// slightly lagging followers can catch up from the log. Their total size is capped at half of
-	// SnapshotBytes.
+	// TrailingEntries (default 4,096) is the number of entries to retain after a snapshot. These
+	// entries let slightly lagging followers catch up from the log. The total size of the retained
+	// entries is capped at half of SnapshotBytes.
 	SnapshotEntries uint64
 	SnapshotBytes   int64
 	TrailingEntries uint64

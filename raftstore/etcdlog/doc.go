@@ -29,13 +29,13 @@
 //     truncated.
 //  3. If an append gets no response, the leader retries until etcd responds. The response settles the
 //     outcome: either the entry has been written, or it can no longer be written. Checking whether the
-//     entry exists would not be enough, because a delayed request could still write it after the read.
+//     entry exists is not enough, because a delayed request could still write it after the read.
 //  4. The leader's other writes (snapshot chunks, the manifest and log truncation) are also
 //     conditional on its term. Truncation advances "first" and deletes the preceding entries in one
 //     transaction. The previous snapshot is retained for nodes that are still reading it.
-//  5. A follower reads the log at a single revision and then watches for later changes. If it sees a
-//     gap in the entry indexes, or if etcd has compacted revisions that it needs, it starts over with
-//     a fresh read.
+//  5. A follower reads the log at a single revision and then watches for later changes. The follower
+//     starts over if it sees a gap in the entry indexes. It also starts over if etcd has compacted the
+//     required revisions.
 //  6. Before serving a read, the leader confirms its term with a linearizable read of the "leader" key
 //     ([Engine.Confirm]).
 //
@@ -49,8 +49,8 @@
 //
 // # Embedded etcd
 //
-// When etcd is embedded in coordd (see [Embedded]), the two clusters have the same members, and the
-// node that hosts the etcd leader is also the coordd leader.
+// When etcd is embedded in coordd (see [Embedded]), the two clusters have the same members. Their
+// leaders also run on the same node.
 //
 // # Limitations
 //

@@ -18,10 +18,10 @@ import (
 // With embedded etcd, the coordd cluster uses etcd's membership, so a node remains a member while it
 // is down.
 //
-// To minimize commit latency, the node that hosts the etcd leader is also the coordd leader. When etcd
-// elects a new leader, the node hosting it takes over immediately, without waiting for the old
-// leader's lease to expire. This is safe because etcd rejects all writes from a deposed leader (see
-// steps 2 and 4 of the protocol in the package documentation).
+// To minimize commit latency, the coordd leader runs on the same node as the etcd leader. When etcd
+// elects a new leader, that node immediately becomes the coordd leader too. It does not wait for the
+// old leader's lease to expire. This is safe because etcd rejects all writes from a deposed leader
+// (see steps 2 and 4 of the protocol in the package documentation).
 type Embedded interface {
 	// Members, SetMember and RemoveMember behave like the raftstore.Engine methods of the same names,
 	// but work on any node, not just the leader.

@@ -81,7 +81,7 @@ func Cluster(ctx context.Context, client *clientv3.Client, prefix string) (strin
 }
 
 // Known reports whether a log exists under prefix. It reads from a single etcd member, so it works
-// without a quorum but may return a stale result.
+// without a quorum. The result might be stale.
 func Known(ctx context.Context, client *clientv3.Client, prefix string) (bool, error) {
 	res, err := client.Get(ctx, prefix+keyCluster, clientv3.WithSerializable())
 	if err != nil {

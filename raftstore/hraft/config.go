@@ -61,17 +61,17 @@ type Config struct {
 	// core.
 	CommitTimeout time.Duration
 
-	// StallLimit is the timeout for a single write to the log store or stable store. If a write takes
-	// longer, the node fails, so that a node with a hung disk cannot remain the leader. In a cluster
-	// with fewer than three voters, the node logs a warning instead. The default is 2 s.
+	// StallLimit is the timeout for a single write to the log store or stable store. The default is 2
+	// s. If a write takes longer, the node fails. This prevents a node with a hung disk from remaining
+	// the leader. In a cluster with fewer than three voters, the node only logs a warning.
 	StallLimit time.Duration
 
 	// The engine takes a snapshot when the log has grown by SnapshotEntries (default 16,384) or
 	// SnapshotBytes (default 128 MiB). The size is checked after every entry. The entry count is
 	// checked every SnapshotInterval (default 30 s), with up to 100% jitter added to the interval.
 	//
-	// TrailingEntries (default 4,096) is the number of entries to retain after a snapshot, so that
-	// slightly lagging followers can catch up from the log.
+	// TrailingEntries (default 4,096) is the number of entries to retain after a snapshot. These
+	// entries let slightly lagging followers catch up from the log.
 	SnapshotEntries  uint64
 	SnapshotBytes    int64
 	SnapshotInterval time.Duration

@@ -17,13 +17,13 @@ const confirmRetryDelay = 10 * time.Millisecond
 var _ raftstore.Confirmer = (*Engine)(nil)
 
 // Confirm implements [raftstore.Confirmer]. It sends a heartbeat to all other voters and waits for a
-// majority to confirm that they are still in the given term. A newer leader would have needed a vote
-// from one of those nodes, and voting would have advanced that node's term. The responses therefore
-// prove that no newer leader had been elected.
+// majority to respond in the given term. The responses prove that no newer leader was elected before
+// the call. A newer leader needs a vote from at least one of those nodes, and voting advances a node's
+// term.
 //
-// Confirm does not use raft's VerifyLeader, because VerifyLeader accepts responses to heartbeats that
-// were sent before the call. If the leader's process is suspended and later resumes, it can receive
-// such stale responses after another node has taken over.
+// Confirm does not use raft's VerifyLeader, which also accepts responses to earlier heartbeats. Such
+// responses can be stale. For example, another node might take over while the leader's process is
+// suspended. When the process resumes, it can still receive responses from before the takeover.
 func (e *Engine) Confirm(ctx context.Context, term uint64) error {
 	members := servers(e.raft)
 	if !leadsIn(e.raft, term) { // checked afterwards, so that the configuration is one of this term

@@ -39,8 +39,8 @@
 //     recorded by endMark, there must be no gap between it and the latest snapshot, and every entry
 //     must match its checksum. Operating system errors do not count as corruption, because the data
 //     may be intact.
-//  8. A write that takes longer than Config.StallLimit is treated as a store error (invariant 2). This
-//     applies only if the other voters can form a quorum on their own. A failed node closes its
+//  8. If a write takes longer than Config.StallLimit, it is treated as a store error (invariant 2).
+//     This applies only if the other voters can form a quorum on their own. A failed node closes its
 //     connections first, so that it sends no further messages.
 //  9. Data from a newer version of coordd is reported as [raftstore.ErrNewerFormat], not as
 //     corruption. OpenDisk checks all format versions before modifying anything (checkFormats), and
@@ -74,8 +74,8 @@
 //     being written.
 //  5. A failed write is retried or causes a panic. Guards: failStopLog and failStopStable
 //     (TestFault5WriteError).
-//  6. A proposal that returns an error may still have been written to disk. Guard: translateError
-//     (conformance tests Deposed* and LostBatch*).
+//  6. A failed proposal might still have been written to disk. Guard: translateError (conformance
+//     tests Deposed* and LostBatch*).
 //  7. Some futures never complete. Guards: Engine.await, Engine.drain and Engine.result
 //     (TestFault7LostFuture, TestCloseEndsAbandonedCalls*).
 //  8. After a failed leadership transfer, a leader rejects all proposals, even in later terms. Guard:
@@ -101,21 +101,21 @@
 //     TestConfirmNeedsVoters*).
 //  16. A follower can commit entries that are not in the leader's log. Guard: the "corrected" method
 //     (TestFault16StaleCommit).
-//  17. A follower that reconnects receives no entries for up to 10 s, and then only 64 at a time.
+//  17. After reconnecting, a follower receives no entries for up to 10 s, and then only 64 at a time.
 //     Guards: probe and extend (TestReturningFollowerGetsEntries*, TestCatchUpInLargeSteps*).
 //  18. A slow local snapshot can replace a newer snapshot installed by the leader. Guard:
 //     machineSnapshot (TestOwnSnapshotEndsLate*).
 //  19. A deposed leader can send a mix of its own entries and its successor's. Guard: send
 //     (TestFault19TornRequest).
-//  20. A candidate that installs a snapshot still counts votes using its old configuration. Guard:
+//  20. After installing a snapshot, a candidate still counts votes using its old configuration. Guard:
 //     RequestVote (TestFault20ElectedByMinority, TestRemovedCandidate*).
-//  21. A node that has not yet learned of a new voter refuses to vote for it. Guard: asVoter
+//  21. A node refuses to vote for a new voter until it learns of the membership change. Guard: asVoter
 //     (TestFault21UnknownCandidate).
 //  22. While a node's removal is uncommitted, the node neither starts elections nor votes for other
 //     nodes. Guard: awaitRemoval (TestLeaderFailsWhileItRemovesANode*).
 //  23. A stale TimeoutNow request still triggers an election. Guard: mayCampaign
 //     (TestFault23LateTimeoutNow).
-//  24. A candidate that has heard from a leader never votes for another node. Guard: formerLeader
+//  24. After hearing from a leader, a candidate never votes for another node. Guard: formerLeader
 //     (TestFault24CandidateKnowsLeader).
 //  25. A non-voter with the most up-to-date log can block all elections. Guard: awaitFirstCommit
 //     (TestLeadersFailWhileTheyPromoteANode*).

@@ -28,10 +28,10 @@ func (t *checkedTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddres
 // RequestVote implements [raft.Transport]. If the log has changed since the pre-vote, it does not send
 // the request.
 //
-// raft computes the quorum size only once, before the pre-vote. A candidate can then receive a
-// snapshot that changes the membership, and raft continues the election regardless. If the cluster has
-// grown, the quorum size is now too small, so a minority could elect the node (fault 20). The node
-// could even campaign in a cluster from which it has been removed.
+// The check is needed because raft computes the quorum size only once, before the pre-vote. If a
+// snapshot then changes the membership, raft continues the election with the old quorum size. If the
+// cluster has grown, a minority could elect the node (fault 20). The node could even keep campaigning
+// after its own removal.
 func (t *checkedTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, a *raft.RequestVoteRequest, r *raft.RequestVoteResponse) error {
 	if then := t.preVoted.Load(); then != nil && *then != (position{a.LastLogIndex, a.LastLogTerm}) {
 		return errLogChanged

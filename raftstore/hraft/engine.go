@@ -268,10 +268,10 @@ func (e *Engine) await(ctx context.Context, call func() raft.Future) error {
 	}
 }
 
-// result waits until a future completes or raft shuts down. When raft shuts down, it abandons queued
-// futures, so their callers would block forever (fault 7). Futures have a ShutdownCh field to prevent
-// this, but raft sets it only for internal calls. This method sets the field itself, using reflection
-// because the future types are unexported.
+// result waits until a future completes or raft shuts down. On shutdown, raft abandons queued futures,
+// which can block their callers forever (fault 7). Futures have a ShutdownCh field to prevent this,
+// but raft sets it only for internal calls. This method therefore sets the field itself. It uses
+// reflection because the future types are unexported.
 func (e *Engine) result(f raft.Future) error {
 	v := reflect.ValueOf(f)
 	if v.Kind() != reflect.Pointer { // f has already failed or is a futureFunc

@@ -20,8 +20,8 @@ type position struct{ index, term uint64 }
 // An fsm applies committed entries to the state machine. raft calls its methods from a single
 // goroutine.
 //
-// It implements raft.BatchingFSM only in order to receive configuration entries. Otherwise, raft would
-// not count them as applied, and an idle cluster could not take a snapshot that includes them.
+// It implements raft.BatchingFSM only to receive configuration entries. This makes raft count those
+// entries as applied, so even an idle cluster can include them in a snapshot.
 type fsm struct {
 	machine      raftstore.Machine
 	failure      *failure
@@ -103,9 +103,9 @@ func (f *fsm) apply(l *raft.Log) applyResult {
 	return applyResult{results: results}
 }
 
-// Snapshot implements [raft.FSM]. It returns an error if the node has failed. A failed node stops
-// applying entries, but raft still counts them as applied, so the snapshot would be labeled with the
-// wrong index.
+// Snapshot implements [raft.FSM]. If the node has failed, Snapshot returns an error to avoid creating
+// a snapshot with the wrong index. A failed node stops applying entries, but raft still counts them as
+// applied.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if err := f.failure.get(); err != nil {
 		return nil, err

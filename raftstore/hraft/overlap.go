@@ -7,8 +7,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// An overlappedLog lets the leader write entries to its disk in parallel with replicating them to
-// followers, which reduces commit latency (Ongaro's dissertation, section 10.2.1).
+// An overlappedLog lets the leader write entries to disk while it replicates them to followers. This
+// reduces commit latency (Ongaro's dissertation, section 10.2.1).
 //
 // As soon as StoreLogs returns, raft assumes that the leader has stored the entry. However, this
 // implementation returns before the write is durable. Three rules prevent an entry from being

@@ -33,10 +33,10 @@ func (s raftState) hasEntry(index, term uint64) bool {
 	return s.logs.GetLog(index, &entry) == nil && entry.Term == term || s.raft.AppliedIndex() >= index
 }
 
-// checkApplied returns ErrDamaged if the leader's log conflicts with an entry that this node has
-// already applied. The leader would overwrite the entry or replace it with a snapshot, but the Machine
-// cannot undo an applied entry. Such a conflict indicates corruption, because any leader in the
-// current or a later term must have every committed entry.
+// checkApplied returns ErrDamaged if the leader's log conflicts with an entry already applied on this
+// node. The node cannot accept the leader's entries or snapshot, because the Machine cannot undo an
+// applied entry. Such a conflict indicates corruption: any leader in the current or a later term must
+// have every committed entry.
 func (s raftState) checkApplied(leaderTerm uint64, theirs position) error {
 	if theirs.index == 0 || theirs.index > s.raft.AppliedIndex() {
 		return nil

@@ -59,9 +59,9 @@ func (t *checkedTransport) AppendEntries(id raft.ServerID, address raft.ServerAd
 	return t.log.awaitWritten(a.Entries[len(a.Entries)-1].Index)
 }
 
-// InstallSnapshot implements [raft.Transport]. A request can time out even though a slow follower goes
-// on to install the snapshot. After an error, InstallSnapshot therefore probes the follower until it
-// responds, and reports success if the follower now has the snapshot's last entry.
+// InstallSnapshot implements [raft.Transport]. If the request fails, a slow follower might still
+// install the snapshot. InstallSnapshot therefore probes the follower until it responds. If the
+// follower then has the snapshot's last entry, InstallSnapshot reports success.
 func (t *checkedTransport) InstallSnapshot(id raft.ServerID, address raft.ServerAddress, a *raft.InstallSnapshotRequest,
 	r *raft.InstallSnapshotResponse, data io.Reader,
 ) error {
@@ -83,8 +83,8 @@ func (t *checkedTransport) InstallSnapshot(id raft.ServerID, address raft.Server
 }
 
 // AppendEntriesPipeline implements [raft.Transport]. It disables pipelining, so raft falls back to
-// AppendEntries. raft's pipeline hangs if a bad response arrives while the next request is being sent,
-// which blocks both replication and shutdown. Pipelining would not help anyway, because raftstore has
+// AppendEntries. The library's pipeline hangs if a bad response arrives during the next send. The hang
+// blocks both replication and shutdown. Pipelining offers no benefit anyway, because raftstore has
 // only one entry in flight.
 func (t *checkedTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
@@ -94,8 +94,8 @@ func (t *checkedTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddre
 // without retrying.
 //
 // The check is needed because raft keeps reading the log after the node is deposed. If the new leader
-// overwrites the log meanwhile, the request could contain entries from both leaders (fault 19). This
-// cannot happen while the node is still the leader, because a leader never overwrites its own log.
+// overwrites the log meanwhile, the request could contain entries from both leaders (fault 19). A
+// current leader is not affected, because it never overwrites its own log.
 func (t *checkedTransport) send(to raft.Server, a *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
 	*r = raft.AppendEntriesResponse{}
 	if !leadsIn(t.state.raft, a.Term) {
@@ -132,12 +132,13 @@ func (t *checkedTransport) awaitLog(ctx context.Context, to raft.Server, a *raft
 	return r.Success
 }
 
-// awaitRemoval reports whether a request may be sent to a follower. If the request contains the entry
-// that removes this follower, awaitRemoval first waits for that entry to be committed.
+// awaitRemoval reports whether a request may be sent to a follower. If an entry in the request removes
+// this follower from the cluster, awaitRemoval first waits for the entry to be committed.
 //
-// Suppose that the follower stored the entry first, and the leader then failed. The follower would
-// consider itself removed and never start an election. The other nodes might still need its vote, but
-// it would reject them because their logs lack the entry. No leader could be elected (fault 22).
+// Sending the entry earlier can block all elections if the leader then fails (fault 22). The follower
+// considers itself removed, so it never starts an election. It also rejects the other candidates,
+// because their logs lack the entry. Those candidates might be unable to win without the follower's
+// vote.
 func (t *checkedTransport) awaitRemoval(id raft.ServerID, a *raft.AppendEntriesRequest) bool {
 	for _, l := range slices.Backward(a.Entries) {
 		if l.Type == raft.LogConfiguration && l.Term == a.Term { // a node that an earlier leader removed gets no entries

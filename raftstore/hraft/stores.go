@@ -369,8 +369,8 @@ func (c *cachedLog) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// DeleteRange implements [raft.LogStore]. It evicts the entries from the cache first, so that the
-// cache never returns an entry that has been deleted from the store.
+// DeleteRange implements [raft.LogStore]. It evicts the entries from the cache before deleting them
+// from the store. This ensures that the cache never returns a deleted entry.
 func (c *cachedLog) DeleteRange(first, last uint64) error {
 	c.mu.Lock()
 	if first > c.first && first < c.next { // the end of the log

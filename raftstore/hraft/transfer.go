@@ -21,8 +21,8 @@ var (
 // stops accepting proposals, waits for the target's log to match its own, and tells the target to
 // start an election. Each step may take up to Config.ElectionTimeout.
 //
-// Transfer first checks that the target has caught up, so that proposals are not interrupted for a
-// target that is down or far behind.
+// Transfer first checks that the target has caught up. This avoids interrupting proposals when the
+// target is down or far behind.
 //
 // Transfer avoids raft's LeadershipTransfer, which can leave its in-progress flag set after a failure.
 // While the flag is set, the node rejects all proposals, even in later terms (fault 8 in the package

@@ -15,8 +15,8 @@ type finding struct {
 	More  link
 }
 
-// diagnose returns the notices for an object. The contention graph may be nil. The wait graph is not
-// used, because only the leader can provide it and the console must work without a leader.
+// diagnose returns the notices for an object. The contention graph may be nil. The console must work
+// without a leader, so diagnose does not use the leader's wait graph.
 func (v *view) diagnose(x *coordv1.ExplainObjectResponse, graph *coordv1.GetContentionResponse) []finding {
 	if d := x.GetDescription(); !humanize.Exists(d) {
 		return []finding{{Level: "info", Text: "This " + humanize.Kind(d.GetKind()) + " has no holders, waiters or stored state."}}

@@ -8,8 +8,8 @@
 //
 //  1. The gateway is stateless. If a client disconnects, its RPC is cancelled. However, the call stays
 //     in the wait queue, and the client can resume waiting by resending the request (rule B6).
-//  2. Web pages cannot use the API. Every mutation is a POST with Content-Type application/json,
-//     which requires a CORS preflight that the gateway never approves. The gateway also rejects
+//  2. Web pages cannot use the API. Every mutation is a POST with Content-Type application/json. Such
+//     a request requires a CORS preflight, which the gateway never approves. The gateway also rejects
 //     requests that the browser marks as cross-origin. On a loopback address without TLS, it rejects
 //     unknown host names to prevent DNS rebinding.
 //  3. A client cannot impersonate another client or a node. Its address and certificate are taken from
@@ -17,7 +17,7 @@
 //     Coord-Cluster, Grpc-Timeout and the trace context. Grpc-Timeout sets the call's deadline.
 //  4. For every method, the request body is limited to 1 MiB and must arrive within 10 s.
 //  5. Every error indicates whether the client should retry (errors.go). When the timeout in a
-//     Prefer header expires, the request fails with a retryable error, but the call keeps waiting
+//     Prefer header expires, the request fails with a retryable error. The call itself keeps waiting
 //     (prefer.go).
 //  6. Body fields and URL parameters are never silently ignored (query.go).
 package gateway

@@ -47,9 +47,9 @@ func New(cfg Config) *Controller {
 	}
 }
 
-// Admit authenticates the caller. It runs on the node that the client is connected to, and rejects
-// anonymous calls to methods that require authentication. It returns the method's permission rule and
-// a context that carries the Caller.
+// Admit authenticates the caller. It runs on the node that the client is connected to. If the method
+// requires authentication, Admit rejects anonymous callers. It returns the method's permission rule
+// and a context that carries the Caller.
 func (c *Controller) Admit(ctx context.Context, method string) (context.Context, MethodRule, error) {
 	rule, ok := c.methods[method]
 	if !ok {

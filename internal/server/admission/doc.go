@@ -17,8 +17,8 @@
 //   - A Redis client is both authenticated and authorized by the node that it is connected to
 //     (redis.go). Operations on Redis keys are accepted only from cluster nodes.
 //   - Quotas never block releases, renewals, cancellations or deletions.
-//   - Ops on a stream are numbered, and the numbers must have no gaps. A rejected op is therefore
-//     replaced in the log by a placeholder that has the same number but does nothing.
+//   - A rejected op is replaced in the log by a no-op placeholder with the same sequence number. This
+//     prevents gaps in the stream's sequence numbers.
 //
 // The package does not track sessions, access the log or forward calls.
 package admission

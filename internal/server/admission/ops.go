@@ -11,9 +11,10 @@ import (
 	"coordd.dev/internal/server/rights"
 )
 
-// PermitOps checks the caller's permissions for each op in a frame. A forbidden op cannot simply be
-// dropped, because a session's sequence numbers must have no gaps. PermitOps therefore replaces it
-// with a placeholder that the state machine rejects, and reports the reason through the callback.
+// PermitOps checks the caller's permissions for each op in a frame. It replaces each forbidden op with
+// a placeholder and reports the reason through the callback. The state machine later rejects the
+// placeholder. The op cannot simply be dropped, because a session's sequence numbers must have no
+// gaps.
 //
 // A client might resend an op that was applied before the client lost its permission. In that case,
 // the state machine recognizes the sequence number and returns the original result.
@@ -50,9 +51,9 @@ func (c *Controller) PermitOps(caller *Caller, f *machine.Frame, refused func(co
 	return allowed
 }
 
-// refusedOp returns the placeholder that replaces a forbidden op. The placeholder is normally
-// OpRefuse. If some nodes do not support OpRefuse yet, refusedOp uses an invalid op, which the state
-// machine also rejects.
+// refusedOp returns the placeholder for a forbidden op, normally OpRefuse. If some nodes do not
+// support OpRefuse yet, refusedOp returns an invalid op instead. The state machine rejects both kinds
+// of placeholder.
 func (c *Controller) refusedOp(seq core.Seq) machine.Op {
 	if c.cfg.MachineVersion() < machine.VersionOfOpRefuse {
 		return machine.Op{Seq: seq, Type: machine.OpResize}

@@ -19,18 +19,18 @@ type streamUsage struct {
 	counts     usageKind
 	checked    bool // the first message was checked; only the reader uses it
 
-	// These fields are guarded by quotaTable.mu, because the stream's reader goroutine might still be
-	// running after the handler has returned.
+	// These fields are guarded by quotaTable.mu, because the stream's reader goroutine can outlive the
+	// handler.
 	wide, left bool
 }
 
 // AdmitStream counts a stream against its client's quota until Leave is called. It rejects the stream
 // if the quota is exhausted.
 //
-// When a connection fails, the node might not notice immediately, so the dead streams still count
-// against the quota. Meanwhile, the client needs new streams to resume its sessions and release its
-// holds. AdmitStream therefore admits session streams up to twice the quota. If a stream turns out to
-// be opening a new session instead, checkFirstMessage applies the normal quota.
+// To resume existing sessions, a client may use up to twice its stream quota. The client needs this
+// headroom to reconnect and release its holds after a connection failure. Its dead streams count
+// against the quota until the node detects the failure. If a stream opens a new session,
+// checkFirstMessage applies the normal quota.
 func (c *Controller) AdmitStream(ctx context.Context, ss grpc.ServerStream, method string) (*Stream, error) {
 	u := &streamUsage{controller: c, client: c.countedClient(ctx), method: method, counts: usageWatches}
 	limit, unit := c.quotas.quota.Watches, "watches"
@@ -80,8 +80,8 @@ func (u *streamUsage) checkFirstMessage(m any) error {
 		if attach == nil || attach.GetSessionId() != 0 {
 			return nil
 		}
-		// If the client is replacing a lost session, skip the stream quota check, because the new
-		// stream takes the place of the old one.
+		// Skip the stream quota check if the client is replacing a lost session. The new stream takes
+		// the place of the old one.
 		if attach.GetReplacesId() == 0 && !u.withinShare() {
 			return errQuota(u.method, u.client, q.quota.Streams, "streams")
 		}
@@ -127,8 +127,8 @@ func (u *streamUsage) countWide() bool {
 	return true
 }
 
-// A Stream is a server stream that revalidates the caller on every message, because tokens can expire
-// and permissions can be revoked while the stream is open.
+// A Stream is a server stream that revalidates the caller on every message. This catches tokens that
+// expire and permissions that are revoked mid-stream.
 type Stream struct {
 	grpc.ServerStream
 	ctx            context.Context //nolint:containedctx // the type exists to replace the context

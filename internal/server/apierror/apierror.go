@@ -164,9 +164,8 @@ func Stopping(nodes ...string) error {
 	return New(coordv1.Reason_REASON_STOPPING, "", "the node is shutting down", "use another node", leaderAndNodes("", nodes))
 }
 
-// leaderAndNodes returns metadata that redirects a client to another node. It includes the current
-// member list, because the client's list might be so old that none of the other nodes on it still
-// exist.
+// leaderAndNodes returns metadata that redirects a client to another node. The metadata includes the
+// current member list, because the client's own list might be completely out of date.
 func leaderAndNodes(leader string, nodes []string) map[string]string {
 	metadata := map[string]string{}
 	if leader != "" {
@@ -183,9 +182,9 @@ func Overloaded(action, why string) error {
 	return New(coordv1.Reason_REASON_OVERLOADED, action, why, "try again later", nil)
 }
 
-// Deposed returns the error that ends a stream or call when the node loses leadership. Several streams
-// can share a connection, and the client closes that connection after the first such error. Any of the
-// errors could arrive first, so all of them must include the member list.
+// Deposed returns the error for a stream or call on a node that has lost leadership. The error always
+// includes the member list. The client closes its connection after the first such error, so it cannot
+// get the list from a later one.
 func Deposed(action, leader string, nodes []string) error {
 	return New(coordv1.Reason_REASON_NO_LEADER, action, "this node does not lead any more", "try "+cmp.Or(leader, "another node"),
 		leaderAndNodes(leader, nodes))

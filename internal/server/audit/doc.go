@@ -15,6 +15,6 @@
 //  3. A full disk does not cause calls to fail. If a line cannot be written, it is dropped and the
 //     server logs the loss. Writing resumes with the next line.
 //
-// Access decisions are made by package rights. Log rotation is left to a tool such as logrotate, which
-// renames the file and sends SIGHUP so that the node calls Reopen.
+// Access decisions are made by package rights. Log rotation is left to a tool such as logrotate. The
+// tool renames the file and sends SIGHUP, and the node then calls Reopen.
 package audit

@@ -22,9 +22,9 @@
 // the key's readable prefix, its SHA-256 hash and its readable suffix. The access rules must allow
 // both the lock name and the full key.
 //
-// R5. A node sends ops over ordinary session streams, so each op takes effect only once and a leader
-// change merely delays the response. The node opens one session per principal and closes it after 10 s
-// of inactivity.
+// R5. A node sends ops over ordinary session streams. Each op therefore takes effect only once, and a
+// leader change merely delays the response. The node opens one session per principal and closes it
+// after 10 s of inactivity.
 //
 // If an op cannot be sent within 2 s or does not reach the log, it fails with ErrUnavailable and has
 // no effect. If its outcome is still unknown after 5 s, it fails with ErrUnknown and the node closes
@@ -39,24 +39,23 @@
 // ids to release exactly those keys. If the retry reaches the same node in the meantime, it waits for
 // the rollback to finish.
 //
-// A later command, possibly on another node, might already have confirmed to a client that it holds
-// the key. The client might be relying on the lock, so the key is not released. Nor can the node roll
-// back if it crashes, or if the response is lost after being written. In all these cases, the key
-// stays locked until its TTL expires, as it would in Redis.
+// In the following cases, there is no rollback. As in Redis, the key stays locked until its TTL
+// expires.
+//   - A later command on any node has told a client that it holds the key.
+//   - The node crashes.
+//   - The response is lost after being written.
 //
-// If Options.UniqueValues is set and a command supplies the value that the key already has, the
-// command is treated as a retry by the holder.
+// With Options.UniqueValues, a key's value identifies its holder. A command with the same value is
+// then treated as a retry.
 //
-// R7. Clients that poll for a lock produce almost no log entries. The leader first checks each op
-// against its local state, and proposes the op only if it might change something. Before rejecting an
-// op, the leader confirms its leadership with a quorum, so rejections are linearizable too. Reads do
-// go through the log: their results depend on the cluster clock, which advances only when an entry is
-// applied.
+// R7. Polling for a lock produces almost no log entries. The leader first checks each op against its
+// local state. It proposes only ops that might change the state. Before rejecting an op, the leader
+// confirms its leadership with a quorum. Rejections are therefore linearizable too. Reads do go
+// through the log, because only a log entry establishes the current cluster time.
 //
-// On a follower, this check costs an extra round trip to the leader. The follower skips the check if
-// its replica or its own recent changes suggest that the op will succeed. However, a free lock would
-// look available to all polling clients at once, so only one op per lock may skip the check. Other ops
-// are checked as usual until that op succeeds or the next entry is applied.
+// If an op is likely to succeed, a follower skips the leader's check. The follower bases this
+// prediction on its replica and its own recent changes. Only one op per lock may take this shortcut at
+// a time. The shortcut becomes available again once the op succeeds or the next entry is applied.
 //
 // R9. Options.Queue lets polling clients wait in line. If a client is rejected twice within a second
 // for the same key and value, it joins the lock's queue. It loses its place if it stops polling for
@@ -68,6 +67,6 @@
 //
 // R15. The cluster acts as a single Redis server, so a Redlock client must be configured with only one
 // address. Otherwise, the client requests the same lock through several nodes and conflicts with
-// itself. A node logs a warning if it sees this pattern: two requests arrive through different nodes
-// with the same value, and the value is too long for the match to be a coincidence.
+// itself. If requests for a lock arrive through two nodes with the same value, the second node logs a
+// warning. Short values do not trigger the warning, because they can match by coincidence.
 package keys

@@ -10,8 +10,8 @@
 //     member is configured for manual upgrades.
 //   - Compare the members' state hashes. A node stops if its state has diverged.
 //
-// These steps depend only on the configuration and the members' responses, so a new leader picks up
-// where the previous one left off.
+// A new leader picks up where the previous one left off. This works because the steps depend only on
+// the configuration and the members' responses.
 //
 // Operator requests to add or remove members are handled by the cluster service in package server.
 package membership

@@ -13,9 +13,9 @@
 //
 //   - The package never produces a command that is too new for the cluster's state machine version
 //     (version.go).
-//   - On a stream, even an op with an invalid argument is converted, because dropping it would leave a
-//     gap in the session's sequence numbers. The state machine rejects the op later. Parsing fails
-//     only if the frame as a whole is malformed.
+//   - On a stream, parsing fails only if a whole frame is malformed. An op with an invalid argument is
+//     still converted, and the state machine rejects it later. This prevents gaps in the session's
+//     sequence numbers.
 //   - A unary call is validated here, before the state machine records its request id. The caller can
 //     therefore correct the call and reuse the id.
 //   - An oversized string is truncated so that it exceeds its limit by just one byte. This saves space

@@ -49,8 +49,8 @@ func parseOp(out *machine.Op, in *coordv1.Op, arms []core.Arm) []core.Arm {
 	return arms
 }
 
-// parseOpOnCall converts an op that refers to an earlier call, such as an op that releases that call's
-// hold. It returns false for other ops.
+// parseOpOnCall converts an op that refers to an earlier call, for example to release a lock. It
+// returns false for other ops.
 func parseOpOnCall(out *machine.Op, in *coordv1.Op) bool {
 	switch op := in.GetOp().(type) {
 	case *coordv1.Op_End:

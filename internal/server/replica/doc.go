@@ -5,7 +5,7 @@
 //	log --> Replica.Apply --> machine.Apply --> events  --> Subscriber (this node's sessions and callers)
 //	                                       \--> changes --> Journal    (watches and object history)
 //
-// Queries that might scan the whole state run on a copy (View), so they do not hold the mutex.
+// Some queries can scan the whole state. They run on a copy (View) to avoid holding the mutex.
 //
 // Once the node has caught up with the log, Apply also records recent deadlocks and activity
 // statistics for the last hour.
@@ -23,10 +23,10 @@
 //
 // # Timestamps
 //
-// Changes need wall-clock timestamps, but the cluster clock stops while there is no leader, so the
-// offset between the two clocks varies. To record the offset, the leader writes its wall-clock time to
-// the log in a machine.WallTime command, which does not modify the state. It does so at the start of
-// its term, and every few seconds while the state is changing.
+// Changes are timestamped with wall-clock time. The cluster clock stops while there is no leader, so
+// its offset from wall-clock time varies. To record the offset, the leader writes its wall-clock time
+// to the log in a machine.WallTime command. This command does not modify the state. The leader
+// proposes it at the start of each term, and every few seconds while the state is changing.
 //
 // Within a term, the cluster clock runs in real time. A single WallTime command is therefore enough to
 // compute a timestamp for every change in that term (walltime.go).

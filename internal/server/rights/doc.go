@@ -24,10 +24,10 @@
 //     previous rules stay in effect.
 //  6. Neither the package nor the file stores tokens, only their SHA-256 hashes.
 //  7. A cron job called team/backup uses a lock and a map that are both called cron/team/backup. A
-//     rule for team/* would not match that name, so the name is also checked without the cron/ prefix.
+//     rule for team/* does not match that name, so the name is also checked without the cron/ prefix.
 //     This second check succeeds only if prefix rules allow the verb on both the lock and the map. It
-//     never overrides a deny rule, or a rule for cron/ that withholds the verb or assigns the job to
-//     another team.
+//     never overrides a deny rule. Nor does it override a rule for cron/ that withholds the verb or
+//     assigns the job to another team.
 //
 // There is no background goroutine. Instead, [Rights] checks whether the file has changed when it
 // handles a call. It checks at most once per second.

@@ -149,8 +149,8 @@ func (a *attachment) writeShared() error {
 // sendNext sends the next message from the outbox, if any, and reports whether it should be called
 // again. If the stream has ended, it also returns a function that builds the error for the client.
 func (a *attachment) sendNext() (more bool, end func() error) {
-	// If part of the previous batch is still unsent, send that first and leave the outbox alone. New
-	// outcomes might have arrived in the outbox meanwhile, so ask to be called again afterwards.
+	// Finish sending the previous batch before taking more outcomes from the outbox. New outcomes
+	// might have arrived in the meantime, so request another call afterwards.
 	continued := len(a.unsent.outcomes) > 0
 	if !continued {
 		a.takeOutbox()
@@ -230,9 +230,9 @@ func (a *attachment) read() {
 	a.cut(func() error { return err })
 }
 
-// readShared lets the connection's shared goroutine read this stream. If too much of the stream's data
-// is waiting to be applied, reading has to pause. Pausing the shared goroutine would stall other
-// sessions, so readShared returns instead, and the stream's own goroutine does the waiting.
+// readShared lets the connection's shared goroutine read this stream. It returns if too much of the
+// stream's data is waiting to be applied. The stream's own goroutine then waits for the backlog to
+// shrink. The shared goroutine must never wait, because it also serves other sessions.
 func (a *attachment) readShared() error {
 	var invalid error
 	err := a.part.ReceiveWith(func() bool {
@@ -295,9 +295,9 @@ func (a *attachment) attach() error {
 	}
 }
 
-// register subscribes the stream to the result of its Attach command. When the leader's term ends, the
-// hub closes all registered streams. A stream that registers a moment later would be missed, so
-// register checks the term both before and after registering.
+// register subscribes the stream to the result of its Attach command. It checks the leader's term both
+// before and after registering, because the term might end in between. The hub cannot handle that
+// case: at the end of a term, it closes only streams that are already registered.
 func (a *attachment) register(key attachKey) error {
 	term := a.server.cfg.Leader.ServingTerm()
 	if term == 0 {
@@ -378,8 +378,8 @@ func (a *attachment) recordOpening(attach *machine.Attach, index uint64) {
 // submit proposes a command. On success, it calls the callback with the log index. On failure, it
 // closes the stream.
 //
-// The callback must not keep a reference to the command. The log needs only the encoded form, so
-// keeping both would waste memory when many commands are queued.
+// To save memory, the callback must not keep a reference to the command. Many commands can be queued
+// at once, and the log needs only their encoded form.
 func (a *attachment) submit(c machine.Command, u raftstore.Urgency, applied func(index uint64)) {
 	data := machine.AppendCommand(make([]byte, 0, protocol.CommandSize(c)), c)
 	if err := a.admission.AdmitProposal(a.caller, "stream", len(data), u == raftstore.Urgent); err != nil {

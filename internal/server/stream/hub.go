@@ -134,7 +134,7 @@ func (h *Hub) cutAll(why func() error) {
 }
 
 // Restored is called after a snapshot has replaced this node's state. It closes all streams and
-// returns an error to all waiting callers, because they have missed the events leading up to the
+// returns an error to all waiting callers. These clients have missed the events leading up to the
 // snapshot.
 func (h *Hub) Restored() {
 	h.cutAll(func() error { return apierror.NoLeader("stream", "") })

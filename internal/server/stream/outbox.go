@@ -9,8 +9,8 @@ import (
 	"coordd.dev/internal/server/protocol"
 )
 
-// maxOutboxBytes limits the estimated size of the outcomes queued for a slow client. The batch that is
-// currently being sent is not counted, so a stream can use up to twice this amount.
+// maxOutboxBytes limits the estimated size of the outcomes queued for a slow client. The limit
+// excludes the batch currently being sent. That batch can be as large as a full outbox.
 //
 // The limit must allow for the burst of outcomes that follows an Attach. The server sends an outcome
 // for every op that the client asks about. If the session was revoked, the server also sends an

@@ -10,8 +10,8 @@ import (
 // rejections carry only an error code.
 const maxReasons = 1_024
 
-// reasons remembers why this node rejected each op. The log records that an op was rejected but not
-// why, so the node keeps the explanation here until it sends the outcome to the client.
+// reasons remembers why this node rejected each op. The log records only the rejection itself. The
+// node keeps each explanation here until it sends the op's outcome to the client.
 type reasons struct {
 	mu    sync.Mutex
 	bySeq map[core.Seq]string

@@ -158,9 +158,9 @@ func byIndex(l *raft.Log, index uint64) int {
 	return 0
 }
 
-// Set implements [raft.StableStore]. After [Disk.Crash], it discards the write but returns nil,
-// because raft panics if it cannot persist its term. This is safe because a crashed node can no longer
-// reach its peers.
+// Set implements [raft.StableStore]. After [Disk.Crash], it discards the write and returns nil. It
+// cannot return an error, because a failure to persist the term makes raft panic. Discarding the write
+// is safe because a crashed node can no longer reach its peers.
 func (s *Stores) Set(key, value []byte) error {
 	err := s.writeDisk(func(d *Disk) error {
 		if d.stable == nil {
