@@ -314,9 +314,11 @@ func (e *unreachableError) Parts() *operror.Error {
 	return operror.New("", b.String(), "")
 }
 
-// tlsRefused reports whether TLS is misconfigured. That is the case if the handshake failed on every
-// endpoint and at least one failure was a configuration error, such as an unknown CA. Dial then fails
-// immediately. An established client keeps retrying, since an operator might be fixing the problem.
+// tlsRefused reports whether TLS is misconfigured. Two conditions must hold: the handshake failed on
+// every endpoint, and at least one failure was a configuration error such as an unknown CA.
+//
+// If TLS is misconfigured, Dial fails immediately. An established client keeps retrying, since an
+// operator might be fixing the problem.
 func (e *unreachableError) tlsRefused() bool {
 	other := func(f endpointFault) bool { return !f.isTLS() }
 	return !e.answered && !e.otherCluster && slices.ContainsFunc(e.faults, endpointFault.isMisconfigured) && !slices.ContainsFunc(e.faults, other)

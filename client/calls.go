@@ -145,9 +145,9 @@ func (s *session) startOnHold(ctx context.Context, h *hold, body *coordv1.Op, en
 	return c, nil
 }
 
-// giveBackLost sends a release for a hold that has been lost. The release is needed because the
-// cluster, after revoking a hold, waits for the client to release it. If no release arrives, the
-// cluster revokes the entire session. The caller must hold s.mu.
+// giveBackLost sends a release for a lost hold. After revoking a hold, the cluster waits for the
+// client to release it. If no release arrives, the cluster revokes the entire session. The caller must
+// hold s.mu.
 func (s *session) giveBackLost(h *hold) {
 	s.sendEnd(h, true)
 }
@@ -163,11 +163,11 @@ func (s *session) startUnawaited(h *hold, body *coordv1.Op) {
 	s.wakeSender()
 }
 
-// awaitEvent waits for a call's result. It abandons the call if ctx is done or the client is closing,
-// unless the result has already arrived.
+// awaitEvent waits for a call's result. If ctx is done or the client is closing, awaitEvent abandons
+// the call.
 //
-// The exception is needed during Shutdown, which closes the client as soon as the last hold is
-// released. The call that released that hold must still report success.
+// If the result has already arrived, awaitEvent always returns it. This matters during Shutdown:
+// releasing the last hold closes the client, but the release must still report success.
 func (s *session) awaitEvent(ctx context.Context, op string, class clientsession.Class, c *call, closed <-chan struct{}) (clientsession.Event, error) {
 	select {
 	case e := <-c.done:
@@ -213,9 +213,9 @@ func (h *hold) awaitHandBack(ctx context.Context, op string, c *call) (*coordv1.
 
 // pollEvent returns c's event if it has arrived.
 //
-// The response handler can cancel a hold's context just before it delivers the event, so a caller that
-// is woken by the cancellation could miss the event. To prevent this, pollEvent locks s.mu, which
-// blocks until the handler has finished.
+// pollEvent locks s.mu to wait for the response handler to finish. The handler can cancel a hold's
+// context just before delivering the event. Without the lock, the caller could wake up on that
+// cancellation and miss the event.
 func (s *session) pollEvent(c *call) (e clientsession.Event, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -19,9 +19,9 @@ const skewSlack = time.Millisecond
 // A clock never runs backwards. Setting the wall clock back does not reduce the elapsed time, and does
 // not cancel out a later forward jump.
 //
-// It would be unsafe to simply take the maximum of the wall clock and the monotonic clock. Suppose
-// that a lease is renewed while the wall clock is too far ahead. Once the wall clock was corrected,
-// that lease would expire too late.
+// Simply taking the maximum of the wall clock and the monotonic clock is unsafe. Suppose that the wall
+// clock is running ahead when the client renews a lease. If the wall clock is later corrected, that
+// lease expires too late.
 type clock struct {
 	start time.Time
 	skew  atomic.Pointer[skew]
@@ -49,7 +49,8 @@ func (c *clock) now() time.Duration {
 	return mono + s.counted
 }
 
-// suspended returns the total time that the machine has spent suspended, which Go timers do not count.
+// suspended returns how long the machine has been suspended in total. Go timers do not count this
+// time.
 func (c *clock) suspended() time.Duration {
 	c.now()
 	return c.skew.Load().counted

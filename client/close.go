@@ -60,10 +60,10 @@ func (c *Client) Shutdown(ctx context.Context) error {
 // but you can extend it with [WithEndEarly]. Callbacks have the same amount of time to stop when a
 // lease is lost.
 //
-// If you call Close from inside a callback, the callback cannot return first, so Close blocks until
-// the wait times out.
+// Close waits for callbacks even if you call it from inside one. In that case, Close always blocks for
+// the full timeout.
 //
-// After Close, methods that cannot return an error behave as if the program were exiting: pending and
+// After Close, methods without an error result behave as if the program were exiting. Pending and
 // future Lock calls block forever, and Unlock does not panic.
 func (c *Client) Close() error {
 	c.session.close()
@@ -163,9 +163,9 @@ func (s *session) endSession() {
 // interrupts reports whether h is a job that was interrupted by a graceful shutdown. Such a job is
 // requeued without counting as a failed attempt. The caller must hold s.mu.
 //
-// A deferred Close also runs when a job panics, so Close alone does not prove that the shutdown was
-// graceful. Either Shutdown must have been called, or the job must belong to Chan.Work, which reports
-// panics itself.
+// Calling Close does not prove that the shutdown is graceful, because a deferred Close also runs
+// during a panic. Normally, the program must have called Shutdown. Jobs run by Chan.Work are an
+// exception, because Work reports panics itself.
 func (s *session) interrupts(h *hold) bool {
 	return s.isClosing && h.request.ref.Kind == KindChan && (s.isShutDown || h.request.worker)
 }
@@ -187,9 +187,11 @@ func (s *session) refusal(ctx context.Context) <-chan struct{} {
 
 type untilCloseKey struct{}
 
-// servedUntilClose returns a copy of ctx that lets a call continue during Shutdown, until the client
-// is closed. Flight uses it for a request that several goroutines share. Shutdown lets goroutines that
-// hold a lock finish their work, and they might need the result of that request.
+// servedUntilClose returns a copy of ctx for calls that must continue during Shutdown. Such calls are
+// served until the client is closed.
+//
+// Flight uses this context for requests shared by several goroutines. During Shutdown, lock holders
+// are allowed to finish their work, and they might need the shared result to do so.
 func servedUntilClose(ctx context.Context) context.Context {
 	return context.WithValue(ctx, untilCloseKey{}, true)
 }

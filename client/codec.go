@@ -27,10 +27,10 @@ type Codec interface {
 
 // JSON returns the default codec, which uses encoding/json.
 //
-// JSON encoding silently drops some data, such as unexported fields, so the client checks the values
-// that it encodes. It returns [ErrInvalid] if a value would lose all of its contents or could not be
-// decoded again. For example, a non-nil error value cannot be decoded. If only part of a value would
-// be lost, the client logs a warning once per type.
+// JSON encoding silently drops some data, such as unexported fields. The client therefore checks the
+// values that it encodes. If encoding drops all of a value's contents, the client returns
+// [ErrInvalid]. It returns the same error for a value that cannot be decoded again, such as a non-nil
+// error. If encoding drops only part of a value, the client logs a warning once per type.
 func JSON() Codec { return jsonCodec{} }
 
 // Raw returns a codec that stores []byte and string values unchanged.

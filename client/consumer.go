@@ -60,9 +60,9 @@ func (s *consumer[T]) serve() {
 // take waits for the next job. If the job arrives while the worker is backing off or shutting down,
 // take requeues it and returns nil, nil.
 //
-// take also acknowledges the previous job. It sends the acknowledgement right after the request for
-// the next job, so that the two can be committed together. If the acknowledgement came first, the
-// channel could briefly have no elements and no waiters, and the cluster would remove it.
+// take also acknowledges the previous job. It requests the next job first and sends the
+// acknowledgement immediately afterwards, so the cluster can commit both together. The order matters
+// because the cluster removes empty, unused channels. The pending request keeps the channel in use.
 func (s *consumer[T]) take() (job *Delivery[T], err error) {
 	ch := s.channel.Load()
 	priority := ch.cfg.priority

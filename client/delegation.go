@@ -13,8 +13,9 @@ import (
 // clientsession documents the rules (F4 to F12).
 
 const (
-	// idleInterval is how often a session scans for idle holds. A hold is released if it goes unused
-	// between two scans, so it can be idle for up to twice this interval (rule F7).
+	// idleInterval is how often a session scans for idle holds. If a hold goes unused between two
+	// scans, the session releases it. A hold can therefore be idle for up to twice this interval (rule
+	// F7).
 	idleInterval = 10 * time.Millisecond
 
 	// reuseInterval determines whether a lock is used often enough to benefit from delegation. If Lock
@@ -87,10 +88,9 @@ func (k *keptHold) want(now time.Duration) (wasIdle bool) {
 // takeUp claims the retained hold h for a Lock call. It returns false if the lock must be requested
 // from the cluster instead. The caller must hold writeSem.
 //
-// takeUp marks the hold as in use first, and checks the lease second (rule F5). The order matters
-// because the client reports a loss only for holds that are in use. If the check came first, the
-// process could pause right after it, and the lease could expire while the hold was still idle. The
-// goroutine would then enter the critical section without the lock, and no loss would be reported.
+// takeUp must mark the hold as in use before checking the lease (rule F5). The client does not report
+// the loss of an idle hold. In the opposite order, the lease could expire unnoticed between the two
+// steps. The goroutine would then enter the critical section without the lock.
 func (h *hold) takeUp() bool {
 	u := h.kept.load()
 	next, ok := u.TakeUp()
@@ -120,9 +120,8 @@ func (l *localLock) takeUpKept() bool {
 		return false
 	}
 	if !h.takeUp() {
-		// The previous goroutine might have passed us a hold that has since been lost. We will never
-		// call Unlock for that hold, so wake any Cond.Wait call that is waiting for the Mutex to be
-		// unlocked.
+		// Wake any Cond.Wait call that is waiting for an Unlock. The previous goroutine might have
+		// passed its hold to us. If that hold has since been lost, nobody will call Unlock for it.
 		l.mu.Lock()
 		l.unlocked.Broadcast()
 		l.mu.Unlock()
@@ -190,9 +189,9 @@ func (d *delegation) nextRequest(last *hold, now time.Duration) *acquireRequest 
 	return d.delegated
 }
 
-// grantKept starts tracking a newly granted hold so that the Mutex can retain it after Unlock. The
-// cluster might have granted the lock without delegating it. In that case, grantKept marks the hold as
-// contended so that it is never retained while idle. The caller must hold s.mu.
+// grantKept starts tracking a newly granted hold so that the Mutex can retain it after Unlock. If the
+// cluster did not delegate the lock, grantKept marks the hold as contended. The Mutex never retains a
+// contended hold while idle. The caller must hold s.mu.
 func (s *session) grantKept(h *hold, delegated bool) {
 	if !delegated || s.isDraining {
 		h.kept.want(h.since)
@@ -275,8 +274,8 @@ func (l *localLock) releaseIdle() bool {
 	return true
 }
 
-// wantedByOthers stops the Mutex from retaining its lock after Unlock. Cond calls it before sending a
-// signal, because the goroutine that wakes up will need the lock (rule F9).
+// wantedByOthers stops the Mutex from retaining its lock after Unlock. Cond calls this method before
+// sending a signal, because the woken goroutine will need the lock (rule F9).
 func (l *localLock) wantedByOthers() {
 	h := l.writer.Load()
 	if h == nil || h.kept == nil {

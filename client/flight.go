@@ -58,27 +58,28 @@ func NewFlight[T any](c *Client, name string, opts ...HandleOption) *Flight[T] {
 	return &Flight[T]{flightGroup{session: c.session, name: name, cfg: cfg, calls: make(map[string]*flightCall)}}
 }
 
-// Do calls f and returns its result, unless a call for the same key is already running in any process.
-// In that case, Do waits for that call and returns its result instead. The combined length of the
-// Flight's name and the key must not exceed 255 bytes.
+// Do calls f and returns its result. If a call for the same key is already running in any process, Do
+// waits for that call's result instead. The combined length of the Flight's name and the key must not
+// exceed 255 bytes.
 //
-// When Do joins a call that is already running, that call might have read its data before your latest
-// write. If the result must reflect that write, include a version number in the key.
+// A shared result can be stale: the running call might have read its data before your latest write. If
+// the result must reflect that write, include a version number in the key.
 //
 // The value is encoded as JSON, which must not exceed 64 KiB. Each caller receives its own copy.
 //
-// If f fails, all waiting callers receive an error, and nothing is cached. The original error value
-// cannot be sent through the cluster, so it is returned only to callers on the Flight handle that ran
-// f. All other callers receive a [*FlightError] containing its message.
+// If f fails, all waiting callers receive an error, and nothing is cached. If f ran on the caller's
+// own Flight handle, the caller receives the original error. Error values cannot be sent through the
+// cluster, so all other callers receive a [*FlightError] with the error's message.
 //
 // If f panics or its value cannot be encoded, waiting callers receive an error. A panic is also
 // re-raised in the Do call that supplied f. If that call has already returned, the panic crashes the
 // program.
 //
-// Do blocks while the cluster is unreachable, and returns early if ctx is done. Cancelling ctx does
-// not stop f, so f should set its own timeout. The context passed to f inherits the values of ctx, but
-// is cancelled only if the process loses ownership of the key or the client is closed.
-// [Client.Shutdown] waits for f to return.
+// Do blocks while the cluster is unreachable. If ctx is done, Do returns early. Cancelling ctx does
+// not stop f, so f should set its own timeout.
+//
+// The context passed to f inherits the values of ctx. It is cancelled in only two cases: the process
+// loses ownership of the key, or the client is closed. [Client.Shutdown] waits for f to return.
 //
 // If the process running f crashes or loses its session, its result is discarded and a waiting caller
 // takes over. Because f can therefore run twice, fence its reads and writes with the token t.

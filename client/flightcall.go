@@ -29,9 +29,8 @@ const (
 // A flightCall fetches results on behalf of all local callers of one key. Its goroutine exits when the
 // client closes, or when there are no callers and no running function.
 //
-// A caller must not receive a result that was produced before the caller joined, because that result
-// might be stale. If the flightCall cannot confirm that a caller joined in time, it sends a new
-// request for that caller.
+// A caller may share a result only if it joined before the result was produced. An older result might
+// be stale. When in doubt, the flightCall sends a new request for that caller.
 type flightCall struct {
 	group     *flightGroup
 	key       string
@@ -194,9 +193,9 @@ func (c *flightCall) ask(ctx context.Context, ask *onceCase) (upTo uint64, err e
 // ctx is cancelled, and then returns the number of the last caller that it admitted.
 //
 // A new caller may share the result only if the cluster has not produced it yet. To check this,
-// admitCallers sends a no-op. Responses arrive in log order, so a result that already exists would
-// arrive before the response to the no-op. If the request is still pending after that response, the
-// caller joined in time.
+// admitCallers sends a no-op and waits for the response. Responses arrive in log order, so any
+// existing result arrives first. If the shared request is still pending at that point, the caller
+// joined in time.
 func (c *flightCall) admitCallers(ctx context.Context, wait *atomic.Pointer[call], upTo uint64) uint64 {
 	s := c.group.session
 	for ctx.Err() == nil {

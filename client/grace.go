@@ -62,9 +62,8 @@ func endingAfter(ctx context.Context, d time.Duration) (_ context.Context, stop 
 	}
 }
 
-// outlasting returns a context that stays active for settleTimeout after ctx is cancelled, so that a
-// call can still receive its response. If ctx has a deadline in the future, that deadline still
-// applies.
+// outlasting returns a context that is cancelled settleTimeout later than ctx. The extra time lets a
+// call receive its response. If ctx has a deadline in the future, that deadline still applies.
 func outlasting(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
 	later, stopTimer := endingAfter(ctx, settleTimeout)
 	deadline, ok := ctx.Deadline()

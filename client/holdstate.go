@@ -118,13 +118,13 @@ func (h *hold) Lost() <-chan struct{} {
 
 func (h *hold) Unlock(ctx context.Context) error { return h.unlockAs(ctx, unlockMode{}) }
 
-// unlockWithinLease is the variant of Unlock used by methods such as Do, which must not block forever
-// during an outage. If the client's lease expires before the cluster confirms the release,
-// unlockWithinLease stops waiting and returns nil. The lock might not be free yet, because a failover
-// can extend the lease in the cluster by another TTL.
+// unlockWithinLease is like Unlock, but does not block forever during an outage. Methods such as Do
+// use it. If the client's lease expires during the wait, unlockWithinLease returns nil. The lock might
+// not be free yet at that point, because a failover can extend the lease in the cluster by another
+// TTL.
 //
-// Unlock, in contrast, keeps waiting after the lease expires, because it must return nil only if the
-// lock has been released.
+// Unlock, in contrast, keeps waiting after the lease expires. A nil error from Unlock guarantees that
+// the lock has been released.
 func (h *hold) unlockWithinLease(ctx context.Context) error {
 	if err := h.unlockAs(ctx, unlockMode{leaseOver: h.lease.ctx.Done()}); !errors.Is(err, errLeaseEndedFirst) {
 		return err

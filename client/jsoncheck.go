@@ -10,8 +10,8 @@ import (
 	"unicode/utf8"
 )
 
-// maxCheckedDepth limits the recursion depth of checkJSON. The limit is needed even for values that
-// encode successfully, because a field that encoding/json skips might contain a cycle.
+// maxCheckedDepth limits the recursion depth of checkJSON. Successful encoding does not rule out
+// cycles: encoding/json skips some fields, and those fields might contain a cycle.
 const maxCheckedDepth = 100
 
 // checkJSON checks whether encoding v as JSON has lost information. The data argument is the encoded
@@ -124,8 +124,9 @@ func (l *jsonLoss) walkFields(v reflect.Value, untyped bool, depth int, names ma
 	}
 }
 
-// checkPromotedMarshaler detects a struct that loses fields because it inherits MarshalJSON from an
-// embedded type such as time.Time.
+// checkPromotedMarshaler detects fields that are lost because of embedding. A struct can inherit
+// MarshalJSON from an embedded type such as time.Time. The inherited method ignores the struct's other
+// fields.
 func (l *jsonLoss) checkPromotedMarshaler(v reflect.Value) {
 	if v.Kind() != reflect.Struct || !v.CanInterface() || l.what != "" {
 		return

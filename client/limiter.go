@@ -27,9 +27,9 @@ func Every(interval time.Duration) Limit { return rate.Every(interval) }
 const (
 	storedBucket = -1 // burst value that selects the settings stored in the cluster
 
-	// tokenSettleTimeout is how long a cancelled WaitN call waits to learn whether it was granted
-	// tokens. It is shorter than settleTimeout, because it is better to waste tokens than to block
-	// long after the context is done.
+	// tokenSettleTimeout is how long WaitN waits for the cluster's response after cancellation. It is
+	// shorter than settleTimeout. Wasting tokens is better than blocking long after the context is
+	// done.
 	tokenSettleTimeout = 100 * time.Millisecond
 )
 
@@ -69,8 +69,8 @@ type Limiter struct {
 // use the stored settings instead. The cluster stops checking for mismatches once [Limiter.SetLimit]
 // or [Limiter.SetBurst] has been called.
 //
-// The cluster removes a limiter once its bucket has been full for a minute, unless it was configured
-// with SetLimit or SetBurst.
+// If a limiter's bucket stays full for a minute, the cluster removes the limiter. This does not apply
+// to limiters configured with SetLimit or SetBurst.
 //
 // If b is -1, the handle ignores r and uses the stored settings. If none are stored, calls fail with
 // [ErrNotFound].
@@ -144,8 +144,8 @@ func (l *Limiter) WaitN(ctx context.Context, n int) error {
 	return err
 }
 
-// OnWait returns a [Select] case that takes n tokens, where n must be at least 1. Unlike
-// [Limiter.WaitN], it does not fail early when the expected wait would exceed the context's deadline.
+// OnWait returns a [Select] case that takes n tokens, where n must be at least 1. If the expected wait
+// extends past the context's deadline, the case still waits. In contrast, [Limiter.WaitN] fails early.
 func (l *Limiter) OnWait(n int) *DoneCase {
 	r := newAcquireRequest(l.ref(), []*coordv1.Arm{
 		{Kind: coordv1.Kind_KIND_LIMITER, Name: l.name, Count: int64(n), Bucket: l.bucket},
@@ -175,9 +175,8 @@ func (l *Limiter) Adjust(ctx context.Context, n int) error {
 // SetLimit changes the rate for all processes, including callers that are already waiting. Existing
 // reservations are not rescheduled.
 //
-// After SetLimit, the cluster ignores the settings that each handle was created with, so old and new
-// versions of a program can run side by side. The limiter then persists until it is removed with
-// [Client.Delete].
+// After SetLimit, the cluster ignores each handle's own settings. This lets old and new versions of a
+// program run side by side. The limiter then persists until you remove it with [Client.Delete].
 func (l *Limiter) SetLimit(r Limit) {
 	l.session.mustCall(l.ref(), func(ctx context.Context) error { return l.SetLimitContext(ctx, r) })
 }
@@ -210,9 +209,9 @@ func (l *Limiter) set(ctx context.Context, action string, body *coordv1.LimiterO
 
 // Limit reads the current rate from the cluster.
 //
-// If the limiter does not exist in the cluster yet, Limit, Burst and Tokens use the settings passed to
-// [Client.Limiter] and assume a full bucket. If the handle was created without settings, they return
-// 0. To read all three values with a context, use [Client.Describe].
+// Limit, Burst and Tokens also work before the limiter exists in the cluster. In that case, they use
+// the settings passed to [Client.Limiter] and assume a full bucket. If no settings were passed, they
+// return 0. To read all three values with a context, use [Client.Describe].
 func (l *Limiter) Limit() Limit { return l.describe().Rate }
 
 // Burst reads the bucket size from the cluster. This is also the maximum number of tokens that a

@@ -35,8 +35,8 @@ const (
 	keepaliveTimeout  = 3 * time.Second
 )
 
-// A link is a gRPC connection to one node. When a link fails, the client searches for the leader again
-// instead of reconnecting, because leadership might have moved.
+// A link is a gRPC connection to one node. A failed link does not reconnect. The leader might have
+// changed, so the client searches for the leader again.
 type link struct {
 	addr              string
 	cc                *grpc.ClientConn
@@ -62,8 +62,8 @@ func (l *link) stale(st *coordv1.StatusResponse) bool {
 	return st.GetLeaderAddress() != l.unreachableLeader
 }
 
-// isElected reports whether the node is the leader. It returns true even for a new leader that has not
-// committed its first entry and therefore cannot serve calls yet.
+// isElected reports whether the node is the leader. A true result does not mean that the node can
+// serve calls yet. A new leader must commit an entry first.
 func isElected(st *coordv1.StatusResponse) bool {
 	return st.GetLeading() || st.GetLeaderId() != "" && st.GetLeaderId() == st.GetNodeId()
 }
@@ -112,8 +112,8 @@ func (n network) link(addr string) (*link, error) {
 	return l, nil
 }
 
-// unaryInterceptor attaches the cluster ID to each call, so that the call is rejected if the address
-// now belongs to a different cluster.
+// unaryInterceptor attaches the cluster ID to each call. If the address now belongs to a different
+// cluster, the server rejects the call.
 func (l *link) unaryInterceptor(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	return call(l.withCluster(ctx, method), method, req, reply, cc, opts...)
 }

@@ -13,8 +13,8 @@ import (
 // addresses before all of the old ones stop working.
 const membersInterval = 30 * time.Second
 
-// pollMembers periodically refreshes the member list, so that the client can fail over even after
-// every endpoint passed to Dial has been replaced.
+// pollMembers periodically refreshes the member list. This lets the client fail over even after all of
+// its original endpoints have been replaced.
 func (c *conn) pollMembers(ctx context.Context) {
 	t := time.NewTicker(membersInterval)
 	defer t.Stop()

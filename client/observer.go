@@ -11,9 +11,9 @@ import (
 // order. It resumes automatically after a reconnect. Iteration stops when ctx is done, the client is
 // closed, or an error occurs.
 //
-// Each new leader has a higher term than the previous one. The same term can appear in several
-// results, because it does not change when the leader publishes a new value or the election becomes
-// leaderless. After [Leadership.TransferTo], observers see the new leader directly, with no leaderless
+// Each new leader has a higher term than the previous one. If the leader publishes a new value or the
+// election becomes leaderless, the term does not change. The same term can therefore appear in several
+// results. After [Leadership.TransferTo], observers see the new leader directly, with no leaderless
 // state in between.
 //
 // When Observe reports a change, Leader.Who contains only the session, name, metadata, note and token.

@@ -18,8 +18,9 @@ import (
 // stored as text, so they lose their type and identity. Each process caches the results after its
 // first call. Callers receive their own copies of pointers, slices and maps.
 //
-// OnceFunc, OnceValue and OnceValues guarantee the same result on every call. They therefore panic
-// with [ErrMismatch] if the name refers to a [Once] whose result expires ([WithKeep]).
+// OnceFunc, OnceValue and OnceValues guarantee the same result on every call, so the result must never
+// expire. If the name refers to a [Once] with an expiry time ([WithKeep]), they panic with
+// [ErrMismatch].
 func OnceFunc(c *Client, name string, f func()) func() {
 	o := c.lastingOnce(name)
 	var dropped sync.Once
@@ -126,9 +127,9 @@ func (c *Client) lastingOnce(name string) *Once {
 	return o
 }
 
-// dropWhenDone calls drop if the Once is done. The drop callback clears the reference to the user's
-// function so that it can be garbage collected, as in package sync. This cannot race with Once.run,
-// which never calls the function after a result has been stored.
+// dropWhenDone lets the user's function be garbage collected, as package sync does. If the Once is
+// done, dropWhenDone calls drop to clear the reference to the function. This cannot race with
+// Once.run: after a result has been stored, run never calls the function.
 func (o *Once) dropWhenDone(dropped *sync.Once, drop func()) {
 	if o.result.Load() != nil {
 		dropped.Do(drop)

@@ -71,9 +71,9 @@ func (o networkOption) client(c *config) { o(&c.network) }
 
 // WithTTL sets the duration of the session's lease, from 500 ms to 24 h. The default is 10 s.
 //
-// A short TTL speeds up recovery from a crash, because a dead process keeps its locks until its lease
-// expires. A long TTL tolerates longer outages: a client loses its locks if the cluster is unreachable
-// for more than about half the TTL.
+// A short TTL speeds up recovery from a crash, and a long TTL tolerates longer outages. A crashed
+// process keeps its locks until its lease expires. If the cluster is unreachable for more than about
+// half the TTL, a running client loses its locks.
 func WithTTL(d time.Duration) Option { return option(func(c *config) { c.ttl = d }) }
 
 // WithEndEarly gives your code extra time to stop when the lease cannot be renewed. The client always

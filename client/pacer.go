@@ -41,9 +41,9 @@ func (p *pacer) succeeded() {
 	}
 }
 
-// admit reports whether a received job may start now. A worker can request several jobs at once, so
-// after one job fails, another might still arrive. admit rejects such jobs until the backoff has
-// elapsed.
+// admit reports whether a received job may start now. It returns false while the worker is backing off
+// after a failure. Jobs can still arrive during the backoff, because a worker can request several jobs
+// at once.
 func (p *pacer) admit() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

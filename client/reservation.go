@@ -17,7 +17,7 @@ import (
 const InfDuration = rate.InfDuration
 
 // A Reservation holds [Limiter] tokens that may be used after a delay. It is independent of the
-// client's session, so the tokens are not refunded if the process crashes. The zero value is a failed
+// client's session. If the process crashes, the tokens are not refunded. The zero value is a failed
 // reservation.
 type Reservation struct {
 	limiter  *Limiter  // nil if the reservation failed
@@ -33,8 +33,8 @@ func (l *Limiter) Reserve() *Reservation { return l.ReserveN(1) }
 // the cluster responds, without waiting for the tokens. The caller must then either sleep for
 // [Reservation.Delay] before proceeding, or call [Reservation.Cancel].
 //
-// The reservation fails if n exceeds the burst size or the delay would exceed 366 days; check
-// [Reservation.OK].
+// If n exceeds the burst size or the required delay exceeds 366 days, the reservation fails. Use
+// [Reservation.OK] to check for failure.
 func (l *Limiter) ReserveN(n int) (r *Reservation) {
 	l.session.mustCall(l.ref(), func(ctx context.Context) (err error) {
 		reserve := func(l *Limiter) (err error) {
@@ -54,10 +54,11 @@ func (l *Limiter) ReserveN(n int) (r *Reservation) {
 	return r
 }
 
-// ReserveContext is like ReserveN, but also returns an error if the reservation fails: [ErrInvalid] if
-// n exceeds the burst size, or [ErrLimit] if the delay would be too long. If the error matches
-// [ErrUnknown], the tokens might have been consumed. The context limits only the wait for a response,
-// not the reservation's delay.
+// ReserveContext is like ReserveN, but also returns an error if the reservation fails. If n exceeds
+// the burst size, the error is [ErrInvalid]. If the required delay is too long, the error is
+// [ErrLimit]. If the error matches [ErrUnknown], the tokens might have been consumed.
+//
+// The context limits only the wait for a response, not the reservation's delay.
 func (l *Limiter) ReserveContext(ctx context.Context, n int) (*Reservation, error) {
 	if n == 0 {
 		return &Reservation{limiter: l}, nil
@@ -96,7 +97,7 @@ func (r *Reservation) Delay() time.Duration {
 // delay has elapsed, or if the limiter's rate has changed since the reservation was made.
 func (r *Reservation) Cancel() {
 	// Use the local clock to check whether the delay has elapsed. The cluster's clock stops while
-	// there is no leader, so relying on it could refund tokens that have already been used.
+	// there is no leader. Relying on that clock could refund tokens that have already been used.
 	if !r.OK() || r.Delay() == 0 || r.canceled.Swap(true) {
 		return
 	}

@@ -262,8 +262,8 @@ func (f *finder) countResult(p probe) {
 // followHint handles a response from a node that cannot serve calls itself. Usually that node is a
 // follower, and followHint probes the leader that it reports.
 //
-// The node can also be the leader of a new cluster that has no ID yet. In that case there is no better
-// node to try, so followHint keeps polling until the leader is ready.
+// The node can also be the leader of a new cluster that has no ID yet. In that case, followHint polls
+// the node until it is ready. There is no better node to try.
 func (f *finder) followHint(ctx context.Context, p probe) {
 	f.answered = true
 	leader := p.status.GetLeaderAddress()

@@ -41,9 +41,11 @@ type Shards struct {
 // Shards returns a handle to the named set of n shards, where n is between 1 and 1,024. It accepts
 // [WithLockDelay] and [WithGrace].
 //
-// The first worker stores n in the cluster. Handles with a different n fail with [ErrMismatch],
-// because they would map keys to different owners. To change n, stop all workers. Then use
-// [Client.Delete] to remove the semaphore that has the same name as the set.
+// All handles must use the same n, so that they map each key to the same owner. The first worker
+// stores n in the cluster. If a handle has a different n, its calls fail with [ErrMismatch].
+//
+// To change n, stop all workers. Then use [Client.Delete] to remove the semaphore that has the same
+// name as the set.
 func (c *Client) Shards(name string, n int, opts ...HandleOption) *Shards {
 	s := &Shards{session: c.session, name: name, n: n, cfg: c.onlyOptions("shards", opts, "WithLockDelay", "WithGrace")}
 	switch s.invalid = checkName(name); {
@@ -115,9 +117,9 @@ func (s *Shards) Run(ctx context.Context, value string, f func(ctx context.Conte
 
 // awaitRenewal delays a worker's next registration after its semaphore permit has been revoked.
 //
-// The operator might have revoked the whole session, but the client does not find out until it next
-// renews its lease. Until then, any new permit would be lost as well, and each attempt to register
-// would cause a rebalance.
+// The operator might have revoked the whole session. The client learns this only at its next lease
+// renewal. Registering earlier is pointless in that case: the new permit is lost as well, and each
+// attempt causes a rebalance.
 func (s *Shards) awaitRenewal(ctx context.Context) {
 	select {
 	case <-time.After(min(s.session.cfg.ttl/2, maxRejoinDelay)):
@@ -169,8 +171,8 @@ func (s *Shards) Workers(ctx context.Context) ([]Holder, error) {
 // semaphore's list of holders. The cluster returns only the first 100 holders. Any additional workers
 // do not find themselves in the list, and act as standbys.
 //
-// This method also checks that the shard count matches the semaphore's limit, because the cluster
-// skips that check for a resized semaphore.
+// This method also checks that the shard count matches the semaphore's limit. The cluster normally
+// performs that check, but skips it for a resized semaphore.
 func (s *Shards) workers(ctx context.Context) (workers []*coordv1.Party, err error) {
 	if s.invalid != nil {
 		return nil, s.invalid

@@ -19,10 +19,9 @@ import (
 const (
 	maxCampaignArms = 4 * core.MaxShards // total across all workers' windows
 
-	// If a worker finds no free shard, it blocks until a shard in one of its batches is released.
-	// After a timeout, it scans all shards again. These constants are the minimum and maximum timeout.
-	// Each worker waits on a random batch, so together the workers are likely to be waiting for every
-	// shard.
+	// These constants are the minimum and maximum time between scans for free shards. If a scan finds
+	// none, the worker queues for one batch of shards until the next scan. Each worker's batch is
+	// random. With many workers, every shard is therefore likely to have a waiter.
 	minWindowWait = 20 * time.Millisecond
 	maxWindowWait = 5 * time.Second
 )

@@ -16,9 +16,9 @@ const listPageSize = 1_000
 // change. Each result is a new slice indexed by shard number. Observe resumes automatically after a
 // reconnect. Iteration stops when ctx is done, the client is closed, or an error occurs.
 //
-// Several changes can be combined into one result, but a shard's term never decreases. Because results
-// can be stale, a request might be routed to a former owner. A worker must therefore check that the
-// shard's context is still active, and the data store must check the term as a fencing token.
+// Several changes can be combined into one result, but a shard's term never decreases. Results can be
+// stale, so a request might be routed to a former owner. A worker must therefore check that the
+// shard's context is still active. In addition, the data store must check the term as a fencing token.
 func (s *Shards) Observe(ctx context.Context) iter.Seq2[[]Leader, error] {
 	return func(yield func([]Leader, error) bool) {
 		err := s.session.runWatch(ctx, "observe shards "+s.name, func(ctx context.Context) error {

@@ -62,8 +62,8 @@ type ownedShard struct {
 	early  bool  // f returned before its context was cancelled
 }
 
-// run serves shards until the worker must stop, and then releases everything. If the worker stopped
-// because its permit was lost, run reports the loss in a separate return value.
+// run serves shards until the worker must stop, and then releases everything. The loss of the worker's
+// permit is reported in a separate return value from other errors.
 func (w *shardWorker) run(ctx context.Context) (lost *LostError, err error) {
 	w.order = rand.New(rand.NewPCG(w.permit.id.session, w.permit.id.seq)).Perm(w.set.n) // it only has to differ between workers
 	w.owned = make(map[int]*ownedShard)

@@ -19,8 +19,8 @@ import (
 // if [Semaphore.Resize] lowers the limit, and they can still be read after h is lost or released.
 //
 // Slots returns nil if h is not a semaphore hold or has more than 4,096 permits. It also returns nil
-// while any node is too old to support slots; in that case, slots are assigned once the upgrade is
-// complete.
+// if any node runs a release without slot support. The cluster assigns the slots once all nodes have
+// been upgraded.
 func (h *Hold) Slots() []int { return h.hold.currentSlots() }
 
 func (h *hold) currentSlots() []int {
@@ -72,8 +72,8 @@ func (h *hold) releaseSlots(ctx context.Context, slots []int) error {
 }
 
 // startReleaseSlots sends a release for the given slots. It removes them from h first, because the
-// cluster might reassign them immediately. If no slots would remain, it sends nothing and returns
-// true, and the caller must unlock h instead.
+// cluster might reassign them immediately. If these are h's last slots, startReleaseSlots sends
+// nothing and returns true. The caller must then unlock h instead.
 func (h *hold) startReleaseSlots(slots []int) (c *call, all bool, err error) {
 	s := h.session
 	defer s.wakeSender()

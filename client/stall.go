@@ -14,14 +14,14 @@ import (
 	"coordd.dev/internal/core/clientsession"
 )
 
-// This file detects unresponsive nodes. When a response to a session's request or a lease renewal is
-// overdue, the client checks the node's health by requesting its status (see conn.suspect). If the
-// node does not respond, the client searches for the leader again.
+// This file detects unresponsive nodes. The client monitors the responses to session requests and
+// lease renewals. If a response is overdue, the client checks the node's health by requesting its
+// status (see conn.suspect). If the node does not respond, the client searches for the leader again.
 
 const (
-	// stallTimeout is how long a session waits for a response before it checks the node's health. A
-	// call that is waiting for a lock can go without a response for a long time, so the check is not
-	// repeated until the session sends another frame.
+	// stallTimeout is how long a session waits for a response before checking the node's health. The
+	// check is not repeated until the session sends another frame. A long silence is normal while a
+	// call is waiting for a lock.
 	stallTimeout = 500 * time.Millisecond
 
 	// suspectTimeout is how long a link can be silent during a health check before the node is
@@ -133,8 +133,8 @@ func (c *activityCounter) TagConn(ctx context.Context, _ *stats.ConnTagInfo) con
 
 func (c *activityCounter) HandleConn(context.Context, stats.ConnStats) {}
 
-// suspect schedules a background health check of l. It replaces any check that is still queued,
-// because that check might be for a link that is no longer in use.
+// suspect schedules a background health check of l. If an older check is still queued, the new check
+// replaces it. The older check might refer to a link that is no longer in use.
 func (c *conn) suspect(l *link) {
 	for {
 		select {
@@ -160,10 +160,9 @@ func (c *conn) checkSuspects(ctx context.Context) {
 	}
 }
 
-// checkSuspect requests the status of l's node. If the request times out, the node might be dead or
-// merely overloaded. Reconnecting would make an overload worse, so the client keeps l open while it
-// searches for the leader. If the node responds normally in the meantime, the client continues to use
-// l.
+// checkSuspect requests the status of l's node. If the request times out, the client searches for the
+// leader but keeps l open. The node might merely be overloaded, and reconnecting adds to its load. If
+// the node responds normally during the search, the client continues to use l.
 func (c *conn) checkSuspect(ctx context.Context, l *link) {
 	if !c.isCurrent(l) {
 		return

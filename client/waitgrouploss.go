@@ -139,9 +139,9 @@ func (wg *WaitGroup) checkLostRound(ctx context.Context, op string, r *round) er
 		"call WaitContext to end the round, or use another name", op, ErrCutShort)
 }
 
-// endRound stops tracking round r after a Wait call returns. Wait can succeed even though work is
-// unfinished, because losing a session also removes its tasks from the counter. If that might have
-// happened to this client's tasks, endRound returns ErrCutShort.
+// endRound stops tracking round r after a Wait call returns. If this client's tasks might have been
+// lost, endRound returns ErrCutShort. The cluster subtracts a lost session's tasks from the counter,
+// so a successful Wait does not prove that they finished.
 func (wg *WaitGroup) endRound(r *round, result error) error {
 	if last := wg.session.rounds.get(wg.ref.Name); last != nil && last.lease.ended() {
 		r = last

@@ -90,8 +90,8 @@ type watcher struct {
 	stopped     bool   // the user has stopped the loop
 
 	// onResponse is called for each response, before the watcher advances its revision. onHistoryLost
-	// is called if the watcher cannot resume because its revision is no longer in the cluster's
-	// history, for example after a restore. If either callback returns an error, the watcher stops.
+	// is called if that revision is missing from the cluster's history, for example after a restore.
+	// If either callback returns an error, the watcher stops.
 	onResponse    func(*coordv1.WatchResponse) error
 	onHistoryLost func() error
 	onRetry       func() // may be nil

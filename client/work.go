@@ -33,18 +33,18 @@ const (
 // receivers go first. The next successful job restores full speed. Without this backoff, a broken
 // worker could quickly exhaust the retries of valid jobs.
 //
-// The backoff interval starts at 100 ms and doubles up to a maximum of 10 s. However, when a job fails
-// repeatedly, the job is more likely to be at fault than the worker. Work therefore keeps the interval
-// short for repeat failures, provided that the worker has completed at least one job successfully.
+// The backoff interval starts at 100 ms and doubles up to a maximum of 10 s. If the failing jobs are
+// all retries, the interval grows more slowly. Such failures suggest a problem with the jobs rather
+// than the worker. This exception applies only after the worker's first successful job.
 //
 // When ctx is done, Work shuts down gracefully. It stops receiving and gives running jobs a grace
 // period to finish ([WithGrace], 20 s by default). It then cancels their contexts and waits for them
 // to return. Successful jobs are acknowledged. The rest are requeued, which does not count as a failed
 // attempt.
 //
-// Work returns nil after a graceful shutdown, or once ch is closed and drained. If the client is
-// closed or the cluster reports a permanent error such as [ErrForbidden], Work shuts down in the same
-// way and returns that error.
+// Work returns nil after a graceful shutdown, or once ch is closed and drained. Work also shuts down
+// if the client is closed or the cluster reports a permanent error such as [ErrForbidden]. In those
+// cases, it follows the same steps but returns the error.
 func (ch *Chan[T]) Work(ctx context.Context, concurrency int, f func(ctx context.Context, job *Delivery[T]) error) error {
 	if concurrency < 1 || concurrency > maxConcurrency {
 		return fmt.Errorf("work on %s: %w: concurrency %d is not between 1 and %d", ch.ref, ErrInvalid, concurrency, maxConcurrency)

@@ -33,9 +33,9 @@ type engineOption struct{ engine Engine }
 
 func (o engineOption) cluster(c *Cluster) { c.engine = o.engine }
 
-// commitTimeout is how often an idle leader sends the commit index to its followers. The
-// hashicorp/raft default is shorter. With that default, the extra messages would make a simulated hour
-// take three times as long to run.
+// commitTimeout is how often an idle leader sends the commit index to its followers. The interval is
+// longer than the hashicorp/raft default to keep tests fast. With the default, simulating an hour
+// takes three times as long.
 const commitTimeout = 100 * time.Millisecond
 
 // raftEngine runs hashicorp/raft on in-memory disks.

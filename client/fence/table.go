@@ -34,10 +34,11 @@ const (
 // The highest token for each resource is stored in a dedicated table, created by [Table.Create].
 // Resource names are arbitrary; the lock name is a natural choice.
 //
-// Check locks the resource's row until the transaction ends. A process that stalls mid-transaction
-// therefore blocks other checks of that resource, even after it has lost its coordd lock. Configure
-// the database to abort idle transactions, using idle_in_transaction_session_timeout in PostgreSQL or
-// wait_timeout in MySQL. SQLite has no equivalent setting.
+// Check locks the resource's row until the transaction ends. If a process stalls mid-transaction,
+// other checks of that resource block. They remain blocked even after the stalled process loses its
+// coordd lock. To limit the wait, configure the database to abort idle transactions. Use
+// idle_in_transaction_session_timeout in PostgreSQL or wait_timeout in MySQL. SQLite has no equivalent
+// setting.
 //
 // Each database has its own requirements:
 //
@@ -47,10 +48,9 @@ const (
 //   - SQLite: Check takes the database's write lock. If that lock is in use, Check waits up to
 //     busy_timeout and then fails with SQLITE_BUSY. It fails immediately if the database has changed
 //     since the transaction's first read. To avoid that, call Check first or use BEGIN IMMEDIATE.
-//   - MySQL: use the InnoDB storage engine. After writing the token, Check reads it back with a second
-//     statement, because MySQL does not reliably report whether the write changed the row. This
-//     package is tested only against PostgreSQL and SQLite, so test this dialect against your own
-//     database.
+//   - MySQL: use the InnoDB storage engine. MySQL does not reliably report whether a write changed a
+//     row. Check therefore reads the token back with a second statement. This package is tested only
+//     against PostgreSQL and SQLite, so test this dialect against your own database.
 type Table struct {
 	Dialect Dialect
 	Name    string // table name, optionally schema-qualified; defaults to coord_fence

@@ -14,10 +14,11 @@
 //		grpc.ChainUnaryInterceptor(grpcfence.UnaryServer),
 //		grpc.ChainStreamInterceptor(grpcfence.StreamServer))
 //
-// The interceptors do not check whether a token is stale. The service must do so whenever it reads or
-// writes on behalf of a lock holder, for example with a [coordd.dev/client/fence.Table]. Accept tokens
-// only from trusted callers, because a very high forged token would lock everyone else out of the
-// resource.
+// The interceptors do not check whether a token is stale. The service must check the token whenever it
+// reads or writes on behalf of a lock holder, for example with a [coordd.dev/client/fence.Table].
+//
+// Accept tokens only from trusted callers. By forging a very high token, a caller can lock everyone
+// else out of the resource.
 package grpcfence
 
 import (
