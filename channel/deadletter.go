@@ -92,9 +92,8 @@ func (t *Table) openDeadLetter(obj core.Object, codec string, owner quota.Client
 // other channels. It moves as many as fit, and returns the channels that they came from. If the
 // dead-letter channel was deleted, it is recreated.
 //
-// MoveDeadLetters can be slow when the dead-letter channel has almost reached MaxBytes. Even if one
-// element is too large for the remaining space, a smaller one might fit, so the method has to check
-// every source channel.
+// MoveDeadLetters can be slow when the dead-letter channel has almost reached MaxBytes. The method
+// then has to search every source channel for an element that is small enough to fit.
 func (t *Table) MoveDeadLetters(to core.Object) (sources []core.Object) {
 	return t.moveDeadLetters(to, func(c channel) bool { return c.hasRoom("") })
 }

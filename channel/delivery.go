@@ -57,10 +57,10 @@ func (t *Table) Release(id core.ID, a core.Arm, n int64) {
 // GiveBack ends a hold and returns the element to the buffer. If this was the element's first
 // delivery, the element regains its original position.
 //
-// If the element has been delivered more than once, it moves to the back, so that repeated failures
-// cannot block the other elements. The buffer is sorted by priority and then by send number. GiveBack
-// therefore assigns a new send number and, if necessary, lowers the element's priority to match the
-// last element in the buffer.
+// If the element has been delivered more than once, it moves to the back of the buffer. This keeps a
+// failing element from blocking the others. The buffer is sorted by priority and then by send number,
+// so GiveBack assigns a new send number. If necessary, it also lowers the element's priority to match
+// the last element in the buffer.
 func (t *Table) GiveBack(id core.ID, obj core.Object) {
 	c, d := t.takeDelivery(id, obj)
 	t.requeue(obj, c, d)

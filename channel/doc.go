@@ -44,16 +44,15 @@
 //   - A receive with acknowledgement creates a hold with a fencing token, and requires a capacity of
 //     at least 1. The element still counts against the capacity, and returns to the channel if the
 //     hold ends without an acknowledgement.
-//   - The first time an element is returned, it regains its original position. After that it goes to
-//     the back of the buffer regardless of priority, so that an element that always fails cannot block
-//     the others. Each delivery includes the attempt number.
+//   - The first time an element is returned, it regains its original position. If it is returned
+//     again, it goes to the back of the buffer regardless of priority. This keeps a failing element
+//     from blocking the others. Each delivery includes the attempt number.
 //   - Resize changes a nonzero capacity to another nonzero capacity. Requests may then specify any
 //     nonzero capacity, so that old and new versions of a program can share the channel. Elements
 //     beyond the new capacity are kept, and senders block until there is space.
 //   - A closed channel rejects all sends. Receivers can continue until the channel is completely
 //     drained, including its delayed and unacknowledged elements. After that, receives are rejected
-//     too. A rejected call has no effect and is safe to run again, so its result is not stored for
-//     retries.
+//     too. Rejections are not stored for retries, because a rejected call has no effect.
 //   - A channel is removed automatically when it is open and empty and has no waiters. The exceptions
 //     are resized channels, channels with a retry policy, and dead-letter channels. Like closed
 //     channels, they are kept until they are explicitly deleted.
@@ -73,14 +72,13 @@
 //     the same log entry. It keeps its priority, and is annotated with its original channel, its
 //     attempt count and the failure reason. In the dead-letter channel, the attempt counter starts
 //     over.
-//   - A dead-letter channel cannot accept an element if it is full, is closed or uses a different
-//     codec. The element is then set aside in its original channel and moved as soon as possible. When
-//     space becomes available in the dead-letter channel, any senders that are blocked on that channel
-//     get the space first. A dead-letter channel with fewer than MaxElement bytes free might be
-//     treated as full.
+//   - If a dead-letter channel is full, is closed or uses a different codec, it cannot accept an
+//     element. The element is then set aside in its original channel and moved as soon as possible.
+//     When the dead-letter channel has space again, its blocked senders go first. A dead-letter
+//     channel with fewer than MaxElement bytes free might be treated as full.
 //   - If the dead-letter channel does not exist, it is created with the maximum capacity. As with a
 //     resized channel, the capacity that a request specifies does not have to match.
-//   - Redrive moves dead letters back to their original channel as new elements. A dead letter that
-//     was set aside already occupies space in its original channel, so it can be redriven even if that
-//     channel and the dead-letter channel are both full.
+//   - Redrive moves dead letters back to their original channel as new elements. If a dead letter was
+//     set aside, it still occupies space in its original channel. Redrive can therefore requeue it
+//     even if the channel is full.
 package channel

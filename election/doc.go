@@ -38,7 +38,7 @@
 //     part of a LockAll.
 //   - If a candidate becomes the leader through a call that also acquires other objects, such as
 //     LockAll, it cannot call Proclaim or TransferTo.
-//   - While TransferTo is in progress, the client does not consider itself the leader, because the
-//     successor might already have taken over. If the client has to reconnect during the transfer, it
-//     first learns that it is no longer the leader, and only later that the transfer was the reason.
+//   - While TransferTo is in progress, the client does not consider itself the leader. The successor
+//     might already have taken over. If the client reconnects during the transfer, it is first
+//     notified that its leadership has ended. The result of the transfer arrives afterwards.
 package election

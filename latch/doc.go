@@ -38,17 +38,15 @@
 //   - Add and Done return after the cluster has applied them. As in package sync, the counter cannot
 //     exceed 2,147,483,647.
 //   - Done decrements the calling session's balance (its count of unfinished tasks). If that session
-//     has no balance, the task must have been added by another session, so Done decrements the oldest
-//     balance in the group.
+//     has no balance, Done decrements the oldest balance in the group instead.
 //   - When a session ends for any reason, the cluster subtracts its unfinished tasks from each group's
 //     counter and marks those groups as "cut short". When such a group's counter reaches zero, current
-//     and future calls to Wait return an error, and further calls to Done have no effect.
-//   - Calling Add when the counter is zero starts a new round of tasks and clears the "cut short"
-//     mark. Deleting the group has the same effect. A late Done from the previous round would
-//     decrement the new round's counter, so applications should use a different group name for each
-//     round.
-//   - A call to Done that would make the counter negative is rejected and has no effect. If the group
-//     is marked as "cut short", the call is ignored instead.
+//     and future calls to Wait return an error. Further calls to Done have no effect.
+//   - If the counter is zero, Add starts a new round of tasks and clears the "cut short" mark.
+//     Deleting the group has the same effect. Applications should use a different group name for each
+//     round. Otherwise, a late Done from the previous round decrements the new round's counter.
+//   - The counter cannot become negative, so an extra call to Done is rejected and has no effect. If
+//     the group is marked as "cut short", the extra call is ignored instead.
 //   - A session can have unfinished tasks in up to 10,000 groups. This limit bounds the cost of ending
 //     a session.
 //   - If a session is lost while a task started by WaitGroup.Go is running, the client does not call
@@ -62,9 +60,9 @@
 //     either receives another caller's result or runs the function again.
 //   - A single atomic step stores the result, ends the hold and delivers the result to all waiters.
 //     [Onces] keeps one copy of the result, rather than one per caller.
-//   - If the caller uses a method without a context and the function panics, the panic is stored as
-//     the result. If the caller uses a method with a context and the function panics or returns an
-//     error, no result is stored, and the next caller runs the function again.
+//   - Failure handling depends on the client method. Methods without a context store a panic as the
+//     result. Methods with a context store no result if the function panics or returns an error. The
+//     next caller then runs the function again.
 //   - The runner can specify how long to keep the result after completion. When the result expires,
 //     the next caller runs the function again.
 //   - A client caches the result, and does not contact the cluster again until the result expires.

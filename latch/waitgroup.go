@@ -21,8 +21,8 @@ const (
 	MaxGroups = quota.CountShare
 
 	// MaxShares is the maximum number of wait groups in which one session can have unfinished tasks.
-	// When a session ends, a single log entry must update all of these groups, so the limit bounds
-	// that entry's cost.
+	// When a session ends, a single log entry must update all of these groups. The limit bounds that
+	// entry's cost.
 	MaxShares = 10_000
 )
 
@@ -80,8 +80,8 @@ type sessionKey core.SessionID
 func (a sessionKey) Compare(b sessionKey) int { return cmp.Compare(a, b) }
 
 // cutShort records that a session ended with unfinished tasks in a group. The record counts against
-// the quota of that session's client. A group has at most one such record, so sessions that end later
-// are not charged.
+// the quota of that session's client. A group has at most one such record. If several sessions end
+// this way, only the first is charged.
 type cutShort struct{ owner quota.Client }
 
 // NewGroups returns an empty Groups, in which every counter is zero.
@@ -289,8 +289,8 @@ func (g *Groups) Holders(core.Object) iter.Seq[core.ID] {
 	return func(func(core.ID) bool) {}
 }
 
-// Tidy does nothing. When a group's counter is zero, the only state that can remain is the "cut short"
-// mark (rule E4), which must be kept.
+// Tidy does nothing. Once a group's counter is zero, only the "cut short" mark can remain. That mark
+// must be kept (rule E4).
 func (g *Groups) Tidy(core.Object) {}
 
 // Delete clears a group's "cut short" mark (rule E4). If the counter is still positive, it returns

@@ -7,7 +7,7 @@
 //
 // A request for tokens is called an arm. Unlike requests for other primitives, it becomes ready simply
 // because time passes. The state machine therefore calls ReadyAt for the first waiter and DueAt for
-// the limiter, and sets a timer for the earlier of the two times.
+// the limiter. It sets a timer for the earlier of the two times.
 //
 // The package has no access to wait queues or sessions.
 //
@@ -38,11 +38,11 @@
 //     for all earlier waiters and reservations to be served first. When the reservation is due, it
 //     takes its tokens even if the token count goes negative. Until then, it blocks later waiters and
 //     can be cancelled. A reservation outlives its session.
-//   - A reservation's due time is fixed, so the reservation overtakes any earlier waiter that has not
-//     been served by then. Waiters can fall behind schedule if a log entry is late, if Adjust takes
-//     tokens, or if a cancelled call causes tokens to go unused.
-//   - When the rate changes, all reservations take their tokens immediately, so that due times based
-//     on the old rate do not hold up the queue.
+//   - A reservation's due time is fixed. If an earlier waiter is still queued at that time, the
+//     reservation overtakes it. Waiters can fall behind schedule if a log entry is late, if Adjust
+//     takes tokens, or if a cancelled call leaves tokens unused.
+//   - When the rate changes, all reservations take their tokens immediately. Their due times were
+//     based on the old rate and must not hold up the queue.
 //   - Adjust takes or refunds tokens immediately, even if calls are waiting.
 //   - A limiter is removed after it has been full and unused for a minute, unless it was configured
 //     with Set. This makes it practical to have one limiter per user.

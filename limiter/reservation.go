@@ -25,9 +25,9 @@ type reservation struct {
 	owner  quota.Client
 }
 
-// ExpectedWait returns how long an admitted arm would wait for its tokens, in nanoseconds. It assumes
+// ExpectedWait returns how long an admitted arm has to wait for its tokens, in nanoseconds. It assumes
 // that all reservations and existing waiters are served first; queued is the number of tokens that
-// those waiters need. If the arm would never be served, the result exceeds core.MaxDelay.
+// those waiters need. If the arm can never be served, the result exceeds core.MaxDelay.
 func (t *Table) ExpectedWait(a core.Arm, queued int64) int64 {
 	b, _ := t.buckets.Get(a.On)
 	b.refill(t.now)
@@ -44,8 +44,8 @@ func (t *Table) ExpectedWait(a core.Arm, queued int64) int64 {
 // those waiters need.
 //
 // On success, Reserve returns Done and the delay in nanoseconds. A delay of 0 means that the tokens
-// have already been consumed. Reserve fails with TimedOut if the delay would exceed core.MaxDelay, and
-// can also return any of Admit's error codes.
+// have already been consumed. If the required delay exceeds core.MaxDelay, Reserve fails with
+// TimedOut. It can also return any of Admit's error codes.
 func (t *Table) Reserve(a core.Arm, ticket uint64, queued int64) (core.Code, int64) {
 	if code, value := t.Admit(a); code != 0 {
 		return code, value

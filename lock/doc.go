@@ -31,11 +31,10 @@
 //     holds.
 //   - A waiting writer blocks the readers behind it. Readers at the head of the queue acquire the lock
 //     together. A read lock cannot be upgraded.
-//   - A client handle, such as a Mutex value, can be locked by only one goroutine at a time, and
-//     releases only what its own Lock or TryLock acquired. If a goroutine loses the lock in the
-//     cluster, the handle stays locked locally until that goroutine calls Unlock. Otherwise, a second
-//     goroutine could lock the handle, and the first goroutine's late Unlock would release the new
-//     hold. Two handles with the same name share no local state.
+//   - Only one goroutine at a time can lock a client handle, such as a Mutex value. A handle releases
+//     only what its own Lock or TryLock acquired. If a goroutine loses the lock in the cluster, the
+//     handle stays locked locally until that goroutine calls Unlock. This keeps a late Unlock from
+//     releasing another goroutine's hold. Two handles with the same name share no local state.
 //   - A hold can have a lock-delay. If the holder's session expires or is replaced, nobody can acquire
 //     the lock until the delay has elapsed, not even the replacement session. The delay does not apply
 //     if the program unlocks, cancels the call or closes the client. It is also skipped after an
@@ -49,8 +48,8 @@
 //
 //   - A request can ask for several permits. Requests are granted in strict queue order.
 //   - The first valid request sets the semaphore's limit. Later requests must specify the same limit
-//     or omit it. If the first request is part of a call for several objects, the limit is set even if
-//     that call is rejected because of another object.
+//     or omit it. The first request might be part of a call for several objects. It sets the limit
+//     even if that call is rejected because of another object.
 //   - Resize changes the limit. From then on, the limit specified in a request is ignored. Waiting
 //     calls that need more permits than the new limit are rejected.
 //   - A request for more permits than the limit is rejected immediately.
@@ -59,8 +58,8 @@
 //     slots.
 //   - A partial release frees the specified slots, or the highest ones if none are specified.
 //   - A hold can have up to 4,096 slots. A larger request is still granted, but its permits are not
-//     numbered. Such requests typically use permits as a weight, such as a byte count, and numbering
-//     them would split the slots into more and more small ranges.
+//     numbered. Such requests typically use permits as a weight, such as a byte count. Leaving these
+//     permits unnumbered avoids fragmenting the slot ranges.
 //
 // E6. Condition variables.
 //
@@ -68,11 +67,10 @@
 //     signal. It returns with a new hold on the lock.
 //   - A signal moves the first waiter to the back of the lock's queue. A broadcast moves all waiters,
 //     preserving their order.
-//   - A signalled waiter still has to reacquire the lock. It might fail to do so because it is
-//     cancelled, times out, would deadlock or loses its session. The signal then passes to the next
-//     waiter, so that it is not lost.
-//   - A call that waits on a condition variable cannot wait for anything else, so it cannot be part of
-//     a select.
+//   - A signalled waiter still has to reacquire the lock. This can fail because of a cancellation, a
+//     timeout, a deadlock or a lost session. The signal then passes to the next waiter.
+//   - A Wait call on a condition variable cannot wait for anything else, so it cannot be part of a
+//     select.
 //   - If a session is lost, its waiters wake up without a signal. Each call to Wait returns only after
 //     the client has reacquired the lock in its new session.
 package lock

@@ -74,8 +74,8 @@ func (t *Table) NumHolders() int { return t.holders.Len() }
 func (t *Table) NumLocks() int64 { return t.numLocks }
 
 // countLock updates numLocks when a lock gains its first holder (n is 1) or loses its last (n is -1).
-// It looks in t.holders for other readers, so it must be called before a holder is added or after a
-// holder is removed.
+// Call it before adding a holder or after removing one. The order matters because countLock looks in
+// t.holders for other readers.
 func (t *Table) countLock(a core.Arm, n int64) {
 	if a.On.Kind != core.Lock {
 		return

@@ -118,8 +118,8 @@ func (t *Table) Slots(id core.ID, obj core.Object) []SlotRange {
 // the same number of permits.
 //
 // DropSlots returns Invalid if a slot is listed twice or does not belong to the hold. Freeing slots
-// can split a range in two. If the number of ranges would grow and the client already has
-// MaxSlotRanges of them, DropSlots returns Limit and that maximum.
+// can split a range in two. If the client already has MaxSlotRanges ranges, the number of ranges is
+// not allowed to grow. DropSlots reports this error by returning Limit and MaxSlotRanges.
 func (t *Table) DropSlots(id core.ID, obj core.Object, slots []int64) (core.Code, int64) {
 	set := slotSet(t.Slots(id, obj))
 	held, named := set.numbers(), slices.Sorted(slices.Values(slots))

@@ -27,8 +27,8 @@
 //     or a new watch therefore sees a consistent snapshot of the whole map.
 //   - Each entry records the revision at which it was stored.
 //   - The session stores the result of every write operation, so that a retry returns the same result.
-//     This includes operations that changed nothing, such as a failed CompareAndSwap, which might
-//     succeed if it ran again.
+//     This includes operations that changed nothing. Otherwise, a failed CompareAndSwap could succeed
+//     when retried.
 //   - Map limits never prevent entries from being deleted.
 //   - A map is kept until it is deleted, even if it is empty. Deleting a map first deletes its entries
 //     one by one, so that watchers see a change for each.

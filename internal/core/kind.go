@@ -40,8 +40,8 @@ func (k Kind) Valid() bool { return k >= Lock && k < end }
 
 // Optional reports whether k can be omitted from the response to a request for all kinds. If the
 // caller lacks permission for an optional kind, the server omits that kind instead of rejecting the
-// request. This keeps older credentials files working, because they might list only the kinds that
-// existed when they were written.
+// request. This preserves compatibility with older credentials files, which might not list the newer
+// kinds.
 func (k Kind) Optional() bool { return k > Channel }
 
 // Stored reports whether objects of this kind can persist while unused, and can therefore be deleted.

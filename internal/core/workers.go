@@ -16,13 +16,12 @@ const (
 )
 
 // A WorkerBackoff computes how long a worker should wait between jobs after a failure. The backoff
-// continues until a job succeeds. Without it, a broken worker would take and fail jobs so quickly that
-// it would use up all their retry attempts. The zero value is ready to use.
+// continues until a job succeeds. It keeps a broken worker from rapidly using up every job's retry
+// attempts. The zero value is ready to use.
 //
-// The delay doubles each time, up to a limit. The limit grows quickly if the worker fails new jobs,
-// which suggests that the worker is broken. It grows slowly if the worker only fails retries, because
-// those jobs are probably bad. Otherwise, a backlog of bad jobs could keep a healthy worker at the
-// maximum delay for hours.
+// The delay doubles each time, up to a limit. If the worker fails new jobs, it is probably broken, so
+// the limit grows quickly. If the worker fails only retried jobs, the jobs are probably bad, so the
+// limit grows slowly. This keeps a backlog of bad jobs from stalling a healthy worker for hours.
 type WorkerBackoff struct {
 	pause time.Duration // 0 unless the worker is failing
 	limit time.Duration // 0 until the first job has ended

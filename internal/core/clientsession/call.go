@@ -135,12 +135,11 @@ func (s *Session) StartEndingHold(hold CallID, body any) CallID {
 // the lock, and later reacquires the lock as a new hold. The Session emits Ended for the old hold just
 // before it emits Granted for the new one.
 //
-// The old hold might end before the call reaches the cluster, in which case there is no lock to
-// release. If that could have happened, the Session sends relockBody instead, which is an ordinary
-// request for the lock.
+// The call can release the lock only if the old hold still exists. If the hold might have ended, the
+// Session sends relockBody instead. That body is an ordinary request for the lock.
 //
-// If the cluster rejects the call, the old hold might still exist, so the user must release it with
-// End.
+// If the cluster rejects the call, the old hold might still exist. The user must then release the hold
+// with End.
 func (s *Session) StartCondWait(hold CallID, body, relockBody any) CallID {
 	return s.startOnHold(&call{class: ClassWait, body: body, hold: s.calls[hold], endsHold: true, relockBody: relockBody})
 }
@@ -200,8 +199,8 @@ func (s *Session) Close() CallID {
 // is lost first, the hold might remain in the cluster until a new session replaces the lost one. In
 // that case, the event is delivered when the new session opens.
 //
-// If an operator revoked the hold before the End reached the cluster, the call receives Lost before
-// Ended, so that the user learns of the revocation.
+// An operator might revoke the hold before the End reaches the cluster. In that case, the Session
+// reports the revocation by delivering Lost before Ended.
 func (s *Session) End(id CallID) {
 	c := s.calls[id]
 	switch {
@@ -217,8 +216,8 @@ func (s *Session) End(id CallID) {
 }
 
 // EndUnused is like End, but also informs the cluster that the program never used the hold. For a
-// channel element, for example, the cluster then does not count the delivery as an attempt. If the
-// user has not received Granted yet, the hold cannot have been used, so End does the same thing.
+// channel element, for example, the cluster then does not count the delivery as an attempt. Until the
+// user receives Granted, End and EndUnused are equivalent.
 func (s *Session) EndUnused(id CallID) {
 	if c := s.calls[id]; c != nil && !c.ending {
 		c.used = false
@@ -285,9 +284,9 @@ func (s *Session) retry(c *call) {
 	s.retries.push(c)
 }
 
-// becomeLockWait converts a call that waits on a condition variable into an ordinary lock request.
-// Unlike the original call, a lock request does not release the lock first, so the caller could end up
-// waiting for itself. To prevent this, becomeLockWait also releases the old hold if it still exists.
+// becomeLockWait converts a Wait call on a condition variable into an ordinary lock request. If the
+// caller still holds the lock, becomeLockWait also releases that hold. This keeps the new request from
+// blocking on the caller's own hold.
 func (s *Session) becomeLockWait(c *call) {
 	hold := c.hold
 	c.body, c.relockBody, c.hold, c.endsHold = c.relockBody, nil, nil, false

@@ -74,16 +74,15 @@
 // can run before overdue timers fire.
 //
 // A5. Once the client has declared a session lost, it never resumes that session. The program has
-// already abandoned the session's holds, so nothing would ever release them. Instead, the client opens
-// a replacement session, which makes the cluster end the old one immediately.
+// already abandoned the session's holds and will never release them. Instead, the client opens a
+// replacement session, and the cluster ends the old one immediately.
 //
 // Ending the old session lets other clients acquire its locks. So if any holds were lost, the client
 // first waits for the program to stop its work. It waits for Config.EndEarly + min(margin, 1 s).
 //
-// A program can also be doing work without a hold, such as running a wait group's tasks, and that work
-// needs time to stop too. The client assumes that this is the case if Config.EndEarly is set and no
-// calls are active. It then waits for the old lease to expire before it opens a new session, unless
-// the program makes a new call first.
+// Some work needs time to stop even though no hold protects it. A wait group's tasks are one example.
+// So if Config.EndEarly is set and no calls are active, the client lets the old lease expire before
+// opening a new session. A new call from the program cancels this delay.
 //
 // A session's TTL never changes.
 //
@@ -93,8 +92,8 @@
 // the lock is delegated, this window is about 20 ms (F10).
 //
 // Hold.Unlock blocks until the cluster has applied the release. If the session is lost in the
-// meantime, Hold.Unlock blocks until the session is replaced, because other clients still see the hold
-// until then. Close sends all pending releases before it ends the session.
+// meantime, other clients still see the hold. Hold.Unlock then blocks until the session is replaced.
+// Close sends all pending releases before it ends the session.
 //
 // B8. Calls survive the loss of their session. If a state-changing call completed in the lost session
 // and its result was stored, the user receives that result. If the outcome cannot be determined, the
@@ -102,8 +101,8 @@
 //
 // The client resends waiting calls and reads in the new session, in their original order. It also
 // resends any changes that definitely did not take effect. A waiting call starts again at the back of
-// its queue, because its position was lost with the session. A call that was waiting on a condition
-// variable waits for the associated lock instead.
+// its queue, because its position was lost with the session. If a call was waiting on a condition
+// variable, it now waits for the associated lock instead.
 //
 // F4. A program can unlock and relock a delegated hold without contacting the cluster. The hold's
 // state is a [Usage], stored in a single atomic word. If the state were split across two words, Unlock
@@ -121,17 +120,16 @@
 // idle hold, the client does not report its loss. Losing an idle hold also does not delay the
 // replacement session (rule A5).
 //
-// F7. The client releases a hold after it has been idle for 10 to 20 ms. Keeping it longer is risky:
-// if the process died, other clients would have to wait for the lease to expire. A handle requests
-// delegation only if the program locks it again within 10 ms of unlocking it.
+// F7. The client releases a hold after it has been idle for 10 to 20 ms. Keeping the hold longer is
+// risky: if the process dies, other clients have to wait for the lease to expire. A handle requests
+// delegation only if the program relocks it within 10 ms of an Unlock.
 //
-// An idle hold makes another client's Try fail. When another client requests an idle lock, the handle
-// therefore disables delegation for its next 2 calls, so that the other client's retry can succeed
-// (F10). This backoff doubles with each further conflict, up to 64 calls. It resets once the program
-// reuses a delegated hold.
+// If another client requests an idle lock, the handle disables delegation for its next 2 calls. This
+// gives the other client a chance to retry a failed Try (F10). The number of calls doubles with each
+// further conflict, up to 64. It resets once the program reuses a delegated hold.
 //
-// F8. After another client requests the lock, goroutines that share the handle may keep passing it
-// among themselves for 1 ms. This greatly increases the throughput of a contended lock, because every
+// F8. When another client requests the lock, the handle's goroutines may keep passing the lock among
+// themselves for 1 ms. This greatly increases the throughput of a contended lock, because every
 // handover to another client requires a Raft commit.
 //
 // F9. In two cases, the client releases a delegated hold voluntarily, so that the cluster does not

@@ -64,7 +64,7 @@ type currentSession struct {
 }
 
 // New returns a Session that has not been opened yet. The TTL must exceed the safety margin plus
-// cfg.EndEarly; otherwise every session would be lost immediately.
+// cfg.EndEarly. With a shorter TTL, every session is lost immediately.
 func New(cfg Config) *Session {
 	return &Session{
 		cfg:     cfg,
@@ -193,8 +193,9 @@ func (s *Session) Renewed(now time.Duration, lease Lease, r Renewal) {
 	}
 }
 
-// extendDeadline extends the deadline after a successful Attach or Renew. It measures from the start
-// of the call, because the cluster may have renewed the lease at any point after that (rule A4).
+// extendDeadline extends the deadline after a successful Attach or Renew. The new deadline is measured
+// from the start of the call. That is the earliest time at which the cluster could have renewed the
+// lease (rule A4).
 func (s *Session) extendDeadline(start time.Duration) {
 	s.current.renewedAt = max(s.current.renewedAt, start)
 	s.current.deadline = max(s.current.deadline, start+s.cfg.TTL-s.margin-s.cfg.EndEarly)

@@ -90,9 +90,9 @@ func (s *Session) open(now time.Duration, a Attached) {
 	}
 }
 
-// settleInDoubt resolves the calls that were in flight when the previous session was lost, using the
-// outcomes that the server reported (rule B8). Pending releases always succeed, because the old
-// session's holds ended with it.
+// settleInDoubt resolves the lost session's in-flight calls, using the outcomes that the server
+// reported (rule B8). Pending releases always succeed, because the lost session's holds have all
+// ended.
 func (s *Session) settleInDoubt(a Attached) {
 	if len(s.inDoubt) == 0 {
 		return
@@ -133,7 +133,7 @@ func (s *Session) settleWithoutEffect(c *call) {
 }
 
 // resume arranges to resend every op after sequence number last. If the user has cancelled one of
-// those calls in the meantime, the call finishes immediately, because it will never reach the cluster.
+// those calls in the meantime, that call is not resent and finishes immediately.
 //
 // If the cluster has no record of a call that it granted earlier, it must have lost committed data.
 // This can happen if a majority of its disks were rolled back. The session is then treated as lost.
@@ -233,9 +233,9 @@ func (s *Session) sortRetries() {
 	}
 }
 
-// checkHoldOf reports whether c can still be sent. If c needs a hold that has ended in the meantime, c
-// normally finishes with Lost. The exception is a call that waits on a condition variable, which is
-// sent as an ordinary lock request instead. Use checkHoldOf only on calls that have not taken effect.
+// checkHoldOf reports whether c can still be sent. If c depends on a hold that has ended, c normally
+// finishes with Lost. A Wait call on a condition variable is sent as an ordinary lock request instead.
+// Use checkHoldOf only on calls that have not taken effect.
 func (s *Session) checkHoldOf(c *call) bool {
 	switch {
 	case c.hold == nil, c.hold.isHeld():
@@ -248,8 +248,8 @@ func (s *Session) checkHoldOf(c *call) bool {
 	return false
 }
 
-// assignSeq assigns the next sequence number to c. If the user has called End on c, the op being sent
-// is the End, so the number is stored in c.endSeq.
+// assignSeq assigns the next sequence number to c. If the user has called End on c, the number belongs
+// to the End op and is stored in c.endSeq.
 func (s *Session) assignSeq(c *call) {
 	s.current.lastSeq++
 	seq := s.current.lastSeq

@@ -70,8 +70,8 @@ type RevokeHold struct {
 type EndPlaces struct{ Sessions []core.SessionID }
 
 // Sessions lists all live sessions except those that represent Redis keys. The command is expensive
-// because it scans every hold and waiter, and only releases up to 0.2.0 propose it. View.Sessions
-// returns the same list without blocking the log.
+// because it scans every hold and waiter. Only releases up to 0.2.0 propose it. View.Sessions returns
+// the same list without blocking the log.
 type Sessions struct{}
 
 // Open opens a session without a stream (rule B6).

@@ -15,11 +15,11 @@ import (
 //
 //   - A hold is stuck if a stuck call has promised to keep it. A hold in its lock-delay is never
 //     stuck.
-//   - An arm on a lock, election or Once is stuck if it conflicts with a stuck hold, or if it is
-//     queued behind a stuck waiter.
-//   - An arm on a semaphore is stuck if stuck holds leave too few permits for it, or if it is queued
-//     behind a stuck waiter. The permits requested by earlier waiters can be ignored: if such a waiter
-//     is not stuck, it will eventually leave the queue and release any permits that it acquired.
+//   - An arm on a lock, election or Once is stuck if it conflicts with a stuck hold. It is also stuck
+//     if it is queued behind a stuck waiter.
+//   - An arm on a semaphore is stuck if stuck holds leave too few permits for it. It is also stuck if
+//     it is queued behind a stuck waiter. The search ignores all other waiters ahead of the arm,
+//     because they will eventually leave the queue and release their permits.
 //   - An arm on any other kind of object is never stuck.
 //   - A LockAll is stuck if any of its arms is stuck. Any other call is stuck only if all its arms are
 //     stuck.
@@ -28,18 +28,19 @@ import (
 // cancellation could unblock it. The search also assumes that the queue order is fixed. In practice, a
 // waiter can move up when other calls in its group are cancelled (rule D6).
 //
-// If every client keeps its promises, the search misses no deadlocks and reports no false ones. To see
-// why the other calls can finish, grant them in the order in which the search found them not to be
-// stuck. Each grant creates a new hold that no waiting call has promised to keep, so that hold is
-// eventually released and the next call can proceed.
+// If every client keeps its promises, the search misses no deadlocks and reports no false ones. The
+// search eliminates calls that are not stuck, one at a time. Those calls can be granted in the same
+// order. No waiting call has promised to keep the resulting holds, so each hold is eventually released
+// for the next call.
 //
 // The state machine rejects a call as soon as it becomes stuck, unless the search exceeds its budget.
 // There are therefore no old deadlocks to find, and the search only needs to examine the latest
 // change. Three kinds of change can create a deadlock:
 //
 //   - A call starts waiting, or a signal moves it from a condition variable's queue to a lock's queue.
-//     If this creates a deadlock, that call is rejected. Even a caller that holds nothing can cause a
-//     deadlock, because its priority or round can place it ahead of existing waiters and block them.
+//     If this creates a deadlock, that call is rejected. Even a call without holds can cause a
+//     deadlock. Its priority or round can place it ahead of existing waiters, which then have to wait
+//     for it.
 //   - A waiter moves up to an earlier round and overtakes other waiters. If this creates a cycle, the
 //     move is undone.
 //   - An operator lowers a semaphore's limit, leaving too few permits. The resize always takes effect.
@@ -50,12 +51,12 @@ import (
 // granted hold cannot be stuck, because no call has promised to keep it yet.
 //
 // At the center of every deadlock is a group of calls that are blocked only by each other. This group
-// did not exist before the new call arrived, so the new call must be part of a cycle within it. The
-// state machine reports that cycle to the client.
+// did not exist before the new call arrived. The group must therefore contain a cycle through the new
+// call. The state machine reports that cycle to the client.
 //
-// Starting from the new call, the search can find the group in two ways: by following the calls that
-// block it, or by following the calls that it blocks. The search tries both, because one can be much
-// cheaper than the other.
+// The search starts at the new call and can find the group in either direction. It can follow the
+// calls that block the new call, or the calls that the new call blocks. The search tries both
+// directions, because one can be much cheaper than the other.
 
 // Limits of searches, in edges of the wait-for graph. They are constants of this version of the machine
 // (rule H1).

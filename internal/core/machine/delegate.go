@@ -18,8 +18,8 @@ func (m *Machine) mayDelegate(id core.ID, op *Wait) bool {
 // isDelegable reports whether an arm is eligible for delegation.
 func isDelegable(a core.Arm) bool { return a.On.Kind == core.Lock && !a.Shared }
 
-// withdraw ends the delegation of every lock in arms, because another call has requested those locks
-// (rule F3).
+// withdraw ends the delegation of every lock in arms. It is called when another call requests those
+// locks (rule F3).
 func (m *Machine) withdraw(arms []core.Arm) {
 	for _, a := range arms {
 		if a.On.Kind != core.Lock {

@@ -71,14 +71,14 @@
 // order, each followed by any grants that it enables.
 //
 // A session expires when the clock reaches its last renewal time plus its TTL. Up to MaxEndsPerEntry
-// sessions expire per entry, and the rest follow in later entries, so that a mass expiry does not
-// stall other commands.
+// sessions expire per entry, and the rest follow in later entries. This keeps a mass expiry from
+// stalling other commands.
 //
 // A leader change does not reset any timers, so it neither extends nor shortens a lease. To advance
 // the clock, the leader proposes an empty entry when the next timer is due.
 //
-// The cluster clock loses time in a failover, because the new leader cannot measure how long ago the
-// old leader proposed its last entry. To limit this loss, the leader proposes an empty entry every few
+// The cluster clock loses time in a failover. The new leader cannot measure how long ago the old
+// leader proposed its last entry. To limit this loss, the leader proposes an empty entry every few
 // seconds while any timer is pending.
 //
 // A3. Renewals are commands in the log, and the leader batches them. The batching delay is at most
@@ -91,14 +91,14 @@
 // its current lease. If Revoke.Now is set, the session ends immediately instead. The client might then
 // briefly believe that it still has its holds, and only fencing tokens protect the data.
 //
-// A client without a stream does not learn of a revocation right away. It could finish its work and
-// then reuse the revoked session to acquire something else. The state machine prevents this: once such
-// a session has no holds or waiting calls left, any further attempt to acquire an object is rejected.
+// A client without a stream does not learn of a revocation right away. It might finish its work and
+// then try to reuse the revoked session. Once the session has no holds or waiting calls left, the
+// state machine therefore rejects any attempt to acquire an object.
 //
 // A7. A TTL is between 500 ms and 24 h, and defaults to 10 s. A hold is guaranteed to survive an
-// outage of up to 57% of the TTL. It cannot rely on the full TTL, because the last renewal might
-// already be TTL/3 old, and clients abandon their holds shortly before the lease expires. For coordctl
-// the figure is 37%, because coordctl also needs time to stop its command.
+// outage of up to 57% of the TTL. This is less than the full TTL for two reasons. The last renewal
+// might already be TTL/3 old, and clients abandon their holds shortly before the lease expires. For
+// coordctl the figure is 37%, because coordctl also needs time to stop its command.
 //
 // For holds to survive the failure of the leader's host, a TTL of 3 s is sufficient (4.5 s with
 // coordctl). A TTL of 500 ms is too short for any leader change.
@@ -116,10 +116,10 @@
 // a later hold. The state machine asks the client to release only that hold, and repeats this recall
 // after each Attach.
 //
-// The client has one TTL to release a recalled hold. If it tries to renew its lease after that, the
-// whole session is revoked (rule A6), and expires within one more TTL. The hold therefore ends within
-// two TTLs, without cutting short a lease that the client relies on. A lock-delay or minimum hold time
-// can keep the object unavailable for longer.
+// The client has one TTL to release a recalled hold. If the client misses this deadline, its next
+// renewal causes the whole session to be revoked (rule A6). The session then expires within one more
+// TTL. The hold therefore ends within two TTLs, and the client's lease is never cut short. A
+// lock-delay or minimum hold time can keep the object unavailable for longer.
 //
 // If RevokeHold.Now is set, the hold ends immediately, even during a lock-delay or minimum hold time.
 // The call that acquired the hold gets the result Revoked. If the client has already sent ops that use
@@ -133,8 +133,8 @@
 //
 // C1. Tokens come from a single cluster-wide counter. The Bootstrap and RestoreFinish commands carry a
 // floor, and all later tokens are greater than that floor. The floor is the current Unix time in
-// milliseconds, shifted left by 20 bits, so a rebuilt or restored cluster never reuses a token. After
-// a cold start, the first leader proposes Bootstrap again in case storage was rolled back
+// milliseconds, shifted left by 20 bits. A rebuilt or restored cluster therefore never reuses a token.
+// After a cold start, the first leader proposes Bootstrap again in case storage was rolled back
 // (internal/node/tokenfloor.go).
 //
 // A backup can be restored only into an empty cluster, which keeps its own ID and clock. The restore
@@ -161,10 +161,12 @@
 // ticket. As soon as an arm can proceed, it is granted, and the waiter leaves all its queues in the
 // same entry.
 //
-// D2. A new call never jumps the queue: it proceeds immediately only if no waiter would be ahead of
-// it. On an unbuffered channel, it can pair up with a waiting sender or receiver and transfer the
-// element directly (a rendezvous). A select may list the same channel twice, for example to both send
-// and receive. Its arms never block each other or pair up with each other.
+// D2. A new call never jumps the queue. It proceeds immediately only if no waiter ranks ahead of it.
+// On an unbuffered channel, the call can pair up with a waiting sender or receiver and transfer the
+// element directly (a rendezvous).
+//
+// A select may list the same channel twice, for example to both send and receive. The arms of one
+// select never block each other or pair up with each other.
 //
 // D3. If several arms of a select are ready, the state machine picks one by hashing its op counter
 // with mix64. Hashing the entry index would not work, because all calls in an entry share it.
@@ -185,10 +187,10 @@
 // assigned to round max(g, s)+1. Here g is the round of the last waiter in its group, and s is the
 // highest round served since the queue was last empty. Each priority level has its own rounds.
 //
-// When a call is cancelled, its group would normally lose its turn in that round. A group whose calls
-// kept timing out might then never be served. To prevent this, whenever a waiter leaves the queue, the
-// first remaining waiter in its group moves up to the next round to be served. If the state machine
-// detects that the move causes a deadlock, it undoes the move.
+// A group does not lose its turn when one of its calls is cancelled. Whenever a waiter leaves the
+// queue, the group's first remaining waiter moves up to the next round to be served. This keeps a
+// group from starving if its calls keep timing out. If the state machine detects a deadlock after the
+// move, it undoes the move.
 //
 // # Rules: unused objects
 //
@@ -211,22 +213,21 @@
 // object is deleted unless it is in use. Resizing the object removes the timeout. After a restore, the
 // timeout does not start until the cluster accepts new sessions.
 //
-// E13. A shard set stores its shard count as the limit of a semaphore. Changing the count maps keys to
-// different shards, so a key could get a new owner while the old owner is still working on it. The
-// semaphore therefore cannot be deleted or resized while any shard is held or in its lock-delay.
+// E13. A shard set stores its shard count as the limit of a semaphore. The semaphore cannot be deleted
+// or resized while any shard is held or in its lock-delay. Changing the count maps keys to different
+// shards. Without this rule, a key could have two owners at once.
 //
 // # Rules: delegation
 //
 // F2. A client can request a delegated lock. When the program unlocks it, the client may leave the
-// hold idle instead of releasing it, so that the program can relock without a round trip. To be
-// eligible, the call must request a single exclusive lock with no lock-delay, and its session must
-// have a stream. If other calls are waiting for the lock, it is granted without delegation.
+// hold idle instead of releasing it. The program can then relock without a round trip. To be eligible,
+// the call must request a single exclusive lock with no lock-delay, and its session must have a
+// stream. If other calls are waiting, the lock is granted without delegation.
 //
 // F3. As soon as another call tries to acquire a delegated lock, the state machine withdraws the
-// delegation. It notifies the holder by resending the grant without the delegated flag. If a broken
-// stream or a leader change drops this message, the holder receives it on reconnecting, because every
-// Attach resends all grants. The message identifies a specific hold, so it cannot affect a later hold
-// if it is delayed.
+// delegation. It notifies the holder by resending the grant without the delegated flag. Every Attach
+// resends all grants, so the notification survives a broken stream or a leader change. Each
+// notification identifies a specific hold, so a delayed notification cannot affect a later hold.
 //
 // Package clientsession documents the remaining F rules, which cover how a client manages an idle
 // hold.
@@ -275,11 +276,11 @@
 // R3. OpKey atomically takes, extends, reads or frees up to 100 keys. It runs as a call in an ordinary
 // session, which stores the result so that retries are idempotent.
 //
-// Unlike other leases, a key's lease can be shortened. This is safe because the request comes from the
-// key's holder, which therefore knows the new expiry time.
+// Unlike other leases, a key's lease can be shortened. This is safe because only the key's holder can
+// shorten the lease.
 //
-// Revoking a key prevents its holder from extending it, so the key expires when its TTL runs out. A
-// key without a TTL would never expire, so the operator must use Revoke.Now to revoke it.
+// A revoked key cannot be extended, so it expires when its TTL runs out. If a key has no TTL, the
+// operator must use Revoke.Now to revoke it.
 //
 // R4. A key's TTL is measured on the cluster clock, starting from the log entry that sets it. That is
 // always after the client sent the command. So if a client starts its own timer when it sends the
@@ -292,14 +293,14 @@
 // place is implemented as a key session that waits for the lock like any other waiter. Requests with
 // the same lock, owner and value share one place.
 //
-// The cluster cannot notify a Redis client when its turn comes, so it reserves the lock for
-// keyop.PlaceTTL. The client claims the lock by repeating its Take with the same owner and value. Only
-// then does the key become visible to other ops. If the client does not claim the lock in time, it
-// loses its place.
+// When a queued Redis client's turn comes, the cluster cannot notify the client. Instead, it reserves
+// the lock for keyop.PlaceTTL. The client claims the lock by repeating its Take with the same owner
+// and value. Only then does the key become visible to other ops. If the client does not claim the lock
+// in time, it loses its place.
 //
-// While a Redis client is queued, its session has no lease, because renewing a lease would add a log
-// entry every time the client polls. Instead, the leader proposes EndPlaces when the client stops
-// polling. A client is not queued if a limit has been reached or if waiting would deadlock (rule G2).
+// A queued Redis client's session has no lease, so polling does not add renewals to the log. When the
+// client stops polling, the leader proposes EndPlaces to remove it from the queue. A client is not
+// queued if a limit has been reached or a deadlock is detected (rule G2).
 //
 // R10. Redis key operations never match a lock that is held by a native (non-Redis) client. If that
 // lock is delegated, a failed Take withdraws the delegation (rule F3).
@@ -332,8 +333,8 @@
 // taking a snapshot is O(1).
 //
 // The state hash is a running sum of all record hashes. The leader proposes a Checkpoint every 10 s,
-// unless it has applied nothing since the last one. It then collects every member's hash and proposes
-// the list as a HashReport. A node stops if its hash differs from the majority's.
+// provided that it has applied new entries. It then collects every member's hash and proposes the list
+// as a HashReport. A node stops if its hash differs from the majority's.
 //
 // H4. The cost of applying an entry is bounded. It depends only on the weights of the entry's
 // commands, the holds that they release, and the waiters that they wake. The leader limits each
@@ -350,9 +351,9 @@
 //     their minimum hold time ends. This scan runs at most once per session in each entry.
 //
 // H5. A bulk cleanup is split into small commands, called steps, so that it does not stall other
-// commands. Each step removes up to 16 objects or sessions, or about 16 KiB of channel elements, and a
-// log entry contains at most one step. Steps run outside any session, and the state machine keeps no
-// state between them.
+// commands. Each step removes up to 16 objects or sessions, or about 16 KiB of channel elements. A log
+// entry contains at most one step. Steps run outside any session, and the state machine keeps no state
+// between them.
 //
 // A cleanup removes only the sessions and objects that the operator saw in its preview. Each one is
 // removed atomically; see deletion.go.
@@ -365,8 +366,8 @@
 // J2. All holds on an object are compatible. A semaphore's held permits do not exceed its limit,
 // unless the limit was lowered. No slot is held twice.
 //
-// J3. No waiter that could proceed remains in a queue. There is one exception: if too many timers are
-// due at once, some are deferred to the next entry, and so are the waiters that they would wake.
+// J3. A waiter remains in a queue only while it cannot proceed. There is one exception: if too many
+// timers are due at once, some are deferred to the next entry. Their waiters remain queued until then.
 //
 // J4. Each waiter has a unique ticket. It appears in the queue for each of its arms, and in no other
 // queue. Queues are sorted.

@@ -127,9 +127,9 @@ func (m *Machine) markChanged(on core.Object) {
 	}
 }
 
-// refuseOverQuota checks whether granting an arm would deliver a channel element to a session that has
-// reached its data limit. If so, it rejects the receiving call and returns true. The element is not
-// consumed.
+// refuseOverQuota enforces a session's data limit before a channel element is delivered. If the
+// receiver's session has reached the limit, refuseOverQuota rejects the receiving call and returns
+// true. The element is not consumed.
 //
 // The receiver is usually w. But if w is sending on an unbuffered channel, the rejected call is the
 // receiver at the other end. The caller must then try w again, because another receiver might be
@@ -174,10 +174,9 @@ func (m *Machine) commit(id core.ID, w *waitqueue.Waiter, arm int, parked bool) 
 	}
 }
 
-// deliver sends a call's result to its client, and stores it if a retry might need it (rule B3). For
-// example, a wait group's result is always stored, because the counter might no longer be zero when
-// the retry arrives. A Once keeps its own result, so a waiter needs a copy only if that result can
-// expire.
+// deliver sends a call's result to its client. If a retry might need the result, deliver also stores
+// it (rule B3). A wait group's result is always stored, because the counter might increase again
+// before the retry. A Once keeps its own result, so deliver copies only Once results that can expire.
 func (m *Machine) deliver(id core.ID, w *waitqueue.Waiter, arm int, r core.Result, parked bool) {
 	stored := session.StoredResult{Code: r.Code, Value: r.Value, ArmIndex: uint16(arm), Data: r.Data} // below core.MaxArms
 	switch {

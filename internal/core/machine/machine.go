@@ -268,8 +268,8 @@ func (m *Machine) bootstrap(b *Bootstrap) core.Code {
 // renew renews leases as of the current clock, which already includes this entry's increment (rule
 // A2). The before argument is the clock value without that increment.
 //
-// If many leases expire at once, some expired sessions linger, because each entry ends at most
-// MaxEndsPerEntry sessions. These sessions cannot be renewed.
+// An expired session cannot be renewed, even if it still exists. Expired sessions can linger because
+// each entry ends at most MaxEndsPerEntry sessions.
 func (m *Machine) renew(r *Renew, before core.Clock) []Renewal {
 	answers := make([]Renewal, len(r.Sessions))
 	for i, s := range r.Sessions {

@@ -198,8 +198,8 @@ func (m *Machine) answer(id core.ID, code core.Code, value int64) {
 	m.answerResult(id, session.StoredResult{Code: code, Value: value})
 }
 
-// answerResult sends a result to a call's client and records that the call has ended. The exception is
-// Recalled, which only asks the client to release its hold, so the call remains open.
+// answerResult sends a result to a call's client and records that the call has ended. If the result is
+// Recalled, however, the call remains open. A recall only asks the client to release its hold.
 func (m *Machine) answerResult(id core.ID, k session.StoredResult) {
 	m.emit(Event{
 		Type: EventOutcome, Session: id.Session, Seq: id.Seq, Request: m.sessions.RequestID(id),

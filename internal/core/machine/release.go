@@ -40,8 +40,8 @@ func (m *Machine) giveUp(id core.ID, unused bool) {
 	}
 }
 
-// keptUntil returns the time at which a hold would actually end if its client lost or released it now.
-// A lock-delay or minimum hold time can postpone the end (rule E1).
+// keptUntil returns the time at which a hold will end if its client loses or releases it now. A
+// lock-delay or minimum hold time can postpone the end (rule E1).
 func (m *Machine) keptUntil(h *session.Hold, why Ending) core.Clock {
 	o := h.Options.Get()
 	until := h.Since + core.Clock(o.MinHold)
@@ -128,8 +128,8 @@ type releaseInfo struct {
 }
 
 // recordRelease saves the trace context of a released hold, so that traceWaitedFor can report it to
-// the next holder. If the hold was not traced, the object's previous record is deleted so that it is
-// not reported by mistake.
+// the next holder. If the hold was not traced, recordRelease deletes any older trace context for the
+// object.
 func (m *Machine) recordRelease(on core.Object, trace string) {
 	if trace == "" {
 		delete(m.releases, on)

@@ -11,9 +11,9 @@ import (
 // When an Attach replaces a session, the response contains all of the old session's stored results in
 // a single message. These limits keep that message within the 4 MiB that clients accept.
 const (
-	// maxReplacedBytes limits the total size of a session's stored results. A session that reaches the
-	// limit cannot receive more data. The limit is slightly below 4 MiB, because the last value
-	// received can overshoot it, and results without data can still be added afterwards.
+	// maxReplacedBytes limits the total size of a session's stored results. Once a session reaches the
+	// limit, it cannot receive more data. The limit is slightly below 4 MiB to leave some headroom.
+	// The last value can overshoot the limit, and results without data can still be added afterwards.
 	maxReplacedBytes = 4<<20 - 64<<10 - 64<<10
 
 	// replacedOverhead is the encoded size of one result in the response, excluding its data.
@@ -90,9 +90,9 @@ func (m *Machine) resume(a *Attach) Refusal {
 	return 0
 }
 
-// openSession opens a session. If the new session replaces an old one, the old session is ended.
-// Replacing a live session is allowed even at the session limit, so that a client is never locked out
-// by its own lost session.
+// openSession opens a session. If the new session replaces an old one, the old session is ended. A
+// client can replace a live session even at the session limit. It is therefore never locked out by its
+// own lost session.
 func (m *Machine) openSession(a *Attach) Refusal {
 	if a.TTL < MinTTL || a.TTL > MaxTTL || len(a.Metadata) > core.MaxMetadata || a.Epoch == 0 {
 		return RefusedInvalid
@@ -166,10 +166,10 @@ type listedSeqs struct {
 
 // holdsToResume yields a session's active holds.
 //
-// A session can attach several times in one entry, and scanning all its holds each time would be too
-// expensive (rule H4). The scan would include released holds that are being kept for their minimum
-// hold time. Each Attach releases every hold that it does not list, so the next Attach only needs to
-// check the listed calls and any calls made since.
+// Only a session's first Attach in each entry scans all of the session's holds (rule H4). The scan is
+// expensive, because it includes released holds that are still within their minimum hold time. Each
+// Attach releases every hold that it does not list. A later Attach in the same entry therefore checks
+// only the previously listed calls and any newer calls.
 func (m *Machine) holdsToResume(s core.SessionID, last core.Seq) iter.Seq2[core.ID, session.Hold] {
 	listed, ok := m.resumed[s]
 	if !ok {

@@ -75,8 +75,8 @@ func (m *Machine) upgrade(c *Upgrade) core.Code {
 }
 
 // Version returns the state machine version that the op requires. Features older than version 6 are
-// reported as version 1. An op must not enter the log until the cluster uses the required version,
-// because older nodes would stop or compute a different result.
+// reported as version 1. An op must not enter the log until the cluster uses the required version. If
+// an older node applies the op, it stops or computes a different result.
 func (op *Op) Version() uint64 {
 	if op.IdleTimeout != 0 {
 		return VersionOfQuotas

@@ -236,8 +236,8 @@ func (m *Machine) admitWaiter(op *Wait) (code core.Code, limit int64) {
 	return code, limit
 }
 
-// tooManyWaitingBytes rejects a call and returns true if queueing its values would exceed the client's
-// quota.
+// tooManyWaitingBytes checks whether a call's values fit within the client's quota for waiting calls.
+// If they do not fit, it rejects the call and returns true.
 func (m *Machine) tooManyWaitingBytes(id core.ID, arms []core.Arm) bool {
 	code, limit := m.ledger.Admit(quota.WaitingBytes, core.ValueBytes(arms))
 	if code != 0 {

@@ -171,8 +171,8 @@ func (g *clientGraph) addHold(queue int32, id core.ID, share lock.Share) {
 // from session ID to client index.
 //
 // A streaming client makes all its calls in one session, so each session with a stream is treated as a
-// separate client. A client without a stream might use several sessions, so those sessions are grouped
-// by process if the process is known.
+// separate client. A client without a stream might use several sessions. If their process is known,
+// those sessions are grouped by process.
 func (g *clientGraph) addClients(processOf func(metadata string) Process) map[core.SessionID]int32 {
 	ids := make([]core.SessionID, 0, len(g.waits)+len(g.holds))
 	for i := range g.holds {

@@ -163,9 +163,9 @@ func (b *contentionBuilder) addEdges(first, end int32, holds bool, call func(int
 	}
 }
 
-// chooseClients selects the clients to display for an object. It prefers clients that are in a cycle,
-// followed by clients that link two displayed objects by holding one and waiting for the other. If
-// there is still room, it adds up to maxPlainEdges other clients.
+// chooseClients selects the clients to display for an object. It first picks clients that are in a
+// cycle. Next, it picks clients that hold one displayed object and wait for another. If there is still
+// room, it adds up to maxPlainEdges other clients.
 func (b *contentionBuilder) chooseClients(first, end int32, holds bool, call func(int32) candidate) (chosen []int32) {
 	choose := func(limit int, wanted func(candidate) bool) {
 		for i := first; i < end && len(chosen) < limit; i++ {

@@ -152,8 +152,8 @@ func (g *cycleGraph) findComponents() {
 }
 
 // mark finds every arm, hold and queue that is part of a cycle, and sets its entry in set to 1. The
-// caller later replaces each 1 with a cycle number. Cycles that share a client or an object should get
-// the same number, so mark also merges them in groups.
+// caller later replaces each 1 with a cycle number. If two cycles share a client or an object, they
+// must get the same number. mark therefore merges such cycles in the groups argument.
 func (g *cycleGraph) mark(set *cycleSet, groups unionFind) {
 	isCycle := g.componentsOfSeveralClients()
 	inCycle := func(from, to int32) bool { return isCycle[g.component[from]] && g.component[from] == g.component[to] }

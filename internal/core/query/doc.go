@@ -4,10 +4,12 @@
 // Every query reads a [machine.View], a copy-on-write copy of the replicated state. A query can therefore scan the
 // whole state while the node continues to apply log entries.
 //
-// Queries are separate from package machine because they have different compatibility rules. Applying a log entry
-// must give the same result in every release. Query results are only displayed, so they can change without a new
-// state machine version. Package arch verifies that the state machine never imports this package, and that queries
-// are pure: they use no clock, randomness, goroutines or I/O.
+// Queries are separate from package machine because they have different compatibility rules. Applying
+// a log entry must give the same result in every release. Query results are only displayed, so they
+// can change without a new state machine version.
+//
+// Package arch verifies that the state machine never imports this package. It also verifies that
+// queries use no clock, randomness, goroutines or I/O.
 //
 // The package does not check permissions. The server does that, and restricts the [Scope] accordingly.
 package query

@@ -151,8 +151,8 @@ func (c *idleScan) addKind(kind core.Kind) {
 }
 
 // heldLocksWithWaiters counts the locks that have both a holder and waiters. A lock with waiters is
-// almost always held. The exception is when its first waiter is a LockAll that is still waiting for
-// another object, so only that case requires a lookup in the lock table.
+// almost always held. It can be free only if its first waiter is a LockAll that still needs another
+// object. Only that case requires a lookup in the lock table.
 func (c *idleScan) heldLocksWithWaiters() (n int64) {
 	for _, q := range c.waits.queues {
 		if q.on.Kind != core.Lock {

@@ -33,8 +33,8 @@ type shardGroups struct {
 }
 
 // groupShards returns the shard sets that match the search. A set's summary combines data from a
-// semaphore and several elections, so the search must include both kinds. Otherwise groupShards
-// returns no sets, because the summary could reveal objects that the caller is not allowed to see.
+// semaphore and several elections. If the search is restricted to one kind of object, groupShards
+// returns no sets. The caller might not have permission to see both kinds.
 func (v view) groupShards(s *ObjectSearch, matches func(core.Object) bool) (g shardGroups) {
 	if len(s.ShardSets) == 0 || !s.hasKind(core.Election) {
 		return g
@@ -117,8 +117,8 @@ func (v view) countWorkers(semaphore core.Object) (workers, standbys int) {
 }
 
 // isWorkerWait reports whether a call comes from a shard worker that is waiting for a shard or is on
-// standby. Such a call cannot deadlock, because the worker keeps running and still releases its own
-// shards when required.
+// standby. Such a call cannot deadlock. The worker keeps running and still releases its own shards
+// when required.
 func (v view) isWorkerWait(arms []core.Arm, options *waitqueue.Options) bool {
 	return options != nil && len(arms) > 0 && (options.Group == core.ShardsGroup || v.ShardSetOf(arms[0].On, options.Note) != "")
 }

@@ -4,19 +4,18 @@ import "coordd.dev/internal/core"
 
 // This file and cycles.go search for suspected deadlocks. The state machine can reject a deadlocking
 // call only if callers promise to keep their holds (rule G1). This search needs no such promise.
-// Instead, it assumes that a client releases nothing while one of its calls is stuck, so it can report
-// false positives. It uses the following rules:
+// Instead, it assumes that a client releases nothing while one of its calls is stuck. This assumption
+// can produce false positives. The search uses the following rules:
 //
 //   - If one of a client's calls is stuck, the client is assumed to keep its holds. This does not
 //     apply to delegated holds or to holds in their lock-delay.
 //   - An arm is stuck if it is blocked by holds that other clients are assumed to keep. It is also
 //     stuck if it is queued behind a stuck call. This rule applies only to object kinds that can
 //     deadlock.
-//   - If a client is waiting for an object that it already holds, it probably has several threads that
-//     take turns. Its call is therefore not considered stuck behind its own hold, or behind other
-//     waiters that are blocked by that hold. Read locks are an exception, because readers do not take
-//     turns. If a client requests a second read lock while a writer is waiting, that request can be
-//     stuck behind the writer.
+//   - A call is not considered stuck behind its own client's hold, or behind other waiters that this
+//     hold blocks. The client probably has several threads that take turns holding the object. Read
+//     locks are an exception, because readers do not take turns. A client's second read lock request
+//     can therefore be stuck behind a waiting writer.
 //   - Busy multithreaded clients constantly form short-lived cycles that disappear at the next
 //     release. To avoid reporting these, the search ignores holds and waiting calls that are younger
 //     than a minimum age.

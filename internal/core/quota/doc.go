@@ -3,8 +3,8 @@
 //
 // Q1. All usage is charged to exactly one [Client]. A session is charged to the client that opened it,
 // as are the session's holds, waiting calls and tasks. An object is charged to the client that created
-// it. A map entry, channel element, result or reservation is charged to the client that stored it. A
-// client that floods a shared channel therefore exhausts its own quota, not the receivers' quotas.
+// it. A map entry, channel element, result or reservation is charged to the client that stored it. So
+// if a client floods a shared channel, it exhausts its own quota rather than the receivers' quotas.
 //
 // Q2. A client may use half of each cluster limit, unless it has been assigned a different [Quota].
 // The last 10% of each limit is reserved for small clients, so that two large clients cannot lock
@@ -12,7 +12,7 @@
 // can open sessions even after the cluster limit has been reached.
 //
 // Q3. Quotas are part of the replicated state. The leader proposes the quotas from its own credentials
-// file, so all nodes make the same decisions even if their files differ.
+// file. All nodes therefore make the same decisions, even if their files differ.
 //
 // Q4. Quotas are checked only for calls that increase usage. The check happens when the call arrives,
 // and is not repeated if the call has to wait. A client can therefore exceed its quota when its

@@ -19,18 +19,17 @@
 //
 //   - Each call numbered up to State.LastSeq is in exactly one state: waiting, holding, result stored,
 //     or over.
-//   - State.OpenCalls counts the calls that are waiting, that hold an object, or that have a stored
-//     result. The count is normally limited to MaxOpenCalls. Calls that release something must still
-//     work under load, so they are accepted until the count reaches twice that limit.
+//   - State.OpenCalls counts the calls that are waiting, hold an object, or have a stored result. The
+//     count is normally limited to MaxOpenCalls. The limit is twice as high for calls that release
+//     something, because releases must still work under load.
 //   - When a session ends, its results are kept for GracePeriod and until all its lock-delays have
-//     elapsed. A client that closes its own session no longer needs the results, so that session is
-//     normally removed immediately. It is kept only if one of its locks has not reached its minimum
-//     hold time.
+//     elapsed. If a client closes its own session, it no longer needs the results. The session is then
+//     removed immediately, unless one of its locks is still within its minimum hold time.
 //   - Each session has one timer, and each call has at most one. A lease timer can fire early, because
 //     most renewals do not reschedule it. All other timers are exact.
 //   - A recall is a request for a client to release a hold. Only live sessions with a stream have
-//     recalls. The recall is removed as soon as the client releases or loses the hold, even if a
-//     lock-delay or minimum hold time keeps the object locked.
+//     recalls. The recall is removed as soon as the client releases or loses the hold. A lock-delay or
+//     minimum hold time does not postpone the removal.
 //   - Request records are kept only for live sessions that have no stream. There is one record for
 //     each call that is waiting, holds an object, or ended recently (rule B6).
 //
@@ -66,22 +65,21 @@
 // because they can be reconstructed from their holds.
 //
 // Rejections and read results are not stored either. If the client resends such a call, the response
-// is Over, which means that no result is available. A call that changed something would keep its
-// result until acknowledged. So if an unacknowledged call returns Over, it had no effect and is safe
-// to retry.
+// is Over (no result is available). In contrast, the result of a change is kept until the client
+// acknowledges it. So if an unacknowledged call returns Over, it had no effect and is safe to retry.
 //
 // An Attach resends all of a session's outstanding results, so their number and size are limited. A
 // session can have up to MaxOpenCalls open calls, and up to MaxDataBytes of results and unacknowledged
-// elements. Beyond these limits, calls fail with Full. Even a receive that is already waiting can fail
-// this way, in which case the element stays in the channel.
+// elements. Beyond these limits, calls fail with Full. Even a waiting receive call can fail this way.
+// The element then stays in the channel.
 //
 // After a session ends, its results are kept for GracePeriod so that the replacement session can
 // collect them.
 //
-// A Once stores its own result, so a client that misses the response can simply retry. But if the
-// result expired before the retry arrived, the client would run the function a second time. To prevent
-// this, a result that can expire is also stored in the session of each caller that was waiting to run
-// the function. Sessions that have reached their data limit do not get a copy.
+// A Once stores its own result, so a client can simply retry after a missed response. If the result
+// can expire, it is also copied to the session of each caller that was waiting to run the function.
+// The copy keeps a late retry from running the function a second time. If a session has reached its
+// data limit, it does not get a copy.
 //
 // B4. A single op, End, both cancels waiting calls and releases holds. It identifies the target call
 // by sequence number. A different op is used to release only some of a hold's semaphore permits.
@@ -119,7 +117,7 @@
 // Nothing is executed twice, regardless of arrival order.
 //
 // The session remembers the request ID of every call that is waiting or has a hold. It also remembers
-// the last MaxEndedRequests finished calls, but drops the oldest ones early if their data exceeds
-// MaxDataBytes. Clients must stop retrying a call before its ID is forgotten, because a later retry
-// would be treated as a new call. All request IDs are discarded when the session ends.
+// the last MaxEndedRequests finished calls. If their data exceeds MaxDataBytes, the oldest calls are
+// dropped early. Clients must stop retrying a call before its ID is forgotten. After that, a retry is
+// treated as a new call. All request IDs are discarded when the session ends.
 package session

@@ -18,9 +18,9 @@ const (
 	// hold, or has a stored result.
 	MaxOpenCalls = 65_536
 
-	// MaxDataBytes limits the data in a session's stored results and holds, because all of it is
-	// resent when the session reattaches. The limit is checked before each result is added, so the
-	// last result can take the total over the limit.
+	// MaxDataBytes limits the data in a session's stored results and holds. All of this data is resent
+	// when the session reattaches. The limit is checked before each result is added, so the total can
+	// exceed the limit by one result.
 	MaxDataBytes = 4 << 20
 )
 
@@ -160,10 +160,9 @@ func (t *Table) Attach(s core.SessionID, epoch uint64) { t.modify(s).Epoch = epo
 // UseSeq records that id.Seq is the last seq that the session has used.
 func (t *Table) UseSeq(id core.ID) { t.modify(id.Session).LastSeq = id.Seq }
 
-// Renew renews a lease at the given time. Moving the session's timer on every renewal would be
-// expensive, so Renew moves it only if it is due within half a TTL. Clients renew more often than
-// that, so a healthy session's timer is always moved before it fires. This matters because firing a
-// timer requires a log entry.
+// Renew renews a lease at the given time. To keep renewals cheap, it reschedules the session's timer
+// only if the timer is due within half a TTL. Clients renew more often than that, so a healthy
+// session's timer never fires. This matters because firing a timer requires a log entry.
 func (t *Table) Renew(s core.SessionID, clock core.Clock) {
 	st := t.modify(s)
 	st.RenewedAt = clock
@@ -185,13 +184,11 @@ func (t *Table) Revoke(s core.SessionID) { t.modify(s).Revoked = true }
 // End ends a session at the given time. The caller must already have cancelled the session's waiting
 // calls and released its holds. Only holds in their lock-delay may remain.
 //
-// The session's records are kept for GracePeriod. If a lock-delay is still running at that point, they
-// are kept until it ends, so that the lock's description can show which session caused the delay. A
-// key session is removed immediately.
+// The session's records are kept for GracePeriod and until all its lock-delays have elapsed. This lets
+// a lock's description show which session caused the delay. A key session is removed immediately.
 //
-// The time at which to remove the records is computed now and stored. It cannot be recomputed later,
-// because the holds that it depends on might be gone by then. A node that restored a snapshot would
-// get a different time than the other nodes.
+// End computes and stores the removal time, so that all nodes agree on it. A node cannot recompute the
+// time after restoring a snapshot, because the relevant holds might be gone by then.
 func (t *Table) End(s core.SessionID, clock core.Clock) {
 	t.charge(t.load(s).state.lease, -1)
 	if k := t.Key(s); k != nil {

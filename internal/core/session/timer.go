@@ -7,9 +7,9 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// A timer fires at a given cluster time. If id.Seq is 0, the timer belongs to a session: it expires
-// the lease or, if the session has already ended, removes the session's records. Otherwise the timer
-// belongs to a call, and fires when the call times out or its lock-delay ends.
+// A timer fires at a given cluster time. If id.Seq is 0, the timer belongs to a session. It expires
+// the lease of a live session, or removes the records of an ended session. Any other timer belongs to
+// a call, and fires when the call times out or its lock-delay ends.
 type timer struct {
 	at core.Clock
 	id core.ID
@@ -53,10 +53,10 @@ func (t *Table) NextDue() (core.Clock, bool) {
 // Due returns the first session or call that is due at the given time. It keeps returning the same
 // result until the caller has handled it.
 //
-// Renew does not always move a lease's timer, so the timer can be earlier than the real expiry time.
-// On a node that has just restored a snapshot, however, all timers are exact. To ensure that every
-// node expires sessions in the same order, Due first moves an early timer to the real expiry time,
-// even if that time has also passed.
+// Every node must expire sessions in the same order, but their lease timers can differ. A timer can be
+// early, because Renew does not always reschedule it. After a node restores a snapshot, however, all
+// its timers are exact. Due therefore first moves an early timer to the real expiry time, even if that
+// time has also passed.
 func (t *Table) Due(clock core.Clock) (core.ID, bool) {
 	for {
 		next, _, ok := t.timers.First(timer{at: math.MinInt64})

@@ -37,8 +37,8 @@ type position struct {
 	arm      int // index in Waiter.Arms, for a waiter with several arms in one queue
 }
 
-// Compare is called many times per tree lookup, so it avoids cmp.Or, which would evaluate every
-// comparison.
+// Compare is called many times per tree lookup. It avoids cmp.Or, because all of that function's
+// arguments are evaluated up front.
 func (a position) Compare(b position) int {
 	if c := a.object.Compare(b.object); c != 0 {
 		return c
@@ -147,8 +147,8 @@ func addCount(counts *cow.Index[core.Object, int64], obj core.Object, n int64) {
 }
 
 // Remove removes a waiter from all of its queues, and reports whether the call was waiting. It then
-// calls headLeft for each arm that was first in its queue, because the next waiter may now be able to
-// proceed.
+// calls headLeft for each arm that was first in its queue. The next waiter in that queue might now be
+// able to proceed.
 func (q *Queues) Remove(id core.ID, headLeft func(core.Object, core.Side)) (w Waiter, ok bool) {
 	w, ok = q.waiters.Delete(id)
 	if !ok {
