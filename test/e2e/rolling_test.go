@@ -123,7 +123,7 @@ func checkHandover(ctx context.Context, t *testing.T, c *daemons.Cluster, handed
 
 const (
 	newVersionInUse = "all members support a newer state machine version" // logged by the leader
-	tooOld          = "start a newer coordd here"                       // logged by a node that ends
+	tooOld          = "start a newer coordd here"                         // logged by a node that ends
 )
 
 // The nodes are upgraded under load, one after the other. The cluster uses the new version of the

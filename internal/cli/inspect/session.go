@@ -226,6 +226,6 @@ func revokeSession(ctx context.Context, a *app.App, id uint64, now bool) error {
 		fmt.Fprintf(a.Stderr, "coordctl: session %s ended; its client may still be running, and only the fencing token protects the data that it writes\n", humanize.SessionID(id))
 		return nil
 	}
-	fmt.Fprintf(a.Stderr, "coordctl: session %s revoked; its client is told to stop, and the session will end by the time its lease expires\n", humanize.SessionID(id))
+	fmt.Fprintf(a.Stderr, "coordctl: session %s revoked; its client will be told to stop, and the session will end by the time its lease expires\n", humanize.SessionID(id))
 	return nil
 }
