@@ -162,8 +162,8 @@ func (r *callError) isLinkFault() bool {
 	}
 }
 
-// isStreamFault reports whether gRPC aborted only this stream or call, for example because a message
-// was too large or could not be encoded. The connection stays open for other sessions.
+// isStreamFault reports whether gRPC aborted only this stream or call, leaving the connection open for
+// other sessions. This happens, for example, when a message is too large or cannot be encoded.
 func (r *callError) isStreamFault() bool {
 	if r.reason != coordv1.Reason_REASON_UNSPECIFIED {
 		return false

@@ -67,9 +67,9 @@ func (s *session) invokeInSession(ctx context.Context, op string, l *lease, body
 	return resultOf(op, e)
 }
 
-// change executes an operation on h and waits for the result. The operation is withdrawn if ctx is
-// done before it is sent. Set endsHold for operations that release h on success, such as a leadership
-// transfer.
+// change executes an operation on h and waits for the result. If ctx is done before the operation is
+// sent, the operation is cancelled. Set endsHold for operations that release h on success, such as a
+// leadership transfer.
 func (h *hold) change(ctx context.Context, op string, body *coordv1.Op, endsHold bool) error {
 	if ctx.Err() != nil {
 		return contextEnded(ctx, op, nil)
@@ -91,8 +91,9 @@ func (h *hold) change(ctx context.Context, op string, body *coordv1.Op, endsHold
 	return err
 }
 
-// endWith reports the outcome of the work done under h, for example by acknowledging a job. This also
-// releases h. endWith sends the operation even if ctx is done, and then waits for the response.
+// endWith sends a final operation that releases h and reports the outcome of the holder's work.
+// Acknowledging a job is one such operation. Even if ctx is done, endWith sends the operation and
+// waits for the response.
 func (h *hold) endWith(ctx context.Context, op string, body *coordv1.Op) (*coordv1.Outcome, error) {
 	ctx, stop := h.answerContext(ctx)
 	defer stop()
@@ -145,9 +146,9 @@ func (s *session) startOnHold(ctx context.Context, h *hold, body *coordv1.Op, en
 	return c, nil
 }
 
-// giveBackLost sends a release for a lost hold. After revoking a hold, the cluster waits for the
-// client to release it. If no release arrives, the cluster revokes the entire session. The caller must
-// hold s.mu.
+// giveBackLost asks the cluster to release a hold that the client has already lost. This is necessary
+// because the cluster revokes the entire session if the client does not release a revoked hold. The
+// caller must hold s.mu.
 func (s *session) giveBackLost(h *hold) {
 	s.sendEnd(h, true)
 }
@@ -234,8 +235,8 @@ func (s *session) isOpen(c *call) bool {
 	return s.calls[c.id] != nil
 }
 
-// abandonCall cancels a call. It returns ErrUnknown if the call might have changed something, and
-// otherwise nil.
+// abandonCall cancels a call. It returns ErrUnknown if the call might already have modified the
+// cluster's state, and nil otherwise.
 func (s *session) abandonCall(class clientsession.Class, c *call) error {
 	s.endCall(c)
 	if class != clientsession.ClassChange {

@@ -19,9 +19,9 @@ const skewSlack = time.Millisecond
 // A clock never runs backwards. Setting the wall clock back does not reduce the elapsed time, and does
 // not cancel out a later forward jump.
 //
-// Simply taking the maximum of the wall clock and the monotonic clock is unsafe. Suppose that the wall
-// clock is running ahead when the client renews a lease. If the wall clock is later corrected, that
-// lease expires too late.
+// Simply taking the maximum of the wall clock and the monotonic clock is unsafe. If the client renewed
+// a lease while the wall clock was running ahead, correcting the wall clock would make that lease
+// expire too late.
 type clock struct {
 	start time.Time
 	skew  atomic.Pointer[skew]

@@ -124,8 +124,8 @@ func (s *session) endWork() bool {
 	return true
 }
 
-// awaitCallbacks waits for user functions to return. It gives them as much time as they would have if
-// the lease were lost. Lease renewal continues in the meantime.
+// awaitCallbacks waits for user functions to return, while the client continues to renew its lease.
+// The functions get the same amount of time to stop as they do when a lease is lost.
 func (s *session) awaitCallbacks() {
 	s.mu.Lock()
 	returned, limit := s.callbacks.zero(), time.NewTimer(s.protocol.StopTime())
@@ -137,7 +137,8 @@ func (s *session) awaitCallbacks() {
 	}
 }
 
-// endSession sends the final releases, closes the session and waits for the response.
+// endSession releases any interrupted jobs, asks the cluster to close the session, and waits for the
+// response.
 func (s *session) endSession() {
 	last := &call{done: make(chan clientsession.Event, 1)}
 	s.mu.Lock()
@@ -163,9 +164,9 @@ func (s *session) endSession() {
 // interrupts reports whether h is a job that was interrupted by a graceful shutdown. Such a job is
 // requeued without counting as a failed attempt. The caller must hold s.mu.
 //
-// Calling Close does not prove that the shutdown is graceful, because a deferred Close also runs
-// during a panic. Normally, the program must have called Shutdown. Jobs run by Chan.Work are an
-// exception, because Work reports panics itself.
+// A shutdown is normally considered graceful only if the program called Shutdown. Calling Close is not
+// enough, because a deferred Close also runs during a panic. For jobs run by Chan.Work, however, Close
+// is enough, because Work reports panics itself.
 func (s *session) interrupts(h *hold) bool {
 	return s.isClosing && h.request.ref.Kind == KindChan && (s.isShutDown || h.request.worker)
 }
@@ -207,9 +208,9 @@ func (s *session) refuses(ctx context.Context) bool {
 	}
 }
 
-// beginCallback makes Close wait for the matching endCallback. It returns false if the client is
-// already closing. The user's function must not run in that case, because another client might already
-// hold the lock.
+// beginCallback records that a user function is about to run, so that Close waits until endCallback is
+// called. It returns false if the client is already closing. The function must not run in that case,
+// because another client might already hold the lock.
 func (s *session) beginCallback() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -60,9 +60,9 @@ func (s *consumer[T]) serve() {
 // take waits for the next job. If the job arrives while the worker is backing off or shutting down,
 // take requeues it and returns nil, nil.
 //
-// take also acknowledges the previous job. It requests the next job first and sends the
-// acknowledgement immediately afterwards, so the cluster can commit both together. The order matters
-// because the cluster removes empty, unused channels. The pending request keeps the channel in use.
+// take also acknowledges the previous job. It sends the acknowledgement immediately after requesting
+// the next job, so the cluster can commit both together. The request must come first, because
+// otherwise the cluster might find the channel empty and unused, and remove it.
 func (s *consumer[T]) take() (job *Delivery[T], err error) {
 	ch := s.channel.Load()
 	priority := ch.cfg.priority
@@ -163,7 +163,7 @@ func (s *consumer[T]) fail(job *Delivery[T], reason error) {
 	}
 }
 
-// acknowledge sends the finished job's ack, if any, without waiting for the response.
+// acknowledge acknowledges the finished job, if any, without waiting for the cluster's response.
 func (s *consumer[T]) acknowledge() {
 	job := s.finished
 	if job == nil {
@@ -175,8 +175,8 @@ func (s *consumer[T]) acknowledge() {
 	s.warnIfUnacknowledged(job, err)
 }
 
-// checkAck logs a warning if the previous ack failed. If the ack is still in flight, it waits in a
-// separate goroutine.
+// checkAck logs a warning if the previous job could not be acknowledged. If the cluster has not
+// responded yet, checkAck starts a goroutine to wait for the response.
 func (s *consumer[T]) checkAck() {
 	job, c := s.sent, s.ack
 	if s.sent, s.ack = nil, nil; c == nil {

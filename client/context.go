@@ -15,8 +15,8 @@ import (
 )
 
 // This file defines the values stored in a hold's context: the fencing token and the lineage. The
-// lineage lists the locks and other holds that the running code has acquired. When that code blocks,
-// it cannot release them. The cluster uses this information to detect deadlocks.
+// lineage lists the locks and other holds that the running code has acquired. Because blocked code
+// cannot release its holds, the cluster can use the lineage to detect deadlocks.
 
 // A Token is a fencing token: a number that increases each time a lock is acquired exclusively. A
 // database or service that remembers the highest token it has seen can reject late writes from earlier
@@ -61,7 +61,8 @@ func ContextWithHold(ctx context.Context, h *Hold) context.Context {
 	return ctx
 }
 
-// contextWithHold returns a copy of ctx that carries h but is not cancelled when h ends.
+// contextWithHold returns a copy of ctx that carries h. Releasing or losing h does not cancel the
+// returned context.
 func contextWithHold(ctx context.Context, h *hold) context.Context {
 	ctx = context.WithValue(ctx, lineageKey{}, &lineage{hold: h, next: lineageOf(ctx)})
 	if h.token != 0 {

@@ -18,8 +18,8 @@ const (
 	// F7).
 	idleInterval = 10 * time.Millisecond
 
-	// reuseInterval determines whether a lock is used often enough to benefit from delegation. If Lock
-	// is called within this interval after the previous Unlock, the handle asks the cluster to
+	// reuseInterval determines whether a lock is used often enough to benefit from delegation. If the
+	// time from an Unlock to the next Lock is within this interval, the handle asks the cluster to
 	// delegate the lock (rule F7).
 	reuseInterval = 10 * time.Millisecond
 
@@ -28,8 +28,8 @@ const (
 	// up to maxPlainLocks (rule F7).
 	maxPlainLocks = 64
 
-	// passInterval limits local handoffs. Once another client is waiting for a lock, this client's
-	// goroutines can pass the lock among themselves for only this long (rule F8).
+	// passInterval limits how long this client's goroutines can keep passing a lock among themselves
+	// after another client starts waiting for it (rule F8).
 	passInterval = time.Millisecond
 
 	// releaseTime is a conservative estimate of the time needed to release an idle hold (rule F10).
@@ -88,9 +88,9 @@ func (k *keptHold) want(now time.Duration) (wasIdle bool) {
 // takeUp claims the retained hold h for a Lock call. It returns false if the lock must be requested
 // from the cluster instead. The caller must hold writeSem.
 //
-// takeUp must mark the hold as in use before checking the lease (rule F5). The client does not report
-// the loss of an idle hold. In the opposite order, the lease could expire unnoticed between the two
-// steps. The goroutine would then enter the critical section without the lock.
+// takeUp must mark the hold as in use before checking the lease, because the client does not report
+// when an idle hold is lost (rule F5). If the order were reversed, the lease could expire unnoticed
+// between the two steps. The goroutine would then enter the critical section without the lock.
 func (h *hold) takeUp() bool {
 	u := h.kept.load()
 	next, ok := u.TakeUp()
@@ -120,8 +120,9 @@ func (l *localLock) takeUpKept() bool {
 		return false
 	}
 	if !h.takeUp() {
-		// Wake any Cond.Wait call that is waiting for an Unlock. The previous goroutine might have
-		// passed its hold to us. If that hold has since been lost, nobody will call Unlock for it.
+		// Wake any Cond.Wait call that is waiting for an Unlock, because that Unlock might never
+		// happen. If the previous goroutine passed its hold to us and the hold was then lost, nobody
+		// will unlock it.
 		l.mu.Lock()
 		l.unlocked.Broadcast()
 		l.mu.Unlock()
@@ -157,7 +158,8 @@ type delegation struct {
 	plainLeft  int           // Lock calls remaining until delegation is requested again
 }
 
-// newDelegation returns nil if the handle's options rule out delegation.
+// newDelegation creates the delegation state for a handle. It returns nil if the handle's options are
+// incompatible with delegation.
 func newDelegation(name string, cfg handleConfig) *delegation {
 	if cfg.delay > 0 || cfg.minHold > 0 {
 		return nil
@@ -190,8 +192,8 @@ func (d *delegation) nextRequest(last *hold, now time.Duration) *acquireRequest 
 }
 
 // grantKept starts tracking a newly granted hold so that the Mutex can retain it after Unlock. If the
-// cluster did not delegate the lock, grantKept marks the hold as contended. The Mutex never retains a
-// contended hold while idle. The caller must hold s.mu.
+// cluster did not delegate the lock, grantKept marks the hold as contended, which prevents the Mutex
+// from keeping it idle. The caller must hold s.mu.
 func (s *session) grantKept(h *hold, delegated bool) {
 	if !delegated || s.isDraining {
 		h.kept.want(h.since)
@@ -204,8 +206,8 @@ func (s *session) grantKept(h *hold, delegated bool) {
 	}
 }
 
-// withdraw ends h's delegation. The hold is released immediately if it is idle, and otherwise at the
-// next Unlock. The caller must hold s.mu.
+// withdraw stops the client from retaining h for reuse. The hold is released immediately if it is
+// idle, and otherwise at the next Unlock. The caller must hold s.mu.
 func (s *session) withdraw(h *hold) {
 	delete(s.delegated, h)
 	if h.kept.want(s.clock.now()) {
@@ -255,8 +257,8 @@ func (s *session) releaseIdleSince() bool {
 	return s.releasesIdle
 }
 
-// releaseIdle releases the handle's hold if it is idle, and reports whether it did. The release is
-// only queued. It is sent with the next request, or when wakeSender is called.
+// releaseIdle releases the handle's hold if the hold is idle, and reports whether it did so. The
+// release message stays queued until the next request is sent or wakeSender is called.
 func (l *localLock) releaseIdle() bool {
 	h := l.writer.Load()
 	if h == nil || h.kept == nil || h.kept.load().State() != clientsession.Idle {

@@ -29,8 +29,9 @@ const (
 // A flightCall fetches results on behalf of all local callers of one key. Its goroutine exits when the
 // client closes, or when there are no callers and no running function.
 //
-// A caller may share a result only if it joined before the result was produced. An older result might
-// be stale. When in doubt, the flightCall sends a new request for that caller.
+// A caller may share a result only if the caller joined before the result was produced, because an
+// older result might be stale. If the flightCall cannot tell which happened first, it sends a new
+// request for that caller.
 type flightCall struct {
 	group     *flightGroup
 	key       string
@@ -73,7 +74,7 @@ func detached(ctx context.Context) context.Context {
 	return ContextWithoutLineage(context.WithoutCancel(ctx))
 }
 
-// await waits for the caller's result. If the wait is interrupted, the result contains an error.
+// await waits for the caller's result. If await is interrupted, the result contains an error.
 func (c *flightCall) await(ctx context.Context, op string, caller *flightCaller) flightResult {
 	s := c.group.session
 	if lineageOf(ctx) != nil {
@@ -172,8 +173,9 @@ func (c *flightCall) serve(ctx context.Context) {
 
 // ask waits until a result is available or this client is chosen to run the function.
 //
-// The result might be stale for callers that joined late. Callers are numbered as they join, and ask
-// returns the number of the last caller that may use the result.
+// Callers that joined late must not use the result, because it might be stale. To identify them, the
+// flightCall numbers callers as they join, and ask returns the number of the last caller that may use
+// the result.
 func (c *flightCall) ask(ctx context.Context, ask *onceCase) (upTo uint64, err error) {
 	var wait atomic.Pointer[call]
 	var wg sync.WaitGroup

@@ -43,8 +43,8 @@ func withGrace(ctx context.Context, d time.Duration) (_ context.Context, stop co
 	}
 }
 
-// endingAfter returns a context that inherits the values of ctx. When ctx is done, the returned
-// context is cancelled after a delay of d. The stop function cancels it immediately.
+// endingAfter returns a context that inherits the values of ctx but remains active for a grace period
+// (d) after ctx is done. The stop function cancels the returned context immediately.
 func endingAfter(ctx context.Context, d time.Duration) (_ context.Context, stop context.CancelFunc) {
 	later, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	detach := context.AfterFunc(ctx, func() {
@@ -62,8 +62,9 @@ func endingAfter(ctx context.Context, d time.Duration) (_ context.Context, stop 
 	}
 }
 
-// outlasting returns a context that is cancelled settleTimeout later than ctx. The extra time lets a
-// call receive its response. If ctx has a deadline in the future, that deadline still applies.
+// outlasting returns a context that remains active for a grace period (settleTimeout) after ctx is
+// cancelled, so that a pending call can receive its response. If ctx has a deadline in the future,
+// that deadline still applies.
 func outlasting(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
 	later, stopTimer := endingAfter(ctx, settleTimeout)
 	deadline, ok := ctx.Deadline()
@@ -88,9 +89,9 @@ func (h *hold) isIn(ctx context.Context) bool {
 	return false
 }
 
-// answerContext returns the context to use while waiting for the cluster to confirm the final
-// operation on h. The original context might already be cancelled when the work finishes, but the
-// caller still needs to know whether the cluster recorded the result.
+// answerContext returns a context for waiting until the cluster confirms the final operation on h. The
+// returned context can outlive ctx, because the caller needs to know whether the operation succeeded
+// even if ctx is already cancelled.
 func (h *hold) answerContext(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
 	if ctx.Err() == nil && !h.isIn(ctx) {
 		return ctx, func() {}

@@ -49,7 +49,8 @@ type hold struct {
 	revokedMeanwhile *LostError      // set if the hold was revoked while its release was in flight
 }
 
-// A holdEnd records how a hold ended. The lost field is nil after a normal release.
+// A holdEnd records whether a hold was released or lost. The lost field is nil if the hold was
+// released normally.
 type holdEnd struct{ lost *LostError }
 
 // An unlockCall stores the result of the first Unlock so that later calls can return it.
@@ -118,9 +119,9 @@ func (h *hold) Lost() <-chan struct{} {
 
 func (h *hold) Unlock(ctx context.Context) error { return h.unlockAs(ctx, unlockMode{}) }
 
-// unlockWithinLease is like Unlock, but does not block forever during an outage. Methods such as Do
-// use it. If the client's lease expires during the wait, unlockWithinLease returns nil. The lock might
-// not be free yet at that point, because a failover can extend the lease in the cluster by another
+// unlockWithinLease is like Unlock, but stops waiting and returns nil when the client's lease expires.
+// This keeps methods such as Do from blocking forever during an outage. The lock might not be free yet
+// when unlockWithinLease returns, because a failover can make the cluster extend the lease by another
 // TTL.
 //
 // Unlock, in contrast, keeps waiting after the lease expires. A nil error from Unlock guarantees that
@@ -207,7 +208,7 @@ func (h *hold) awaitRelease(ctx context.Context, leaseOver <-chan struct{}) erro
 	}
 }
 
-// endedByClose reports whether err is a loss caused by closing the client.
+// endedByClose reports whether err indicates that a hold was lost because the client was closed.
 func endedByClose(err error) bool {
 	lost, ok := errors.AsType[*LostError](err)
 	return ok && lost.Reason == ReasonClosed
@@ -221,8 +222,8 @@ func (h *hold) Do(ctx context.Context, f func(ctx context.Context, t Token) erro
 	return err
 }
 
-// runUnder calls f, unlocks h and returns f's error. If h was lost while f was running, runUnder
-// reports the loss in a separate return value.
+// runUnder calls f, unlocks h and returns f's error. If h was lost while f was running, runUnder also
+// returns a *LostError.
 func (h *hold) runUnder(ctx context.Context, f func(ctx context.Context, t Token) error) (lost *LostError, err error) {
 	ctx, endGrace := withGrace(ctx, h.request.grace)
 	defer endGrace()
@@ -243,7 +244,8 @@ func (h *hold) runUnder(ctx context.Context, f func(ctx context.Context, t Token
 	return lost, err
 }
 
-// within returns a child of ctx that carries h. The child is cancelled when h ends or stop is called.
+// within returns a child of ctx that carries h. The child is cancelled when h is released or lost, or
+// when stop is called.
 func (h *hold) within(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(contextWithHold(ctx, h))
 	held := h.Context()
@@ -288,7 +290,8 @@ func (e *holdEnd) cause() error {
 	return context.Canceled
 }
 
-// grant records the cluster's grant and binds h to the current lease. The caller must hold session.mu.
+// grant records that the cluster has granted h, and binds h to the current lease. The caller must hold
+// session.mu.
 func (h *hold) grant(out *coordv1.Outcome) {
 	s := h.session
 	h.lease, h.id = s.lease, holdID{s.lease.id, out.GetSeq()}
@@ -342,7 +345,8 @@ func (h *hold) setEnd(e *holdEnd) {
 	}
 }
 
-// releaseDone wakes Unlock once the release is confirmed or the session has ended.
+// releaseDone wakes a blocked Unlock call. It is called when the cluster confirms that h was released,
+// or when the session ends.
 func (h *hold) releaseDone() {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -14,9 +14,9 @@ import (
 // cycles: encoding/json skips some fields, and those fields might contain a cycle.
 const maxCheckedDepth = 100
 
-// checkJSON checks whether encoding v as JSON has lost information. The data argument is the encoded
-// value. checkJSON returns an error if all of v's contents were lost, or if the JSON cannot be decoded
-// into v's type. Partial losses are logged once per type.
+// checkJSON checks whether information was lost when v was encoded as JSON. The data argument is the
+// encoded value. checkJSON returns an error if all of v's contents were lost, or if the JSON cannot be
+// decoded into v's type. If only part of v was lost, it logs a warning once per type.
 func checkJSON[T any](s *session, v T, data []byte) error {
 	var loss jsonLoss
 	static, value := reflect.TypeFor[T](), reflect.ValueOf(v)
@@ -39,8 +39,8 @@ func checkJSON[T any](s *session, v T, data []byte) error {
 	return nil
 }
 
-// A jsonLoss records what encoding/json drops from a value. Omissions by custom marshalers or "-" tags
-// are assumed to be intentional.
+// A jsonLoss records which parts of a value encoding/json drops. Fields that are omitted by a custom
+// marshaler or a "-" tag are assumed to be omitted on purpose.
 type jsonLoss struct {
 	survives bool   // at least some content is encoded
 	suspect  bool   // the JSON may not be decodable
@@ -124,9 +124,8 @@ func (l *jsonLoss) walkFields(v reflect.Value, untyped bool, depth int, names ma
 	}
 }
 
-// checkPromotedMarshaler detects fields that are lost because of embedding. A struct can inherit
-// MarshalJSON from an embedded type such as time.Time. The inherited method ignores the struct's other
-// fields.
+// checkPromotedMarshaler detects fields that are lost because of embedding. If a struct inherits
+// MarshalJSON from an embedded type such as time.Time, that method ignores the struct's other fields.
 func (l *jsonLoss) checkPromotedMarshaler(v reflect.Value) {
 	if v.Kind() != reflect.Struct || !v.CanInterface() || l.what != "" {
 		return
@@ -145,9 +144,8 @@ func (l *jsonLoss) checkPromotedMarshaler(v reflect.Value) {
 	if !embedded.IsValid() || !others {
 		return
 	}
-	// Producing the same JSON as the embedded type does not prove that fields were lost. Some structs,
-	// such as a nullable time, do so on purpose. Decode the JSON and check whether any fields are
-	// missing.
+	// Some structs, such as a nullable time, deliberately produce the same JSON as their embedded
+	// type. To find out whether any fields were really lost, decode the JSON and inspect the result.
 	back := reflect.New(v.Type())
 	whole, _ := json.Marshal(v.Interface()) // the caller has encoded it without an error
 	if part, _ := json.Marshal(embedded.Interface()); string(whole) != string(part) || json.Unmarshal(whole, back.Interface()) != nil {

@@ -27,9 +27,9 @@ func Every(interval time.Duration) Limit { return rate.Every(interval) }
 const (
 	storedBucket = -1 // burst value that selects the settings stored in the cluster
 
-	// tokenSettleTimeout is how long WaitN waits for the cluster's response after cancellation. It is
-	// shorter than settleTimeout. Wasting tokens is better than blocking long after the context is
-	// done.
+	// tokenSettleTimeout is how long a cancelled WaitN call waits for the cluster's response. It is
+	// shorter than settleTimeout, because wasting tokens is better than blocking long after the
+	// context is done.
 	tokenSettleTimeout = 100 * time.Millisecond
 )
 
@@ -241,8 +241,8 @@ func (l *Limiter) describe() *Description {
 
 func (l *Limiter) ref() Ref { return Ref{Kind: KindLimiter, Name: l.name} }
 
-// followBucket calls f with l. On a settings mismatch, it retries with a handle that uses the stored
-// settings.
+// followBucket calls f with l. If l's settings differ from those stored in the cluster, followBucket
+// retries with a handle that uses the stored settings.
 func (l *Limiter) followBucket(f func(*Limiter) error) error {
 	for {
 		err := f(l)

@@ -35,8 +35,8 @@ const (
 	keepaliveTimeout  = 3 * time.Second
 )
 
-// A link is a gRPC connection to one node. A failed link does not reconnect. The leader might have
-// changed, so the client searches for the leader again.
+// A link is a gRPC connection to one node. When a link fails, the client does not simply reconnect,
+// because the leader might have changed. Instead, it searches for the leader again.
 type link struct {
 	addr              string
 	cc                *grpc.ClientConn
@@ -62,8 +62,8 @@ func (l *link) stale(st *coordv1.StatusResponse) bool {
 	return st.GetLeaderAddress() != l.unreachableLeader
 }
 
-// isElected reports whether the node is the leader. A true result does not mean that the node can
-// serve calls yet. A new leader must commit an entry first.
+// isElected reports whether the node is the leader. The node might not be able to serve calls yet,
+// because a new leader must commit a log entry first.
 func isElected(st *coordv1.StatusResponse) bool {
 	return st.GetLeading() || st.GetLeaderId() != "" && st.GetLeaderId() == st.GetNodeId()
 }

@@ -55,7 +55,8 @@ func (h *hold) reportForgotten() {
 	}
 }
 
-// warnOfOtherSettings warns that an object's stored settings are being used instead of the handle's.
+// warnOfOtherSettings warns that the client is ignoring the handle's settings and using those stored
+// in the cluster.
 func (s *session) warnOfOtherSettings(ref Ref, own string, difference *MismatchError) {
 	s.warnOnce("object settings differ from those stored in the cluster; using the stored settings",
 		"object", ref.String(), "program", own, "difference", difference.Error())

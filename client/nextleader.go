@@ -64,9 +64,9 @@ func (c *conn) otherNodes(except string) []string {
 	return slices.DeleteFunc(addrs, func(a string) bool { return a == except })
 }
 
-// awaitNextLeader long-polls the follower at addr until it reports that the leader has changed. The
-// link l identifies the current leader. The response is nil if a poll fails or the node is not
-// following that leader. The boolean result is true if at least one poll succeeded.
+// awaitNextLeader long-polls the follower at addr until the follower reports a new leader. It returns
+// a nil response if a poll fails, or if the node is not following the leader that l is connected to.
+// The boolean result reports whether at least one poll succeeded.
 func (c *conn) awaitNextLeader(ctx context.Context, addr string, l *link) (next *coordv1.AwaitLeaderResponse, served bool) {
 	follower, err := c.network.link(addr)
 	if err != nil {

@@ -71,8 +71,8 @@ func (o *observer) handleResponse(resp *coordv1.WatchResponse) error {
 }
 
 // currentState converts an election's description into a Leader. If there is no leader, the result is
-// marked as vacant and describes the previous leader. The cluster reports the previous leader only
-// during a lock delay. At other times, currentState uses the last leader that this observer saw.
+// marked as vacant and describes the previous leader. During a lock delay, the description still names
+// that leader. Otherwise, currentState falls back on the last leader that this observer saw.
 func (o *observer) currentState(d *coordv1.Description) Leader {
 	now := leaderFrom(d)
 	if !now.Vacant {
@@ -94,8 +94,8 @@ func (o *observer) afterChange(c *coordv1.ObjectChange) (now Leader, ok bool) {
 	case coordv1.ChangeType_CHANGE_TYPE_ENDED, coordv1.ChangeType_CHANGE_TYPE_DELAYED:
 		now = o.last
 		now.Vacant = true
-		// A transfer does not leave the election vacant, because the same log entry also elects the
-		// successor.
+		// Transferring leadership does not leave the election vacant, because a single log entry
+		// removes the old leader and elects its successor.
 		transferred := c.GetEndReason() == coordv1.EndReason_END_REASON_TRANSFERRED
 		return now, term == o.last.Term && !o.last.Vacant && !transferred
 	default: // elections have no other changes

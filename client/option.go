@@ -64,7 +64,8 @@ type option func(*config)
 
 func (o option) client(c *config) { o(c) }
 
-// A networkOption configures the connection, so NewSession rejects it.
+// A networkOption is an option that configures the shared connection. It cannot be passed to
+// NewSession.
 type networkOption func(*network)
 
 func (o networkOption) client(c *config) { o(&c.network) }

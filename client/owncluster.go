@@ -57,10 +57,10 @@ func (f *finder) classify(p probe) bool {
 // mayReplaceOwn reports whether the node's cluster might have been restored from a backup of the
 // client's cluster.
 //
-// A restored node normally reports which cluster its backup came from. Old releases do not, and the
-// client recognizes them by their missing process ID. If such a node has the same address as a member
-// of the original cluster, the client assumes a restore. Matching a configured endpoint is not enough,
-// because the user might have listed an unrelated cluster by mistake.
+// A restored node normally reports which cluster its backup came from. Nodes that run an old release
+// report neither that cluster nor a process ID. The client assumes that such a node was restored if it
+// has the same address as a member of the original cluster. Matching a configured endpoint is not
+// enough, because the user might have listed an unrelated cluster by mistake.
 func (f *finder) mayReplaceOwn(node endpoint.NodeStatus) bool {
 	return endpoint.RestoredFrom(node.Status, f.own.Cluster) ||
 		node.Status.GetProcessId() == "" && slices.Contains(f.members, node.Endpoint)
@@ -73,9 +73,9 @@ func withAnswer(answers []endpoint.NodeStatus, node endpoint.NodeStatus) []endpo
 	return append(slices.DeleteFunc(answers, same), node)
 }
 
-// askAllAddresses probes every IP address of the endpoints that resolve to more than one. A new client
-// uses it to verify that all of these addresses belong to the same cluster. The check is needed
-// because the client might connect to any of them. Responses are ignored after the timeout.
+// askAllAddresses finds the endpoints that resolve to multiple IP addresses, and probes each address.
+// Because a new client might connect to any of these addresses, it must verify that they all belong to
+// the same cluster. Responses that arrive after the timeout are ignored.
 func (f *finder) askAllAddresses(ctx context.Context, timeout time.Duration) {
 	lookup := f.conn.network.lookup
 	if lookup == nil {

@@ -8,8 +8,8 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// A pacer throttles a worker after a failure. It admits one job per backoff interval until a job
-// succeeds.
+// A pacer throttles a worker after a job fails. Until a job succeeds, the worker may start only one
+// job per backoff interval.
 type pacer struct {
 	turn chan struct{} // lets only one consumer of a failing worker receive at a time
 

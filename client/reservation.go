@@ -97,7 +97,7 @@ func (r *Reservation) Delay() time.Duration {
 // delay has elapsed, or if the limiter's rate has changed since the reservation was made.
 func (r *Reservation) Cancel() {
 	// Use the local clock to check whether the delay has elapsed. The cluster's clock stops while
-	// there is no leader. Relying on that clock could refund tokens that have already been used.
+	// there is no leader, so relying on it could refund tokens that have already been used.
 	if !r.OK() || r.Delay() == 0 || r.canceled.Swap(true) {
 		return
 	}

@@ -205,8 +205,8 @@ func (f *finder) awaitLeader(ctx context.Context) *probe {
 	return nil
 }
 
-// awaitEndpoints collects the remaining endpoints' responses so that a new client can compare them
-// with the leader's. The timeout keeps dead nodes from delaying the client.
+// awaitEndpoints waits for the remaining endpoints to respond, so that a new client can check that
+// they belong to the leader's cluster. The timeout keeps dead nodes from delaying the client.
 func (f *finder) awaitEndpoints(timeout time.Duration) {
 	t := time.NewTimer(timeout)
 	defer t.Stop()
@@ -262,8 +262,8 @@ func (f *finder) countResult(p probe) {
 // followHint handles a response from a node that cannot serve calls itself. Usually that node is a
 // follower, and followHint probes the leader that it reports.
 //
-// The node can also be the leader of a new cluster that has no ID yet. In that case, followHint polls
-// the node until it is ready. There is no better node to try.
+// If the node is the leader of a new cluster that has no ID yet, followHint polls the node until it is
+// ready, because no other node can serve calls either.
 func (f *finder) followHint(ctx context.Context, p probe) {
 	f.answered = true
 	leader := p.status.GetLeaderAddress()

@@ -117,9 +117,9 @@ func (s *Shards) Run(ctx context.Context, value string, f func(ctx context.Conte
 
 // awaitRenewal delays a worker's next registration after its semaphore permit has been revoked.
 //
-// The operator might have revoked the whole session. The client learns this only at its next lease
-// renewal. Registering earlier is pointless in that case: the new permit is lost as well, and each
-// attempt causes a rebalance.
+// The delay is needed because the operator might have revoked the whole session, which the client
+// discovers only when it next renews its lease. If the worker registered before then, it would lose
+// the new permit too and cause a needless rebalance.
 func (s *Shards) awaitRenewal(ctx context.Context) {
 	select {
 	case <-time.After(min(s.session.cfg.ttl/2, maxRejoinDelay)):
@@ -167,9 +167,9 @@ func (s *Shards) Workers(ctx context.Context) ([]Holder, error) {
 	return holdersFrom(workers), nil
 }
 
-// workers returns the active workers. Each worker holds a semaphore permit, so this method reads the
-// semaphore's list of holders. The cluster returns only the first 100 holders. Any additional workers
-// do not find themselves in the list, and act as standbys.
+// workers returns the active workers. Because each worker holds a semaphore permit, this method finds
+// them by listing the semaphore's holders. The cluster lists only the first 100 holders, so any
+// additional workers act as standbys.
 //
 // This method also checks that the shard count matches the semaphore's limit. The cluster normally
 // performs that check, but skips it for a resized semaphore.

@@ -19,9 +19,9 @@ import (
 const (
 	maxCampaignArms = 4 * core.MaxShards // total across all workers' windows
 
-	// These constants are the minimum and maximum time between scans for free shards. If a scan finds
-	// none, the worker queues for one batch of shards until the next scan. Each worker's batch is
-	// random. With many workers, every shard is therefore likely to have a waiter.
+	// These constants are the minimum and maximum time between scans for free shards. If no shard is
+	// free, the worker waits for one batch of shards until the next scan. Because each worker picks
+	// its batch at random, every shard is likely to have a waiter when there are many workers.
 	minWindowWait = 20 * time.Millisecond
 	maxWindowWait = 5 * time.Second
 )
@@ -59,8 +59,7 @@ func (w *shardWorker) campaign(ctx, waiting context.Context, c campaign) (r camp
 			r = w.winOne(waiting, c.shards, selectOptions{})
 			continue
 		}
-		// Spend at most 20% of the time scanning. The longer the shards stay busy, the longer the wait
-		// between scans.
+		// Spend at most 20% of the time scanning, and scan less often the longer the shards stay busy.
 		limited, cancel := context.WithTimeout(waiting, min(max(minWindowWait, 4*time.Since(sweep), time.Since(began)/8), maxWindowWait))
 		r = w.winOne(limited, c.shards[:c.window], selectOptions{})
 		cancel()
@@ -71,8 +70,8 @@ func (w *shardWorker) campaign(ctx, waiting context.Context, c campaign) (r camp
 func (r campaignResult) isEmpty() bool { return len(r.shards) == 0 && r.err == nil }
 
 // tryStripes splits the shards into groups, called stripes, and concurrently tries to acquire one
-// shard from each. A select acquires only one shard, so acquiring many shards takes many selects. If
-// each select listed every shard, the total cost would be quadratic.
+// shard from each. It needs many selects, because a select can acquire only one shard. Limiting each
+// select to one stripe avoids the quadratic cost of listing every shard in every select.
 func (w *shardWorker) tryStripes(ctx context.Context, shards []int, stripes int) (all campaignResult) {
 	ctx, cancel := context.WithTimeout(ctx, w.set.session.cfg.ttl) // tryTimeout is too short for a busy cluster
 	defer cancel()

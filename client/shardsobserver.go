@@ -45,8 +45,9 @@ func (s *Shards) Observe(ctx context.Context) iter.Seq2[[]Leader, error] {
 	}
 }
 
-// A shardObserver starts a watch, lists the current owners, and then applies changes from the watch.
-// The list might already reflect some of those changes.
+// A shardObserver tracks the owner of each shard. It starts a watch, lists the current owners, and
+// then applies the changes that the watch reports. Because the watch starts first, the list might
+// already include some of those changes.
 type shardObserver struct {
 	watcher
 	set     *Shards
@@ -88,7 +89,7 @@ func (o *shardObserver) setOwner(shard int, now Leader) {
 	}
 }
 
-// list reads all owners. The watcher retries it after transient errors.
+// list reads the owners of all shards. If it fails with a transient error, the watcher calls it again.
 func (o *shardObserver) list(ctx context.Context) error {
 	listed := slices.Clone(o.owners)
 	for shard := range listed {

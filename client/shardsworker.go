@@ -27,8 +27,8 @@ const listPause = 50 * time.Microsecond
 // shard each. With this ranking, existing workers only give up shards when a worker joins, and only
 // gain shards when a worker leaves. They never need to exchange shards with each other.
 //
-// A stale worker list can delay rebalancing. It cannot give a shard two owners, because each shard's
-// owner is chosen by an election.
+// A stale worker list can delay rebalancing, but it cannot give a shard two owners, because each
+// shard's owner is chosen by an election.
 //
 // The run goroutine owns all fields. Separate goroutines recompute the share, campaign for shards, and
 // call f.
@@ -62,8 +62,8 @@ type ownedShard struct {
 	early  bool  // f returned before its context was cancelled
 }
 
-// run serves shards until the worker must stop, and then releases everything. The loss of the worker's
-// permit is reported in a separate return value from other errors.
+// run serves shards until the worker must stop, and then releases the shards and the worker's
+// semaphore permit. The lost result is set if the permit was lost, and err reports any other failure.
 func (w *shardWorker) run(ctx context.Context) (lost *LostError, err error) {
 	w.order = rand.New(rand.NewPCG(w.permit.id.session, w.permit.id.seq)).Perm(w.set.n) // it only has to differ between workers
 	w.owned = make(map[int]*ownedShard)
@@ -114,8 +114,8 @@ func (w *shardWorker) serve(ctx, working context.Context) (finished *ownedShard,
 		case r := <-w.won:
 			w.endCampaign, w.order = nil, slices.Concat(w.order[r.passed:], w.order[:r.passed])
 			for _, o := range r.shards {
-				// While the request was pending, the worker might have lost its session or had its
-				// share reduced. Keep the shard only if it is still needed.
+				// While the request was pending, the worker might have lost its session, or its target
+				// number of shards might have dropped. Keep the shard only if it is still needed.
 				if len(w.kept) < w.share && w.permit.Err() == nil && member.Err() == nil {
 					w.start(working, o)
 				} else {
@@ -178,8 +178,8 @@ func (w *shardWorker) start(ctx context.Context, o *ownedShard) {
 	})
 }
 
-// resign releases a shard whose function has returned. It does not wait for the cluster, which might
-// be unreachable.
+// resign releases a shard after the user's function has returned. It does not wait for a response,
+// because the cluster might be unreachable.
 func (w *shardWorker) resign(o *ownedShard) {
 	o.stop(nil)
 	w.set.session.release(o.hold)
@@ -203,8 +203,8 @@ func (w *shardWorker) resignAll() {
 	}
 }
 
-// followShare recomputes the worker's share after every membership change and sends it on w.shares. It
-// runs until an error occurs.
+// followShare recomputes how many shards the worker should own whenever a worker joins or leaves. It
+// sends each result on w.shares, and runs until an error occurs.
 func (w *shardWorker) followShare(ctx context.Context) error {
 	s := w.set
 	changed, failed := make(chan struct{}, 1), make(chan error, 1)

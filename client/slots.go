@@ -71,9 +71,9 @@ func (h *hold) releaseSlots(ctx context.Context, slots []int) error {
 	return err
 }
 
-// startReleaseSlots sends a release for the given slots. It removes them from h first, because the
-// cluster might reassign them immediately. If these are h's last slots, startReleaseSlots sends
-// nothing and returns true. The caller must then unlock h instead.
+// startReleaseSlots asks the cluster to release the given slots. It removes them from h first, because
+// the cluster might reassign them immediately. If h has no slots left, startReleaseSlots sends nothing
+// and returns true to indicate that the caller must unlock h instead.
 func (h *hold) startReleaseSlots(slots []int) (c *call, all bool, err error) {
 	s := h.session
 	defer s.wakeSender()

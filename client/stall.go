@@ -20,8 +20,8 @@ import (
 
 const (
 	// stallTimeout is how long a session waits for a response before checking the node's health. The
-	// check is not repeated until the session sends another frame. A long silence is normal while a
-	// call is waiting for a lock.
+	// session does not repeat the check until it sends another frame, because a long silence is normal
+	// while a call is waiting for a lock.
 	stallTimeout = 500 * time.Millisecond
 
 	// suspectTimeout is how long a link can be silent during a health check before the node is
@@ -133,8 +133,8 @@ func (c *activityCounter) TagConn(ctx context.Context, _ *stats.ConnTagInfo) con
 
 func (c *activityCounter) HandleConn(context.Context, stats.ConnStats) {}
 
-// suspect schedules a background health check of l. If an older check is still queued, the new check
-// replaces it. The older check might refer to a link that is no longer in use.
+// suspect schedules a background health check of l. The new check replaces any check that is still
+// queued, because the queued check might refer to a link that is no longer in use.
 func (c *conn) suspect(l *link) {
 	for {
 		select {
@@ -161,8 +161,9 @@ func (c *conn) checkSuspects(ctx context.Context) {
 }
 
 // checkSuspect requests the status of l's node. If the request times out, the client searches for the
-// leader but keeps l open. The node might merely be overloaded, and reconnecting adds to its load. If
-// the node responds normally during the search, the client continues to use l.
+// leader. It keeps l open during the search, because the node might merely be overloaded and
+// reconnecting would add to the load. If the node responds normally in the meantime, the client
+// continues to use l.
 func (c *conn) checkSuspect(ctx context.Context, l *link) {
 	if !c.isCurrent(l) {
 		return

@@ -14,17 +14,17 @@ import (
 // A round is one use of a wait group, from the first Add until the counter returns to zero. Calling
 // Add on a zero counter starts a new round, which lets a restarted process reuse a name.
 //
-// The counter can also drop to zero because the client's session was lost. The client's next Add would
-// then start a new round and hide the loss. To prevent this, the client remembers the rounds in which
-// it has added tasks. After losing a session, it asks the cluster whether any of those tasks were
-// unfinished.
+// The counter can also drop to zero because the client's session was lost. If the client's next Add
+// simply started a new round, the unfinished tasks would go unnoticed. To prevent this, the client
+// remembers the rounds in which it has added tasks. After losing a session, it asks the cluster
+// whether any of those tasks were unfinished.
 
 // maxRounds is the number of recent rounds that a client is guaranteed to remember. It matches the
 // per-session limit.
 const maxRounds = 10_000
 
-// A round records this client's latest Add to a wait group. The struct is never modified; each Add
-// allocates a new one. If the pointer has changed, the caller knows that another Add has happened.
+// A round records this client's latest Add call on a wait group. Each Add allocates a new, immutable
+// round, so a caller can detect a later Add by comparing pointers.
 type round struct {
 	lease    *lease // of the last Add
 	reported bool   // an Add has returned ErrCutShort

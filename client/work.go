@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// defaultWorkGrace leaves time to requeue jobs within Kubernetes' default 30 s termination grace
-	// period.
+	// defaultWorkGrace is the default grace period for running jobs. It leaves enough time to requeue
+	// unfinished jobs before Kubernetes kills the pod, which by default happens after 30 s.
 	defaultWorkGrace = 20 * time.Second
 
 	// maxConcurrency keeps a worker within the limit on open calls per session. Pending receives,

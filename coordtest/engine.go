@@ -33,9 +33,8 @@ type engineOption struct{ engine Engine }
 
 func (o engineOption) cluster(c *Cluster) { c.engine = o.engine }
 
-// commitTimeout is how often an idle leader sends the commit index to its followers. The interval is
-// longer than the hashicorp/raft default to keep tests fast. With the default, simulating an hour
-// takes three times as long.
+// commitTimeout is how often an idle leader sends the commit index to its followers. It is longer than
+// the hashicorp/raft default, because that default triples the time needed to simulate an hour.
 const commitTimeout = 100 * time.Millisecond
 
 // raftEngine runs hashicorp/raft on in-memory disks.

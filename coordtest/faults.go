@@ -71,7 +71,7 @@ func (c *Cluster) updateFaults(update func(*faults)) {
 	c.clients.Partition(unreachable...)
 }
 
-// minorities returns the nodes that are on a side of the partition without a quorum. Nodes that do not
+// minorities returns the nodes that cannot reach a quorum during the partition. Nodes that do not
 // appear in any group are treated as one additional group.
 func minorities(nodes []string, sides [][]string) map[string]bool {
 	minority := make(map[string]bool)

@@ -93,8 +93,8 @@ func (f Table) Check(ctx context.Context, tx *sql.Tx, resource string, t client.
 	}
 	res, err := tx.ExecContext(ctx, s.update, resource, t)
 	if f.Dialect == MySQL {
-		// The statement locked the row and kept the higher of the two tokens. Read it back to see
-		// which one won.
+		// The statement locked the row and kept the higher of the two tokens. Read the row back to see
+		// which token was kept.
 		var seen client.Token
 		if err == nil {
 			seen, err = s.readToken(ctx, tx, resource)
