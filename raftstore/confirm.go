@@ -62,8 +62,9 @@ type roundQueue struct {
 	next *round        // has callers and has not begun; guarded by Log.mu
 }
 
-// joinRound returns the next round of leadership checks. A caller must never join a round in progress.
-// That round's responses might predate the call, so they cannot rule out a newly elected leader.
+// joinRound returns the next round of leadership checks. A caller must never join a round that is
+// already in progress, because the other nodes might have responded before the call began. A new
+// leader could have been elected since then.
 func (l *Log) joinRound(term uint64) (*round, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -80,8 +81,8 @@ func (l *Log) joinRound(term uint64) (*round, error) {
 	return q.next, nil
 }
 
-// startRounds starts serving Confirm calls for term. The returned function fails all pending calls and
-// waits for the serving goroutine to exit.
+// startRounds starts a goroutine that serves Confirm calls during the given term. The returned
+// function fails all pending calls and waits for the goroutine to exit.
 func (l *Log) startRounds(ctx context.Context, term uint64) (stop func()) {
 	q := &roundQueue{term: term, wake: make(chan struct{}, 1)}
 	l.mu.Lock()
@@ -128,8 +129,8 @@ func (l *Log) takeRound(q *roundQueue) *round {
 }
 
 // finishRound delivers a round's result to its callers. If the round failed, the error includes the
-// cause as text but does not wrap it. A wrapped cause could mislead callers by matching ErrUnknown or
-// context.Canceled in errors.Is.
+// cause as text instead of wrapping it. Otherwise, errors.Is could match ErrUnknown or
+// context.Canceled, which would mislead callers.
 func (l *Log) finishRound(r *round, cause error) {
 	defer close(r.done)
 	if cause == nil {
@@ -143,8 +144,8 @@ func (l *Log) finishRound(r *round, cause error) {
 	}
 }
 
-// askEngine asks the engine to confirm that it is the leader. If the engine is not a Confirmer,
-// askEngine waits for a newly proposed entry to commit instead.
+// askEngine asks the engine to confirm that this node is still the leader. If the engine does not
+// implement Confirmer, askEngine confirms leadership by waiting for a new entry to commit.
 func (l *Log) askEngine(ctx context.Context, term uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, l.cfg.AppendTimeout)
 	defer cancel()

@@ -48,8 +48,8 @@
 // and resumes leading in the same term. The Log cannot wait for a new term, because a single-node
 // cluster has no other node to start an election.
 //
-// Resuming is safe because engines preserve the order of appends within a term. Once the new barrier
-// has been applied, any earlier entry that has not been applied never will be.
+// It is safe to resume in the same term, because engines append a term's entries in order. An earlier
+// entry is therefore applied either before the new barrier or not at all.
 //
 // # Scope
 //

@@ -13,26 +13,26 @@ import (
 //	one group    │ a b c d │ ·· │ a b c d │       latency: one commit plus a client round trip
 //
 // The proposer can keep the callers in one group by waiting briefly before each entry. Waiting pays
-// off only if the next commands arrive within the duration of one commit. Arrival times are hard to
+// off only if the next commands arrive in less time than a commit takes. Arrival times are hard to
 // predict: after an Unlock, for example, the next command comes from a different caller. The proposer
-// therefore tries waiting for all active callers. It keeps this strategy as long as their commands
-// arrive in time.
+// therefore experiments: it waits for all active callers, and continues to do so as long as their
+// commands arrive in time.
 //
-// If waiting for all callers does not pay off, the proposer falls back to a shorter wait. It waits
-// until the batch is as large as the previous one. This wait is limited to half the commit latency. It
-// prevents small batches, whose overhead slows down a busy node.
+// If waiting for all callers does not pay off, the proposer waits only until the batch is as large as
+// the previous one. This still avoids small batches, whose overhead slows down a busy node. The
+// timeout in this case is half the commit latency.
 const (
-	// The gatherer uses credits to track whether waiting pays off. A successful wait earns one credit,
-	// up to a balance of maxCredit. A failed wait costs failureCost credits. If there are too few
-	// credits to pay for a failure, the gatherer stops waiting for all callers for the next minRest
-	// entries. Repeated failures double this backoff, up to maxRest entries.
+	// The gatherer uses credits to track whether waiting for all callers pays off. It earns one credit
+	// each time waiting succeeds, up to a limit (maxCredit), and pays a penalty (failureCost) each
+	// time waiting fails. If it cannot pay the penalty, it suspends this strategy for a number of
+	// entries. That number starts at minRest and doubles with repeated failures, up to maxRest.
 	maxCredit   = 24
 	failureCost = 4
 	minRest     = 8
 	maxRest     = 256
 
-	// timePerCaller is the extra wait time allowed per caller, because the leader sends responses one
-	// at a time.
+	// timePerCaller is how much longer the proposer waits for each additional caller. More callers
+	// need more time, because the leader sends their responses one by one.
 	timePerCaller = 100 * time.Microsecond
 
 	// maxGroup is the maximum number of callers to wait for. With more callers, it is faster to let
@@ -40,8 +40,9 @@ const (
 	// group's entry.
 	maxGroup = 32
 
-	// maxGatherTime caps the wait, because the previous commit may have taken seconds on a stalled
-	// disk.
+	// maxGatherTime limits how long the proposer waits for commands. The limit is needed because the
+	// timeout is based on the previous commit's latency, which can be several seconds if the disk
+	// stalls.
 	maxGatherTime = 50 * time.Millisecond
 )
 
@@ -78,9 +79,9 @@ func (g *gatherer) next(size, missed int, took time.Duration) (want int, limit t
 	return size, min(took/2, maxGatherTime)
 }
 
-// score updates the credit after a wait. The wait is considered a failure if too few commands arrived
-// in time or too many arrived late. Both cases suggest that callers are submitting at their own pace
-// rather than reacting to responses.
+// score updates the credit balance after the proposer has waited for commands. Waiting has failed if
+// too few commands arrived in time or too many arrived late. Both cases suggest that callers are
+// submitting at their own pace rather than reacting to responses.
 func (g *gatherer) score(size, missed int) {
 	switch {
 	case g.wanted == 0:

@@ -11,8 +11,8 @@ import (
 	"coordd.dev/internal/telemetry"
 )
 
-// retryAfter is how long a leader waits after a failed entry before it resumes leading in the same
-// term.
+// retryAfter is how long a leader pauses when an entry fails to commit. After the pause, it resumes
+// leading in the same term.
 const retryAfter = 100 * time.Millisecond
 
 // A proposer batches a Log's commands into entries. Only its own goroutine accesses its fields.
@@ -118,9 +118,9 @@ func (p *proposer) appendBarrier(ctx context.Context, term uint64) error {
 }
 
 // fillBatch moves queued commands into the batch and reports whether an entry should be proposed now.
-// It returns false if there is no command or tick to propose, or if Log.queue is shorter than the
-// given minimum. In that case, it leaves the commands queued and arranges for the proposer to be woken
-// when more arrive.
+// It returns false if there is nothing to propose (neither a command nor a clock tick), or if
+// Log.queue holds fewer commands than the given minimum. In both cases, it leaves the queue unchanged
+// and arranges for the proposer to be woken when more commands arrive.
 func (p *proposer) fillBatch(atLeast int) bool {
 	l := p.log
 	l.mu.Lock()
@@ -197,9 +197,9 @@ func (p *proposer) appendEntry(ctx context.Context, term uint64) (telemetry.Entr
 	return e, results, err
 }
 
-// increment returns the time since the previous entry was proposed, or 0 for the first entry of a
-// term. If an entry is lost, its increment is never counted. The cluster clock then falls behind real
-// time, which is safe.
+// increment returns how far the next entry advances the cluster clock. This is the time since the
+// previous entry was proposed, or 0 for the first entry of a term. If an entry is lost, so is its
+// increment. The cluster clock then falls behind real time, which is safe.
 func (p *proposer) increment(term uint64) time.Duration {
 	now := readClock()
 	since := now.Sub(p.lastProposed)
@@ -226,8 +226,8 @@ func (p *proposer) startLeading() bool {
 	return true
 }
 
-// stopLeading makes the Log reject new commands, and fails all queued commands with err. None of them
-// has been written.
+// stopLeading makes the Log reject new commands, and fails all queued commands with err. The queued
+// commands have not been written to the log, so they never take effect.
 func (p *proposer) stopLeading(err error) {
 	l := p.log
 	l.mu.Lock()
@@ -246,9 +246,10 @@ func (p *proposer) stopLeading(err error) {
 	}
 }
 
-// handOver gives another node the chance to take over after an entry fails to commit. Usually this
-// node has already lost leadership or is about to step down. However, a leader with a stalled disk
-// keeps sending heartbeats, so no follower starts an election.
+// handOver gives another node the chance to take over after an entry fails to commit. Usually no
+// action is needed, because this node has already lost leadership or is about to step down. However,
+// if the leader's disk has stalled, the leader keeps sending heartbeats, so no follower starts an
+// election.
 //
 // For this reason, handOver requests a leadership transfer if the entry's outcome is unknown. If the
 // transfer fails, this node resumes leading in the same term.

@@ -31,7 +31,8 @@ type Source uint64
 // quantum is the number of bytes that a source may add to an entry per round-robin turn.
 const quantum = 8 << 10
 
-// A command is a submitted command that is either queued or in the proposer's current batch.
+// A command represents a submitted request while it is waiting in a queue or in the proposer's current
+// batch.
 type command struct {
 	data   []byte
 	weight int                                       // see Log.SubmitWeighted
@@ -57,7 +58,7 @@ func (c *command) answer(e *telemetry.Entry, result any, err error) {
 // size estimates the command's memory usage, including fixed overhead.
 func (c command) size() int { return len(c.data) + 64 }
 
-// load returns the number of bytes that the command counts against the entry size limit.
+// load returns how much of an entry's size limit the command uses, in bytes.
 func (c *command) load() int { return max(len(c.data), c.weight) }
 
 // A queue is a FIFO queue of commands. The zero value is an empty queue.

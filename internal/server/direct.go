@@ -103,8 +103,9 @@ func checkSize(what string, m proto.Message, limit int) error {
 	return nil
 }
 
-// crashOnPanic terminates the process on a panic. It must be deferred. The HTTP server normally
-// recovers from panics, which could leave the leader running with the handler's mutexes still locked.
+// crashOnPanic terminates the process if the calling goroutine is panicking. Call it with defer.
+// Without it, the HTTP server recovers from the panic, and the leader might keep running with the
+// handler's mutexes still locked.
 func crashOnPanic() {
 	if v := recover(); v != nil {
 		go panic(fmt.Sprintf("%v\n\n%s", v, debug.Stack()))

@@ -37,9 +37,9 @@
 //  8. When Stop returns, all goroutines have exited and all direct calls from the HTTP gateway have
 //     returned (direct.go).
 //
-// The run loop (run.go) proposes an empty entry when the next deadline is due. Until then, it proposes
-// one every few seconds. These entries allow leases to expire in an idle cluster, because only log
-// entries advance the cluster clock. There are no per-session timers.
+// Only log entries advance the cluster clock, so even an idle cluster needs entries for its leases to
+// expire. The run loop (run.go) therefore proposes an empty entry every few seconds while a deadline
+// is pending, and again when the deadline is reached. There are no per-session timers.
 //
 // # Message sizes
 //
@@ -70,6 +70,7 @@
 //	Renew                             0.4 MiB   10,000 leases
 //	an HTTP request body              1 MiB     the gateway
 //
-// Granting, ordering and expiry belong to package machine, and log replication belongs to package
-// raftstore. Connections between nodes are supplied through Config.Locate and Config.Dial.
+// This package does not grant locks, order waiters or expire leases (see package machine), nor does it
+// replicate the log (see package raftstore). It connects to other nodes through Config.Locate and
+// Config.Dial.
 package server

@@ -53,8 +53,8 @@ func (s *Server) endCall(ctx context.Context, action string, lease *coordv1.Leas
 	return s.endCallAs(ctx, action, lease, field, request, false)
 }
 
-// endCallAs is like endCall, but takes a flag indicating that the client never used the hold. The flag
-// is ignored if the cluster version is too old to support it.
+// endCallAs is like endCall, but also lets the client report that it never used the hold. If the
+// cluster version is too old to support this, the "unused" argument is ignored.
 func (s *Server) endCallAs(ctx context.Context, action string, lease *coordv1.Lease, field, request string, unused bool) error {
 	c, err := protocol.ParseLease(action, lease)
 	if err != nil {

@@ -155,8 +155,8 @@ func (s *Server) callMoved() error {
 	}
 }
 
-// bootstrapCluster proposes the Bootstrap command, unless the cluster is already bootstrapped. If the
-// proposal fails, this node has lost leadership and the next leader retries.
+// bootstrapCluster proposes the Bootstrap command, unless the cluster is already bootstrapped. A
+// failed proposal means that this node has lost leadership, so retrying is left to the next leader.
 func (s *Server) bootstrapCluster() {
 	if s.cfg.Replica.ClusterID() != "" || !s.founding.CompareAndSwap(false, true) {
 		return

@@ -102,8 +102,8 @@ func (e *Engine) revokeLease(id clientv3.LeaseID) {
 	}
 }
 
-// maxPause is how long this process can be suspended or starved of CPU time and still be considered up
-// to date. After a longer pause, the node assumes that it might have missed log entries.
+// maxPause is the longest process pause, such as suspension or CPU starvation, that the node ignores.
+// After a longer pause, the node assumes that it might have missed log entries.
 const maxPause = 2 * time.Second
 
 // A freshness decides whether this node is up to date: whether it has applied everything that was in

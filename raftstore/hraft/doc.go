@@ -155,8 +155,8 @@
 // (TestSlowDisksKeepTheLeader, TestLongInstallKeepsTheLeader). Commits must still wait for a majority
 // of nodes to write each entry.
 //
-// The busy follower does not start an election either. raft checks the election timeout only between
-// RPCs, and every successful RPC from the leader resets it.
+// The busy follower does not start an election either, because raft checks the election timer only
+// between RPCs, and every successful RPC from the leader resets the timer.
 //
 // # A data race in raft
 //

@@ -28,10 +28,10 @@ func (t *checkedTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddres
 // RequestVote implements [raft.Transport]. If the log has changed since the pre-vote, it does not send
 // the request.
 //
-// The check is needed because raft computes the quorum size only once, before the pre-vote. If a
-// snapshot then changes the membership, raft continues the election with the old quorum size. If the
-// cluster has grown, a minority could elect the node (fault 20). The node could even keep campaigning
-// after its own removal.
+// The check is needed because raft computes the quorum size only once, before the pre-vote. If the
+// node then installs a snapshot that changes the membership, raft continues the election with the old
+// quorum size. As a result, the node could be elected by a minority of a cluster that has grown (fault
+// 20), or keep campaigning after it has been removed.
 func (t *checkedTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, a *raft.RequestVoteRequest, r *raft.RequestVoteResponse) error {
 	if then := t.preVoted.Load(); then != nil && *then != (position{a.LastLogIndex, a.LastLogTerm}) {
 		return errLogChanged

@@ -186,8 +186,9 @@ func (e *Engine) numVoters() int {
 	return n
 }
 
-// toleratesStall reports whether the node should keep running despite a stalled disk. Stopping the
-// node helps only if the remaining voters can form a quorum.
+// toleratesStall reports whether the node should keep running despite a stalled disk. It returns true
+// if there are fewer than three voters. Stopping the node does not help in that case, because the
+// remaining nodes cannot form a quorum.
 func (e *Engine) toleratesStall(stall error) bool {
 	if e.numVoters() >= 3 {
 		return false
@@ -234,8 +235,8 @@ func (e *Engine) Snapshot(ctx context.Context) error {
 	return nil
 }
 
-// propose wraps the await method for operations that append to the log. It rejects these operations
-// during a leadership transfer.
+// propose is like await, but for operations that append to the log. It rejects these operations during
+// a leadership transfer.
 func (e *Engine) propose(ctx context.Context, call func() raft.Future) error {
 	if !e.proposals.enter() {
 		return fmt.Errorf("%w: %w", raftstore.ErrNotLeader, errTransferring)

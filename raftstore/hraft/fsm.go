@@ -20,8 +20,8 @@ type position struct{ index, term uint64 }
 // An fsm applies committed entries to the state machine. raft calls its methods from a single
 // goroutine.
 //
-// It implements raft.BatchingFSM only to receive configuration entries. This makes raft count those
-// entries as applied, so even an idle cluster can include them in a snapshot.
+// It implements raft.BatchingFSM only so that raft also passes it configuration entries and counts
+// them as applied. As a result, even an idle cluster can include those entries in a snapshot.
 type fsm struct {
 	machine      raftstore.Machine
 	failure      *failure
@@ -103,9 +103,9 @@ func (f *fsm) apply(l *raft.Log) applyResult {
 	return applyResult{results: results}
 }
 
-// Snapshot implements [raft.FSM]. If the node has failed, Snapshot returns an error to avoid creating
-// a snapshot with the wrong index. A failed node stops applying entries, but raft still counts them as
-// applied.
+// Snapshot implements [raft.FSM]. It returns an error if the node has failed. A failed node stops
+// applying entries while raft continues to count them as applied, so the snapshot would have the wrong
+// index.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if err := f.failure.get(); err != nil {
 		return nil, err
@@ -152,7 +152,8 @@ type machineSnapshot struct {
 	written  bool   // and fsm.finishing has the value of this snapshot
 }
 
-// Persist implements [raft.FSMSnapshot]. raft closes the sink, or cancels it after an error.
+// Persist implements [raft.FSMSnapshot]. It leaves the sink open, because raft closes the sink on
+// success and cancels it on failure.
 func (s *machineSnapshot) Persist(sink raft.SnapshotSink) error {
 	w := newFrameWriter(&throttledWriter{w: sink, unthrottled: s.fsm.unthrottled, busySince: time.Now()})
 	if err := s.state.Persist(w); err != nil {

@@ -14,8 +14,9 @@ import (
 // implementation returns before the write is durable. Three rules prevent an entry from being
 // committed too early:
 //
-//   - With two or more voters, a commit requires a follower's response. checkedTransport withholds
-//     that response from raft until the leader's own write completes (awaitWritten).
+//   - With two or more voters, an entry cannot be committed until a follower acknowledges it.
+//     checkedTransport withholds the follower's response from raft until the leader's own write
+//     completes (awaitWritten).
 //   - Writes are synchronous if there is only one voter or the entry is a configuration change. The
 //     whole log is therefore on disk whenever the number of voters changes.
 //   - A node completes its pending writes before responding to another node (awaitAllWritten).

@@ -14,7 +14,8 @@ import (
 // goroutines per follower: one for entries and one for heartbeats.
 
 const (
-	// The backoff between probes of a follower grows from minResendPause to maxResendPause.
+	// When the leader probes an unresponsive follower, the delay between attempts grows from
+	// minResendPause to maxResendPause.
 	minResendPause = time.Millisecond
 	maxResendPause = 100 * time.Millisecond
 
@@ -47,9 +48,9 @@ func (t *checkedTransport) AppendEntries(id raft.ServerID, address raft.ServerAd
 	}
 	err := t.send(to, a, r)
 	if err != nil && r.Term == 0 { // no response: even an error response carries a term
-		// After an error, raft backs off for up to 10 s, even if the follower recovers sooner (fault
-		// 17). To avoid the backoff, probe the follower with empty requests and return its first
-		// response instead of the error.
+		// If this method returns an error, raft backs off for up to 10 s, even if the follower
+		// recovers sooner (fault 17). To avoid that delay, probe the follower with empty requests
+		// until it responds, and return that response instead of the error.
 		a.Entries, a.LeaderCommitIndex = nil, 0
 		return t.probe(to, a, r)
 	}
@@ -83,9 +84,9 @@ func (t *checkedTransport) InstallSnapshot(id raft.ServerID, address raft.Server
 }
 
 // AppendEntriesPipeline implements [raft.Transport]. It disables pipelining, so raft falls back to
-// AppendEntries. The library's pipeline hangs if a bad response arrives during the next send. The hang
-// blocks both replication and shutdown. Pipelining offers no benefit anyway, because raftstore has
-// only one entry in flight.
+// AppendEntries. The library's pipeline hangs if a bad response arrives while the next request is
+// being sent, which blocks both replication and shutdown. Pipelining offers no benefit anyway, because
+// raftstore has only one entry in flight.
 func (t *checkedTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
@@ -117,8 +118,7 @@ func (t *checkedTransport) probe(to raft.Server, a *raft.AppendEntriesRequest, r
 }
 
 // awaitLog waits for a follower to confirm that it has every entry currently in the log. It returns
-// false if ctx is done before the confirmation arrives. It modifies the given heartbeat to build its
-// request.
+// false if ctx is done first. The given heartbeat is modified in place and sent as the request.
 func (t *checkedTransport) awaitLog(ctx context.Context, to raft.Server, a *raft.AppendEntriesRequest) bool {
 	a.PrevLogEntry = t.state.raft.LastIndex()
 	if t.log.awaitWritten(a.PrevLogEntry) != nil {
@@ -135,10 +135,10 @@ func (t *checkedTransport) awaitLog(ctx context.Context, to raft.Server, a *raft
 // awaitRemoval reports whether a request may be sent to a follower. If an entry in the request removes
 // this follower from the cluster, awaitRemoval first waits for the entry to be committed.
 //
-// Sending the entry earlier can block all elections if the leader then fails (fault 22). The follower
-// considers itself removed, so it never starts an election. It also rejects the other candidates,
-// because their logs lack the entry. Those candidates might be unable to win without the follower's
-// vote.
+// If the follower receives the entry before it is committed and the leader then fails, the cluster
+// might be unable to elect a new leader (fault 22). The follower considers itself removed, so it never
+// starts an election. The other candidates might need its vote, but it rejects them because their logs
+// lack the entry.
 func (t *checkedTransport) awaitRemoval(id raft.ServerID, a *raft.AppendEntriesRequest) bool {
 	for _, l := range slices.Backward(a.Entries) {
 		if l.Type == raft.LogConfiguration && l.Term == a.Term { // a node that an earlier leader removed gets no entries
@@ -152,13 +152,13 @@ func (t *checkedTransport) awaitRemoval(id raft.ServerID, a *raft.AppendEntriesR
 // awaitFirstCommit blocks until an entry from the given term is committed. It returns false if this
 // node loses leadership first.
 //
-// The leader sends no entries to non-voters until this first commit. Otherwise, a leader failure could
-// leave a non-voter with the most up-to-date log. That node would neither start an election nor vote
-// for anyone else.
+// Until an entry from its term is committed, the leader sends no entries to non-voters. Otherwise, a
+// non-voter could have the most up-to-date log when the leader fails. That node would neither start an
+// election nor vote for anyone else.
 //
-// Normally, no candidate needs a non-voter's vote. However, a candidate's log might contain an
-// uncommitted entry that promotes the node. The candidate then counts it as a voter and might be
-// unable to reach a majority without it (fault 25).
+// Normally, a candidate does not need votes from non-voters. However, if the candidate's log contains
+// an uncommitted entry that promotes a non-voter, the candidate already counts that node as a voter.
+// It might then need the node's vote to reach a majority (fault 25).
 func (t *checkedTransport) awaitFirstCommit(term uint64) bool {
 	return t.repeat(term, func() bool { return t.state.termAt(t.state.raft.CommitIndex()) == term })
 }

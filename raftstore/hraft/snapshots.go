@@ -22,9 +22,10 @@ type positionedStore struct {
 	onUnreadable func(error) // gets the reason if a snapshot cannot be opened
 }
 
-// List implements [raft.SnapshotStore]. It returns only the newest snapshot. If that snapshot is
-// corrupt, raft must not fall back to an older one. The entries after the older snapshot might already
-// have been deleted. The node could then vote as if it had never acknowledged those entries.
+// List implements [raft.SnapshotStore]. It returns only the newest snapshot, so that raft cannot fall
+// back to an older one if the newest is corrupt. Falling back is unsafe, because the entries after the
+// older snapshot might already have been deleted. The node could then vote as if it had never
+// acknowledged those entries.
 func (s positionedStore) List() ([]*raft.SnapshotMeta, error) {
 	metas, err := s.SnapshotStore.List()
 	if err != nil {

@@ -252,7 +252,8 @@ type checksumLog struct{ raft.LogStore }
 // IsMonotonic implements [raft.MonotonicLogStore].
 func (s checksumLog) IsMonotonic() bool { return isMonotonic(s.LogStore) }
 
-// GetLog implements [raft.LogStore]. The entry keeps its checksum, which raft sends to the followers.
+// GetLog implements [raft.LogStore]. It leaves the checksum in the returned entry, so that raft sends
+// the checksum to the followers.
 func (s checksumLog) GetLog(index uint64, l *raft.Log) error {
 	if err := s.LogStore.GetLog(index, l); err != nil {
 		return err // failStopLog adds the context

@@ -138,9 +138,9 @@ func (v *voteStore) save(b ballot) error {
 	return nil
 }
 
-// SetUint64 implements [raft.StableStore]. When raft stores a vote's term, SetUint64 buffers the term
-// in memory until Set supplies the candidate. This is safe because raft sends the vote only after both
-// calls.
+// SetUint64 implements [raft.StableStore]. raft stores a vote in two calls: SetUint64 for the term,
+// then Set for the candidate. SetUint64 only buffers the vote's term in memory until Set is called.
+// This is safe because raft does not send the vote until both calls have returned.
 func (v *voteStore) SetUint64(key []byte, value uint64) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()

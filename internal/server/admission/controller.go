@@ -106,8 +106,8 @@ func (c *Controller) forbidden(caller *Caller, method string, n Permission, why 
 	return apierror.New(coordv1.Reason_REASON_FORBIDDEN, path.Base(method), why, "ask the administrator of the credentials file", nil)
 }
 
-// missingPermission returns the first permission that the caller lacks, and the reason. The reason is
-// empty if nothing is missing or access control is disabled.
+// missingPermission returns the first permission that the caller lacks and the reason why it was
+// denied. The reason is empty if the caller has every permission or if access control is disabled.
 func (c *Controller) missingPermission(caller *Caller, permissions []Permission) (*Permission, string) {
 	if c.cfg.Rights == nil {
 		return nil, ""
@@ -135,8 +135,8 @@ func (c *Controller) Serve(ctx context.Context, req any, method string, rule Met
 	return response, err
 }
 
-// served writes the audit entry for an authorized call. Being authorized does not imply success: the
-// handler might have rejected the call for another reason.
+// served writes the audit entry for a call that passed the permission check. The entry does not imply
+// that the call succeeded, because the handler might have rejected it for another reason.
 func (c *Controller) served(ctx context.Context, method string, rule MethodRule, permissions []Permission, response any, err error) {
 	if c.cfg.Audit == nil {
 		return

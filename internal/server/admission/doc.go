@@ -16,7 +16,8 @@
 //     node that serves the call. Only cluster nodes may make a call on behalf of another caller.
 //   - A Redis client is both authenticated and authorized by the node that it is connected to
 //     (redis.go). Operations on Redis keys are accepted only from cluster nodes.
-//   - Quotas never block releases, renewals, cancellations or deletions.
+//   - Quotas never prevent a client from releasing a hold, renewing a lease, cancelling a call or
+//     deleting an object.
 //   - A rejected op is replaced in the log by a no-op placeholder with the same sequence number. This
 //     prevents gaps in the stream's sequence numbers.
 //

@@ -51,9 +51,9 @@ func (c *Controller) PermitOps(caller *Caller, f *machine.Frame, refused func(co
 	return allowed
 }
 
-// refusedOp returns the placeholder for a forbidden op, normally OpRefuse. If some nodes do not
-// support OpRefuse yet, refusedOp returns an invalid op instead. The state machine rejects both kinds
-// of placeholder.
+// refusedOp returns the placeholder that replaces a forbidden op in the log. The placeholder is
+// normally OpRefuse. If some nodes do not support OpRefuse yet, refusedOp returns a deliberately
+// invalid op, which the state machine also rejects.
 func (c *Controller) refusedOp(seq core.Seq) machine.Op {
 	if c.cfg.MachineVersion() < machine.VersionOfOpRefuse {
 		return machine.Op{Seq: seq, Type: machine.OpResize}
@@ -86,10 +86,10 @@ func (c *Controller) MayRead(ctx context.Context, on core.Object) bool {
 	return ok
 }
 
-// HiddenKinds returns the object kinds to omit from the results of a prefix query. Older credentials
-// files might not mention the kinds that were added later (see core.Kind.Optional). If the caller
-// lacks permission to read one of these kinds under the prefix, the query skips that kind instead of
-// failing.
+// HiddenKinds returns the object kinds to omit from the results of a prefix query. A kind is omitted
+// if it is optional (see core.Kind.Optional) and the caller lacks permission to read it under the
+// prefix. The query skips such kinds instead of failing, because the credentials file might have been
+// written before they were introduced.
 func (c *Controller) HiddenKinds(ctx context.Context, prefix string) (hidden []core.Kind) {
 	caller := CallerOf(ctx)
 	if c.cfg.Rights == nil || caller == nil {

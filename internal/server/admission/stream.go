@@ -27,10 +27,10 @@ type streamUsage struct {
 // AdmitStream counts a stream against its client's quota until Leave is called. It rejects the stream
 // if the quota is exhausted.
 //
-// To resume existing sessions, a client may use up to twice its stream quota. The client needs this
-// headroom to reconnect and release its holds after a connection failure. Its dead streams count
-// against the quota until the node detects the failure. If a stream opens a new session,
-// checkFirstMessage applies the normal quota.
+// A client that is resuming existing sessions may use up to twice its stream quota. After a connection
+// failure, the dead streams still count against the quota until the node detects the failure, so the
+// client needs this headroom to reconnect and release its holds. If a stream opens a new session
+// instead, checkFirstMessage applies the normal quota.
 func (c *Controller) AdmitStream(ctx context.Context, ss grpc.ServerStream, method string) (*Stream, error) {
 	u := &streamUsage{controller: c, client: c.countedClient(ctx), method: method, counts: usageWatches}
 	limit, unit := c.quotas.quota.Watches, "watches"
@@ -80,8 +80,8 @@ func (u *streamUsage) checkFirstMessage(m any) error {
 		if attach == nil || attach.GetSessionId() != 0 {
 			return nil
 		}
-		// Skip the stream quota check if the client is replacing a lost session. The new stream takes
-		// the place of the old one.
+		// If the client is replacing a lost session, skip the stream quota check, because the new
+		// stream takes the place of the old one.
 		if attach.GetReplacesId() == 0 && !u.withinShare() {
 			return errQuota(u.method, u.client, q.quota.Streams, "streams")
 		}
@@ -108,8 +108,8 @@ func (u *streamUsage) withinShare() bool {
 	return true
 }
 
-// countWide records that the stream is a multi-object watch. It returns false if the client has
-// reached its limit for such watches.
+// countWide records that the stream is watching multiple objects. It returns false if the client
+// already has the maximum number of such streams.
 func (u *streamUsage) countWide() bool {
 	q := u.controller.quotas
 	q.mu.Lock()

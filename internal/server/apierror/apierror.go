@@ -38,8 +38,8 @@ const (
 )
 
 // retryAfter returns how long a client should wait before retrying a rejected call. It returns 0 if
-// waiting will not help, for example because an object must be deleted first. It also returns 0 for
-// errors that supply their own delay.
+// the error specifies its own delay or if waiting will not help (for example, when an object must be
+// deleted first).
 func retryAfter(reason coordv1.Reason, limit string) time.Duration {
 	switch reason {
 	case coordv1.Reason_REASON_OVERLOADED:
@@ -108,9 +108,9 @@ func codeOf(reason coordv1.Reason) codes.Code {
 }
 
 // New returns an error that rejects a call. The reason determines the gRPC code, and the message has
-// the form "action: cause; hint". The action and the hint may be empty. The cause must make sense on
-// its own, because coordctl replaces the action. The remaining arguments attach optional
-// machine-readable details.
+// the form "action: cause; hint". The action and the hint may be empty. The cause must make sense
+// without the action, because coordctl prints its own description of the action. The remaining
+// arguments attach optional machine-readable details.
 func New(reason coordv1.Reason, action, cause, hint string, metadata map[string]string, more ...proto.Message) error {
 	st := status.New(codeOf(reason), shortMessage(operror.New(action, cause, hint).Error()))
 	all := operror.New(Shorten(action, maxPartBytes), shortMessage(cause), Shorten(hint, maxPartBytes)).Metadata()
@@ -182,9 +182,9 @@ func Overloaded(action, why string) error {
 	return New(coordv1.Reason_REASON_OVERLOADED, action, why, "try again later", nil)
 }
 
-// Deposed returns the error for a stream or call on a node that has lost leadership. The error always
-// includes the member list. The client closes its connection after the first such error, so it cannot
-// get the list from a later one.
+// Deposed returns the error that a node sends to its streams and calls when it loses leadership. Every
+// such error must include the member list, because the client closes its connection as soon as it
+// receives the first error.
 func Deposed(action, leader string, nodes []string) error {
 	return New(coordv1.Reason_REASON_NO_LEADER, action, "this node does not lead any more", "try "+cmp.Or(leader, "another node"),
 		leaderAndNodes(leader, nodes))
@@ -256,8 +256,9 @@ func ProposalFailed(ctx context.Context, action, next, leader string, err error)
 	return status.Errorf(codes.Internal, "%s: %v", action, err)
 }
 
-// StreamFailed returns the error that closes a stream after a failed proposal. The client then
-// reattaches and resends its pending ops. Sequence numbers ensure that each op takes effect only once.
+// StreamFailed returns the error with which the server closes a stream when a proposal fails. The
+// client responds by reattaching and resending its pending ops. Resending is safe, because sequence
+// numbers ensure that each op takes effect only once.
 func StreamFailed(leader string, nodes []string, err error) error {
 	switch {
 	case errors.Is(err, raftstore.ErrOverloaded):
@@ -298,16 +299,17 @@ func SafeToRetry(action, why string) error {
 	return New(coordv1.Reason_REASON_NO_LEADER, action, "outcome unknown: "+why, "retry, with the same request_id if the call has one", nil)
 }
 
-// RPCEnded returns the error for an RPC that was cancelled or timed out. If the call was already in a
-// wait queue, it stays there.
+// RPCEnded returns the error for an RPC that was cancelled or timed out. Ending the RPC does not
+// remove its call from a wait queue.
 func RPCEnded(ctx context.Context, action string) error {
 	code := status.FromContextError(ctx.Err()).Code()
 	return status.Error(code, action+": the RPC ended without a result, but the call stays active until its wait limit; "+
 		"retry with the same request_id, or cancel it")
 }
 
-// Restored returns the error that rejects a new session shortly after a restore. New sessions must
-// wait, because clients of the old cluster might still consider their leases valid.
+// Restored returns the error for a client that tries to open a session shortly after the cluster was
+// restored from a backup. New sessions must wait, because clients of the old cluster might still
+// consider their leases valid.
 func Restored(action string, wait int64) error {
 	d := time.Duration(wait)
 	return New(coordv1.Reason_REASON_RESTORED, action, fmt.Sprintf("the cluster was restored from a backup and opens sessions in %s", roundUp(d)), "", nil,

@@ -26,36 +26,37 @@
 // leader change merely delays the response. The node opens one session per principal and closes it
 // after 10 s of inactivity.
 //
-// If an op cannot be sent within 2 s or does not reach the log, it fails with ErrUnavailable and has
-// no effect. If its outcome is still unknown after 5 s, it fails with ErrUnknown and the node closes
-// the Redis connection.
+// An op fails with ErrUnavailable if the node cannot send it within 2 s or if it does not reach the
+// log. Such an op has no effect. If an op's outcome is still unknown after 5 s, the op fails with
+// ErrUnknown and the node closes the Redis connection.
 //
 // R6. Suppose that a Redis client acquires a key, but the response is lost. The client retries and
-// finds the key locked by its own first attempt. A matching value does not prove that the request is a
-// retry, because competing clients might all use the same value.
+// finds the key locked by its own first attempt. The node cannot recognize the retry by the key's
+// value, because competing clients might all use the same value.
 //
 // To prevent a client from blocking itself, the node rolls back a command if the connection closes
-// before the response is written. Each acquired key has its own session, and the node uses the session
-// ids to release exactly those keys. If the retry reaches the same node in the meantime, it waits for
-// the rollback to finish.
+// before the response is written. Every acquired key has its own session, so the session ids identify
+// exactly which keys to release. If the client retries on the same node during the rollback, the retry
+// waits for the rollback to finish.
 //
-// In the following cases, there is no rollback. As in Redis, the key stays locked until its TTL
-// expires.
-//   - A later command on any node has told a client that it holds the key.
+// In the following cases, the node does not roll back the command, so the key stays locked until its
+// TTL expires, as it does in Redis:
+//   - The response to a later command, on any node, has already confirmed that a client holds the key.
 //   - The node crashes.
 //   - The response is lost after being written.
 //
-// With Options.UniqueValues, a key's value identifies its holder. A command with the same value is
-// then treated as a retry.
+// If Options.UniqueValues is set, the node assumes that a key's value identifies its holder. It
+// therefore treats a command with the same value as a retry.
 //
-// R7. Polling for a lock produces almost no log entries. The leader first checks each op against its
-// local state. It proposes only ops that might change the state. Before rejecting an op, the leader
-// confirms its leadership with a quorum. Rejections are therefore linearizable too. Reads do go
+// R7. Polling for a lock produces almost no log entries, because the leader checks each op against its
+// local state and proposes only ops that might change the state. To keep rejections linearizable, the
+// leader confirms its leadership with a quorum before it rejects an op. Reads, however, always go
 // through the log, because only a log entry establishes the current cluster time.
 //
-// If an op is likely to succeed, a follower skips the leader's check. The follower bases this
-// prediction on its replica and its own recent changes. Only one op per lock may take this shortcut at
-// a time. The shortcut becomes available again once the op succeeds or the next entry is applied.
+// If a follower expects an op to succeed, it submits the op without first asking the leader to check
+// it. The follower bases this prediction on its replica and on the changes that it has made recently.
+// After one op takes this shortcut, other ops on the same lock are checked as usual until that op
+// succeeds or the next entry is applied.
 //
 // R9. Options.Queue lets polling clients wait in line. If a client is rejected twice within a second
 // for the same key and value, it joins the lock's queue. It loses its place if it stops polling for

@@ -206,8 +206,8 @@ func FrameUrgency(f *machine.Frame) raftstore.Urgency {
 	return raftstore.Urgent
 }
 
-// OpUrgency returns Urgent for releases and other ops that do not acquire anything. The log accepts
-// urgent ops even when it is overloaded (rule H1).
+// OpUrgency returns Urgent if an op does not acquire anything, for example if it releases a lock. Even
+// an overloaded log accepts urgent ops (rule H1).
 func OpUrgency(op *machine.Op) raftstore.Urgency {
 	switch op.Type {
 	case machine.OpEnd, machine.OpRelease, machine.OpNoop, machine.OpLeave, machine.OpAck, machine.OpClose,
@@ -255,8 +255,8 @@ func parseCommit(c coordv1.Commit) core.Commit {
 	}
 }
 
-// Clip truncates s to limit+1 bytes. An oversized value then takes little space in the log, but the
-// state machine still rejects it.
+// Clip truncates s to limit+1 bytes, so that an oversized value takes little space in the log. The
+// extra byte ensures that the state machine still rejects the value as too long.
 func Clip(s string, limit int) string { return s[:min(len(s), limit+1)] }
 
 // clipBytes is like Clip for a byte slice.
@@ -273,8 +273,9 @@ func Nanos(d *durationpb.Duration) int64 {
 	return int64(d.AsDuration())
 }
 
-// CommandSize estimates a command's encoded size. A buffer of that size rarely has to grow, and wastes
-// little memory while the log retains it.
+// CommandSize estimates a command's encoded size, for preallocating a buffer. The estimate is large
+// enough that the buffer rarely has to grow, but small enough that little memory is wasted while the
+// log retains the buffer.
 func CommandSize(c machine.Command) int {
 	const head, op, arm, rng, slot = 64, 16, 16, 8, 3
 	switch c := c.(type) {

@@ -16,9 +16,9 @@ import (
 
 // This file converts the ops in a frame. The state machine validates their arguments.
 
-// parseOp converts one op. If the op waits for objects, each object is represented by a core.Arm, like
-// a case in a select statement. parseOp appends these to the arms slice and returns the extended
-// slice.
+// parseOp converts one op. If the op waits for one or more objects, parseOp appends a core.Arm for
+// each object to the arms slice. (An arm is like a case in a select statement.) It returns the
+// extended slice.
 func parseOp(out *machine.Op, in *coordv1.Op, arms []core.Arm) []core.Arm {
 	out.Seq = core.Seq(in.GetSeq())
 	switch op := in.GetOp().(type) {
@@ -127,8 +127,8 @@ func parseOpOnObject(out *machine.Op, in *coordv1.Op) bool {
 	return true
 }
 
-// Object returns the object with the given kind and name. An oversized name is truncated by [Clip] and
-// remains invalid.
+// Object returns the object with the given kind and name. If the name is too long, [Clip] truncates it
+// to a length that the state machine still rejects.
 func Object(kind core.Kind, name string) core.Object {
 	return core.Object{Kind: kind, Name: Clip(name, core.MaxName)}
 }

@@ -5,7 +5,7 @@
 //	log --> Replica.Apply --> machine.Apply --> events  --> Subscriber (this node's sessions and callers)
 //	                                       \--> changes --> Journal    (watches and object history)
 //
-// Some queries can scan the whole state. They run on a copy (View) to avoid holding the mutex.
+// Queries that might scan the whole state run on a copy (View), so that they do not hold the mutex.
 //
 // Once the node has caught up with the log, Apply also records recent deadlocks and activity
 // statistics for the last hour.
@@ -23,10 +23,11 @@
 //
 // # Timestamps
 //
-// Changes are timestamped with wall-clock time. The cluster clock stops while there is no leader, so
-// its offset from wall-clock time varies. To record the offset, the leader writes its wall-clock time
-// to the log in a machine.WallTime command. This command does not modify the state. The leader
-// proposes it at the start of each term, and every few seconds while the state is changing.
+// Changes are timestamped with wall-clock time, which is derived from the cluster clock. The offset
+// between the two clocks varies, because the cluster clock stops while there is no leader. To record
+// the offset, the leader writes its wall-clock time to the log in a machine.WallTime command. It does
+// so at the start of each term, and every few seconds while the state is changing. The command itself
+// does not modify the state.
 //
 // Within a term, the cluster clock runs in real time. A single WallTime command is therefore enough to
 // compute a timestamp for every change in that term (walltime.go).

@@ -92,8 +92,8 @@ func (r *Renewals) join(ids []core.SessionID, delay time.Duration) (*renewalBatc
 	return b, first
 }
 
-// Flush proposes the current batch immediately. Call it before proposing another command, so that the
-// two can share a log entry.
+// Flush proposes the current batch of renewals immediately. Call it before proposing another command,
+// so that the batch and the command can share a log entry.
 func (r *Renewals) Flush() {
 	if !r.hasBatch.Load() {
 		return

@@ -13,7 +13,8 @@ import (
 	"time"
 )
 
-// Log messages for a failed reload. The attached error can quote the file, so debug archives redact it.
+// These messages are logged when the credentials file cannot be reloaded. Debug archives redact the
+// accompanying error, because it might quote the file.
 const (
 	LogUnreadable = "credentials file cannot be read; keeping the previous rules"
 	LogInvalid    = "credentials file is invalid; keeping the previous rules"

@@ -33,8 +33,8 @@ const (
 	maxBytesInLog = 1 << 20
 )
 
-// errStreamEnded stops the reader goroutine after the server has closed the stream. The client never
-// sees this error. It receives the error passed to outbox.cut instead.
+// errStreamEnded stops the reader goroutine after the server has closed the stream. It is used only
+// internally: the client receives the error that was passed to outbox.cut.
 var errStreamEnded = errors.New("stream has ended")
 
 // Config configures a Server.
@@ -64,8 +64,9 @@ func New(cfg Config, hub *Hub) *Server {
 // Wait blocks until all stream goroutines have exited. Call it after the handlers have returned.
 func (s *Server) Wait() { s.readers.Wait() }
 
-// Attach serves one session's stream. It writes on the calling goroutine. Reading needs a separate
-// goroutine, because the only way to interrupt a blocked Recv is to return from the gRPC handler.
+// Attach serves one session's stream. It sends responses from the calling goroutine and receives
+// requests on a second goroutine. The second goroutine is needed because the only way to interrupt a
+// blocked Recv is to return from the gRPC handler.
 //
 // If the session shares a multiplexed stream with other sessions, pass its substream as the "part"
 // argument. Otherwise, pass nil. Once a multiplexed session is attached, the shared stream's
@@ -129,8 +130,8 @@ func (a *attachment) write(ctx context.Context) error {
 	}
 }
 
-// writeShared hands writing over to the connection's shared writer goroutine and blocks until the
-// stream ends.
+// writeShared lets the connection's shared writer goroutine send this stream's messages. It blocks
+// until the stream ends.
 func (a *attachment) writeShared() error {
 	var end func() error
 	err := a.part.SendWith(func() bool {
@@ -149,8 +150,8 @@ func (a *attachment) writeShared() error {
 // sendNext sends the next message from the outbox, if any, and reports whether it should be called
 // again. If the stream has ended, it also returns a function that builds the error for the client.
 func (a *attachment) sendNext() (more bool, end func() error) {
-	// Finish sending the previous batch before taking more outcomes from the outbox. New outcomes
-	// might have arrived in the meantime, so request another call afterwards.
+	// Finish sending the previous batch before taking more outcomes from the outbox. Then tell the
+	// caller to call sendNext again, because new outcomes might have arrived in the meantime.
 	continued := len(a.unsent.outcomes) > 0
 	if !continued {
 		a.takeOutbox()
@@ -168,8 +169,8 @@ func (a *attachment) sendNext() (more bool, end func() error) {
 	return continued, a.unsent.end
 }
 
-// takeOutbox moves the contents of the outbox to a.unsent. It adds explanations to rejections and
-// redacts deadlock cycles.
+// takeOutbox moves the outcomes from the outbox to a.unsent. Along the way, it adds an explanation to
+// the outcomes of rejected ops and hides the parts of deadlock cycles that the client may not see.
 func (a *attachment) takeOutbox() {
 	a.unsent = a.drain(a.taken[:0])
 	a.taken = a.unsent.outcomes
@@ -230,9 +231,9 @@ func (a *attachment) read() {
 	a.cut(func() error { return err })
 }
 
-// readShared lets the connection's shared goroutine read this stream. It returns if too much of the
-// stream's data is waiting to be applied. The stream's own goroutine then waits for the backlog to
-// shrink. The shared goroutine must never wait, because it also serves other sessions.
+// readShared lets the connection's shared goroutine read this stream. That goroutine must never block,
+// because it also serves other sessions. If too much of this stream's data is waiting to be applied,
+// readShared therefore returns, and the stream's own goroutine waits for the backlog to shrink.
 func (a *attachment) readShared() error {
 	var invalid error
 	err := a.part.ReceiveWith(func() bool {
@@ -295,9 +296,9 @@ func (a *attachment) attach() error {
 	}
 }
 
-// register subscribes the stream to the result of its Attach command. It checks the leader's term both
-// before and after registering, because the term might end in between. The hub cannot handle that
-// case: at the end of a term, it closes only streams that are already registered.
+// register subscribes the stream to the result of its Attach command. When the leader's term ends, the
+// hub closes only the streams that are already registered. To catch a term that ends during
+// registration, register checks the term both before and after subscribing.
 func (a *attachment) register(key attachKey) error {
 	term := a.server.cfg.Leader.ServingTerm()
 	if term == 0 {
@@ -367,8 +368,8 @@ func (a *attachment) source(c machine.Command) raftstore.Source {
 	return raftstore.Source(attach.Instance)
 }
 
-// recordOpening writes an audit entry if the Attach opened a new session. Call it after the Attach is
-// applied.
+// recordOpening writes an audit entry if the Attach command opened a new session. Call it after the
+// command has been applied.
 func (a *attachment) recordOpening(attach *machine.Attach, index uint64) {
 	if a.isBound() && attach.Session == 0 {
 		a.admission.RecordOpening(a.caller, coordv1.SessionService_Attach_FullMethodName, a.session, index)
@@ -401,7 +402,8 @@ func (a *attachment) submit(c machine.Command, u raftstore.Urgency, applied func
 }
 
 // A byteWindow tracks how many bytes from a stream have been proposed but not yet applied. Only the
-// reader goroutine increases the count and calls the await method. The log calls the release method.
+// reader goroutine increases the count or waits for it to drop (see await). The log decreases the
+// count as commands complete (see release).
 type byteWindow struct {
 	used  atomic.Int64
 	freed chan struct{} // signaled by release

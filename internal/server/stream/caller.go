@@ -100,8 +100,8 @@ func (h *Hub) endCallers(e *machine.Event) {
 	}
 }
 
-// ReleaseCallers returns an error to every caller that registered in a term other than the given one.
-// Their calls remain active in the cluster.
+// ReleaseCallers unblocks, with an error, every caller that did not register in the given term. It
+// does not cancel their calls, which remain active in the cluster.
 func (h *Hub) ReleaseCallers(term uint64, why func() error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

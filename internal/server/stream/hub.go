@@ -20,8 +20,8 @@ type stream struct {
 	admission *admission.Controller
 	caller    *admission.Caller
 
-	// bound is closed once the state machine has accepted the Attach and the session field has been
-	// set.
+	// bound is closed once the state machine has accepted the Attach command and the session field has
+	// been set.
 	bound chan struct{}
 
 	// These fields are guarded by Hub.mu until the bound channel is closed.
@@ -34,7 +34,7 @@ func newStream(all *backlog) *stream {
 	return &stream{outbox: newOutbox(all), bound: make(chan struct{})}
 }
 
-// isBound reports whether the state machine has accepted the Attach.
+// isBound reports whether the state machine has accepted the stream's Attach command.
 func (st *stream) isBound() bool {
 	select {
 	case <-st.bound:
@@ -94,8 +94,8 @@ func (h *Hub) Close(why func() error) {
 	h.ReleaseCallers(0, why)
 }
 
-// register arranges for st to receive the result of an Attach. It returns false if the same Attach is
-// already registered or st has ended.
+// register arranges for st to receive the result of an Attach command. It returns false if st has
+// ended or if a stream is already registered for the same command.
 func (h *Hub) register(st *stream, key attachKey, term uint64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -134,7 +134,7 @@ func (h *Hub) cutAll(why func() error) {
 }
 
 // Restored is called after a snapshot has replaced this node's state. It closes all streams and
-// returns an error to all waiting callers. These clients have missed the events leading up to the
+// returns an error to all waiting callers, because they have missed the events leading up to the
 // snapshot.
 func (h *Hub) Restored() {
 	h.cutAll(func() error { return apierror.NoLeader("stream", "") })
@@ -233,7 +233,7 @@ func (h *Hub) push(st *stream, events []machine.Event) {
 	}
 }
 
-// onlyLimits reports whether every event is a rejection caused by a limit.
+// onlyLimits reports whether all of the events are for ops that were rejected for exceeding a limit.
 func onlyLimits(events []machine.Event) bool {
 	for i := range events {
 		if events[i].Code != core.Limit {
@@ -269,7 +269,7 @@ func (h *Hub) bind(st *stream, e *machine.Event) {
 	h.touched = append(h.touched, st)
 }
 
-// refusedAttach returns a function that builds the error for a rejected Attach.
+// refusedAttach returns a function that builds the error for a rejected Attach command.
 func (st *stream) refusedAttach(e machine.Event) func() error {
 	if e.Refusal == machine.RefusedLimit {
 		return func() error { return st.admission.TooManySessions(st.caller, "attach", e.Data) }
@@ -280,9 +280,9 @@ func (st *stream) refusedAttach(e machine.Event) func() error {
 	return refused(e.Session, e.Refusal)
 }
 
-// refused returns a function that builds the error for a stream whose session has ended. The error is
-// built later, on the stream's own goroutine, because a single log entry can end thousands of
-// sessions.
+// refused returns a function that builds the error for a stream whose session has ended. A single log
+// entry can end thousands of sessions, so the work of building each error is deferred to the stream's
+// own goroutine.
 func refused(session core.SessionID, r machine.Refusal) func() error {
 	return func() error { return apierror.SessionRefused(session, r) }
 }

@@ -9,12 +9,12 @@ import (
 	"coordd.dev/internal/server/protocol"
 )
 
-// maxOutboxBytes limits the estimated size of the outcomes queued for a slow client. The limit
-// excludes the batch currently being sent. That batch can be as large as a full outbox.
+// maxOutboxBytes limits the estimated size of the outcomes queued for a slow client. The limit does
+// not include the batch currently being sent, which can itself be as large as a full outbox.
 //
-// The limit must allow for the burst of outcomes that follows an Attach. The server sends an outcome
-// for every op that the client asks about. If the session was revoked, the server also sends an
-// outcome for each of its holds.
+// The limit must be high enough for the burst of outcomes that the server sends when a client
+// attaches. The burst contains one outcome for every op that the client asks about. If the session was
+// revoked, it also contains one for each of the session's holds.
 //
 // The slot numbers in semaphore outcomes are exempt from this limit, because one session can hold
 // hundreds of thousands of slot ranges. They still count against maxBacklogBytes.
@@ -75,8 +75,8 @@ func (o *outbox) wake() {
 	}
 }
 
-// attach stores the result of the Attach, which is sent before anything else. It does not wake the
-// handler.
+// attach stores the result of the Attach command, to be sent as the stream's first message. It does
+// not wake the handler.
 func (o *outbox) attach(e *machine.Event) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -85,8 +85,8 @@ func (o *outbox) attach(e *machine.Event) {
 	o.count(o.bytes+len(e.Replaced)*protocol.OutcomeBytes, o.sending)
 }
 
-// push queues outcomes and reports whether they fit in the outbox. The available space depends on the
-// number of streams on the node. push does not wake the handler, so that all outcomes from one log
+// push queues outcomes and reports whether the outbox is still within its size limit, which depends on
+// the number of streams on the node. It does not wake the handler, so that all outcomes from one log
 // entry can be sent together.
 func (o *outbox) push(events []machine.Event, streams int) bool {
 	o.mu.Lock()

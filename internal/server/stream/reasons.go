@@ -6,12 +6,12 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// maxReasons limits the number of unsent rejection reasons that a stream stores. Beyond the limit,
-// rejections carry only an error code.
+// maxReasons is the maximum number of explanations that a stream stores for rejected ops until their
+// outcomes are sent. If more ops are rejected, the client receives only an error code for them.
 const maxReasons = 1_024
 
-// reasons remembers why this node rejected each op. The log records only the rejection itself. The
-// node keeps each explanation here until it sends the op's outcome to the client.
+// reasons stores this node's explanation for each rejected op until the op's outcome is sent to the
+// client. It is needed because the log records only that an op was rejected, not why.
 type reasons struct {
 	mu    sync.Mutex
 	bySeq map[core.Seq]string

@@ -2,6 +2,7 @@
 // text for reports, warnings and error messages. It also keeps the cluster's quotas in sync with the
 // leader's credentials file.
 //
-// The package reads copies of the state, so it never blocks the log. Accounting and enforcement belong
-// to package internal/core/quota. Callers are responsible for deciding what a user may see.
+// The package reads copies of the state, so it never blocks the log. It does not track usage or
+// enforce quotas (see package internal/core/quota). Callers are responsible for deciding what a user
+// may see.
 package usage
