@@ -12,8 +12,8 @@ import (
 // A Command is an instruction to the state machine. A log entry contains any number of commands.
 type Command interface{ command() }
 
-// Bootstrap sets the cluster ID. A later Bootstrap raises the lower bound for new fencing tokens (rule
-// C1).
+// Bootstrap sets the cluster ID. If the ID is already set, the command only raises the lower bound for
+// new fencing tokens (rule C1).
 type Bootstrap struct {
 	Cluster string // must match the cluster ID if one is already set
 	Floor   core.Token
@@ -25,7 +25,7 @@ type Renew struct{ Sessions []core.SessionID }
 // A Secret proves that a client owns a session.
 type Secret = session.Secret
 
-// A Range covers the seqs from First to Last, inclusive.
+// A Range is an inclusive range of sequence numbers, from First to Last.
 type Range struct{ First, Last core.Seq }
 
 // Attach opens a session, moves a session to a new stream, or replaces a session with a new one (rule
@@ -82,8 +82,8 @@ type Open struct {
 	Client   quota.Client // the client charged for the session; empty before VersionOfQuotas
 }
 
-// A Call is a single call in a session without a stream. A second Call with the same request ID is a
-// retry.
+// A Call is a single request from a session that has no stream. If two Calls have the same request ID,
+// the second is treated as a retry.
 type Call struct {
 	Session core.SessionID
 	Secret  Secret
@@ -130,12 +130,13 @@ type NodeHash struct {
 	Hash uint64
 }
 
-// MaxHashes limits the number of hashes in a HashReport. It exceeds the size of any cluster.
+// MaxHashes limits the number of hashes in a HashReport. The limit is high enough to allow one hash
+// per node in any cluster.
 const MaxHashes = 64
 
-// A WallTime records the leader's wall clock, so that object histories can show real timestamps. The
-// state machine uses it only to timestamp elements. All decisions use the cluster clock, which pauses
-// while there is no leader.
+// A WallTime records the leader's wall-clock time, so that object histories can show real timestamps.
+// The state machine uses this time only to timestamp channel elements. It bases all decisions on the
+// cluster clock, which pauses while there is no leader.
 type WallTime struct{ Now int64 } // unix milliseconds
 
 func (*Bootstrap) command() {}

@@ -13,50 +13,49 @@ import (
 // can promise to keep some of its holds while it waits. A set of waiting calls can therefore block
 // each other forever. Such calls are said to be stuck, according to these rules:
 //
-//   - A hold is stuck if a stuck call has promised to keep it. A hold in its lock-delay is never
-//     stuck.
+//   - A hold is stuck if a stuck call has promised to keep it. However, a hold that remains only
+//     because of a lock-delay is never stuck.
 //   - An arm on a lock, election or Once is stuck if it conflicts with a stuck hold. It is also stuck
 //     if it is queued behind a stuck waiter.
-//   - An arm on a semaphore is stuck if stuck holds leave too few permits for it. It is also stuck if
-//     it is queued behind a stuck waiter. The search ignores all other waiters ahead of the arm,
-//     because they will eventually leave the queue and release their permits.
+//   - An arm on a semaphore is stuck if it needs permits that are tied up in stuck holds, or if it is
+//     queued behind a stuck waiter. Waiters that are not stuck can be ignored, because they will
+//     eventually leave the queue and release their permits.
 //   - An arm on any other kind of object is never stuck.
 //   - A LockAll is stuck if any of its arms is stuck. Any other call is stuck only if all its arms are
 //     stuck.
 //
 // A call is considered stuck even if it has a timeout, or if a later resize, transfer, revocation or
-// cancellation could unblock it. The search also assumes that the queue order is fixed. In practice, a
-// waiter can move up when other calls in its group are cancelled (rule D6).
+// cancellation could unblock it. The search also assumes that the queue order is fixed, although a
+// waiter can in fact move up when other calls in its group are cancelled (rule D6).
 //
-// If every client keeps its promises, the search misses no deadlocks and reports no false ones. The
-// search eliminates calls that are not stuck, one at a time. Those calls can be granted in the same
-// order. No waiting call has promised to keep the resulting holds, so each hold is eventually released
-// for the next call.
+// If every client keeps its promises, the search misses no deadlocks and reports no false ones. To see
+// why, note that the search eliminates calls that are not stuck, one at a time. Suppose that those
+// calls are granted in the same order. Each one acquires a new hold, which no waiting call has
+// promised to keep. That hold is therefore eventually released, allowing the next call to proceed.
 //
 // The state machine rejects a call as soon as it becomes stuck, unless the search exceeds its budget.
 // There are therefore no old deadlocks to find, and the search only needs to examine the latest
 // change. Three kinds of change can create a deadlock:
 //
 //   - A call starts waiting, or a signal moves it from a condition variable's queue to a lock's queue.
-//     If this creates a deadlock, that call is rejected. Even a call without holds can cause a
-//     deadlock. Its priority or round can place it ahead of existing waiters, which then have to wait
-//     for it.
+//     If this creates a deadlock, the call is rejected. Even a call that holds nothing can cause a
+//     deadlock, because its priority or round might place it ahead of existing waiters.
 //   - A waiter moves up to an earlier round and overtakes other waiters. If this creates a cycle, the
 //     move is undone.
-//   - An operator lowers a semaphore's limit, leaving too few permits. The resize always takes effect.
-//     The state machine then rejects the semaphore's deadlocked waiters, newest first, until no cycle
-//     remains.
+//   - An operator lowers a semaphore's limit, leaving too few permits. The new limit takes effect even
+//     if it causes a deadlock. To resolve the deadlock, the state machine rejects the semaphore's
+//     deadlocked waiters, newest first, until no cycle remains.
 //
 // No other change can cause a deadlock. A call that stops waiting only removes dependencies. A newly
 // granted hold cannot be stuck, because no call has promised to keep it yet.
 //
-// At the center of every deadlock is a group of calls that are blocked only by each other. This group
-// did not exist before the new call arrived. The group must therefore contain a cycle through the new
-// call. The state machine reports that cycle to the client.
+// Every deadlock contains a group of calls that are blocked only by each other. Since there was no
+// such group before the new call arrived, the group must contain a cycle that includes the new call.
+// The state machine reports that cycle to the client.
 //
-// The search starts at the new call and can find the group in either direction. It can follow the
-// calls that block the new call, or the calls that the new call blocks. The search tries both
-// directions, because one can be much cheaper than the other.
+// Starting from the new call, the search can find the deadlocked group in two ways: by following the
+// call's dependencies, or by following its dependents. The search tries both directions, because one
+// can be much cheaper than the other.
 
 // Limits of searches, in edges of the wait-for graph. They are constants of this version of the machine
 // (rule H1).

@@ -52,7 +52,7 @@
 //     iteration order never affects a result.
 //   - Every command has a defined result in every state. If an internal invariant is violated, Apply
 //     panics, because continuing would spread the corruption.
-//   - After each entry, no waiter that could proceed is left in a queue.
+//   - After each entry, every waiter that remains in a queue is blocked.
 //   - [Machine.Check] verifies rules J1 to J13. Tests call it after each entry.
 //
 // Authorization and networking are handled by internal/server.
@@ -77,9 +77,9 @@
 // A leader change does not reset any timers, so it neither extends nor shortens a lease. To advance
 // the clock, the leader proposes an empty entry when the next timer is due.
 //
-// The cluster clock loses time in a failover. The new leader cannot measure how long ago the old
-// leader proposed its last entry. To limit this loss, the leader proposes an empty entry every few
-// seconds while any timer is pending.
+// The cluster clock falls behind real time during a failover, because the new leader cannot measure
+// how long ago the old leader proposed its last entry. To keep this gap small, the leader proposes an
+// empty entry every few seconds while any timer is pending.
 //
 // A3. Renewals are commands in the log, and the leader batches them. The batching delay is at most
 // TTL/20 and never exceeds 100 ms. As a result, thousands of idle sessions cost about ten small
@@ -91,9 +91,10 @@
 // its current lease. If Revoke.Now is set, the session ends immediately instead. The client might then
 // briefly believe that it still has its holds, and only fencing tokens protect the data.
 //
-// A client without a stream does not learn of a revocation right away. It might finish its work and
-// then try to reuse the revoked session. Once the session has no holds or waiting calls left, the
-// state machine therefore rejects any attempt to acquire an object.
+// A client without a stream is not notified immediately when its session is revoked, so it might
+// finish its work and then try to reuse the session. To prevent this, the state machine checks whether
+// the revoked session still has any holds or waiting calls. If it has none, all attempts to acquire an
+// object are rejected.
 //
 // A7. A TTL is between 500 ms and 24 h, and defaults to 10 s. A hold is guaranteed to survive an
 // outage of up to 57% of the TTL. This is less than the full TTL for two reasons. The last renewal
@@ -116,10 +117,10 @@
 // a later hold. The state machine asks the client to release only that hold, and repeats this recall
 // after each Attach.
 //
-// The client has one TTL to release a recalled hold. If the client misses this deadline, its next
-// renewal causes the whole session to be revoked (rule A6). The session then expires within one more
-// TTL. The hold therefore ends within two TTLs, and the client's lease is never cut short. A
-// lock-delay or minimum hold time can keep the object unavailable for longer.
+// When a client is asked to release a hold, it has one TTL to do so. If it misses this deadline, the
+// whole session is revoked at the next lease renewal (rule A6) and expires within one more TTL. This
+// ensures that the hold is released within two TTLs without shortening the client's lease. However, a
+// lock-delay or minimum hold time can keep the object unavailable beyond that point.
 //
 // If RevokeHold.Now is set, the hold ends immediately, even during a lock-delay or minimum hold time.
 // The call that acquired the hold gets the result Revoked. If the client has already sent ops that use
@@ -188,9 +189,9 @@
 // highest round served since the queue was last empty. Each priority level has its own rounds.
 //
 // A group does not lose its turn when one of its calls is cancelled. Whenever a waiter leaves the
-// queue, the group's first remaining waiter moves up to the next round to be served. This keeps a
-// group from starving if its calls keep timing out. If the state machine detects a deadlock after the
-// move, it undoes the move.
+// queue, the group's first remaining waiter is promoted to the next round to be served. This keeps a
+// group from starving if its calls keep timing out. If promoting the waiter causes a deadlock, the
+// state machine moves the waiter back.
 //
 // # Rules: unused objects
 //
@@ -208,14 +209,14 @@
 // An object cannot be deleted while it has holders or waiters. Deleting a map first deletes its
 // entries, and records one change per entry.
 //
-// E12. The op that creates a semaphore or map can set an idle timeout. The timeout restarts whenever a
-// command in the log uses the object, including a release or a Read. When the timeout expires, the
-// object is deleted unless it is in use. Resizing the object removes the timeout. After a restore, the
-// timeout does not start until the cluster accepts new sessions.
+// E12. The op that creates a semaphore or map can set an idle timeout. When the timeout expires, the
+// object is deleted unless it is in use. The timer is reset whenever a command in the log uses the
+// object, even if only to release or read it. Resizing the object disables the timeout. If the object
+// was restored from a backup, its timer starts once the cluster accepts new sessions.
 //
-// E13. A shard set stores its shard count as the limit of a semaphore. The semaphore cannot be deleted
-// or resized while any shard is held or in its lock-delay. Changing the count maps keys to different
-// shards. Without this rule, a key could have two owners at once.
+// E13. A shard set stores its shard count as the limit of a semaphore. Changing the count maps keys to
+// different shards, which could give a key two owners at once. To prevent this, the semaphore cannot
+// be deleted or resized while any shard is held or has an unexpired lock-delay.
 //
 // # Rules: delegation
 //
@@ -225,9 +226,10 @@
 // stream. If other calls are waiting, the lock is granted without delegation.
 //
 // F3. As soon as another call tries to acquire a delegated lock, the state machine withdraws the
-// delegation. It notifies the holder by resending the grant without the delegated flag. Every Attach
-// resends all grants, so the notification survives a broken stream or a leader change. Each
-// notification identifies a specific hold, so a delayed notification cannot affect a later hold.
+// delegation. It notifies the holder by resending the Granted result without the delegated flag. These
+// results are also resent whenever a client reattaches, so the notification survives a broken stream
+// or a leader change. Each notification identifies a specific hold, so a delayed notification cannot
+// affect a later hold.
 //
 // Package clientsession documents the remaining F rules, which cover how a client manages an idle
 // hold.
@@ -251,10 +253,10 @@
 // queue. Lowering a semaphore's limit can also create cycles. In that case, the search repeatedly
 // rejects the newest waiting call in a cycle until no cycles remain.
 //
-// The search first checks whether the requested objects are part of any cycle at all. The cost of this
-// check does not depend on queue length. The search then explores the call's dependencies and
-// dependents, following up to 4,096 edges in each direction. If that is inconclusive, the search
-// checks only whether the caller is blocked by its own holds.
+// The search begins with a quick check of whether the requested objects could be part of a cycle. The
+// cost of this check does not depend on queue length. If a cycle is possible, the search explores the
+// call's dependencies and dependents, following up to 4,096 edges in each direction. If that is
+// inconclusive, the search falls back to checking whether the caller is blocked by its own holds.
 //
 // All searches in a log entry also share a budget. Once they have followed 8,192 edges in total, each
 // further search is limited to 16 edges. Once the total reaches 24,576 edges, a search checks only the
@@ -267,14 +269,15 @@
 // remaining R rules.
 //
 // R2. When a Redis client acquires a lock, the state machine creates a dedicated session, called a key
-// session, to own the hold. As a result, expiry, grants, fencing tokens, change events and revocation
-// work as they do for any other exclusive hold. The session ends when the hold ends.
+// session, to hold the lock. As a result, the lock is granted, expired and revoked like any other
+// exclusive lock, and it has the usual fencing tokens and change events. The session exists only until
+// the lock is released.
 //
 // Clients cannot attach to a key session, renew it or make calls in it. Key sessions produce no
 // session events and do not appear in session listings.
 //
-// R3. OpKey atomically takes, extends, reads or frees up to 100 keys. It runs as a call in an ordinary
-// session, which stores the result so that retries are idempotent.
+// R3. OpKey atomically acquires, extends, reads or releases up to 100 keys. It runs as a call in an
+// ordinary session, which stores the result so that retries are idempotent.
 //
 // Unlike other leases, a key's lease can be shortened. This is safe because only the key's holder can
 // shorten the lease.
@@ -287,31 +290,33 @@
 // command, the timer fires before the key expires. The cluster clock pauses while there is no leader,
 // which extends the key's lifetime.
 //
-// R8. A Take succeeds only if the lock has no waiters, regardless of their priority.
+// R8. A Take op fails if any call is waiting for the lock, regardless of that call's priority.
 //
-// R9. If a Take fails and its Queue flag is set, the client gets a place in the lock's queue. The
-// place is implemented as a key session that waits for the lock like any other waiter. Requests with
-// the same lock, owner and value share one place.
+// R9. If a Take op cannot acquire the lock and its Queue flag is set, the client gets a place in the
+// lock's queue. The place is implemented as a key session that waits for the lock like any other
+// waiter. Requests with the same lock, owner and value share one place.
 //
-// When a queued Redis client's turn comes, the cluster cannot notify the client. Instead, it reserves
-// the lock for keyop.PlaceTTL. The client claims the lock by repeating its Take with the same owner
-// and value. Only then does the key become visible to other ops. If the client does not claim the lock
-// in time, it loses its place.
+// The cluster has no way to notify a queued Redis client that its turn has come, so it reserves the
+// lock for a limited time (keyop.PlaceTTL). The client claims the lock by retrying its Take op with
+// the same owner and value. Only then does the key become visible to other ops. If the client does not
+// claim the lock in time, it loses its place in the queue.
 //
-// A queued Redis client's session has no lease, so polling does not add renewals to the log. When the
-// client stops polling, the leader proposes EndPlaces to remove it from the queue. A client is not
-// queued if a limit has been reached or a deadlock is detected (rule G2).
+// While a Redis client is queued, its session has no lease, so the client can poll without adding
+// lease renewals to the log. When the client stops polling, the leader proposes EndPlaces to remove it
+// from the queue. A client cannot join the queue if doing so would exceed a limit or cause a deadlock
+// (rule G2).
 //
-// R10. Redis key operations never match a lock that is held by a native (non-Redis) client. If that
-// lock is delegated, a failed Take withdraws the delegation (rule F3).
+// R10. Redis key operations never match a lock that is held by a native (non-Redis) client. If a Redis
+// client tries to acquire a delegated lock, the attempt fails and the delegation is withdrawn (rule
+// F3).
 //
 // R16. Key sessions count against a client's quotas for holds and Redis keys, but not against its
 // session quota (rule Q1).
 //
-// R17. A restore recreates the Redis keys in the backup. Each key gets a new session, keeps its
-// original token, and starts with its full TTL. Because the keys remain held, the cluster does not
-// have to wait for them to expire before it accepts new sessions (rule C1). Queued Redis clients lose
-// their places.
+// R17. Restoring a backup recreates its Redis keys. Each key gets a new session, keeps its original
+// token, and starts with its full TTL. Because the keys remain held, the cluster does not have to wait
+// for them to expire before it accepts new sessions (rule C1). Redis clients that were waiting for a
+// lock lose their places in the queue.
 //
 // R18. A stamp is a key's version, which lets a client detect changes. An op with keyop.MatchStamp
 // takes effect only if the stamp is unchanged.
@@ -347,8 +352,8 @@
 //   - Deadlock searches have their own budget (rule G2).
 //   - An op may iterate over all arms of the first waiter in a queue. However, it performs table
 //     lookups for only a few of those arms.
-//   - An Attach scans all of a session's holds, including released holds that are being kept until
-//     their minimum hold time ends. This scan runs at most once per session in each entry.
+//   - An Attach scans all of a session's holds. This includes holds that the client has released but
+//     whose minimum hold time has not yet elapsed. Each session is scanned at most once per entry.
 //
 // H5. A bulk cleanup is split into small commands, called steps, so that it does not stall other
 // commands. Each step removes up to 16 objects or sessions, or about 16 KiB of channel elements. A log
@@ -377,11 +382,13 @@
 // J6. A channel's elements are in send order. The element count does not exceed the capacity, unless
 // the capacity was lowered. A closed channel has no waiting senders.
 //
-// A dead letter stays in its original channel only while the dead-letter channel cannot accept it. For
-// this check, every dead letter is assumed to have the maximum element size.
+// A dead letter stays in its original channel only until the dead-letter channel can accept it. When
+// checking for free space, the state machine assumes that the dead letter is as large as an element
+// can be.
 //
-// J7. Each call in a session is in exactly one state: waiting, holding, result stored, or over. The
-// session's recorded counts and sizes match its calls.
+// J7. Each call in a session is in exactly one of four states: it is waiting, it holds an object, it
+// has a stored result, or it is finished. The counts and sizes recorded for the session are consistent
+// with its calls.
 //
 // J8. No session's renewal time is in the future. No session has outlived its lease, unless more than
 // MaxEndsPerEntry sessions expired at the same time.
@@ -397,6 +404,6 @@
 // J12. Every key session is live and has exactly one call, which normally holds the lock. If the
 // session represents a queued Redis client (rule R9), the call might still be waiting.
 //
-// J13. If a hold has been recalled, its session is live and has a stream. The session has not been
-// renewed after the deadline for releasing that hold.
+// J13. If a client has been asked to release a hold, its session is live and has a stream. In
+// addition, the session was last renewed no later than the deadline for releasing that hold.
 package machine

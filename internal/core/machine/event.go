@@ -56,14 +56,14 @@ type Outcome struct {
 type EventType uint8
 
 const (
-	// EventAttached accepts an Attach. The session's subsequent events go to the stream with this
-	// Instance and Epoch.
+	// EventAttached reports that an Attach succeeded. The session's subsequent events are sent to the
+	// stream identified by Instance and Epoch.
 	EventAttached EventType = iota + 1
 
 	// EventRefused rejects an Attach.
 	EventRefused
 
-	// EventOutcome responds to a call or recalls its hold.
+	// EventOutcome delivers a call's result, or asks the client to release the call's hold.
 	EventOutcome
 
 	// EventCut closes the stream identified by Session and Epoch.

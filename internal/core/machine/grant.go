@@ -11,9 +11,9 @@ import (
 	"coordd.dev/lock"
 )
 
-// When an object becomes free, markRunnable marks the first waiter in its queue. Then serveRunnable
-// checks whether each marked waiter can proceed. If so, it calls unpark to dequeue the waiter and mark
-// its successors, and then calls commit to grant the request.
+// When an object becomes free, markRunnable marks the first waiter in its queue as runnable. Later,
+// serveRunnable checks each marked waiter. If the waiter can proceed, unpark dequeues it and marks the
+// waiters that are next in line. Finally, commit grants the request.
 
 // A mark records that a waiter might be able to proceed. Marks are sorted by highest priority, then by
 // lowest ticket.
@@ -128,12 +128,12 @@ func (m *Machine) markChanged(on core.Object) {
 }
 
 // refuseOverQuota enforces a session's data limit before a channel element is delivered. If the
-// receiver's session has reached the limit, refuseOverQuota rejects the receiving call and returns
-// true. The element is not consumed.
+// receiver's session has reached the limit, refuseOverQuota rejects the receiving call without
+// consuming the element, and returns true.
 //
-// The receiver is usually w. But if w is sending on an unbuffered channel, the rejected call is the
-// receiver at the other end. The caller must then try w again, because another receiver might be
-// waiting.
+// Usually, w itself is the receiver. If w is instead sending on an unbuffered channel, refuseOverQuota
+// checks the receiver that w is paired with. If that receiver is rejected, the caller must retry w,
+// because another receiver might be waiting.
 func (m *Machine) refuseOverQuota(id core.ID, w *waitqueue.Waiter, arm int) bool {
 	if arm == allArms || w.Arms[arm].On.Kind != core.Channel {
 		return false
@@ -174,9 +174,10 @@ func (m *Machine) commit(id core.ID, w *waitqueue.Waiter, arm int, parked bool) 
 	}
 }
 
-// deliver sends a call's result to its client. If a retry might need the result, deliver also stores
-// it (rule B3). A wait group's result is always stored, because the counter might increase again
-// before the retry. A Once keeps its own result, so deliver copies only Once results that can expire.
+// deliver sends a call's result to its client. It also stores the result if the client might need it
+// when retrying the call (rule B3). For example, a wait group's result is always stored, because the
+// counter might increase again before the client retries. A Once already stores its own result, so a
+// copy is needed only if that result can expire.
 func (m *Machine) deliver(id core.ID, w *waitqueue.Waiter, arm int, r core.Result, parked bool) {
 	stored := session.StoredResult{Code: r.Code, Value: r.Value, ArmIndex: uint16(arm), Data: r.Data} // below core.MaxArms
 	switch {
@@ -197,9 +198,9 @@ func (m *Machine) deliver(id core.ID, w *waitqueue.Waiter, arm int, r core.Resul
 	}
 }
 
-// storesOnceResults reports whether a session should get its own copy of a Once result that can
-// expire. Sessions at their data limit have no room for a copy. Sessions without a stream do not need
-// one, because they already record every result.
+// storesOnceResults reports whether a session should store its own copy of a Once result, in case the
+// original expires. It returns false if the session has reached its data limit. It also returns false
+// if the session has no stream, because such sessions already store every result.
 func (m *Machine) storesOnceResults(s core.SessionID) bool {
 	return m.version >= versionOfOnceResults && !m.sessions.Unary(s) && !m.overQuota(s)
 }
@@ -288,7 +289,7 @@ func (m *Machine) emitGrant(id core.ID, h session.Hold, r core.Result, waitedFor
 	})
 }
 
-// emitHold resends the grant for an existing hold.
+// emitHold resends the Granted result for an existing hold.
 func (m *Machine) emitHold(id core.ID, h session.Hold) {
 	m.emitGrant(id, h, m.objects(h.Arms[0].On.Kind).Held(id, h.Arms[0]), "")
 }

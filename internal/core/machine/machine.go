@@ -36,12 +36,13 @@ const (
 	// a snapshot chunk.
 	MaxValueBytes = 8 << 20
 
-	// MaxWanted is the maximum number of calls that an Attach can list. The state machine sends a
-	// response for each listed call. MaxWanted equals the limit on open calls per session.
+	// MaxWanted is the maximum number of calls for which an Attach can request a response. It equals
+	// the limit on open calls per session.
 	MaxWanted = 2 * session.MaxOpenCalls
 
-	// MaxTokenFloor is the highest allowed token floor, and corresponds to the year 2109 (rule C1).
-	// Half of the token range lies above it, so no floor can exhaust the counter.
+	// MaxTokenFloor is the highest lower bound that can be set for fencing tokens (rule C1). The bound
+	// is derived from the current time, and this value corresponds to the year 2109. It leaves half of
+	// the token range available, so raising the bound cannot exhaust the token counter.
 	MaxTokenFloor = core.Token(1) << 62
 
 	// maxClock caps the cluster clock at 146 years, so that adding a TTL, timeout or lock-delay never
@@ -50,7 +51,7 @@ const (
 
 	maxToken = 1<<63 - 1
 
-	// maxSpare is the largest slice capacity that is kept for reuse by the next entry.
+	// maxSpare limits the capacity of the slices that are reused from one log entry to the next.
 	maxSpare = 4_096
 )
 
@@ -96,7 +97,7 @@ type Machine struct {
 	shortened []waitqueue.Group           // groups that have lost a waiter
 	searched  int                         // edges followed by deadlock searches
 
-	// Caches that never affect results. They are never iterated over.
+	// These caches never affect results and are never iterated over.
 	uncheckedArms map[core.ID][]int             // for large waiting LockAlls; see blocked.go
 	resumed       map[core.SessionID]listedSeqs // the last Attach of each session in this entry
 
@@ -265,11 +266,11 @@ func (m *Machine) bootstrap(b *Bootstrap) core.Code {
 	return core.Done
 }
 
-// renew renews leases as of the current clock, which already includes this entry's increment (rule
-// A2). The before argument is the clock value without that increment.
+// renew renews session leases, starting from the current cluster time. The clock has already been
+// advanced for this log entry (rule A2); the before parameter is its previous value.
 //
-// An expired session cannot be renewed, even if it still exists. Expired sessions can linger because
-// each entry ends at most MaxEndsPerEntry sessions.
+// An expired session cannot be renewed, even if it has not been cleaned up yet. Cleanup can lag behind
+// because each log entry processes a limited number of expired sessions (MaxEndsPerEntry).
 func (m *Machine) renew(r *Renew, before core.Clock) []Renewal {
 	answers := make([]Renewal, len(r.Sessions))
 	for i, s := range r.Sessions {

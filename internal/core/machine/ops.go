@@ -8,8 +8,9 @@ import (
 	"coordd.dev/internal/core/session"
 )
 
-// applyFrame executes a batch of calls from a session's stream. After each call, it grants any objects
-// that the call freed. If a call is out of order, applyFrame stops and closes the stream (rule B2).
+// applyFrame executes a batch of calls from a session's stream. After each call, it grants any freed
+// objects to their waiters. If a call is out of order, applyFrame skips the rest of the batch and
+// closes the stream (rule B2).
 func (m *Machine) applyFrame(f *Frame) {
 	if refusal := m.checkFrame(f); refusal != 0 {
 		m.cutStream(f, refusal)
@@ -155,9 +156,9 @@ func (m *Machine) answerRetry(id core.ID) {
 	m.answer(id, core.Over, 0)
 }
 
-// endCall cancels a waiting call or releases a hold (rule B4). The call might have completed just
-// before the cancellation arrived. In that case its result has already been sent, so endCall does not
-// repeat it. A stored result is kept until the client acknowledges it.
+// endCall cancels a waiting call or releases a hold (rule B4). If the call completed just before the
+// client's request arrived, its result has already been sent, so endCall does not send it again. If
+// that result was stored, it is kept until the client acknowledges it.
 func (m *Machine) endCall(id core.ID, to core.Seq, unused bool) {
 	if to == 0 || to >= id.Seq {
 		m.answer(id, core.Invalid, 0)
@@ -170,8 +171,8 @@ func (m *Machine) endCall(id core.ID, to core.Seq, unused bool) {
 	m.answer(id, core.Done, 0)
 }
 
-// tooManyCalls rejects a call and returns true if its session has reached the given limit on open
-// calls.
+// tooManyCalls reports whether a call's session has reached the given limit on open calls. If so, it
+// also rejects the call.
 func (m *Machine) tooManyCalls(id core.ID, limit int32) bool {
 	if st, _ := m.sessions.State(id.Session); st.OpenCalls >= limit {
 		m.answer(id, core.Full, int64(limit))
@@ -198,8 +199,9 @@ func (m *Machine) answer(id core.ID, code core.Code, value int64) {
 	m.answerResult(id, session.StoredResult{Code: code, Value: value})
 }
 
-// answerResult sends a result to a call's client and records that the call has ended. If the result is
-// Recalled, however, the call remains open. A recall only asks the client to release its hold.
+// answerResult sends a call's result to the client and records that the call has finished. The
+// exception is a Recalled result, which leaves the call open because it only asks the client to
+// release its hold.
 func (m *Machine) answerResult(id core.ID, k session.StoredResult) {
 	m.emit(Event{
 		Type: EventOutcome, Session: id.Session, Seq: id.Seq, Request: m.sessions.RequestID(id),
@@ -210,8 +212,8 @@ func (m *Machine) answerResult(id core.ID, k session.StoredResult) {
 	}
 }
 
-// recordEnd stores a call's outcome so that retries can return it. It applies only to sessions without
-// a stream.
+// recordEnd stores a call's outcome so that it can be returned again if the client retries. It does
+// nothing if the session has a stream.
 func (m *Machine) recordEnd(id core.ID, k session.StoredResult) {
 	if !m.sessions.Unary(id.Session) {
 		return
@@ -229,15 +231,16 @@ func (m *Machine) emit(e Event) { m.events = append(m.events, e) }
 // implementations.
 type objectTable interface {
 	// Admit validates an arm and returns code 0 if it is acceptable. Otherwise it returns an error
-	// code, along with the exceeded limit or the conflicting stored value. The first arm admitted for
-	// an object sets the object's limit or capacity.
+	// code, along with the limit that the arm exceeds or the stored value that it conflicts with. If
+	// the object is new, Admit takes the object's limit or capacity from the arm.
 	Admit(a core.Arm) (core.Code, int64)
 
 	// Ready reports whether an arm can proceed, assuming that it is first in its queue.
 	Ready(a core.Arm) core.Readiness
 
-	// Commit carries out an arm that is ready. In a rendezvous, both arms are committed in turn and
-	// peer is the opposite arm. Otherwise peer is nil.
+	// Commit executes an arm that is ready. If a sender passes an element directly to a receiver (a
+	// rendezvous), Commit is called once for each side, and peer is the other side's arm. Otherwise
+	// peer is nil.
 	Commit(id core.ID, a core.Arm, prio int32, peer *core.Arm) core.Result
 
 	// Held returns the result that Commit originally returned for a hold. It is used to respond to
@@ -339,8 +342,9 @@ func (unknownKind) Traits(core.Object) (core.Properties, bool) {
 // isExclusive reports whether the arm requests an exclusive hold, which gets a fencing token.
 func (m *Machine) isExclusive(a core.Arm) bool { return m.objects(a.On.Kind).Exclusive(a) }
 
-// AllowedInLockAll reports whether a LockAll can include objects of kind k. The kind must support
-// holds and must not involve a rendezvous (rule D4).
+// AllowedInLockAll reports whether a LockAll can include objects of kind k. This requires that the
+// objects can be held, and that acquiring them never involves pairing a sender with a receiver (rule
+// D4).
 func AllowedInLockAll(k core.Kind) bool {
 	return k == core.Lock || k == core.Semaphore || k == core.Election
 }

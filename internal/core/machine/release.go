@@ -8,9 +8,9 @@ import (
 	"coordd.dev/internal/core/waitqueue"
 )
 
-// activeHold returns a call's hold and reports whether the client still owns it. After a client loses
-// or releases a hold, a lock-delay or minimum hold time can keep the hold in place. Such a hold is not
-// active.
+// activeHold returns a call's hold and reports whether the hold is active, meaning that the client
+// still owns it. A hold is inactive if the client has lost or released it but its lock-delay or
+// minimum hold time has not yet elapsed.
 func (m *Machine) activeHold(id core.ID) (session.Hold, bool) {
 	h, ok := m.sessions.Hold(id)
 	return h, ok && h.DelayedUntil == 0
@@ -27,8 +27,8 @@ func (m *Machine) activeHolds(s core.SessionID) iter.Seq2[core.ID, session.Hold]
 	}
 }
 
-// giveUp releases a call's hold, if any, at the client's request. If unused is true, the program never
-// saw the grant.
+// giveUp releases a call's hold, if any, at the client's request. If unused is true, the application
+// never learned that it had acquired the object.
 func (m *Machine) giveUp(id core.ID, unused bool) {
 	switch h, ok := m.activeHold(id); {
 	case !ok:
@@ -40,8 +40,8 @@ func (m *Machine) giveUp(id core.ID, unused bool) {
 	}
 }
 
-// keptUntil returns the time at which a hold will end if its client loses or releases it now. A
-// lock-delay or minimum hold time can postpone the end (rule E1).
+// keptUntil returns the time until which a hold must be retained if its client loses or releases it
+// now. That time can be in the future if the hold has a lock-delay or minimum hold time (rule E1).
 func (m *Machine) keptUntil(h *session.Hold, why Ending) core.Clock {
 	o := h.Options.Get()
 	until := h.Since + core.Clock(o.MinHold)
@@ -70,8 +70,8 @@ func (m *Machine) startLockDelay(id core.ID, h session.Hold, why Ending) {
 // release releases every object that a call holds, and records the reason.
 func (m *Machine) release(id core.ID, why Ending) { m.endHold(id, why, attempt{}) }
 
-// endHold is like release, but takes an extra argument for holds on channel elements: the outcome of
-// the delivery attempt. It reports whether the element became a dead letter.
+// endHold is like release, but also takes the outcome of a delivery attempt, which is used if the call
+// holds a channel element. It reports whether that element became a dead letter.
 func (m *Machine) endHold(id core.ID, why Ending, how attempt) (dead bool) {
 	h, ok := m.sessions.RemoveHold(id)
 	if !ok {
@@ -104,8 +104,8 @@ func (m *Machine) endHold(id core.ID, why Ending, how attempt) (dead bool) {
 	return dead
 }
 
-// afterRelease records the full or partial release of an arm, and marks the object's next waiters as
-// runnable.
+// afterRelease records that a call has released an object, or some of its permits. It then marks the
+// object's next waiters as runnable.
 func (m *Machine) afterRelease(id core.ID, a core.Arm, h *session.Hold, why Ending) {
 	c := m.addHoldChange(ChangeEnded, id, a, h)
 	c.Held, c.Ending = int64(m.clock-h.Since), why
@@ -119,8 +119,8 @@ func (m *Machine) afterRelease(id core.ID, a core.Arm, h *session.Hold, why Endi
 	}
 }
 
-// A releaseInfo describes an object's most recent release in the current entry. It is used to report
-// which hold the new holder was waiting for.
+// A releaseInfo describes the last hold on an object that was released in the current log entry. It is
+// used to tell the object's next holder which hold it was waiting for.
 type releaseInfo struct {
 	trace    string // the released hold's trace context
 	revision uint64 // revision of the release

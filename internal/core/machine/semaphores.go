@@ -30,8 +30,8 @@ func (m *Machine) assignSlots(id core.ID, arms []core.Arm) {
 	}
 }
 
-// assignAllSlots assigns slot numbers to the permits that were acquired before the upgrade to
-// core.VersionOfSlots, and notifies their holders.
+// assignAllSlots runs when the cluster upgrades to core.VersionOfSlots. It assigns a slot number to
+// every semaphore permit that is already held, and notifies the holders.
 func (m *Machine) assignAllSlots() {
 	for id, h := range m.sessions.Holds() {
 		if !slices.ContainsFunc(h.Arms, isSemaphore) {

@@ -12,8 +12,9 @@ import (
 // a single message. These limits keep that message within the 4 MiB that clients accept.
 const (
 	// maxReplacedBytes limits the total size of a session's stored results. Once a session reaches the
-	// limit, it cannot receive more data. The limit is slightly below 4 MiB to leave some headroom.
-	// The last value can overshoot the limit, and results without data can still be added afterwards.
+	// limit, it cannot receive more data. The limit is slightly below 4 MiB because the total can
+	// overshoot: the last value received might cross the limit, and results without data can still be
+	// added afterwards.
 	maxReplacedBytes = 4<<20 - 64<<10 - 64<<10
 
 	// replacedOverhead is the encoded size of one result in the response, excluding its data.
@@ -49,8 +50,8 @@ func (m *Machine) attach(a *Attach) {
 	}
 }
 
-// resume moves a session to a new stream. It responds to the calls that the client listed, and ends
-// all others (rule B1).
+// resume moves a session to a new stream. It responds to the calls that the client listed in its
+// Attach command, and cancels or releases all other calls (rule B1).
 func (m *Machine) resume(a *Attach) Refusal {
 	st, live := m.sessions.Live(a.Session)
 	if !live {
@@ -90,9 +91,9 @@ func (m *Machine) resume(a *Attach) Refusal {
 	return 0
 }
 
-// openSession opens a session. If the new session replaces an old one, the old session is ended. A
-// client can replace a live session even at the session limit. It is therefore never locked out by its
-// own lost session.
+// openSession opens a session. If the new session replaces an old one, openSession also ends the old
+// session. Replacing a live session is allowed even if the session limit has been reached, so that a
+// client is never locked out by a session that it can no longer use.
 func (m *Machine) openSession(a *Attach) Refusal {
 	if a.TTL < MinTTL || a.TTL > MaxTTL || len(a.Metadata) > core.MaxMetadata || a.Epoch == 0 {
 		return RefusedInvalid
@@ -124,8 +125,8 @@ func (m *Machine) openSession(a *Attach) Refusal {
 	return 0
 }
 
-// replacedOutcomes returns the outcome of each listed call in an ended session: the stored result if
-// there is one, and Over otherwise.
+// replacedOutcomes returns the outcomes of the listed calls, which belong to a session that has ended.
+// Each outcome is the call's stored result, or Over if no result was stored.
 func (m *Machine) replacedOutcomes(s core.SessionID, ranges []Range, last core.Seq) []Outcome {
 	var out []Outcome
 	for seq := range wantedSeqs(ranges, last) {
@@ -144,8 +145,8 @@ func (m *Machine) owns(s core.SessionID, secret Secret, instance uint64) bool {
 	return ok && instance != 0 && l.Instance == instance && l.Secret == secret
 }
 
-// releaseUnlisted ends every call in a session that the client did not list. The client has either
-// abandoned those calls or never learned that they succeeded.
+// releaseUnlisted cancels or releases every call that the client did not list when it reattached to
+// its session. The client has either abandoned those calls or never learned that they succeeded.
 func (m *Machine) releaseUnlisted(s core.SessionID, ranges []Range, last core.Seq) {
 	for _, id := range unlisted(m.queues.OfSession(s), ranges) {
 		m.cancelWait(id)
@@ -166,10 +167,10 @@ type listedSeqs struct {
 
 // holdsToResume yields a session's active holds.
 //
-// Only a session's first Attach in each entry scans all of the session's holds (rule H4). The scan is
-// expensive, because it includes released holds that are still within their minimum hold time. Each
-// Attach releases every hold that it does not list. A later Attach in the same entry therefore checks
-// only the previously listed calls and any newer calls.
+// Scanning all of a session's holds is expensive, because even released holds are retained until their
+// minimum hold time elapses. If a log entry contains several Attach commands for one session, only the
+// first does a full scan (rule H4). Since that Attach releases every hold that it does not list, the
+// next one only needs to check the listed calls and any newer calls.
 func (m *Machine) holdsToResume(s core.SessionID, last core.Seq) iter.Seq2[core.ID, session.Hold] {
 	listed, ok := m.resumed[s]
 	if !ok {
@@ -224,7 +225,7 @@ func validRanges(ranges []Range) bool {
 	return true
 }
 
-// wantedSeqs yields the seqs in ranges, up to and including last.
+// wantedSeqs yields the sequence numbers in the given ranges, omitting any that are greater than last.
 func wantedSeqs(ranges []Range, last core.Seq) iter.Seq[core.Seq] {
 	return func(yield func(core.Seq) bool) {
 		for _, r := range ranges {
@@ -237,8 +238,8 @@ func wantedSeqs(ranges []Range, last core.Seq) iter.Seq[core.Seq] {
 	}
 }
 
-// checkOpensAt rejects new sessions during the waiting period after a restore. It also returns the
-// time remaining, in nanoseconds.
+// checkOpensAt rejects new sessions if the cluster was recently restored from a backup and is still
+// waiting for the old leases to expire. It also returns the time remaining, in nanoseconds.
 func (m *Machine) checkOpensAt() (refusal Refusal, wait int64) {
 	if m.clock < m.opensAt {
 		return RefusedRestored, int64(m.opensAt - m.clock)
@@ -255,7 +256,7 @@ func (m *Machine) sessionOpened() {
 	}
 }
 
-// overQuota reports whether a session has too much unacknowledged data to receive any more.
+// overQuota reports whether a session has reached its limit on unacknowledged data.
 func (m *Machine) overQuota(s core.SessionID) bool {
 	if m.sessions.AtByteLimit(s) {
 		return true
@@ -264,9 +265,9 @@ func (m *Machine) overQuota(s core.SessionID) bool {
 	return m.version >= versionOfReplaced && st.Epoch != 0 && st.ResultBytes()+replacedOverhead*int64(st.OpenCalls) > maxReplacedBytes
 }
 
-// endSession ends a live session and cancels its waiting calls. Each hold is either released or
-// retained until the time returned by keptUntil. Waiters that become unblocked are marked as runnable,
-// but not served yet.
+// endSession ends a live session, cancels its waiting calls and releases its holds. Holds with a
+// lock-delay or minimum hold time might be released later; see keptUntil. If this unblocks any
+// waiters, endSession marks them as runnable but does not serve them.
 func (m *Machine) endSession(s core.SessionID, why Ending) {
 	for _, id := range unlisted(m.queues.OfSession(s), nil) {
 		m.cancelWait(id)

@@ -147,10 +147,10 @@ func (m *Machine) answerRequestRetry(id core.ID, was session.RequestRecord, arms
 	}
 }
 
-// expiryOfRetry returns the remaining lifetime of a Once result that is being resent for a retry
-// (Event.ExpiresIn). The stored result does not include the Once's name, so the name is taken from the
-// retried request. If the result has already expired or been deleted, expiryOfRetry returns 1 ns. It
-// cannot return 0, which means "never expires".
+// expiryOfRetry computes Event.ExpiresIn when a client retries a Once call. It returns the time left
+// until the Once's result expires. The Once's name is taken from the request, because the stored
+// result does not include it. If the result has already expired or been deleted, expiryOfRetry returns
+// 1 ns, because 0 means "never expires".
 func (m *Machine) expiryOfRetry(r session.StoredResult, arms []core.Arm) int64 {
 	if m.version < core.VersionOfOnceExpiry || r.Code != core.Done || int(r.ArmIndex) >= len(arms) {
 		return 0

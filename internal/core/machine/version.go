@@ -74,9 +74,9 @@ func (m *Machine) upgrade(c *Upgrade) core.Code {
 	return core.Done
 }
 
-// Version returns the state machine version that the op requires. Features older than version 6 are
-// reported as version 1. An op must not enter the log until the cluster uses the required version. If
-// an older node applies the op, it stops or computes a different result.
+// Version returns the state machine version that the op requires. If the op uses only features that
+// predate version 6, Version returns 1. An op must not be proposed until the cluster uses the required
+// version, because an older node would either stop or compute a different result.
 func (op *Op) Version() uint64 {
 	if op.IdleTimeout != 0 {
 		return VersionOfQuotas

@@ -149,7 +149,7 @@ func (m *Machine) admit(op *Wait) (core.Code, int64) {
 	return 0, 0
 }
 
-// admitArm passes an arm to the Admit method of the responsible table.
+// admitArm validates an arm by calling Admit on the table that stores the arm's object.
 func (m *Machine) admitArm(a core.Arm) (core.Code, int64) {
 	if a.On.Kind == core.Lock {
 		return m.locks.Admit(a)
@@ -236,8 +236,8 @@ func (m *Machine) admitWaiter(op *Wait) (code core.Code, limit int64) {
 	return code, limit
 }
 
-// tooManyWaitingBytes checks whether a call's values fit within the client's quota for waiting calls.
-// If they do not fit, it rejects the call and returns true.
+// tooManyWaitingBytes reports whether queuing a call would exceed the client's quota for data in
+// waiting calls. If so, it also rejects the call.
 func (m *Machine) tooManyWaitingBytes(id core.ID, arms []core.Arm) bool {
 	code, limit := m.ledger.Admit(quota.WaitingBytes, core.ValueBytes(arms))
 	if code != 0 {
@@ -308,8 +308,9 @@ func mix64(z uint64) uint64 {
 	return z ^ z>>31
 }
 
-// canProceed reports whether an arm can proceed now without overtaking another waiter. Pairing with a
-// waiter in a rendezvous does not count as overtaking it (rule D2).
+// canProceed reports whether an arm can proceed now without overtaking another waiter. If the arm
+// exchanges a channel element directly with a waiter (a rendezvous), that waiter is excluded from the
+// check (rule D2).
 func (m *Machine) canProceed(id core.ID, w *waitqueue.Waiter, arm int) bool {
 	a := &w.Arms[arm]
 	var peer core.ID
@@ -384,9 +385,9 @@ func (m *Machine) unpark(id core.ID) {
 	}
 }
 
-// cancelWait cancels a call without granting anything, and reports whether the call was waiting. The
-// call might have been woken by a condition variable's Signal and still be waiting to reacquire the
-// lock. In that case, cancelWait wakes another waiter, so that the signal is not lost.
+// cancelWait cancels a call without granting anything, and reports whether the call was waiting. If
+// the call had consumed a condition variable's signal and was waiting to reacquire the lock,
+// cancelWait wakes another waiter so that the signal is not lost.
 func (m *Machine) cancelWait(id core.ID) bool {
 	w, waits := m.queues.Get(id)
 	if !waits {

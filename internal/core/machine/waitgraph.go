@@ -79,7 +79,8 @@ type GraphEdge struct {
 	Reason   EdgeReason
 }
 
-// An EdgeReason is the reason for an edge. The values appear in messages and must never be reordered.
+// An EdgeReason explains why an edge exists in the wait-for graph. The values appear in messages and
+// must never be reordered.
 type EdgeReason uint8
 
 const (

@@ -110,14 +110,14 @@ func (v view) buildClientGraph(l *waitList, minAge int64, processOf func(metadat
 }
 
 // lasts reports whether a hold could be part of a deadlock. Recently acquired holds are excluded,
-// because they are likely to be released soon. Delegated holds and holds in their lock-delay are also
-// excluded, because they end even if the program is blocked.
+// because they are likely to be released soon. A hold is also excluded if it is delegated or remains
+// only because of a lock-delay, since it will be released even if the program is blocked.
 func (g *clientGraph) lasts(id core.ID) bool {
 	h, _ := g.v.SessionTable.Hold(id)
 	return h.Since <= g.latest && h.DelayedUntil == 0 && !h.Arms[0].Delegated
 }
 
-// addHolds adds the holds on every object that has waiters.
+// addHolds finds every object that has waiters and adds its holds to the graph.
 func (g *clientGraph) addHolds() {
 	locks, next := g.v.LockTable, int32(0)
 	if len(g.queues)*holdersPerSearch > locks.NumHolders() {
@@ -138,8 +138,8 @@ func (g *clientGraph) addHolds() {
 }
 
 // scanHolders adds the holds on contended locks and semaphores to the graph, in a single pass over the
-// lock table. The list of queues is sorted by kind, with locks and semaphores first. scanHolders
-// returns the index of the first remaining queue, so that the caller can continue from there.
+// lock table. These objects come first in the list of queues, so scanHolders returns the index at
+// which the caller should continue with the other kinds.
 func (g *clientGraph) scanHolders() (queue int32) {
 	for h := range prefetch(g.v.LockTable.AllHolders(), func(h *lock.Holder) string { return h.On.Name }) {
 		for ; int(queue) < len(g.queues); queue++ {
@@ -171,8 +171,8 @@ func (g *clientGraph) addHold(queue int32, id core.ID, share lock.Share) {
 // from session ID to client index.
 //
 // A streaming client makes all its calls in one session, so each session with a stream is treated as a
-// separate client. A client without a stream might use several sessions. If their process is known,
-// those sessions are grouped by process.
+// separate client. In contrast, a client without a stream might use several sessions, so those
+// sessions are grouped by process whenever the process is known.
 func (g *clientGraph) addClients(processOf func(metadata string) Process) map[core.SessionID]int32 {
 	ids := make([]core.SessionID, 0, len(g.waits)+len(g.holds))
 	for i := range g.holds {

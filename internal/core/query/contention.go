@@ -90,8 +90,9 @@ type contentionBuilder struct {
 	holdsShown, waitsShown []bool // whether each client holds, or waits for, an object in the result
 }
 
-// chooseObjects returns up to maxContended queues to display. Queues in cycles come first, grouped by
-// cycle. The rest are ordered by longest wait.
+// chooseObjects returns up to maxContended queues to display. Queues that are part of a cycle come
+// first, grouped by cycle. The rest are sorted by how long their oldest call has been waiting, longest
+// first.
 func (b *contentionBuilder) chooseObjects(queues []int32) []int32 {
 	var byCycle [maxContended + 1][]int32
 	for _, queue := range queues {
@@ -139,9 +140,10 @@ func (b *contentionBuilder) addObject(queue int32) {
 	})
 }
 
-// addEdges adds edges between an object and its holders or, if holds is false, its waiters. Each
-// displayed client gets one edge. call(i) returns the holder or waiter at index i. The edges refer to
-// the object that the caller is about to append to the result.
+// addEdges adds an edge between an object and each client that is displayed for it. These clients are
+// the object's holders if holds is true, and its waiters otherwise. call(i) returns the holder or
+// waiter at index i. The caller must append the object to the result afterwards, because the edges
+// already refer to its index.
 func (b *contentionBuilder) addEdges(first, end int32, holds bool, call func(int32) candidate) {
 	chosen := b.chooseClients(first, end, holds, call)
 	edges := make([]ContentionEdge, len(chosen))

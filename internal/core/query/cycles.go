@@ -10,7 +10,8 @@ import "slices"
 //	object -> each client that has a kept hold on it
 //
 // A cycle is a strongly connected component that contains waiting calls from at least two clients. A
-// call that is blocked by the cycle, but does not block any of its members, is not part of it.
+// call is not part of a cycle merely because the cycle blocks it. The call must also block one of the
+// cycle's members.
 type cycleGraph struct {
 	*clientGraph
 	starts    []int32 // offset of each node's first edge, followed by len(edges)
@@ -151,9 +152,9 @@ func (g *cycleGraph) findComponents() {
 	}
 }
 
-// mark finds every arm, hold and queue that is part of a cycle, and sets its entry in set to 1. The
-// caller later replaces each 1 with a cycle number. If two cycles share a client or an object, they
-// must get the same number. mark therefore merges such cycles in the groups argument.
+// mark finds every arm, hold and queue that is part of a cycle, and flags it with a 1 in the cycleSet.
+// The caller later replaces each 1 with a cycle number. If two cycles share a client or an object,
+// mark merges their groups so that both cycles get the same number.
 func (g *cycleGraph) mark(set *cycleSet, groups unionFind) {
 	isCycle := g.componentsOfSeveralClients()
 	inCycle := func(from, to int32) bool { return isCycle[g.component[from]] && g.component[from] == g.component[to] }

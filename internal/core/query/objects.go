@@ -57,7 +57,7 @@ type FoundObject struct {
 }
 
 // SearchObjects returns a page of matching objects. Shard sets with an unowned shard come first. Next
-// are objects with waiters, ordered by longest wait, and then channels whose only waiters are
+// are objects with waiters, sorted by descending wait time, and then channels whose only waiters are
 // receivers. All remaining objects follow, sorted by kind and name.
 func SearchObjects(state machine.View, s *ObjectSearch) FoundObjects {
 	v := view{machine.TablesOf(state)}
@@ -151,8 +151,8 @@ func (c *idleScan) addKind(kind core.Kind) {
 }
 
 // heldLocksWithWaiters counts the locks that have both a holder and waiters. A lock with waiters is
-// almost always held. It can be free only if its first waiter is a LockAll that still needs another
-// object. Only that case requires a lookup in the lock table.
+// always held, unless its first waiter is a LockAll that still needs another object. The function
+// therefore consults the lock table only if the first waiter is a LockAll.
 func (c *idleScan) heldLocksWithWaiters() (n int64) {
 	for _, q := range c.waits.queues {
 		if q.on.Kind != core.Lock {
@@ -215,7 +215,7 @@ func (v view) objectsOfSession(s core.SessionID) (own sessionObjects) {
 	return own
 }
 
-// held returns the list that contains the session's held objects of the given kind.
+// held returns the list in which objects of the given kind are recorded if the session holds them.
 func (o *sessionObjects) held(kind core.Kind) []core.Object {
 	if kind == core.Lock {
 		return o.heldLocks

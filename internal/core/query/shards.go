@@ -8,8 +8,8 @@ import (
 	"coordd.dev/internal/core/waitqueue"
 )
 
-// Shards returns a summary of each shard in a set that has an owner, ordered by shard number. Each
-// shard's owner is chosen by a separate election.
+// Shards returns summaries of the given set's shards, ordered by shard number. Shards without an owner
+// are omitted. Each summary describes the election that chooses the shard's owner.
 func Shards(state machine.View, set string) (held []machine.Summary) {
 	v := view{machine.TablesOf(state)}
 	for shard := range v.NumShards(set) {
@@ -32,9 +32,9 @@ type shardGroups struct {
 	unowned []core.Object           // sorted semaphores of the sets that have an unowned shard
 }
 
-// groupShards returns the shard sets that match the search. A set's summary combines data from a
-// semaphore and several elections. If the search is restricted to one kind of object, groupShards
-// returns no sets. The caller might not have permission to see both kinds.
+// groupShards returns the shard sets that match the search. A set's summary combines data from two
+// kinds of objects: semaphores and elections. If the search is restricted to one kind, groupShards
+// returns no sets, because the caller might not have permission to see the other kind.
 func (v view) groupShards(s *ObjectSearch, matches func(core.Object) bool) (g shardGroups) {
 	if len(s.ShardSets) == 0 || !s.hasKind(core.Election) {
 		return g
@@ -96,9 +96,9 @@ func (g *shardGroups) removes(on core.Object) bool {
 	return on.Kind == core.Election && len(g.byName) > 0 && g.ofShard(on) != nil
 }
 
-// countWorkers counts a shard set's active and standby workers. Workers discover each other by calling
-// Describe on the set's semaphore, and divide the shards among the holders that it lists. countWorkers
-// therefore counts those holders as active, and all other workers as standbys.
+// countWorkers counts a shard set's active and standby workers. A worker is active if Describe lists
+// it as a holder of the set's semaphore, because the workers use that same list to divide the shards
+// among themselves. All other workers are on standby.
 func (v view) countWorkers(semaphore core.Object) (workers, standbys int) {
 	d := v.Describe(semaphore)
 	standbys = int(d.Held + d.Waiting)
@@ -117,8 +117,8 @@ func (v view) countWorkers(semaphore core.Object) (workers, standbys int) {
 }
 
 // isWorkerWait reports whether a call comes from a shard worker that is waiting for a shard or is on
-// standby. Such a call cannot deadlock. The worker keeps running and still releases its own shards
-// when required.
+// standby. Such a call cannot deadlock, because the worker can still release its own shards while it
+// waits.
 func (v view) isWorkerWait(arms []core.Arm, options *waitqueue.Options) bool {
 	return options != nil && len(arms) > 0 && (options.Group == core.ShardsGroup || v.ShardSetOf(arms[0].On, options.Note) != "")
 }

@@ -7,15 +7,15 @@ import "coordd.dev/internal/core"
 // Instead, it assumes that a client releases nothing while one of its calls is stuck. This assumption
 // can produce false positives. The search uses the following rules:
 //
-//   - If one of a client's calls is stuck, the client is assumed to keep its holds. This does not
-//     apply to delegated holds or to holds in their lock-delay.
+//   - If one of a client's calls is stuck, the client is assumed to keep its holds. The exceptions are
+//     delegated holds and holds that remain only because of a lock-delay.
 //   - An arm is stuck if it is blocked by holds that other clients are assumed to keep. It is also
 //     stuck if it is queued behind a stuck call. This rule applies only to object kinds that can
 //     deadlock.
-//   - A call is not considered stuck behind its own client's hold, or behind other waiters that this
-//     hold blocks. The client probably has several threads that take turns holding the object. Read
-//     locks are an exception, because readers do not take turns. A client's second read lock request
-//     can therefore be stuck behind a waiting writer.
+//   - If a client is waiting for an object that it already holds, it probably has several threads that
+//     take turns using the object. The search therefore ignores the client's own hold and any waiters
+//     that this hold blocks. Read locks are an exception, because readers do not take turns: if a
+//     client requests a second read lock, the request can get stuck behind a waiting writer.
 //   - Busy multithreaded clients constantly form short-lived cycles that disappear at the next
 //     release. To avoid reporting these, the search ignores holds and waiting calls that are younger
 //     than a minimum age.
@@ -25,8 +25,8 @@ import "coordd.dev/internal/core"
 // The search starts by marking every waiting call as stuck. It then repeatedly unmarks calls that do
 // not satisfy these rules, until nothing changes.
 
-// maxStuckSteps bounds the cost of the search. Visiting an arm or hold is one step. The budget is
-// maxStuckSteps plus four steps for each arm and hold in the graph.
+// maxStuckSteps is the search's base budget in steps, where a step is one visit to an arm or hold. The
+// search gets four additional steps for each arm and hold in the graph.
 const maxStuckSteps = 1 << 20
 
 // findStuck determines which waiting calls are stuck, and clears the stuck flag on all others.
@@ -97,8 +97,9 @@ func (g *clientGraph) review(queue int32) (steps int) {
 	return len(holds) + int(q.end-q.first)
 }
 
-// clearArm marks an arm as not stuck. If the waiting call can now complete, clearArm unmarks the call
-// too. That might unblock other arms, so the affected queues are scheduled to be checked again.
+// clearArm marks an arm as not stuck. If this allows the arm's call to complete, clearArm also marks
+// the call as not stuck. It then schedules the affected queues to be rechecked, because other arms
+// might now be unblocked.
 func (g *clientGraph) clearArm(arm int32) {
 	wait := g.arms[arm].wait
 	w := &g.waitInfo[wait]

@@ -122,8 +122,9 @@ func (l *waitList) indexOf(id core.ID) int32 {
 }
 
 // longestWaits returns the n queues whose oldest calls have been waiting the longest. n must be at
-// least 1. Queues of idle channel receivers rank last, because long waits are normal there. To avoid
-// sorting the whole list, longestWaits skips queues that cannot be in the top n.
+// least 1. Queues that contain only channel receivers rank last, because it is normal for receivers to
+// wait a long time. To avoid sorting the whole list, longestWaits skips queues that cannot be in the
+// top n.
 func (l *waitList) longestWaits(queues []int32, n int) []int32 {
 	compare := func(a, b int32) int {
 		switch x, y := &l.queues[a], &l.queues[b]; {
