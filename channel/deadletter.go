@@ -9,9 +9,10 @@ import (
 	"coordd.dev/internal/core/quota"
 )
 
-// A dead letter is an element that is no longer retried. Fail first sets it aside in its original
-// channel. MoveDeadLetters then moves it to the dead-letter channel as soon as there is space, usually
-// in the same log entry. Redrive returns it to its original channel.
+// A dead letter is an element that is no longer retried. Fail first sets the element aside in its
+// original channel. MoveDeadLetters then moves it to the dead-letter channel as soon as that channel
+// has space, usually while the same log entry is being applied. Redrive returns the element to its
+// original channel.
 
 // A backlog says that elements of a channel wait aside for a dead-letter channel. Each such channel has two
 // backlogs: one with its codec, and one with anyCodec.
@@ -40,7 +41,7 @@ func (t *Table) setBacklog(obj core.Object, c channel, waits bool) {
 	}
 }
 
-// putWithBacklog stores a channel whose elements that wait aside may have changed.
+// putWithBacklog stores a channel and records whether it has any dead letters set aside.
 func (t *Table) putWithBacklog(obj core.Object, c channel) {
 	t.channels.Put(obj, c)
 	t.setBacklog(obj, c, c.aside > 0)

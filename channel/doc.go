@@ -10,9 +10,11 @@
 // as in a select statement. The state machine calls Admit to validate an arm, Ready to check whether
 // it can proceed, and Commit to perform it.
 //
-// Any change to a channel might unblock its first sender or its first receiver, so the state machine
-// checks both. Calls can also wait on a channel that does not exist yet. When the channel is created,
-// the state machine uses Misfit to reject any of those calls that conflict with its settings.
+// After any change to a channel, the state machine checks whether the first waiting sender and the
+// first waiting receiver can now proceed.
+//
+// Calls can also wait on a channel that does not exist yet. When the channel is created, the state
+// machine uses Misfit to find and reject the waiting calls that conflict with the channel's settings.
 //
 // The package has no access to wait queues or sessions. The state machine supplies the time through
 // SetClock, and calls EndDelay at the time returned by DueAt.
@@ -37,13 +39,14 @@
 //     them. If a request omits the capacity, it waits until the channel exists, and is then validated
 //     against the channel's settings.
 //   - A channel stores up to 64 MiB of elements. A sender blocks until its element fits.
-//   - A completed send has taken effect exactly once: the element is either in the buffer or with a
-//     receiver.
-//   - A receive without acknowledgement removes the element immediately. The session stores the
-//     element as the call's result, so a retry returns the same element.
-//   - A receive with acknowledgement creates a hold with a fencing token, and requires a capacity of
-//     at least 1. The element still counts against the capacity, and returns to the channel if the
-//     hold ends without an acknowledgement.
+//   - When a send completes, it has taken effect exactly once: the element has been either added to
+//     the buffer or delivered to a receiver.
+//   - If a receiver does not use acknowledgements, the element is removed from the channel
+//     immediately. The session stores the element as the call's result, so a retry returns the same
+//     element.
+//   - If a receiver uses acknowledgements, it gets a hold on the element, along with a fencing token.
+//     A held element still counts against the channel's capacity, which must be at least 1. If the
+//     hold ends before the receiver acknowledges the element, the element returns to the channel.
 //   - The first time an element is returned, it regains its original position. If it is returned
 //     again, it goes to the back of the buffer regardless of priority. This keeps a failing element
 //     from blocking the others. Each delivery includes the attempt number.
@@ -51,10 +54,10 @@
 //     nonzero capacity, so that old and new versions of a program can share the channel. Elements
 //     beyond the new capacity are kept, and senders block until there is space.
 //   - A closed channel rejects all sends. Receivers can continue until the channel is completely
-//     drained, including its delayed and unacknowledged elements. After that, receives are rejected
-//     too. Rejections are not stored for retries, because a rejected call has no effect.
-//   - A channel is removed automatically when it is open and empty and has no waiters. The exceptions
-//     are resized channels, channels with a retry policy, and dead-letter channels. Like closed
+//     drained, including its delayed and unacknowledged elements. After that, the channel rejects
+//     receive calls too. Because a rejected call has no effect, its result is not stored for retries.
+//   - An open channel is removed automatically once it has no elements and no waiters. This does not
+//     apply to resized channels, channels with a retry policy, or dead-letter channels. Like closed
 //     channels, they are kept until they are explicitly deleted.
 //
 // E11. Delays, retries and dead letters.
@@ -72,13 +75,13 @@
 //     the same log entry. It keeps its priority, and is annotated with its original channel, its
 //     attempt count and the failure reason. In the dead-letter channel, the attempt counter starts
 //     over.
-//   - If a dead-letter channel is full, is closed or uses a different codec, it cannot accept an
-//     element. The element is then set aside in its original channel and moved as soon as possible.
-//     When the dead-letter channel has space again, its blocked senders go first. A dead-letter
-//     channel with fewer than MaxElement bytes free might be treated as full.
-//   - If the dead-letter channel does not exist, it is created with the maximum capacity. As with a
-//     resized channel, the capacity that a request specifies does not have to match.
-//   - Redrive moves dead letters back to their original channel as new elements. If a dead letter was
-//     set aside, it still occupies space in its original channel. Redrive can therefore requeue it
-//     even if the channel is full.
+//   - If the dead-letter channel is full, is closed or uses a different codec, the failed element is
+//     set aside in its original channel until it can be moved. When space becomes available, senders
+//     that are blocked on the dead-letter channel take precedence over such elements. A dead-letter
+//     channel might be treated as full once it has fewer than MaxElement bytes free.
+//   - If the dead-letter channel does not exist, it is created with the maximum capacity. Like a
+//     resized channel, it accepts requests that specify a different capacity.
+//   - Redrive moves dead letters back to their original channel as new elements. A dead letter that
+//     was only set aside can be requeued even if the original channel is full, because it already
+//     occupies space there.
 package channel

@@ -29,7 +29,8 @@
 //     way as for locks (rule E1).
 //   - Candidates are elected in priority order, and then in arrival order. A candidate whose session
 //     has ended never becomes the leader.
-//   - Watchers see that a term ended and why, even if the next term starts immediately.
+//   - Watchers are notified when a term ends and are given the reason, even if the next term starts
+//     immediately.
 //   - Proclaim changes the leader's value without starting a new term.
 //   - TransferTo atomically ends the current term and elects a waiting candidate from the given
 //     session, regardless of that candidate's queue position. If the session has several candidates,
@@ -38,7 +39,9 @@
 //     part of a LockAll.
 //   - If a candidate becomes the leader through a call that also acquires other objects, such as
 //     LockAll, it cannot call Proclaim or TransferTo.
-//   - While TransferTo is in progress, the client does not consider itself the leader. The successor
-//     might already have taken over. If the client reconnects during the transfer, it is first
-//     notified that its leadership has ended. The result of the transfer arrives afterwards.
+//   - While TransferTo is in progress, the client does not consider itself the leader, because the
+//     successor might already have taken over. If the client reconnects during the transfer, the
+//     server might report that the leadership has ended before it sends the result of the transfer.
+//     The client waits for that result, so that it does not mistake a successful transfer for lost
+//     leadership.
 package election

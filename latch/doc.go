@@ -19,8 +19,8 @@
 //   - A session's balance is the number of unfinished tasks that it has added to a group. A session
 //     has at most one balance per group. Balances are always positive, and the group's counter is
 //     their sum.
-//   - A group's balances are ordered by age, measured from when each became positive. There are no
-//     ties, so all nodes agree on which balance is the oldest.
+//   - A group's balances are ordered by when they became positive. There are no ties, so all nodes
+//     agree on which balance is the oldest.
 //   - A group is stored only while its counter is positive or it is marked as "cut short". That mark
 //     means that a session ended with unfinished tasks (rule E4).
 //   - A wait group has no holders, because Wait does not acquire anything.
@@ -50,7 +50,7 @@
 //   - A session can have unfinished tasks in up to 10,000 groups. This limit bounds the cost of ending
 //     a session.
 //   - If a session is lost while a task started by WaitGroup.Go is running, the client does not call
-//     Done for that task. The cluster has already subtracted it from the counter.
+//     Done, because the cluster has already subtracted the task from the counter.
 //
 // E5. Onces.
 //
@@ -60,10 +60,10 @@
 //     either receives another caller's result or runs the function again.
 //   - A single atomic step stores the result, ends the hold and delivers the result to all waiters.
 //     [Onces] keeps one copy of the result, rather than one per caller.
-//   - Failure handling depends on the client method. Methods without a context store a panic as the
-//     result. Methods with a context store no result if the function panics or returns an error. The
-//     next caller then runs the function again.
-//   - The runner can specify how long to keep the result after completion. When the result expires,
+//   - Failure handling depends on whether the client method takes a context. If it does not, a panic
+//     in the function is stored as the result. If it does, neither a panic nor an error is stored, so
 //     the next caller runs the function again.
+//   - The caller that runs the function can specify how long to keep the result. Once the result
+//     expires, the next caller runs the function again.
 //   - A client caches the result, and does not contact the cluster again until the result expires.
 package latch

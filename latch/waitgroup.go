@@ -79,9 +79,9 @@ type sessionKey core.SessionID
 // Compare orders keys by id.
 func (a sessionKey) Compare(b sessionKey) int { return cmp.Compare(a, b) }
 
-// cutShort records that a session ended with unfinished tasks in a group. The record counts against
-// the quota of that session's client. A group has at most one such record. If several sessions end
-// this way, only the first is charged.
+// cutShort records that a session ended with unfinished tasks in a group. The record is charged to the
+// client that owned the session. A group has at most one such record, so if several sessions end this
+// way, only the first session's client is charged.
 type cutShort struct{ owner quota.Client }
 
 // NewGroups returns an empty Groups, in which every counter is zero.

@@ -5,9 +5,9 @@
 // limiter's rate, up to its burst size. A [Table] stores all limiters. The state machine uses it the
 // same way as the Table in package lock, and also supplies the time through SetClock.
 //
-// A request for tokens is called an arm. Unlike requests for other primitives, it becomes ready simply
-// because time passes. The state machine therefore calls ReadyAt for the first waiter and DueAt for
-// the limiter. It sets a timer for the earlier of the two times.
+// A request for tokens is called an arm. Unlike requests for other primitives, it can become ready
+// simply because time passes, so the state machine needs a timer. The state machine calls ReadyAt for
+// the first waiter and DueAt for the limiter, and sets the timer to the earlier of the two times.
 //
 // The package has no access to wait queues or sessions.
 //
@@ -38,11 +38,11 @@
 //     for all earlier waiters and reservations to be served first. When the reservation is due, it
 //     takes its tokens even if the token count goes negative. Until then, it blocks later waiters and
 //     can be cancelled. A reservation outlives its session.
-//   - A reservation's due time is fixed. If an earlier waiter is still queued at that time, the
-//     reservation overtakes it. Waiters can fall behind schedule if a log entry is late, if Adjust
+//   - Because a reservation's due time is fixed, the reservation overtakes any earlier waiter that is
+//     still queued at that time. A waiter can be delayed this long if a log entry is late, if Adjust
 //     takes tokens, or if a cancelled call leaves tokens unused.
-//   - When the rate changes, all reservations take their tokens immediately. Their due times were
-//     based on the old rate and must not hold up the queue.
+//   - When the rate changes, all reservations take their tokens immediately. Otherwise, they would
+//     block the queue until due times that were computed from the old rate.
 //   - Adjust takes or refunds tokens immediately, even if calls are waiting.
 //   - A limiter is removed after it has been full and unused for a minute, unless it was configured
 //     with Set. This makes it practical to have one limiter per user.

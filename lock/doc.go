@@ -37,19 +37,19 @@
 //     releasing another goroutine's hold. Two handles with the same name share no local state.
 //   - A hold can have a lock-delay. If the holder's session expires or is replaced, nobody can acquire
 //     the lock until the delay has elapsed, not even the replacement session. The delay does not apply
-//     if the program unlocks, cancels the call or closes the client. It is also skipped after an
-//     immediate revocation.
+//     if the program unlocks, cancels the call or closes the client. It is also skipped if the hold is
+//     revoked with immediate effect.
 //   - A caller can specify a minimum hold time. If the lock is released or lost sooner, it remains
-//     unavailable until that time has elapsed. The minimum does not apply after an immediate
-//     revocation, or if the program never learned that it had acquired the lock. This option cannot be
-//     combined with delegation or condition variables.
+//     unavailable until that time has elapsed. The minimum does not apply if the hold is revoked with
+//     immediate effect, or if the program never learned that it had acquired the lock. This option
+//     cannot be combined with delegation or condition variables.
 //
 // E2. Semaphores.
 //
 //   - A request can ask for several permits. Requests are granted in strict queue order.
-//   - The first valid request sets the semaphore's limit. Later requests must specify the same limit
-//     or omit it. The first request might be part of a call for several objects. It sets the limit
-//     even if that call is rejected because of another object.
+//   - The first valid request sets the semaphore's limit, and later requests must specify the same
+//     limit or omit it. If the first request is part of a call that acquires several objects, the
+//     limit is set even if another object causes the call to be rejected.
 //   - Resize changes the limit. From then on, the limit specified in a request is ignored. Waiting
 //     calls that need more permits than the new limit are rejected.
 //   - A request for more permits than the limit is rejected immediately.
@@ -57,9 +57,9 @@
 //     which are always below the current limit. If the limit is lowered, existing holds keep their
 //     slots.
 //   - A partial release frees the specified slots, or the highest ones if none are specified.
-//   - A hold can have up to 4,096 slots. A larger request is still granted, but its permits are not
-//     numbered. Such requests typically use permits as a weight, such as a byte count. Leaving these
-//     permits unnumbered avoids fragmenting the slot ranges.
+//   - A hold can have up to 4,096 slots. A larger request is still granted, but its permits are left
+//     unnumbered to avoid fragmenting the slot ranges. Such requests typically use permits only as a
+//     weight, such as a byte count.
 //
 // E6. Condition variables.
 //
@@ -67,8 +67,8 @@
 //     signal. It returns with a new hold on the lock.
 //   - A signal moves the first waiter to the back of the lock's queue. A broadcast moves all waiters,
 //     preserving their order.
-//   - A signalled waiter still has to reacquire the lock. This can fail because of a cancellation, a
-//     timeout, a deadlock or a lost session. The signal then passes to the next waiter.
+//   - A signalled waiter still has to reacquire the lock. If the waiter is cancelled, times out,
+//     deadlocks or loses its session before it gets the lock, the signal passes to the next waiter.
 //   - A Wait call on a condition variable cannot wait for anything else, so it cannot be part of a
 //     select.
 //   - If a session is lost, its waiters wake up without a signal. Each call to Wait returns only after

@@ -17,8 +17,9 @@ import (
 // MaxSlotRanges is the default limit on the number of slot ranges per client. Once a client reaches
 // the limit, Admit rejects its requests for more permits.
 //
-// DropSlots is limited too, because freeing slots in the middle of a range splits it in two. DropSlots
-// always uses MaxSlotRanges as the limit, even if a different quota is configured for the client.
+// The limit also applies to DropSlots, because freeing slots in the middle of a range splits the range
+// in two. DropSlots always enforces this default limit, even if a different quota is configured for
+// the client.
 const MaxSlotRanges = quota.SlotRangeShare
 
 // A SlotRange is a run of N consecutive slots, starting at First. A slot is the number assigned to a

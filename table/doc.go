@@ -27,8 +27,8 @@
 //     or a new watch therefore sees a consistent snapshot of the whole map.
 //   - Each entry records the revision at which it was stored.
 //   - The session stores the result of every write operation, so that a retry returns the same result.
-//     This includes operations that changed nothing. Otherwise, a failed CompareAndSwap could succeed
-//     when retried.
+//     The result is stored even if the operation changed nothing, because a failed CompareAndSwap
+//     could otherwise succeed when retried.
 //   - Map limits never prevent entries from being deleted.
 //   - A map is kept until it is deleted, even if it is empty. Deleting a map first deletes its entries
 //     one by one, so that watchers see a change for each.

@@ -16,7 +16,8 @@ func (s SessionID) String() string { return fmt.Sprintf("%016x", uint64(s)) }
 // A Seq is a call's sequence number within its session, starting at 1 (rule B2).
 type Seq uint64
 
-// An ID identifies a call, as well as any wait or hold that results from it.
+// An ID identifies a call. The same ID refers to the call while it waits and to any hold that it
+// acquires.
 type ID struct {
 	Session SessionID
 	Seq     Seq

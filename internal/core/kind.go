@@ -38,7 +38,7 @@ func Kinds() iter.Seq[Kind] {
 // Valid reports whether k is a known kind. Messages from newer releases may contain unknown kinds.
 func (k Kind) Valid() bool { return k >= Lock && k < end }
 
-// Optional reports whether k can be omitted from the response to a request for all kinds. If the
+// Optional reports whether the server may omit k when a caller asks for objects of every kind. If the
 // caller lacks permission for an optional kind, the server omits that kind instead of rejecting the
 // request. This preserves compatibility with older credentials files, which might not list the newer
 // kinds.

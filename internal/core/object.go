@@ -22,7 +22,7 @@ func (a Object) Compare(b Object) int {
 // Next returns the smallest Object that sorts after a.
 func (a Object) Next() Object { return Object{a.Kind, a.Name + "\x00"} }
 
-// Properties describe an object, apart from its holders and waiters.
+// Properties contains an object's attributes, excluding its holders and waiters.
 type Properties struct {
 	Limit   int64  // effective semaphore limit, channel capacity or limiter burst
 	Held    int64  // held permits, total channel elements, wait group counter or map entries

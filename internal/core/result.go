@@ -34,8 +34,9 @@ type Result struct {
 	DeadLetter *DeadLetter // set if an element that awaits acknowledgement is a dead letter
 }
 
-// CodecDiffers is the Value of a Mismatch result caused by a different codec.
+// CodecDiffers is the Value of a Mismatch result when the request's codec differs from the object's.
 const CodecDiffers = -2
 
-// DeadLetterUnfit is the Value of a Mismatch result caused by an unsuitable dead-letter channel.
+// DeadLetterUnfit is the Value of a Mismatch result when a retry policy names a dead-letter channel
+// that cannot be used.
 const DeadLetterUnfit = -3

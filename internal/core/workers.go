@@ -6,10 +6,11 @@ import (
 	"time"
 )
 
-// FailingPriority is the priority with which a failing worker receives, so that all others go first.
+// FailingPriority is the priority that a failing worker uses to receive jobs, so that all other
+// workers are served first.
 const FailingPriority = math.MinInt32
 
-// The shortest and the longest pause of a failing worker.
+// The minimum and maximum backoff delays for a failing worker.
 const (
 	MinFailurePause = 100 * time.Millisecond
 	MaxFailurePause = 10 * time.Second
@@ -19,18 +20,19 @@ const (
 // continues until a job succeeds. It keeps a broken worker from rapidly using up every job's retry
 // attempts. The zero value is ready to use.
 //
-// The delay doubles each time, up to a limit. If the worker fails new jobs, it is probably broken, so
-// the limit grows quickly. If the worker fails only retried jobs, the jobs are probably bad, so the
-// limit grows slowly. This keeps a backlog of bad jobs from stalling a healthy worker for hours.
+// The delay doubles each time, up to a limit that depends on which jobs fail. If jobs fail on their
+// first attempt, the limit grows quickly, because the worker is probably broken. If only retried jobs
+// fail, the limit grows slowly, because the jobs themselves are probably bad. This keeps a backlog of
+// bad jobs from stalling a healthy worker for hours.
 type WorkerBackoff struct {
 	pause time.Duration // 0 unless the worker is failing
 	limit time.Duration // 0 until the first job has ended
 }
 
-// Succeeded ends the pauses.
+// Succeeded resets the backoff after a job succeeds.
 func (b *WorkerBackoff) Succeeded() { *b = WorkerBackoff{limit: MinFailurePause} }
 
-// Failed notes that an attempt at a job has failed. Attempts count from 1.
+// Failed records that a job failed on the given attempt. Attempts are numbered from 1.
 func (b *WorkerBackoff) Failed(attempt int) {
 	limit := cmp.Or(b.limit, MaxFailurePause) // a worker that has never succeeded may be broken from its start
 	if attempt == 1 {
@@ -43,5 +45,5 @@ func (b *WorkerBackoff) Failed(attempt int) {
 // Pause returns the time until the next job, or 0 if the worker is not failing.
 func (b *WorkerBackoff) Pause() time.Duration { return b.pause }
 
-// Paused notes that a pause is over, and makes the next one longer.
+// Paused records that the worker has finished waiting. It doubles the next delay, up to the limit.
 func (b *WorkerBackoff) Paused() { b.pause = min(2*b.pause, b.limit) }

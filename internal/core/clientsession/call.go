@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// A call tracks an operation started by a Start method or Close, until its final event.
+// A call tracks an operation from the time that a Start method or Close begins it until its final
+// event is emitted.
 type call struct {
 	id    CallID
 	class Class // 0 for the Close call
@@ -43,13 +44,14 @@ const (
 	finished              // the user has received the final event
 )
 
-// needsCurrent reports whether the call is meaningful only in the current session.
+// needsCurrent reports whether the call is tied to the current session and cannot be resent in a new
+// session.
 func (c *call) needsCurrent() bool { return c.oneSession || c.hold != nil && c.relockBody == nil }
 
 func (c *call) isHeld() bool { return c != nil && c.phase == held }
 
-// lostEvent returns the Lost event to report when a call tries to use hold c after it has ended. It is
-// safe to call on a nil receiver.
+// lostEvent returns the Lost event for a call that tried to use hold c after the hold ended. The
+// receiver may be nil.
 func (c *call) lostEvent() Event {
 	e := Event{Status: Lost, Reason: ReasonEnded}
 	if c != nil && c.reason != 0 {
@@ -124,9 +126,9 @@ func (s *Session) StartOnHold(hold CallID, body any) CallID {
 	return s.startOnHold(&call{class: ClassChange, body: body, hold: s.calls[hold]})
 }
 
-// StartEndingHold starts a call that ends the given hold as a side effect, such as a transfer to
-// another client. If the call succeeds, the Session emits Ended for the hold, followed by Done for the
-// call. If the call is rejected, the hold is unaffected.
+// StartEndingHold starts a call that ends the given hold as a side effect, for example by transferring
+// it to another client. If the call succeeds, the Session emits Ended for the hold, followed by Done
+// for the call. If the call is rejected, the hold is unaffected.
 func (s *Session) StartEndingHold(hold CallID, body any) CallID {
 	return s.startOnHold(&call{class: ClassChange, body: body, hold: s.calls[hold], endsHold: true})
 }
@@ -135,8 +137,8 @@ func (s *Session) StartEndingHold(hold CallID, body any) CallID {
 // the lock, and later reacquires the lock as a new hold. The Session emits Ended for the old hold just
 // before it emits Granted for the new one.
 //
-// The call can release the lock only if the old hold still exists. If the hold might have ended, the
-// Session sends relockBody instead. That body is an ordinary request for the lock.
+// If the old hold might already have ended, the call can no longer rely on releasing it. In that case,
+// the Session sends relockBody, an ordinary request for the lock, instead of body.
 //
 // If the cluster rejects the call, the old hold might still exist. The user must then release the hold
 // with End.
@@ -199,8 +201,8 @@ func (s *Session) Close() CallID {
 // is lost first, the hold might remain in the cluster until a new session replaces the lost one. In
 // that case, the event is delivered when the new session opens.
 //
-// An operator might revoke the hold before the End reaches the cluster. In that case, the Session
-// reports the revocation by delivering Lost before Ended.
+// If an operator revokes the hold before the End request reaches the cluster, the Session delivers a
+// Lost event followed by Ended.
 func (s *Session) End(id CallID) {
 	c := s.calls[id]
 	switch {
@@ -215,9 +217,9 @@ func (s *Session) End(id CallID) {
 	}
 }
 
-// EndUnused is like End, but also informs the cluster that the program never used the hold. For a
-// channel element, for example, the cluster then does not count the delivery as an attempt. Until the
-// user receives Granted, End and EndUnused are equivalent.
+// EndUnused is like End, but also informs the cluster that the program never used the hold. For
+// example, if the hold is on a channel element, the cluster does not count the delivery as an attempt.
+// Until the user receives Granted, End and EndUnused are equivalent.
 func (s *Session) EndUnused(id CallID) {
 	if c := s.calls[id]; c != nil && !c.ending {
 		c.used = false
@@ -246,15 +248,15 @@ func (s *Session) finish(c *call, e Event) {
 	s.loseIfOverOnServer(c.hold)
 }
 
-// endHoldOf handles calls that end a hold as a side effect. After such a call succeeds, endHoldOf
-// emits the hold's final event.
+// endHoldOf emits the final event for the hold that c ended as a side effect, if there is such a hold.
+// It is called after c succeeds.
 func (s *Session) endHoldOf(c *call) {
 	if c.endsHold && c.hold.isHeld() && !c.hold.ending {
 		s.finish(c.hold, Event{Status: Ended})
 	}
 }
 
-// forgetSeqs removes c's seqs from the current session.
+// forgetSeqs removes c's sequence numbers from the current session.
 func (s *Session) forgetSeqs(c *call) {
 	if c.phase == held {
 		s.current.numHeld--
@@ -266,8 +268,8 @@ func (s *Session) forgetSeqs(c *call) {
 	c.seq, c.endSeq = 0, 0
 }
 
-// retry queues a call that had no effect, so that it is resent. If the call's target hold is gone,
-// retry finishes the call instead.
+// retry queues a call to be resent after an attempt that had no effect. If the call operates on a hold
+// that has since ended, retry finishes the call with a Lost event instead.
 func (s *Session) retry(c *call) {
 	unlist(c)
 	s.forgetSeqs(c)
@@ -306,8 +308,8 @@ func (s *Session) loseHold(c *call, reason Reason) {
 	s.events = append(s.events, Event{Call: c.id, Status: Lost, Reason: reason})
 }
 
-// loseOneHold reports the loss of a single hold in a session that is still alive. If the user has
-// already called End, the call also receives Ended.
+// loseOneHold notifies the user that a single hold was lost even though its session is still alive. If
+// the user has already called End on the hold, loseOneHold also emits Ended.
 func (s *Session) loseOneHold(c *call, reason Reason) {
 	ending := c.ending
 	s.loseHold(c, reason)
@@ -316,9 +318,9 @@ func (s *Session) loseOneHold(c *call, reason Reason) {
 	}
 }
 
-// loseIfOverOnServer reports a hold as lost if it has ended on the server. However, the client might
-// have ended the hold itself, for example by transferring it to another client. If such a call is
-// still in flight, the decision is postponed until its response arrives.
+// loseIfOverOnServer reports a hold as lost if it has ended on the server. If one of the client's own
+// in-flight calls (such as a leadership transfer) might have ended the hold, the decision is postponed
+// until the server responds to that call.
 func (s *Session) loseIfOverOnServer(hold *call) {
 	if !hold.isHeld() || !hold.overOnServer || hold.ending {
 		return
@@ -332,8 +334,8 @@ func (s *Session) loseIfOverOnServer(hold *call) {
 	s.loseOneHold(hold, ReasonEnded)
 }
 
-// recall notifies the user that an operator has requested the release of a hold. Each hold is recalled
-// at most once.
+// recall notifies the user that an operator has asked it to release a hold. The user is notified at
+// most once per hold.
 func (s *Session) recall(c *call, body any) {
 	if c.phase != held || c.ending || c.recalled {
 		return

@@ -29,9 +29,10 @@
 // A session is lost when its deadline passes or the server reports that it has ended. If the session
 // was revoked, it is also considered lost as soon as its last hold is released.
 //
-// When a session is lost, so are all its holds, and the next Attach opens a replacement session. Until
-// then, the client does not know whether its in-flight changes and releases took effect. These calls
-// are said to be in doubt. The response to the Attach reports their outcomes.
+// When a session is lost, so are all its holds, and the next Attach opens a replacement session. Any
+// in-flight call that changes state or releases a hold is now "in doubt": the client does not know
+// whether it took effect. The server reports the outcomes of these calls in its response to the
+// Attach.
 //
 // # Invariants
 //
@@ -70,30 +71,31 @@
 // forward, holds might be lost early, which is safe.
 //
 // At the deadline, the client treats all holds as lost without contacting a server. Methods such as
-// Hold.Err read the clock instead of relying on a timer. When a paused process resumes, a goroutine
-// can run before overdue timers fire.
+// Hold.Err read the clock instead of relying on a timer, because when a paused process resumes, its
+// goroutines can run before overdue timers fire.
 //
-// A5. Once the client has declared a session lost, it never resumes that session. The program has
-// already abandoned the session's holds and will never release them. Instead, the client opens a
-// replacement session, and the cluster ends the old one immediately.
+// A5. Once the client has declared a session lost, it never resumes that session, because the program
+// has already abandoned the session's holds and will never release them. The client opens a
+// replacement session instead, and the cluster ends the old one immediately.
 //
-// Ending the old session lets other clients acquire its locks. So if any holds were lost, the client
-// first waits for the program to stop its work. It waits for Config.EndEarly + min(margin, 1 s).
+// As soon as the old session ends, other clients can acquire its locks. If any holds were lost, the
+// client therefore gives the program time to stop its work before replacing the session. The delay is
+// Config.EndEarly + min(margin, 1 s).
 //
-// Some work needs time to stop even though no hold protects it. A wait group's tasks are one example.
-// So if Config.EndEarly is set and no calls are active, the client lets the old lease expire before
-// opening a new session. A new call from the program cancels this delay.
+// Some work, such as a wait group's tasks, needs time to stop even though no hold protects it. If
+// Config.EndEarly is set and no calls are active, the client therefore lets the old lease expire
+// before opening a new session. The client stops waiting as soon as the program makes a new call.
 //
 // A session's TTL never changes.
 //
-// B7. Unlock methods without a context parameter do not wait for the cluster. The release still takes
-// effect before any later call in the same session, and waiting processes acquire the lock in queue
-// order. However, a TryLock in another process might fail for a short time after Unlock returns. If
-// the lock is delegated, this window is about 20 ms (F10).
+// B7. Unlock methods without a context parameter do not wait for the cluster to respond. The cluster
+// still releases the lock before it applies any later call from the same session, and waiting
+// processes acquire the lock in queue order. However, a TryLock in another process might fail for a
+// short time after Unlock returns. If the lock is delegated, this window is about 20 ms (F10).
 //
-// Hold.Unlock blocks until the cluster has applied the release. If the session is lost in the
-// meantime, other clients still see the hold. Hold.Unlock then blocks until the session is replaced.
-// Close sends all pending releases before it ends the session.
+// Hold.Unlock blocks until the cluster has released the hold. If the session is lost in the meantime,
+// Hold.Unlock blocks until the session is replaced, because other clients can still see the hold.
+// Close sends all pending release requests before it ends the session.
 //
 // B8. Calls survive the loss of their session. If a state-changing call completed in the lost session
 // and its result was stored, the user receives that result. If the outcome cannot be determined, the
@@ -112,13 +114,13 @@
 // not ended, and finally that the session's deadline has not passed. If the deadline has passed, the
 // client undoes the first step and requests the lock from the cluster.
 //
-// The checks must come last. Otherwise, a process could pass them, pause until its lease expired, and
-// then enter the critical section while another client holds the lock. Unlock also checks the
-// deadline, because it must report a lost hold.
+// The client must mark the hold as in use before it performs these checks. Otherwise, a process could
+// pass the checks, pause until its lease expired, and then enter the critical section while another
+// client holds the lock. Unlock also checks the deadline, so that it can report a lost hold.
 //
-// F6. An idle hold does not count as locked, so a second Unlock panics. Because no work depends on an
-// idle hold, the client does not report its loss. Losing an idle hold also does not delay the
-// replacement session (rule A5).
+// F6. Once the program unlocks a delegated hold, the hold is idle, and calling Unlock again panics. No
+// work depends on an idle hold. If such a hold is lost, the client therefore neither notifies the
+// program nor waits before replacing the session (rule A5).
 //
 // F7. The client releases a hold after it has been idle for 10 to 20 ms. Keeping the hold longer is
 // risky: if the process dies, other clients have to wait for the lease to expire. A handle requests
@@ -133,14 +135,17 @@
 // handover to another client requires a Raft commit.
 //
 // F9. In two cases, the client releases a delegated hold voluntarily, so that the cluster does not
-// have to withdraw the delegation. First, LockContext and TryLockContext release the handle's idle
-// hold in the same frame that carries their request. Second, Unlock releases the hold if the program
-// has called Signal or Broadcast.
+// have to withdraw the delegation:
 //
-// F10. While a hold is idle, a Try from another client fails. If the response indicates that the lock
-// is delegated, that client retries once after 5 ms.
+//   - LockContext and TryLockContext release the handle's idle hold in the same frame that carries
+//     their new request.
+//   - Unlock releases the hold if the program has called Signal or Broadcast.
 //
-// F11. Shutdown, Close and revocation withdraw all of a session's delegations.
+// F10. An idle hold still occupies the lock, so a Try call from another client fails. If the response
+// indicates that the lock is delegated, that client retries once after 5 ms.
+//
+// F11. All of a session's delegations are withdrawn when the program calls Shutdown or Close, or when
+// the session is revoked.
 //
 // F12. Delegation requires state machine version 5. With earlier versions, the server grants locks
 // without delegating them.

@@ -4,8 +4,8 @@ import (
 	"time"
 )
 
-// A CallID identifies a user's call. Unlike a seq, it does not change when the call is resent in
-// another session. Zero means no call.
+// A CallID identifies a user's call. Unlike a sequence number, it does not change when the call is
+// resent in another session. Zero means no call.
 type CallID uint64
 
 // A Class determines what happens to a call if its session is lost before the result arrives.
@@ -78,7 +78,7 @@ type Config struct {
 // A Secret proves to the cluster that a session belongs to this client.
 type Secret [16]byte
 
-// A Range covers the seqs from First to Last, inclusive.
+// A Range represents the sequence numbers from First to Last, inclusive.
 type Range struct{ First, Last uint64 }
 
 // An Attach is the first frame of a stream.
@@ -126,7 +126,8 @@ type Frame struct {
 	Ops   []Op
 }
 
-// A Renewal is the server's response for one Lease. Its values are the same as in the API.
+// A Renewal is the server's response to a request to renew one Lease. Its values match those in the
+// API.
 type Renewal uint8
 
 const (

@@ -81,15 +81,16 @@ func (s *Session) Current() (id uint64, deadline time.Duration) {
 	return s.current.id, s.current.deadline
 }
 
-// LossReason returns the reason for the most recent session loss, or 0 if there has been none.
+// LossReason returns the reason why a session was most recently lost, or 0 if no session has been
+// lost.
 func (s *Session) LossReason() Reason { return s.lossReason }
 
 // Margin returns the safety margin for a lease. The client abandons a session this long before its
 // lease expires (rule A4).
 func (s *Session) Margin() time.Duration { return s.margin }
 
-// StopTime returns the time allowed for work to stop after its hold is lost. The client waits this
-// long before it lets other clients acquire the object (rule A5).
+// StopTime returns how long the program has to stop its work after losing a hold. The client waits
+// this long before it lets other clients acquire the object (rule A5).
 func (s *Session) StopTime() time.Duration { return s.cfg.EndEarly + min(s.margin, maxRest) }
 
 // TakeEvents returns the events since the previous call to TakeEvents, in order.
@@ -194,8 +195,8 @@ func (s *Session) Renewed(now time.Duration, lease Lease, r Renewal) {
 }
 
 // extendDeadline extends the deadline after a successful Attach or Renew. The new deadline is measured
-// from the start of the call. That is the earliest time at which the cluster could have renewed the
-// lease (rule A4).
+// from the start of the call, because that is the earliest time at which the cluster could have
+// renewed the lease (rule A4).
 func (s *Session) extendDeadline(start time.Duration) {
 	s.current.renewedAt = max(s.current.renewedAt, start)
 	s.current.deadline = max(s.current.deadline, start+s.cfg.TTL-s.margin-s.cfg.EndEarly)
@@ -263,8 +264,8 @@ func (s *Session) loseSession(now time.Duration, reason Reason) {
 	s.stream.state = streamDown
 }
 
-// SkipRest skips the delay that gives work time to stop after a session is lost. Call it if none of
-// the lost holds were in use (rule F6).
+// SkipRest lets the client replace a lost session without waiting for the program to stop its work.
+// Call it if none of the lost holds were in use (rule F6).
 func (s *Session) SkipRest() {
 	if !s.restsForLease {
 		s.notBefore = s.now
@@ -318,8 +319,8 @@ func (s *Session) carryOver(c *call, reason Reason) {
 	}
 }
 
-// endWithClose finishes a call that is still active when the session ends after Close. There will be
-// no new session in which to retry it.
+// endWithClose finishes a call that is still active when Close ends the session. The call cannot be
+// retried, because no new session will be opened.
 func (s *Session) endWithClose(c *call, reason Reason) {
 	switch {
 	case c.phase == lost: // the user still has to call End

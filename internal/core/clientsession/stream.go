@@ -28,8 +28,9 @@ const minOwnAcks = 1024
 // Connect starts a stream and returns the Attach to send as its first frame. The caller must pass a
 // fresh random secret, which is used if the stream opens a new session.
 //
-// Connect returns false during the delay after a session loss (rule A5), in which case the caller
-// should retry at NextDue. It always returns false once Close has completed.
+// After a session is lost, the client might have to wait before replacing it (rule A5). During that
+// time, Connect returns false, and the caller should retry at the time returned by NextDue. Once Close
+// has completed, Connect always returns false.
 func (s *Session) Connect(now time.Duration, secret Secret) (a Attach, ok bool) {
 	now = s.Advance(now)
 	if s.closed || !s.isOpen() && now < s.notBefore {
@@ -75,8 +76,8 @@ func (s *Session) Attached(now time.Duration, epoch uint64, a Attached) (up bool
 }
 
 // open starts a new session from the response to an Attach. If the new session replaces a lost one,
-// open also resolves the calls that were in flight when it was lost. A very late response can mean
-// that the new session has already expired, but those calls are resolved anyway.
+// open also resolves the lost session's in-flight calls. It does so even if the response arrives so
+// late that the new session has already expired.
 func (s *Session) open(now time.Duration, a Attached) {
 	s.stream.state = streamUp
 	s.stream.nextSeq = 1
@@ -91,8 +92,8 @@ func (s *Session) open(now time.Duration, a Attached) {
 }
 
 // settleInDoubt resolves the lost session's in-flight calls, using the outcomes that the server
-// reported (rule B8). Pending releases always succeed, because the lost session's holds have all
-// ended.
+// reported (rule B8). A pending request to release a hold always succeeds, because all of the lost
+// session's holds have ended.
 func (s *Session) settleInDoubt(a Attached) {
 	if len(s.inDoubt) == 0 {
 		return
@@ -120,7 +121,8 @@ func (s *Session) settleInDoubt(a Attached) {
 	}
 }
 
-// settleWithoutEffect handles a change that did not take effect in the lost session.
+// settleWithoutEffect resolves a state-changing call that did not take effect before its session was
+// lost.
 func (s *Session) settleWithoutEffect(c *call) {
 	switch {
 	case c.ending:
@@ -132,11 +134,12 @@ func (s *Session) settleWithoutEffect(c *call) {
 	}
 }
 
-// resume arranges to resend every op after sequence number last. If the user has cancelled one of
-// those calls in the meantime, that call is not resent and finishes immediately.
+// resume arranges to resend every op whose sequence number is greater than last. If the user has
+// cancelled one of those calls in the meantime, the call finishes immediately instead of being resent.
 //
-// If the cluster has no record of a call that it granted earlier, it must have lost committed data.
-// This can happen if a majority of its disks were rolled back. The session is then treated as lost.
+// If the cluster has no record of a call that it granted earlier, resume treats the session as lost,
+// because the cluster must have lost committed data. This can happen if the disks of a majority of
+// nodes were rolled back.
 func (s *Session) resume(now time.Duration, last uint64) {
 	// order-free: any match gives the same result
 	for seq, c := range s.current.bySeq {
@@ -233,9 +236,9 @@ func (s *Session) sortRetries() {
 	}
 }
 
-// checkHoldOf reports whether c can still be sent. If c depends on a hold that has ended, c normally
-// finishes with Lost. A Wait call on a condition variable is sent as an ordinary lock request instead.
-// Use checkHoldOf only on calls that have not taken effect.
+// checkHoldOf reports whether c can still be sent. If c depends on a hold that has ended, c finishes
+// with Lost. The exception is a Wait call on a condition variable, which is converted into an ordinary
+// lock request. Use checkHoldOf only on calls that have not taken effect.
 func (s *Session) checkHoldOf(c *call) bool {
 	switch {
 	case c.hold == nil, c.hold.isHeld():
@@ -307,12 +310,12 @@ func (s *Session) Receive(now time.Duration, epoch uint64, answers []Answer) {
 
 func isFinal(status Status) bool { return status == Done || status == NoResult || status == Refused }
 
-// receiveForHold handles a response to a call that was already granted. The server can repeat a grant,
-// for example after an Attach. A repeated grant is ignored unless it withdraws a delegation (rule F3)
-// or reports the hold's semaphore slots for the first time.
+// receiveForHold handles a response to a call that was already granted. The server can send Granted
+// more than once, for example after an Attach. The repeated response is ignored unless it withdraws a
+// delegation (rule F3) or reports the hold's semaphore slots for the first time.
 //
-// Only the first list of slots is used. A later list could be stale, because the user might already
-// have started to release some of the slots.
+// If the server reports the slots more than once, only the first list is used. A later list could be
+// stale, because the user might already have started to release some of the slots.
 func (s *Session) receiveForHold(c *call, a Answer) {
 	switch {
 	case a.Status == Granted && c.delegated && !a.Delegated:

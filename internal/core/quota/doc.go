@@ -11,8 +11,8 @@
 // everyone else out. A client is considered small if it uses at most 1% of the limit. Administrators
 // can open sessions even after the cluster limit has been reached.
 //
-// Q3. Quotas are part of the replicated state. The leader proposes the quotas from its own credentials
-// file. All nodes therefore make the same decisions, even if their files differ.
+// Q3. Quotas are part of the replicated state: the leader reads them from its own credentials file and
+// proposes them through Raft. All nodes therefore enforce the same quotas, even if their files differ.
 //
 // Q4. Quotas are checked only for calls that increase usage. The check happens when the call arrives,
 // and is not repeated if the call has to wait. A client can therefore exceed its quota when its

@@ -37,8 +37,8 @@ func (t *Table) Client(s core.SessionID) quota.Client {
 	return l.charge().Client
 }
 
-// Clients yields each session and its client, starting at from and including ended sessions. It is
-// safe to modify the table during iteration.
+// Clients yields each session and its client, starting at the given session ID. Sessions that have
+// ended are included. It is safe to modify the table during iteration.
 func (t *Table) Clients(from core.SessionID) iter.Seq2[core.SessionID, quota.Client] {
 	return func(yield func(core.SessionID, quota.Client) bool) {
 		for s, l := range t.leases.From(sessionKey(from)) {

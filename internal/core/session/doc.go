@@ -17,19 +17,21 @@
 //
 // # Invariants
 //
-//   - Each call numbered up to State.LastSeq is in exactly one state: waiting, holding, result stored,
-//     or over.
+//   - Every call with a sequence number up to State.LastSeq is in exactly one state: it is waiting,
+//     has a hold, has a stored result, or is over.
 //   - State.OpenCalls counts the calls that are waiting, hold an object, or have a stored result. The
 //     count is normally limited to MaxOpenCalls. The limit is twice as high for calls that release
 //     something, because releases must still work under load.
-//   - When a session ends, its results are kept for GracePeriod and until all its lock-delays have
-//     elapsed. If a client closes its own session, it no longer needs the results. The session is then
-//     removed immediately, unless one of its locks is still within its minimum hold time.
-//   - Each session has one timer, and each call has at most one. A lease timer can fire early, because
-//     most renewals do not reschedule it. All other timers are exact.
-//   - A recall is a request for a client to release a hold. Only live sessions with a stream have
-//     recalls. The recall is removed as soon as the client releases or loses the hold. A lock-delay or
-//     minimum hold time does not postpone the removal.
+//   - After a session ends, its results are kept until both GracePeriod and all its lock-delays have
+//     elapsed. However, a session that its own client closes is removed immediately, because the
+//     client no longer needs the results. Removal is postponed if one of the session's locks is still
+//     within its minimum hold time.
+//   - Each session has one timer, and each call has at most one. A session's timer can fire before the
+//     lease expires, because renewing the lease does not usually reschedule the timer. All other
+//     timers fire exactly when they are due.
+//   - A recall is a request for a client to release a hold. Recalls are stored only for live sessions
+//     that have a stream. A recall is removed as soon as the client releases or loses the hold, even
+//     if a lock-delay or minimum hold time still applies.
 //   - Request records are kept only for live sessions that have no stream. There is one record for
 //     each call that is waiting, holds an object, or ended recently (rule B6).
 //
@@ -45,12 +47,12 @@
 // seen, so that the client can resend any later calls. From then on, the state machine rejects frames
 // with an older epoch.
 //
-// An Attach does not renew the lease. Requests to open a session are not deduplicated: if the response
-// is lost, the session simply expires.
+// An Attach does not renew the lease. Requests to open a session are not deduplicated. If the response
+// to such a request is lost, the new session goes unused and eventually expires.
 //
-// Client instance IDs are per session, not per process. Until a stream is attached to a session, it is
-// identified only by its instance ID and epoch. A process that opens several sessions concurrently
-// must therefore use a different instance ID for each.
+// A process that opens several sessions concurrently must use a different client instance ID for each
+// session. This is because a stream is identified only by its instance ID and epoch until it is
+// attached to a session.
 //
 // B2. A session's calls have consecutive sequence numbers and enter the log in that order. If a frame
 // skips a number, the state machine closes the stream. To drop a call that is already numbered, a
@@ -58,38 +60,39 @@
 //
 // A call that repeats a sequence number is a retry, and gets the same response as the original call.
 // If the original call is still waiting, the retry waits too. If the original call has a hold or a
-// stored result, the grant or result is sent again. Otherwise the response is Over.
+// stored result, the state machine resends its response. Otherwise, the response is Over (no result is
+// available).
 //
-// B3. If a call changes something without creating a hold, the state machine stores its result until
-// the client acknowledges it. Stored results are included in snapshots. Grants need not be stored,
-// because they can be reconstructed from their holds.
+// B3. If a call changes state without creating a hold, the state machine stores the call's result
+// until the client acknowledges it. Stored results are included in snapshots. If a call does create a
+// hold, no result is stored, because the response can be reconstructed from the hold.
 //
-// Rejections and read results are not stored either. If the client resends such a call, the response
-// is Over (no result is available). In contrast, the result of a change is kept until the client
-// acknowledges it. So if an unacknowledged call returns Over, it had no effect and is safe to retry.
+// The results of reads and rejected calls are not stored either, so resending such a call returns
+// Over. A call that changed state does not return Over until the client has acknowledged its result.
+// An unacknowledged call that returns Over therefore had no effect and is safe to retry.
 //
-// An Attach resends all of a session's outstanding results, so their number and size are limited. A
-// session can have up to MaxOpenCalls open calls, and up to MaxDataBytes of results and unacknowledged
-// elements. Beyond these limits, calls fail with Full. Even a waiting receive call can fail this way.
-// The element then stays in the channel.
+// The number and size of a session's outstanding results are limited, because they are all resent
+// after an Attach. MaxOpenCalls limits the number of open calls, and MaxDataBytes limits the total
+// size of results and unacknowledged elements. Beyond these limits, calls fail with Full. This can
+// also happen to a receiver that is already waiting, in which case the element stays in the channel.
 //
 // After a session ends, its results are kept for GracePeriod so that the replacement session can
 // collect them.
 //
-// A Once stores its own result, so a client can simply retry after a missed response. If the result
-// can expire, it is also copied to the session of each caller that was waiting to run the function.
-// The copy keeps a late retry from running the function a second time. If a session has reached its
-// data limit, it does not get a copy.
+// A Once stores its own result, so a client that misses the response can simply retry. If the result
+// has expired by then, however, the retry could run the function a second time. To prevent this, a
+// result that can expire is also copied to the session of each caller that was waiting to run the
+// function. Sessions that have reached their data limit do not get a copy.
 //
 // B4. A single op, End, both cancels waiting calls and releases holds. It identifies the target call
 // by sequence number. A different op is used to release only some of a hold's semaphore permits.
 //
-// A call can complete just before the End that was meant to cancel it. Its stored result is then kept
-// until the client acknowledges it, so that a received element is never lost. If the call acquired a
-// hold, the client receives the grant before the response to End.
+// A call can complete just before an End op arrives to cancel it. The call's result is then kept until
+// the client acknowledges it, so that an element received from a channel is never lost. If the call
+// acquired a hold, the client is notified of the hold before it receives the response to End.
 //
-// B5. A session receives events in log order, so a recall never arrives before its grant. Each of the
-// following is recorded as a change to an object:
+// B5. A session receives events in log order, so a client is never asked to release a hold before it
+// learns that the hold was granted. Each of the following is recorded as a change to an object:
 //
 //   - a hold is granted, is fully or partly released, or enters its lock-delay
 //   - a leader proclaims a value
@@ -102,9 +105,9 @@
 // Changes are not recorded for waiting calls, channel elements or counter updates.
 //
 // Changes have consecutive revision numbers that are identical on all nodes, so a watch can resume on
-// any node. If that node has already discarded the next change, the watch is notified of the gap and
-// receives the current state. Every description or listing of objects includes the revision of the
-// most recent change.
+// any node. If that node has already discarded changes that the watcher has not seen, it reports the
+// gap and sends the current state. Every response that describes or lists objects includes the
+// revision of the most recent change.
 //
 // B6. Clients that make unary calls use a session without a stream. Each call carries the session's
 // secret and a request ID that is unique within the session. Only the first call with a given ID is
@@ -117,7 +120,8 @@
 // Nothing is executed twice, regardless of arrival order.
 //
 // The session remembers the request ID of every call that is waiting or has a hold. It also remembers
-// the last MaxEndedRequests finished calls. If their data exceeds MaxDataBytes, the oldest calls are
-// dropped early. Clients must stop retrying a call before its ID is forgotten. After that, a retry is
-// treated as a new call. All request IDs are discarded when the session ends.
+// the most recently finished calls, up to a limit (MaxEndedRequests). If their data exceeds
+// MaxDataBytes, the oldest calls are dropped early. Clients must stop retrying a call before its ID is
+// dropped, because a later retry is treated as a new call. All request IDs are discarded when the
+// session ends.
 package session

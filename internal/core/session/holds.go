@@ -66,8 +66,8 @@ func (t *holdTable) remove(id core.ID) (Hold, bool) {
 
 func (t *holdTable) len() int { return t.table.Len() + t.numRecent }
 
-// of yields a session's holds in seq order. It does not flush the cache, so it is safe to call during
-// another iteration.
+// of yields a session's holds, ordered by sequence number. It does not flush the cache, so it is safe
+// to call during another iteration.
 func (t *holdTable) of(s core.SessionID) iter.Seq2[core.ID, Hold] {
 	return func(yield func(core.ID, Hold) bool) {
 		r := t.recentOf(s)
@@ -97,7 +97,7 @@ func (t *holdTable) flushed() *cow.Table[core.ID, Hold] {
 	return &t.table
 }
 
-// write moves a slot's hold, if any, to the table.
+// write moves the hold in a cache slot to the main table. It does nothing if the slot is empty.
 func (t *holdTable) write(r *recentHold) {
 	if r.id.Session == 0 {
 		return

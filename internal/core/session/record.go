@@ -14,7 +14,8 @@ import (
 // client's secret, so the original never appears in logs or snapshots.
 type Secret [16]byte
 
-// A Lease contains a session's immutable properties. Only a key session's lease can be replaced.
+// A Lease contains a session's immutable properties. It is never replaced, except in a key session (a
+// session that represents a Redis client's lock).
 type Lease struct {
 	Secret   Secret
 	Instance uint64       // the client instance (rule B1)
@@ -185,8 +186,7 @@ func decodeHold(d *wire.Decoder) Hold {
 // are encoded as in the first version, which had no such fields.
 const flagMore core.Code = 1 << 7
 
-// flagExpires is the bit that encodes a result's Expires field. It is stored together with the arm
-// index.
+// flagExpires is set in a result's encoded arm index if the result's Expires field is true.
 const flagExpires = 1 << 16
 
 // Append appends the encoding of the result.
@@ -244,8 +244,8 @@ func (t *Table) Save(emit func([]byte) error) error {
 	return errors.Join(t.leases.Save(emit), t.states.Save(emit), t.holds.flushed().Save(emit), t.results.Save(emit))
 }
 
-// Restore loads the records written by Save into an empty table. It also restores all timers except
-// wait timeouts, which the caller must set.
+// Restore loads the records written by Save into an empty table. It also restores the timers, except
+// for the timeouts of waiting calls. The caller must set those timeouts.
 func (t *Table) Restore(take func() (*wire.Decoder, error)) error {
 	d, err := take()
 	if err != nil {

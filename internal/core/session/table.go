@@ -49,9 +49,10 @@ type Table struct {
 	recallsByTime cow.Index[recallKey, struct{}]
 }
 
-// A cachedState is one slot in a write-back cache. A call updates its session's state several times,
-// and another call often follows soon after. The cache avoids a table write and a rehash for each
-// update. Methods that read the states table directly must call flush first.
+// A cachedState is one slot in a write-back cache of session states. A single call updates its
+// session's state several times, and another call often follows soon after. Without the cache, each
+// update would write to the table and recompute a hash. Methods that read the states table directly
+// must call flush first.
 type cachedState struct {
 	session core.SessionID // 0 if the slot is empty
 	state   State
@@ -161,8 +162,9 @@ func (t *Table) Attach(s core.SessionID, epoch uint64) { t.modify(s).Epoch = epo
 func (t *Table) UseSeq(id core.ID) { t.modify(id.Session).LastSeq = id.Seq }
 
 // Renew renews a lease at the given time. To keep renewals cheap, it reschedules the session's timer
-// only if the timer is due within half a TTL. Clients renew more often than that, so a healthy
-// session's timer never fires. This matters because firing a timer requires a log entry.
+// only if the timer is due within half a TTL. Because clients renew at intervals shorter than half a
+// TTL, a healthy session's timer is always rescheduled before it fires. This avoids the log entry that
+// firing a timer requires.
 func (t *Table) Renew(s core.SessionID, clock core.Clock) {
 	st := t.modify(s)
 	st.RenewedAt = clock
@@ -184,11 +186,13 @@ func (t *Table) Revoke(s core.SessionID) { t.modify(s).Revoked = true }
 // End ends a session at the given time. The caller must already have cancelled the session's waiting
 // calls and released its holds. Only holds in their lock-delay may remain.
 //
-// The session's records are kept for GracePeriod and until all its lock-delays have elapsed. This lets
-// a lock's description show which session caused the delay. A key session is removed immediately.
+// The session's records are kept until both GracePeriod and all its lock-delays have elapsed, so that
+// users who inspect a delayed lock can see which session held it. A key session is removed
+// immediately.
 //
-// End computes and stores the removal time, so that all nodes agree on it. A node cannot recompute the
-// time after restoring a snapshot, because the relevant holds might be gone by then.
+// End stores the time at which the records will be removed, so that all nodes agree on it. A node
+// cannot recompute that time after restoring a snapshot, because the holds that determined it might be
+// gone by then.
 func (t *Table) End(s core.SessionID, clock core.Clock) {
 	t.charge(t.load(s).state.lease, -1)
 	if k := t.Key(s); k != nil {
@@ -223,7 +227,7 @@ func (t *Table) remove(s core.SessionID) {
 	t.states.Delete(sessionKey(s))
 }
 
-// AddWait counts a newly waiting call as one of its session's open calls.
+// AddWait increments a session's count of open calls when one of its calls starts waiting.
 func (t *Table) AddWait(id core.ID) { t.addOpenCalls(id, 1) }
 
 // RemoveWait undoes AddWait when the call stops waiting.
@@ -292,13 +296,14 @@ func (t *Table) Hold(id core.ID) (Hold, bool) { return t.holds.get(id) }
 // Result returns a call's stored result.
 func (t *Table) Result(id core.ID) (StoredResult, bool) { return t.results.Get(id) }
 
-// HoldsOf yields a session's holds, ordered by seq. They must not be modified during iteration.
+// HoldsOf yields a session's holds, ordered by sequence number. The holds must not be modified during
+// iteration.
 func (t *Table) HoldsOf(s core.SessionID) iter.Seq2[core.ID, Hold] {
 	return t.holds.of(s)
 }
 
-// ResultsOf yields a session's stored results, ordered by seq. They must not be modified during
-// iteration.
+// ResultsOf yields a session's stored results, ordered by sequence number. The results must not be
+// modified during iteration.
 func (t *Table) ResultsOf(s core.SessionID) iter.Seq2[core.ID, StoredResult] {
 	return ofSession(&t.results, s)
 }

@@ -7,9 +7,9 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// A timer fires at a given cluster time. If id.Seq is 0, the timer belongs to a session. It expires
-// the lease of a live session, or removes the records of an ended session. Any other timer belongs to
-// a call, and fires when the call times out or its lock-delay ends.
+// A timer fires at a given cluster time. If id.Seq is 0, the timer belongs to a session, and fires
+// when the lease expires or when the ended session's records are due to be removed. Otherwise, the
+// timer belongs to a call, and fires when the call times out or its lock-delay ends.
 type timer struct {
 	at core.Clock
 	id core.ID
@@ -50,13 +50,13 @@ func (t *Table) NextDue() (core.Clock, bool) {
 	return a.at, ok && a.at != core.Never
 }
 
-// Due returns the first session or call that is due at the given time. It keeps returning the same
-// result until the caller has handled it.
+// Due returns the first session or call whose timer has expired as of the given time. It keeps
+// returning the same ID until the caller has handled that timer.
 //
-// Every node must expire sessions in the same order, but their lease timers can differ. A timer can be
-// early, because Renew does not always reschedule it. After a node restores a snapshot, however, all
-// its timers are exact. Due therefore first moves an early timer to the real expiry time, even if that
-// time has also passed.
+// Lease timers can differ between nodes: Renew sometimes leaves a timer set too early, whereas
+// restoring a snapshot sets every timer exactly. All nodes must still expire sessions in the same
+// order. When Due finds an early timer, it therefore reschedules the timer for the lease's actual
+// expiry time, even if that time has also passed.
 func (t *Table) Due(clock core.Clock) (core.ID, bool) {
 	for {
 		next, _, ok := t.timers.First(timer{at: math.MinInt64})

@@ -133,9 +133,9 @@ func (q *Queues) FirstCandidate(obj core.Object, of core.SessionID) (core.ID, bo
 	return core.ID{}, false
 }
 
-// Joint yields the calls in an object's queues that have more than one arm, such as a select or
-// LockAll. It is used for deadlock detection, so it yields nothing for kinds that cannot deadlock. The
-// queues must not be modified during iteration.
+// Joint yields the multi-arm calls (such as a select or LockAll) that are waiting for an object.
+// Because Joint is used for deadlock detection, it yields nothing if the object's kind cannot cause a
+// deadlock. The queues must not be modified during iteration.
 func (q *Queues) Joint(obj core.Object) iter.Seq[core.ID] { return q.inClass(classJoint, obj, 0) }
 
 func (q *Queues) checkClasses() error {

@@ -37,8 +37,7 @@ type position struct {
 	arm      int // index in Waiter.Arms, for a waiter with several arms in one queue
 }
 
-// Compare is called many times per tree lookup. It avoids cmp.Or, because all of that function's
-// arguments are evaluated up front.
+// Compare runs many times per tree lookup, so it avoids cmp.Or, which does not short-circuit.
 func (a position) Compare(b position) int {
 	if c := a.object.Compare(b.object); c != 0 {
 		return c
@@ -58,8 +57,9 @@ func (a position) Compare(b position) int {
 	return cmp.Compare(a.arm, b.arm)
 }
 
-// A naming is an index entry that records a waiting call's promise not to release a hold while it
-// waits (rule G1). Deadlock detection uses the index to find all such calls for a given hold.
+// A naming is an index entry that links a hold to a waiting call. It records that the caller has
+// promised to keep the hold while it waits (rule G1). Deadlock detection uses the index to find all
+// such calls for a given hold.
 type naming struct{ hold, wait core.ID }
 
 func (a naming) Compare(b naming) int {
@@ -146,9 +146,9 @@ func addCount(counts *cow.Index[core.Object, int64], obj core.Object, n int64) {
 	}
 }
 
-// Remove removes a waiter from all of its queues, and reports whether the call was waiting. It then
-// calls headLeft for each arm that was first in its queue. The next waiter in that queue might now be
-// able to proceed.
+// Remove removes a waiter from all of its queues, and reports whether the call was waiting. It calls
+// headLeft for each queue in which the waiter was first, because the next waiter in that queue might
+// now be able to proceed.
 func (q *Queues) Remove(id core.ID, headLeft func(core.Object, core.Side)) (w Waiter, ok bool) {
 	w, ok = q.waiters.Delete(id)
 	if !ok {
@@ -232,8 +232,8 @@ func (q *Queues) NextBehind(obj core.Object, side core.Side, at Place) (core.ID,
 	return id, ok && p.object == obj && p.side == side
 }
 
-// OfObject yields an object's waiters queue by queue, in service order. A waiter that is in two of the
-// queues is yielded twice.
+// OfObject yields an object's waiters one queue at a time, in the order in which they will be served.
+// If a waiter is in two of the queues, it is yielded twice.
 func (q *Queues) OfObject(obj core.Object) iter.Seq2[core.ID, Waiter] {
 	return func(yield func(core.ID, Waiter) bool) {
 		for p, id := range q.waitersFrom(queueStart(obj, core.SideNone)) {
@@ -247,8 +247,9 @@ func (q *Queues) OfObject(obj core.Object) iter.Seq2[core.ID, Waiter] {
 	}
 }
 
-// waitersFrom yields positions in order, starting at from. If a waiter has several arms in one queue,
-// waitersFrom yields the first and skips the rest with a single lookup.
+// waitersFrom yields queue positions in order, starting at the given position. If a waiter has several
+// arms in one queue, waitersFrom yields the first arm's position and skips the rest with a single
+// lookup.
 func (q *Queues) waitersFrom(from position) iter.Seq2[position, core.ID] {
 	return func(yield func(position, core.ID) bool) {
 		for p, id, ok := q.positions.First(from); ok && yield(p, id); p, id, ok = q.positions.First(p) {
@@ -257,7 +258,8 @@ func (q *Queues) waitersFrom(from position) iter.Seq2[position, core.ID] {
 	}
 }
 
-// OfSession yields a session's waiters in seq order. The queues must not be modified during iteration.
+// OfSession yields a session's waiters, ordered by sequence number. The queues must not be modified
+// during iteration.
 func (q *Queues) OfSession(s core.SessionID) iter.Seq2[core.ID, Waiter] {
 	return func(yield func(core.ID, Waiter) bool) {
 		for id, w := range q.Scan(s) {
