@@ -1383,8 +1383,8 @@ type WatchRequest struct {
 	// Watches all objects whose names start with this prefix. Set this field instead of `name`. The
 	// caller needs permission only for the matching objects.
 	//
-	// For an efficient watch, set `kind` and end the prefix with a slash. Other multi-object watches are
-	// more expensive, so the node limits their number.
+	// If `kind` is set and the prefix ends with a slash, the watch does not count against the limit on
+	// multi-object watches.
 	//
 	// Nodes running release 0.2.0 or earlier do not support this field. They ignore it in a gRPC request
 	// and reject it as a URL parameter.

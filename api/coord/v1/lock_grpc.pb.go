@@ -33,6 +33,7 @@ const (
 // A call needs a request ID if it acquires or modifies something. The ID must be 1 to 128 bytes long
 // and unique within the session. A retry with the same ID gets the same result as the original call,
 // even if the other fields differ. If the original call is still waiting, the retry waits too.
+// However, a retry that sets `try` returns BUSY and leaves the original call waiting.
 //
 // The cluster remembers each session's last 128 completed calls. It remembers fewer calls if their
 // results total more than 4 MiB.
@@ -99,6 +100,7 @@ func (c *lockServiceClient) Unlock(ctx context.Context, in *UnlockRequest, opts 
 // A call needs a request ID if it acquires or modifies something. The ID must be 1 to 128 bytes long
 // and unique within the session. A retry with the same ID gets the same result as the original call,
 // even if the other fields differ. If the original call is still waiting, the retry waits too.
+// However, a retry that sets `try` returns BUSY and leaves the original call waiting.
 //
 // The cluster remembers each session's last 128 completed calls. It remembers fewer calls if their
 // results total more than 4 MiB.

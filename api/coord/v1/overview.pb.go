@@ -550,9 +550,9 @@ func (x *GetObjectResponse) GetShards() *ShardOwners {
 // ShardOwners lists the owners of a set's shards at a given log index.
 type ShardOwners struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The election that chose each shard's owner. Shards without an owner are omitted. Notes and values
-	// are truncated to 256 bytes. If the holders' metadata exceeds 768 KiB in total, the remaining
-	// holders are listed without metadata.
+	// The shard elections that have a holder. This includes a failed owner whose lock delay has not yet
+	// expired. Notes and values are truncated to 256 bytes. If the holders' metadata exceeds 768 KiB in
+	// total, the remaining holders are listed without metadata.
 	Elections []*ObjectSummary `protobuf:"bytes,1,rep,name=elections,proto3" json:"elections,omitempty"`
 	// True if the caller does not have read permission on every election in the set. In that case,
 	// `elections` is empty.
@@ -1329,7 +1329,8 @@ func (x *GetActivityResponse) GetIntervals() []*Activity {
 type Activity struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Start *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`
-	// The length of this interval. The first and last intervals are shorter than the others.
+	// How much of the interval the statistics cover. The first and last intervals are only partly
+	// covered.
 	Covered *durationpb.Duration `protobuf:"bytes,2,opt,name=covered,proto3" json:"covered,omitempty"`
 	// The number of log entries committed and the number of holds granted.
 	Commits int64 `protobuf:"varint,3,opt,name=commits,proto3" json:"commits,omitempty"`

@@ -31,7 +31,7 @@ type AcquireRequest struct {
 	// The number of permits. Defaults to 1.
 	Count int64 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
 	// The semaphore's limit. The first call stores it, and later calls must specify either the same
-	// limit or 0.
+	// limit or 0. After a Resize, any limit is accepted (cluster version 4 and later).
 	Limit int64 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
 	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,6,opt,name=try,proto3" json:"try,omitempty"`

@@ -3059,7 +3059,8 @@ func (x *Transfer) GetToSessionId() uint64 {
 }
 
 // Add adds delta to a wait group's counter and returns DONE with the new value. If the sum is
-// negative, Add leaves the counter unchanged and returns INVALID with the current value.
+// negative, Add leaves the counter unchanged and returns INVALID with the current value. In a group
+// that is marked as "cut short", the counter stops at zero instead.
 //
 // The cluster records which session added each task. A negative delta completes this session's tasks
 // first, and then the oldest tasks of other sessions.
@@ -3450,12 +3451,12 @@ func (x *SetRetryPolicy) GetPolicy() *RetryPolicy {
 	return nil
 }
 
-// Redrive moves dead letters back to their source channel and resets their attempt counts. It stops
-// when the source channel is full. Elements in the dead-letter channel are moved first, followed by
-// any that are still waiting for room in that channel.
+// Redrive moves dead letters back to their source channel and resets their attempt counts. It first
+// moves as many elements from the dead-letter channel as will fit. It then requeues the dead letters
+// that were set aside, even if the source channel is full.
 //
-// The op returns DONE with the number of elements moved. It returns BUSY if the source channel was
-// already full. Requires cluster version 6.
+// The op returns DONE with the number of elements moved. It returns BUSY if nothing was moved because
+// there was no room. Requires cluster version 6.
 type Redrive struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Name       string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -5016,7 +5017,8 @@ type Party struct {
 	Count     int64                  `protobuf:"varint,6,opt,name=count,proto3" json:"count,omitempty"`
 	// How long the call has held or waited for the object, measured on the cluster clock.
 	For *durationpb.Duration `protobuf:"bytes,7,opt,name=for,proto3" json:"for,omitempty"`
-	// The remaining lock_delay or min_hold time. Set only if the holder is gone.
+	// The remaining lock_delay or min_hold time. Set only after the holder has released the object or
+	// lost its session.
 	Delayed *durationpb.Duration `protobuf:"bytes,8,opt,name=delayed,proto3" json:"delayed,omitempty"`
 	// The value of a leader or a candidate.
 	Value string `protobuf:"bytes,9,opt,name=value,proto3" json:"value,omitempty"`
@@ -5649,8 +5651,9 @@ func (*CancelCallResponse) Descriptor() ([]byte, []int) {
 
 type ListSessionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The maximum number of sessions per page, from 1 to 10,000. If unset, all sessions are returned in
-	// one response. If that response would be too large, some sessions are listed without `who`.
+	// The maximum number of sessions per page, from 1 to 10,000. Any page may contain fewer. If unset,
+	// all sessions are returned in one response. If that response would be too large, some sessions are
+	// listed without `who`.
 	PageSize int32 `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	// The next_page_token from the previous response.
 	PageToken string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`

@@ -37,7 +37,8 @@ const (
 // to Wait could therefore miss the failure. To avoid this, use a different group name for each round.
 type WaitGroupServiceClient interface {
 	// Add adds delta to the counter. A delta of -1 is equivalent to Done. If the sum is negative, the
-	// call fails with INVALID. The error reports the current counter under the metadata key "value".
+	// call fails with INVALID. The error reports the current counter under the metadata key "value". In
+	// a group that is marked as "cut short", the counter stops at zero and the call succeeds.
 	//
 	// The cluster records which session added each task. A negative delta completes this session's tasks
 	// first, and then the oldest tasks of other sessions.
@@ -88,7 +89,8 @@ func (c *waitGroupServiceClient) Wait(ctx context.Context, in *WaitRequest, opts
 // to Wait could therefore miss the failure. To avoid this, use a different group name for each round.
 type WaitGroupServiceServer interface {
 	// Add adds delta to the counter. A delta of -1 is equivalent to Done. If the sum is negative, the
-	// call fails with INVALID. The error reports the current counter under the metadata key "value".
+	// call fails with INVALID. The error reports the current counter under the metadata key "value". In
+	// a group that is marked as "cut short", the counter stops at zero and the call succeeds.
 	//
 	// The cluster records which session added each task. A negative delta completes this session's tasks
 	// first, and then the oldest tasks of other sessions.
