@@ -23,8 +23,8 @@ Exit codes:
   1  warnings were found and --strict is set
   2  invalid configuration or command line`
 
-// errInvalidConfig makes coordd check exit with exitUsage. A node exits with the same code if its
-// configuration is invalid.
+// errInvalidConfig makes "coordd check" exit with exitUsage, the same exit code that a node uses when
+// its configuration is invalid.
 var errInvalidConfig = errors.New("the configuration has errors")
 
 func checkCommand(environ []string) *cobra.Command {

@@ -40,7 +40,7 @@
 // # The manual
 //
 // Packages and archives include the docs directory, README.md and every page they link to. Links are
-// rewritten to match the installed layout. Some links point to files that are not installed, such as
-// source files. Each of those links is replaced with the file's repository path. The Python and
-// TypeScript READMEs are processed the same way.
+// rewritten to match the installed layout. If a link's target is not installed (a source file, for
+// example), the link is replaced with the target's repository path. The Python and TypeScript READMEs
+// are processed the same way.
 package main

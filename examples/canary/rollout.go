@@ -54,7 +54,7 @@ type count struct {
 	Failed  int    `json:"failed"`
 }
 
-// of reports whether the request counts in n were collected during the current stage of rollout r.
+// of reports whether the statistics in n were collected during the current stage of rollout r.
 func (n count) of(r rollout) bool { return n.Version == r.Version && n.Stage == r.Stage }
 
 // judged returns the next state of r, given the counts of all replicas.

@@ -1,5 +1,5 @@
-// Deadletter shows how a work queue survives a poison job. Such a job crashes every worker that
-// processes it.
+// Deadletter shows how a work queue survives a poison job, which crashes every worker that processes
+// it.
 //
 //	go run ./examples/deadletter
 //

@@ -12,10 +12,9 @@
 //   - The token for user-3 has been redeemed, but the response was not stored. The provider rejects another replica's
 //     attempt to reuse the token, so the user must sign in again.
 //
-// A lock cannot prevent the last case, because no transaction spans both the provider and the
-// database. You can avoid it only if the provider allows a refresh token to be reused during a grace
-// period. That period must be longer than the lease TTL. The problem does not arise in a graceful
-// shutdown.
+// A lock cannot prevent user-3's problem, because no transaction spans both the provider and the
+// database. You can avoid the problem only if the provider allows a refresh token to be reused during
+// a grace period that is longer than the lease TTL. The problem does not arise in a graceful shutdown.
 //
 // The code to copy is in refresher.go. Also copy the Shutdown call in replicaRole.
 package main

@@ -25,7 +25,7 @@
 //  4. A Schedule deletes only files that match its own naming scheme. It deletes a backup only after a newer
 //     one has been verified and is on disk.
 //
-// This package treats snapshots as opaque. The backup format is separate from the snapshot file format
-// in raftstore/hraft. Snapshot files are read only by nodes of the same cluster, whereas backups must
-// remain readable by later releases.
+// This package treats snapshots as opaque. It does not reuse the snapshot file format in
+// raftstore/hraft, because the requirements differ. Snapshot files are read only by nodes of the same
+// cluster, whereas backups must remain readable by later releases.
 package backup

@@ -5,8 +5,8 @@
 // Invariants:
 //
 //  1. All connections use TLS 1.3.
-//  2. Each handshake uses the current contents of the files. TLS session resumption is disabled.
-//     Otherwise, a client could resume a session even after its CA was removed.
+//  2. Each handshake uses the current contents of the files. TLS session resumption is disabled,
+//     because it would let a client reconnect even after its CA was removed.
 //  3. If a changed file is invalid, the last valid version stays in use and a warning is logged. At startup,
 //     an invalid file is an error.
 //  4. A verified certificate identifies one principal. The principal's name is the certificate's URI, or

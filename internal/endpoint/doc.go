@@ -14,7 +14,7 @@
 //   - Before opening its first session, the client queries the status of every endpoint. If a DNS name
 //     resolves to several addresses, the client queries them all. The check fails if the responding
 //     nodes belong to different clusters. It also fails if two running processes report the same node
-//     ID. A duplicate ID means that a data directory was copied.
+//     ID, which indicates that a data directory was copied.
 //   - Once a leader responds, the client gives the remaining endpoints another 100 ms. On a slow
 //     network, it extends this timeout to match the leader's response time. Endpoints that do not
 //     respond in time are not checked.
@@ -29,7 +29,6 @@
 //     node in a different cluster rejects the call with WRONG_CLUSTER. This check is needed because a
 //     load balancer may route a new connection to a different node.
 //
-// To decide whether two nodes belong to the same cluster, the package compares the IDs in their
-// responses. If either node omits an ID, that ID is ignored. For example, a node has no cluster ID
-// until it joins a cluster. Older releases also omit some IDs.
+// To decide whether two nodes belong to the same cluster, the package compares only the IDs that both
+// nodes report. An ID can be missing if a node has not joined a cluster yet or runs an older release.
 package endpoint

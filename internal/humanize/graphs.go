@@ -13,8 +13,8 @@ import (
 // maxChain is the maximum number of links reported for a wait chain.
 const maxChain = 8
 
-// Graphs holds a node's two views of who waits for whom. Either may be nil or incomplete, for example
-// because the node is too old or the user lacks permission.
+// Graphs holds two graphs that describe which clients are waiting for each other. Either graph may be
+// nil or incomplete, for example because the node runs an older release or the user lacks permission.
 type Graphs struct {
 	// Waits contains dependencies that are known for certain. A waiting call can declare which objects
 	// its caller already holds (the call's lineage), and this graph is built from those declarations.
@@ -28,8 +28,8 @@ type Graphs struct {
 }
 
 // Deadlock reports the deadlock that is blocking an object. It first looks for a cycle that includes
-// the object itself. If there is none, it follows what the object's holders are waiting for until it
-// reaches a cycle. It returns the zero Finding if there is no deadlock.
+// the object itself. If there is none, it looks for a cycle that blocks the object's holders, directly
+// or indirectly. It returns the zero Finding if there is no deadlock.
 func (g Graphs) Deadlock(d *coordv1.Description) Finding {
 	text := "It is part of a deadlock: clients are waiting for each other in a cycle."
 	for queue, i := []object{{d.GetKind(), d.GetName()}}, 0; i < len(queue); i++ {
@@ -58,14 +58,15 @@ func (g Graphs) objectOf(e *coordv1.ContentionEdge) object {
 	return object{o.GetKind(), o.GetName()}
 }
 
-// holdOf returns a waiting client's hold on the given object, or nil if there is none. It searches the
-// holders in d first, because the contention graph omits objects without waiters.
+// holdOf checks whether a waiting client holds the given object. It returns the holder's details if
+// so, and nil otherwise. It searches the holders in d before the contention graph, because the graph
+// omits objects without waiters.
 func (g Graphs) holdOf(d *coordv1.Description, on object, wait *coordv1.ContentionEdge) *coordv1.Party {
 	c := g.Contention.GetClients()[wait.GetClient()]
 	if on == (object{d.GetKind(), d.GetName()}) {
 		for _, p := range d.GetHolders() {
-			// The Python and TypeScript clients open a separate session for each hold, so match them
-			// by their metadata as well as by session id.
+			// Match clients by metadata as well as by session id, because the Python and TypeScript
+			// clients open a separate session for each hold.
 			if m := p.GetWho().GetMetadata(); p.GetSessionId() == c.GetSessionId() || m["client"] != "" && maps.Equal(m, c.GetWho().GetMetadata()) {
 				return p
 			}

@@ -28,8 +28,9 @@ type Findings struct {
 	Warnings []string // the node would work, but perhaps not as intended
 }
 
-// addErrors records each line of the error's message as a separate finding. Splitting by line
-// separates joined errors even if they have been wrapped. A nil error is ignored.
+// addErrors records each line of err's message as a separate finding. This way, errors combined with
+// errors.Join are reported individually, even if the combined error has been wrapped. A nil error is
+// ignored.
 func (f *Findings) addErrors(err error) {
 	if err == nil {
 		return

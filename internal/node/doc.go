@@ -28,8 +28,8 @@
 //  2. Flags take precedence over environment variables (COORDD_*), followed by the --config file and then the
 //     defaults. Values from every source go through the same flag parsing and validation.
 //  3. A port without TLS must listen on loopback, unless --insecure-allow-remote is set.
-//  4. [Node.Run] always returns after its context is cancelled. If shutdown hangs, Run returns after
-//     stopTimeout.
+//  4. [Node.Run] always returns after its context is cancelled. If shutdown hangs, Run stops waiting
+//     after a timeout (stopTimeout).
 //
 // The package neither handles signals nor exits the process; cmd/coordd does both.
 package node

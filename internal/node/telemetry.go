@@ -43,9 +43,8 @@ type exporter struct {
 }
 
 // openTelemetry sets up the exporters. If an OpenTelemetry environment variable has an unsupported
-// value, openTelemetry logs a warning and ignores the variable. This follows the OpenTelemetry
-// specification. The value might not be meant for coordd, because platforms often set these variables
-// for every program.
+// value, openTelemetry logs a warning and ignores the variable, as the specification requires.
+// Platforms often set these variables for every program, so the value might not be meant for coordd.
 func openTelemetry(ctx context.Context, nodeID, version string, logger *slog.Logger) (*exporter, error) {
 	t := &exporter{
 		logger:     logger,

@@ -42,8 +42,8 @@ func (e *Error) Error() string {
 
 func (e *Error) Unwrap() error { return e.Cause }
 
-// Parts returns e itself. Other error types can implement the same method to give [Strip] access to
-// their cause and hint.
+// Parts returns e itself. [Strip] calls this method to obtain an error's cause and hint, so other
+// error types can support Strip by implementing it.
 func (e *Error) Parts() *Error { return e }
 
 // Metadata returns the non-empty parts of e as ErrorInfo metadata, which must be valid UTF-8.

@@ -10,8 +10,8 @@
 //
 //  1. Metric cardinality is bounded. Only [Quota] and [Queue] carry user-chosen names, and the server
 //     reports only a few quotas and queues. All other attributes are constants defined in this package.
-//  2. Each node records its own activity, such as applying an entry. Cluster-wide events, such as a
-//     grant, are recorded only by the leader to avoid double counting.
+//  2. Each node records its own activity, such as applying an entry. Cluster-wide events, such as
+//     granting a lock, are recorded only by the leader to avoid double counting.
 //  3. This package does not allocate for untraced calls.
 //  4. Spans are created after the work finishes, with explicit start and end times. A span is
 //     therefore never left open.

@@ -73,7 +73,7 @@ func (c scaleConfig) measureSessions(ctx context.Context, daemon, dir string, f 
 	return nil
 }
 
-// measureRenewals measures the CPU time of the renewals.
+// measureRenewals measures how much CPU time the node and the clients spend renewing leases.
 func (f *sessionReport) measureRenewals(ctx context.Context, node, clients int, d time.Duration) error {
 	start := time.Now()
 	before, err1 := cpuOf(node)

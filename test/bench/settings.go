@@ -54,7 +54,7 @@ func (b *bench) measureInProduction(ctx context.Context, args []string) error {
 }
 
 // measureParts runs the benchmarks in this process's environment and saves the results after each one.
-// If a benchmark fails, the others still run. This avoids wasting a long run.
+// It continues if a benchmark fails, so that one failure does not waste a long run.
 func (b *bench) measureParts(ctx context.Context) (failed error) {
 	for _, p := range b.parts {
 		if !p.bothSettings && b.report.Setting == production && slices.Contains(b.settings, local) {

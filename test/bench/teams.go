@@ -167,7 +167,7 @@ func (r *teamsRun) leak(ctx context.Context, resource string, atLeast time.Durat
 }
 
 // checkOthers checks that team B and the administrator can still use the cluster, and that the status
-// report identifies team A.
+// output reports team A's usage.
 func (r *teamsRun) checkOthers(ctx context.Context, resource string) error {
 	return errors.Join(r.take(ctx, "b", resource), r.take(ctx, "root", resource), r.administer(ctx, "status", "principal a has"))
 }

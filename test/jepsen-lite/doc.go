@@ -24,8 +24,8 @@
 // Nodes normally start at an older state machine version and are upgraded early in the run. Workloads
 // that require the current version wait for the upgrade.
 //
-// The nodes start directly at the current version if -faults excludes the upgrade, or if every
-// selected workload requires that version. This does not apply to runs that use -release.
+// If -faults excludes the upgrade, or if every selected workload requires the current version, the
+// nodes start directly at that version. This rule does not apply to runs that use -release.
 //
 // # Schedule
 //
@@ -60,9 +60,9 @@
 // second node if it is 2. A run with COORDD_REDIS_UNIQUE_VALUES=true is expected to fail, because some
 // clients deliberately use the same lock value.
 //
-// If a release command gets no reply, the checkers ignore the affected keys. The command might still
-// execute later. If a client has reacquired the lock with the same value by then, the late command
-// releases that client's lock. Redis has the same problem.
+// If a release command gets no reply, the checkers ignore the affected keys, because the command might
+// still execute later. If a client has reacquired the lock with the same value by then, the late
+// command releases that client's lock. Redis has the same problem.
 //
 // # Shards and flights
 //
@@ -88,9 +88,9 @@
 //
 //   - A checker finds a result that contradicts the documentation.
 //   - A write with a stale fencing token is accepted.
-//   - The faults are too mild to test fencing. As a control, some writes omit the fencing token. These
-//     unprotected writes should cause at least one lost update. If no update is lost, the test pauses
-//     clients up to 20 more times. If there is still no lost update, the run fails.
+//   - The faults are too mild to test fencing. To detect this, the test deliberately omits the fencing
+//     token from some writes and expects them to cause at least one lost update. If no update is lost,
+//     it pauses clients up to 20 more times before failing the run.
 //   - The clients do not honor the -delegation flag. If the flag is set, a client must reacquire a
 //     cached lock at least once without a Raft commit. If it is not set, no client may do so.
 //   - The cluster does not recover from a fault. Either no operation succeeds within the engine's

@@ -20,7 +20,7 @@ import (
 // clientPaused is the fault that makes writes late. Without fencing, updates are lost because of it.
 const clientPaused = "process: client paused past its lease"
 
-// upgrade names the fault that upgrades the cluster, which enables all current features.
+// upgrade is the name of the fault that upgrades the cluster to enable all current features.
 const upgrade = "process: rolling upgrade"
 
 func processFaults() []fault {
@@ -139,9 +139,8 @@ func rollingUpgrade(ctx context.Context, h *harness, r *rand.Rand) (string, endF
 	return target + ", to the newest version", end, err
 }
 
-// changeRelease upgrades a node from the old release to the current version, or rolls the node back.
-// The last node always stays on the old release. This prevents the cluster from enabling newer
-// features.
+// changeRelease upgrades a random node from the old release to the current version, or rolls the node
+// back. It never upgrades the last node, so that the cluster cannot enable newer features.
 func changeRelease(ctx context.Context, h *harness, r *rand.Rand) (string, endFunc, error) {
 	nodes := h.cluster.Nodes()
 	n := pickOne(r, nodes[:len(nodes)-1])

@@ -39,8 +39,9 @@
 //   - Timers fire neither early nor late, even after a restore (modeltime.go).
 //   - A Redis key never expires while its client still relies on it. A Redis operation never overtakes
 //     a waiter, and modifies a key only if the value and owner match (modelkeys.go).
-//   - A watcher that applies the reported changes ends up with the same state as a replay of the state
-//     machine's events. It sees each change exactly once, even if it moves between nodes (changes.go).
+//   - A watcher can reconstruct the state from the changes that it receives. The result matches the
+//     state obtained by replaying the state machine's events. The watcher sees each change exactly
+//     once, even if it moves between nodes (changes.go).
 //   - Every call completes once the faults stop. Only persistent data remains after all sessions have
 //     ended.
 //   - A cluster restored from a backup never reuses a token, ID or revision, and honors the old

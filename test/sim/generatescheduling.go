@@ -10,12 +10,13 @@ import (
 	"coordd.dev/internal/core/machine"
 )
 
-// The functions in this file generate calls that require machine.VersionOfLimiters. They consult the
-// model to choose each call. Purely random calls rarely reach states such as a full dead-letter
-// channel.
+// The functions in this file generate calls that require machine.VersionOfLimiters. They choose each
+// call based on the model's state, because purely random calls rarely produce situations such as a
+// full dead-letter channel.
 
-// usesVersion6 reports whether the simulated programs currently use version 6 features. Even before
-// the upgrade, the programs try to use rate limiters, and the cluster must reject those calls.
+// usesVersion6 reports whether the simulated programs currently use the features of state machine
+// version 6. Rate limiters are an exception: the programs try to use them even before the upgrade, to
+// check that the cluster rejects those calls.
 func (w *world) usesVersion6() bool {
 	return w.Version6 && w.model.version >= machine.VersionOfLimiters
 }
@@ -39,7 +40,8 @@ func (g generator) addWaitOptions(w *machine.Wait) {
 	}
 }
 
-// limiterArm returns a random arm that is usually valid for the limiter.
+// limiterArm returns an arm that requests a random number of tokens from the limiter. Occasionally,
+// the request is deliberately invalid.
 func (g generator) limiterArm(o *object) core.Arm {
 	a := core.Arm{On: o.on, N: 1 + g.r.Int64N(o.limit), Limit: o.limit, Rate: o.rate}
 	if chance(g.r, 16) {
@@ -101,8 +103,8 @@ func (g generator) policy() *core.RetryPolicy {
 	return p
 }
 
-// sends decides whether a channel arm sends or receives. When retries are enabled, it keeps elements
-// flowing by usually sending if the buffer is empty and receiving otherwise.
+// sends decides whether a channel operation should send or receive. When retries are enabled, it
+// favors sending if the buffer is empty and receiving otherwise. This keeps elements flowing.
 func (g generator) sends(o *object) bool {
 	if !g.w.usesVersion6() || o.limit == 0 || chance(g.r, 3) {
 		return chance(g.r, 2)
@@ -110,7 +112,8 @@ func (g generator) sends(o *object) bool {
 	return len(g.w.model.state(o.on).buffer()) == 0 && o.on.Name != deadLetterName
 }
 
-// adaptChannelArm randomly adds a delay to a send or enables acknowledgement on a receive.
+// adaptChannelArm randomly modifies a channel operation. It can add a delay to a send operation, or
+// make a receive operation require an acknowledgement.
 func (g generator) adaptChannelArm(o *object, a *core.Arm) {
 	switch {
 	case a.Side == core.SideRecv:

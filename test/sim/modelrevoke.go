@@ -11,8 +11,8 @@ import (
 
 // The functions in this file are about single holds that an operator revokes (rule A9).
 
-// revokeHold revokes a random hold. The command might race with the hold's release, and might be
-// delivered twice.
+// revokeHold revokes a random hold. The command might arrive just as the client releases the hold, and
+// might be delivered twice.
 func (w *world) revokeHold() {
 	n := w.log.leader
 	holds := slices.SortedFunc(maps.Values(w.model.holds), func(a, b *holdState) int { return a.id.Compare(b.id) })

@@ -56,10 +56,9 @@ func (m *logModel) assignTurn(on *objectState, x *waiter) {
 	on.turns[x].round = last + 1
 }
 
-// serveTurn records a grant and checks that groups take turns fairly. Once a waiter is first in its
-// group, no other group may be served more than twice before that waiter. The limit is two because the
-// waiter might have to wait for the next round. Another group can then take one turn in the current
-// round and one in the next.
+// serveTurn records that a waiter was served, and checks that groups take turns fairly. Once a waiter
+// is first in its group, each other group may be served at most twice before that waiter: once in the
+// current round and once in the next.
 func (o *objectState) serveTurn(w *world, x *waiter) {
 	round := o.turns[x].round
 	if round == 0 {

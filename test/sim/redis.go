@@ -190,8 +190,9 @@ func (a *acquisition) free() {
 	a.client.send(a.op(keyop.Free, 0), func(keyop.Result) { a.client.w.after(upTo(a.client.rand, 100*time.Millisecond), a.client.startNext) })
 }
 
-// A keyHold represents one key that a Redis client has acquired, possibly together with other keys.
-// The keyHold is identified by its fencing token. Restoring a backup does not change the token.
+// A keyHold represents one key that a Redis client has acquired, possibly together with other keys. It
+// is identified by its fencing token, which stays the same even if the cluster is restored from a
+// backup.
 type keyHold struct {
 	*acquisition
 	token core.Token

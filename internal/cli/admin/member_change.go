@@ -69,7 +69,7 @@ func removeMember(ctx context.Context, a *app.App, action, id string) error {
 		_, err := coordv1.NewClusterServiceClient(conn).RemoveMember(ctx, &coordv1.RemoveMemberRequest{NodeId: id})
 		return err
 	})
-	// An earlier attempt might have removed the member without our receiving the response. In that
+	// An earlier attempt might have removed the member even though we received no response. In that
 	// case, treat "not found" as success.
 	if f, ok := errors.AsType[*app.Failure](err); ok && (f.Code != app.ExitNotFound || !f.MaybeDone) {
 		return app.WithOutcomeHint(err)

@@ -81,9 +81,9 @@ func (a *App) Execute(ctx context.Context, root *cobra.Command) int {
 	return f.Code
 }
 
-// Log returns a non-blocking writer to standard error. It is for commands that hold a lock or run as a
-// service. Such commands must keep running even if the process that reads standard error stalls or
-// exits. The first call to Log must not be concurrent with any other.
+// Log returns a non-blocking writer to standard error. Use it in commands that hold a lock or run as a
+// service, because they must keep running even if nothing is reading standard error. The first call to
+// Log must return before other goroutines call it.
 func (a *App) Log() io.Writer {
 	if a.log != nil {
 		return a.log

@@ -41,9 +41,9 @@ func DialError(action string, targets []string, err error, limit time.Duration, 
 	return f
 }
 
-// DialReason describes why a session could not be opened. If the leader was unreachable, the
-// description is simply "no leader is responding". The underlying connection error is omitted, because
-// it is not helpful after a leader crash.
+// DialReason describes why a session could not be opened. If the leader was unreachable, DialReason
+// simply returns "no leader is responding", because the underlying connection error is not helpful
+// after a leader crash.
 func DialReason(err error) string {
 	dial, ok := errors.AsType[*client.DialError](err)
 	switch {

@@ -13,9 +13,9 @@ import (
 	"coordd.dev/internal/operror"
 )
 
-// Exit codes. The first group is for subcommands that only call the cluster. The second group is for
-// subcommands that run a child process. Those subcommands return the child's exit code unless a code
-// in the second group applies.
+// Exit codes. The first group is for subcommands that only call the cluster. Subcommands that run a
+// child process normally return the child's exit code, and use the second group to report their own
+// errors.
 const (
 	ExitFailed      = 1
 	ExitUsage       = 2
@@ -128,9 +128,9 @@ const (
 // NotUpgraded is the Reason reported when an operation requires a newer release on the nodes.
 const NotUpgraded = "the cluster has a node that is too old for this operation"
 
-// WithEndpointsHint adds a hint about configuring endpoints. The hint is added only if coordctl fell
-// back to the default endpoint and could not reach it. This often happens in services and cron jobs,
-// which do not inherit an interactive shell's environment.
+// WithEndpointsHint adds a hint about configuring endpoints if coordctl fell back to the default
+// endpoint and could not reach it. Services and cron jobs often have this problem, because they do not
+// inherit COORD_ENDPOINTS from the user's shell.
 func (a *App) WithEndpointsHint(f *Failure) *Failure {
 	if !f.Unreachable || a.Endpoints != "" || a.Getenv(endpoint.EnvEndpoints) != "" {
 		return f

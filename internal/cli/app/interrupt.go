@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A SignalError is the cancellation cause that is set when a signal cancels a context.
+// A SignalError indicates that a context was cancelled by a signal. It is set as the context's cause.
 type SignalError struct{ Sig syscall.Signal }
 
 func (e *SignalError) Error() string { return "interrupted by " + e.Sig.String() }
@@ -48,8 +48,8 @@ func (a *App) Interruptible(ctx context.Context, f func(context.Context) error, 
 	return err
 }
 
-// UntilReaderGone runs f with a context that is cancelled when the reader of standard output goes
-// away.
+// UntilReaderGone runs f with a context that is cancelled when the process reading standard output
+// closes its end of the pipe.
 func (a *App) UntilReaderGone(ctx context.Context, f func(ctx context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -14,8 +14,8 @@ import (
 	"coordd.dev/internal/endpoint"
 )
 
-// Nodes calls the cluster's endpoints directly, without a session. It connects lazily and reuses the
-// connection, since a long listing takes many calls. It is not safe for concurrent use.
+// Nodes calls the cluster's endpoints directly, without a session. It connects on first use and reuses
+// the connection, because listing many objects takes many calls. It is not safe for concurrent use.
 type Nodes struct {
 	app     *App
 	targets []string

@@ -15,7 +15,7 @@ import (
 	"coordd.dev/internal/endpoint"
 )
 
-// retryInterval is the delay between the rounds of [Nodes.Retry].
+// retryInterval is how long [Nodes.Retry] waits before trying the nodes again.
 const retryInterval = 200 * time.Millisecond
 
 // An RPC makes a call to one node. It must use the given context, which carries the cluster id.
@@ -29,7 +29,8 @@ type Attempt struct {
 	// timeout. Reset the timer before waiting for the node, and stop it during local work.
 	Idle *time.Timer
 
-	// Final prevents failover to the next node. Set it once the operation cannot be restarted.
+	// Final prevents failover to the next node. Set it when the operation has progressed too far to be
+	// restarted.
 	Final bool
 
 	left int // nodes not tried yet, including this one

@@ -45,9 +45,9 @@ func (n *Nodes) selectCluster(ctx context.Context) error {
 // AnswersOfCluster returns the status responses that came from the given cluster. If no cluster is
 // given, it checks that all responses came from the same cluster.
 //
-// If no response came from the given cluster, an endpoint that did not respond might still belong to
-// it. AnswersOfCluster therefore reports a wrong cluster only if every endpoint responded. Pass the
-// number of endpoints queried as "asked".
+// An unresponsive endpoint might belong to the given cluster, so AnswersOfCluster reports that cluster
+// as missing only if every endpoint responded. The "asked" argument is the number of endpoints that
+// were queried.
 func (a *App) AnswersOfCluster(ctx context.Context, own endpoint.Cluster, answers []endpoint.NodeStatus, asked int) ([]endpoint.NodeStatus, error) {
 	ours := slices.DeleteFunc(slices.Clone(answers), func(x endpoint.NodeStatus) bool { return !own.Matches(endpoint.ClusterOf(x.Status)) })
 	if len(ours) == 0 && len(answers) == asked {
@@ -56,9 +56,9 @@ func (a *App) AnswersOfCluster(ctx context.Context, own endpoint.Cluster, answer
 	return ours, endpoint.CheckSameCluster(ours, func(target string) (*coordv1.StatusResponse, error) { return a.StatusOf(ctx, target) })
 }
 
-// Some endpoints might be down, so coordctl waits only briefly after the first response. The timeout
-// for the remaining endpoints equals the latency of that response. minAnswerWait is the lower bound on
-// this timeout.
+// minAnswerWait is the minimum time to wait for the remaining endpoints after the first one responds.
+// It is short because some endpoints might be down. If the first response took longer than this, its
+// latency is used as the timeout instead.
 const minAnswerWait = 100 * time.Millisecond
 
 // askStatusOfAll queries all targets concurrently and returns the responses in target order.

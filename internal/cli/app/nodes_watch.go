@@ -73,19 +73,19 @@ func (w *watcher) run(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// clusterReplaced reports whether err shows that a new cluster has replaced the one being watched.
-// When the watch tries to resume, a new cluster rejects the old revision or cluster ID, and the watch
-// must start over. If the user asked for a specific cluster, a rejected cluster ID is treated as an
-// error instead.
+// clusterReplaced reports whether err indicates that the watched cluster has been replaced, in which
+// case the watch must start over. A replacement cluster is recognizable because it rejects the old
+// revision or cluster ID. However, if the user asked for a specific cluster, a rejected cluster ID is
+// treated as an ordinary error.
 func (w *watcher) clusterReplaced(err error) bool {
 	reason := ReasonOf(err)
 	return w.req.After != nil && (reason == coordv1.Reason_REASON_INVALID ||
 		reason == coordv1.Reason_REASON_WRONG_CLUSTER && w.app.NamedCluster().ID == "")
 }
 
-// follow opens one watch stream and passes its messages to the handler. The handler can make its own
-// calls on the same connection. If such a call fails over to another node, it closes the connection
-// and the stream with it. In that case, follow returns nil so that the caller opens a new stream.
+// follow opens one watch stream and passes its messages to the handler. The stream shares its
+// connection with the handler's own calls, so it is closed if one of those calls fails over to another
+// node. In that case, follow returns nil so that the caller opens a new stream.
 func (w *watcher) follow(ctx context.Context, try *Attempt) error {
 	try.Idle.Reset(time.Duration(w.app.Timeout) / time.Duration(len(w.targets)))
 	if try.Final = w.started; w.started { // run backs off before it tries the next node

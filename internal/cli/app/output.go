@@ -10,7 +10,8 @@ import (
 	"golang.org/x/term"
 )
 
-// Output formats for -o. Commands opt in to wide and dot with [SupportsWide] and [SupportsDot].
+// Output formats for -o. Commands enable the "wide" and "dot" formats with [SupportsWide] and
+// [SupportsDot].
 const (
 	FormatTable = "table"
 	FormatJSON  = "json"
@@ -38,8 +39,8 @@ func (a *App) PrintText(s string) error {
 	return WriteError(err)
 }
 
-// WriteError converts an output error into a Failure. A broken pipe is the exception: following Unix
-// convention, coordctl exits silently. This can happen when the output is piped to head(1).
+// WriteError converts an output error into a Failure. If the error is a broken pipe, as when the
+// output is piped to head(1), coordctl instead exits silently like other Unix tools.
 func WriteError(err error) error {
 	switch {
 	case err == nil:

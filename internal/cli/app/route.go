@@ -20,9 +20,10 @@ type Route struct {
 	targets []string // starts with the node that responded most recently
 }
 
-// Discover adds the cluster members listed in the status response s to n's targets, and returns a
-// Route that contains all targets. It skips members that the connection flags do not allow, such as
-// remote nodes when TLS is off. From then on, n accepts only nodes of that cluster.
+// Discover adds the cluster's members to n's targets and returns a Route that contains all targets. It
+// reads the members from the status response s. A member is skipped if the connection flags do not
+// allow connecting to it (for example, a remote node when TLS is off). After Discover returns, n
+// accepts only nodes of that cluster.
 func (n *Nodes) Discover(s *coordv1.StatusResponse) *Route {
 	if n.cluster.ID == "" {
 		n.cluster, n.clusterSelected = endpoint.ClusterOf(s), true

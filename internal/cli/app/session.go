@@ -17,8 +17,8 @@ import (
 )
 
 // WithSession runs f with a new session and closes the session afterwards. It is intended for
-// subcommands that run no child process, such as send and map. If a signal arrives, WithSession closes
-// the session. The exit code is then 128 plus the signal number.
+// subcommands such as send and map, which run no child process. If a signal arrives, the session is
+// closed and the exit code is 128 plus the signal number.
 func (a *App) WithSession(ctx context.Context, action string, f func(ctx context.Context, c *client.Client) error) error {
 	targets, err := a.Targets()
 	if err != nil {
@@ -79,7 +79,7 @@ func (a *App) WithAnswerTimeout(ctx context.Context) (context.Context, context.C
 	return context.WithTimeoutCause(ctx, time.Duration(a.Timeout), ErrNoAnswer)
 }
 
-// ErrNoAnswer is a context's cancellation cause when --timeout expires.
+// ErrNoAnswer indicates that a context was cancelled because --timeout expired.
 var ErrNoAnswer = errors.New("no response in time")
 
 // SessionError converts a Go client error into a Failure with the appropriate exit code. It returns

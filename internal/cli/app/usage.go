@@ -27,9 +27,9 @@ func UsageError(cmd *cobra.Command, reason string) *Failure {
 	return f
 }
 
-// WithUsageCode sets f's exit code to [ExitUsage]. Subcommands such as sem normally avoid that code,
-// because it could be mistaken for their child process's exit code (see [RunsCommand]). They call
-// WithUsageCode when there is no child process, as in "sem --resize".
+// WithUsageCode sets f's exit code to [ExitUsage]. Use it when a subcommand that normally runs a child
+// process is invoked without one, as in "sem --resize". Such subcommands otherwise avoid ExitUsage,
+// because it could be mistaken for the child's exit code (see [RunsCommand]).
 func WithUsageCode(f *Failure) *Failure {
 	f.Code = ExitUsage
 	return f

@@ -11,9 +11,9 @@ const (
 	// QuietPeriod is how long a command waits silently before reporting what it is waiting for.
 	QuietPeriod = time.Second
 
-	// StatusTimeout is the timeout for looking up an object's holder. When the -w timeout expires,
-	// coordctl looks up the holder to name it in the error message. This lookup can delay the exit by
-	// up to StatusTimeout.
+	// StatusTimeout limits how long coordctl spends looking up an object's holder. When the -w timeout
+	// expires, coordctl performs this lookup to name the holder in the error message. It can therefore
+	// exit slightly later than -w specifies.
 	StatusTimeout = time.Second
 )
 
@@ -40,10 +40,10 @@ func NewTimer(d time.Duration) *time.Timer {
 // RunAfter calls f after d. stop prevents the call, or waits for it if it has begun.
 func RunAfter(d time.Duration, f func()) (stop func()) { return runAfterSteps(1, d, f) }
 
-// RunAfterRunning is like [RunAfter], but tolerates pauses of this process. Use it for short timeouts.
-// After a long pause, an ordinary timer fires immediately, before the process can read a pending
-// response. RunAfterRunning instead sleeps in ten steps of d/10, so even a long pause uses up only one
-// step.
+// RunAfterRunning is like [RunAfter], but tolerates this process being suspended. Use it for short
+// timeouts. When a suspended process resumes, an overdue timer fires before the process can read a
+// pending response. To avoid this false timeout, RunAfterRunning sleeps in ten steps of d/10, so that
+// even a long suspension uses up only one step.
 func RunAfterRunning(d time.Duration, f func()) (stop func()) {
 	return runAfterSteps(10, d/10, f)
 }

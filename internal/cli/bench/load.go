@@ -120,8 +120,9 @@ func loadOf(o options, locks []locker, timeout time.Duration) *workload {
 }
 
 // run generates load until the configured duration has elapsed or ctx is cancelled. It then waits for
-// in-flight calls and includes them in the results. If none of them completes within the timeout, run
-// stops waiting. Their goroutines remain blocked until the sessions are closed or the process exits.
+// in-flight calls and includes them in the results. If no call completes within the timeout, run
+// abandons the remaining calls. Their goroutines stay blocked until the sessions are closed or the
+// process exits.
 func (l *workload) run(ctx context.Context) *loadResult {
 	load, cancel := context.WithTimeout(ctx, time.Duration(l.options.duration))
 	defer cancel()

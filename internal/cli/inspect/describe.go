@@ -133,8 +133,8 @@ func (d *describer) watch(ctx context.Context) error {
 	return (&displayWatcher{App: d.App, fetch: d.display}).run(ctx, d.nodes, d.resource, d.name, d.action)
 }
 
-// display returns the object's current state for -w. If the object does not exist, display returns an
-// empty object at the given revision.
+// display returns the object's current state for "describe -w". If the object does not exist, display
+// returns an empty description with the given revision.
 func (d *describer) display(ctx context.Context, revision uint64) (display, error) {
 	desc, err := d.fetch(ctx)
 	if isNotFound(err) {

@@ -34,8 +34,8 @@ func (w *displayWatcher) run(ctx context.Context, n *app.Nodes, r app.Resource, 
 	return n.Watch(ctx, action, req, w.handle)
 }
 
-// handle shows the current state. If the previous output already reflects a change, handle ignores
-// that change. A burst of changes therefore produces only one update.
+// handle shows the object's current state after a change. It skips changes that the previous output
+// already reflects, so a burst of changes produces only one update.
 func (w *displayWatcher) handle(ctx context.Context, r *coordv1.WatchResponse, restarted bool) error {
 	inPlace := w.Output != app.FormatJSON && app.IsTerminal(w.Stdout)
 	changed := restarted || len(r.GetChanges()) > 0 && r.GetRevision() > w.shownRevision

@@ -107,7 +107,7 @@ func (e *explainer) run(ctx context.Context, session, watch bool) (err error) {
 	return e.PrintText(e.text(x))
 }
 
-// display returns the current explanation for -w. The object might not exist yet.
+// display returns the current output for "explain -w". It works even if the object does not exist yet.
 func (e *explainer) display(ctx context.Context, revision uint64) (display, error) {
 	x, err := e.find(ctx, false)
 	if fail, ok := errors.AsType[*app.Failure](err); ok && fail.Code == app.ExitNotFound {
@@ -179,8 +179,8 @@ func (e *explainer) fetch(ctx context.Context, t app.Resource) (r *coordv1.Expla
 }
 
 // fetchGraphs returns an object's wait graph and contention graph. A graph is nil if it is not needed
-// or could not be fetched. For example, the user might lack permission to read it. Shards need no wait
-// graph, because workers wait for any available shard rather than a particular one.
+// or could not be fetched (for example, because the user lacks permission). The wait graph is not
+// needed for a shard, because workers wait for any available shard rather than a particular one.
 func (e *explainer) fetchGraphs(ctx context.Context, d *coordv1.Description) (waits *coordv1.GetWaitGraphResponse, graph *coordv1.GetContentionResponse) {
 	if _, _, shards := humanize.ShardOfObject(d, nil); shards == 0 && d.GetWaiting() > 0 && grantedInTurn(d.GetKind()) {
 		waits, _ = fetchWaitGraph(ctx, e.nodes, e.action, &coordv1.GetWaitGraphRequest{Kind: d.GetKind(), Name: d.GetName(), Limit: maxGraphEdges})

@@ -127,7 +127,7 @@ func (e *explainer) watchShards(ctx context.Context) error {
 	return e.nodes.Watch(ctx, e.action, req, w.handle)
 }
 
-// displayShards returns the current explanation for a shard set. The set might not exist yet.
+// displayShards returns the current explanation for a shard set, even if the set does not exist yet.
 func (e *explainer) displayShards(ctx context.Context, revision uint64) (display, error) {
 	x, err := e.findShards(ctx)
 	state := "absent"

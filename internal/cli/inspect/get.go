@@ -220,9 +220,9 @@ func isNotFound(err error) bool {
 	return ok && f.Code == app.ExitNotFound
 }
 
-// maySkip reports whether a search across all kinds can continue after listing kind t failed with err.
-// It can do so only if the cluster refused to list limiters. Older nodes and credentials files predate
-// limiters, and "coordctl get all" must still work with them.
+// maySkip reports whether a search across all kinds can ignore an error from listing resource t. The
+// error can be ignored only if the cluster refused to list limiters. This keeps "coordctl get all"
+// working with nodes and credentials files that predate limiters.
 func maySkip(t app.Resource, searched []app.Resource, err error) bool {
 	return isRefused(err) && t.Kind == coordv1.Kind_KIND_LIMITER && len(searched) == len(app.ObjectResources())
 }

@@ -54,8 +54,9 @@ func (g *getter) reportSkipped(n uint64) error {
 }
 
 // printPresent prints the current state of the watched objects. If the "only" argument is non-nil,
-// printPresent prints just that object. Otherwise, it fetches the list from the cluster. No change is
-// missed, because the watch starts before the fetch. However, a change might be printed twice.
+// printPresent prints just that object. Otherwise, it fetches the list from the cluster. Because the
+// watch is already running by then, a concurrent change is never missed, although it might be printed
+// twice.
 func (g *getter) printPresent(ctx context.Context, only *coordv1.Description) error {
 	t := newObjectTable(g.App, g.resources)
 	printPage := func(page []*coordv1.ObjectSummary, _ uint64) error {

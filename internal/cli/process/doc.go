@@ -6,8 +6,9 @@
 //	│  └─ the command   runs in its own process group, or in coordctl's if there is a terminal
 //	└─ coord-witness    detects signals sent to the whole process group (only if there is a terminal)
 //
-// Both helpers are the coordctl executable running under a different name; see [RunHelper]. The keeper runs
-// outside coordctl's process group, so it survives a SIGKILL sent to that group.
+// The keeper and the witness are both the coordctl executable running under a different name; see
+// [RunHelper]. The keeper runs outside coordctl's process group, so it survives a SIGKILL sent to that
+// group.
 //
 // A job ends in one of four ways:
 //

@@ -35,9 +35,9 @@ type report struct {
 	Expired bool               // the keeper has killed the job at its deadline
 }
 
-// A command can exit without reading all of its standard input, and leave behind a subprocess that
-// inherited the pipe. unreadInputLimit is how long the keeper waits for that subprocess to read the
-// rest.
+// unreadInputLimit is how long the keeper waits for standard input to be consumed after the command
+// exits. The command might have left behind a subprocess that inherited the pipe and has not finished
+// reading.
 const unreadInputLimit = time.Second
 
 // A keeper is the state of the helper that is the parent of the command. coordctl kills it when it has no more

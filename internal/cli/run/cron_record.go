@@ -139,10 +139,10 @@ type scheduleRecord struct {
 	Since    time.Time `json:"since,omitzero"`
 }
 
-// adopt stores this replica's schedule in the cluster and returns the time at which that schedule took
-// effect. Ticks before that time are not run. If the schedule differs from the stored one, it takes
-// effect at this replica's start time. Other running replicas keep their old schedule, because each
-// replica calls adopt only once.
+// adopt stores this replica's schedule in the cluster and returns the time at which the schedule took
+// effect. Ticks before that time are not run. If the schedule replaces a different one, the returned
+// time is this replica's start time. Each replica calls adopt only once, so replicas that are already
+// running keep their old schedule.
 func (s cronStore) adopt(ctx context.Context, own *schedule.Schedule, last cronRecord, started time.Time) (since time.Time, err error) {
 	data, found, err := s.entries.LoadContext(ctx, scheduleKey)
 	if err != nil {

@@ -246,9 +246,9 @@ func tickOutcome(c *process.Child, err error) (state tickState, code int) {
 	return tickRunning, app.ExitLost
 }
 
-// finish records that a tick has completed. Without this record, the tick would appear to have been
-// interrupted and would run again. During an outage, finish therefore keeps retrying, even after the
-// replica has lost its lock.
+// finish records that a tick has completed, so that the tick is not considered interrupted and run
+// again. If the cluster is unavailable, finish keeps retrying, even after the replica has lost its
+// lock.
 func (r *cronReplica) finish(ctx context.Context, running, ended cronRecord) {
 	err := r.untilSignal(ctx, r.answerLimit(releaseTimeout), func(ctx context.Context) error {
 		defer app.RunAfter(r.answerLimit(dialTimeout), func() { r.reportf("waiting for the cluster to record the outcome") })()

@@ -24,8 +24,9 @@
 //     If the command is already running, coordctl forwards the signal and holds the lock until the command and
 //     its subprocesses have exited. SIGTERM is forwarded only after the --grace period. Interrupted work is
 //     requeued, and the attempt does not count as a failure.
-//  5. The session is closed at the end of the run. The exit code is the same whether or not the cluster confirms
-//     the close. However, a run fails if the cluster does not confirm a channel element's acknowledgement.
+//  5. The session is closed at the end of the run. Failing to close it does not affect the exit code.
+//     However, if coordctl acknowledges a channel element and receives no confirmation from the
+//     cluster, the run fails.
 //
 // The limit subcommand skips the steps that follow "acquire". It holds nothing while the user's
 // command runs, so there is no lock to lose. The runner stops the command only if --max-run is

@@ -52,10 +52,9 @@ func (w *elementWorker) process(ctx context.Context, c *client.Client, element e
 	return err == nil, err
 }
 
-// survive reports whether the worker should continue with the next element. Without --follow, the
-// worker always stops. A non-nil err means that the current element might no longer be reserved for
-// this worker. If an operator revoked the element, the worker stops. After any other error, such as an
-// outage, the worker prints a warning and continues.
+// survive reports whether the worker should continue with the next element. A non-nil err means that
+// the current element might no longer be reserved for this worker. The worker stops if --follow is not
+// set or an operator revoked the element. Otherwise, it prints any error as a warning and continues.
 func (w *elementWorker) survive(follow bool, element elementHold, err error) (goOn bool, _ error) {
 	if err == nil || !follow || isRevoked(element.Err()) {
 		return follow && err == nil, err

@@ -73,9 +73,9 @@ func parseSchedule(a *app.App, cmd *cobra.Command, spec, zoneName string) (*sche
 	return s, nil
 }
 
-// warnOfLocalZone warns the user that the schedule is in UTC. The warning appears only if CRON_TZ, TZ
-// or the host's settings specify another time zone. Unlike the system's cron, coordctl ignores those
-// settings, because all hosts must agree on the zone. The host's zone is taken from now.Location().
+// warnOfLocalZone warns that the schedule is in UTC if CRON_TZ, TZ or the host's settings specify
+// another time zone. Unlike the system's cron, coordctl ignores those settings, because all hosts must
+// agree on the zone. The host's zone is taken from now.Location().
 func warnOfLocalZone(a *app.App, now time.Time) {
 	const warning = "coordctl: the schedule is in UTC, although %s; pass --tz %s, or --tz UTC to silence this warning\n"
 	for _, variable := range []string{"CRON_TZ", "TZ"} {

@@ -11,9 +11,9 @@
 //   - A schedule that matches all 24 hours keeps firing at its usual interval. A skipped hour has no ticks,
 //     and a repeated hour has ticks both times.
 //
-// Fields are parsed and matched by github.com/robfig/cron. That library does not follow the rules
-// above. At a daylight saving transition, it ignores skipped times and fires twice for repeated times.
-// This package therefore passes only UTC times to the library.
+// Fields are parsed and matched by github.com/robfig/cron. This package passes only UTC times to that
+// library, because the library handles daylight saving transitions differently: it ignores skipped
+// times and fires twice for repeated times.
 //
 // The package does not read the clock or start jobs.
 package schedule

@@ -15,8 +15,9 @@ type finding struct {
 	More  link
 }
 
-// diagnose returns the notices for an object. The contention graph may be nil. The console must work
-// without a leader, so diagnose does not use the leader's wait graph.
+// diagnose returns the notices to show on an object's page. The contention graph may be nil. The wait
+// graph is not used, because it comes from the leader and the console must work even when there is no
+// leader.
 func (v *view) diagnose(x *coordv1.ExplainObjectResponse, graph *coordv1.GetContentionResponse) []finding {
 	if d := x.GetDescription(); !humanize.Exists(d) {
 		return []finding{{Level: "info", Text: "This " + humanize.Kind(d.GetKind()) + " has no holders, waiters or stored state."}}

@@ -1,9 +1,9 @@
 // Package etcd runs an embedded etcd member for the engine in raftstore/etcdlog. The etcd cluster consists of
 // exactly the nodes of the coordd cluster.
 //
-// The package opens no ports. Requests from other members arrive on Config.PeerListener. The caller
-// provides this listener, which shares coordd's peer port. Requests to other members go to their peer
-// ports. The only etcd client is in-process (Member.Client).
+// The package opens no ports. Instead, the caller provides Config.PeerListener, which receives
+// requests from other members through coordd's peer port. Outgoing requests likewise go to the other
+// members' peer ports. The only etcd client is in-process (Member.Client).
 //
 // # Members and nodes
 //

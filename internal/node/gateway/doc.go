@@ -16,8 +16,8 @@
 //     the connection (caller.go). The only headers passed to the server are Authorization,
 //     Coord-Cluster, Grpc-Timeout and the trace context. Grpc-Timeout sets the call's deadline.
 //  4. For every method, the request body is limited to 1 MiB and must arrive within 10 s.
-//  5. Every error indicates whether the client should retry (errors.go). When the timeout in a
-//     Prefer header expires, the request fails with a retryable error. The call itself keeps waiting
+//  5. Every error indicates whether the client should retry (errors.go). When the timeout in a Prefer
+//     header expires, the request fails with a retryable error, but the call stays in the wait queue
 //     (prefer.go).
 //  6. Body fields and URL parameters are never silently ignored (query.go).
 package gateway

@@ -17,7 +17,8 @@
 //	calls   client calls forwarded by another node           accepted by Mux.Calls
 //	etcd    HTTP requests between the nodes' etcd members    accepted by Mux.Etcd
 //
-// The last kind is used only when the node runs an embedded etcd member instead of raft.
+// Connections of the etcd kind are used only when the node runs an embedded etcd member instead of
+// raft.
 //
 // # Invariants
 //
@@ -52,14 +53,14 @@
 //     certificate against the listed host. If the dialing node is not listed, the accepting node
 //     consults the other members.
 //
-//     On an etcd connection, the certificate may match any member's host. The sender's identity is not
-//     known until after the handshake.
+//     On an etcd connection, the certificate may match any member's host, because the sender's
+//     identity is not known until after the handshake.
 //
 //  8. Members help each other detect lost data. Each node records the highest log index that a peer
-//     has reported as applied. This is the peer's last seen index. Whenever the two connect, the node
-//     sends this index back to the peer. Applied entries are never rolled back, so the peer's log must
-//     reach that index. If the log is shorter, the peer has lost data. The peer then rejects the raft
-//     connection and exits with ErrOldCopy.
+//     has reported as applied, called the peer's last seen index. Whenever the two connect, the node
+//     sends this index back to the peer. Applied entries are never rolled back, so a peer whose log
+//     ends before that index must have lost data. In that case, the peer rejects the raft connection
+//     and exits with ErrOldCopy.
 //
 //     A node also asks all members for its last seen index before it starts raft. The check does not
 //     apply to etcd connections.
@@ -75,10 +76,10 @@
 // lose an acknowledged entry (see TestOldCopyLosesEntries in raftstore/hraft). Only other nodes can
 // detect that the entries are missing. This is the purpose of invariant 8.
 //
-// The index needs to be checked only when a connection is opened. A loss of data takes effect when the
-// node restarts, and a restart forces every member to reconnect. Each member therefore reports its
-// recorded index before it sends the node any raft message. Later indexes need no check, because the
-// running process reported them and still has those entries.
+// It is enough to check the last seen index when a connection is opened. Data loss affects a node only
+// after it restarts, and a restart forces every member to reconnect. Each member therefore reports its
+// recorded index before it sends the node any raft message. Indexes recorded after that point need no
+// check, because they came from the running process, which still has those entries.
 //
 // To detect lost entries, a node compares its last seen index with MuxConfig.LastIndex. LastIndex
 // starts at the end of the log on disk. It advances when the node applies entries beyond that point.
@@ -86,11 +87,11 @@
 // installation. Raft's truncation of uncommitted entries cannot cause a false alarm either, because
 // those entries were never applied.
 //
-// Because a last seen index can shut a node down, the node accepts one only from a member (voting or
-// non-voting). On an outgoing connection, the node must have dialed the member by id and, with TLS,
-// verified its certificate. On an incoming connection, invariant 7 guarantees that the sender is a
-// member. The exception is an incoming info connection. Non-members can open those too, so the index
-// is ignored.
+// A node accepts a last seen index only from a member (voting or non-voting), because a false index
+// could shut the node down. On an outgoing connection, the node must have dialed the member by id and,
+// with TLS, verified its certificate. On an incoming connection, invariant 7 normally guarantees that
+// the sender is a member. However, non-members can open info connections, so the node ignores the
+// index on an incoming info connection.
 //
 // When a member is removed, its last seen index is discarded. This is safe because node ids are never
 // reused. If a node is replaced or restored from a backup, it gets a new id and starts without a last
@@ -106,9 +107,9 @@
 //   - The node had acknowledged the lost entries but had not applied them yet. Other members track
 //     only what a node has applied.
 //
-// If a member reports that a node's data is an old copy, the node exits. Unlike corrupt data (see
-// Identity.ResetDamaged), the old copy is not set aside, because the report might be false. The only
-// evidence comes from other nodes, and without TLS any host can impersonate a node.
+// If a member reports that a node's data is an old copy, the node exits. It leaves the data in place,
+// because the report might be false: the only evidence comes from other nodes, and without TLS any
+// host can impersonate a node. In contrast, corrupt data is moved aside (see Identity.ResetDamaged).
 //
 // # Formation
 //
@@ -116,10 +117,10 @@
 // from each address, and responds to the other nodes' requests. Each request also carries the sender's
 // cluster id, if it has one.
 //
-//   - If another node already has a cluster id, the fresh node normally adopts that id. However, it
-//     adopts a single-node cluster's id only if that cluster's --join lists the fresh node. Otherwise,
-//     the fresh node waits. The single-node cluster might still be discarded (see below), leaving the
-//     fresh node with the id of a nonexistent cluster.
+//   - If another node already has a cluster id, the fresh node normally adopts that id. A single-node
+//     cluster is an exception, because it might still be discarded (see below), leaving the fresh node
+//     with a useless id. The fresh node therefore waits, unless it is listed in that cluster's --join
+//     flag.
 //   - If no node has a cluster id, the nodes wait until all N report the same address list. The node
 //     with the first address in sort order then becomes the forming node. It creates a cluster id and
 //     sends the id to every node in a new request. A fresh node adopts the id if the sender is on its
@@ -161,9 +162,9 @@
 //     on both lists, it adopts only one of the ids. The other cluster never forms, and its forming
 //     node reports which nodes rejected the id and why.
 //
-// It is not safe to bootstrap as soon as all nodes report having no data. Between its response and the
-// bootstrap, a node might be wiped, restarted with a different list, or claimed by another forming
-// node. The node could then end up in two clusters.
+// It is not safe to bootstrap as soon as all nodes report having no data. After a node responds, it
+// might be wiped, restarted with a different list, or recruited by another forming node. The node
+// could then end up in two clusters.
 //
 // Once the initial configuration is decided, raft manages the membership. From then on, --join does
 // not add members. A node in PhaseMember must not start if its raft data is missing (see

@@ -159,9 +159,9 @@ func (m *Mux) checkEtcdCert(conn net.Conn, cert *peerCert) error {
 	return errors.New(text)
 }
 
-// findMember checks that a connection comes from a member, and returns the first member for which
-// matches returns true. The check is impossible if TLS is disabled or this node has yet to join a
-// cluster and learn its members. In those cases, the connection is accepted and no member is returned.
+// findMember checks that a connection comes from a member, and returns the first member that satisfies
+// the matches function. The check requires TLS and a member list. If TLS is disabled or this node has
+// not yet learned the members, findMember accepts the connection without returning a member.
 //
 // This node's member list might be stale. For example, the current leader might have joined while this
 // node was down. If this node rejected that leader, it would never receive the new list. Before

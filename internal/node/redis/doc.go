@@ -54,11 +54,10 @@
 //  1. An error reply means that the command had no effect. If the outcome is unknown, the connection is
 //     closed without a reply (rule R5).
 //  2. Each connection has two goroutines. One executes commands and writes replies. The other only
-//     reads. The reader can therefore detect a disconnect while a command is waiting for the cluster
-//     (rule R6).
-//  3. If a client disconnects, its pending commands are still executed. Execution stops at the first
-//     attempt to acquire a lock. If a client half-closes its connection, it still receives all
-//     replies.
+//     reads, so that it can detect a disconnect while a command is waiting for the cluster (rule R6).
+//  3. If a client disconnects, its pending commands are still executed, but execution stops at the
+//     first command that tries to acquire a lock. If a client half-closes its connection, it still
+//     receives all replies.
 //  4. A later command never delays a reply: replies are flushed before blocking on the cluster or on input.
 //  5. Command arguments are never logged, because they could contain a password.
 package redis

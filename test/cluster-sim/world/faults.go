@@ -88,7 +88,7 @@ func (w *world) markBroken(links []link) (undo func()) {
 	}
 }
 
-// everybody returns the hosts of the nodes and of the current clients.
+// everybody returns all hosts that run a node or a current client.
 func (w *world) everybody() []string {
 	hosts := append(slices.Clone(w.hosts), w.operator.host)
 	for _, c := range w.clients {

@@ -14,10 +14,10 @@
 //	                                 v
 //	Workload.Check  exclusion: c2.1 returned after c1.2 was called, so the check passes
 //
-// The checkers use only the interval in which a client definitely held a lock. Outside that interval,
-// the lease might have expired while the client was paused. The interval starts when the lock call
-// returns. It ends at the last Err call that returned nil. For a Redis client, the interval ends one
-// TTL after the command was sent, minus a margin for clock drift.
+// The checkers consider only the interval in which a client definitely held a lock, because a lease
+// can expire while a client is paused. The interval starts when the lock call returns, and ends the
+// last time that Err returned nil. For a Redis client, the interval ends one TTL after the command was
+// sent, minus a margin for clock drift.
 //
 // Some checkers use Porcupine to verify linearizability. It searches for an ordering of the
 // operations that is consistent with both real time and a simple model of the object.

@@ -89,7 +89,7 @@ func keep(ctx context.Context, h clientHold, d time.Duration) (lastValid int64) 
 	return lastValid
 }
 
-// timeIfValid returns the current time if h is valid, or 0.
+// timeIfValid returns the current time if h is still held, and 0 otherwise.
 func timeIfValid(h clientHold) int64 {
 	now := history.Now() // before Err, because the process may be paused between the two calls
 	if h.Err() != nil {

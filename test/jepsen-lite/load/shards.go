@@ -30,9 +30,9 @@ const (
 	settlePause  = 50 * time.Millisecond
 	promptRound  = 500 * time.Millisecond
 
-	// settleGrace is how long to keep waiting for the shards to be balanced after the workload
-	// finishes. While the workload is running, faults interrupt rebalancing so often that the checker
-	// can rarely tell whether it is stuck or merely delayed.
+	// settleGrace is how long to wait for the shards to become balanced after the workload finishes.
+	// The extra time is needed because faults keep interrupting rebalancing during the workload.
+	// Without it, the checker could rarely tell whether rebalancing is stuck or merely delayed.
 	settleGrace = 20 * time.Second
 )
 

@@ -17,7 +17,7 @@
 // completes an operation that requires a quorum. If faults overlap, the entire outage is attributed to
 // each of them.
 //
-// After a fault is removed, the cluster must complete an operation within Run.RecoveryLimit. If
-// another fault is injected in the meantime, this requirement does not apply. Outages are measured
-// from the injection of the fault until the recovery limit expires.
+// After a fault is removed, the cluster must complete an operation within Run.RecoveryLimit, unless
+// another fault is injected in the meantime. The report looks for outages from the time a fault is
+// injected until this limit expires.
 package report

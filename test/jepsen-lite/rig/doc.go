@@ -16,9 +16,9 @@
 //	this process  ---+  (drop, delay,  +--- rig0, host n3
 //	                     duplicate)
 //
-// All network faults are injected in the virtual switch, without netem. A single seed therefore
+// The virtual switch injects all network faults itself instead of using netem, so a single seed
 // controls them all. If namespaces are unavailable, the hosts use the loopback interface and
-// communicate through TCP proxies. The proxies support fewer fault types than the switch.
+// communicate through TCP proxies, which support fewer fault types.
 //
 // To inject clock skew, build the programs with ClockEdits and give each process a Clock.
 //

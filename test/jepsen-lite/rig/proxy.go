@@ -245,8 +245,8 @@ type chunk struct {
 	jitterShare  float64   // random share of the rule's jitter, from 0 to 1
 }
 
-// delay applies the link's current rule to a chunk. It returns the remaining delay and whether to
-// reset the connection. The returned channel is closed when the rule changes.
+// delay applies the link's current fault rule to a chunk of data. It returns how much longer to delay
+// the chunk and whether to reset the connection. The returned channel is closed when the rule changes.
 func (l *proxyLink) delay(class Class, c *chunk) (wait time.Duration, reset bool, changed <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
