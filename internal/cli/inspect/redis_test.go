@@ -28,7 +28,7 @@ func TestPlacesOfRedisClients(t *testing.T) {
 		`Lock deploy is reserved for Redis client 10.0.0.1:4711, since .*`,
 		`The client is polling and will acquire the lock on its next attempt. It loses its turn unless it retries within 1s \(session 0+1, through node n2\).`,
 		`1 client is waiting: Redis client 10.0.0.2:4711, which has waited 0s.`,
-		`That client is polling. It keeps its place in the queue as long as it retries at least once per second, .*`,
+		`That client is polling. It keeps its place in the queue as long as it retries at least once per second. When .*`,
 		`Wait: the lock will be acquired or passed to the next waiter within a second.`,
 		`lock deploy: reserved for a polling Redis client.*`,
 		`Redis client 10.0.0.1:4711 +0s +17 +reserved +1s +0+1`,
