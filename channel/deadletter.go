@@ -94,7 +94,7 @@ func (t *Table) openDeadLetter(obj core.Object, codec string, owner quota.Client
 // dead-letter channel was deleted, it is recreated.
 //
 // MoveDeadLetters can be slow when the dead-letter channel has almost reached MaxBytes. The method
-// then has to search every source channel for an element that is small enough to fit.
+// then has to search every source channel for one whose first dead letter is small enough to fit.
 func (t *Table) MoveDeadLetters(to core.Object) (sources []core.Object) {
 	return t.moveDeadLetters(to, func(c channel) bool { return c.hasRoom("") })
 }
@@ -140,8 +140,8 @@ func (t *Table) firstAside(c channel) withheldElement {
 }
 
 // Redrive requeues up to n dead letters in their original channel, obj, as new elements. It first
-// moves as many as fit out of the dead-letter channel. It then requeues any dead letters that never
-// reached the dead-letter channel and are still set aside in obj.
+// moves as many as fit out of the buffer of the dead-letter channel, from. It then requeues any dead
+// letters that never reached the dead-letter channel and are still set aside in obj.
 //
 // Redrive returns Done and the number of elements moved, or Busy if none of them fit. The other
 // possible codes are Invalid, NotFound, Closed and Mismatch.

@@ -8,7 +8,7 @@
 //
 // A [Table] stores all channels and their elements. A single send or receive request is called an arm,
 // as in a select statement. The state machine calls Admit to validate an arm, Ready to check whether
-// it can proceed, and Commit to perform it.
+// it can proceed once it is first in its queue, and Commit to perform it.
 //
 // After any change to a channel, the state machine checks whether the first waiting sender and the
 // first waiting receiver can now proceed.
@@ -65,10 +65,11 @@
 //   - A send can specify a delay, which starts when the element enters the channel. When the delay
 //     ends, the element is placed behind the buffered elements of the same priority. Delays require a
 //     capacity of at least 1.
-//   - If a receiver releases an element without acknowledging it, or loses its session, the delivery
-//     counts as a failed attempt. However, a client can report that its program never used the
-//     element. In that case, no attempt is counted and the element regains its original position.
-//     Before state machine version 9, this exception applies only to channels with a retry policy.
+//   - If a hold ends without an acknowledgement, the delivery counts as a failed attempt. This
+//     includes holds that end with their session. However, a client can report that its program never
+//     used the element. In that case, no attempt is counted and the element regains its original
+//     position. Before state machine version 9, this exception applies only to channels with a retry
+//     policy.
 //   - If the channel's retry policy has a backoff, an element is delayed after each failed attempt.
 //     The delay doubles every time, up to the policy's maximum.
 //   - If an element fails permanently or runs out of attempts, it moves to the dead-letter channel in
@@ -76,11 +77,12 @@
 //     attempt count and the failure reason. In the dead-letter channel, the attempt counter starts
 //     over.
 //   - If the dead-letter channel is full, is closed or uses a different codec, the failed element is
-//     set aside in its original channel until it can be moved. When space becomes available, senders
-//     that are blocked on the dead-letter channel take precedence over such elements. A dead-letter
-//     channel might be treated as full once it has fewer than MaxElement bytes free.
+//     set aside in its original channel and moves in the first log entry that allows it. When space
+//     becomes available, senders that are blocked on the dead-letter channel take precedence over such
+//     elements. A dead-letter channel might be treated as full once it has fewer than MaxElement bytes
+//     free.
 //   - If the dead-letter channel does not exist, it is created with the maximum capacity. Like a
-//     resized channel, it accepts requests that specify a different capacity.
+//     resized channel, it accepts requests that specify any nonzero capacity.
 //   - Redrive moves dead letters back to their original channel as new elements. A dead letter that
 //     was only set aside can be requeued even if the original channel is full, because it already
 //     occupies space there.

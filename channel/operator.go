@@ -25,7 +25,7 @@ func (t *Table) LastElement(obj core.Object) ElementID {
 // Purge deletes a channel's elements with IDs up to and including last, and returns their count and
 // total size. It skips elements that are held by receivers. If onlyDelayed is set, it deletes only
 // delayed elements. It stops once it has freed maxBytes bytes, counting each element as its length
-// plus Overhead.
+// plus Overhead and any dead-letter metadata.
 func (t *Table) Purge(obj core.Object, last ElementID, onlyDelayed bool, maxBytes int64) (n, bytes int64) {
 	return t.PurgeExcept(obj, last, nil, onlyDelayed, maxBytes)
 }

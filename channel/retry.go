@@ -16,9 +16,10 @@ func (t *Table) SetClock(now core.Clock) { t.now = now }
 // timestamps.
 func (t *Table) SetWallTime(now int64) { t.wallTime = now }
 
-// SetPolicy replaces a channel's retry policy. It creates the channel and its dead-letter channel if
-// they do not exist. Dead letters that are still waiting to move to the old dead-letter channel go to
-// the new one instead. If the new policy has no dead-letter channel, they return to the buffer.
+// SetPolicy replaces a channel's retry policy. Like Admit, it creates a missing channel if a capacity
+// is given. It also creates a missing dead-letter channel. Dead letters that are still waiting to move
+// to the old dead-letter channel go to the new one instead. If the new policy has no dead-letter
+// channel, they return to the buffer.
 //
 // SetPolicy returns Done or one of Admit's error codes. If the dead-letter channel cannot accept this
 // channel's elements, it returns Mismatch and DeadLetterUnfit.

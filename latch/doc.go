@@ -9,8 +9,9 @@
 //     Once objects.
 //
 // A request to wait on a latch is called an arm. The state machine calls Admit to validate an arm,
-// Ready to check whether it can proceed, and Commit to complete it. The state machine is also
-// responsible for waking waiters when a counter reaches zero or a result is stored.
+// Ready to check whether it can proceed once it is first in its queue, and Commit to complete it. The
+// state machine is also responsible for waking waiters when a counter reaches zero or a result is
+// stored.
 //
 // The package has no access to wait queues or the clock.
 //
@@ -63,7 +64,7 @@
 //   - Failure handling depends on whether the client method takes a context. If it does not, a panic
 //     in the function is stored as the result. If it does, neither a panic nor an error is stored, so
 //     the next caller runs the function again.
-//   - The caller that runs the function can specify how long to keep the result. Once the result
-//     expires, the next caller runs the function again.
+//   - The caller that runs the function can specify how long to keep the result after the function
+//     completes. Once the result expires, the next caller runs the function again.
 //   - A client caches the result, and does not contact the cluster again until the result expires.
 package latch

@@ -34,10 +34,10 @@
 //   - A request for more tokens than the burst is rejected. This includes requests that are already
 //     waiting when the burst is lowered. An infinite rate allows every request and keeps the bucket
 //     full.
-//   - A reservation joins the queue like a waiter, but has a fixed due time. That time is late enough
-//     for all earlier waiters and reservations to be served first. When the reservation is due, it
-//     takes its tokens even if the token count goes negative. Until then, it blocks later waiters and
-//     can be cancelled. A reservation outlives its session.
+//   - A reservation joins the queue like a waiter, but has a fixed due time. That time is computed on
+//     the assumption that all earlier waiters and reservations are served first. When the reservation
+//     is due, it takes its tokens even if the token count goes negative. Until then, it blocks later
+//     waiters and can be cancelled. A reservation outlives its session.
 //   - Because a reservation's due time is fixed, the reservation overtakes any earlier waiter that is
 //     still queued at that time. A waiter can be delayed this long if a log entry is late, if Adjust
 //     takes tokens, or if a cancelled call leaves tokens unused.

@@ -41,7 +41,7 @@
 //     revoked with immediate effect.
 //   - A caller can specify a minimum hold time. If the lock is released or lost sooner, it remains
 //     unavailable until that time has elapsed. The minimum does not apply if the hold is revoked with
-//     immediate effect, or if the program never learned that it had acquired the lock. This option
+//     immediate effect, or if the client releases a hold that its program never saw. This option
 //     cannot be combined with delegation or condition variables.
 //
 // E2. Semaphores.
@@ -57,9 +57,9 @@
 //     which are always below the current limit. If the limit is lowered, existing holds keep their
 //     slots.
 //   - A partial release frees the specified slots, or the highest ones if none are specified.
-//   - A hold can have up to 4,096 slots. A larger request is still granted, but its permits are left
-//     unnumbered to avoid fragmenting the slot ranges. Such requests typically use permits only as a
-//     weight, such as a byte count.
+//   - A hold can have up to 4,096 slots. An arm that would exceed this total is still granted, but its
+//     permits are left unnumbered to avoid fragmenting the slot ranges. Such requests typically use
+//     permits only as a weight, such as a byte count.
 //
 // E6. Condition variables.
 //

@@ -101,10 +101,10 @@
 // and its result was stored, the user receives that result. If the outcome cannot be determined, the
 // user receives Unknown.
 //
-// The client resends waiting calls and reads in the new session, in their original order. It also
-// resends any changes that definitely did not take effect. A waiting call starts again at the back of
-// its queue, because its position was lost with the session. If a call was waiting on a condition
-// variable, it now waits for the associated lock instead.
+// In the new session, the client resends waiting calls, reads, and changes that definitely did not
+// take effect, all in their original order. A waiting call starts again at the back of its queue,
+// because its position was lost with the session. If a call was waiting on a condition variable, it
+// now waits for the associated lock instead.
 //
 // F4. A program can unlock and relock a delegated hold without contacting the cluster. The hold's
 // state is a [Usage], stored in a single atomic word. If the state were split across two words, Unlock
@@ -127,8 +127,9 @@
 // delegation only if the program relocks it within 10 ms of an Unlock.
 //
 // If another client requests an idle lock, the handle disables delegation for its next 2 calls. This
-// gives the other client a chance to retry a failed Try (F10). The number of calls doubles with each
-// further conflict, up to 64. It resets once the program reuses a delegated hold.
+// gives the other client a chance to retry a failed Try (F10). If another client requests the lock
+// before the program has reused the hold, the number of calls doubles, up to 64. It resets once the
+// program reuses a delegated hold.
 //
 // F8. When another client requests the lock, the handle's goroutines may keep passing the lock among
 // themselves for 1 ms. This greatly increases the throughput of a contended lock, because every
@@ -139,7 +140,7 @@
 //
 //   - LockContext and TryLockContext release the handle's idle hold in the same frame that carries
 //     their new request.
-//   - Unlock releases the hold if the program has called Signal or Broadcast.
+//   - After a Signal or Broadcast, the next Unlock releases the hold.
 //
 // F10. An idle hold still occupies the lock, so a Try call from another client fails. If the response
 // indicates that the lock is delegated, that client retries once after 5 ms.

@@ -93,8 +93,8 @@ func (m *Machine) search(roots []core.ID, arms []core.Arm) (g *graph, whole bool
 }
 
 // buildGraph explores the graph from the given waits and clears all nodes that are not stuck.
-// explore adds what it finds from one node. If the budget does not suffice, unexplored nodes count
-// as not stuck.
+// The from callback adds what it finds from one node. If the budget does not suffice, unexplored nodes
+// count as not stuck.
 func (m *Machine) buildGraph(roots []core.ID, from func(*graph, int), left int) *graph {
 	g := &graph{m: m, nodes: make([]node, 0, left/2), indexOf: make(map[nodeKey]int, left/2), budget: left}
 	for i := 0; i < len(roots) && g.budget >= 0; i++ {

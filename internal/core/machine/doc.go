@@ -89,17 +89,17 @@
 // A6. An operator can revoke a session. The state machine then recalls the session's holds; that is,
 // it asks the client to release them. It also rejects further renewals, so the session cannot outlive
 // its current lease. If Revoke.Now is set, the session ends immediately instead. The client might then
-// briefly believe that it still has its holds, and only fencing tokens protect the data.
+// believe for some time that it still has its holds, and only fencing tokens protect the data.
 //
 // A client without a stream is not notified immediately when its session is revoked, so it might
 // finish its work and then try to reuse the session. To prevent this, the state machine checks whether
-// the revoked session still has any holds or waiting calls. If it has none, all attempts to acquire an
-// object are rejected.
+// the revoked session still has any holds or waiting calls. If it has none, its new Wait ops are
+// rejected.
 //
-// A7. A TTL is between 500 ms and 24 h, and defaults to 10 s. A hold is guaranteed to survive an
-// outage of up to 57% of the TTL. This is less than the full TTL for two reasons. The last renewal
-// might already be TTL/3 old, and clients abandon their holds shortly before the lease expires. For
-// coordctl the figure is 37%, because coordctl also needs time to stop its command.
+// A7. A TTL is between 500 ms and 24 h, and defaults to 10 s. A hold survives an outage of up to 57%
+// of the TTL. This is less than the full TTL for two reasons. The last renewal might already be TTL/3
+// old, and clients abandon their holds shortly before the lease expires. For coordctl the figure is
+// 37%, because coordctl also needs time to stop its command.
 //
 // For holds to survive the failure of the leader's host, a TTL of 3 s is sufficient (4.5 s with
 // coordctl). A TTL of 500 ms is too short for any leader change.
@@ -190,8 +190,8 @@
 //
 // A group does not lose its turn when one of its calls is cancelled. Whenever a waiter leaves the
 // queue, the group's first remaining waiter is promoted to the next round to be served. This keeps a
-// group from starving if its calls keep timing out. If promoting the waiter causes a deadlock, the
-// state machine moves the waiter back.
+// group from starving if its calls keep timing out. If the deadlock search finds that the promotion
+// causes a deadlock, the state machine moves the waiter back.
 //
 // # Rules: unused objects
 //
@@ -222,14 +222,14 @@
 //
 // F2. A client can request a delegated lock. When the program unlocks it, the client may leave the
 // hold idle instead of releasing it. The program can then relock without a round trip. To be eligible,
-// the call must request a single exclusive lock with no lock-delay, and its session must have a
-// stream. If other calls are waiting, the lock is granted without delegation.
+// the call must request a single exclusive lock with no lock-delay or minimum hold time, and its
+// session must have a stream. If other calls are waiting, the lock is granted without delegation.
 //
-// F3. As soon as another call tries to acquire a delegated lock, the state machine withdraws the
-// delegation. It notifies the holder by resending the Granted result without the delegated flag. These
-// results are also resent whenever a client reattaches, so the notification survives a broken stream
-// or a leader change. Each notification identifies a specific hold, so a delayed notification cannot
-// affect a later hold.
+// F3. When another call starts waiting for a delegated lock or is rejected as busy, the state machine
+// withdraws the delegation. It notifies the holder by resending the Granted result without the
+// delegated flag. These results are also resent whenever a client reattaches, so the notification
+// survives a broken stream or a leader change. Each notification identifies a specific hold, so a
+// delayed notification cannot affect a later hold.
 //
 // Package clientsession documents the remaining F rules, which cover how a client manages an idle
 // hold.
@@ -314,9 +314,9 @@
 // session quota (rule Q1).
 //
 // R17. Restoring a backup recreates its Redis keys. Each key gets a new session, keeps its original
-// token, and starts with its full TTL. Because the keys remain held, the cluster does not have to wait
-// for them to expire before it accepts new sessions (rule C1). Redis clients that were waiting for a
-// lock lose their places in the queue.
+// token, and starts with its full TTL. The cluster does not wait for these keys to expire before it
+// accepts new sessions (rule C1). Redis clients that were waiting for a lock lose their places in the
+// queue.
 //
 // R18. A stamp is a key's version, which lets a client detect changes. An op with keyop.MatchStamp
 // takes effect only if the stamp is unchanged.
@@ -342,9 +342,8 @@
 // as a HashReport. A node stops if its hash differs from the majority's.
 //
 // H4. The cost of applying an entry is bounded. It depends only on the weights of the entry's
-// commands, the holds that they release, and the waiters that they wake. The leader limits each
-// entry's total weight, splitting frames if necessary. The tests in cost_test.go and
-// cost_search_test.go measure the cost.
+// commands, and on what the entry frees or wakes. The leader limits each entry's total weight,
+// splitting frames if necessary. The tests in cost_test.go and cost_search_test.go measure the cost.
 //
 // An op normally reads only the waiters, holds and elements that it affects. Any other reads must be
 // included in its Weight. There are three exceptions:
@@ -360,8 +359,8 @@
 // entry contains at most one step. Steps run outside any session, and the state machine keeps no state
 // between them.
 //
-// A cleanup removes only the sessions and objects that the operator saw in its preview. Each one is
-// removed atomically; see deletion.go.
+// A cleanup never removes anything that its preview did not count. Each session or object is removed
+// atomically; see deletion.go.
 //
 // # Rules: what Check verifies
 //
@@ -404,6 +403,6 @@
 // J12. Every key session is live and has exactly one call, which normally holds the lock. If the
 // session represents a queued Redis client (rule R9), the call might still be waiting.
 //
-// J13. If a client has been asked to release a hold, its session is live and has a stream. In
-// addition, the session was last renewed no later than the deadline for releasing that hold.
+// J13. If a single hold has been recalled (rule A9), its session is live and has a stream. In
+// addition, the session was last renewed before the deadline for releasing that hold.
 package machine

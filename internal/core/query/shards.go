@@ -8,7 +8,7 @@ import (
 	"coordd.dev/internal/core/waitqueue"
 )
 
-// Shards returns summaries of the given set's shards, ordered by shard number. Shards without an owner
+// Shards returns summaries of the given set's shards, ordered by shard number. Shards without a holder
 // are omitted. Each summary describes the election that chooses the shard's owner.
 func Shards(state machine.View, set string) (held []machine.Summary) {
 	v := view{machine.TablesOf(state)}

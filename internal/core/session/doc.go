@@ -23,9 +23,8 @@
 //     count is normally limited to MaxOpenCalls. The limit is twice as high for calls that release
 //     something, because releases must still work under load.
 //   - After a session ends, its results are kept until both GracePeriod and all its lock-delays have
-//     elapsed. However, a session that its own client closes is removed immediately, because the
-//     client no longer needs the results. Removal is postponed if one of the session's locks is still
-//     within its minimum hold time.
+//     elapsed. However, a session that its own client closes is removed immediately. Removal is
+//     postponed if one of the session's locks is still within its minimum hold time.
 //   - Each session has one timer, and each call has at most one. A session's timer can fire before the
 //     lease expires, because renewing the lease does not usually reschedule the timer. All other
 //     timers fire exactly when they are due.
@@ -50,9 +49,9 @@
 // An Attach does not renew the lease. Requests to open a session are not deduplicated. If the response
 // to such a request is lost, the new session goes unused and eventually expires.
 //
-// A process that opens several sessions concurrently must use a different client instance ID for each
-// session. This is because a stream is identified only by its instance ID and epoch until it is
-// attached to a session.
+// A client instance ID belongs to one session, not to a process. Sessions that open concurrently must
+// use different IDs. This is because a stream is identified only by its instance ID and epoch until it
+// is attached to a session.
 //
 // B2. A session's calls have consecutive sequence numbers and enter the log in that order. If a frame
 // skips a number, the state machine closes the stream. To drop a call that is already numbered, a
@@ -82,14 +81,14 @@
 // A Once stores its own result, so a client that misses the response can simply retry. If the result
 // has expired by then, however, the retry could run the function a second time. To prevent this, a
 // result that can expire is also copied to the session of each caller that was waiting to run the
-// function. Sessions that have reached their data limit do not get a copy.
+// function. A session gets a copy only if it has room for one.
 //
 // B4. A single op, End, both cancels waiting calls and releases holds. It identifies the target call
 // by sequence number. A different op is used to release only some of a hold's semaphore permits.
 //
 // A call can complete just before an End op arrives to cancel it. The call's result is then kept until
 // the client acknowledges it, so that an element received from a channel is never lost. If the call
-// acquired a hold, the client is notified of the hold before it receives the response to End.
+// obtained a hold or a result, the client is notified before it receives the response to End.
 //
 // B5. A session receives events in log order, so a client is never asked to release a hold before it
 // learns that the hold was granted. Each of the following is recorded as a change to an object:
