@@ -31,8 +31,9 @@
 //  3. A new leader first appends a barrier entry. The barrier is empty unless Config.Barrier supplies
 //     a command. Once the leader has applied the barrier, its state machine reflects every
 //     acknowledged command. Only then does Leadership.Leading become true.
-//  4. If an entry fails to commit, the Log stops acting as the leader and fails all queued commands.
-//     The cluster therefore applies a prefix of each source's commands, with no gaps.
+//  4. If an entry fails, even with an unknown outcome, the Log stops acting as the leader and fails all
+//     later commands from that period of leadership. The cluster therefore applies a prefix of each
+//     source's commands, with no gaps.
 //  5. If a command fails with [ErrNotLeader], [ErrOverloaded] or [ErrClosed], it never takes effect.
 //     If the Log cannot guarantee this, it returns [ErrUnknown].
 //  6. Every entry carries a format version and a checksum. If a node cannot decode an entry, the node

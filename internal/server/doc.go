@@ -20,8 +20,8 @@
 // Invariants:
 //
 //  1. Every node applies the log, but only the leader serves calls. Followers forward calls to the
-//     leader, and no call is forwarded twice. Status, the overview and stale reads are the exceptions:
-//     they are always served locally.
+//     leader, and no call is forwarded twice. The exceptions are always served locally: stale reads,
+//     the overview, AwaitLeader, and calls about the node itself, such as Status.
 //  2. The log is the source of truth for sessions and objects. A definitive response comes from an
 //     applied entry, never from the local state of a node that may have lost leadership. The leader
 //     can reject a Redis command based on local state, but must first confirm its leadership with a
@@ -43,9 +43,10 @@
 //
 // # Message sizes
 //
-// Every response must be smaller than 4 MiB, the default limit of gRPC clients. Otherwise, a client
-// would reject the response, reconnect, and receive the same response again. TestAnswersFit checks
-// each method's largest response. A node that forwards a call accepts responses of any size.
+// Every response must be smaller than 4 MiB, the default limit of gRPC clients. Otherwise, a client on
+// a session stream would reject the response, reconnect, and receive the same response again.
+// TestAnswersFit checks each method's largest response. A node that forwards a call accepts responses
+// of any size.
 //
 //	response                          largest   limited by
 //	Attached                          4 MiB     results retained per session

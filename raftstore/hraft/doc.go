@@ -170,8 +170,9 @@
 // node then lacks entries that it acknowledged, and might vote for a candidate that also lacks them
 // (TestOldCopyLosesEntries).
 //
-// Package peer offers partial protection, because nodes remember the length of each other's logs. If a
-// peer notices that the node's log has shrunk, the node is not allowed to rejoin.
+// Package peer offers partial protection, because nodes remember each other's applied indexes. If a
+// reachable peer remembers an index beyond the end of the node's log, the node is not allowed to
+// rejoin.
 //
 // raft-wal's segment list has no checksum. If the list is corrupt but still well formed, the
 // corruption is not detected directly. However, it usually causes missing or misplaced entries, which

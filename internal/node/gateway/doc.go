@@ -8,10 +8,10 @@
 //
 //  1. The gateway is stateless. If a client disconnects, its RPC is cancelled. However, the call stays
 //     in the wait queue, and the client can resume waiting by resending the request (rule B6).
-//  2. Web pages cannot use the API. Every mutation is a POST with Content-Type application/json. Such
-//     a request requires a CORS preflight, which the gateway never approves. The gateway also rejects
-//     requests that the browser marks as cross-origin. On a loopback address without TLS, it rejects
-//     unknown host names to prevent DNS rebinding.
+//  2. Web pages cannot use the API. Every mutation is a POST with Content-Type application/json. From
+//     another origin, such a request requires a CORS preflight, which the gateway never approves. The
+//     gateway also rejects requests that the browser marks as cross-origin. On a loopback address
+//     without TLS, it rejects unknown host names to prevent DNS rebinding.
 //  3. A client cannot impersonate another client or a node. Its address and certificate are taken from
 //     the connection (caller.go). The only headers passed to the server are Authorization,
 //     Coord-Cluster, Grpc-Timeout and the trace context. Grpc-Timeout sets the call's deadline.

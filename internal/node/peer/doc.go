@@ -59,8 +59,8 @@
 //  8. Members help each other detect lost data. Each node records the highest log index that a peer
 //     has reported as applied, called the peer's last seen index. Whenever the two connect, the node
 //     sends this index back to the peer. Applied entries are never rolled back, so a peer whose log
-//     ends before that index must have lost data. In that case, the peer rejects the raft connection
-//     and exits with ErrOldCopy.
+//     ends before that index must have lost data. In that case, the peer exchanges no raft messages
+//     with that node and exits with ErrOldCopy.
 //
 //     A node also asks all members for its last seen index before it starts raft. The check does not
 //     apply to etcd connections.
@@ -76,10 +76,10 @@
 // lose an acknowledged entry (see TestOldCopyLosesEntries in raftstore/hraft). Only other nodes can
 // detect that the entries are missing. This is the purpose of invariant 8.
 //
-// It is enough to check the last seen index when a connection is opened. Data loss affects a node only
-// after it restarts, and a restart forces every member to reconnect. Each member therefore reports its
-// recorded index before it sends the node any raft message. Indexes recorded after that point need no
-// check, because they came from the running process, which still has those entries.
+// It is enough to check the last seen index when a connection is opened. Any loss happened before the
+// node's process started, and a restart forces every member to reconnect. Each member therefore reports
+// its recorded index before it sends the node any raft message. Indexes recorded after that point need
+// no check, because they came from the running process, which still has those entries.
 //
 // To detect lost entries, a node compares its last seen index with MuxConfig.LastIndex. LastIndex
 // starts at the end of the log on disk. It advances when the node applies entries beyond that point.
@@ -179,11 +179,12 @@
 //
 //   - If the single-node cluster was never used, the node takes a new identity (Identity.ResetUnused)
 //     and forms a cluster with the others. For the proof above, this is equivalent to wiping the node.
-//   - If the single-node cluster has been used, the node keeps its data. It checks the peers in --join
-//     for conflicts (Mux.FindConflicts) and rejects clients until all conflicts are resolved. There
-//     are three kinds of conflict. A peer might belong to another cluster, be waiting to join this
-//     cluster, or be running on a copy of this node's data directory. A copy has the same node id and
-//     cluster id as the original, so NodeInfo.ProcessID is used to tell them apart.
+//   - If the single-node cluster has been used, the node keeps its data. Before serving clients, it
+//     checks the peers in --join for conflicts (Mux.FindConflicts) and rejects clients until all
+//     conflicts are resolved. There are three kinds of conflict. A peer might belong to another
+//     cluster, be waiting to join this cluster, or be running on a copy of this node's data directory.
+//     A copy has the same node id and cluster id as the original, so NodeInfo.ProcessID is used to tell
+//     them apart.
 //
 // Neither rule applies to a cluster that has ever had a second member.
 package peer

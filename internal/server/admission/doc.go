@@ -17,9 +17,9 @@
 //   - A Redis client is both authenticated and authorized by the node that it is connected to
 //     (redis.go). Operations on Redis keys are accepted only from cluster nodes.
 //   - Quotas never prevent a client from releasing a hold, renewing a lease, cancelling a call or
-//     deleting an object.
-//   - A rejected op is replaced in the log by a no-op placeholder with the same sequence number. This
-//     prevents gaps in the stream's sequence numbers.
+//     deleting data.
+//   - On a stream, a rejected op is replaced in the log by a no-op placeholder with the same sequence
+//     number. This prevents gaps in the stream's sequence numbers.
 //
 // The package does not track sessions, access the log or forward calls.
 package admission

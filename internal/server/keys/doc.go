@@ -34,19 +34,19 @@
 // finds the key locked by its own first attempt. The node cannot recognize the retry by the key's
 // value, because competing clients might all use the same value.
 //
-// To prevent a client from blocking itself, the node rolls back a command if the connection closes
-// before the response is written. Every acquired key has its own session, so the session ids identify
-// exactly which keys to release. If the client retries on the same node during the rollback, the retry
-// waits for the rollback to finish.
+// To prevent a client from blocking itself, the node rolls back a take if the connection closes before
+// the response is written. Every acquired key has its own session, so the session ids identify exactly
+// which keys to release. On the same node, a take with the same key and value waits for the rollback to
+// finish.
 //
-// In the following cases, the node does not roll back the command, so the key stays locked until its
-// TTL expires, as it does in Redis:
+// In the following cases, the take is not rolled back, so the key stays locked until it is released or
+// its TTL expires, as it does in Redis:
 //   - The response to a later command, on any node, has already confirmed that a client holds the key.
 //   - The node crashes.
 //   - The response is lost after being written.
 //
 // If Options.UniqueValues is set, the node assumes that a key's value identifies its holder. It
-// therefore treats a command with the same value as a retry.
+// therefore treats a take with the same value as a retry.
 //
 // R7. Polling for a lock produces almost no log entries, because the leader checks each op against its
 // local state and proposes only ops that might change the state. To keep rejections linearizable, the
@@ -68,6 +68,6 @@
 //
 // R15. The cluster acts as a single Redis server, so a Redlock client must be configured with only one
 // address. Otherwise, the client requests the same lock through several nodes and conflicts with
-// itself. If requests for a lock arrive through two nodes with the same value, the second node logs a
-// warning. Short values do not trigger the warning, because they can match by coincidence.
+// itself. A node logs a warning if a take is rejected because the same value has just acquired the key
+// through another node. Short values do not trigger the warning, because they can match by coincidence.
 package keys

@@ -18,7 +18,8 @@
 //  3. A stream's commands are proposed by one goroutine, in arrival order. If a proposal fails, the
 //     server closes the stream and the client reattaches. Sequence numbers ensure that each op is
 //     applied only once.
-//  4. The server closes a stream when the leader's term ends or a snapshot replaces the node's state.
+//  4. The server closes a stream when this node loses leadership or a snapshot replaces the node's
+//     state.
 //  5. Dispatch never blocks on a client. If a client reads too slowly, the server closes its stream.
 //     The client receives the missed outcomes when it reattaches.
 //
