@@ -84,7 +84,7 @@ export class Client {
    * A call is allowed if it comes from a `Queue.work`, `Election.run` or `Flight.do` callback. It is also allowed if it
    * passes the `signal` of an existing hold.
    *
-   * Do not await this method while holding a lock: the shutdown waits for you to release that lock.
+   * Do not await this method while holding a lock or any other object: the shutdown waits for you to release it.
    */
   async shutdown(options?: { grace?: number | undefined }): Promise<boolean> {
     const finished = await (this.#drained ??= this.#calls.drain(graceOf(check.options(options).grace)));

@@ -50,7 +50,7 @@ export class Flight<T = unknown> {
    * the nested call rejects with a DeadlockError.
    *
    * Give the callback its own timeout: its signal aborts only when the hold is released or lost. The callback can
-   * also run twice. If the hold is lost, the result is discarded. A waiting caller then runs the callback again.
+   * also run twice. If the hold is lost, the result is discarded. A waiting caller then runs its own callback.
    */
   do<R extends T>(key: string, callback: (run: OnceRun) => R | PromiseLike<R>): Promise<R>;
   do<R extends T>(key: string, options: FlightOptions, callback: (run: OnceRun) => R | PromiseLike<R>): Promise<R>;

@@ -41,8 +41,8 @@ export abstract class Hold {
   }
 
   /**
-   * Aborts when the hold is released or lost, or when a shutdown's grace period expires. If the hold was lost, the
-   * reason is a HoldLostError. Pass this signal to any work that depends on the hold.
+   * Aborts when the hold is released or lost, or when the `grace` period of its `work` or `run` call expires. If the
+   * hold was lost, the reason is a HoldLostError. Pass this signal to any work that depends on the hold.
    */
   get signal(): AbortSignal {
     this.#look();
@@ -80,7 +80,7 @@ export abstract class Hold {
 
   /**
    * Releases the hold when an `await using` block exits. If the hold was lost, this method throws a HoldLostError.
-   * The error is not thrown again if an earlier call has already reported the loss.
+   * The error is not thrown again if an earlier call has already thrown it.
    */
   get [Symbol.asyncDispose](): () => Promise<void> {
     this.beginWork(); // `await using` reads this property at the start of its block

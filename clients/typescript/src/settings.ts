@@ -36,7 +36,7 @@ export interface ClientOptions {
   cluster?: string | undefined;
   /**
    * If true, calls reject with a DeadlockError instead of deadlocking. The client assumes that you await every call
-   * made inside a lock's callback or `await using` block. If you do not await such a call, it might report a false
+   * made inside a hold's callback or `await using` block. If you do not await such a call, it might report a false
    * deadlock. Default: false.
    */
   detectDeadlocks?: boolean | undefined;

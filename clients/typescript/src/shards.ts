@@ -59,7 +59,7 @@ export class Shards {
   }
 
   /**
-   * Yields the array of owners, indexed by shard, and then a new array after each change. Unassigned shards are null. The
+   * Yields the array of owners, indexed by shard, and then a new array when owners change. Unassigned shards are null. The
    * iterator reconnects after outages. It throws a RefusedError (`MISMATCH`) if the workers use a different shard count.
    */
   async *observe(options?: WatchOptions): AsyncGenerator<(Leader | null)[], void, undefined> {

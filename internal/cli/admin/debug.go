@@ -32,8 +32,9 @@ file is never overwritten.
 
 The archive contains each node's status, version, effective settings (including file
 paths), readiness checks, metrics, recent logs, goroutine stacks and heap profile. It also
-includes log engine statistics, certificate subjects and expiry dates, host information,
-object counts and the longest waits. If a node does not respond, the error is recorded.
+includes log engine statistics, certificate subjects and expiry dates, host information
+(CPUs, memory, free disk space, kernel and limits), object counts and the longest waits.
+If a node does not respond, the error is recorded.
 
 The archive contains no passwords, tokens, keys, or data stored in maps and channels.
 Object and client names are hashed unless you pass --names, but the logs might still

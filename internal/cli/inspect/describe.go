@@ -29,7 +29,8 @@ to 100 holders and 100 waiters are listed. Empty columns are omitted. Also shown
 
   semaphore   slots and groups
   limiter     rate and tokens
-  channel     elements, senders, receivers, retry policy and the first ten dead letters
+  channel     elements, senders, receivers, retry policy and the failure reasons of up to
+              ten dead letters
   waitgroup   the count
   once        the client running it, or its expiry time
   map         the number of entries

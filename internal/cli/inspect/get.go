@@ -34,11 +34,12 @@ list sessions or cluster members instead, use "sessions" or "members".
 Objects are sorted by kind and name. Long lists are fetched in pages, so they are not a
 consistent snapshot. Long names are truncated unless you pass -o wide or -o json.
 
-With -w, list the current objects and then print changes until interrupted. Grants,
-releases, and new limits or values are reported. Changes to waiters, limiter tokens and
-channel contents are not. If changes are missed, for example during an outage, coordctl
-warns on standard error and lists the objects again. With -o json, each line is a JSON
-object, and lines that list current objects have the type "present".
+With -w, list the current objects and then print changes until interrupted. A change is
+reported when a hold begins or ends, or when a limit or value changes. Changes to waiters,
+limiter tokens and channel contents are not reported. If changes are missed, for example
+during an outage, coordctl warns on standard error and lists the objects again. With
+-o json, each line is a JSON object, and lines that list current objects have the type
+"present".
 
 With --graph, show which clients are waiting for each other, including clients that hold
 one lock while waiting for another. Use -o dot for Graphviz output.

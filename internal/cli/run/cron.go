@@ -26,8 +26,8 @@ sh -c 'COMMAND'.
 ` + scheduleHelp + `
 
 COMMAND runs while holding the lock cron/NAME, so runs never overlap. The map cron/NAME
-records the last tick and its outcome. If you grant read and acquire permissions on a
-prefix such as billing/*, they apply to every job whose NAME starts with that prefix.
+records the last tick and its outcome. The read and acquire permissions on a prefix such
+as billing/* are sufficient for every job whose NAME starts with that prefix.
 
 Unsuccessful ticks are handled as follows:
 

@@ -33,8 +33,9 @@ the command and all its subprocesses, including daemons, have exited. With --gra
 SIGTERM is sent after the grace period, followed by SIGKILL after --kill-after.
 
 If coordctl receives SIGTERM or any command exits on its own, the worker hands over all
-its shards and leaves the set. Other signals are forwarded immediately. SIGINT and SIGQUIT
-also make the worker leave. SIGHUP does so only if it causes a command to exit.
+its shards in the same way and leaves the set. Other signals are forwarded immediately.
+SIGINT and SIGQUIT also make the worker leave. SIGHUP does so only if it causes a command
+to exit.
 
 If the worker loses a shard, for example during an outage, that shard's processes receive
 SIGTERM, followed by SIGKILL after --kill-after. The worker itself keeps running. If

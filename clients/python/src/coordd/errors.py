@@ -12,7 +12,7 @@ class Error(Exception):
 
 
 class Unavailable(Error):
-    """The cluster did not respond in time. The call had no effect and is safe to retry."""
+    """No node served the call in time. The call had no effect and is safe to retry."""
 
 
 class OutcomeUnknown(Error):

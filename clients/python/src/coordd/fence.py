@@ -105,9 +105,10 @@ class Table:
     def check(self, cursor: Cursor, resource: str, token: int) -> None:
         """Record the token, or raise StaleToken if a higher token has been committed for the resource.
 
-        Call this first in the transaction, and roll back if it raises any exception. The check protects only writes in
-        the same transaction. With sqlite3 and psycopg, it raises coordd.Error if no transaction is open. With MySQL, it
-        cannot detect this mistake, so make sure that a transaction is open.
+        Call this first in the transaction. Commit only if it returns, and roll back after any exception. The check
+        protects only writes in the same transaction. With sqlite3 and psycopg, it raises coordd.Error in autocommit
+        mode unless you have begun a transaction. With MySQL, it cannot detect this mistake, so make sure that a
+        transaction is open.
 
         `resource` is any name of 1 to 256 bytes, typically the lock name. Raises ValueError if the name is invalid
         or the token is 0. Driver exceptions propagate unchanged.

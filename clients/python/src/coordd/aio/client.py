@@ -53,8 +53,8 @@ class AsyncClient(BaseClient[Hold]):
         raise ClientClosed. However, if an `async with` block already holds an object, the block can still make such
         calls to finish its work. Unfinished jobs are requeued without increasing their attempt count.
 
-        If you call this method from inside such a block or from a signal handler, the method returns immediately.
-        The client then closes in the background, which lets the calling code finish.
+        If waiting would keep running work from finishing, this method returns immediately and the client closes in the
+        background. This can happen when you call it from inside such a block or from a signal handler.
         """
         await _style.wait(self._runner.close(_style.current(), arguments.check_seconds("timeout", timeout)))
 
@@ -66,7 +66,7 @@ class AsyncClient(BaseClient[Hold]):
 
         timeout: how many seconds `async with` waits for the lock. None waits forever.
         note: a description that other clients see next to this holder or waiter.
-        min_hold: keep the lock held for at least this many seconds, even if it is released sooner.
+        min_hold: keep the lock held for at least this many seconds after it is granted, even if it is released sooner.
         lock_delay: keep the lock unavailable for this many seconds if the holder's lease expires.
         """
         target = arguments.locks((arguments.check_name(name),), shared, note, min_hold, lock_delay)

@@ -38,7 +38,7 @@ class Flight:
 
         The function runs in a new task with the caller's context variables. Give the function its own timeout: it
         keeps running even if all callers stop waiting. The function can also run twice. If its hold is lost or its
-        process dies, a waiting caller runs the function again with a higher `hold.token`.
+        process dies, a waiting caller runs its own function with a higher `hold.token`.
 
         This method keeps waiting during outages. It raises NotAcquired after `timeout` seconds, and ReentrantUse if
         the function requests its own key. It may also raise Refused, OutcomeUnknown or ClientClosed.

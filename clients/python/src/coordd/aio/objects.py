@@ -30,7 +30,7 @@ class Event:
         await run(self._runner, lambda calls: self._once.store(calls, b""))
 
     async def clear(self) -> None:
-        """Clear the event. It is stored as a Once with the same name, so you need `admin` permission on that Once."""
+        """Clear the event. With access control, this requires `admin` permission on the Once with the same name."""
         await run(self._runner, self._once.delete)
 
     async def wait(self, timeout: float | None = None) -> bool:

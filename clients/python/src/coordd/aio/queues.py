@@ -102,7 +102,7 @@ class Queue(_signatures.Queue):
 
         A rejected item is redelivered after `backoff` seconds. The delay doubles with each attempt, up to
         `max_backoff`. After `max_attempts` attempts, the item moves to the queue named by `dead_letter`. Set
-        `max_attempts` or `max_backoff` to 0 to disable that limit.
+        `max_attempts` to 0 for unlimited attempts. If `max_backoff` is 0, the delay can grow to 366 days.
         """
         policy = arguments.retry_policy(max_attempts, dead_letter, backoff, max_backoff)
         await run(self._runner, lambda calls: self._channel.set_retry_policy(calls, policy))

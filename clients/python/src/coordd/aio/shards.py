@@ -44,7 +44,7 @@ class Shards:
         return await run(self._runner, lambda calls: self._shards.owner(calls, int(shard)))
 
     async def observe(self) -> AsyncIterator[list[Holder | None]]:
-        """Yield the list of shard owners, then a new list after each change. Unassigned shards are None.
+        """Yield the list of shard owners, then a new list when owners change. Unassigned shards are None.
 
         The iterator reconnects after outages. If the consumer falls far behind, the iterator skips to the current
         state.

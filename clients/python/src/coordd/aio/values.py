@@ -111,7 +111,7 @@ class Map:
         await self._update("CLEAR")
 
     async def watch(self) -> AsyncIterator[Change]:
-        """Yield a "stored" event for each existing entry, then "synced", then an event for each change.
+        """Yield a "stored" event for each existing entry, then "synced", then an event for each change, in order.
 
         The iterator reconnects after outages. If the consumer falls far behind, intermediate changes are skipped. The
         iterator then yields an event for each entry that changed in the meantime, followed by another "synced". May

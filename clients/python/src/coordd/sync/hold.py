@@ -89,7 +89,10 @@ class Hold:
 
     @property
     def slots(self) -> list[int]:
-        """The slot numbers of the acquired semaphore permits, starting at 0. Each slot has one holder at a time."""
+        """The slot numbers of the acquired semaphore permits, starting at 0. Each slot has one holder at a time.
+
+        The list is empty for other kinds of hold.
+        """
         return [int(slot) for slot in self._grant.answer.get("slots", [])]
 
     @property

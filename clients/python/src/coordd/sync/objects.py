@@ -31,7 +31,7 @@ class Event:
         run(self._runner, lambda calls: self._once.store(calls, b""))
 
     def clear(self) -> None:
-        """Clear the event. It is stored as a Once with the same name, so you need `admin` permission on that Once."""
+        """Clear the event. With access control, this requires `admin` permission on the Once with the same name."""
         run(self._runner, self._once.delete)
 
     def wait(self, timeout: float | None = None) -> bool:

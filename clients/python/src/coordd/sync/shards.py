@@ -45,7 +45,7 @@ class Shards:
         return run(self._runner, lambda calls: self._shards.owner(calls, int(shard)))
 
     def observe(self) -> Iterator[list[Holder | None]]:
-        """Yield the list of shard owners, then a new list after each change. Unassigned shards are None.
+        """Yield the list of shard owners, then a new list when owners change. Unassigned shards are None.
 
         The iterator reconnects after outages. If the consumer falls far behind, the iterator skips to the current
         state.
