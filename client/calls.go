@@ -93,7 +93,7 @@ func (h *hold) change(ctx context.Context, op string, body *coordv1.Op, endsHold
 
 // endWith sends a final operation that releases h and reports the outcome of the holder's work.
 // Acknowledging a job is one such operation. Even if ctx is done, endWith sends the operation and
-// waits for the response.
+// waits a limited time for the response.
 func (h *hold) endWith(ctx context.Context, op string, body *coordv1.Op) (*coordv1.Outcome, error) {
 	ctx, stop := h.answerContext(ctx)
 	defer stop()

@@ -82,7 +82,8 @@ func NewFlight[T any](c *Client, name string, opts ...HandleOption) *Flight[T] {
 // loses ownership of the key, or the client is closed. [Client.Shutdown] waits for f to return.
 //
 // If the process running f crashes or loses its session, its result is discarded and a waiting caller
-// takes over. Because f can therefore run twice, fence its reads and writes with the token t.
+// runs its own function. Because f can therefore run twice, fence its reads and writes with the token
+// t.
 func (g *Flight[T]) Do(ctx context.Context, key string, f func(ctx context.Context, t Token) (T, error)) (T, error) {
 	var zero, v T
 	if g.group.session == nil {

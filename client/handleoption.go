@@ -123,9 +123,10 @@ func WithGroup(name string) HandleOption {
 	return handleOption{"WithGroup", kinds(KindSemaphore), func(c *handleConfig) { c.group = name }}
 }
 
-// WithMinHold keeps a [Mutex] or [RWMutex] locked for at least d, even if the holder unlocks it or
-// crashes sooner. The maximum is 24 h. Use it with TryLock for short scheduled jobs. Without it, a
-// host whose clock is slightly behind could find the lock free and run the job a second time.
+// WithMinHold keeps a [Mutex] or [RWMutex] locked for at least d after it is acquired, even if the
+// holder unlocks it or crashes sooner. The maximum is 24 h. Use it with TryLock for short scheduled
+// jobs. Without it, a host whose clock is slightly behind could find the lock free and run the job a
+// second time.
 //
 // Unlock still returns immediately, but the next Lock blocks until d has elapsed, even on the same
 // Mutex.

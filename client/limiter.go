@@ -47,9 +47,9 @@ var (
 // size. Callers receive tokens in FIFO order. While the cluster has no leader, the bucket does not
 // refill and no tokens are granted.
 //
-// Each call requires a Raft commit, so tokens can be granted slightly late. If the bucket fills up
-// during such a delay, new tokens are discarded and the effective rate drops. To sustain a high rate,
-// set the burst size to at least 10 ms worth of tokens.
+// Each call requires a Raft commit and the leader's timer can lag, so tokens can be granted slightly
+// late. If the bucket fills up during such a delay, new tokens are discarded and the effective rate
+// drops. To sustain a high rate, set the burst size to at least 10 ms worth of tokens.
 //
 // A request for 0 tokens succeeds without contacting the cluster. A request fails with [ErrInvalid] if
 // the number of tokens is negative or greater than 2^40. The zero Limiter grants no tokens and cannot
@@ -122,9 +122,9 @@ func (l *Limiter) Wait(ctx context.Context) error { return l.WaitN(ctx, 1) }
 // rate is [Inf].
 //
 // When ctx is done, WaitN cancels the request and waits up to 100 ms for the cluster to respond. If
-// the cancellation succeeded, WaitN returns ctx.Err() without wrapping it. If the tokens had already
-// been granted, WaitN returns nil. If there is no response, the returned error also matches
-// [ErrUnknown]. Treat that error as a denial, even though the tokens might have been consumed.
+// the cancellation succeeded, WaitN takes no tokens and returns ctx.Err() without wrapping it. If the
+// tokens had already been granted, WaitN returns nil. If there is no response, the returned error also
+// matches [ErrUnknown]. Treat that error as a denial, even though the tokens might have been consumed.
 func (l *Limiter) WaitN(ctx context.Context, n int) error {
 	if n == 0 {
 		return ctx.Err()

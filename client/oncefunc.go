@@ -14,9 +14,9 @@ import (
 // with [sync.OnceFunc], if f panics, every call panics. [OnceValue] and [OnceValues] also return f's
 // results.
 //
-// The cluster stores the results as JSON, which must not exceed 64 KiB. Errors and panic values are
-// stored as text, so they lose their type and identity. Each process caches the results after its
-// first call. Callers receive their own copies of pointers, slices and maps.
+// The cluster stores the results as JSON, which must not exceed 64 KiB. Results of type error and
+// panic values are stored as text, so they lose their type and identity. Each process caches the
+// results after its first call. Callers receive their own copies of pointers, slices and maps.
 //
 // OnceFunc, OnceValue and OnceValues guarantee the same result on every call, so the result must never
 // expire. If the name refers to a [Once] with an expiry time ([WithKeep]), they panic with

@@ -77,7 +77,7 @@ func (o networkOption) client(c *config) { o(&c.network) }
 // half the TTL, a running client loses its locks.
 func WithTTL(d time.Duration) Option { return option(func(c *config) { c.ttl = d }) }
 
-// WithEndEarly gives your code extra time to stop when the lease cannot be renewed. The client always
+// WithEndEarly gives your code extra time to stop when the lease cannot be renewed. A running client
 // reports its locks as lost shortly before the cluster can grant them to another process. This option
 // increases that safety margin by d, which can be at most one third of the TTL.
 //

@@ -103,8 +103,9 @@ func (p RetryPolicy) validate(ch *untypedChan) error {
 	return errors.Join(errs...)
 }
 
-// Redrive moves dead letters back into ch, where they start again at attempt 1. Use it after fixing
-// the cause of the failures. Call it on the source channel, not on the dead-letter channel.
+// Redrive moves the dead letters that came from ch back into ch, where they start again at attempt 1.
+// Use it after fixing the cause of the failures. Call it on the source channel, not on the dead-letter
+// channel.
 //
 // The limit argument is the maximum number of elements to move. If it is 0, Redrive counts the dead
 // letters first and uses that count as the limit. This ensures that Redrive finishes even if the moved

@@ -47,11 +47,11 @@ type Guard struct {
 	seen map[string]client.Token // the greatest token by resource
 }
 
-// Check records t as the resource's current token. It returns a [*StaleError] if it has already seen a
-// higher token, and [ErrNoToken] if t is 0.
+// Check returns a [*StaleError] if it has already seen a higher token for the resource, and
+// [ErrNoToken] if t is 0. Otherwise it records t and returns nil.
 //
 // The caller must make the check and the write atomic, for example by holding a mutex around both. If
-// the write depends on an earlier read, call Check before that read as well.
+// a write might depend on an earlier read, call Check before that read as well.
 func (g *Guard) Check(resource string, t client.Token) error {
 	if t == 0 {
 		return fmt.Errorf("%s: %w", resource, ErrNoToken)

@@ -74,8 +74,8 @@ func (f Table) Create(ctx context.Context, db *sql.DB) error {
 	return nil
 }
 
-// Check records t as the resource's current token. It returns a [*StaleError] if a higher token has
-// already been committed. Call Check before anything else in tx, and roll back if it returns an error.
+// Check returns a [*StaleError] if a higher token has already been committed for the resource.
+// Otherwise it records t. Call Check before anything else in tx, and roll back if it returns an error.
 //
 // The resource name must be 1 to 256 bytes long. Check returns [client.ErrInvalid] for an invalid name
 // or token, and [ErrNoToken] if t is 0. Any other error comes from the database and means that the
