@@ -125,7 +125,7 @@ function checkPlainText(settings: Settings, insecure: boolean): void {
     throw new TypeError(`a token is never sent to ${remote} without TLS; set caFile (COORD_CACERT) or tls`);
   }
   if (!insecure) {
-    throw new TypeError(`${remote} is not on this machine; set caFile (COORD_CACERT) or tls, or set insecure to allow plaintext`);
+    throw new TypeError(`${remote} is not on this machine; set caFile (COORD_CACERT) or tls, or set insecure to connect without TLS`);
   }
 }
 
