@@ -41,7 +41,7 @@ func sumTerms(s string) (sum time.Duration, err error) {
 			return 0, errNoDuration
 		}
 		if m[2] == "M" {
-			return 0, errors.New("M may mean minutes or months: use m for minutes, or a number of days such as 30d")
+			return 0, errors.New("the unit M may mean minutes or months: use m for minutes, or a number of days such as 30d")
 		}
 		n, _ := strconv.ParseFloat(m[1], 64) // too great a number is infinite
 		length := math.Round(n * float64(unit(m[2])))

@@ -112,7 +112,7 @@ func (o *options) validate() error {
 		{"--rate", o.rate, 0, int(time.Second)},
 	} {
 		if f.value < f.least || f.value > f.most {
-			return fmt.Errorf("%s %d is out of range: %d to %d", f.flag, f.value, f.least, f.most)
+			return fmt.Errorf("%s %d is out of range: use %d to %d", f.flag, f.value, f.least, f.most)
 		}
 	}
 	if o.sessions > o.goroutines {

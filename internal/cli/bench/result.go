@@ -135,7 +135,7 @@ func (r *loadResult) failure() error {
 	case r.unanswered > 0:
 		return &app.Failure{
 			Action: benchAction, Reason: "no response to " + humanize.Plural(int(r.unanswered), "call"),
-			Hint: "see coordctl status", Code: app.ExitTimeout,
+			Hint: "to check the cluster, run: coordctl status", Code: app.ExitTimeout,
 		}
 	}
 	return app.SessionError(benchAction, r.tally.first)

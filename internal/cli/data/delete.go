@@ -51,7 +51,7 @@ one kind of object or all kinds.
 				return app.UsageError(cmd, "NAME is empty")
 			case t.Name == "lock", t.Name == "election", t.Name == "cond":
 				f := app.UsageError(cmd, "an unused "+t.Name+" is removed automatically, so there is nothing to delete")
-				f.Hint = "coordctl explain " + t.Name + " " + shell.Operand(args[1]) + " shows who holds it and how to revoke it"
+				f.Hint = "to see who holds it and how to revoke it, run: coordctl explain " + t.Name + " " + shell.Operand(args[1])
 				return f
 			}
 			action := "delete " + t.Name + " " + humanize.Quote(args[1])
@@ -60,9 +60,9 @@ one kind of object or all kinds.
 				defer cancel()
 				err := app.SessionError(action, c.Delete(ctx, client.Kind(t.Kind), args[1]))
 				if f, ok := errors.AsType[*app.Failure](err); ok && f.Code == app.ExitHeld {
-					f.Hint = "see who uses it with coordctl explain " + t.Name + " " + shell.Operand(args[1])
+					f.Hint = "to see who is using it, run: coordctl explain " + t.Name + " " + shell.Operand(args[1])
 					if t.Name == "channel" {
-						f.Hint = "to delete its elements while it is in use: " + a.CommandPrefix() + "purge " + shell.Operand(args[1])
+						f.Hint = "to delete its elements while it is in use, run: " + a.CommandPrefix() + "purge " + shell.Operand(args[1])
 					}
 				}
 				return err

@@ -147,7 +147,7 @@ Exit codes: 0 success, 1 the --if or --if-absent condition was not met,
 			case compare:
 				swapped, err := m.entries.CompareAndSwapContext(ctx, args[1], []byte(old), value)
 				if err == nil && !swapped {
-					return m.failure(app.ExitFailed, "its value is not "+humanize.Quote(old))
+					return m.failure(app.ExitFailed, "the current value is not "+humanize.Quote(old))
 				}
 				return app.SessionError(m.action, err)
 			}
@@ -178,7 +178,7 @@ Exit codes: 0 deleted, 1 the value is not OLD, 3 key not found.`,
 			if cmd.Flags().Changed("if") {
 				deleted, err := m.entries.CompareAndDeleteContext(ctx, args[1], []byte(old))
 				if err == nil && !deleted {
-					return m.failure(app.ExitFailed, "its value is not "+humanize.Quote(old))
+					return m.failure(app.ExitFailed, "the current value is not "+humanize.Quote(old))
 				}
 				return app.SessionError(m.action, err)
 			}

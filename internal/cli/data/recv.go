@@ -131,7 +131,7 @@ func recvCommand(a *app.App) *cobra.Command {
 func recvPrintCommand(a *app.App, cmd *cobra.Command, f *recvFlags, args []string) error {
 	for _, name := range append(retryFlagNames(), "conflict-exit-code", "ttl", "kill-after", "max-run", "grace", "reject-exit-code") {
 		if cmd.Flags().Changed(name) {
-			return app.UsageError(cmd, "--"+name+" needs --ack: without it, recv runs no command")
+			return app.UsageError(cmd, "--"+name+" needs --ack, because recv only runs a command in that mode")
 		}
 	}
 	w := waitFlags{f.Nonblock, f.Wait}
@@ -269,7 +269,7 @@ func recvAckCommand(a *app.App, cmd *cobra.Command, f *recvFlags, args []string)
 		return app.UsageError(cmd, "--ack needs a capacity of 1 or more")
 	}
 	if cmd.Flags().Changed("reject-exit-code") && (f.rejectCode < 1 || f.rejectCode > 255) {
-		return app.UsageError(cmd, fmt.Sprintf("--reject-exit-code %d is out of range: 1 to 255", f.rejectCode))
+		return app.UsageError(cmd, fmt.Sprintf("--reject-exit-code %d is out of range: use 1 to 255", f.rejectCode))
 	}
 	name, o, err := f.Parse(cmd, args)
 	if err != nil {

@@ -62,17 +62,17 @@ func redrive(ctx context.Context, a *app.App, c *client.Client, action, name str
 			t.Row(humanize.Plural(moved, "dead letter") + " sent back to " + humanize.QuoteFull(name))
 		})
 	case errors.Is(err, client.ErrBusy):
-		f.Reason, f.Hint = "the channel is full", "try again later, or enlarge it with coordctl send --resize N "+shell.Operand(name)
+		f.Reason, f.Hint = "the channel is full", "try again later, or increase its capacity with: coordctl send --resize N "+shell.Operand(name)
 	case errors.Is(err, client.ErrClosed):
 		f.Reason, f.Hint = "the channel is closed", "receive from its dead-letter channel instead"
 	case errors.Is(err, client.ErrNotFound):
-		f.Reason, f.Hint = "the channel does not exist or has no dead-letter channel", "specify the channel that the workers receive from; coordctl retry-policy restores a removed policy"
+		f.Reason, f.Hint = "the channel does not exist or has no dead-letter channel", "specify the channel that the workers receive from; if its retry policy was removed, restore it with coordctl retry-policy"
 		if d, err := c.Describe(ctx, client.KindChan, name); err == nil && len(d.DeadLetters) > 0 {
 			f.Hint = "did you mean coordctl redrive " + shell.Operand(d.DeadLetters[0].Channel) + "?"
 		}
 	}
 	if moved > 0 {
-		f.Reason += fmt.Sprintf(" (%d sent back before that)", moved)
+		f.Reason += fmt.Sprintf(" (%d already sent back)", moved)
 	}
 	return f
 }

@@ -122,9 +122,9 @@ Exit codes: 0 success, 3 channel not found, 5 rejected by the cluster.`,
 			err := client.NewChan[[]byte](c, args[0], capacity, client.WithCodec(newRawCodec(codec))).SetRetryPolicy(ctx, p)
 			switch missing := errors.Is(err, client.ErrNotFound); {
 			case missing && remove:
-				return &app.Failure{Action: action, Reason: "there is no such channel", Hint: "see coordctl get channels", Code: app.ExitNotFound}
+				return &app.Failure{Action: action, Reason: "there is no such channel", Hint: "to list channels, run: coordctl get channels", Code: app.ExitNotFound}
 			case missing:
-				return &app.Failure{Action: action, Reason: noSuchChannel, Hint: "--capacity N creates it", Code: app.ExitNotFound}
+				return &app.Failure{Action: action, Reason: noSuchChannel, Hint: "pass --capacity N to create it", Code: app.ExitNotFound}
 			}
 			return run.PolicyError(action, args[0], p, err)
 		})

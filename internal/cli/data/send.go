@@ -133,9 +133,9 @@ func resizeChannel(a *app.App, cmd *cobra.Command, args []string, capacity int) 
 	}
 	switch {
 	case len(args) != 1 || args[0] == "":
-		return app.UsageError(cmd, "expected one CHANNEL: --resize sends nothing")
+		return app.UsageError(cmd, "expected one CHANNEL and no VALUE, because --resize sends nothing")
 	case capacity < 1 || capacity > core.MaxCapacity:
-		return app.UsageError(cmd, "--resize must be 1 to 65536")
+		return app.UsageError(cmd, "--resize must be between 1 and 65536")
 	}
 	action := "send --resize " + humanize.Quote(args[0])
 	return a.WithSession(cmd.Context(), action, func(ctx context.Context, c *client.Client) error {
@@ -144,14 +144,14 @@ func resizeChannel(a *app.App, cmd *cobra.Command, args []string, capacity int) 
 		err := app.SessionError(action, client.NewChan[[]byte](c, args[0], client.AnyCapacity).Resize(ctx, capacity))
 		if f, ok := errors.AsType[*app.Failure](err); ok && f.Code == app.ExitNotFound {
 			f.Reason = noSuchChannel
-			f.Hint = "pass --capacity the next time you use it"
+			f.Hint = "pass --capacity the next time you use the channel"
 		}
 		return err
 	})
 }
 
 // noSuchChannel is why a channel that was used before is not found.
-const noSuchChannel = "there is no such channel: open channels are removed when empty"
+const noSuchChannel = "there is no such channel (open channels are removed when empty)"
 
 // A sender carries out send.
 type sender struct {
@@ -239,7 +239,7 @@ func (s *sender) send(ctx context.Context, c *client.Client, v []byte) error {
 		ctx, cancel := s.WithAnswerTimeout(ctx)
 		defer cancel()
 		if d, err := c.Describe(ctx, client.KindChan, s.name); err == nil && d.Limit == 0 && f.Hint == "" {
-			f.Reason = "--after needs a capacity of 1 or more, and the channel has no buffer"
+			f.Reason = "--after needs a capacity of 1 or more, but the channel has no buffer"
 		}
 	}
 	return app.WithMismatchHint(err, "channel", s.name)
@@ -248,7 +248,7 @@ func (s *sender) send(ctx context.Context, c *client.Client, v []byte) error {
 // withSentCount adds to a failure how many values were sent before it.
 func (s *sender) withSentCount(err error) error {
 	if f, ok := errors.AsType[*app.Failure](err); ok && s.sent > 0 {
-		f.Reason += fmt.Sprintf(" (%d sent before that)", s.sent)
+		f.Reason += fmt.Sprintf(" (%d already sent)", s.sent)
 	}
 	return err
 }
@@ -258,7 +258,7 @@ func sendBlockedText(ctx context.Context, c *client.Client, name string) string 
 	d, err := c.Describe(ctx, client.KindChan, name)
 	switch {
 	case errors.Is(err, client.ErrNotFound):
-		return "there is no such channel yet; --capacity N creates it"
+		return "there is no such channel yet; pass --capacity N to create it"
 	case err != nil:
 		return ""
 	case d.Limit == 0:
@@ -299,7 +299,7 @@ different capacity or codec.`,
 			err := client.NewChan[[]byte](c, args[0], capacity, client.WithCodec(newRawCodec(codec))).CloseContext(ctx)
 			err = app.WithMismatchHint(app.SessionError(action, err), "channel", args[0])
 			if f, ok := errors.AsType[*app.Failure](err); ok && f.Code == app.ExitNotFound {
-				f.Reason, f.Hint = noSuchChannel, "--capacity N creates and closes it"
+				f.Reason, f.Hint = noSuchChannel, "pass --capacity N to create and close it"
 			}
 			return err
 		})

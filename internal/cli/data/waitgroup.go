@@ -116,7 +116,7 @@ Exit codes: 0 success, 5 the count is less than N.`,
 				defer cancel()
 				err := c.WaitGroup(args[0]).AddContext(ctx, -n)
 				if errors.Is(err, client.ErrInvalid) && len(args[0]) <= 256 {
-					return &app.Failure{Action: action, Reason: "the count is less than " + strconv.Itoa(n), Hint: "see coordctl describe waitgroup " + shell.Operand(args[0]), Code: app.ExitRefused}
+					return &app.Failure{Action: action, Reason: "the count is less than " + strconv.Itoa(n), Hint: "to check the count, run: coordctl describe waitgroup " + shell.Operand(args[0]), Code: app.ExitRefused}
 				}
 				return app.SessionError(action, err)
 			})

@@ -193,7 +193,7 @@ func startFailure(name string, err error) *app.Failure {
 		f.Reason = err.Error()
 	}
 	if errors.Is(err, syscall.ENOEXEC) {
-		f.Hint = "if it is a script, begin it with a line like #!/bin/sh"
+		f.Hint = "if it is a script, add a shebang line such as #!/bin/sh"
 	}
 	return f
 }

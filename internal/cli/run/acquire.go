@@ -97,7 +97,7 @@ func (r *runner) connect(ctx context.Context) (*client.Client, error) {
 		}
 		if r.nonblock || r.answerTimeout != 0 || left <= 0 {
 			fail := app.DialError(r.title(), r.targets, err, limit, app.ExitCoordctl)
-			fail.Hint = "try again: it is unknown whether anyone holds " + humanize.Quote(r.claim.Name)
+			fail.Hint = "could not determine whether anyone holds " + humanize.Quote(r.claim.Name) + "; try again"
 			return nil, fail
 		}
 		if !reported {
@@ -115,7 +115,7 @@ func (r *runner) connect(ctx context.Context) (*client.Client, error) {
 // Calling stop cancels the notice.
 func reportSlowDial(a *app.App, targets []string, limit time.Duration) (stop func()) {
 	return app.RunAfter(app.QuietPeriod, func() {
-		fmt.Fprintf(a.Log(), "coordctl: no response from %s yet; trying for %s\n", strings.Join(targets, ","), humanize.Duration(limit))
+		fmt.Fprintf(a.Log(), "coordctl: no response from %s yet; retrying for up to %s\n", strings.Join(targets, ","), humanize.Duration(limit))
 	})
 }
 

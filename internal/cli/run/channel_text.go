@@ -43,7 +43,7 @@ func PolicyError(action, channel string, p client.RetryPolicy, err error) error 
 	if _, own := errors.AsType[*client.MismatchError](err); !own && errors.Is(err, client.ErrMismatch) {
 		return &app.Failure{
 			Action: action, Reason: "the dead-letter channel " + humanize.Quote(p.DeadLetter) + " is closed, has capacity 0 or has a different codec",
-			Hint: "choose a different one with --dead, or drain and delete it", Code: app.ExitRefused,
+			Hint: "choose a different channel with --dead, or drain and delete the existing one", Code: app.ExitRefused,
 		}
 	}
 	return app.WithMismatchHint(app.SessionError(action, err), "channel", channel)

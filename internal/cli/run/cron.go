@@ -97,7 +97,7 @@ func runCron(a *app.App, cmd *cobra.Command, f *cronFlags, args []string) error 
 	name := args[1]
 	switch {
 	case strings.Contains(name, tickPlaceholder):
-		return app.UsageError(cmd, "NAME is the same for all ticks: omit {tick}")
+		return app.UsageError(cmd, "NAME must be the same for all ticks: omit {tick}")
 	case name == "" || !core.ValidName(cronPrefix+name):
 		return app.UsageError(cmd, fmt.Sprintf("NAME must be text of 1 to %d bytes", core.MaxName-len(cronPrefix)))
 	}
@@ -116,13 +116,13 @@ func runCron(a *app.App, cmd *cobra.Command, f *cronFlags, args []string) error 
 func (f *cronFlags) check(cmd *cobra.Command, args []string) error {
 	switch {
 	case f.missed != "latest" && f.missed != "all":
-		return app.UsageError(cmd, "unknown rule --missed "+humanize.Quote(f.missed)+": use latest or all, or a short --catch-up to skip missed ticks")
+		return app.UsageError(cmd, "unknown --missed rule "+humanize.Quote(f.missed)+": use latest or all, or a short --catch-up to skip missed ticks")
 	case time.Duration(f.catchUp) < time.Second:
 		return app.UsageError(cmd, "--catch-up "+f.catchUp.String()+" is too short: use at least 1s")
 	case f.maxAttempts < 1:
 		return app.UsageError(cmd, "--max-attempts must be at least 1")
 	case cmd.Flags().Changed("next") && (f.next < 1 || f.next > 10_000):
-		return app.UsageError(cmd, fmt.Sprintf("--next %d is out of range: 1 to 10000", f.next))
+		return app.UsageError(cmd, fmt.Sprintf("--next %d is out of range: use 1 to 10000", f.next))
 	case f.next > 0 && len(args) == 1, cmd.ArgsLenAtDash() == 2 && len(args) > 2:
 		return nil
 	}

@@ -91,7 +91,7 @@ const (
 
 var (
 	errRecordChanged = errors.New("another client has changed the job record")
-	errNotARecord    = errors.New("its map contains data that is not a cron job record")
+	errNotARecord    = errors.New("the job's map contains data that is not a cron job record")
 )
 
 func newCronStore(c *client.Client, name string) cronStore {

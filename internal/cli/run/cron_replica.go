@@ -120,7 +120,7 @@ func (r *cronReplica) awaitTick(ctx context.Context) error {
 		}
 		r.checked = now
 		if ahead := last.Tick.Sub(now); ahead > maxClockDifference {
-			r.reportf("the last tick, %s, is %s ahead of this clock, so the job will not run before then. Check this host's clock. If another host's clock was wrong, reset the job with: %sdelete map %s",
+			r.reportf("the last tick, %s, is %s ahead of the local clock, so the job will not run before then. Check this host's clock. If another host's clock was wrong, reset the job with: %sdelete map %s",
 				s.Format(last.Tick), humanize.Duration(ahead), r.CommandPrefix(), shell.Operand(r.claim.Name))
 		}
 		// Timers notice neither that the clock is set nor that the machine is suspended.
@@ -293,7 +293,7 @@ func (r *cronReplica) permanent(err error) *app.Failure {
 	}
 	switch {
 	case errors.Is(err, errNotARecord), errors.Is(err, client.ErrMismatch):
-		return r.failure(errNotARecord.Error(), "choose another NAME, or run "+r.CommandPrefix()+"delete map "+shell.Operand(r.claim.Name), app.ExitCoordctl)
+		return r.failure(errNotARecord.Error(), "choose another NAME, or delete the map with: "+r.CommandPrefix()+"delete map "+shell.Operand(r.claim.Name), app.ExitCoordctl)
 	case errors.Is(err, client.ErrForbidden):
 		return r.failure(err.Error(), "the job needs the read and acquire permissions on the lock and the map "+humanize.Quote(r.claim.Name), app.ExitCoordctl)
 	case errors.Is(err, client.ErrInvalid), errors.Is(err, client.ErrWrongCluster), errors.Is(err, client.ErrDeadlock):

@@ -41,7 +41,7 @@ func ForElements(ctx context.Context, a *app.App, o *Options, source ElementSour
 }
 
 // errDrained is returned when the channel will deliver no more elements.
-var errDrained = errors.New("the channel is closed, and all of its elements are acknowledged")
+var errDrained = errors.New("the channel is closed, and all of its elements have been acknowledged")
 
 // An elementHold is an element that a command works on. Unlock gives it back without counting the attempt.
 type elementHold struct{ *client.Delivery[[]byte] }

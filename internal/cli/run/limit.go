@@ -137,7 +137,7 @@ func limitRun(a *app.App, cmd *cobra.Command, f *limitFlags, args []string) erro
 	case t.weight < 1:
 		return app.UsageError(cmd, "--weight must be at least 1")
 	case t.weight > t.burst && t.burst != storedBurst && t.rate != unlimited:
-		return app.UsageError(cmd, fmt.Sprintf("--weight %d is more than --burst %d, so there are never enough tokens", t.weight, t.burst))
+		return app.UsageError(cmd, fmt.Sprintf("--weight %d is more than --burst %d, so there will never be enough tokens", t.weight, t.burst))
 	case len(args) == 0 || args[0] == "":
 		return app.UsageError(cmd, "NAME is missing")
 	}
@@ -170,7 +170,7 @@ func changeLimiter(a *app.App, cmd *cobra.Command, f *limitFlags, args []string)
 	case err != nil:
 		return err
 	case cmd.ArgsLenAtDash() >= 0:
-		return app.UsageError(cmd, mode+" runs no command: omit -- and what follows")
+		return app.UsageError(cmd, mode+" runs no command: omit -- and everything after it")
 	case len(args) != 1 || args[0] == "":
 		return app.UsageError(cmd, "expected one NAME")
 	case f.set && !flags.Changed("rate") && !flags.Changed("burst"):
@@ -205,7 +205,7 @@ func (t tokenRequest) explainRefusal(ctx context.Context, c *client.Client, caus
 		return fail
 	}
 	if errors.Is(cause, client.ErrNotFound) {
-		f.Reason, f.Hint = "there is no such limiter: limiters are removed after being full for a minute", "pass --rate, such as --rate 100/m"
+		f.Reason, f.Hint = "there is no such limiter (limiters are removed after being full for a minute)", "pass --rate, such as --rate 100/m"
 	}
 	busy, mismatch := errors.Is(cause, client.ErrBusy), errors.Is(cause, client.ErrMismatch)
 	if !busy && !mismatch && !errors.Is(cause, client.ErrInvalid) {
@@ -220,11 +220,11 @@ func (t tokenRequest) explainRefusal(ctx context.Context, c *client.Client, caus
 		if stored == t.rate.String() && tokenRate(d.Rate) != t.rate { // they differ in the last digit
 			stored = fmt.Sprintf("%v/s", float64(d.Rate))
 		}
-		f.Reason = fmt.Sprintf("it exists with --rate %s --burst %d", stored, d.Burst)
-		f.Hint = fmt.Sprintf("pass the same values, omit both flags, or update the limiter with coordctl limit --set --rate %s --burst %d %s", &t.rate, t.burst, shell.Operand(t.name))
+		f.Reason = fmt.Sprintf("the limiter already exists with --rate %s --burst %d", stored, d.Burst)
+		f.Hint = fmt.Sprintf("pass the same values, omit both flags, or update the limiter with: coordctl limit --set --rate %s --burst %d %s", &t.rate, t.burst, shell.Operand(t.name))
 	case t.weight > int64(d.Burst):
-		f.Reason = fmt.Sprintf("--weight %d is more than its burst of %d", t.weight, d.Burst)
-		f.Hint = fmt.Sprintf("take fewer tokens, or raise the burst with coordctl limit --set --burst %d %s", t.weight, shell.Operand(t.name))
+		f.Reason = fmt.Sprintf("--weight %d is more than the limiter's burst of %d", t.weight, d.Burst)
+		f.Hint = fmt.Sprintf("take fewer tokens, or raise the burst with: coordctl limit --set --burst %d %s", t.weight, shell.Operand(t.name))
 	}
 	return f
 }

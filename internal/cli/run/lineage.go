@@ -61,7 +61,7 @@ func parseLineage(s string) (lineage, error) {
 		l = append(l, c)
 	}
 	if len(l) > core.MaxLineage {
-		return nil, fmt.Errorf("it has %d entries, more than %d", len(l), core.MaxLineage)
+		return nil, fmt.Errorf("found %d entries, but the limit is %d", len(l), core.MaxLineage)
 	}
 	return l, nil
 }
@@ -69,7 +69,7 @@ func parseLineage(s string) (lineage, error) {
 func parseAncestor(entry string) (ancestor, error) {
 	parts := strings.SplitN(entry, ":", 3)
 	if len(parts) != 3 {
-		return ancestor{}, errors.New("it must be kind:mode:name")
+		return ancestor{}, errors.New("the format must be kind:mode:name")
 	}
 	escaped, id, _ := strings.Cut(parts[2], ",")
 	name, err := url.PathUnescape(escaped)

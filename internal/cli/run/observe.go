@@ -27,7 +27,7 @@ func observeCommand(a *app.App, cmd *cobra.Command, args []string, follow follow
 	case len(args) == 0 || args[0] == "":
 		return plainUsageError(cmd, "NAME is missing")
 	case cmd.ArgsLenAtDash() >= 0:
-		return plainUsageError(cmd, "--observe runs no command: omit -- and what follows")
+		return plainUsageError(cmd, "--observe runs no command: omit -- and everything after it")
 	case len(args) > 1:
 		return plainUsageError(cmd, "more than one NAME: "+strings.Join(humanize.QuoteAll(args), " "))
 	}
@@ -131,7 +131,7 @@ func (o *observer) printLeaders(ctx context.Context) (err error) {
 			return &app.Failure{Action: o.title(), Reason: reason, Hint: hint, Code: app.ExitRefused}
 		}
 		if l.Missed > 0 {
-			o.warnf("%s may have been missed before this", humanize.Plural(int(l.Missed), "change"))
+			o.warnf("%s may have been missed before this update", humanize.Plural(int(l.Missed), "change"))
 		}
 		if err := o.PrintText(o.leaderText(l) + "\n"); err != nil {
 			return err

@@ -109,7 +109,7 @@ func (f *onceFlags) applySchedule(cmd *cobra.Command, o *Options, job *onceJob, 
 		job.keep = min(max(2*gap, time.Hour, least), core.MaxKeep)
 	}
 	if job.keep < least {
-		fail := app.UsageError(cmd, fmt.Sprintf("with --keep %s a tick could run twice: ticks are up to %s apart, and clocks differ",
+		fail := app.UsageError(cmd, fmt.Sprintf("with --keep %s a tick could run twice: ticks are up to %s apart, and host clocks may differ",
 			humanize.Duration(job.keep), humanize.Duration(gap)))
 		fail.Hint = "use at least " + strings.TrimSuffix(least.String(), "0s") + ", or omit --keep"
 		return fail
@@ -126,9 +126,9 @@ func (f *onceFlags) check(cmd *cobra.Command, name string) error {
 	given := cmd.Flags().Changed
 	switch hasTick := strings.Contains(name, tickPlaceholder); {
 	case given("keep") && (time.Duration(f.keep) < time.Millisecond || time.Duration(f.keep) > core.MaxKeep):
-		return app.UsageError(cmd, "--keep "+f.keep.String()+" is out of range: 1ms to 3660d")
+		return app.UsageError(cmd, "--keep "+f.keep.String()+" is out of range: use 1ms to 3660d")
 	case time.Duration(f.tolerance) > input.Day:
-		return app.UsageError(cmd, "--tolerance "+f.tolerance.String()+" is out of range: 0 to 24h")
+		return app.UsageError(cmd, "--tolerance "+f.tolerance.String()+" is out of range: use 0 to 24h")
 	case given("every") && !hasTick:
 		fail := app.UsageError(cmd, "--every needs {tick} in NAME, so that each tick has its own name")
 		fail.Hint = "use " + shell.Quote(name+"/"+tickPlaceholder)
@@ -168,7 +168,7 @@ func (r *runner) runOnce(ctx context.Context, cmd *process.Command, startBy time
 		if ctx.Err() == nil {
 			reason += ": " + err.Error()
 		}
-		return r.failure(reason, "it may run again: see coordctl describe once "+shell.Operand(r.claim.Name), app.ExitCoordctl)
+		return r.failure(reason, "the command may run again; to check, run: coordctl describe once "+shell.Operand(r.claim.Name), app.ExitCoordctl)
 	}
 	return nil
 }

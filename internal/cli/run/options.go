@@ -110,7 +110,7 @@ func (f *Flags) options(cmd *cobra.Command, argv []string) (*Options, error) {
 	}
 	switch {
 	case o.ttl < core.MinTTL || o.ttl > core.MaxTTL:
-		return nil, app.UsageError(cmd, fmt.Sprintf("--ttl %s is out of range: 500ms to 24h", humanize.Duration(o.ttl)))
+		return nil, app.UsageError(cmd, fmt.Sprintf("--ttl %s is out of range: use 500ms to 24h", humanize.Duration(o.ttl)))
 	case o.killAfter > o.ttl/3:
 		return nil, app.UsageError(cmd, fmt.Sprintf("--kill-after %s is more than a third of --ttl %s", humanize.Duration(o.killAfter), humanize.Duration(o.ttl)))
 	case cmd.Flags().Changed("timeout") && o.answerTimeout == 0:
@@ -118,7 +118,7 @@ func (f *Flags) options(cmd *cobra.Command, argv []string) (*Options, error) {
 	case cmd.Flags().Changed("max-run") && o.maxRun == 0:
 		return nil, app.UsageError(cmd, "--max-run 0 leaves no time to run")
 	case o.conflictCode < 0 || o.conflictCode > 255:
-		return nil, app.UsageError(cmd, fmt.Sprintf("-E %d is out of range: 0 to 255", o.conflictCode))
+		return nil, app.UsageError(cmd, fmt.Sprintf("-E %d is out of range: use 0 to 255", o.conflictCode))
 	}
 	return o, nil
 }
@@ -144,7 +144,7 @@ func splitArgs(cmd *cobra.Command, args []string) (name string, argv []string, e
 
 // missingDashes returns the failure for the most frequent mistake: lock NAME COMMAND.
 func missingDashes(cmd *cobra.Command) *app.Failure {
-	f := app.UsageError(cmd, "no -- between NAME and the command")
+	f := app.UsageError(cmd, "missing -- between NAME and the command")
 	form := cmd.CommandPath()
 	if cmd.Flags().Lookup("ack") != nil {
 		form += " --ack" // without --ack, recv runs no command

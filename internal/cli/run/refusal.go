@@ -52,7 +52,7 @@ func deadlockText(err *client.DeadlockError) string {
 		for i, r := range w.Holds {
 			holds[i] = refText(r)
 		}
-		s := humanize.Sanitize(w.Who.String()) + " holds " + strings.Join(holds, " and ") + " and waits for " + refText(w.Wants)
+		s := humanize.Sanitize(w.Who.String()) + " holds " + strings.Join(holds, " and ") + " and is waiting for " + refText(w.Wants)
 		if w.Skipped > 0 {
 			s += fmt.Sprintf(" (and %d more)", w.Skipped)
 		}

@@ -68,7 +68,7 @@ func TestRefusalMessages(t *testing.T) {
 		{
 			name: "mismatch", claim: semaphoreClaim("build", share{count: 1, limit: 8}, false),
 			err:  &operror.Error{Op: "semaphore build", Cause: &client.MismatchError{Kind: client.KindSemaphore, Limit: 4, Resizable: true}},
-			want: "lock build: existing object differs: its limit is 4; pass that limit, or change it with coordctl sem --resize 8 build", code: 125,
+			want: "lock build: existing object differs: its limit is 4; pass the existing limit, or change it with: coordctl sem --resize 8 build", code: 125,
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -49,12 +49,12 @@ func withRunner(ctx context.Context, a *app.App, o *Options, claim Claim, run fu
 	}
 	ancestors, err := parseLineage(a.Getenv(envLineage))
 	if err != nil {
-		return &app.Failure{Action: envLineage, Reason: err.Error(), Hint: "unset it", Code: app.ExitCoordctl}
+		return &app.Failure{Action: envLineage, Reason: err.Error(), Hint: "unset this environment variable", Code: app.ExitCoordctl}
 	}
 	r := &runner{App: a, Options: o, claim: claim, targets: targets, ancestors: ancestors, signals: make(chan os.Signal, 16)}
 	ctx, err = client.ContextWithLineage(ctx, ancestors.ids()...)
 	if err != nil {
-		return &app.Failure{Action: envLineage, Reason: err.Error(), Hint: "unset it", Code: app.ExitCoordctl}
+		return &app.Failure{Action: envLineage, Reason: err.Error(), Hint: "unset this environment variable", Code: app.ExitCoordctl}
 	}
 	if err := r.checkNesting(ancestors.withoutIDs(), ancestors.withoutIDs()); err != nil {
 		return err
@@ -209,7 +209,7 @@ func (r *runner) supervisor(hold holdState) process.Supervisor {
 // reportSurvivors tells the user at once that processes run on without the lock, or after --max-run.
 func (r *runner) reportSurvivors(hold holdState, reason process.StopReason, s process.Survivors) {
 	if reason != process.HoldLost {
-		r.warnf("%s: %s; %s; nothing is released until it exits", r.title(), r.timeUp(reason), s)
+		r.warnf("%s: %s; %s; nothing will be released until all processes have exited", r.title(), r.timeUp(reason), s)
 		return
 	}
 	r.warnf("%s: %s; %s; %s", r.title(), lossReason(hold.Err()), s, r.claim.Exposure(hold.Token()))

@@ -70,7 +70,7 @@ func semCommand(a *app.App) *cobra.Command {
 		}
 		switch {
 		case limit < 1:
-			return app.UsageError(cmd, "--limit N is required: the total number of permits, at least 1")
+			return app.UsageError(cmd, "--limit N is required: pass the total number of permits (at least 1)")
 		case count < 1:
 			return app.UsageError(cmd, "--count must be at least 1")
 		case count > limit:
@@ -91,7 +91,7 @@ func semaphoreClaim(name string, permits share, nonblock bool, opts ...client.Ha
 		Kind: client.KindSemaphore, Name: name, share: permits,
 		Exposure: exposedTo("other clients may get its permits"),
 		words: wording{mismatchHint: func(error) string {
-			return fmt.Sprintf("pass that limit, or change it with coordctl sem --resize %d %s", permits.limit, shell.Operand(name))
+			return fmt.Sprintf("pass the existing limit, or change it with: coordctl sem --resize %d %s", permits.limit, shell.Operand(name))
 		}},
 		Acquire: func(ctx context.Context, c *client.Client) (Hold, error) {
 			semaphore := c.Semaphore(name, permits.limit, opts...)
@@ -131,7 +131,7 @@ func resizeSemaphore(a *app.App, cmd *cobra.Command, args []string, limit int64)
 	}
 	switch {
 	case cmd.ArgsLenAtDash() >= 0:
-		return app.WithUsageCode(app.UsageError(cmd, "--resize runs no command: omit -- and what follows"))
+		return app.WithUsageCode(app.UsageError(cmd, "--resize runs no command: omit -- and everything after it"))
 	case len(args) != 1 || args[0] == "":
 		return app.WithUsageCode(app.UsageError(cmd, "expected one NAME"))
 	case limit < 1:

@@ -113,7 +113,7 @@ func checkShardCount(cmd *cobra.Command, count int) *app.Failure {
 	case count == 0 && !cmd.Flags().Changed("count"):
 		return app.UsageError(cmd, "--count is missing: pass the number of shards, which must be the same for all workers")
 	case count < 1 || count > core.MaxShards:
-		return app.UsageError(cmd, fmt.Sprintf("--count %d is out of range: 1 to %d", count, core.MaxShards))
+		return app.UsageError(cmd, fmt.Sprintf("--count %d is out of range: use 1 to %d", count, core.MaxShards))
 	}
 	return nil
 }
@@ -128,7 +128,7 @@ func printShardOf(a *app.App, cmd *cobra.Command, args []string, key string, cou
 	}
 	if inherited := a.Getenv(envShardCount); inherited != "" && !cmd.Flags().Changed("count") {
 		if count, _ = strconv.Atoi(inherited); count < 1 || count > core.MaxShards {
-			return plainUsageError(cmd, envShardCount+"="+humanize.Quote(inherited)+" is not a number of shards: pass --count")
+			return plainUsageError(cmd, envShardCount+"="+humanize.Quote(inherited)+" is not a valid shard count: pass --count")
 		}
 	}
 	if fail := checkShardCount(cmd, count); fail != nil {

@@ -86,8 +86,8 @@ func (w *shardWorker) work(ctx context.Context, value string, cmd *process.Comma
 // joinError returns the failure for an error of Run.
 func (w *shardWorker) joinError(err error) error {
 	if m, ok := errors.AsType[*client.MismatchError](err); ok {
-		return w.failure(fmt.Sprintf("the set has %s, not %d", humanize.Plural(int(m.Limit), "shard"), w.count),
-			fmt.Sprintf("pass --count %d, or stop all workers and run %sdelete semaphore %s", m.Limit, w.CommandPrefix(), shell.Operand(w.claim.Name)), app.ExitCoordctl)
+		return w.failure(fmt.Sprintf("--count is %d, but the set has %s", w.count, humanize.Plural(int(m.Limit), "shard")),
+			fmt.Sprintf("pass --count %d, or stop all workers and run: %sdelete semaphore %s", m.Limit, w.CommandPrefix(), shell.Operand(w.claim.Name)), app.ExitCoordctl)
 	}
 	return w.refusal(err, "")
 }
@@ -95,7 +95,7 @@ func (w *shardWorker) joinError(err error) error {
 // reportIdle tells the user why no command has started.
 func (w *shardWorker) reportIdle(ctx context.Context) {
 	if w.idle() && ctx.Err() == nil {
-		w.warnf("waiting for %s: this worker owns no shard yet; coordctl explain %s shows the owners", humanize.Quote(w.claim.Name), shell.Operand(w.claim.Name))
+		w.warnf("waiting for %s: this worker owns no shard yet; to see the owners, run: coordctl explain %s", humanize.Quote(w.claim.Name), shell.Operand(w.claim.Name))
 	}
 }
 
@@ -166,7 +166,7 @@ func (w *shardWorker) runShard(ctx context.Context, shard int, term client.Token
 	case hold.Err() == nil:
 		r.warnf("%s: %s was killed because coordctl stalled; if this happens again, raise --ttl", r.title(), humanize.Quote(r.argv[0]))
 	case isRevoked(hold.Err()):
-		r.warnf("%s; the worker keeps running and may reacquire the shard; to prevent that, stop coordctl", err)
+		r.warnf("%s; the worker is still running and may reacquire the shard; to prevent that, stop coordctl", err)
 	}
 }
 

@@ -26,7 +26,7 @@ func Zone(name string) (*time.Location, error) {
 // Every returns the schedule whose ticks are the multiples of d since the start of 1970 in UTC.
 func Every(d time.Duration) (*Schedule, error) {
 	if d < time.Second || d > 366*24*time.Hour || d%time.Second != 0 {
-		return nil, errors.New("an interval must be whole seconds, from 1s to 366d")
+		return nil, errors.New("an interval must be a whole number of seconds from 1s to 366d")
 	}
 	return &Schedule{interval: int64(d / time.Second), zone: time.UTC, layout: time.RFC3339, text: "@every " + d.String()}, nil
 }
@@ -46,7 +46,7 @@ func Parse(spec string, zone *time.Location) (*Schedule, error) {
 	case strings.Contains(spec, "tz="): // the library would take it, or panic
 		return nil, errors.New("the time zone is not part of the schedule: use --tz")
 	case spec == "@reboot":
-		return nil, errors.New("hosts do not boot at the same time: use coordctl once without a schedule")
+		return nil, errors.New("@reboot is not supported because hosts do not boot at the same time: use coordctl once without a schedule")
 	case len(fields) == 5:
 		fields = slices.Insert(fields, 0, "0")
 	case len(fields) != 6:
