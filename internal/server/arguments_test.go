@@ -319,7 +319,7 @@ func TestInvalidArgumentsOfVersion6(t *testing.T) {
 			{`ReserveTokens name:"l" count:2000000000000`, "count is"},
 			{`ReserveTokens name:""`, "name is empty"},
 			{`CancelReservation name:"l" reservation:"x"`, "reservation is malformed"},
-			{`AdjustTokens name:"l" delta:-2000000000000`, "choose -1099511627776 to 1099511627776"},
+			{`AdjustTokens name:"l" delta:-2000000000000`, "choose a value from -1099511627776 to 1099511627776"},
 			{`SetLimiter name:"l"`, "changes nothing"},
 			{`SetLimiter name:"l" rate:-1`, "rate is -1"},
 			{`LockAll arms{kind:KIND_LIMITER name:"l"}`, "is a limiter"},

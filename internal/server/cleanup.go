@@ -171,9 +171,9 @@ func (s *usageService) RedriveDeadLetter(ctx context.Context, req *coordv1.Redri
 	case core.Busy:
 		return nil, apierror.New(coordv1.Reason_REASON_BUSY, action, "the channel is full", "receive some of its elements, then retry", nil)
 	case core.Closed:
-		return nil, apierror.New(coordv1.Reason_REASON_CLOSED, action, "the channel is closed", "receive it from the dead-letter channel", nil)
+		return nil, apierror.New(coordv1.Reason_REASON_CLOSED, action, "the channel is closed", "receive the element from the dead-letter channel", nil)
 	case core.Mismatch:
-		return nil, apierror.New(coordv1.Reason_REASON_MISMATCH, action, "the two channels have different codecs", "receive it from the dead-letter channel", nil)
+		return nil, apierror.New(coordv1.Reason_REASON_MISMATCH, action, "the two channels have different codecs", "receive the element from the dead-letter channel", nil)
 	}
 	return nil, apierror.Unexpected(action, result)
 }

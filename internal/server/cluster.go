@@ -115,7 +115,7 @@ func (c *cluster) AddMember(ctx context.Context, req *coordv1.AddMemberRequest) 
 			"start the node with --join and the peer addresses of this cluster, then add it")
 	}
 	if id := req.GetNodeId(); id != "" && id != p.NodeID {
-		return nil, apierror.Unfit(action, fmt.Sprintf("the node at this address is %s, not %s", p.NodeID, id), "check whether the data directory was replaced")
+		return nil, apierror.Unfit(action, fmt.Sprintf("the node at this address is %s, but %s was expected", p.NodeID, id), "check whether the data directory was replaced")
 	}
 	m, err := c.candidate(action, &p)
 	if err != nil {
@@ -167,7 +167,7 @@ func (c *cluster) candidate(action string, p *membership.Peer) (raftstore.Member
 		return m, apierror.Unfit(action, fmt.Sprintf("the node is too old: the cluster uses state machine version %d, but the node supports only version %d", version, p.Version),
 			"upgrade coordd on that node")
 	case len(members) >= maxMembers:
-		return m, apierror.Limit(action, "members", fmt.Sprintf("the cluster has reached its limit of %d members", len(members)), "remove one first")
+		return m, apierror.Limit(action, "members", fmt.Sprintf("the cluster has reached its limit of %d members", len(members)), "remove a member first")
 	}
 	return m, nil
 }
@@ -207,7 +207,7 @@ func (c *cluster) spare(ctx context.Context, action, id string, members []raftst
 		return apierror.Unfit(action, "no other member is a voter", "add a member and wait until it becomes a voter")
 	case 2*answer <= voters:
 		return apierror.Unfit(action, fmt.Sprintf("the cluster would lose its quorum: %d voters would remain, with only %d reachable", voters, answer),
-			"start the others first, or add members")
+			"start the unreachable voters first, or add members")
 	}
 	return nil
 }

@@ -27,7 +27,7 @@ const (
 func (c *cluster) CollectDebug(req *coordv1.CollectDebugRequest, ss grpc.ServerStreamingServer[coordv1.CollectDebugResponse]) error {
 	const action = "collect debug"
 	if n := len(req.GetHashKey()); n > maxDebugHashKey {
-		return apierror.Invalid(action, fmt.Sprintf("hash_key has %d bytes", n), fmt.Sprintf("send at most %d", maxDebugHashKey))
+		return apierror.Invalid(action, fmt.Sprintf("hash_key has %d bytes", n), fmt.Sprintf("send at most %d bytes", maxDebugHashKey))
 	}
 	select {
 	case c.debugs <- struct{}{}:

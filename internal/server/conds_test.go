@@ -87,7 +87,7 @@ func TestAwaitSignalRefused(t *testing.T) {
 		for range 2 {
 			_, err = p.awaitSignal("3", "l2", time.Second)
 			wantMessage(t, err, coordv1.Reason_REASON_TIMED_OUT, "await signal of full: the wait limit expired while waiting for a signal "+
-				"or reacquiring the lock, so the lock is not held; lock it, and check the condition again (use a new request_id)")
+				"or reacquiring the lock, so the lock is not held; acquire the lock and check the condition again (use a new request_id)")
 		}
 		n.wantCounts(0, 0)
 	})

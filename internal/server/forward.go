@@ -202,7 +202,7 @@ func (c *forwardedCall) fault(ctx context.Context, err error, reason coordv1.Rea
 	if cause := context.Cause(ctx); apierror.HasReason(cause) {
 		if reason == coordv1.Reason_REASON_UNKNOWN_OUTCOME {
 			return apierror.New(reason, "", fmt.Sprintf("forward to leader %s: the call was interrupted and may have taken effect", c.to.node),
-				"check whether it did, and retry if not", nil)
+				"check the current state before retrying", nil)
 		}
 		return cause
 	}

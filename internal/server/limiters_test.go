@@ -19,7 +19,7 @@ func TestTakeTokens(t *testing.T) {
 			s.want(`TakeTokens request_id:"first" name:"l" count:3 bucket{rate:1 burst:4}`, `clock{}`)
 		}
 		s.want(`TakeTokens name:"l" try:true`, `clock{}`)
-		s.refused(`TakeTokens name:"l" try:true`, "BUSY", "it has 0 of 4 tokens and gains 1 per second")
+		s.refused(`TakeTokens name:"l" try:true`, "BUSY", "the limiter has 0 of 4 tokens and gains 1 per second")
 		s.refused(`TakeTokens name:"l" count:5`, "INVALID", "more tokens than the burst of 4")
 		s.refused(`TakeTokens name:"l" bucket{rate:2 burst:4}`, "MISMATCH", "limiter l has rate 1 and burst 4")
 		s.refused(`TakeTokens name:"l" count:4 wait_limit{seconds:3} fail_fast:true`, "TIMED_OUT", "none were taken")

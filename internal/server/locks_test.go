@@ -62,8 +62,8 @@ func TestBusyLockNamesItsHolder(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		n.startBlockedLock(b, "1", "deploy")
 		_, err = b.tryLock("2", "deploy")
-		wantMessage(t, err, coordv1.Reason_REASON_BUSY, "lock deploy: would wait: held 2m0s by host-a pid 812 (release 7), 1 ahead; "+
-			"retry, or omit try to wait (use a new request_id)")
+		wantMessage(t, err, coordv1.Reason_REASON_BUSY, "lock deploy: would wait: held 2m0s by host-a pid 812 (release 7), 1 ahead in the queue; "+
+			"retry, or omit the try field to wait (use a new request_id)")
 		d, _ := errorDetail[*coordv1.Description](err)
 		if h := d.GetHolders(); len(h) != 1 || h[0].GetToken() != held.GetToken() || d.GetWaiting() != 1 {
 			t.Errorf("the error describes the lock as %v", d)

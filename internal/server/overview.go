@@ -51,7 +51,7 @@ func (o *overview) parseScope(ctx context.Context, action string, kind coordv1.K
 	s := query.Scope{Prefix: protocol.Clip(prefix, core.MaxName)}
 	if kind != coordv1.Kind_KIND_UNSPECIFIED {
 		if s.Kind = protocol.ParseKind(kind); s.Kind == protocol.UnknownKind {
-			return s, apierror.Invalid(action, fmt.Sprintf("kind %d is not known to this version", kind), "choose another")
+			return s, apierror.Invalid(action, fmt.Sprintf("kind %d is not known to this version", kind), "choose another kind")
 		}
 	}
 	s.Hidden = o.admission.HiddenKinds(ctx, s.Prefix)
@@ -64,7 +64,7 @@ func parsePage(action, field string, offset, limit, most int32) (machine.Page, e
 	case offset < 0:
 		return machine.Page{}, apierror.Invalid(action, fmt.Sprintf("%soffset is %d", field, offset), "choose 0 or more")
 	case limit < 0 || limit > most:
-		return machine.Page{}, apierror.Invalid(action, fmt.Sprintf("%slimit is %d", field, limit), fmt.Sprintf("choose 1 to %d", most))
+		return machine.Page{}, apierror.Invalid(action, fmt.Sprintf("%slimit is %d", field, limit), fmt.Sprintf("choose a value from 1 to %d", most))
 	}
 	return machine.Page{Offset: int64(offset), Limit: int64(cmp.Or(limit, pageDefault))}, nil
 }
@@ -133,7 +133,7 @@ func (o *overview) GetObject(ctx context.Context, req *coordv1.GetObjectRequest)
 	}
 	holds := int(cmp.Or(req.GetHistoryLimit(), pastHoldsDefault))
 	if holds < 0 || holds > pastHoldsMost {
-		return nil, apierror.Invalid(action, fmt.Sprintf("history_limit is %d", holds), fmt.Sprintf("choose 1 to %d", pastHoldsMost))
+		return nil, apierror.Invalid(action, fmt.Sprintf("history_limit is %d", holds), fmt.Sprintf("choose a value from 1 to %d", pastHoldsMost))
 	}
 	view := o.view()
 	if req.GetGroupShards() {

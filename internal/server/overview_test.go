@@ -119,14 +119,14 @@ func TestOverviewRefusesBadArguments(t *testing.T) {
 		}{
 			{"SearchObjects", new(coordv1.SearchObjectsRequest), `kind:99`, "kind 99 is not known"},
 			{"SearchObjects", new(coordv1.SearchObjectsRequest), `offset:-1`, "offset is -1; choose 0 or more"},
-			{"SearchObjects", new(coordv1.SearchObjectsRequest), `limit:201`, "limit is 201; choose 1 to 200"},
-			{"SearchSessions", new(coordv1.SearchSessionsRequest), `limit:-1`, "limit is -1; choose 1 to 200"},
+			{"SearchObjects", new(coordv1.SearchObjectsRequest), `limit:201`, "limit is 201; choose a value from 1 to 200"},
+			{"SearchSessions", new(coordv1.SearchSessionsRequest), `limit:-1`, "limit is -1; choose a value from 1 to 200"},
 			{"GetContention", new(coordv1.GetContentionRequest), `kind:-1`, "kind -1 is not known"},
 			{"GetObject", new(coordv1.GetObjectRequest), `name:"x"`, "kind is missing"},
 			{"GetObject", new(coordv1.GetObjectRequest), `kind:KIND_LOCK`, "name must be 1 to 256 bytes"},
 			{"GetObject", new(coordv1.GetObjectRequest), lock + `waiter_offset:-1`, "waiter_offset is -1"},
-			{"GetObject", new(coordv1.GetObjectRequest), lock + `waiter_limit:101`, "waiter_limit is 101; choose 1 to 100"},
-			{"GetObject", new(coordv1.GetObjectRequest), lock + `history_limit:201`, "history_limit is 201; choose 1 to 200"},
+			{"GetObject", new(coordv1.GetObjectRequest), lock + `waiter_limit:101`, "waiter_limit is 101; choose a value from 1 to 100"},
+			{"GetObject", new(coordv1.GetObjectRequest), lock + `history_limit:201`, "history_limit is 201; choose a value from 1 to 200"},
 		} {
 			err := n.conn.Invoke(t.Context(), "/coord.v1.OverviewService/"+c.method, parseText(t, c.request, c.text), new(emptypb.Empty))
 			if apierror.ReasonOf(err) != coordv1.Reason_REASON_INVALID || !strings.Contains(err.Error(), c.message) {

@@ -166,9 +166,9 @@ func (s *Server) bootstrapCluster() {
 	s.cfg.Log.Submit(data, 0, raftstore.Urgent, func(_ uint64, result any, err error) {
 		s.founding.Store(false)
 		if err != nil {
-			s.cfg.Logger.Warn("bootstrap cluster", "err", err)
+			s.cfg.Logger.Warn("failed to bootstrap cluster", "err", err)
 		} else if result != core.Done {
-			s.cfg.Logger.Error("bootstrap cluster", "result", result)
+			s.cfg.Logger.Error("failed to bootstrap cluster", "result", result)
 		}
 	})
 }

@@ -88,7 +88,7 @@ func TestSemaphoreLimit(t *testing.T) {
 			}
 		}
 		wantMessage(t, a.acquire("1", 1, 0), coordv1.Reason_REASON_NOT_FOUND, "acquire s: there is no semaphore with this name, "+
-			"and the call has no limit to create one; specify a limit (use a new request_id)")
+			"and the call specifies no limit to create it with; specify a limit (use a new request_id)")
 		a.mustAcquire("2", 0, 5) // one permit
 		b.wantPermits(1)
 		wantLimit(a.acquire("3", 1, 4), coordv1.Reason_REASON_MISMATCH, "5")

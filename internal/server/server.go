@@ -304,7 +304,7 @@ func (s *Server) handOver(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, transferLimit)
 	defer cancel()
 	if err := s.cfg.Log.Engine().Transfer(ctx, ""); err != nil {
-		s.cfg.Logger.Info("hand over leadership", "err", err) // for example because the others stop too
+		s.cfg.Logger.Info("could not hand over leadership", "err", err) // for example because the others stop too
 	}
 }
 

@@ -167,7 +167,7 @@ func TestMaxTTL(t *testing.T) {
 		_, err := n.sessions.OpenSession(t.Context(), &coordv1.OpenSessionRequest{Ttl: durationpb.New(time.Hour + 1)})
 		wantReason(t, err, coordv1.Reason_REASON_INVALID)
 		_, err = tryStreamClient(t, n.sessions, 1, time.Hour+1)
-		wantMessage(t, err, coordv1.Reason_REASON_INVALID, "attach: ttl is 1h0m0.000000001s; choose at most 1h0m0s, the server's --max-ttl")
+		wantMessage(t, err, coordv1.Reason_REASON_INVALID, "attach: ttl is 1h0m0.000000001s; choose at most 1h0m0s (the server's --max-ttl)")
 		if _, err := n.sessions.OpenSession(t.Context(), &coordv1.OpenSessionRequest{Ttl: durationpb.New(time.Hour)}); err != nil {
 			t.Error(err)
 		}

@@ -71,7 +71,7 @@ func TestRefusalsInALoopAreDelayed(t *testing.T) {
 		refuse(21 + 20)
 		_, err := coordv1.NewSessionServiceClient(n.as("a")).OpenSession(t.Context(), &coordv1.OpenSessionRequest{})
 		wantMessage(t, err, coordv1.Reason_REASON_LIMIT,
-			"open session: principal a has 1 of 1 sessions (quota sessions); end some, or have an administrator run `coordctl session revoke --principal a`")
+			"open session: principal a has 1 of 1 sessions (quota sessions); end some of them, or have an administrator run `coordctl session revoke --principal a`")
 		refuse(20)
 		refused := a.send(storeBytesOp("a/2", "k", 1))
 		synctest.Wait()

@@ -35,7 +35,7 @@ func TestWaitGroup(t *testing.T) {
 			a.wantAdd("1", 2, 2)
 		}
 		wantMessage(t, b.waitForGroup("try", true), coordv1.Reason_REASON_BUSY,
-			"wait for g: would wait: its counter is 2; retry, or omit try to wait (use a new request_id)")
+			"wait for g: would wait: its counter is 2; retry, or omit the try field to wait (use a new request_id)")
 		blocked := make(chan error, 1)
 		go func() { blocked <- b.waitForGroup("1", false) }()
 		awaitWaiters(t, n.replica, core.Object{Kind: core.WaitGroup, Name: "g"}, 1)
@@ -52,7 +52,7 @@ func TestWaitGroup(t *testing.T) {
 		}
 		_, err := a.add("5", -2)
 		if got := wantMessage(t, err, coordv1.Reason_REASON_INVALID,
-			"add to g: the counter is 1 and would become negative; subtract at most that much (use a new request_id)"); got["value"] != "1" {
+			"add to g: the counter is 1 and would become negative; subtract no more than the current value (use a new request_id)"); got["value"] != "1" {
 			t.Errorf("the metadata are %v, want the value 1", got)
 		}
 	})

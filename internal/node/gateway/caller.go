@@ -37,7 +37,7 @@ func callContext(r *http.Request) (context.Context, context.CancelFunc, error) {
 	unit, ok := map[byte]string{'H': "h", 'M': "m", 'S': "s", 'm': "ms", 'u': "us", 'n': "ns"}[timeout[last]]
 	limit, err := time.ParseDuration(timeout[:last] + unit)
 	if !ok || err != nil {
-		return nil, nil, operror.New("", fmt.Sprintf("Grpc-Timeout %q is not a number with a unit, such as 5S", timeout), "correct it")
+		return nil, nil, operror.New("", fmt.Sprintf("Grpc-Timeout %q is invalid", timeout), "use a number with a unit, such as 5S")
 	}
 	if limit == 0 {
 		return ctx, func() {}, nil

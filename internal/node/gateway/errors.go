@@ -117,7 +117,7 @@ func askToCorrect(err error) error {
 	if err == nil {
 		return nil
 	}
-	return operror.New("", err.Error(), "correct it")
+	return operror.New("", err.Error(), "correct the request")
 }
 
 // writeRPCError answers with the error of a unary call.

@@ -300,7 +300,7 @@ func TestErrorResponses(t *testing.T) {
 		},
 	} {
 		e := wantError(t, send(), http.StatusBadRequest).Error
-		if e.Reason != "INVALID" || !strings.HasPrefix(e.Message, "request: ") || !strings.HasSuffix(e.Message, "; correct it") {
+		if e.Reason != "INVALID" || !strings.HasPrefix(e.Message, "request: ") || !strings.HasSuffix(e.Message, "; correct the request") {
 			t.Errorf("%s: error is %+v", name, e)
 		}
 		t.Logf("%s: %s", name, e.Message)

@@ -44,7 +44,7 @@ func (g *Gateway) guard(w http.ResponseWriter, r *http.Request) (body []byte, ok
 func readBody(w http.ResponseWriter, r *http.Request) (body []byte, ok bool) {
 	if r.Method == http.MethodPost && !isJSON(r.Header.Get("Content-Type")) {
 		writeError(w, http.StatusUnsupportedMediaType, codes.InvalidArgument,
-			"request", "Content-Type is not application/json", "set it, as curl --json '{...}' does")
+			"request", "Content-Type is not application/json", "set the header, for example with: curl --json '{...}'")
 		return nil, false
 	}
 	if r.ContentLength == 0 {

@@ -141,9 +141,9 @@ func TestLargeBodyIsRefused(t *testing.T) {
 func TestNoParameterIsIgnored(t *testing.T) {
 	g := serve(t, unimplemented)
 	for target, want := range map[string]string{
-		"GET /v1/objects?kind=lock&prefx=a":     `"prefx" is unknown (this path has kind, prefix,`,
+		"GET /v1/objects?kind=lock&prefx=a":     `"prefx" is unknown (valid parameters: kind, prefix,`,
 		"GET /v1/objects:watch?kind=lock&nam=a": `"nam" is unknown`,
-		"GET /v1/status?stale=true":             "this path has none",
+		"GET /v1/status?stale=true":             "valid parameters: none",
 		"GET /v1/objects?kind=lock&prefix=a;1":  "percent-encode",
 		"GET /v1/objects?kind=lock&prefix=100%": "percent-encode",
 		"GET /v1/objects?kind=lock&kind=map":    "too many values",

@@ -55,7 +55,7 @@ func checkQuery(query url.Values, fields protoreflect.FieldDescriptors) error {
 			for i := range known {
 				known[i] = fields.Get(i).TextName()
 			}
-			return fmt.Errorf("the parameter %q is unknown (this path has %s)", name, cmp.Or(strings.Join(known, ", "), "none"))
+			return fmt.Errorf("the parameter %q is unknown (valid parameters: %s)", name, cmp.Or(strings.Join(known, ", "), "none"))
 		}
 	}
 	return nil

@@ -26,7 +26,7 @@ func (g *Gateway) findRoute(w http.ResponseWriter, r *http.Request) (route, bool
 	to, ok := g.routes[r.URL.Path]
 	switch {
 	case !ok:
-		writeError(w, http.StatusNotFound, codes.Unimplemented, "request", "the path "+strconv.Quote(r.URL.Path)+" does not exist", "docs/api.md lists all paths")
+		writeError(w, http.StatusNotFound, codes.Unimplemented, "request", "the path "+strconv.Quote(r.URL.Path)+" does not exist", "see docs/api.md for the list of paths")
 	case r.Method != to.method:
 		w.Header().Set("Allow", to.method)
 		writeError(w, http.StatusMethodNotAllowed, codes.Unimplemented, "request", "the path does not support this method", "use "+to.method)

@@ -198,7 +198,7 @@ func (c *Controller) NodeWarnings(only quota.Client) (warnings []string) {
 		for kind, limit := range limits {
 			u := quota.Usage{Used: int64(has.open[kind]), Limit: int64(limit)}
 			if u.IsHigh() && (only == quota.Nobody || only == client) {
-				warnings = append(warnings, fmt.Sprintf("%s has %d of %d %s at one node; find its programs with `coordctl session ls`", client, u.Used, limit, units[kind]))
+				warnings = append(warnings, fmt.Sprintf("%s has %d of %d %s on one node; to find its processes, run `coordctl session ls`", client, u.Used, limit, units[kind]))
 			}
 		}
 	}
@@ -236,7 +236,7 @@ func (c *Controller) countCall(method string, client quota.Client) (leave func()
 // errQuota refuses a call because the client has reached a limit.
 func errQuota(method string, client quota.Client, limit int, unit string) error {
 	return apierror.Limit(path.Base(method), apierror.LimitClient,
-		fmt.Sprintf("%s has %d %s at this node, which is the per-client limit", client, limit, unit), "end some, or retry later")
+		fmt.Sprintf("%s has %d %s at this node, which is the per-client limit", client, limit, unit), "cancel some of them, or retry later")
 }
 
 // errOpensTooFast refuses to open a session for now.

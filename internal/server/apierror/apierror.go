@@ -222,7 +222,7 @@ func Refused(action string, r machine.Refusal) error {
 	case machine.RefusedGap:
 		return New(coordv1.Reason_REASON_GAP, action, "a seq was skipped", "attach again and resend everything after last_seq", nil)
 	case machine.RefusedInvalid:
-		return Invalid(action, "ttl, who or the ranges exceed a limit", "correct them")
+		return Invalid(action, "the ttl field, the who field or a range list exceeds its limit", "correct the request")
 	case machine.RefusedLimit:
 		return Limit(action, LimitSessions, "the cluster has reached its session limit", "retry later")
 	case machine.RefusedUnready:
@@ -303,7 +303,7 @@ func SafeToRetry(action, why string) error {
 // remove its call from a wait queue.
 func RPCEnded(ctx context.Context, action string) error {
 	code := status.FromContextError(ctx.Err()).Code()
-	return status.Error(code, action+": the RPC ended without a result, but the call stays active until its wait limit; "+
+	return status.Error(code, action+": the RPC ended without a result, but the call stays active until its wait limit expires; "+
 		"retry with the same request_id, or cancel it")
 }
 

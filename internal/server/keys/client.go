@@ -204,7 +204,7 @@ func (c *Client) checkResult(method string, op *keyop.Op, o outcome) error {
 		if u, ok := quota.DecodeUsage(o.Limit); ok { // from version 9 of the machine
 			return refuse(ErrLimit, "%s", s.cfg.Admission.ExplainQuota(c.caller.Load(), u))
 		}
-		return refuse(ErrLimit, "the client has %d keys, or the cluster has reached its lock limit; delete some keys, or give them a TTL", keyop.MaxKeysPerClient)
+		return refuse(ErrLimit, "the client has reached its limit of %d keys, or the cluster has reached its lock limit; delete some keys, or give them a TTL", keyop.MaxKeysPerClient)
 	default:
 		return errInvalid()
 	}

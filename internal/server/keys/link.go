@@ -118,7 +118,7 @@ func (l *link) sendChecks() {
 		response, err := l.service.cfg.Leader.CheckKeys(ctx, req)
 		cancel()
 		if n := len(response.GetChecks()); err == nil && n != len(batch) {
-			err = fmt.Errorf("check keys: %d results for %d ops", n, len(batch))
+			err = fmt.Errorf("check keys: got %d results for %d ops", n, len(batch))
 		}
 		for i, e := range batch {
 			if e.err = err; err == nil {

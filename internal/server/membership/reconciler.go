@@ -106,7 +106,7 @@ func (t *leaderTerm) reconcile(ctx context.Context) (settled bool) {
 	unreachable := int64(0)
 	for _, m := range members {
 		if err := t.reconcileMember(ctx, m, members, views); err != nil && ctx.Err() == nil {
-			t.cfg.Logger.Warn("reconcile member", "node", m.ID, "err", err)
+			t.cfg.Logger.Warn("failed to reconcile member", "node", m.ID, "err", err)
 		}
 		settled = settled && m.Voter && t.responds(views, m.ID)
 		if !t.responds(views, m.ID) {

@@ -30,7 +30,7 @@ func checkLineage(action string, holds []*coordv1.NamedHold) error {
 			return o.GetSessionId() == h.GetSessionId() && o.GetSeq() == h.GetSeq()
 		}
 		if slices.ContainsFunc(holds[:i], same) {
-			return apierror.Invalid(action, fmt.Sprintf("lineage[%d] repeats a hold", i), "name each hold once")
+			return apierror.Invalid(action, fmt.Sprintf("lineage[%d] repeats a hold", i), "list each hold only once")
 		}
 	}
 	return nil

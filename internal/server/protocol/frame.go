@@ -46,7 +46,7 @@ func ParseAttach(a *coordv1.Attach) (*machine.Attach, error) {
 		ReplacesSecret: HashSecret(a.GetReplacesSecret()),
 	}
 	if n := len(a.GetSecret()); n != SecretSize {
-		return nil, apierror.Invalid("attach", fmt.Sprintf("secret has %d bytes, not %d", n, SecretSize), "use random bytes")
+		return nil, apierror.Invalid("attach", fmt.Sprintf("secret has %d bytes, but must have exactly %d", n, SecretSize), "use random bytes")
 	}
 	if out.Instance == 0 {
 		return nil, apierror.Invalid("attach", "instance is 0", "use a random number")
@@ -58,7 +58,7 @@ func ParseAttach(a *coordv1.Attach) (*machine.Attach, error) {
 		return nil, apierror.Invalid("attach", "session_id and replaces_id are both set", "set only one of them")
 	}
 	if n := len(a.GetReplacesSecret()); out.Replaces != 0 && n != SecretSize {
-		return nil, apierror.Invalid("attach", fmt.Sprintf("replaces_secret has %d bytes, not %d", n, SecretSize), "use the secret of the session being replaced")
+		return nil, apierror.Invalid("attach", fmt.Sprintf("replaces_secret has %d bytes, but must have exactly %d", n, SecretSize), "use the secret of the session being replaced")
 	}
 	var err error
 	if out.Wanted, err = parseRanges("wanted", a.GetWanted()); err != nil {
@@ -82,14 +82,14 @@ func ParseTerms(action string, lease *durationpb.Duration, who *coordv1.Who) (tt
 	ttl = Nanos(lease)
 	if ttl < machine.MinTTL || ttl > machine.MaxTTL {
 		return 0, "", apierror.Invalid(action, fmt.Sprintf("ttl is %v", lease.AsDuration()),
-			fmt.Sprintf("choose %v to %v", time.Duration(machine.MinTTL), time.Duration(machine.MaxTTL)))
+			fmt.Sprintf("choose a value from %v to %v", time.Duration(machine.MinTTL), time.Duration(machine.MaxTTL)))
 	}
 	b, err := proto.MarshalOptions{Deterministic: true}.Marshal(who)
 	if err != nil {
 		return 0, "", apierror.Invalid(action, fmt.Sprintf("who: %v", err), "correct it")
 	}
 	if len(b) > core.MaxMetadata {
-		return 0, "", apierror.Invalid(action, fmt.Sprintf("who has %d bytes, more than the allowed %d", len(b), core.MaxMetadata), "shorten it")
+		return 0, "", apierror.Invalid(action, fmt.Sprintf("the who field has %d bytes, more than the allowed %d", len(b), core.MaxMetadata), "shorten it")
 	}
 	return ttl, string(b), nil
 }
@@ -124,7 +124,7 @@ func CheckMaxTTL(action string, ttl int64, most time.Duration) error {
 	if most == 0 || ttl <= int64(most) {
 		return nil
 	}
-	return apierror.Invalid(action, fmt.Sprintf("ttl is %v", time.Duration(ttl)), fmt.Sprintf("choose at most %v, the server's --max-ttl", most))
+	return apierror.Invalid(action, fmt.Sprintf("ttl is %v", time.Duration(ttl)), fmt.Sprintf("choose at most %v (the server's --max-ttl)", most))
 }
 
 // HashSecret returns the hash that the log stores in place of a secret.

@@ -48,12 +48,12 @@ func CheckLimiterOp(action string, in *coordv1.LimiterOp) error {
 		return checkTokens(action, n, in.GetBucket())
 	case coordv1.LimiterVerb_LIMITER_VERB_CANCEL:
 		if len(in.GetReservation()) != machine.ReservationSize {
-			return apierror.Invalid(action, "reservation is malformed", "use the one that ReserveTokens returned")
+			return apierror.Invalid(action, "reservation is malformed", "use the reservation that ReserveTokens returned")
 		}
 		return nil
 	case coordv1.LimiterVerb_LIMITER_VERB_ADJUST:
 		if n < -core.MaxTokens || n > core.MaxTokens {
-			return apierror.Invalid(action, fmt.Sprintf("delta is %d", n), fmt.Sprintf("choose -%d to %[1]d", int64(core.MaxTokens)))
+			return apierror.Invalid(action, fmt.Sprintf("delta is %d", n), fmt.Sprintf("choose a value from -%d to %[1]d", int64(core.MaxTokens)))
 		}
 		return checkBucket(action, in.GetBucket())
 	default:
@@ -67,7 +67,7 @@ func CheckLimiterOp(action string, in *coordv1.LimiterOp) error {
 // checkTokens checks a request for tokens. A count of 0 stands for 1.
 func checkTokens(action string, count int64, b *coordv1.TokenBucket) error {
 	if count < 0 || count > core.MaxTokens {
-		return apierror.Invalid(action, fmt.Sprintf("count is %d", count), fmt.Sprintf("choose 1 to %d", int64(core.MaxTokens)))
+		return apierror.Invalid(action, fmt.Sprintf("count is %d", count), fmt.Sprintf("choose a value from 1 to %d", int64(core.MaxTokens)))
 	}
 	return checkBucket(action, b)
 }
@@ -89,9 +89,9 @@ func EncodeBucket(kind core.Kind, stored bool, t *core.Properties) *coordv1.Toke
 
 // limiterState says why nobody can take tokens now.
 func limiterState(d *machine.Description) string {
-	text := fmt.Sprintf("it has %.0f of %d tokens and gains %g per second", math.Floor(d.Tokens), d.Limit, d.Rate.PerSecond())
+	text := fmt.Sprintf("the limiter has %.0f of %d tokens and gains %g per second", math.Floor(d.Tokens), d.Limit, d.Rate.PerSecond())
 	if d.Waiting > 0 {
-		text += fmt.Sprintf(", %d ahead", d.Waiting)
+		text += fmt.Sprintf(", %d ahead in the queue", d.Waiting)
 	}
 	return text
 }
@@ -111,7 +111,7 @@ func bucketMismatchText(a core.Arm, burst int64, stored func(core.Object) core.P
 
 const (
 	aboveBurst         = "the call requests more tokens than the burst of %d"
-	aboveBurstHint     = "raise the burst, or request fewer"
-	unknownLimiter     = "there is no limiter with this name, and the call has no bucket to create one"
+	aboveBurstHint     = "raise the burst, or request fewer tokens"
+	unknownLimiter     = "there is no limiter with this name, and the call specifies no bucket to create it with"
 	unknownLimiterHint = "specify a rate and a burst"
 )

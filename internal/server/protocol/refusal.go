@@ -73,7 +73,7 @@ func explain(op *machine.Op, o *Outcome, stored func(core.Object) core.Propertie
 	case core.Full:
 		value[apierror.MetaLimit] = apierror.LimitCalls
 		return explanation{coordv1.Reason_REASON_LIMIT, fmt.Sprintf("the session has reached its limit of %d calls that are waiting for or holding an object", o.Value),
-			"end some, then retry", value, nil}
+			"release or cancel some of them, then retry", value, nil}
 	case core.Closed:
 		cause, hint := closedText(op, o.Arm)
 		return explanation{coordv1.Reason_REASON_CLOSED, cause, hint, armMetadata(op, o), nil}
@@ -102,16 +102,16 @@ func armMetadata(op *machine.Op, o *Outcome) map[string]string {
 
 // explainBusy says who holds the object. The machine does not remember that for a retry.
 func explainBusy(op *machine.Op, o *Outcome) explanation {
-	u := explanation{reason: coordv1.Reason_REASON_BUSY, cause: "the object was not available", hint: "retry, or omit try to wait"}
+	u := explanation{reason: coordv1.Reason_REASON_BUSY, cause: "the object was not available", hint: "retry, or omit the try field to wait"}
 	switch d := o.Description; {
 	case op.Type == machine.OpDelete:
-		u.cause, u.hint = fmt.Sprintf("it is in use: %d calls are waiting for it or holding it (including its elements and shards)", o.Value), "end those calls, then retry"
+		u.cause, u.hint = fmt.Sprintf("the object is in use: %d calls are waiting for it or holding it (including its elements and shards)", o.Value), "end those calls, then retry"
 	case op.Type == machine.OpResize:
-		u.cause, u.hint = fmt.Sprintf("it belongs to a set of shards, %d of which are held", o.Value), "stop all workers, then retry"
+		u.cause, u.hint = fmt.Sprintf("the object belongs to a set of shards, %d of which are held", o.Value), "stop all workers, then retry"
 	case op.Type == machine.OpRedrive:
 		u.cause, u.hint = "the channel is full", "receive some of its elements, then retry"
 	case d != nil:
-		u.cause, u.hint = "would wait"+obstacles(d), "retry, or omit try to wait"
+		u.cause, u.hint = "would wait"+obstacles(d), "retry, or omit the try field to wait"
 		u.details = []proto.Message{EncodeDescription(d)}
 	}
 	return u
@@ -148,7 +148,7 @@ func obstacles(d *machine.Description) string {
 		}
 	}
 	if d.Waiting > 0 {
-		fmt.Fprintf(&b, ", %d ahead", d.Waiting)
+		fmt.Fprintf(&b, ", %d ahead in the queue", d.Waiting)
 	}
 	return b.String()
 }
@@ -161,9 +161,9 @@ func channelState(d *machine.Description) string {
 	case d.Limit == 0:
 		return "no call is waiting on the other side"
 	case d.Delayed+d.Aside > 0:
-		return fmt.Sprintf("it has %d of %d elements, %d of them unacknowledged, %d delayed and %d set aside", d.Held, d.Limit, d.Unacked, d.Delayed, d.Aside)
+		return fmt.Sprintf("the channel has %d of %d elements, %d of them unacknowledged, %d delayed and %d set aside", d.Held, d.Limit, d.Unacked, d.Delayed, d.Aside)
 	default:
-		return fmt.Sprintf("it has %d of %d elements, %d of them unacknowledged", d.Held, d.Limit, d.Unacked)
+		return fmt.Sprintf("the channel has %d of %d elements, %d of them unacknowledged", d.Held, d.Limit, d.Unacked)
 	}
 }
 
@@ -199,11 +199,11 @@ func ShortDuration(nanos int64) string {
 func timedOutText(op *machine.Op) (cause, hint string) {
 	switch {
 	case op.Type == machine.OpLimiter:
-		return "the tokens would not be available within 366 days", "raise its rate, or request fewer"
+		return "the tokens would not be available within 366 days", "raise the limiter's rate, or request fewer tokens"
 	case len(op.Wait.Arms) == 1 && op.Wait.Arms[0].On.Kind == core.Limiter:
 		return "the tokens are not available within the wait limit, and none were taken", "retry"
 	case op.Type == machine.OpCondWait:
-		return "the wait limit expired while waiting for a signal or reacquiring the lock, so the lock is not held", "lock it, and check the condition again"
+		return "the wait limit expired while waiting for a signal or reacquiring the lock, so the lock is not held", "acquire the lock and check the condition again"
 	}
 	return "the object did not become available within the wait limit", "retry"
 }
@@ -228,7 +228,7 @@ func explainMismatch(op *machine.Op, value int64, stored func(core.Object) core.
 	switch {
 	case value == core.DeadLetterUnfit:
 		u.metadata[apierror.MetaValue] = strconv.FormatInt(value, 10)
-		u.cause, u.hint = "the dead-letter channel is closed, has capacity 0 or has a different codec", "choose another one"
+		u.cause, u.hint = "the dead-letter channel is closed, has capacity 0 or has a different codec", "choose another channel"
 		return u
 	case op.Type == machine.OpRedrive:
 		u.metadata[apierror.MetaCodec] = stored(channel.Named(op.Value)).Codec
@@ -274,7 +274,7 @@ func sizeMismatchText(op *machine.Op, value int64, stored func(core.Object) core
 	if hasKind(arms, core.Limiter) && !hasKind(arms, core.Semaphore) {
 		return fmt.Sprintf("the limiter had a different bucket, with burst %d", value), "omit the bucket"
 	}
-	return fmt.Sprintf("its limit is %d", value), "use that limit, or 0 for any limit"
+	return fmt.Sprintf("the semaphore's limit is %d", value), "use that limit, or 0 for any limit"
 }
 
 func hasKind(arms []core.Arm, k core.Kind) bool {
@@ -306,16 +306,16 @@ func invalidText(op *machine.Op, value int64) (cause, hint string) {
 	case machine.OpSetPolicy:
 		return policyWithoutBuffer, policyWithoutBufferHint
 	case machine.OpReleaseSlots:
-		return "the hold field does not refer to a call that holds all these slots of a single semaphore", "correct hold or slots"
+		return "the hold field does not refer to a call that holds all these slots of a single semaphore", "correct the hold or slots field"
 	case machine.OpRelease:
-		return fmt.Sprintf("count is more than the %d permits that the call holds", value), "correct hold or count"
+		return fmt.Sprintf("count is more than the %d permits that the call holds", value), "correct the hold or count field"
 	case machine.OpProclaim, machine.OpTransfer:
 		return "the leadership field does not refer to the current leader's call", "use the request_id of a Campaign"
 	case machine.OpAdd:
 		if op.N > 0 {
-			return fmt.Sprintf("the counter would exceed %d", value), "add less"
+			return fmt.Sprintf("the counter would exceed %d", value), "add a smaller amount"
 		}
-		return fmt.Sprintf("the counter is %d and would become negative", value), "subtract at most that much"
+		return fmt.Sprintf("the counter is %d and would become negative", value), "subtract no more than the current value"
 	case machine.OpComplete:
 		return "the run field does not refer to a call that is running the function", "use the request_id of a Begin"
 	case machine.OpAck, machine.OpNack:
@@ -326,9 +326,9 @@ func invalidText(op *machine.Op, value int64) (cause, hint string) {
 	case machine.OpCondWait:
 		return "the hold field does not refer to a call that holds this lock exclusively", "use the request_id of its Lock"
 	case machine.OpDelete:
-		return "objects of this kind store nothing that could be deleted", "ask the holders to release it"
+		return "objects of this kind store nothing that could be deleted", "ask the holders to release the object"
 	default:
-		return fmt.Sprintf("an argument exceeds the limit %d", value), "correct it"
+		return fmt.Sprintf("an argument exceeds the limit of %d", value), "use a smaller value"
 	}
 }
 
@@ -351,7 +351,7 @@ func notFoundText(op *machine.Op) (cause, hint string) {
 	case machine.OpWait:
 		switch {
 		case !hasKind(op.Wait.Arms, core.Limiter):
-			return "there is no semaphore with this name, and the call has no limit to create one", "specify a limit"
+			return "there is no semaphore with this name, and the call specifies no limit to create it with", "specify a limit"
 		case hasKind(op.Wait.Arms, core.Semaphore):
 			return "a semaphore or a limiter does not exist", "specify a limit or bucket for each"
 		}
@@ -361,7 +361,7 @@ func notFoundText(op *machine.Op) (cause, hint string) {
 	case machine.OpRedrive:
 		return "there is no channel with this name", "create it with SetRetryPolicy, then retry"
 	case machine.OpClose, machine.OpSetPolicy:
-		return "there is no channel with this name, and the call has no capacity to create one", "specify a capacity"
+		return "there is no channel with this name, and the call specifies no capacity to create it with", "specify a capacity"
 	case machine.OpResize:
 		return "there is no channel with this name", "create it with a Send that specifies a capacity"
 	case machine.OpDelete:

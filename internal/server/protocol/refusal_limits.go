@@ -25,13 +25,13 @@ func explainLimit(value int64) explanation {
 func LimitText(value int64) (name, cause, hint string) {
 	switch value {
 	case table.MaxEntries:
-		name, cause, hint = "object", "the map has reached its limit of %d entries", "delete some, then retry"
+		name, cause, hint = "object", "the map has reached its limit of %d entries", "delete some entries, then retry"
 	case table.MaxBytes:
 		name, cause, hint = "object", "a map may have at most %d bytes", "delete entries, then retry"
 	case machine.MaxWaiters:
 		name, cause, hint = apierror.LimitWaiters, "the object has reached its limit of %d waiters", "retry later"
 	case latch.MaxShares:
-		name, cause, hint = "session", "the session has reached its limit of %d wait groups with unfinished tasks", "finish some, then retry"
+		name, cause, hint = "session", "the session has reached its limit of %d wait groups with unfinished tasks", "finish some tasks, then retry"
 	case lock.MaxSlotRanges:
 		name, cause, hint = apierror.LimitWaits, "the client has reached its limit of %d slot ranges", "release permits by count instead"
 	default: // a retry before version 9 of the machine, which does not remember the resource

@@ -29,7 +29,7 @@ func ParseLease(action string, l *coordv1.Lease) (*machine.Call, error) {
 		return nil, apierror.Invalid(action, "lease has no session_id", "use the lease that OpenSession returned")
 	}
 	if n := len(l.GetSecret()); n != SecretSize {
-		return nil, apierror.Invalid(action, fmt.Sprintf("the lease's secret has %d bytes, not %d", n, SecretSize),
+		return nil, apierror.Invalid(action, fmt.Sprintf("the lease's secret has %d bytes, but must have exactly %d", n, SecretSize),
 			"use the lease that OpenSession returned")
 	}
 	return &machine.Call{Session: core.SessionID(l.GetSessionId()), Secret: HashSecret(l.GetSecret())}, nil
@@ -109,7 +109,7 @@ func CheckCount(action, field string, n int64) error {
 func ParseDuration(action, field string, d *durationpb.Duration, limit int64) (int64, error) {
 	n := Nanos(d)
 	if n < 0 || n > limit {
-		return 0, apierror.Invalid(action, fmt.Sprintf("%s is %v", field, d.AsDuration()), fmt.Sprintf("choose 0 to %v", time.Duration(limit)))
+		return 0, apierror.Invalid(action, fmt.Sprintf("%s is %v", field, d.AsDuration()), fmt.Sprintf("choose a value from 0 to %v", time.Duration(limit)))
 	}
 	return n, nil
 }
@@ -189,7 +189,7 @@ func parseHoldOptions(action string, req WaitRequest, w *machine.Wait) (err erro
 // ParseLocks returns arms for locks, sorted by name. Each name may appear once.
 func ParseLocks(action string, names []string, shared bool) ([]core.Arm, error) {
 	if n := len(names); n == 0 || n > core.MaxArms {
-		return nil, apierror.Invalid(action, fmt.Sprintf("the call has %d names", n), fmt.Sprintf("specify 1 to %d", core.MaxArms))
+		return nil, apierror.Invalid(action, fmt.Sprintf("the call has %d names", n), fmt.Sprintf("specify 1 to %d names", core.MaxArms))
 	}
 	names = slices.Sorted(slices.Values(names))
 	arms := make([]core.Arm, len(names))
@@ -198,7 +198,7 @@ func ParseLocks(action string, names []string, shared bool) ([]core.Arm, error) 
 			return nil, err
 		}
 		if i > 0 && names[i-1] == name {
-			return nil, apierror.Invalid(action, name+" is named twice", "name each lock once")
+			return nil, apierror.Invalid(action, name+" is named twice", "list each lock only once")
 		}
 		arms[i] = core.Arm{On: core.Object{Kind: core.Lock, Name: name}, Shared: shared, N: 1}
 	}
@@ -216,7 +216,7 @@ func CallName(verb, name string) string {
 // ParseSelectArms converts the arms of a Select and keeps their order.
 func ParseSelectArms(action string, in []*coordv1.Arm) ([]core.Arm, error) {
 	if n := len(in); n == 0 || n > core.MaxArms {
-		return nil, apierror.Invalid(action, fmt.Sprintf("the call has %d arms", n), fmt.Sprintf("specify 1 to %d", core.MaxArms))
+		return nil, apierror.Invalid(action, fmt.Sprintf("the call has %d arms", n), fmt.Sprintf("specify 1 to %d arms", core.MaxArms))
 	}
 	arms := appendArms(make([]core.Arm, 0, len(in)), in)
 	for i := range arms {
@@ -240,7 +240,7 @@ func ParseLockAllArms(action string, in []*coordv1.Arm) ([]core.Arm, error) {
 		case !machine.AllowedInLockAll(a.On.Kind):
 			return nil, apierror.Invalid(action, fmt.Sprintf("%s is a %v", a.On.Name, a.On.Kind.String()), "use only locks, semaphores and elections")
 		case i > 0 && arms[i-1].On == a.On:
-			return nil, apierror.Invalid(action, fmt.Sprintf("the %v %s is named twice", a.On.Kind.String(), a.On.Name), "name each once")
+			return nil, apierror.Invalid(action, fmt.Sprintf("the %v %s is named twice", a.On.Kind.String(), a.On.Name), "list each object only once")
 		}
 	}
 	return arms, nil
@@ -268,7 +268,7 @@ func checkArm(action string, i int, in *coordv1.Arm, a *core.Arm) error {
 	case core.WaitGroup:
 	case core.Once:
 		if only.Side = a.Side; a.Side != core.SideNone && a.Side != core.SideRecv {
-			err = apierror.Invalid(action, fmt.Sprintf("arm %d of a once has side %v", i, in.GetSide()), "omit the side, or use SIDE_RECEIVE to get only the result")
+			err = apierror.Invalid(action, fmt.Sprintf("arm %d refers to a once object, which does not support side %v", i, in.GetSide()), "omit the side, or use SIDE_RECEIVE to get only the result")
 		}
 	case core.Channel:
 		only.Side, only.Ack, only.Value, only.Limit, only.Codec = a.Side, a.Ack, a.Value, a.Limit, a.Codec
@@ -294,7 +294,7 @@ func CheckPermits(action string, count, limit int64) error {
 		return err
 	}
 	if limit < 0 || limit > lock.MaxPermits {
-		return apierror.Invalid(action, fmt.Sprintf("limit is %d", limit), fmt.Sprintf("choose 1 to %d, or 0 for any limit", lock.MaxPermits))
+		return apierror.Invalid(action, fmt.Sprintf("limit is %d", limit), fmt.Sprintf("choose a value from 1 to %d, or 0 for any limit", lock.MaxPermits))
 	}
 	return nil
 }
@@ -309,7 +309,7 @@ func ParseChannelArm(action, name string, side core.Side, capacity *int64, codec
 		return a, err
 	}
 	if capacity != nil && a.Limit < 0 {
-		return a, apierror.Invalid(action, fmt.Sprintf("capacity is %d", a.Limit), fmt.Sprintf("choose 0 to %d, or omit it for any capacity", channel.MaxCapacity))
+		return a, apierror.Invalid(action, fmt.Sprintf("capacity is %d", a.Limit), fmt.Sprintf("choose a value from 0 to %d, or omit it for any capacity", channel.MaxCapacity))
 	}
 	return a, CheckChannelArm(action, nil, &a)
 }
@@ -320,7 +320,7 @@ func CheckChannelArm(action string, element []byte, a *core.Arm) error {
 	case a.Side != core.SideSend && a.Side != core.SideRecv:
 		return apierror.Invalid(action, "a channel arm has no side", "choose SIDE_SEND or SIDE_RECEIVE")
 	case a.Limit < core.AnyCapacity || a.Limit > channel.MaxCapacity:
-		return apierror.Invalid(action, fmt.Sprintf("capacity is %d", a.Limit), fmt.Sprintf("choose 0 to %d, or %d for any capacity", channel.MaxCapacity, core.AnyCapacity))
+		return apierror.Invalid(action, fmt.Sprintf("capacity is %d", a.Limit), fmt.Sprintf("choose a value from 0 to %d, or %d for any capacity", channel.MaxCapacity, core.AnyCapacity))
 	case a.Side == core.SideSend && a.Ack:
 		return apierror.Invalid(action, "acknowledge is not allowed on a send", "omit it")
 	case a.Side == core.SideRecv && len(element) > 0:
@@ -370,7 +370,7 @@ func ParseObject(action string, kind coordv1.Kind, name string) (core.Object, er
 	case kind == coordv1.Kind_KIND_UNSPECIFIED:
 		return on, apierror.Invalid(action, "kind is missing", "specify the kind of the object")
 	case on.Kind == UnknownKind:
-		return on, apierror.Invalid(action, fmt.Sprintf("kind %d is not known to this version", kind), "choose another")
+		return on, apierror.Invalid(action, fmt.Sprintf("kind %d is not known to this version", kind), "choose another kind")
 	case !core.ValidName(name):
 		return on, apierror.Invalid(action, fmt.Sprintf("name must be 1 to %d bytes of UTF-8 without control characters", core.MaxName), "correct it")
 	}
@@ -398,7 +398,7 @@ func CallNameOfArms(verb string, arms []*coordv1.Arm) string {
 func ParseIdleTimeout(action string, d *durationpb.Duration) (int64, error) {
 	n := Nanos(d)
 	if n != 0 && (n < int64(core.MinIdleTimeout) || n > int64(core.MaxKeep)) {
-		return 0, apierror.Invalid(action, fmt.Sprintf("idle_timeout is %v", d.AsDuration()), "choose 1s to 3660 days, or omit it")
+		return 0, apierror.Invalid(action, fmt.Sprintf("idle_timeout is %v", d.AsDuration()), "choose a value from 1s to 3660 days, or omit it")
 	}
 	return n, nil
 }

@@ -31,7 +31,7 @@ func CheckRetryPolicy(action string, a *core.Arm, p *coordv1.RetryPolicy) error 
 	case a.Limit == 0:
 		return apierror.Invalid(action, policyWithoutBuffer, policyWithoutBufferHint)
 	case longest != 0 && longest < first:
-		return apierror.Invalid(action, "max_backoff is shorter than backoff", "raise it, or omit it")
+		return apierror.Invalid(action, "max_backoff is shorter than backoff", "increase or omit max_backoff")
 	case p.GetMaxAttempts() < 0:
 		return CheckCount(action, "max_attempts", p.GetMaxAttempts())
 	case p.GetMaxAttempts() > 0 || p.GetDeadLetter() != "":

@@ -13,7 +13,7 @@ import (
 // CheckSlots checks the slots that a call releases.
 func CheckSlots(action string, slots []int64) error {
 	if len(slots) > core.MaxSlots {
-		return apierror.Invalid(action, fmt.Sprintf("the call lists %d slots, but a hold has at most %d", len(slots), core.MaxSlots), "list fewer")
+		return apierror.Invalid(action, fmt.Sprintf("the call lists %d slots, but a hold can have at most %d", len(slots), core.MaxSlots), "list fewer slots")
 	}
 	sorted := slices.Sorted(slices.Values(slots))
 	for i, slot := range sorted {
@@ -21,7 +21,7 @@ func CheckSlots(action string, slots []int64) error {
 			return err
 		}
 		if i > 0 && sorted[i-1] == slot {
-			return apierror.Invalid(action, fmt.Sprintf("slot %d is named twice", slot), "name each slot once")
+			return apierror.Invalid(action, fmt.Sprintf("slot %d is named twice", slot), "list each slot only once")
 		}
 	}
 	return nil

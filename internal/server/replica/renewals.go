@@ -123,7 +123,7 @@ func (r *Renewals) submit(b *renewalBatch) {
 		b.results, _ = result.([]machine.Renewal)
 		b.err = err
 		if err == nil && len(b.results) != len(b.sessions) {
-			b.err = fmt.Errorf("renew: %d results for %d sessions", len(b.results), len(b.sessions))
+			b.err = fmt.Errorf("renew: got %d results for %d sessions", len(b.results), len(b.sessions))
 		}
 		failpoint.Here(failpoint.RenewalsUnanswered)
 		close(b.done)

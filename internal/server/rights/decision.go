@@ -59,7 +59,7 @@ func ParseRight(verb, resource string) (v Verb, on Resource, err error) {
 		return v, on, operror.New("", fault, "specify a name, or a prefix that ends with *")
 	}
 	if on.Kind == AnyKind && !on.Prefix {
-		return v, on, operror.New("", "a single name needs a kind", "specify the object kind, or use a prefix that ends with *")
+		return v, on, operror.New("", "an exact name needs a kind", "specify the object kind, or use a prefix that ends with *")
 	}
 	return v, on, nil
 }

@@ -80,7 +80,7 @@ func TestDoubtfulRulesAreReported(t *testing.T) {
 		denyRule("lock", "apps/prod "):     `also denies "apps/prod"`,
 		denyRule("lock", "apps/.*/prod"):   "regular expression",
 		denyRule("lock", "apps/a,apps/b"):  "a list",
-		denyRule("lock", "lock/apps/prod"): "if you mean the kind",
+		denyRule("lock", "lock/apps/prod"): "if you meant it as the object kind",
 		denyRule("lock", "Apps/prod"):      "denies nothing",
 		denyRule("lock", "/apps/*/prod"):   "denies nothing",
 		denyRule("session", "42"):          "matches no session",

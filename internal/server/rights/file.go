@@ -86,7 +86,7 @@ func (p *policy) ownerOf(token hash) (string, error) {
 // parse reads the content of a credentials file. The error lists all faults, up to maxErrors.
 func parse(data []byte) (*policy, error) {
 	if len(data) > maxFileSize {
-		return nil, fmt.Errorf("the file has %d bytes, more than %d", len(data), maxFileSize)
+		return nil, fmt.Errorf("the file has %d bytes, more than the allowed %d", len(data), maxFileSize)
 	}
 	doc, err := input.ParseJSON(data)
 	if err != nil {
@@ -160,7 +160,7 @@ func (p *parser) err() error {
 func (p *parser) file(at place, in *fileJSON) {
 	p.checkKeys(at, "principals", "default_quota", "cluster_quota")
 	if n := len(in.Principals); n > maxPrincipals {
-		p.errorf(at.member("principals"), "there are %d, more than %d", n, maxPrincipals)
+		p.errorf(at.member("principals"), "there are %d principals, more than the allowed %d", n, maxPrincipals)
 		return
 	}
 	for i := range in.Principals {
@@ -168,7 +168,7 @@ func (p *parser) file(at place, in *fileJSON) {
 	}
 	p.quotas(at, in)
 	if p.policy.numRules > maxRules {
-		p.errorf(at.member("principals"), "they have %d rules, more than %d", p.policy.numRules, maxRules)
+		p.errorf(at.member("principals"), "there are %d rules in total, more than the allowed %d", p.policy.numRules, maxRules)
 	}
 }
 
@@ -211,11 +211,11 @@ func (p *parser) token(at place, principal string, in tokenJSON) {
 	p.checkKeys(at, "sha256", "expires")
 	h, ok := parseHash(in.SHA256)
 	if !ok {
-		p.errorf(at.member("sha256"), "it must be %d hexadecimal digits, as printed by coordctl token new", 2*len(h))
+		p.errorf(at.member("sha256"), "the hash must be %d hexadecimal digits, as printed by coordctl token new", 2*len(h))
 		return
 	}
 	if h == sha256.Sum256(nil) {
-		p.errorf(at.member("sha256"), "it is the hash of an empty token")
+		p.errorf(at.member("sha256"), "this is the hash of an empty token")
 		return
 	}
 	if owner, exists := p.policy.tokens[h]; exists {
@@ -251,7 +251,7 @@ func (p *parser) rules(at place, in []ruleJSON) []rule {
 		}
 		k := key{r.kind, r.name, r.prefix, r.deny}
 		if first, exists := seen[k]; exists {
-			p.errorf(at, "rules[%d] has the same kind and name; put the verbs of both into one rule", first)
+			p.errorf(at, "rules[%d] has the same kind and name; merge their verbs into one rule", first)
 			continue
 		}
 		seen[k] = i
@@ -312,7 +312,7 @@ func nameFault(name string) string {
 	case name == "":
 		return "the name is empty"
 	case len(name) > maxNameLength:
-		return fmt.Sprintf("the name has %d bytes, more than %d", len(name), maxNameLength)
+		return fmt.Sprintf("the name has %d bytes, more than the allowed %d", len(name), maxNameLength)
 	case !utf8.ValidString(name), strings.ContainsFunc(name, unicode.IsControl):
 		return "the name has control characters, or is not UTF-8"
 	default:

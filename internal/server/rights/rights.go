@@ -214,7 +214,7 @@ func (r *Rights) readFile() ([]byte, error) {
 		return nil, err
 	}
 	if info.Size() > maxFileSize {
-		return nil, fmt.Errorf("%s has %d bytes, more than %d", r.path, info.Size(), maxFileSize)
+		return nil, fmt.Errorf("%s has %d bytes, more than the allowed %d", r.path, info.Size(), maxFileSize)
 	}
 	readAt := time.Now()
 	var data bytes.Buffer

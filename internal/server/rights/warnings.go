@@ -31,7 +31,7 @@ func (r *rule) doubt(name string) string {
 	meant := intended(r.kind, name)
 	switch {
 	case !r.deny && meant != name:
-		return fmt.Sprintf("the rule applies to %+q exactly as it is written; if you mean %q, write that", name, meant)
+		return fmt.Sprintf("the rule applies to %+q exactly as it is written; if you mean %q, write that instead", name, meant)
 	case r.kind == Session && !sessionName.MatchString(meant):
 		return fmt.Sprintf("%q matches no session; write * or an id of 16 hexadecimal digits", name)
 	case !r.deny && hasWildcards(name):
@@ -43,9 +43,9 @@ func (r *rule) doubt(name string) string {
 	case otherSyntax.MatchString(wildcards.ReplaceAllString(meant, "*")):
 		return fmt.Sprintf("%q is not read as a regular expression, a variable or a list; use *, ?, [a-z] or {a,b}", name)
 	case r.kind != AnyKind && strings.HasPrefix(meant, r.kind.String()+"/"):
-		return fmt.Sprintf("%q denies only names that begin with %s/; leave that out if you mean the kind", name, r.kind)
+		return fmt.Sprintf("%q denies only names that begin with %s/; remove that prefix if you meant it as the object kind", name, r.kind)
 	case meant != name:
-		return fmt.Sprintf("%+q also denies %q; write that instead", name, meant)
+		return fmt.Sprintf("%+q also denies %q; use the latter spelling instead", name, meant)
 	}
 	return ""
 }

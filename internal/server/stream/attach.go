@@ -114,7 +114,7 @@ func (a *attachment) write(ctx context.Context) error {
 		case <-late:
 			late = nil
 			if !a.attachReceived() {
-				return apierror.Invalid("stream", fmt.Sprintf("no Attach frame arrived within %v", attachTimeout), "send one first")
+				return apierror.Invalid("stream", fmt.Sprintf("no Attach frame arrived within %v", attachTimeout), "send an Attach frame first")
 			}
 			continue
 		}
@@ -261,7 +261,7 @@ func (a *attachment) attach() error {
 		return err
 	}
 	if first.GetAttach() == nil {
-		return apierror.Invalid("stream", "the first frame is not an Attach", "begin with one")
+		return apierror.Invalid("stream", "the first frame is not an Attach", "start the stream with an Attach frame")
 	}
 	attach, err := protocol.ParseAttach(first.GetAttach())
 	if err != nil {

@@ -71,7 +71,7 @@ func advice(u quota.Usage) string {
 	case kind != 0:
 		return see + "`coordctl delete " + kind.String() + " --prefix PREFIX`"
 	case flag == "":
-		return "find their programs with `coordctl session ls`"
+		return "to find the processes responsible, run `coordctl session ls`"
 	}
-	return "end some, or have an administrator run `coordctl session revoke" + flag + "`"
+	return "end some of them, or have an administrator run `coordctl session revoke" + flag + "`"
 }
