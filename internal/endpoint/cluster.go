@@ -109,7 +109,7 @@ func MismatchError(want Cluster, nodes []NodeStatus) error {
 	text := fmt.Sprintf("no endpoint belongs to cluster %s: %s", want, listClusters(groupByCluster(nodes)))
 	for _, n := range nodes {
 		if RestoredFrom(n.Status, want) {
-			return operror.New("", text, fmt.Sprintf("cluster %s was restored from that cluster's backup: if the old cluster is gone for good, set COORD_CLUSTER=%[1]s", ClusterOf(n.Status)))
+			return operror.New("", text, fmt.Sprintf("cluster %s was restored from a backup of the expected cluster, so if the old cluster is gone for good, set COORD_CLUSTER=%[1]s", ClusterOf(n.Status)))
 		}
 	}
 	return operror.New("", text, "check the endpoints and the ID in COORD_CLUSTER")
@@ -202,5 +202,5 @@ func listEndpoints(nodes []NodeStatus) string {
 }
 
 // DiscardWarning follows any advice to give up one of several clusters.
-const DiscardWarning = "Before you discard a cluster, stop its clients and run coordctl snapshot save there: its data and locks are lost, " +
+const DiscardWarning = "Before you discard a cluster, stop its clients and back it up with coordctl snapshot save. Its data and locks will be lost, " +
 	"and the remaining cluster may issue lower fencing tokens"

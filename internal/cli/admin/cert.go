@@ -198,7 +198,7 @@ func (c *certIssuer) issue(name string, s certs.Subject) error {
 	ca, err := certs.ReadAuthority(c.path("ca"), c.keyPath("ca"))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return c.failure(fmt.Errorf("there is no CA in %s", c.dir), "create one: coordctl cert init --dir "+shell.Quote(c.dir))
+		return c.failure(fmt.Errorf("there is no CA in %s", c.dir), "to create a CA, run: coordctl cert init --dir "+shell.Quote(c.dir))
 	case err != nil:
 		return c.failure(err, "")
 	}
@@ -222,7 +222,7 @@ func (c *certIssuer) sign(ca *certs.Authority, name string, s certs.Subject) err
 	}
 	hint := ""
 	if errors.Is(err, fs.ErrExist) {
-		hint = "move it aside first: existing files are never overwritten"
+		hint = "move the file aside first, because existing files are never overwritten"
 	}
 	if err != nil {
 		return c.failure(err, hint)

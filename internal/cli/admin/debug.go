@@ -158,7 +158,7 @@ func debugFailure(path string, err error) *app.Failure {
 
 // collect asks all nodes at the same time and completes the archive.
 func (c *debugCollector) collect(ctx context.Context, nodes []nodeJSON) (result debugJSON, err error) {
-	fmt.Fprintf(c.Stderr, "coordctl: collecting from %s, for at most %s\n", humanize.Plural(len(nodes), "node"), humanize.Duration(time.Duration(c.Timeout)))
+	fmt.Fprintf(c.Stderr, "coordctl: collecting from %s, which may take up to %s\n", humanize.Plural(len(nodes), "node"), humanize.Duration(time.Duration(c.Timeout)))
 	result = debugJSON{File: c.path, Nodes: make([]debugNodeJSON, len(nodes))}
 	var collecting sync.WaitGroup
 	for i := range nodes {

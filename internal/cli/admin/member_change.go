@@ -56,7 +56,7 @@ func awaitVote(ctx context.Context, a *app.App, action, id string, wait time.Dur
 		case <-limit.C:
 			return &app.Failure{
 				Action: action, Reason: "the node was added but did not catch up within " + humanize.Duration(wait),
-				Hint: "it becomes a voter once it catches up; see its log", Code: app.ExitTimeout,
+				Hint: "it will become a voter once it catches up, so check its log for progress", Code: app.ExitTimeout,
 			}
 		case <-ctx.Done():
 			return ctx.Err()
@@ -123,7 +123,7 @@ func checkReplacementWaits(ctx context.Context, a *app.App, action, id, address 
 	}
 	return &app.Failure{
 		Action: action, Reason: "the address still belongs to the running node " + id, Code: app.ExitRefused,
-		Hint: "stop it, empty its data directory and start it with --join, or start the new node at another address",
+		Hint: "stop that node, empty its data directory and restart it with --join, or start the new node at another address",
 	}
 }
 

@@ -140,7 +140,7 @@ func readFailure(verb, name string, err error) error {
 	case errors.Is(err, backup.ErrDamaged):
 		f.Hint = "use another backup"
 	case errors.Is(err, backup.ErrNewer):
-		f.Hint = "use a newer coordctl, and restore it with a newer coordd"
+		f.Hint = "use a newer coordctl, and restore the backup with a newer coordd"
 	}
 	return f
 }

@@ -57,7 +57,7 @@ Exit codes:
 		DisableFlagsInUseLine: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if args[0] == stdio {
-				return app.UsageError(cmd, "a backup cannot be restored from the standard input, because it is read twice: save it to a file")
+				return app.UsageError(cmd, "a backup cannot be restored from standard input because it must be read twice, so save it to a file first")
 			}
 			return restoreFile(cmd.Context(), a, args[0], gone)
 		},

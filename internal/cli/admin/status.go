@@ -60,7 +60,7 @@ Exit codes:
 				w := &statusWatcher{App: a, targets: targets, interval: time.Duration(interval)}
 				return a.Interruptible(cmd.Context(), w.run)
 			case cmd.Flags().Changed("interval"):
-				return app.UsageError(cmd, "--interval needs -w")
+				return app.UsageError(cmd, "--interval requires -w")
 			}
 			return showStatus(cmd.Context(), a, targets)
 		},

@@ -51,7 +51,7 @@ func diagnose(nodes []nodeJSON) (result statusJSON) {
 		}
 	}
 	if versions := versionsOf(nodes); len(versions) > 1 {
-		result.Problems = append(result.Problems, "the nodes run different versions, "+strings.Join(versions, " and ")+": finish the upgrade")
+		result.Problems = append(result.Problems, "the nodes are running different versions ("+strings.Join(versions, " and ")+"); finish the upgrade")
 	}
 	if pending := pendingUpgrade(nodes); pending != "" {
 		result.Problems = append(result.Problems, pending)
@@ -118,7 +118,7 @@ func (v *nodeJSON) problem() string {
 		return fmt.Sprintf("%s is not responding, although %s heard from it %s ago: check that coordd is running there and is reachable from this machine",
 			v.label(), humanize.Quote(v.HeardBy), v.HeardAgo)
 	case v.response == nil:
-		return fmt.Sprintf("%s is not responding: start coordd there, and check its log if it exits. If its data is lost: coordctl member replace %s NEW-PEER-ADDRESS",
+		return fmt.Sprintf("%s is not responding: start coordd there, and check its log if it exits. If its data is lost, run: coordctl member replace %s NEW-PEER-ADDRESS",
 			v.label(), shell.Operand(v.NodeID))
 	case !v.Ready:
 		return v.label() + " is not ready: " + v.NotReady

@@ -134,7 +134,7 @@ func (a *App) prepareConnection(cmd *cobra.Command) error {
 	}
 	if _, err := client.TokenFile(a.tokenPath()); err != nil {
 		fail := UsageError(cmd, err.Error())
-		fail.Hint = "create one: coordctl token new FILE"
+		fail.Hint = "to create a token, run: coordctl token new FILE"
 		return fail
 	}
 	return nil

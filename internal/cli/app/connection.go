@@ -97,16 +97,16 @@ func (a *App) LoadTLS(cmd *cobra.Command) error {
 	s.files.Key = cmp.Or(s.files.Key, env.CertFiles.Key)
 	if (s.files == certs.Files{}) {
 		if s.serverName != "" {
-			return UsageError(cmd, "--server-name needs --cacert: without TLS, nodes have no certificates")
+			return UsageError(cmd, "--server-name requires --cacert, because nodes without TLS have no certificate to verify")
 		}
 		return nil
 	}
 	source, err := endpoint.OpenCertificates(s.files, slog.New(slog.DiscardHandler))
 	switch {
 	case errors.Is(err, endpoint.ErrNoCert):
-		return UsageError(cmd, "--key needs --cert or "+endpoint.EnvCert)
+		return UsageError(cmd, "--key requires --cert or "+endpoint.EnvCert)
 	case errors.Is(err, endpoint.ErrNoKey):
-		return UsageError(cmd, "--cert needs --key or "+endpoint.EnvKey)
+		return UsageError(cmd, "--cert requires --key or "+endpoint.EnvKey)
 	case err != nil:
 		fail := UsageError(cmd, err.Error())
 		fail.Hint = ""
@@ -174,7 +174,7 @@ func (a *App) addToken(options []grpc.DialOption) ([]grpc.DialOption, error) {
 	}
 	token, err := client.TokenFile(path)
 	if err != nil {
-		return nil, &Failure{Action: err.Error(), Hint: "create one: coordctl token new FILE", Code: ExitUsage}
+		return nil, &Failure{Action: err.Error(), Hint: "to create a token, run: coordctl token new FILE", Code: ExitUsage}
 	}
 	return append(options, grpc.WithPerRPCCredentials(token)), nil
 }

@@ -121,7 +121,7 @@ func AsFailure(err error) *Failure {
 const (
 	AskAdminHint       = "ask the administrator of the credentials file for this right"
 	StartClusterHint   = "start one: coordd dev"
-	UpgradeHint        = "upgrade all nodes; coordctl status shows their versions"
+	UpgradeHint        = "upgrade all nodes (check their versions with coordctl status)"
 	OutcomeUnknownHint = "the operation may have taken effect: check before retrying"
 )
 
@@ -136,6 +136,6 @@ func (a *App) WithEndpointsHint(f *Failure) *Failure {
 		return f
 	}
 	f.Action = endpoint.EnvEndpoints + " is not set, and " + f.Action
-	f.Hint = "set it, pass --endpoints, or " + f.Hint
+	f.Hint = "set the variable, pass --endpoints, or " + f.Hint
 	return f
 }

@@ -106,21 +106,21 @@ func connectionHint(fault certs.Fault) string {
 	case certs.FaultUntrustedCA:
 		return "pass the nodes' CA certificate with --cacert FILE"
 	case certs.FaultExpired:
-		return "issue a new one with coordctl cert node (the node reloads it automatically), or check this machine's clock"
+		return "check this machine's clock, or issue a new certificate with coordctl cert node (the node reloads it automatically)"
 	case certs.FaultPlaintext:
 		return "omit --cacert and --cert, or start the node with --cert-file"
 	case certs.FaultClientCertRequired:
-		return "pass one with --cert FILE --key FILE"
+		return "pass a certificate with --cert FILE --key FILE"
 	case certs.FaultClientCAUntrusted, certs.FaultClientCertRefused:
 		return "use --cert FILE --key FILE with a certificate signed by a CA in the node's --trusted-ca-file"
 	case certs.FaultClientCertExpired:
-		return "issue a new one with coordctl cert client"
+		return "issue a new certificate with coordctl cert client"
 	case certs.FaultTLSVersion:
 		return "check which program is listening on that port"
 	case certs.FaultConnectionClosed:
 		return "check the node's /readyz; if it uses TLS, pass --cacert FILE"
 	default: // host name mismatch; the message lists the valid names
-		return "use one of its names in --endpoints, or as --server-name"
+		return "use one of the certificate's names in --endpoints or --server-name"
 	}
 }
 

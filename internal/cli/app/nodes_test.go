@@ -89,7 +89,7 @@ func TestRefusedConnectionHasNotHappened(t *testing.T) {
 func TestEndpointsHint(t *testing.T) {
 	a := &App{}
 	f := a.WithEndpointsHint(&Failure{Action: "no coordd at " + defaultEndpoint, Reason: "connection refused", Hint: StartClusterHint, Unreachable: true})
-	if want := "COORD_ENDPOINTS is not set, and no coordd at 127.0.0.1:7600: connection refused; set it, pass --endpoints, or start one: coordd dev"; f.Error() != want {
+	if want := "COORD_ENDPOINTS is not set, and no coordd at 127.0.0.1:7600: connection refused; set the variable, pass --endpoints, or start one: coordd dev"; f.Error() != want {
 		t.Errorf("%s, want %s", f, want)
 	}
 }

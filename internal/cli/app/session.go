@@ -133,5 +133,5 @@ func MismatchHint(err error, kind, name string) string {
 	if m, ok := errors.AsType[*client.MismatchError](err); ok && m.Resizable {
 		return "use the existing capacity, or change it with coordctl send --resize N " + shell.Operand(name)
 	}
-	return "coordctl describe " + kind + " " + shell.Operand(name) + " shows the existing settings"
+	return "to see the existing settings, run: coordctl describe " + kind + " " + shell.Operand(name)
 }

@@ -89,11 +89,11 @@ func FlagError(cmd *cobra.Command, err error) *Failure {
 		case "k":
 			f.Hint = "use --kill-after DUR"
 		case "u", "unlock":
-			f.Hint = "omit it: the lock is released when the command exits"
+			f.Hint = "omit the flag, because the lock is released when the command exits"
 		case "try":
 			f.Hint = "use -w DUR to limit the wait, or -n to fail immediately"
 		case "child-exit-code", "pass-stdin":
-			f.Hint = "omit it: coordctl always does that"
+			f.Hint = "omit the flag, because coordctl always behaves this way"
 		}
 		if f.Hint != UsageError(cmd, "").Hint {
 			return f
@@ -141,13 +141,13 @@ func KindAndNameArgs(likely string) cobra.PositionalArgs {
 			return ArgRange(2, 2)(cmd, args)
 		}
 		if t, err := ParseResource(args[0]); err == nil {
-			f := UsageError(cmd, "the NAME after the kind "+t.Name+" is missing")
+			f := UsageError(cmd, "missing NAME after "+t.Name)
 			f.Hint = "usage: " + cmd.CommandPath() + " " + t.Name + " NAME"
 			return f
 		}
 		name := shell.Operand(args[0])
-		f := UsageError(cmd, "the KIND before the name "+humanize.Quote(args[0])+" is missing")
-		f.Hint = "use " + cmd.CommandPath() + " " + likely + " " + name + " if it is a " + likely + "; coordctl get all " + name + " shows its kind"
+		f := UsageError(cmd, "missing KIND before the name "+humanize.Quote(args[0]))
+		f.Hint = "try `" + cmd.CommandPath() + " " + likely + " " + name + "`, or look up the kind with `coordctl get all " + name + "`"
 		return f
 	}
 }

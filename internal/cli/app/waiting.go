@@ -24,7 +24,7 @@ func (a *App) TimeoutHint(limited bool) string {
 		return ""
 	}
 	d := humanize.Duration(time.Duration(a.Timeout))
-	return "; --timeout " + d + " only limits how long the cluster may take to respond: to give up after " + d + ", use -w " + d
+	return "; --timeout " + d + " only limits how long the cluster may take to respond (to stop waiting after " + d + ", use -w " + d + ")"
 }
 
 // NewTimer returns a timer that fires after d. If d is 0 it never fires.

@@ -28,7 +28,7 @@ func (d *driver) addForm(cmd *cobra.Command, flags []string, run func(args []str
 		case slices.ContainsFunc(flags, cmd.Flags().Changed):
 			return nil
 		case d.dryRun:
-			return app.UsageError(cmd, "--dry-run needs --"+strings.Join(flags, " or --"))
+			return app.UsageError(cmd, "--dry-run requires --"+strings.Join(flags, " or --"))
 		}
 		return checkOne(cmd, args)
 	}
@@ -41,7 +41,7 @@ func (d *driver) addForm(cmd *cobra.Command, flags []string, run func(args []str
 }
 
 // emptyPrefix protects from a shell variable that is not set.
-const emptyPrefix = "--prefix is empty, and would match all names"
+const emptyPrefix = "--prefix is empty, which would match all names"
 
 // WithDeleteByPrefix gives the command delete the form with --prefix.
 func WithDeleteByPrefix(a *app.App, cmd *cobra.Command) *cobra.Command {
@@ -52,7 +52,7 @@ func WithDeleteByPrefix(a *app.App, cmd *cobra.Command) *cobra.Command {
 		case *prefix == "":
 			return app.UsageError(cmd, emptyPrefix)
 		case len(args) != 1:
-			return app.UsageError(cmd, "--prefix needs a KIND or all, and no NAME")
+			return app.UsageError(cmd, "--prefix requires a KIND (or all) and cannot be combined with a NAME")
 		case args[0] == "all":
 			return d.run(cmd.Context(), deleteTask("all", "object", app.ObjectResources(), *prefix))
 		}
@@ -62,7 +62,7 @@ func WithDeleteByPrefix(a *app.App, cmd *cobra.Command) *cobra.Command {
 		}
 		if !core.Kind(kind.Kind).Stored() {
 			f := app.UsageError(cmd, "an unused "+kind.Name+" is removed automatically, so there is nothing to delete")
-			f.Hint = "to release those in use, run coordctl session revoke --principal NAME"
+			f.Hint = "to release the ones that a client still holds, run: coordctl session revoke --principal NAME"
 			return f
 		}
 		return d.run(cmd.Context(), deleteTask(kind.Plural, kind.Name, []app.Resource{kind}, *prefix))
@@ -75,14 +75,14 @@ func deleteTask(word, noun string, kinds []app.Resource, prefix string) task {
 	t := task{
 		action: "delete objects", verb: "delete", past: "deleted", noun: noun, countsLeft: true,
 		whyAlsoLeft: "created or changed since the preview, or ",
-		whyLeft:     "in use; see by whom with `coordctl get " + word + " " + shell.Operand(prefix+"*") + "`",
+		whyLeft:     "in use; list their users with `coordctl get " + word + " " + shell.Operand(prefix+"*") + "`",
 	}
 	for _, kind := range kinds {
 		if !core.Kind(kind.Kind).Stored() {
 			continue
 		}
 		if kind.Kind == coordv1.Kind_KIND_CHAN {
-			t.whyLeft += ", and empty channels with `coordctl purge --prefix " + shell.Quote(prefix) + "`"
+			t.whyLeft += ", and purge the channels with `coordctl purge --prefix " + shell.Quote(prefix) + "`"
 		}
 		t.parts = append(t.parts, deletePart(kind, prefix, ""))
 	}
