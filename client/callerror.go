@@ -190,7 +190,7 @@ func outcomeError(o *coordv1.Outcome) error {
 			return fmt.Errorf("%w: an older node does not support this operation; upgrade all nodes", ErrInvalid)
 		}
 		if o.GetValue() > 0 {
-			return fmt.Errorf("%w: more than the limit of %d", ErrInvalid, o.GetValue())
+			return fmt.Errorf("%w: the request exceeds the limit of %d", ErrInvalid, o.GetValue())
 		}
 		return ErrInvalid
 	case coordv1.Code_CODE_MISMATCH:
@@ -202,7 +202,7 @@ func outcomeError(o *coordv1.Outcome) error {
 		if why := o.GetData(); len(why) > 0 { // older nodes send none
 			return fmt.Errorf("%w: %s", ErrLimit, why)
 		}
-		return fmt.Errorf("%w: the limit of %d has been reached; delete something, or retry later", ErrLimit, o.GetValue())
+		return fmt.Errorf("%w: the limit of %d has been reached; delete unused objects or data, or retry later", ErrLimit, o.GetValue())
 	case coordv1.Code_CODE_FULL:
 		return fmt.Errorf("%w: the session has too many open calls or too much unacknowledged data; retry later", ErrLimit)
 	case coordv1.Code_CODE_NOT_FOUND:
@@ -263,7 +263,7 @@ func connectionFault(err, dialled error) error {
 	case certs.ParseFault(st.Message()) != "":
 		return certs.ParseFault(st.Message())
 	case st.Code() == codes.Unimplemented, strings.Contains(st.Message(), "preface"): // not HTTP/2
-		return errors.New("it responds, but is not a coordd server")
+		return errors.New("the endpoint responded, but is not a coordd server")
 	}
 	return errors.New(strings.TrimPrefix(st.Message(), "connection error: desc = "))
 }

@@ -333,7 +333,7 @@ func TestChanResize(t *testing.T) {
 		old.Send(1)
 		err := new.SendContext(t.Context(), 2)
 		wantErr(t, err, client.ErrMismatch)
-		if want := "channel c: existing object differs: its capacity is 1; use that, or call Resize"; err.Error() != want {
+		if want := "channel c: existing object differs: its capacity is 1; use the existing value, or call Resize"; err.Error() != want {
 			t.Errorf("the error is %q, want %q", err, want)
 		}
 		sent := make(chan struct{})

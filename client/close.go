@@ -42,7 +42,7 @@ func (c *Client) Shutdown(ctx context.Context) error {
 	select {
 	case <-noHolds:
 	case <-ctx.Done():
-		err = contextEnded(ctx, "shut down: something is still held", nil)
+		err = contextEnded(ctx, "shut down: some holds have not been released", nil)
 	}
 	return errors.Join(err, c.Close())
 }

@@ -33,7 +33,7 @@ func (t Token) String() string { return strconv.FormatUint(uint64(t), 10) }
 // returns an error for the zero Token, which provides no fencing.
 func (t Token) Value() (driver.Value, error) {
 	if t == 0 || t > math.MaxInt64 {
-		return nil, fmt.Errorf("fencing token %d: %w: only an exclusive hold has one", uint64(t), ErrInvalid)
+		return nil, fmt.Errorf("fencing token %d: %w: only exclusive holds have a fencing token", uint64(t), ErrInvalid)
 	}
 	return int64(t), nil
 }
@@ -146,7 +146,7 @@ func (r holdRef) text() HoldID {
 }
 
 func (h HoldID) parse() (holdRef, error) {
-	bad := fmt.Errorf("%w: hold id %q is not cluster.session.seq", ErrInvalid, string(h))
+	bad := fmt.Errorf("%w: hold id %q is not in cluster.session.seq format", ErrInvalid, string(h))
 	parts := strings.Split(string(h), ".")
 	if len(h) > core.MaxName || len(parts) != 3 || parts[0] == "" {
 		return holdRef{}, bad

@@ -164,11 +164,11 @@ func (n network) checkTransport(addr string) error {
 	host, _, err := net.SplitHostPort(addr)
 	switch {
 	case err != nil:
-		return fmt.Errorf("%w: endpoint %q is not host:port", ErrInvalid, addr)
+		return fmt.Errorf("%w: endpoint %q is not in host:port format", ErrInvalid, addr)
 	case endpoint.IsLoopback(host):
 		return nil
 	case n.insecure:
 		return fmt.Errorf("%w: %s is not a loopback address: %w", ErrInvalid, addr, errPlainText)
 	}
-	return fmt.Errorf("%w: %s is not a loopback address: use WithTLS, or WithInsecure for plain text", ErrInvalid, addr)
+	return fmt.Errorf("%w: %s is not a loopback address; use WithTLS, or use WithInsecure to connect without TLS", ErrInvalid, addr)
 }

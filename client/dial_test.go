@@ -76,7 +76,7 @@ func TestDialGarbage(t *testing.T) {
 		defer cancel()
 		_, err := client.Dial(ctx, "127.0.0.8:22", client.WithDialer(refuse))
 		wantErr(t, err, client.ErrUnavailable)
-		if got := err.Error(); got != "no coordd at 127.0.0.8:22: it responds, but is not a coordd server; start one: coordd dev" {
+		if got := err.Error(); got != "no coordd at 127.0.0.8:22: the endpoint responded, but is not a coordd server; start one: coordd dev" {
 			t.Error(got)
 		}
 	})
@@ -110,10 +110,10 @@ func TestDialInvalid(t *testing.T) {
 		opts   []client.Option
 		want   []string
 	}{
-		{"nowhere", nil, []string{`endpoint "nowhere" is not host:port`}},
-		{"127.0.0.1:1,,:7600", nil, []string{`endpoint ":7600" is not host:port`}},
-		{" , ", nil, []string{`endpoint " , " is not host:port`}},
-		{"10.0.0.1:7600", nil, []string{"10.0.0.1:7600 is not a loopback address: use WithTLS, or WithInsecure for plain text"}},
+		{"nowhere", nil, []string{`endpoint "nowhere" is not in host:port format`}},
+		{"127.0.0.1:1,,:7600", nil, []string{`endpoint ":7600" is not in host:port format`}},
+		{" , ", nil, []string{`endpoint " , " is not in host:port format`}},
+		{"10.0.0.1:7600", nil, []string{"10.0.0.1:7600 is not a loopback address; use WithTLS, or use WithInsecure to connect without TLS"}},
 		{strings.Repeat("127.0.0.1:1,", 3) + "db.example:7600", nil, []string{"db.example:7600 is not a loopback address"}},
 		{"", []client.Option{client.WithTTL(0)}, []string{"TTL 0s is not between 500ms and 24h0m0s"}},
 		{"", []client.Option{client.WithTTL(-time.Second), client.WithEndEarly(-1)}, []string{"TTL -1s", "WithEndEarly(-1ns)"}},

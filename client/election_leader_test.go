@@ -214,7 +214,7 @@ func TestTransfer(t *testing.T) {
 		for _, to := range []client.SessionID{c.Session().ID, a.Session().ID, "ffffffffffffffff"} {
 			err := l.TransferTo(t.Context(), to)
 			wantErr(t, err, client.ErrNotFound)
-			if want := "transfer election e to " + string(to) + ": not found: that session has no waiting candidate"; err.Error() != want {
+			if want := "transfer election e to " + string(to) + ": not found: the target session has no waiting candidate"; err.Error() != want {
 				t.Errorf("the error is %q, want %q", err, want)
 			}
 			if err := errors.Join(l.Err(), ea.IsLeader(t.Context()), l.Context().Err()); err != nil {

@@ -72,15 +72,15 @@ func TestErrorTexts(t *testing.T) {
 		{&client.DialError{Err: client.ErrNoLeader}, client.ErrNoLeader, "cluster without leader"},
 		{
 			&client.MismatchError{Kind: client.KindSemaphore, Limit: 3, Resizable: true},
-			client.ErrMismatch, "existing object differs: its limit is 3; use that, or call Resize",
+			client.ErrMismatch, "existing object differs: its limit is 3; use the existing value, or call Resize",
 		},
 		{
 			&client.MismatchError{Kind: client.KindChan, Limit: 0},
-			client.ErrMismatch, "existing object differs: its capacity is 0; use that",
+			client.ErrMismatch, "existing object differs: its capacity is 0; use the existing value",
 		},
 		{
 			&client.MismatchError{Kind: client.KindMap, Codec: true},
-			client.ErrMismatch, "existing object differs: it uses a different codec; use the same one",
+			client.ErrMismatch, "existing object differs: it uses a different codec; use the existing codec",
 		},
 		{
 			&client.DeadlockError{Cycle: []client.Wait{

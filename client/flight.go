@@ -182,5 +182,5 @@ func decodeFlightResult(ref Ref, data []byte) flightResult {
 	case errors.Join(err, json.Unmarshal(fields["error"], &text)) == nil && text != nil:
 		return flightResult{err: &FlightError{Text: *text}}
 	}
-	return flightResult{err: opError(ref, fmt.Errorf("%w: the stored result was not produced by a Flight; use another name, or delete the once", ErrMismatch))}
+	return flightResult{err: opError(ref, fmt.Errorf("%w: the stored result was not produced by a Flight; use another name, or delete the Once object", ErrMismatch))}
 }

@@ -182,11 +182,11 @@ func (h handleConfig) checkWaitOptions(kind Kind) error {
 	case h.minHold != 0 && kind != KindLock:
 		return fmt.Errorf("%w: WithMinHold applies only to a lock", ErrInvalid)
 	case h.keep != 0 && kind != KindOnce:
-		return fmt.Errorf("%w: WithKeep applies only to a once", ErrInvalid)
+		return fmt.Errorf("%w: WithKeep applies only to a Once object", ErrInvalid)
 	case len(h.group) > core.MaxName:
-		return fmt.Errorf("%w: the group is %d bytes long (maximum %d)", ErrInvalid, len(h.group), core.MaxName)
+		return fmt.Errorf("%w: the group name is %d bytes long (maximum %d)", ErrInvalid, len(h.group), core.MaxName)
 	case !utf8.ValidString(h.group):
-		return fmt.Errorf("%w: the group is not UTF-8", ErrInvalid)
+		return fmt.Errorf("%w: the group name is not valid UTF-8", ErrInvalid)
 	}
 	return errors.Join(checkDuration("minimum hold", h.minHold, core.MaxMinHold), checkDuration("keep", h.keep, core.MaxKeep))
 }

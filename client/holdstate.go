@@ -62,7 +62,7 @@ type unlockCall struct {
 var (
 	errClosedFirst     = errors.New("client closed before the cluster responded")
 	errLeaseEndedFirst = errors.New("the lease expired before the cluster responded")
-	errBeingHandedOver = fmt.Errorf("it is being handed over: %w", ErrReleased)
+	errBeingHandedOver = fmt.Errorf("the hold is being handed over: %w", ErrReleased)
 )
 
 // A holdID identifies a hold by its session and the sequence number of the acquiring call.

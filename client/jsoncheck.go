@@ -153,7 +153,7 @@ func (l *jsonLoss) checkPromotedMarshaler(v reflect.Value) {
 	}
 	for field, value := range v.Fields() {
 		if field.IsExported() && !value.IsZero() && back.Elem().FieldByIndex(field.Index).IsZero() {
-			l.what = fmt.Sprintf("omits the field %s of %v, which uses the marshaler of its embedded %v; name that field", field.Name, v.Type(), embedded.Type())
+			l.what = fmt.Sprintf("omits the field %s of %v, which uses the marshaler of its embedded %v; make the embedded field a named field", field.Name, v.Type(), embedded.Type())
 		}
 	}
 }

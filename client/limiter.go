@@ -287,7 +287,7 @@ func (l *Limiter) validate() error {
 func (l *Limiter) validateTake(n int) error {
 	switch {
 	case n < 1:
-		return fmt.Errorf("%w: %d tokens", ErrInvalid, n)
+		return fmt.Errorf("%w: cannot take %d tokens", ErrInvalid, n)
 	case int64(n) > core.MaxTokens:
 		return fmt.Errorf("%w: %w: one call can take at most %d", ErrInvalid, errTooMany, int64(core.MaxTokens))
 	}
@@ -317,7 +317,7 @@ func limiterError(op string, n int64, e clientsession.Event) error {
 	case code == coordv1.Code_CODE_BUSY:
 		return outcomeError(out) // the message already names the limiter
 	case code == coordv1.Code_CODE_INVALID && n > out.GetValue():
-		return opError(op, fmt.Errorf("%w: %w: %d is more than the burst of %d", ErrInvalid, errTooMany, n, out.GetValue()))
+		return opError(op, fmt.Errorf("%w: %w: requested %d, but the burst is %d", ErrInvalid, errTooMany, n, out.GetValue()))
 	case code == coordv1.Code_CODE_TIMED_OUT:
 		return opError(op, errTooLate)
 	case code == coordv1.Code_CODE_MISMATCH:

@@ -26,7 +26,7 @@ func TestLimiterSettings(t *testing.T) {
 		noErr(t, errors.Join(first.Wait(ctx), stored.Wait(ctx)))
 		wantEqual(t, "the stored limiter", read(other), "1 3 1")
 		wantEqual(t, "error", fmt.Sprint(other.Wait(ctx)),
-			"limiter l: existing object differs: it has a different rate or burst (its burst is 3); use the same ones, or call SetLimit and SetBurst")
+			"limiter l: existing object differs: it has a different rate or burst (its burst is 3); use the existing values, or call SetLimit and SetBurst")
 
 		other.SetLimit(5)
 		noErr(t, other.AllowContext(ctx, 1))
@@ -42,15 +42,15 @@ func TestLimiterArguments(t *testing.T) {
 		c, ctx := cluster.Dial(), t.Context()
 		l := c.Limiter("l", 1, 3)
 		for text, err := range map[string]error{
-			"name is empty":                 c.Limiter("", 1, 1).Wait(ctx),
-			"rate -1":                       c.Limiter("l", -1, 1).Wait(ctx),
-			"rate NaN":                      l.SetLimitContext(ctx, client.Limit(math.NaN())),
-			"burst -2":                      c.Limiter("l", 1, -2).Adjust(ctx, 1),
-			"burst -1":                      l.SetBurstContext(ctx, -1),
-			"-1 tokens":                     l.AllowContext(ctx, -1),
-			"0 tokens":                      errOf(client.Select(ctx, l.OnWait(0))),
-			"4 is more than the burst of 3": errOf(l.ReserveContext(ctx, 4)),
-			"one call can take at most":     l.WaitN(ctx, math.MaxInt),
+			"name is empty":                   c.Limiter("", 1, 1).Wait(ctx),
+			"rate -1":                         c.Limiter("l", -1, 1).Wait(ctx),
+			"rate NaN":                        l.SetLimitContext(ctx, client.Limit(math.NaN())),
+			"burst -2":                        c.Limiter("l", 1, -2).Adjust(ctx, 1),
+			"burst -1":                        l.SetBurstContext(ctx, -1),
+			"-1 tokens":                       l.AllowContext(ctx, -1),
+			"0 tokens":                        errOf(client.Select(ctx, l.OnWait(0))),
+			"requested 4, but the burst is 3": errOf(l.ReserveContext(ctx, 4)),
+			"one call can take at most":       l.WaitN(ctx, math.MaxInt),
 			"not between -1099511627776 and 1099511627776": l.Adjust(ctx, math.MinInt),
 			"only to a semaphore":                          c.Limiter("l", 1, 3, client.WithGroup("g")).Wait(ctx),
 			"zero Limiter":                                 errOf(client.Select(ctx, new(client.Limiter).OnWait(1), l.OnWait(1))),

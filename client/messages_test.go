@@ -109,7 +109,7 @@ func TestSelectFits(t *testing.T) {
 	if size, err := terms(maxSelect / core.MaxCandidate); err != nil || size > nodeLimit {
 		t.Errorf("the largest Select has %d bytes and returned %v", size, err)
 	}
-	if _, err := terms(maxSelect/core.MaxCandidate + 1); err == nil || !strings.Contains(err.Error(), "bytes to send") {
+	if _, err := terms(maxSelect/core.MaxCandidate + 1); err == nil || !strings.Contains(err.Error(), "the values to send total") {
 		t.Errorf("a larger Select returned %v", err)
 	}
 }

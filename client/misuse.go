@@ -48,7 +48,7 @@ func (h *hold) reportForgotten() {
 	if h.endError() != nil || h.kept != nil && !h.kept.load().InProgram() {
 		return
 	}
-	const message = "a hold was garbage collected without a release, so it stays held until the client closes"
+	const message = "a hold was garbage collected without being released, so it stays held until the client closes"
 	args := []any{"object", h.request.ref.String(), "acquired_at", h.from.callSite()}
 	if queued, ok := h.session.cfg.network.logger.Handler().(logqueue.Handler); ok && h.session.conn.misuses.isNew(message, args[2:]) {
 		nonblocking(slog.New(queued.Unwrap())).Warn(message, args...)

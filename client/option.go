@@ -208,7 +208,7 @@ func (c config) validate() error {
 		valid = valid && utf8.ValidString(k) && utf8.ValidString(v)
 	}
 	if !valid {
-		faults = append(faults, fmt.Errorf("%w: name and metadata are not UTF-8", ErrInvalid))
+		faults = append(faults, fmt.Errorf("%w: the name and metadata must be valid UTF-8", ErrInvalid))
 	}
 	if size > core.MaxMetadata {
 		faults = append(faults, fmt.Errorf("%w: name and metadata total %d bytes (maximum %d)", ErrInvalid, size, core.MaxMetadata))

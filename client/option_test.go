@@ -54,9 +54,9 @@ func TestMisplacedOptions(t *testing.T) {
 		for text, err := range map[string]error{
 			"only to a semaphore":          errOf(c.Mutex("m", group).LockContext(ctx)),
 			"only to a lock":               c.Semaphore("s", 1, minHold).Acquire(ctx, 1),
-			"only to a once":               client.NewChan[int](c, "c", 1, client.WithKeep(1)).SendContext(ctx, 1),
+			"only to a Once object":        client.NewChan[int](c, "c", 1, client.WithKeep(1)).SendContext(ctx, 1),
 			"257 bytes":                    c.Semaphore("s", 1, client.WithGroup(strings.Repeat("g", 257))).Acquire(ctx, 1),
-			"not UTF-8":                    c.Semaphore("s", 1, client.WithGroup("\xff")).Acquire(ctx, 1),
+			"not valid UTF-8":              c.Semaphore("s", 1, client.WithGroup("\xff")).Acquire(ctx, 1),
 			"not between 0s and 24h":       errOf(c.Mutex("m", client.WithMinHold(25*time.Hour)).LockContext(ctx)),
 			"keep -1s":                     c.Once("o", client.WithKeep(-time.Second)).DoContext(ctx, nil),
 			"has WithGroup":                errOf(client.Select(ctx, plain.OnLock(), c.Semaphore("s", 1, group).OnAcquire(1))),

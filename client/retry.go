@@ -93,7 +93,7 @@ func (p RetryPolicy) validate(ch *untypedChan) error {
 	}
 	switch err := checkName(p.DeadLetter); {
 	case p.DeadLetter == "" && p.MaxAttempts > 0:
-		errs = append(errs, fmt.Errorf("%w: MaxAttempts needs a DeadLetter channel", ErrInvalid))
+		errs = append(errs, fmt.Errorf("%w: MaxAttempts requires a DeadLetter channel", ErrInvalid))
 	case p.DeadLetter == "":
 	case p.DeadLetter == ch.ref.Name:
 		errs = append(errs, fmt.Errorf("%w: DeadLetter must name another channel", ErrInvalid))
@@ -131,7 +131,7 @@ func (ch *Chan[T]) Redrive(ctx context.Context, limit int) (moved int, err error
 			Redrive: &coordv1.Redrive{Name: ch.ref.Name, DeadLetter: from, Count: int64(min(most-moved, core.MaxRedrive))},
 		}})
 		if errors.Is(err, ErrBusy) {
-			return moved, opError(op, fmt.Errorf("%w: the channel is full; try again when elements have been received", ErrBusy))
+			return moved, opError(op, fmt.Errorf("%w: the channel is full; retry after some elements have been received", ErrBusy))
 		}
 		if err != nil || out.GetValue() <= 0 {
 			return moved, err
@@ -152,7 +152,7 @@ func (ch *untypedChan) findDeadLetters(ctx context.Context, op string) (name str
 	case err != nil:
 		return "", 0, err
 	case name == "":
-		return "", 0, opError(op, fmt.Errorf("%w: it has no dead-letter channel; specify the channel that the dead letters came from", ErrNotFound))
+		return "", 0, opError(op, fmt.Errorf("%w: this channel has no dead-letter channel; specify the channel that the dead letters came from", ErrNotFound))
 	case State(d.GetState()) == StateClosed:
 		return "", 0, opError(op, ErrClosed)
 	}

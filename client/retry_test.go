@@ -185,12 +185,12 @@ func TestRetryArguments(t *testing.T) {
 		c, ctx := cluster.Dial(), t.Context()
 		jobs, unbuffered := client.NewChan[int](c, "jobs", 4), client.NewChan[int](c, "u", 0)
 		for text, p := range map[string]client.RetryPolicy{
-			"-1 is negative":     {MaxAttempts: -1},
-			"needs a DeadLetter": {MaxAttempts: 1},
-			"another channel":    {DeadLetter: "jobs"},
-			"control character":  {DeadLetter: "\n"},
-			"Backoff -1ns":       {Backoff: -1},
-			"less than Backoff":  {Backoff: 2, MaxBackoff: 1},
+			"-1 is negative":        {MaxAttempts: -1},
+			"requires a DeadLetter": {MaxAttempts: 1},
+			"another channel":       {DeadLetter: "jobs"},
+			"control character":     {DeadLetter: "\n"},
+			"Backoff -1ns":          {Backoff: -1},
+			"less than Backoff":     {Backoff: 2, MaxBackoff: 1},
 		} {
 			wantInvalid(t, jobs.SetRetryPolicy(ctx, p), text)
 		}

@@ -214,8 +214,8 @@ type shardCountError struct {
 }
 
 func (e *shardCountError) Error() string {
-	return fmt.Sprintf("%v: it has %d shards, not %d; use that number, or stop all workers and delete the semaphore with this name",
-		ErrMismatch, e.stored, e.asked)
+	return fmt.Sprintf("%v: requested %d shards, but the set has %d; use the existing count, or stop all workers and delete the semaphore with this name",
+		ErrMismatch, e.asked, e.stored)
 }
 
 func (e *shardCountError) Unwrap() error { return &MismatchError{Kind: KindSemaphore, Limit: e.stored} }

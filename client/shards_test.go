@@ -377,7 +377,7 @@ func TestShardsRefuseAnotherCount(t *testing.T) {
 	withShards(t, 1, 4, func(t *testing.T, f *shardFixture) {
 		a, c := f.join("a"), f.cluster.Dial()
 		for _, err := range append(errorsOfShards(t, c.Shards("mail", 8), 1), errOf(c.Shards("mail", 8).Owner(t.Context(), 7))) {
-			if m, ok := errors.AsType[*client.MismatchError](err); !ok || m.Limit != 4 || !strings.Contains(err.Error(), "it has 4 shards, not 8") {
+			if m, ok := errors.AsType[*client.MismatchError](err); !ok || m.Limit != 4 || !strings.Contains(err.Error(), "requested 8 shards, but the set has 4") {
 				t.Errorf("error: %v", err)
 			}
 		}

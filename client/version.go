@@ -28,7 +28,7 @@ func (s *session) requireVersion(ctx context.Context, op string, version uint64,
 	}
 	switch _, err = resultOf(op, e); {
 	case errors.Is(err, ErrInvalid), errors.Is(err, ErrForbidden): // old nodes with access control reject unknown ops as forbidden
-		return opError(op, fmt.Errorf("%w: the cluster has a node that is too old for this; upgrade all nodes", errors.ErrUnsupported))
+		return opError(op, fmt.Errorf("%w: the cluster has a node that is too old to support this operation; upgrade all nodes", errors.ErrUnsupported))
 	case err == nil:
 		s.version.Store(version)
 	}

@@ -25,11 +25,11 @@ type StaleError struct {
 	Seen     client.Token // the highest token seen, or 0 if unknown
 }
 
-// Error returns a message such as "disk: stale fencing token 7: 9 was seen".
+// Error returns a message such as "disk: stale fencing token 7 (the highest token seen is 9)".
 func (e *StaleError) Error() string {
 	s := fmt.Sprintf("%s: %v %s", e.Resource, ErrStale, e.Token)
 	if e.Seen != 0 {
-		s += fmt.Sprintf(": %s was seen", e.Seen)
+		s += fmt.Sprintf(" (the highest token seen is %s)", e.Seen)
 	}
 	return s
 }

@@ -38,7 +38,7 @@ func TestGuard(t *testing.T) {
 	if !ok || stale.Seen != 8 || stale.Token != 3 || stale.Resource != "a" {
 		t.Errorf("Check returned %#v, want a StaleError with the tokens 3 and 8", err)
 	}
-	if got := err.Error(); got != "a: stale fencing token 3: 8 was seen" {
+	if got := err.Error(); got != "a: stale fencing token 3 (the highest token seen is 8)" {
 		t.Errorf("the text of the error is %q", got)
 	}
 }
@@ -102,7 +102,7 @@ func ExampleGuard() {
 	// Output:
 	// <nil>
 	// <nil>
-	// disk: stale fencing token 41: 42 was seen
+	// disk: stale fencing token 41 (the highest token seen is 42)
 }
 
 func ExampleChanged() {

@@ -184,7 +184,7 @@ func checkArguments(resource string, t client.Token) error {
 	case resource == "" || len(resource) > maxResource:
 		return fmt.Errorf("%w: the resource name is %d bytes long (must be 1 to %d)", client.ErrInvalid, len(resource), maxResource)
 	case !utf8.ValidString(resource) || strings.ContainsRune(resource, 0):
-		return fmt.Errorf("%w: resource name %q contains a NUL character or is not UTF-8", client.ErrInvalid, resource)
+		return fmt.Errorf("%w: resource name %q contains a NUL character or is not valid UTF-8", client.ErrInvalid, resource)
 	case t == 0:
 		return fmt.Errorf("%s: %w", resource, ErrNoToken)
 	case t > math.MaxInt64:

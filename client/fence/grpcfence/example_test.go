@@ -62,5 +62,5 @@ func Example() {
 	// Output:
 	// <nil>
 	// <nil>
-	// rpc error: code = FailedPrecondition desc = orders/42: stale fencing token 41: 42 was seen
+	// rpc error: code = FailedPrecondition desc = orders/42: stale fencing token 41 (the highest token seen is 42)
 }

@@ -61,7 +61,7 @@ def test_table_refuses_only_smaller_tokens_of_the_same_resource(db):
     for token in 7, 7, 9:
         commit(db, "disk", token)
     commit(db, "Disk", 1)
-    with pytest.raises(StaleToken, match="disk: stale fencing token 8: 9 was seen") as caught:
+    with pytest.raises(StaleToken, match=r"disk: stale fencing token 8 \(highest seen: 9\)") as caught:
         commit(db, "disk", 8)
     assert (caught.value.resource, caught.value.token, caught.value.seen) == ("disk", 8, 9)
 
@@ -169,7 +169,7 @@ def test_postgres_makes_a_smaller_token_wait_for_an_open_transaction(pg):
     late = Job(table.check, second.cursor(), "disk", 8)
     wait_for_blocked_statement(pg)
     first.commit()
-    with pytest.raises(StaleToken, match="9 was seen"):
+    with pytest.raises(StaleToken, match="highest seen: 9"):
         late.result()
 
 

@@ -74,7 +74,7 @@ def test_another_number_of_shards_is_a_mismatch(client, name):
     assert next(observed) == [None, None]
     client.semaphore(name, 3).acquire()
     own(client, name, 2, "a")
-    pytest.raises(coordd.Refused, next, observed).match("has 3 shards, not 2")
+    pytest.raises(coordd.Refused, next, observed).match("requested 2 shards, but the set has 3")
     own(client, name, 0, "a")
     for call in (shards.owner, 0), (shards.owner, 1), (next, shards.observe()):
         assert pytest.raises(coordd.Refused, *call).value.reason == "MISMATCH"

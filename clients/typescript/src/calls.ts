@@ -191,7 +191,7 @@ export class Calls {
     const outer = call.site === undefined || call.steals ? [] : scopes.filter(({ named }) => named);
     const trace = call.subject && Trace.begin(call.subject);
     const run: Run<T> = { call, hold, end: monotonic() + timeout, signal, outer, trace };
-    const giveUp = (): void => signal.abort(this.transport.unavailable(`${call.what}: no response within ${TIMEOUT_GRACE} ms after the timeout`));
+    const giveUp = (): void => signal.abort(this.transport.unavailable(`${call.what}: still no response ${TIMEOUT_GRACE} ms after the timeout`));
     const timer = timeout === Infinity ? undefined : setTimeout(giveUp, timeout + TIMEOUT_GRACE);
     const unfollow = signal.follow(call.signal, this.#closed);
     const letExit = keepAlive();

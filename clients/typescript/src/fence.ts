@@ -64,7 +64,7 @@ export class Table {
     );
     const seen = BigInt((rows[0] as { token: string }).token);
     if (seen > token) {
-      throw new StaleTokenError(`${resource}: stale fencing token ${token}: ${seen} was seen; the lock has a new holder, so roll back`, seen);
+      throw new StaleTokenError(`${resource}: stale fencing token ${token} (highest seen: ${seen}); the lock has a new holder, so roll back`, seen);
     }
   }
 }
@@ -74,5 +74,5 @@ function checkArguments(resource: string, token: unknown): void {
     throw new TypeError("the resource must not be empty or contain a NUL character");
   }
   if (typeof token !== "bigint") throw new TypeError(`the token must be a bigint, such as lock.token, not ${check.show(token)}`);
-  if (token < 1n || token >= 2n ** 63n) throw new RangeError(`the token must be from 1 to 2^63-1, not ${token}; only exclusive holds have one`);
+  if (token < 1n || token >= 2n ** 63n) throw new RangeError(`the token must be from 1 to 2^63-1, not ${token}; only exclusive holds have a token`);
 }

@@ -193,7 +193,7 @@ interface LockRequest {
 
 function parseAll(names: unknown, options: LockOptions | undefined): LockRequest {
   if (!Array.isArray(names)) throw new TypeError(`the names must be an array, not ${check.show(names)}`);
-  if (options?.steal) throw new DOMException("steal takes only one lock; use request or acquire", "NotSupportedError");
+  if (options?.steal) throw new DOMException("steal can be used with only one lock; use request or acquire", "NotSupportedError");
   const different = [...new Set(names)].map((name) => check.name("the lock name", name));
   check.integer("the number of names", different.length, 1, MAX_NAMES);
   return parse(different, options);

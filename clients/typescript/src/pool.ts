@@ -97,7 +97,7 @@ export class Pool {
   #openMore(): void {
     while (this.#opening < Math.min(this.#waiters.size, MAX_OPENING)) {
       if (this.#live.size + this.#opening >= MAX_SESSIONS) {
-        const message = `the client has ${MAX_SESSIONS} holds and calls in the cluster; release some first`;
+        const message = `the client has reached its limit of ${MAX_SESSIONS} holds and calls; release some holds first`;
         if (this.#opening === 0) this.#waiters.rejectAll(new RefusedError(message, "LIMIT", { limit: "sessions" }));
         return;
       }
@@ -129,7 +129,7 @@ export class Pool {
     if (renewer !== this.#renewer || this.closed.aborted) session.lose("unrenewed");
     this.#late = session.loss() ? this.#late + 1 : 0;
     this.put(session);
-    if (this.#late >= MAX_LATE) throw new UnavailableError(`opening a session takes longer than the ttl of ${ttl} ms; raise it`);
+    if (this.#late >= MAX_LATE) throw new UnavailableError(`opening a session took longer than the ttl of ${ttl} ms; increase the ttl`);
   }
 
   #startRenewer(): Renewer {

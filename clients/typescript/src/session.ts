@@ -66,7 +66,7 @@ export class Session {
       clearTimeout(this.#timer);
       this.transport.sessions--;
       this.renewer.send({ type: "stop", id: this.id });
-      this.#lost.abort(new SessionLost(`the session ${this.id} is lost`));
+      this.#lost.abort(new SessionLost(`session ${this.id} was lost`));
     }
     return loss;
   }

@@ -86,7 +86,7 @@ export function settingsOf(given: ClientOptions | undefined): Settings {
     throw new TypeError("set both certFile (COORD_CERT) and keyFile (COORD_KEY), or neither");
   }
   if (settings.cluster !== undefined && !/^[!-~]+$/.test(check.text("cluster", settings.cluster, 256))) {
-    throw new TypeError(`cluster ${check.show(settings.cluster)} is not a valid cluster ID; see coordctl status`);
+    throw new TypeError(`cluster ${check.show(settings.cluster)} is not a valid cluster ID; to find the ID, run: coordctl status`);
   }
   if (!settings.tls) checkPlainText(settings, options.insecure === true);
   return settings;
@@ -122,7 +122,7 @@ function checkPlainText(settings: Settings, insecure: boolean): void {
   const remote = settings.endpoints.find(({ host }) => !isLoopback(host))?.address;
   if (remote === undefined) return;
   if (settings.tokenFile !== undefined) {
-    throw new TypeError(`a token is never sent to ${remote} without TLS; set caFile (COORD_CACERT) or tls`);
+    throw new TypeError(`cannot send a token to ${remote} without TLS; set caFile (COORD_CACERT) or tls`);
   }
   if (!insecure) {
     throw new TypeError(`${remote} is not on this machine; set caFile (COORD_CACERT) or tls, or set insecure to connect without TLS`);

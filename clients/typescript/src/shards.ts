@@ -117,8 +117,8 @@ export class Shards {
   async #checkCount(signal?: AbortSignal): Promise<void> {
     const limit = (await this.#calls.describe("semaphore", this.name, signal))?.limit;
     if (limit === undefined || Number(limit) === this.count) return;
-    const advice = "use that number or, to change it, stop all workers and delete the semaphore";
-    throw new RefusedError(`${this.#what}: the set has ${limit} shards, not ${this.count}; ${advice}`, "MISMATCH");
+    const advice = "use the existing count, or stop all workers and delete the semaphore with this name";
+    throw new RefusedError(`${this.#what}: requested ${this.count} shards, but the set has ${limit}; ${advice}`, "MISMATCH");
   }
 }
 

@@ -181,7 +181,7 @@ export class SharedCall {
 
   #end(): void {
     if (!this.#ended.aborted) this.table.delete(this.name);
-    this.#ended.abort("no caller waits");
+    this.#ended.abort("no callers are waiting");
   }
 }
 

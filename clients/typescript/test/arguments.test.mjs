@@ -26,7 +26,7 @@ test("wrong settings throw, and name the setting", () => {
     [{ endpoints: "http://localhost:7600" }, /must be host:port/],
     [{ endpoints: "localhost:70000" }, /must be host:port/],
     [{ endpoints: "127.0.0.1.invalid:7600" }, /not on this machine/],
-    [{ endpoints: "node.invalid:7600", insecure: true, tokenFile: file("token", "secret\n") }, /never sent .* without TLS/],
+    [{ endpoints: "node.invalid:7600", insecure: true, tokenFile: file("token", "secret\n") }, /cannot send a token to .* without TLS/],
     [{ tokenFile: file("two-lines", "secret\nmore\n") }, /two-lines: the token must be one line/],
     [{ tokenFile: join(directory, "missing") }, /missing.*ENOENT/],
     [{ caFile: file("ca", "text") }, /no PEM certificate/],

@@ -61,7 +61,7 @@ describe("shards", { concurrency: 4, timeout: 240_000 }, () => {
 
   test("another count is a mismatch, also if the workers come later", async (t) => {
     const shards = connect(t).shards("count", 2);
-    const mismatch = { reason: "MISMATCH", message: /has 4 shards, not 2/ };
+    const mismatch = { reason: "MISMATCH", message: /requested 2 shards, but the set has 4/ };
     const early = shards.observe();
     assert.deepEqual(await next(early), [null, null]);
     await own("count", 4, 3, "a");

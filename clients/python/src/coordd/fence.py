@@ -183,11 +183,11 @@ def _check_arguments(resource: str, token: int) -> None:
         raise TypeError(f"the fencing token must be an int, such as hold.token, not {type(token).__name__}")
     size = len(resource.encode())
     if not 1 <= size <= _MAX_RESOURCE:
-        raise ValueError(f"the resource name is {size} bytes; must be 1 to {_MAX_RESOURCE}")
+        raise ValueError(f"the resource name is {size} bytes long (must be 1 to {_MAX_RESOURCE})")
     if "\0" in resource:
         raise ValueError(f"the resource name {resource!r} contains a NUL character")
     if token == 0:
-        raise ValueError(f"{resource}: no fencing token: shared locks and permits have none; use an exclusive lock")
+        raise ValueError(f"{resource}: shared locks and permits have no fencing token; use an exclusive lock")
     if not 0 < token <= _MAX_TOKEN:
         raise ValueError(f"the fencing token {token} is not between 1 and 2^63-1")
 
@@ -219,5 +219,5 @@ def _has_no_transaction(cursor: Cursor) -> bool:
 
 
 def _stale(resource: str, token: int, seen: int) -> StaleToken:
-    message = f"{resource}: stale fencing token {token}: {seen} was seen; the lock has a new holder, so roll back"
+    message = f"{resource}: stale fencing token {token} (highest seen: {seen}); the lock has a new holder, so roll back"
     return StaleToken(message, resource=resource, token=token, seen=seen)

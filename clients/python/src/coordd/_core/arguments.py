@@ -36,21 +36,21 @@ def check_name(name: str, reserve: int = 0) -> str:
 def check_count(argument: str, count: int, most: int = 1 << 40) -> int:
     """Return a whole number from 1 up, or raise TypeError or ValueError."""
     if not 1 <= operator.index(count) <= most:
-        raise ValueError(f"{argument} is {count}; must be 1 to {most:,}")
+        raise ValueError(f"{argument} is {count}, but must be between 1 and {most:,}")
     return int(count)
 
 
 def check_seconds(argument: str, seconds: float) -> float:
     """Return a finite time from 0 up, or raise ValueError."""
     if not 0 <= seconds < math.inf:
-        raise ValueError(f"{argument} is {seconds}; must be 0 or more seconds")
+        raise ValueError(f"{argument} is {seconds}, but must be 0 or more seconds")
     return seconds
 
 
 def check_keep(keep: float, zero: str) -> float:
     """Return the seconds for which a result stays, or raise ValueError. `zero` says what 0 does."""
     if keep and not 0.001 <= keep <= _MAX_KEEP:
-        raise ValueError(f"keep is {keep}; must be 0.001 to {_MAX_KEEP:,} seconds, or 0 to {zero}")
+        raise ValueError(f"keep is {keep}, but must be between 0.001 and {_MAX_KEEP:,} seconds, or 0 to {zero}")
     return keep
 
 
@@ -73,7 +73,7 @@ def durations(**seconds: float) -> Json:
 def idle_timeout(seconds: float | None) -> Json:
     """Return the field for an idle timeout, or none, because older nodes refuse it."""
     if seconds is not None and not 1 <= seconds <= _MAX_IDLE_TIMEOUT:
-        raise ValueError(f"idle_timeout is {seconds}; must be 1 to {_MAX_IDLE_TIMEOUT:,} seconds")
+        raise ValueError(f"idle_timeout is {seconds}, but must be between 1 and {_MAX_IDLE_TIMEOUT:,} seconds")
     return durations(idle_timeout=seconds or 0)
 
 
@@ -160,5 +160,5 @@ def retry_policy(max_attempts: int, dead_letter: str, backoff: float, max_backof
 def bucket(rate: float, burst: int) -> Json:
     """Describe the bucket of a limiter."""
     if not rate >= 0:
-        raise ValueError(f"rate is {rate}; must be 0 or more tokens per second")
+        raise ValueError(f"rate is {rate}, but must be 0 or more tokens per second")
     return {"rate": min(float(rate), sys.float_info.max), "burst": check_count("burst", burst)}

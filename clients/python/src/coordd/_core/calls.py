@@ -301,8 +301,8 @@ class Calls:
         return fields
 
     def _no_answer(self, call: Call) -> Unavailable:
-        return Unavailable(f"{call.what}: no response {_GRACE:g} s after the timeout{self.nodes.faults()}; "
-                           "check the cluster with coordctl status")
+        return Unavailable(f"{call.what}: still no response {_GRACE:g} s after the timeout{self.nodes.faults()}; "
+                           "to check the cluster, run: coordctl status")
 
 
 def _patience(call: Call) -> float:

@@ -17,7 +17,7 @@ _EVENTS = {
     "lost": (logging.ERROR, "%(object)s was lost because %(reason)s"),
     "restored": (logging.WARNING, "switching to %(node)s in cluster %(cluster)s, which was restored from a backup"),
     "failed": (logging.WARNING, "%(object)s: %(reason)s"),
-    "overrun": (logging.ERROR, "%(object)s is lost and may have another holder, but its block is still running; "
+    "overrun": (logging.ERROR, "%(object)s was lost and may have another holder, but its block is still running; "
                                "%(action)s\n%(stack)s"),
     "error": (logging.ERROR, "%(reason)s"),
 }

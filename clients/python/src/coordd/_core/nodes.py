@@ -328,7 +328,7 @@ class Nodes:
 def fault_of(error: BaseException) -> str:
     """Say what an error of a connection means, or raise it if it is an alarm of the program."""
     native.raise_if_alarm(error)
-    known = {Stopped: "no response in time", EOFError: "it closed the connection"}
+    known = {Stopped: "no response in time", EOFError: "the node closed the connection"}
     return next((text for kind, text in known.items() if isinstance(error, kind)), str(error) or type(error).__name__)
 
 

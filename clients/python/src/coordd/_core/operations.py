@@ -43,7 +43,7 @@ class Holdable(Subject):
     async def require(self, calls: Calls, timeout: float | None) -> Grant:
         """Return the grant, or raise NotAcquired with the holders."""
         if timeout is not None and timeout < 0:  # Lock.acquire treats -1 as forever, so it must not mean 0 here
-            raise ValueError(f"timeout is {timeout}; must be 0 or more seconds, or None to wait forever")
+            raise ValueError(f"timeout is {timeout}, but must be 0 or more seconds, or None to wait forever")
         if grant := await self.acquire(calls, Deadline(timeout)):
             return grant
         holders = []

@@ -212,7 +212,7 @@ class Sessions:
 
     async def _open(self) -> Session:
         if len(self._live) + _MAX_OPENING > _MAX_SESSIONS:
-            raise Refused(f"this client is at its limit of about {_MAX_SESSIONS:,} holds and calls; release some",
+            raise Refused(f"the client is at its limit of about {_MAX_SESSIONS:,} holds and calls; release some holds",
                           reason="LIMIT", metadata={"limit": "sessions"})
         request = Request("sessions:open", {"ttl": format_duration(self._ttl), "who": self._who})
         answer = await self._nodes.send(request)

@@ -70,11 +70,11 @@ def parse_endpoints(endpoints: str | Sequence[str]) -> list[Endpoint]:
 def check(settings: Settings, insecure: bool) -> Settings:
     """Return the settings, or raise ValueError."""
     if not 0.5 <= settings.ttl <= 86_400:
-        raise ValueError(f"ttl is {settings.ttl}; must be 0.5 to 86,400 seconds")
+        raise ValueError(f"ttl is {settings.ttl}, but must be between 0.5 and 86,400 seconds")
     if not settings.outage_limit > 0:
-        raise ValueError(f"outage_limit is {settings.outage_limit}; must be more than 0 seconds, or math.inf")
+        raise ValueError(f"outage_limit is {settings.outage_limit}, but must be more than 0 seconds, or math.inf")
     if settings.cluster and not _HEADER_VALUE.fullmatch(settings.cluster):
-        raise ValueError(f"cluster {settings.cluster!r} is not a valid cluster ID; see coordctl status")
+        raise ValueError(f"cluster {settings.cluster!r} is not a valid cluster ID; to find it, run: coordctl status")
     for endpoint in settings.endpoints:
         if settings.tls or endpoint.is_loopback():
             continue
@@ -96,7 +96,7 @@ def tls_source(
         fixed = given
         return lambda: fixed
     if bool(cert_file) != bool(key_file):
-        raise ValueError("a certificate needs its key; set both cert_file and key_file, or COORD_CERT and COORD_KEY")
+        raise ValueError("a certificate requires a key; set both cert_file and key_file, or COORD_CERT and COORD_KEY")
 
     def load() -> ssl.SSLContext:
         context = ssl.create_default_context(cafile=ca_file or None)
@@ -120,7 +120,7 @@ def token_from_file(file: File) -> Callable[[], str] | None:
             data = saved.read(8192)
         token = data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig").strip()
         if not _HEADER_VALUE.fullmatch(token):
-            raise ValueError("the file must contain exactly one token; create one with coordctl token new")
+            raise ValueError("the file must contain exactly one token; to create a token, run: coordctl token new")
         return token
 
     return _Reloading([path], load).get

@@ -48,8 +48,8 @@ class ShardSet:
         """Raise Refused if the workers have another number of shards."""
         limit = int((await describe(calls, "semaphore", self.name)).get("limit", 0))
         if limit and limit != self.n:
-            raise Refused(f"shards {self.name}: the set has {limit} shards, not {self.n}; use the same number, or stop "
-                          "all workers and delete the semaphore with the same name", reason="MISMATCH")
+            raise Refused(f"shards {self.name}: requested {self.n} shards, but the set has {limit}; use the existing "
+                          "count, or stop all workers and delete the semaphore with this name", reason="MISMATCH")
 
 
 class OwnersWatch(Watch[list[Optional[Holder]]]):

@@ -19,7 +19,7 @@ class Deadline:
     def __init__(self, timeout: float | None) -> None:
         """Start the timeout."""
         if timeout is not None and math.isnan(timeout):
-            raise ValueError("timeout is NaN; must be a number of seconds")
+            raise ValueError("timeout is NaN, but must be a number of seconds")
         self._end = math.inf if timeout is None else native.monotonic() + max(timeout, 0)
 
     def left(self) -> float:

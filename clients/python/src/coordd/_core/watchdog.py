@@ -44,7 +44,7 @@ class Watchdog:
         if self._exits:
             _sleep(_LOG_WAIT)
             if self.log.is_busy():  # the block may hold a handler's lock, or keep gevent's hub from running
-                _start(lambda: os.write(2, f"coordd: {what} is lost; {action}\n{stack}\n".encode(errors="replace")))
+                _start(lambda: os.write(2, f"coordd: {what} was lost; {action}\n{stack}\n".encode(errors="replace")))
                 _sleep(_LOG_WAIT)
             os._exit(EXIT_STATUS)
 

@@ -40,7 +40,7 @@ class Shards:
         Unavailable.
         """
         if not 0 <= operator.index(shard) < self.n:
-            raise ValueError(f"shard is {shard}; must be 0 to {self.n - 1}")
+            raise ValueError(f"shard is {shard}, but must be between 0 and {self.n - 1}")
         return await run(self._runner, lambda calls: self._shards.owner(calls, int(shard)))
 
     async def observe(self) -> AsyncIterator[list[Holder | None]]:

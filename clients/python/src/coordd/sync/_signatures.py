@@ -27,7 +27,7 @@ class Lock(abc.ABC):
         Raises ReentrantUse if this thread already holds the lock. May also raise Unavailable or Refused.
         """
         if timeout != -1 and (not blocking or timeout < 0):
-            raise ValueError("timeout must be -1, or 0 or more seconds in a blocking call")
+            raise ValueError("timeout must be -1 (the default) or, for a blocking call, a non-negative number")
         if timeout > threading.TIMEOUT_MAX:
             raise OverflowError("timeout is greater than threading.TIMEOUT_MAX; use -1 to wait forever")
         return self._acquire(0 if not blocking else None if timeout == -1 else timeout)
@@ -126,5 +126,5 @@ class Election(abc.ABC):
 
 def _timeout(block: bool, timeout: float | None) -> float | None:
     if block and timeout is not None and timeout < 0:
-        raise ValueError(f"timeout is {timeout}; must be 0 or more seconds")
+        raise ValueError(f"timeout is {timeout}, but must be 0 or more seconds")
     return timeout if block else 0

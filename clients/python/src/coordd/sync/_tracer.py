@@ -74,7 +74,7 @@ class Tracer:
             for frame in frames():
                 frame.f_trace, frame.f_trace_opcodes = _trace, True
         else:
-            raise RuntimeError("interrupts need CPython with ctypes")
+            raise RuntimeError("interrupts require CPython with ctypes")
 
     def update(self) -> None:
         """Stop tracing if no check is left. Otherwise resume it, since an exception from a check turns it off."""

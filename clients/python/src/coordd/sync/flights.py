@@ -47,7 +47,7 @@ class Flight:
         name, deadline = arguments.flight_key(self.name, key), Deadline(timeout)
         _style.check_function(function)
         if timeout is not None and timeout <= 0:  # elsewhere 0 means to try, which a flight cannot do
-            raise ValueError(f"timeout is {timeout}; must be more than 0 seconds, or None to wait forever")
+            raise ValueError(f"timeout is {timeout}, but must be more than 0 seconds, or None to wait forever")
         while True:
             caller = flights.Caller(name, deadline)
             # Twice, because Ctrl-C can cut one close short, and the call would then hold the key forever.

@@ -115,7 +115,7 @@ class _Acquirable:
     def _find(self, count: int) -> list[Hold]:
         holds = self._holdings.find(self._target, self, _style.current())
         if len(holds) < count:
-            raise self._NOT_HELD(f"{self._target.what}: this client holds it {len(holds)} times, not {count}; "
+            raise self._NOT_HELD(f"{self._target.what}: cannot release {count} hold(s) when holding {len(holds)}; "
                                  "a client can release only what it has acquired")
         return holds[:count]
 
@@ -175,7 +175,7 @@ class Condition(_signatures.Lock):
         if not isinstance(lock, Lock) or lock._runner is not runner or lock._target.fields["shared"]:
             raise ValueError(f"condition {name}: its lock must be an exclusive lock of the same client")
         if len(lock._target.names) > 1 or {"min_hold", "lock_delay"} & lock._target.fields.keys():
-            raise ValueError(f"condition {name}: its lock must have one name, and neither min_hold nor lock_delay")
+            raise ValueError(f"condition {name}: its lock must be a single lock without min_hold or lock_delay")
         self.name = arguments.check_name(name)
         self._runner = runner
         self._lock = lock

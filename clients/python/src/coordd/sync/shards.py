@@ -41,7 +41,7 @@ class Shards:
         Unavailable.
         """
         if not 0 <= operator.index(shard) < self.n:
-            raise ValueError(f"shard is {shard}; must be 0 to {self.n - 1}")
+            raise ValueError(f"shard is {shard}, but must be between 0 and {self.n - 1}")
         return run(self._runner, lambda calls: self._shards.owner(calls, int(shard)))
 
     def observe(self) -> Iterator[list[Holder | None]]:
