@@ -24,7 +24,7 @@ func ExampleSemaphore() {
 	// Output:
 	// two more: false
 	// one more: true
-	// semaphore downloads: invalid argument: 4 permits are more than the limit of 3
+	// semaphore downloads: invalid argument: requested 4 permits, which is more than the limit of 3
 }
 
 // Wait returns once the workers in all processes have finished.
