@@ -66,7 +66,7 @@ func DecodeEntry(b []byte) (Entry, error) {
 		return Entry{}, fmt.Errorf("decode entry: %w", err)
 	}
 	if len(b) < entryHeader {
-		return Entry{}, fmt.Errorf("decode entry: %w: %d bytes", ErrEntryDamaged, len(b))
+		return Entry{}, fmt.Errorf("decode entry: %w: too short (%d bytes)", ErrEntryDamaged, len(b))
 	}
 	body := b[entryHeader:]
 	if entryChecksum(body) != binary.LittleEndian.Uint32(b[1:]) {
@@ -101,15 +101,15 @@ func decodeBody(b []byte) (Entry, error) {
 	for i := range head {
 		v, n := binary.Uvarint(b)
 		if n <= 0 {
-			return Entry{}, fmt.Errorf("%w: header cut short", ErrEntryDamaged)
+			return Entry{}, fmt.Errorf("%w: truncated header", ErrEntryDamaged)
 		}
 		head[i], b = v, b[n:]
 	}
 	if head[1] > math.MaxInt64 {
-		return Entry{}, fmt.Errorf("%w: increment of %d", ErrEntryDamaged, head[1])
+		return Entry{}, fmt.Errorf("%w: clock increment %d is out of range", ErrEntryDamaged, head[1])
 	}
 	if head[2] > uint64(len(b)) { // each command has at least one byte, its length
-		return Entry{}, fmt.Errorf("%w: %d commands in %d bytes", ErrEntryDamaged, head[2], len(b))
+		return Entry{}, fmt.Errorf("%w: %d commands cannot fit in %d bytes", ErrEntryDamaged, head[2], len(b))
 	}
 	e := Entry{Term: head[0], Increment: time.Duration(head[1])}
 	if head[2] > 0 {
@@ -118,13 +118,13 @@ func decodeBody(b []byte) (Entry, error) {
 	for i := range e.Commands {
 		size, n := binary.Uvarint(b)
 		if n <= 0 || size > uint64(len(b)-n) {
-			return Entry{}, fmt.Errorf("%w: command %d cut short", ErrEntryDamaged, i)
+			return Entry{}, fmt.Errorf("%w: command %d is truncated", ErrEntryDamaged, i)
 		}
 		end := n + int(size)
 		e.Commands[i], b = b[n:end:end], b[end:]
 	}
 	if len(b) > 0 {
-		return Entry{}, fmt.Errorf("%w: %d bytes too many", ErrEntryDamaged, len(b))
+		return Entry{}, fmt.Errorf("%w: %d unexpected trailing bytes", ErrEntryDamaged, len(b))
 	}
 	return e, nil
 }

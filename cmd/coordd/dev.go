@@ -144,7 +144,7 @@ func devDir(cfg devConfig) (dir string, keep bool, err error) {
 		return "", false, fmt.Errorf("read data directory: %w", err)
 	}
 	if n := len(entries); n > 0 && n != cfg.nodes {
-		return "", false, &usageError{fmt.Errorf("--data-dir %s: contains data for %d nodes, not %d: add --nodes %d, or choose another directory",
+		return "", false, &usageError{fmt.Errorf("--data-dir %s: contains data for %d nodes, but this run would start %d; add --nodes %d, or choose another directory",
 			cfg.dataDir, n, cfg.nodes, n)}
 	}
 	return cfg.dataDir, true, nil

@@ -159,7 +159,7 @@ func noArguments(cmd *cobra.Command, args []string) error {
 	if cmd.HasSubCommands() {
 		return &usageError{operror.New("", fmt.Sprintf("unknown command %q", args[0]), didYouMean(cmd.CommandPath()+" ", cmd.SuggestionsFor(args[0])))}
 	}
-	return &usageError{fmt.Errorf("%s takes no arguments, not %q", cmd.Name(), args[0])}
+	return &usageError{fmt.Errorf("%s takes no arguments, but got %q", cmd.Name(), args[0])}
 }
 
 // suggestionDistance is how many characters a mistyped word may differ from the one that is suggested.

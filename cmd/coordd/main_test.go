@@ -26,7 +26,7 @@ func TestExecute(t *testing.T) {
 		{"frobnicate", exitUsage, "", `unknown command "frobnicate"`},
 		{"dve", exitUsage, "", `unknown command "dve"; did you mean coordd dev?` + "\n"},
 		{"serve --loglevel debug", exitUsage, "", "unknown flag: --loglevel; did you mean --log-level?\n"},
-		{"serve now", exitUsage, "", `serve takes no arguments, not "now"`},
+		{"serve now", exitUsage, "", `serve takes no arguments, but got "now"`},
 		{"--frobnicate", exitUsage, "", "unknown flag: --frobnicate; try coordd --help"},
 		{"--bootstrap-expect x", exitUsage, "", `"--bootstrap-expect" flag: must be a whole number; try coordd --help`},
 		{"--snapshot-entries -1", exitUsage, "", `"--snapshot-entries" flag: must be a whole number; try`},

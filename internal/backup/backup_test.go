@@ -142,7 +142,7 @@ func TestDamageIsDescribed(t *testing.T) {
 		"checksum mismatch":         flipped,
 		"the stored SHA-256 is":     sum,
 		"data after the end":        append(bytes.Clone(file), '\n'),
-		"more than 65536":           long,
+		"the limit is 65536":        long,
 	} {
 		if _, _, err := backup.Inspect(bytes.NewReader(b)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("Inspect returned %v, want %q", err, want)

@@ -62,7 +62,7 @@ func NewReader(r io.Reader) (*Reader, error) {
 	in.add(first[:])
 	text, err := in.readFrame()
 	if errors.Is(err, io.EOF) {
-		err = fmt.Errorf("%w: it has no header", ErrDamaged)
+		err = fmt.Errorf("%w: the header is missing", ErrDamaged)
 	}
 	if err == nil {
 		err = in.header.decode(text)
@@ -83,7 +83,7 @@ func (h *Header) decode(text []byte) error {
 	if json.Unmarshal(text, new(Header)) == nil {
 		return fmt.Errorf("%w: its header contains unknown fields", ErrNewer)
 	}
-	return fmt.Errorf("%w: it has no header", ErrDamaged)
+	return fmt.Errorf("%w: the header is missing", ErrDamaged)
 }
 
 // isLaterFormat reports whether a file begins like one of a later format.
@@ -146,7 +146,7 @@ func (r *Reader) readFrame() ([]byte, error) {
 	}
 	size := binary.LittleEndian.Uint32(header[:])
 	if size > MaxFrame {
-		return nil, fmt.Errorf("%w: the frame at byte %d has %d bytes, more than %d", ErrDamaged, offset, size, MaxFrame)
+		return nil, fmt.Errorf("%w: the frame at byte %d is too large (%d bytes; the limit is %d)", ErrDamaged, offset, size, MaxFrame)
 	}
 	content := r.buf[:size]
 	if err := r.readFull(content); err != nil {
@@ -205,5 +205,5 @@ func (r *Reader) add(b []byte) {
 func isEnd(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) }
 
 func truncatedError(size int64) error {
-	return fmt.Errorf("%w: it is truncated after %d bytes", ErrDamaged, size)
+	return fmt.Errorf("%w: the file is truncated after %d bytes", ErrDamaged, size)
 }

@@ -109,7 +109,7 @@ func NewWriter(w io.Writer, h Header) (*Writer, error) {
 	out := &Writer{w: w, sum: sha256.New(), frame: make([]byte, frameHeaderSize, frameHeaderSize+MaxFrame)}
 	text, err := json.Marshal(h)
 	if err == nil && len(text) > MaxFrame {
-		err = fmt.Errorf("%d bytes, more than %d", len(text), MaxFrame)
+		err = fmt.Errorf("too large (%d bytes; the limit is %d)", len(text), MaxFrame)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("write backup: header: %w", err)

@@ -68,7 +68,7 @@ func ReadAuthority(certFile, keyFile string) (*Authority, error) {
 	}
 	key, err := input.ReadFile(keyFile)
 	if err != nil {
-		return nil, fmt.Errorf("read key of CA: %w", err)
+		return nil, fmt.Errorf("read CA key: %w", err)
 	}
 	a, err := newAuthority(KeyPair{cert, key})
 	if err != nil {

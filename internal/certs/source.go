@@ -126,7 +126,7 @@ func (f Files) check(l loaded) error {
 		return errors.New("there is no certificate")
 	}
 	if err := l.cert.Leaf.VerifyHostname(f.Host); err != nil {
-		return fmt.Errorf("certificate %s is not valid for %s: %w; issue another: coordctl cert node %s", f.Cert, f.Host, err, shell.Operand(f.Host))
+		return fmt.Errorf("certificate %s is not valid for %s: %w; to issue a new certificate, run: coordctl cert node %s", f.Cert, f.Host, err, shell.Operand(f.Host))
 	}
 	if !f.ForPeers {
 		return nil
@@ -135,7 +135,7 @@ func (f Files) check(l loaded) error {
 		_, err := l.chains(usage)
 		if err != nil {
 			return fmt.Errorf("certificate %s would be rejected by nodes that trust the CAs in %s: %w; a node "+
-				"certificate must allow both server and client authentication: coordctl cert node %s", f.Cert, f.CA, err, shell.Operand(f.Host))
+				"certificate must allow both server and client authentication. To issue such a certificate, run: coordctl cert node %s", f.Cert, f.CA, err, shell.Operand(f.Host))
 		}
 	}
 	return nil
@@ -195,10 +195,10 @@ func (s *Source) load() loaded {
 		level, err = slog.LevelError, s.files.check(l)
 	}
 	if err != nil {
-		s.logger.Log(context.Background(), level, "cannot reload certificates: the previous ones stay in use", "err", err)
+		s.logger.Log(context.Background(), level, "cannot reload certificates; continuing to use the previous certificates", "err", err)
 		return s.current
 	}
-	s.logger.Info("certificates have changed: new connections use them", "cert", s.files.Cert, "ca", s.files.CA)
+	s.logger.Info("certificates have changed; new connections will use the updated certificates", "cert", s.files.Cert, "ca", s.files.CA)
 	s.current = l
 	return l
 }
@@ -247,14 +247,14 @@ func (f Files) load() (loaded, error) {
 func loadCert(certFile, keyFile string) (*tls.Certificate, error) {
 	cert, err := readKeyPair(certFile, keyFile)
 	if err != nil {
-		return nil, fmt.Errorf("read certificate %s and its key %s: %w; coordctl cert init creates both", certFile, keyFile, err)
+		return nil, fmt.Errorf("read certificate %s and its key %s: %w; to create both files, run: coordctl cert init", certFile, keyFile, err)
 	}
 	if err := checkValidity(cert.Leaf); err != nil {
 		command := "coordctl cert client"
 		if slices.Contains(cert.Leaf.ExtKeyUsage, x509.ExtKeyUsageServerAuth) {
 			command = "coordctl cert node"
 		}
-		return nil, fmt.Errorf("read certificate %s: %w; issue another, for example with %s", certFile, err, command)
+		return nil, fmt.Errorf("read certificate %s: %w; issue a new certificate, for example with: %s", certFile, err, command)
 	}
 	return &cert, nil
 }
@@ -275,7 +275,7 @@ func readKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 func loadCAs(file string) (*x509.CertPool, error) {
 	data, err := input.ReadFile(file)
 	if err != nil {
-		return nil, fmt.Errorf("read CA certificates: %w; coordctl cert init creates a CA", err)
+		return nil, fmt.Errorf("read CA certificates: %w; to create a CA, run: coordctl cert init", err)
 	}
 	pool, valid := x509.NewCertPool(), 0
 	var errs []error
@@ -300,16 +300,16 @@ func loadCAs(file string) (*x509.CertPool, error) {
 	case len(errs) > 0:
 		return nil, fmt.Errorf("read CA certificates from %s: %w", file, errors.Join(errs...))
 	}
-	return nil, fmt.Errorf("read CA certificates from %s: the file contains no PEM certificate; coordctl cert init creates a CA", file)
+	return nil, fmt.Errorf("read CA certificates from %s: the file contains no PEM certificate; to create a CA, run: coordctl cert init", file)
 }
 
 // checkValidity returns an error if the certificate has expired or is not valid yet.
 func checkValidity(c *x509.Certificate) error {
 	switch now := time.Now(); {
 	case now.After(c.NotAfter):
-		return fmt.Errorf("it expired on %s", c.NotAfter.Format(time.RFC3339))
+		return fmt.Errorf("the certificate expired on %s", c.NotAfter.Format(time.RFC3339))
 	case now.Before(c.NotBefore):
-		return fmt.Errorf("it is not valid before %s", c.NotBefore.Format(time.RFC3339))
+		return fmt.Errorf("the certificate is not valid before %s", c.NotBefore.Format(time.RFC3339))
 	}
 	return nil
 }
@@ -346,9 +346,9 @@ func checkPrincipal(name string) error {
 	case name == "":
 		return errors.New("the certificate has neither a URI nor a common name")
 	case len(name) > maxPrincipalLength:
-		return fmt.Errorf("the name in the certificate has %d bytes, more than %d", len(name), maxPrincipalLength)
+		return fmt.Errorf("the name in the certificate is too long (%d bytes; the limit is %d)", len(name), maxPrincipalLength)
 	case !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl):
-		return errors.New("the name in the certificate has control characters, or is not UTF-8")
+		return errors.New("the name in the certificate contains control characters or is not valid UTF-8")
 	}
 	return nil
 }

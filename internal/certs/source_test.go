@@ -277,7 +277,7 @@ func TestReload(t *testing.T) {
 	if !mustConnect("without a file").Equal(third) {
 		t.Error("the server does not use its last valid certificate")
 	}
-	for _, want := range []string{"failed to find any PEM data", "does not match", "it expired on", "no such file"} {
+	for _, want := range []string{"failed to find any PEM data", "does not match", "certificate expired on", "no such file"} {
 		if n := strings.Count(s.logs.String(), want); n != 1 {
 			t.Errorf("%d warnings with %q, want 1:\n%s", n, want, &s.logs)
 		}
@@ -360,11 +360,11 @@ func TestOpenReportsFaults(t *testing.T) {
 	}{
 		"missing":     {Files{Cert: s.path("x.pem"), Key: good.Key}, []string{"x.pem", "no such file", "coordctl cert init"}},
 		"mixed up":    {Files{Cert: good.Cert, Key: past.Key}, []string{"n1.pem", "past-key.pem", "does not match"}},
-		"expired":     {past, []string{"past.pem", "it expired on", "coordctl cert node"}},
+		"expired":     {past, []string{"past.pem", "certificate expired on", "coordctl cert node"}},
 		"too early":   {future, []string{"future.pem", "not valid before"}},
 		"no CA":       {Files{CA: s.path("empty.pem")}, []string{"empty.pem", "no PEM certificate", "coordctl cert init"}},
 		"missing CA":  {Files{CA: s.path("y.pem")}, []string{"y.pem", "no such file", "coordctl cert init"}},
-		"expired CA":  {Files{CA: s.path("old.pem")}, []string{"old.pem", "it expired on"}},
+		"expired CA":  {Files{CA: s.path("old.pem")}, []string{"old.pem", "certificate expired on"}},
 		"all of them": {Files{Cert: past.Cert, Key: past.Key, CA: s.path("y.pem")}, []string{"past.pem", "y.pem"}},
 	} {
 		t.Run(name, func(t *testing.T) {

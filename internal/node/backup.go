@@ -71,8 +71,8 @@ func replay(ctx context.Context, stopped *peer.StoppedNode, copied, etcdPrefix s
 		}
 		return replayEtcd(ctx, stopped, copied, etcdPrefix)
 	}
-	return nil, 0, errors.New("it has no log: use the data directory of another node. With --etcd-endpoints the log is in that etcd: " +
-		"start a node, and run coordctl snapshot save")
+	return nil, 0, errors.New("the directory has no log; use the data directory of another node. If the cluster uses --etcd-endpoints, the log is in the external etcd, so " +
+		"start a node and run: coordctl snapshot save")
 }
 
 func replayRaft(dir string) (*replica.Replica, uint64, error) {
@@ -86,7 +86,7 @@ func replayRaft(dir string) (*replica.Replica, uint64, error) {
 		return nil, 0, err
 	}
 	if replica.State().Cluster == "" {
-		return nil, 0, errors.New("its cluster stopped before it finished initializing, so there is nothing to save")
+		return nil, 0, errors.New("the cluster stopped before it finished initializing, so there is nothing to save")
 	}
 	return replica, term, nil
 }

@@ -98,7 +98,7 @@ func (f *Findings) checkPorts(c *Config) {
 		}
 		for _, other := range taken[port] {
 			if port != 0 && (host == other.host || everywhere(host) || everywhere(other.host)) {
-				f.addErrors(fmt.Errorf("%s %s: %s has the same port; choose another one", l.flag, l.address, other.flag))
+				f.addErrors(fmt.Errorf("%s %s: %s uses the same port; choose a different port", l.flag, l.address, other.flag))
 			}
 		}
 		taken[port] = append(taken[port], listener{l.flag, host})
@@ -159,7 +159,7 @@ func (f *Findings) checkPaths(c *Config) {
 		if info, err := os.Stat(c.AuditLog); err == nil && info.IsDir() {
 			f.addErrors(fmt.Errorf("--audit-log %s: must be a file, not a directory", c.AuditLog))
 		} else if !dirExists(filepath.Dir(c.AuditLog)) { // systemd may create it
-			f.warn("--audit-log %s: its directory is missing, and must exist when the node starts", c.AuditLog)
+			f.warn("--audit-log %s: the parent directory is missing; create it before the node starts", c.AuditLog)
 		}
 	}
 	if c.BackupDir == "" {

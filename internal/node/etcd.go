@@ -164,7 +164,7 @@ func explainSilence(ctx context.Context, client *clientv3.Client) error {
 	_, err := etcdserverpb.NewMaintenanceClient(client.ActiveConnection()).
 		Status(ctx, &etcdserverpb.StatusRequest{}, grpc.WaitForReady(false))
 	if err == nil {
-		return errors.New("it responds but cannot commit, which happens when a majority of its members are down")
+		return errors.New("etcd is responding but cannot commit, which happens when a majority of its members are down")
 	}
 	text := status.Convert(err).Message()
 	return errors.New(cmp.Or(string(certs.ParseFault(text)), text))
@@ -189,7 +189,7 @@ func (c *EtcdConfig) hint(err error) string {
 	case errors.Is(err, rpctypes.ErrAuthFailed), errors.Is(err, rpctypes.ErrUserEmpty):
 		return ": check --etcd-username and --etcd-password-file"
 	case errors.Is(err, rpctypes.ErrPermissionDenied):
-		return ": grant the user read and write access to the prefix: etcdctl role grant-permission ROLE readwrite --prefix " + c.Prefix
+		return "; to grant the user read and write access to the prefix, run: etcdctl role grant-permission ROLE readwrite --prefix " + c.Prefix
 	}
 	return ""
 }

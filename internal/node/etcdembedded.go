@@ -177,7 +177,7 @@ func etcdIsUnused(ctx context.Context, member *etcd.Member, nodeID, prefix strin
 	return err == nil && all.Count == belowPrefix.Count
 }
 
-var errClusterUsed = errors.New("the cluster was used")
+var errClusterUsed = errors.New("the cluster has already been used")
 
 // An unusedChecker is a machine that fails at the first entry that shows use of the cluster, or at
 // a snapshot, since only long use leads to one.
@@ -216,7 +216,7 @@ func replayEtcd(ctx context.Context, stopped *peer.StoppedNode, copiedDir, prefi
 	if known, err := etcdlog.Known(ctx, member.Client(), prefix); err != nil {
 		return nil, 0, err
 	} else if !known {
-		return nil, 0, errors.New("its etcd has no log under the prefix " + prefix + ": set --etcd-prefix to the value that the node used")
+		return nil, 0, errors.New("the embedded etcd has no log under the prefix " + prefix + ": set --etcd-prefix to the value that the node used")
 	}
 	replica := replica.New()
 	term, err = replayEtcdLog(ctx, member, stopped.NodeID, prefix, replica)
@@ -246,7 +246,7 @@ func replayEtcdLog(ctx context.Context, member *etcd.Member, nodeID, prefix stri
 		case <-engine.Failed():
 			return 0, engine.Err()
 		case <-ctx.Done():
-			return 0, errors.Join(errors.New("its etcd cannot start without the other members"), engine.Trouble(), ctx.Err())
+			return 0, errors.Join(errors.New("the embedded etcd cannot start without the other members"), engine.Trouble(), ctx.Err())
 		}
 	}
 }

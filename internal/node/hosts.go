@@ -22,7 +22,7 @@ func hostErrors(flag string, hosts []string) (errs []error) {
 	name := regexp.MustCompile(`^[\w.-]+(:\d+)?$`)
 	for _, host := range hosts {
 		if !name.MatchString(host) {
-			errs = append(errs, fmt.Errorf("%s %q: must be a host name such as coordd.example.org, without http://, a path or a *. "+
+			errs = append(errs, fmt.Errorf("%s %q: must be a host name such as coordd.example.org, without http://, a path or a wildcard. "+
 				"IP addresses are always allowed", flag, host))
 		}
 	}

@@ -140,7 +140,7 @@ func TestWipedNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	nodes[0] = startNode(t, cfgs[0], openPorts(t, cfgs[0]))
-	nodes[0].log.await(t, "not a member yet, so it waits to be added: coordctl member replace "+lost+" ")
+	nodes[0].log.await(t, "not a member yet, so it waits to be added; run: coordctl member replace "+lost+" ")
 	if code, body := nodes[0].get(t, "/readyz?verbose"); code != http.StatusServiceUnavailable ||
 		!strings.Contains(body, "[+] cluster ok") || !strings.Contains(body, "[-] server: not a member") {
 		t.Errorf("the wiped node answers %d: %s", code, body)

@@ -52,7 +52,7 @@ func (c *Config) Listen() (_ *Ports, err error) {
 		}
 		opened, err := net.Listen("tcp", p.address)
 		if errors.Is(err, syscall.EADDRINUSE) {
-			return nil, fmt.Errorf("%s %s: the port is in use: stop the other coordd if one is running, or choose another port: %w", p.flag, p.address, err)
+			return nil, fmt.Errorf("%s %s: the port is in use (stop the other coordd if one is running, or choose another port): %w", p.flag, p.address, err)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s %s: %w", p.flag, p.address, err)
@@ -169,7 +169,7 @@ func advertisedAddress(port, advertise, listen string, opened net.Addr) (string,
 	if host, number, err := net.SplitHostPort(listen); err == nil && number == "0" {
 		_, number, err := net.SplitHostPort(opened.String())
 		if err != nil {
-			return "", fmt.Errorf("read address of listener: %w", err)
+			return "", fmt.Errorf("read listener address: %w", err)
 		}
 		address = net.JoinHostPort(host, number)
 	}

@@ -230,10 +230,10 @@ func (n *Node) logReadiness(ctx context.Context, level slog.Level, state string,
 func (n *Node) membershipHint(joinCommand func() string) string {
 	switch {
 	case n.identity.Phase() == peer.PhaseMember:
-		return "this node was removed from its cluster: stop it. To use this machine again, empty the data directory, start the node with --join, and add it as a new one"
+		return "this node was removed from its cluster: stop it. To use this machine again, empty the data directory, start the node with --join, and add it as a new member"
 	case n.identity.Replaces() != "":
 		return "this node has set its damaged data aside and is replacing node " + n.identity.Replaces() + ": waiting for the leader to add it. If " +
 			"that takes too long, run: coordctl member add " + shell.Operand(n.peerAddress)
 	}
-	return "this node is not a member yet, so it waits to be added: " + joinCommand()
+	return "this node is not a member yet, so it waits to be added; run: " + joinCommand()
 }

@@ -99,7 +99,7 @@ func mergeFile(flags *pflag.FlagSet, path string) (warnings []string, err error)
 func setFromFile(flags *pflag.FlagSet, key string, value any) error {
 	f := flags.Lookup(key)
 	if f == nil || key == "help" || key == "config" {
-		return errors.New("no such setting; the keys are the names of the flags, without --: see coordd --help")
+		return errors.New("no such setting; use a flag name without the leading dashes. To list the flags, run: coordd --help")
 	}
 	text, err := flagText(value)
 	if err != nil || f.Changed {

@@ -220,7 +220,7 @@ func (n *Node) conflictError() error {
 		reasons = append(reasons, "--join names nodes of other clusters, "+strings.Join(others, ", ")+": "+keepOne)
 	}
 	if len(copies) > 0 {
-		reasons = append(reasons, "other nodes run on copies of this data directory, "+strings.Join(copies, ", ")+": "+keepOne)
+		reasons = append(reasons, "other nodes are running on copies of this data directory, "+strings.Join(copies, ", ")+": "+keepOne)
 	}
 	if len(reasons) > 0 {
 		reasons[len(reasons)-1] += ". " + endpoint.DiscardWarning

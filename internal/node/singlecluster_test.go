@@ -205,7 +205,7 @@ func TestShrunkClusterServes(t *testing.T) {
 		}
 	}
 	nodes = startNodes(t, cfgs...)
-	nodes[1].log.await(t, "waits to be added")
+	nodes[1].log.await(t, "to be added; run: coordctl member")
 	nodes[0].awaitReady(t)
 	nodes[0].wantSession(t)
 }

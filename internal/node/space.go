@@ -37,13 +37,13 @@ func (n *Node) checkRoom(size int64) error {
 			quota, flag = cmp.Or(n.cfg.Etcd.QuotaBytes, quota), "all nodes with a larger --etcd-quota-bytes"
 		}
 		if need := 3*mib + min(mib, logRoom>>20); quota > 0 && need > quota>>20 {
-			return operror.New("", fmt.Sprintf("etcd holds up to three copies of the state, so a backup of %d MiB needs a quota of %d MiB, but it is %d MiB", mib, need, quota>>20),
+			return operror.New("", fmt.Sprintf("etcd holds up to three copies of the state, so a backup of %d MiB needs a quota of %d MiB, but the current quota is %d MiB", mib, need, quota>>20),
 				fmt.Sprintf("start %s, or restore into a cluster with --engine raft", flag))
 		}
 	}
 	if available, total := diskSpace(n.cfg.DataDir); total > 0 && !n.cfg.usesExternalEtcd() && 2*mib > available>>20 {
 		return operror.New("", fmt.Sprintf("a backup of %d MiB needs %d MiB on each node, for the log and a snapshot, but the disk of %s has %d MiB free", mib, 2*mib, n.cfg.Name, available>>20),
-			"free up disk space there")
+			"free up disk space on that node")
 	}
 	return nil
 }
@@ -59,7 +59,7 @@ type reservingWriter struct {
 func (w *reservingWriter) Write(b []byte) (int, error) {
 	w.reserve += int64(len(b))
 	if available, total := diskSpace(w.dataDir); total > 0 && available < w.reserve {
-		return 0, fmt.Errorf("only %d MiB are left on the disk, which the node needs for its log and its next snapshot", available>>20)
+		return 0, fmt.Errorf("only %d MiB are left on the disk, and the node needs that space for its log and its next snapshot", available>>20)
 	}
 	return w.to.Write(b)
 }

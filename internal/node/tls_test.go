@@ -93,13 +93,13 @@ func TestTLSFaults(t *testing.T) {
 		args []string
 		want string // empty if the settings are valid
 	}{
-		{[]string{"--cert-file", "c"}, "--cert-file without --key-file: set these too; coordctl cert init"},
+		{[]string{"--cert-file", "c"}, "--cert-file without --key-file: these flags must be set together; to create a certificate and key, run: coordctl cert init"},
 		{[]string{"--key-file", "k"}, "--key-file without --cert-file"},
 		{[]string{"--cert-file", "c", "--key-file", "k"}, ""},
 		{[]string{"--trusted-ca-file", "a"}, "--trusted-ca-file without --cert-file and --key-file"},
 		{[]string{"--client-cert-auth"}, "--client-cert-auth without --cert-file and --key-file"},
 		{[]string{"--client-cert-auth"}, "--client-cert-auth without --trusted-ca-file"},
-		{[]string{"--cert-file", "c", "--key-file", "k", "--client-cert-auth"}, "--client-cert-auth without --trusted-ca-file: set it to the CA"},
+		{[]string{"--cert-file", "c", "--key-file", "k", "--client-cert-auth"}, "--client-cert-auth without --trusted-ca-file: specify the CA"},
 		{[]string{"--cert-file", "c", "--key-file", "k", "--client-cert-auth", "--trusted-ca-file", "a"}, ""},
 		{peers[:4], "--peer-cert-file, --peer-key-file without --peer-trusted-ca-file"},
 		{peers[4:], "--peer-trusted-ca-file without --peer-cert-file and --peer-key-file"},
@@ -130,7 +130,7 @@ func TestBadCertificates(t *testing.T) {
 		want   []string
 	}{
 		"missing":            {func(c *Config) { c.CertFile = w.path("x.pem") }, []string{"--cert-file", "x.pem", "no such file", "coordctl cert init"}},
-		"expired":            {func(c *Config) { w.useTLS(c, "past") }, []string{"--cert-file", "--peer-cert-file", "past.pem", "it expired on", "coordctl cert node"}},
+		"expired":            {func(c *Config) { w.useTLS(c, "past") }, []string{"--cert-file", "--peer-cert-file", "past.pem", "certificate expired on", "coordctl cert node"}},
 		"another host":       {func(c *Config) { w.useTLS(c, "elsewhere") }, []string{"--peer-cert-file", "elsewhere.pem is not valid for 127.0.0.1"}},
 		"a client's as peer": {func(c *Config) { w.useTLS(c, "client") }, []string{"--peer-cert-file", "client.pem"}},
 		"another CA's":       {func(c *Config) { w.useTLS(c, "stranger") }, []string{"--peer-cert-file", "would be rejected by nodes", "ca.pem"}},

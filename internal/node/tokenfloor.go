@@ -36,7 +36,7 @@ func (f *tokenFloor) Command(ctx context.Context) []byte {
 	offset, agreed := f.askClocks(ctx)
 	now := time.Now().Add(offset).UnixMilli()
 	if !agreed || now <= 0 || now > int64(machine.MaxTokenFloor>>replica.TokensPerMilli) {
-		f.node.logger.Warn("no majority of members agrees on the time, so fencing tokens are not " +
+		f.node.logger.Warn("cannot find a majority of members whose clocks agree, so fencing tokens are not " +
 			"protected against a storage rollback; synchronize the clocks, and upgrade all members")
 		return nil
 	}

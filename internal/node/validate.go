@@ -63,10 +63,10 @@ func (c *Config) Validate() error {
 		fail("--audit-all: there is no audit log; set --audit-log too")
 	}
 	if c.MaxStreamsPerClient < 0 {
-		fail("--max-streams-per-client %d: must not be negative; 0 is the default", c.MaxStreamsPerClient)
+		fail("--max-streams-per-client %d: must not be negative; use 0 for the default limit", c.MaxStreamsPerClient)
 	}
 	if c.MaxCallsPerClient < 0 {
-		fail("--max-calls-per-client %d: must not be negative; 0 is the default", c.MaxCallsPerClient)
+		fail("--max-calls-per-client %d: must not be negative; use 0 for the default limit", c.MaxCallsPerClient)
 	}
 	if c.BootstrapExpect < 0 {
 		fail("--bootstrap-expect %d: must not be negative", c.BootstrapExpect)
@@ -92,7 +92,7 @@ func (c *Config) listenErrors() (errs []error) {
 			errs = append(errs, fmt.Errorf("%s: address %q is not host:port", l.flag, l.address))
 		case !endpoint.IsLoopback(host) && l.cert == "" && !c.InsecureAllowRemote:
 			errs = append(errs, fmt.Errorf("%s %s: not a loopback address, and without TLS anyone who can reach it could take "+
-				"every lock. Set %s, or listen on 127.0.0.1, or use --insecure-allow-remote in a network that you trust",
+				"every lock. Set %s, or listen on 127.0.0.1, or use --insecure-allow-remote on a trusted network",
 				l.flag, l.address, l.tlsFlags))
 		}
 	}
@@ -121,14 +121,14 @@ func (c *Config) tlsErrors() (errs []error) {
 	}
 	set, missing := split("--cert-file", c.CertFile, "--key-file", c.KeyFile)
 	if clientCerts, _ := split("--trusted-ca-file", c.TrustedCAFile, "--client-cert-auth", certAuth); len(missing) > 0 && len(set)+len(clientCerts) > 0 {
-		fail(append(set, clientCerts...), missing, "set these too; coordctl cert init creates a certificate and its key")
+		fail(append(set, clientCerts...), missing, "these flags must be set together; to create a certificate and key, run: coordctl cert init")
 	}
 	if c.ClientCertAuth && c.TrustedCAFile == "" {
-		fail([]string{"--client-cert-auth"}, []string{"--trusted-ca-file"}, "set it to the CA that signed the client certificates")
+		fail([]string{"--client-cert-auth"}, []string{"--trusted-ca-file"}, "specify the CA that signed the client certificates")
 	}
 	set, missing = split("--peer-cert-file", c.PeerCertFile, "--peer-key-file", c.PeerKeyFile, "--peer-trusted-ca-file", c.PeerTrustedCAFile)
 	if len(set) > 0 && len(missing) > 0 {
-		fail(set, missing, "set these too, because nodes always check each other's certificates")
+		fail(set, missing, "these flags must be set together because nodes always verify each other's certificates")
 	}
 	return errs
 }

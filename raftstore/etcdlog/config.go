@@ -92,7 +92,7 @@ func (c Config) validate() error {
 		errs = append(errs, fmt.Errorf("Prefix %q does not end in a slash, so it could match unrelated keys", c.Prefix))
 	}
 	if c.TTL < time.Second {
-		errs = append(errs, fmt.Errorf("TTL of %v: it must be at least a second", c.TTL))
+		errs = append(errs, fmt.Errorf("TTL must be at least one second, got %v", c.TTL))
 	}
 	return errors.Join(errs...)
 }

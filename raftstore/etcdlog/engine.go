@@ -218,7 +218,7 @@ func (e *Engine) submitJob(ctx context.Context, j job) error {
 			return nil
 		case <-changed:
 		case <-ctx.Done():
-			return fmt.Errorf("%w: not begun: %w", raftstore.ErrNotLeader, context.Cause(ctx))
+			return fmt.Errorf("%w: the operation was not started: %w", raftstore.ErrNotLeader, context.Cause(ctx))
 		}
 	}
 }

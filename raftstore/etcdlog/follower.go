@@ -22,7 +22,7 @@ const (
 	pageBytes        = 1 << 20
 )
 
-var errOtherTerm = errors.New("appended in a later term than it was proposed in")
+var errOtherTerm = errors.New("the term changed before the proposed entry was appended")
 
 // follow applies the entries of other leaders until this node has won a term.
 func (e *Engine) follow(ctx context.Context, lease clientv3.LeaseID) (*leader, error) {
@@ -139,7 +139,7 @@ func logStateReads() []clientv3.Op {
 // state yet, or if the entries that it needs are truncated.
 func (e *Engine) catchUp(ctx context.Context, s logState) error {
 	if seen := max(e.applied, e.cfg.MinIndex); s.tail < seen {
-		err := fmt.Errorf("the log ends at entry %d and this node has applied entry %d: etcd was restored from a backup, "+
+		err := fmt.Errorf("the log ends at entry %d, but this node has applied entry %d: etcd was restored from a backup, "+
 			"or its data was replaced, so held locks may appear free. Stop all nodes, start them with empty data directories, a new "+
 			"--etcd-prefix and --await-restore, wait until all clients have stopped or their leases have expired, and run "+
 			"coordctl snapshot restore. If you have no backup of coordd, see \"If your etcd was rolled back\" in docs/recovery.md", s.tail, seen)

@@ -58,7 +58,7 @@ type record struct {
 func parseEntry(kv *mvccpb.KeyValue) (record, error) {
 	index, err := strconv.ParseUint(string(kv.Key[min(len(keyEntries), len(kv.Key)):]), 10, 64)
 	if err != nil || len(kv.Value) < 8 {
-		return record{}, fmt.Errorf("%w: entry %q of %d bytes", errNotOurs, kv.Key, len(kv.Value))
+		return record{}, fmt.Errorf("%w: malformed entry %q (%d bytes)", errNotOurs, kv.Key, len(kv.Value))
 	}
 	return record{index, binary.BigEndian.Uint64(kv.Value), kv.Value[8:]}, nil
 }

@@ -181,7 +181,7 @@ func (l *leader) resolveAppend(index uint64, res *clientv3.TxnResponse) error {
 		return fmt.Errorf("%w: %w", raftstore.ErrNotLeader, errDeposed)
 	}
 	if len(leader.Kvs) > 0 && uint64(leader.Kvs[0].CreateRevision) == l.term || len(first.Kvs) == 0 {
-		err := fmt.Errorf("%w: the log no longer ends at entry %d, after which only this node can append", errNotOurs, l.tail)
+		err := fmt.Errorf("%w: the log no longer ends at entry %d, although only this node is allowed to append", errNotOurs, l.tail)
 		l.engine.fail(err)
 		return fmt.Errorf("%w: %w", raftstore.ErrUnknown, err)
 	}

@@ -33,7 +33,7 @@ func (e *Engine) runWithLease(ctx context.Context) error {
 	asked := time.Now()
 	lease, err := e.cfg.Client.Grant(grant, int64(e.cfg.TTL/time.Second))
 	if err != nil {
-		return fmt.Errorf("ask for a lease: %w", err)
+		return fmt.Errorf("request lease: %w", err)
 	}
 	ctx, lost := context.WithCancelCause(ctx)
 	renewed := make(chan struct{})

@@ -117,10 +117,10 @@ func (c Config) validate() error {
 	missing(c.StableStore == nil, "StableStore")
 	missing(c.SnapshotStore == nil, "SnapshotStore")
 	if c.StallLimit < stallSteps {
-		errs = append(errs, fmt.Errorf("StallLimit of %v", c.StallLimit))
+		errs = append(errs, fmt.Errorf("invalid StallLimit %v", c.StallLimit))
 	}
 	if _, ok := c.Transport.(raft.WithPreVote); c.Transport != nil && !ok {
-		errs = append(errs, errors.New("Transport cannot ask for pre-votes"))
+		errs = append(errs, errors.New("Transport does not support pre-votes"))
 	}
 	if err := raft.ValidateConfig(c.raft()); c.LocalID != "" && err != nil {
 		errs = append(errs, err)

@@ -119,17 +119,17 @@ func (d *diskLog) verify() error {
 	known := d.endMark.last
 	switch {
 	case known.index > max(last, snapshot.index):
-		return fmt.Errorf("%w: the log ends at entry %d and the newest snapshot at %d, but entry %d was written",
+		return fmt.Errorf("%w: the log ends at entry %d and the newest snapshot at entry %d, but entry %d was written previously",
 			ErrDamaged, last, snapshot.index, known.index)
 	case last > 0 && first > snapshot.index+1:
-		return fmt.Errorf("%w: the log begins at entry %d, and the newest snapshot ends at %d",
+		return fmt.Errorf("%w: the log begins at entry %d, but the newest snapshot ends at entry %d",
 			ErrDamaged, first, snapshot.index)
 	}
 	for index := first; last > 0 && index <= last; index++ {
 		var l raft.Log
 		switch err := d.GetLog(index, &l); {
 		case errors.Is(err, raft.ErrLogNotFound):
-			return fmt.Errorf("%w: entry %d of %d to %d is missing", ErrDamaged, index, first, last)
+			return fmt.Errorf("%w: entry %d is missing (the log should contain entries %d to %d)", ErrDamaged, index, first, last)
 		case err != nil:
 			return fmt.Errorf("read log entry %d: %w", index, err)
 		}
@@ -232,7 +232,7 @@ func (m *endMark) load() error {
 		}
 	}
 	if !found {
-		return fmt.Errorf("%w: %s has no record", ErrDamaged, m.file.Name())
+		return fmt.Errorf("%w: %s contains no valid record", ErrDamaged, m.file.Name())
 	}
 	return nil
 }

@@ -163,7 +163,7 @@ func TestFault11DamagedFiles(t *testing.T) {
 			func(l logDir) { l.change(metaFile, everyFlipped(keyBallot, len(keyBallot)+6)) }, "mismatch in the stored term and vote", 10,
 		},
 		"no end mark":    {func(l logDir) { l.remove("written") }, "written is missing", 10},
-		"no record":      {func(l logDir) { l.change("written", func(b []byte) []byte { clear(b); return b }) }, "has no record", 10},
+		"no record":      {func(l logDir) { l.change("written", func(b []byte) []byte { clear(b); return b }) }, "contains no valid record", 10},
 		"another record": {func(l logDir) { l.change("written", recorded(position{10, 9})) }, "was written with term 9", 10},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -240,7 +240,7 @@ func TestTornLastWrite(t *testing.T) {
 	l.change("written", func(b []byte) []byte { b[endMarkSlotSize+8] ^= 1; return b })
 	l.wantOpen(1, 12)
 	l.change("written", func(b []byte) []byte { b[8] ^= 1; return b })
-	l.wantDamaged("has no record")
+	l.wantDamaged("contains no valid record")
 }
 
 // A log that raft shortened is not damaged, at whatever moment the process ends.
@@ -286,7 +286,7 @@ func TestShorterLog(t *testing.T) {
 	})
 	l.wantOpen(26, 30)
 	l.change(segments, flip("command 30", 0))
-	l.wantDamaged("the log ends at entry 29 and the newest snapshot at 28, but entry 30 was written")
+	l.wantDamaged("the log ends at entry 29 and the newest snapshot at entry 28, but entry 30 was written")
 }
 
 // A log without the snapshot that it follows is damaged. So is a directory whose snapshot and log are
@@ -303,7 +303,7 @@ func TestSnapshotGone(t *testing.T) {
 	})
 	l.wantOpen(8, 10)
 	l.remove("snapshots/3-8-*")
-	l.wantDamaged("the log begins at entry 8, and the newest snapshot ends at 5")
+	l.wantDamaged("the log begins at entry 8, but the newest snapshot ends at entry 5")
 	l = logDir{t, t.TempDir()}
 	l.open(func(d *Disk, log raft.LogStore) {
 		l.store(log, 1, 3, 3)
@@ -313,7 +313,7 @@ func TestSnapshotGone(t *testing.T) {
 		}
 	})
 	l.remove("snapshots/3-8-*")
-	l.wantDamaged("the newest snapshot at 0, but entry 8 was written")
+	l.wantDamaged("the newest snapshot at entry 0, but entry 8 was written")
 }
 
 // raft-wal creates the next segment in the background. If that fails, the write after the one that
@@ -334,7 +334,7 @@ func TestSegmentCannotBeMade(t *testing.T) {
 		for i := uint64(1); err == nil && i < 20; i++ {
 			err = log.StoreLog(logOf(i, 3, commandsOf(3, strings.Repeat("x", 5<<20))))
 		}
-		if !errors.Is(err, fs.ErrExist) || !strings.Contains(err.Error(), "make segment") {
+		if !errors.Is(err, fs.ErrExist) || !strings.Contains(err.Error(), "create segment ") {
 			t.Errorf("the write returned %v", err)
 		}
 	})

@@ -27,7 +27,7 @@ const (
 var (
 	errClosed      = errors.New("engine closed")
 	errStaleLogEnd = errors.New("a snapshot replaced a log that was longer; restart this node (no data was lost)")
-	errOtherTerm   = errors.New("logged in a later term than it was proposed in")
+	errOtherTerm   = errors.New("the term changed before the proposed entry was appended")
 )
 
 // An Engine implements [raftstore.Engine] for one node of a Raft cluster.

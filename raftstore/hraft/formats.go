@@ -99,7 +99,7 @@ func checkSnapshots(dir string) error {
 		return err
 	}
 	if newest.Version > raft.SnapshotVersionMax {
-		return newerFormat("the description of snapshot "+path+" is", byte(newest.Version), byte(raft.SnapshotVersionMax))
+		return newerFormat("the metadata of snapshot "+path+" is", byte(newest.Version), byte(raft.SnapshotVersionMax))
 	}
 	file, err := os.Open(filepath.Join(path, "state.bin"))
 	if err != nil {

@@ -28,7 +28,7 @@ const (
 
 var (
 	errSnapshotDamaged = fmt.Errorf("snapshot: %w", ErrDamaged)
-	errSnapshotVersion = errors.New("not a snapshot of this version")
+	errSnapshotVersion = errors.New("unsupported snapshot format")
 )
 
 // A frameWriter writes frames. Call finish at the end.
@@ -123,7 +123,7 @@ func (f *frameReader) fill() error {
 	}
 	size := binary.LittleEndian.Uint32(header[:])
 	if size > frameMax {
-		return fmt.Errorf("%w: frame of %d bytes", errSnapshotDamaged, size)
+		return fmt.Errorf("%w: invalid frame size (%d bytes)", errSnapshotDamaged, size)
 	}
 	if int(size) > cap(f.buf) {
 		f.buf = make([]byte, max(int(size), frameSize))
@@ -147,7 +147,7 @@ func (f *frameReader) fill() error {
 func (f *frameReader) readFull(b []byte) error {
 	_, err := io.ReadFull(f.r, b)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("%w: cut short", errSnapshotDamaged)
+		return fmt.Errorf("%w: truncated", errSnapshotDamaged)
 	}
 	return err
 }

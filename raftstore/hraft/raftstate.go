@@ -45,7 +45,7 @@ func (s raftState) checkApplied(leaderTerm uint64, theirs position) error {
 	if ours == 0 || ours == theirs.term || leaderTerm < s.raft.CurrentTerm() {
 		return nil
 	}
-	return fmt.Errorf("%w: this node has applied entry %d of term %d, but the leader has one of term %d there",
+	return fmt.Errorf("%w: this node has applied entry %d of term %d, but the leader's entry at that index has term %d",
 		ErrDamaged, theirs.index, ours, theirs.term)
 }
 

@@ -173,7 +173,7 @@ func zeroFrom(file *os.File, at int64) error {
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("read after the end of the log: %w", err)
+			return fmt.Errorf("read past the end of the log: %w", err)
 		}
 		at += int64(n)
 	}
@@ -208,7 +208,7 @@ func (s segmentFS) OpenWriter(dir, name string) (types.WritableFile, error) {
 func (s segmentFS) Create(dir, name string, size uint64) (types.WritableFile, error) {
 	f, err := s.FS.Create(dir, name, size)
 	if err != nil {
-		s.createFailure.report(fmt.Errorf("make segment %s: %w", name, err))
+		s.createFailure.report(fmt.Errorf("create segment %s: %w", name, err))
 		return nil, err // raft-wal adds the context
 	}
 	if err := os.Chmod(filepath.Join(dir, name), fileMode); err != nil {

@@ -103,7 +103,7 @@ func deleteStaleLog(log raft.LogStore, snapshots raft.SnapshotStore) error {
 		}
 	}
 	if err := log.DeleteRange(first, last); err != nil {
-		return fmt.Errorf("delete log %d to %d before snapshot at %d: %w", first, last, at.index, err)
+		return fmt.Errorf("delete log entries %d to %d before the snapshot at entry %d: %w", first, last, at.index, err)
 	}
 	return nil
 }

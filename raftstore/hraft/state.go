@@ -98,7 +98,7 @@ func (e *Engine) updateState(ctx context.Context) {
 			// Close the connections first: raft sends heartbeats even while its disk hangs, and another node
 			// can take over only when they stop.
 			if err := e.transport.Close(); err != nil {
-				e.cfg.Logger.Warn("close transport", "error", err)
+				e.cfg.Logger.Warn("cannot close the transport", "error", err)
 			}
 			e.drain()
 			e.shutdown() // Close waits until it has ended

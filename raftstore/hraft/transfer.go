@@ -14,7 +14,7 @@ import (
 
 var (
 	errTransferring = errors.New("a leadership transfer is in progress")
-	errNoTakeover   = errors.New("the node has not taken over")
+	errNoTakeover   = errors.New("the target node has not taken over")
 )
 
 // Transfer implements [raftstore.Engine], following section 3.10 of Ongaro's dissertation. The leader

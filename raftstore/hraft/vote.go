@@ -48,9 +48,9 @@ type ballot struct {
 func (b ballot) checkNext(next ballot) error {
 	switch {
 	case next.term < b.term:
-		return fmt.Errorf("%w: term %d would follow term %d", errVoteOrder, next.term, b.term)
+		return fmt.Errorf("%w: cannot store term %d after term %d", errVoteOrder, next.term, b.term)
 	case next.voteTerm < b.voteTerm:
-		return fmt.Errorf("%w: a vote in term %d would follow one in term %d", errVoteOrder, next.voteTerm, b.voteTerm)
+		return fmt.Errorf("%w: cannot vote in term %d after voting in term %d", errVoteOrder, next.voteTerm, b.voteTerm)
 	case next.voteTerm == b.voteTerm && !bytes.Equal(next.voteFor, b.voteFor):
 		return fmt.Errorf("%w: cannot vote for %s in term %d after voting for %s", errVoteOrder, next.voteFor, b.voteTerm, b.voteFor)
 	}

@@ -35,7 +35,7 @@ const (
 // tlsRequired answers a request in plain text on a port with TLS, in the form of the API's errors.
 const tlsRequired = "HTTP/1.1 400 Bad Request\r\nContent-Type: application/json\r\nConnection: close\r\n\r\n" +
 	`{"error": {"code": 3, "status": "INVALID_ARGUMENT", "reason": "INVALID", ` +
-	`"message": "request: it is plain text, but this port requires TLS; use https and the CA of the cluster"}}` + "\n"
+	`"message": "request: received plain text, but this port requires TLS; use https with the cluster's CA certificate"}}` + "\n"
 
 // classify does the TLS handshake unless conf is nil, and finds out which server the client wants.
 func classify(ctx context.Context, raw net.Conn, conf *tls.Config) (c *conn, isHTTP bool, err error) {

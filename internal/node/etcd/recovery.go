@@ -98,7 +98,7 @@ func installDatabase(dir string, logger *zap.Logger) error {
 	}
 	snapshots, err := wal.ValidSnapshotEntries(logger, datadir.ToWALDir(dir))
 	if err != nil {
-		return fmt.Errorf("read snapshots of the log: %w", err)
+		return fmt.Errorf("read log snapshots: %w", err)
 	}
 	// A database whose snapshot is not in the log was received but never installed.
 	for _, s := range slices.Backward(snapshots) {
@@ -153,7 +153,7 @@ func commitLog(dir string, logger *zap.Logger) error {
 	walDir := datadir.ToWALDir(dir)
 	snapshots, err := wal.ValidSnapshotEntries(logger, walDir)
 	if err != nil {
-		return fmt.Errorf("read snapshots of the log: %w", err)
+		return fmt.Errorf("read log snapshots: %w", err)
 	}
 	from := new(walpb.Snapshot)
 	if len(snapshots) > 0 {

@@ -31,7 +31,7 @@ func ParseJoin(list []string) ([]string, error) {
 		}
 	}
 	if len(join) > maxJoin {
-		errs = append(errs, fmt.Errorf("%d addresses, more than %d", len(join), maxJoin))
+		errs = append(errs, fmt.Errorf("too many addresses (got %d; the limit is %d)", len(join), maxJoin))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, fmt.Errorf("read join list: %w", err)
@@ -53,7 +53,7 @@ func CheckAddress(address string) error {
 		return fmt.Errorf("address %q means every interface, so it cannot be dialed: specify a single host", address)
 	}
 	if len(address) > maxString {
-		return fmt.Errorf("the address has %d bytes, more than %d", len(address), maxString)
+		return fmt.Errorf("the address is too long (%d bytes; the limit is %d)", len(address), maxString)
 	}
 	return nil
 }

@@ -44,7 +44,7 @@ func (c FormConfig) Validate() error {
 	switch {
 	case len(c.Join) == 0 && c.Expect > 1:
 		return fmt.Errorf("--bootstrap-expect %d without --join: list the peer addresses of all %d nodes "+
-			"in --join, the same list on each node", c.Expect, c.Expect)
+			"in --join, and use the same list on each node", c.Expect, c.Expect)
 	case len(c.Join) == 0 || c.Expect == 0:
 		return nil
 	case len(c.Join) != c.Expect:
@@ -246,7 +246,7 @@ func (f *formation) adopt(replies []reply) (found bool, err error) {
 			f.Logger.Info("adopted the cluster id", "cluster", r.info.ClusterID, "from", r.address)
 			return true, nil
 		}
-		f.Logger.Warn("the cluster already exists, so this node waits to be added: "+
+		f.Logger.Warn("the cluster already exists, so this node is waiting to be added; run: "+
 			joinCommand(r.info.Members, f.Address), "cluster", r.info.ClusterID, "found_at", r.address)
 		return true, nil
 	}
@@ -287,9 +287,9 @@ func (f *formation) problem(r, twin reply) string {
 	case r.err != nil:
 		return describeError(r.err)
 	case phase == PhaseFresh && f.singleCluster(r):
-		return "has formed its own cluster; restart it with the same --join, or add this node there: coordctl member add " + shell.Operand(f.Address)
+		return "has formed its own cluster; restart it with the same --join, or add this node to that cluster by running: coordctl member add " + shell.Operand(f.Address)
 	case twin.address != "" && twin.info.ProcessID != r.info.ProcessID:
-		return "runs on a copy of the data directory of " + twin.address + "; stop coordd there, empty its data directory and start it again"
+		return "is running on a copy of the data directory of " + twin.address + "; stop coordd there, empty its data directory and start it again"
 	case twin.address != "":
 		return "is the same node as " + twin.address + "; list each node once in --join"
 	case r.info.PeerAddress != r.address:
@@ -300,7 +300,7 @@ func (f *formation) problem(r, twin reply) string {
 		return "has not adopted the cluster id yet"
 	case phase == PhaseForming && r.address != f.Address && r.info.Phase != PhaseAdopted:
 		return "is already in phase " + string(r.info.Phase) + ", so the data directory of this node is an old copy; " +
-			"empty it and add this node as a new one"
+			"empty the directory and add this node as a new member"
 	}
 	return ""
 }
@@ -312,7 +312,7 @@ func describeError(err error) string {
 	var refused *RefusedError
 	switch {
 	case errors.As(err, &refused):
-		text = "refuses: " + refused.Text
+		text = "rejected the connection: " + refused.Text
 	case errors.As(err, &op):
 		text = "not reachable: " + op.Err.Error()
 	}

@@ -178,7 +178,7 @@ func TestFormFindsExistingCluster(t *testing.T) {
 		}
 		a.stop()
 		d.stop()
-		if got := w.logs.String(); !strings.Contains(got, "waits to be added") || !strings.Contains(got, "coordctl member add d:1") {
+		if got := w.logs.String(); !strings.Contains(got, "is waiting to be added") || !strings.Contains(got, "coordctl member add d:1") {
 			t.Errorf("the log does not say what to do:\n%s", got)
 		}
 	})
@@ -409,7 +409,7 @@ func TestFormReportsCopies(t *testing.T) {
 		}
 		a, b, c := w.start("a:1", threeAddresses(), 3), w.start("b:1", threeAddresses(), 3), w.start("c:1", threeAddresses(), 3)
 		time.Sleep(time.Minute)
-		if why := <-c.progress; !strings.Contains(why, "b:1: runs on a copy of the data directory of a:1") {
+		if why := <-c.progress; !strings.Contains(why, "b:1: is running on a copy of the data directory of a:1") {
 			t.Errorf("c or b waits for %q", why)
 		}
 		for _, r := range []*process{a, b, c} {

@@ -144,7 +144,7 @@ func (m *Mux) checkCluster(req handshakeRequest) (responseCode, string) {
 	case req.Node == self:
 		return refusedSameNode, "this is the same node: --join lists it with a second address, or its data directory was copied"
 	case req.Target != "" && req.Target != self:
-		return refusedWrongNode, fmt.Sprintf("this is node %s, not %s: its data directory was replaced, or it moved", self, req.Target)
+		return refusedWrongNode, fmt.Sprintf("this is node %s, not %s; the expected node has moved, or its data directory was replaced", self, req.Target)
 	case req.Cluster == cluster && cluster != "":
 		return accepted, ""
 	case req.Cluster != "" && cluster != "":

@@ -67,7 +67,7 @@ func TestMuxRefuses(t *testing.T) {
 	}{
 		"another cluster, hello":  {"c1", "c2", purposeInfo, "", nil, ErrWrongCluster, "this node belongs to cluster c2, not c1", true},
 		"another cluster, raft":   {"c1", "c2", purposeRaft, "", nil, ErrWrongCluster, "this node belongs to cluster c2, not c1", true},
-		"another node":            {"c1", "c1", purposeRaft, "x", nil, ErrWrongNode, "not x: its data directory was replaced", true},
+		"another node":            {"c1", "c1", purposeRaft, "x", nil, ErrWrongNode, "not x; the expected node has moved, or its data directory was replaced", true},
 		"raft of a fresh node":    {"", "c1", purposeRaft, "", nil, nil, "has not joined a cluster may only request", false},
 		"raft between fresh ones": {"", "", purposeRaft, "", nil, nil, "has not joined a cluster may only request", false},
 		"not in the list":         {"c1", "", purposeRaft, "", []string{"b:1", "c:1"}, nil, "--join does not list a:1", true},

@@ -89,7 +89,7 @@ func createRecord(dir string) (record, error) {
 		return record{}, fmt.Errorf("read data directory: %w", err)
 	}
 	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == raftDir || e.Name() == etcdDir }) {
-		return record{}, fmt.Errorf("read identity: directory %s has no %s but is not empty: it has a log. %s", dir, recordFile, adviceIdentity)
+		return record{}, fmt.Errorf("read identity: directory %s has no %s but is not empty (it contains a log). %s", dir, recordFile, adviceIdentity)
 	}
 	for _, e := range entries {
 		if e.Name() != lockFile && e.Name() != recordFile+".new" && e.Name() != "lost+found" {
@@ -112,7 +112,7 @@ func lockDir(dir string) (*os.File, error) {
 	}
 	err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if errors.Is(err, syscall.EWOULDBLOCK) {
-		err = fmt.Errorf("directory %s is in use by another coordd: stop that one, or "+
+		err = fmt.Errorf("directory %s is in use by another coordd; stop that process or "+
 			"choose another --data-dir", dir)
 	}
 	if err != nil {
@@ -275,7 +275,7 @@ func (id *Identity) advance(next record) error {
 		return fmt.Errorf("write identity: %w", errReset)
 	}
 	if !next.Phase.follows(before.Phase) {
-		return fmt.Errorf("write identity: a node in phase %s cannot go to phase %s", before.Phase, next.Phase)
+		return fmt.Errorf("write identity: a node in phase %s cannot transition to phase %s", before.Phase, next.Phase)
 	}
 	if err := writeRecord(id.dir, next); err != nil {
 		return err

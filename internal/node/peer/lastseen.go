@@ -154,13 +154,13 @@ func (m *Mux) checkLastSeen(lastSeen uint64, nodeID, address string) (responseCo
 	lastIndex, known := m.cfg.LastIndex()
 	switch {
 	case !known:
-		return refusedStarting, "this node is starting, and has not read its log yet"
+		return refusedStarting, "this node is starting and has not read its log yet"
 	case lastSeen <= lastIndex:
 		return accepted, ""
 	}
 	m.fail(fmt.Errorf("data directory %s is %w, or its disk lost acknowledged writes: its log ends at entry %d, but node %s "+
 		"(%s) recorded that this node had applied entry %d. This node must not vote. Empty the directory and restart the "+
-		"node with --join, which makes it a new node. Then replace the old member: coordctl member replace %s %s",
+		"node with --join, which makes it a new node. Then replace the old member by running: coordctl member replace %s %s",
 		m.cfg.Identity.Dir(), ErrOldCopy, lastIndex, nodeID, address, lastSeen, m.cfg.Identity.NodeID(), shell.Operand(m.cfg.Address)))
 	return refusedOldCopy, fmt.Sprintf("this node's data is an old copy: its log ends at entry %d, but the node had previously applied entry %d", lastIndex, lastSeen)
 }

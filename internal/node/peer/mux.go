@@ -227,7 +227,7 @@ func (m *Mux) handleConn(conn net.Conn) {
 		if to.deliver(conn, min(to.acceptTimeout, time.Until(deadline))) {
 			return
 		}
-		err = errors.New("no server accepts it yet")
+		err = errors.New("no server is accepting this type of connection yet")
 	}
 	if err != nil {
 		m.cfg.Logger.Debug("peer connection refused", "from", conn.RemoteAddr(), "err", err)

@@ -23,13 +23,13 @@ const (
 
 // These tell an operator how to recover from the loss of a node's data. An older copy of the data is never a remedy.
 const (
-	AdviceReplace = "empty the data directory, start the node with --join and the peer addresses " +
+	AdviceReplace = "empty the data directory, start the node with --join set to the peer addresses " +
 		"of the cluster, and run the coordctl member replace command shown in its log"
 	AdviceRestore = "start each node with a new, empty data directory and --await-restore, wait until all clients have stopped or their " +
 		"leases have expired, and run coordctl snapshot restore with your latest backup"
 
-	adviceIdentity = "With --etcd-endpoints, empty the data directory and restart the node. Otherwise, if the cluster has other nodes, " +
-		AdviceReplace + ". If it has none, " + AdviceRestore
+	adviceIdentity = "If the node uses --etcd-endpoints, empty the data directory and restart the node. Otherwise, if the cluster has other nodes, " +
+		AdviceReplace + ". If this is the only node, " + AdviceRestore
 )
 
 // A Phase is how far a node has come in joining a cluster. Phases only move forward: fresh,
@@ -105,10 +105,10 @@ func (r record) validate() error {
 		errs = append(errs, fmt.Errorf("unknown phase %q", r.Phase))
 	}
 	if (r.Phase == PhaseFresh) != (r.ClusterID == "") {
-		errs = append(errs, fmt.Errorf("phase %q with cluster id %q", r.Phase, r.ClusterID))
+		errs = append(errs, fmt.Errorf("phase %q is inconsistent with cluster id %q", r.Phase, r.ClusterID))
 	}
 	if (r.Phase == PhaseDecided) != (len(r.InitialMembers) > 0) {
-		errs = append(errs, fmt.Errorf("phase %q with %d servers", r.Phase, len(r.InitialMembers)))
+		errs = append(errs, fmt.Errorf("phase %q is inconsistent with %d initial members", r.Phase, len(r.InitialMembers)))
 	}
 	return errors.Join(errs...)
 }

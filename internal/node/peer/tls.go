@@ -45,13 +45,13 @@ func (m *Mux) acceptTLS(conn net.Conn) (net.Conn, *peerCert, error) {
 	if err := secured.Handshake(); err != nil {
 		if !notTLS(err) {
 			certs.Linger(conn)
-			m.logRefusal(refusedCertificate, "its certificate is not accepted here: "+err.Error(), handshakeRequest{}, conn.RemoteAddr())
+			m.logRefusal(refusedCertificate, "the peer's certificate is not accepted by this node: "+err.Error(), handshakeRequest{}, conn.RemoteAddr())
 		}
 		return conn, nil, err
 	}
 	state := secured.ConnectionState()
 	if !validForServers(state.VerifiedChains) {
-		return secured, &peerCert{problem: "this is a client certificate, which does not allow server authentication; create a node certificate with coordctl cert node"}, nil
+		return secured, &peerCert{problem: "this is a client certificate, which does not allow server authentication; to create a node certificate, run: coordctl cert node"}, nil
 	}
 	return secured, &peerCert{cert: state.PeerCertificates[0]}, nil
 }
@@ -117,7 +117,7 @@ func (c *peerCert) hostProblem(address string) string {
 		err = c.cert.VerifyHostname(host)
 	}
 	if err != nil {
-		return fmt.Sprintf("the certificate is not valid for %s: issue one for that host, or see --advertise-peer", address)
+		return fmt.Sprintf("the certificate is not valid for %s; issue a certificate for that host, or check --advertise-peer", address)
 	}
 	return ""
 }
@@ -127,7 +127,7 @@ func (c *peerCert) hostProblem(address string) string {
 func (m *Mux) checkMember(cert *peerCert, req handshakeRequest) (responseCode, string) {
 	member, code, text := m.findMember(cert, func(known raftstore.Member) bool { return known.ID == req.Node })
 	if code == refusedNotMember {
-		text = fmt.Sprintf("node %s is not a member of this cluster; to add it: coordctl member add %s", req.Node, shell.Operand(req.Address))
+		text = fmt.Sprintf("node %s is not a member of this cluster; to add it, run: coordctl member add %s", req.Node, shell.Operand(req.Address))
 	}
 	if code != accepted || member.ID == "" {
 		return code, text
@@ -177,7 +177,7 @@ func (m *Mux) findMember(cert *peerCert, matches func(raftstore.Member) bool) (m
 	}
 	if len(members) == 0 {
 		if m.cfg.Identity.Phase() == PhaseMember {
-			return member, refusedStarting, "this node is starting, and does not know the members yet"
+			return member, refusedStarting, "this node is starting and has not loaded the member list yet"
 		}
 		return member, accepted, "" // this node has only a cluster id, which it got from a node with such a certificate
 	}
@@ -214,8 +214,8 @@ func closedByPeer(err error) bool {
 func explainAlert(err error) error {
 	var alert *net.OpError
 	if errors.As(err, &alert) && alert.Op == "remote error" {
-		return fmt.Errorf("it does not accept this node's certificate (%w): check --peer-cert-file here, "+
-			"--peer-trusted-ca-file there, and both clocks", alert.Err)
+		return fmt.Errorf("the peer does not accept this node's certificate (%w): check --peer-cert-file on this node, "+
+			"--peer-trusted-ca-file on the peer, and the clocks on both machines", alert.Err)
 	}
 	return err
 }

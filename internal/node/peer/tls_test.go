@@ -309,7 +309,7 @@ func TestTLSWithoutMembers(t *testing.T) {
 		if err := b.cfg.Identity.ConfirmMember(); err != nil {
 			t.Fatal(err)
 		}
-		if err := dialAs(t, a, purposeRaft, b); err == nil || !strings.Contains(err.Error(), "does not know the members yet") {
+		if err := dialAs(t, a, purposeRaft, b); err == nil || !strings.Contains(err.Error(), "has not loaded the member list yet") {
 			t.Errorf("while the member b starts: %v", err)
 		}
 	})

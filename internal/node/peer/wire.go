@@ -153,9 +153,9 @@ func readResponse(r io.Reader) (handshakeResponse, error) {
 	case err != nil:
 		return resp, err
 	case v > version:
-		return resp, fmt.Errorf("it speaks version %d of the peer protocol, but this node speaks version %d: %w", v, version, raftstore.ErrNewerFormat)
+		return resp, fmt.Errorf("the peer speaks version %d of the peer protocol, but this node speaks version %d: %w", v, version, raftstore.ErrNewerFormat)
 	case v < version:
-		return resp, fmt.Errorf("it speaks version %d of the peer protocol, but this node speaks version %d: start a newer coordd on the remote node", v, version)
+		return resp, fmt.Errorf("the peer speaks version %d of the peer protocol, but this node speaks version %d: start a newer coordd on the remote node", v, version)
 	}
 	if err := readStrings(r, &resp.Cluster, &resp.Node, &resp.Text); err != nil {
 		return resp, err
@@ -171,7 +171,7 @@ func readHeader(r io.Reader) (v, code uint8, err error) {
 		return 0, 0, err
 	}
 	if string(header[:len(magic)]) != magic {
-		return 0, 0, fmt.Errorf("%w: it began with %q", ErrNotPeer, header[:len(magic)])
+		return 0, 0, fmt.Errorf("%w: the received data began with %q", ErrNotPeer, header[:len(magic)])
 	}
 	if _, err := io.ReadFull(r, header[len(magic):]); err != nil {
 		return 0, 0, err

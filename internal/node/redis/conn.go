@@ -35,8 +35,8 @@ const (
 
 // These end a connection after the replies so far.
 var (
-	errQuit = errors.New("the client has sent QUIT")
-	errHTTP = errors.New("the client has sent an HTTP request")
+	errQuit = errors.New("the client sent QUIT")
+	errHTTP = errors.New("the client sent an HTTP request")
 )
 
 // A conn is the connection of one client. Only the goroutine of serve changes its plain fields.

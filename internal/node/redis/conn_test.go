@@ -157,8 +157,8 @@ const takeAllSHA1 = "96da70f7716f27d278a5218544df37fd8b0a5e4c"
 func TestTextOfClientsInErrors(t *testing.T) {
 	inBubble(t, options{}, func(_ *testing.T, n *node) {
 		c := n.dial()
-		c.do("a\r\n+OK\xff", "-ERR unknown command 'a  +OK?': coordd speaks...")
-		c.do(strings.Repeat("x", 1_000), "-ERR unknown command '"+strings.Repeat("x", maxQuoted)+"': coordd speaks...")
+		c.do("a\r\n+OK\xff", "-ERR unknown command 'a  +OK?': coordd supports...")
+		c.do(strings.Repeat("x", 1_000), "-ERR unknown command '"+strings.Repeat("x", maxQuoted)+"': coordd supports...")
 		c.do("CLIENT SETNAME a\nb", "-ERR Client names cannot contain...")
 		c.do("CLIENT SETNAME "+strings.Repeat("n", 1_000), "+OK")
 		c.do("CLIENT GETNAME", "$256", strings.Repeat("n", maxLabel))

@@ -34,7 +34,7 @@ const (
 	errTooManyKeys errorReply = "ERR a command may have at most 100 keys"
 	errNeedsTLS    errorReply = "ERR this port needs TLS: use rediss://, or redis-cli --tls"
 	errOtherValue  errorReply = "ERR SET XX cannot replace the value of a lock, which may have another holder by now; " +
-		"send the value that took it, or use IFEQ. ShedLock does that from version 6.7"
+		"send the value used to acquire the lock, or use IFEQ. If you use ShedLock, upgrade to 6.7 or later"
 )
 
 const (
@@ -48,10 +48,10 @@ func errorf(format string, args ...any) errorReply { return errorReply(fmt.Sprin
 func shorten(s string, n int) string { return strings.ToValidUTF8(s[:min(len(s), n)], "?") }
 
 func unknownCommand(name string) errorReply {
-	advice := "coordd speaks the lock subset of Redis"
+	advice := "coordd supports only the lock subset of Redis"
 	switch upper(name) {
 	case "GETSET":
-		advice = "a lock whose value is its deadline never expires; free it with DEL, and take it with SET NX EX"
+		advice = "storing a deadline as the value does not make a lock expire; release the lock with DEL and acquire it with SET NX EX"
 	case "SENTINEL":
 		advice = "Sentinel is not needed; connect to coordd as a standalone server"
 	}
@@ -59,7 +59,7 @@ func unknownCommand(name string) errorReply {
 }
 
 func unknownSubcommand(name string) errorReply {
-	return errorf("ERR unknown subcommand '%s': coordd speaks the lock subset of Redis; see docs/redis.md", shorten(name, maxQuoted))
+	return errorf("ERR unknown subcommand '%s': coordd supports only the lock subset of Redis; see docs/redis.md", shorten(name, maxQuoted))
 }
 
 func wrongArity(command string) errorReply {

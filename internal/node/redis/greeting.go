@@ -176,7 +176,7 @@ func (c *conn) clientCommand(_ context.Context, args []string) error {
 	case sub == "ID", sub == "INFO", sub == "GETNAME", sub == "SETNAME", sub == "SETINFO":
 		return wrongArity("client|" + sub)
 	case sub == "TRACKING":
-		return errorf("ERR unknown subcommand '%s': coordd has no client-side caching; turn it off in the client, in rueidis with DisableCache", args[0])
+		return errorf("ERR unknown subcommand '%s': coordd does not support client-side caching; disable it in the client (in rueidis, set DisableCache)", args[0])
 	default:
 		return unknownSubcommand(args[0])
 	}

@@ -139,7 +139,7 @@ func (c *conn) delEx(ctx context.Context, args []string) error {
 	case len(args) != 3:
 		return wrongArity(c.command.name)
 	case upper(args[1]) != "IFEQ":
-		return errSyntax + ": the only condition of DELEX that coordd knows is IFEQ"
+		return errSyntax + ": coordd supports only the IFEQ condition for DELEX"
 	}
 	return c.delIfEq(ctx, []string{args[0], args[2]})
 }

@@ -14,7 +14,7 @@ const (
 	errAborted errorReply = "EXECABORT Transaction discarded because of previous errors."
 
 	servedForms = "a transaction may contain either one key command, or SETNX and EXPIRE on the same key; " +
-		"after WATCH of one key, only DEL or EXPIRE of that key; see docs/redis.md"
+		"after WATCH of one key, it may contain only DEL or EXPIRE of that key; see docs/redis.md"
 	errNotQueued errorReply = "ERR " + servedForms
 	errNotOneOp  errorReply = "EXECABORT Transaction discarded because of: " + servedForms
 )

@@ -12,11 +12,11 @@ import (
 
 var (
 	errTooFew     = errors.New("too few keys or arguments for this script")
-	errTooMany    = fmt.Errorf("too many keys: a script may have %d", keyop.MaxKeys)
+	errTooMany    = fmt.Errorf("too many keys: a script may use at most %d", keyop.MaxKeys)
 	errNotInteger = errors.New("value is not an integer or out of range")
-	errTTL        = fmt.Errorf("invalid expire time in script: a TTL is 1 ms to %d days", keyop.MaxTTL/(24*time.Hour))
+	errTTL        = fmt.Errorf("invalid expire time in script: the TTL must be between 1 ms and %d days", keyop.MaxTTL/(24*time.Hour))
 	errDatabase   = errors.New("DB index is out of range")
-	errPrefix     = errors.New("the token of this script must not be empty")
+	errPrefix     = errors.New("the token passed to this script must not be empty")
 )
 
 // A call is one execution of a script. Its methods read KEYS and ARGV, counting from 1 as Lua does. They
