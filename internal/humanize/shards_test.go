@@ -46,7 +46,7 @@ func TestShardSet(t *testing.T) {
 			p.Elections[0].Name, p.Elections[2].Name, p.Elections[3].Name = "mail/00", "mail/1/2", "mail/4"
 		}, []string{
 			"4 shards, 3 without an owner, 2 workers", "w1 worker 1", "w2 worker none", "Nobody owns shards 0, 2-3",
-			"Workers below their share normally acquire free shards immediately",
+			"Workers with less than their fair share normally acquire free shards immediately",
 		}},
 		"leaving, and a lock-delay": {func(p *ShardParts) {
 			p.Semaphore.Held, p.Semaphore.Holders, p.Elections[3].Holder.Delayed = 1, p.Semaphore.Holders[:1], durationpb.New(time.Minute)

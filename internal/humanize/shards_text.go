@@ -94,7 +94,7 @@ func (s *ShardSet) Findings() (all []Finding) {
 		addf(true, Info, "The set is waiting for %s to stop working on %s and leave.", g, shardsText(g.shards))
 	}
 	if least, most := s.shares(); !s.OwnersHidden {
-		addf(len(s.Unowned) > len(s.Delayed) && s.Workers > 0, Info, "Workers below their share normally acquire free shards immediately. If shards remain unowned, check the worker with the fewest shards.")
+		addf(len(s.Unowned) > len(s.Delayed) && s.Workers > 0, Info, "Workers with less than their fair share normally acquire free shards immediately. If shards remain unowned, check the worker with the fewest shards.")
 		addf(most-least > 1 && len(s.Unowned) == 0, Info, "The workers own between %d and %d shards. A shard moves only after its owner stops working on it. If the imbalance persists, check the worker with the most shards.", least, most)
 		addf(len(all) == 0 && s.WorkersHidden, Info, "Every shard has an owner.")
 		addf(len(all) == 0, Info, "Every shard has an owner, and the set is balanced.")

@@ -157,5 +157,5 @@ func (e *explainer) addDeadlock(x *explanation, of *coordv1.Description, d *dead
 	if x.Command = d.release(e.App, object); x.Command != "" {
 		x.addf("Stop one of these clients, or revoke one hold: %s", x.Command)
 	}
-	x.addf("To prevent it, make all programs acquire these objects in the same order, or together in one call.")
+	x.addf("To prevent deadlocks, make all programs acquire these objects in the same order, or together in one call.")
 }

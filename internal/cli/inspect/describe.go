@@ -169,7 +169,7 @@ func (d *describer) tables(desc *coordv1.Description, past []*coordv1.PastHold) 
 func (d *describer) writeObject(b *bytes.Buffer, desc *coordv1.Description) {
 	fmt.Fprintf(b, "%s %s: %s\n", humanize.Kind(desc.GetKind()), humanize.QuoteFull(desc.GetName()), humanize.State(desc))
 	if d.stale {
-		fmt.Fprintf(b, "state of one node, at log index %d\n", desc.GetIndex())
+		fmt.Fprintf(b, "local state of one node, as of log index %d\n", desc.GetIndex())
 	}
 	d.writeRetries(b, desc)
 	semaphore := desc.GetKind() == coordv1.Kind_KIND_SEMAPHORE
@@ -268,7 +268,7 @@ func (d *describer) writeHistory(b *bytes.Buffer, past []*coordv1.PastHold) {
 		return
 	}
 	if len(past) == 0 {
-		b.WriteString("\nno past holds are known\n")
+		b.WriteString("\nno hold history is available\n")
 		return
 	}
 	t := newPagedTable(b)

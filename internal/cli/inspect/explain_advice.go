@@ -33,11 +33,11 @@ func (e *explainer) addAdvice(x *explanation, d *coordv1.Description, findings [
 	case unlock != "":
 		x.Command = unlock
 		x.addf("Wait, or revoke the hold: %s", x.Command)
-		x.addf("The holder is then told to stop, and loses its session if it does not. --now ends the hold immediately, even if the holder is still writing.")
+		x.addf("The holder is then told to stop, and loses its session if it does not. Add --now to end the hold immediately, even if the holder is still writing.")
 	default:
 		x.Command = e.revokeCommand(p.GetSessionId())
 		x.addf("Wait, or revoke the holder's session and all its holds: %s", x.Command)
-		x.addf("The holder is then told to stop, and can keep the hold only until its lease expires. --now ends the hold immediately, even if the holder is still writing.")
+		x.addf("The holder is then told to stop, and can keep the hold only until its lease expires. Add --now to end the hold immediately, even if the holder is still writing.")
 	}
 }
 
@@ -48,8 +48,8 @@ func (e *explainer) addUnheldAdvice(x *explanation, d *coordv1.Description) {
 	case grantedInTurn(d.GetKind()):
 		x.addf("It is available now.")
 	case d.GetKind() == coordv1.Kind_KIND_ONCE && d.GetDueIn() != nil:
-		x.addf("It can run again when it has expired, or after you delete it: %sdelete once %s", e.CommandPrefix(), name)
+		x.addf("The function can run again after its result expires. To delete the result now, run: %sdelete once %s", e.CommandPrefix(), name)
 	case d.GetStored():
-		x.addf("It is kept until you delete it: %sdelete %s %s", e.CommandPrefix(), humanize.Kind(d.GetKind()), name)
+		x.addf("The object is kept until it is deleted. To delete it, run: %sdelete %s %s", e.CommandPrefix(), humanize.Kind(d.GetKind()), name)
 	}
 }

@@ -30,7 +30,7 @@ func (e *explainer) findShards(ctx context.Context) (*explanation, error) {
 	case parts.SemaphoreHidden:
 		return nil, err
 	}
-	return nil, &app.Failure{Action: e.action, Reason: "there is no such shard set", Hint: "each set is a semaphore; see coordctl get semaphores", Code: app.ExitNotFound}
+	return nil, &app.Failure{Action: e.action, Reason: "there is no such shard set", Hint: "shard sets are stored as semaphores; to list them, run: coordctl get semaphores", Code: app.ExitNotFound}
 }
 
 // asShards explains an object as a set of shards. It returns nil if the object is none.

@@ -42,7 +42,7 @@ func TestExplainSentences(t *testing.T) {
 				"Duration of the last 12 holds: median 30s, 90th percentile 1m, maximum 5m.",
 				"The current hold is overdue. Once it ends, the first waiter acquires it in less than a second; waiter 2 in about 30s; a new waiter acquires it in about 1m.",
 				"Wait, or revoke the holder's session and all its holds: coordctl --endpoints 10.0.0.1:7600 --insecure-allow-remote session revoke 0000000000000001",
-				"The holder is then told to stop, and can keep the hold only until its lease expires. --now ends the hold immediately, even if the holder is still writing.",
+				"The holder is then told to stop, and can keep the hold only until its lease expires. Add --now to end the hold immediately, even if the holder is still writing.",
 			},
 			command: true,
 		},

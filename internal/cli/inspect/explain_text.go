@@ -121,7 +121,7 @@ func (x *explanation) addHolders(d *coordv1.Description, findings []humanize.Fin
 	for i, p := range d.GetHolders() {
 		switch kind := d.GetKind(); {
 		case i == maxHoldersExplained:
-			x.addf("coordctl describe shows %s.", humanize.Plural(len(d.GetHolders())-i, "more holder"))
+			x.addf("To see %s, use coordctl describe.", humanize.Plural(len(d.GetHolders())-i, "more holder"))
 			return
 		case p.GetDelayed() != nil:
 			x.addf("The last holder was %s.", humanize.Party(p))

@@ -65,7 +65,7 @@ Exit codes: 0 success (even if the list is empty), 3 NAME not found.`,
 			case graph:
 				return graphCommand(a, cmd, args, watch)
 			case a.Output == app.FormatDot:
-				return app.UsageError(cmd, "-o dot needs --graph")
+				return app.UsageError(cmd, "-o dot requires --graph")
 			}
 			resources, err := app.ParseResources(args[0])
 			if err != nil {
@@ -76,7 +76,7 @@ Exit codes: 0 success (even if the list is empty), 3 NAME not found.`,
 			}
 			g := &getter{App: a, resources: resources, names: app.ParsePattern(args[1:]), action: strings.Join(append([]string{"get", args[0]}, humanize.QuoteAll(args[1:])...), " ")}
 			if watch && !resources[0].IsObject() {
-				return app.UsageError(cmd, "-w works for objects, not for "+resources[0].Plural)
+				return app.UsageError(cmd, "-w is not supported for "+resources[0].Plural)
 			}
 			return g.run(cmd.Context(), watch)
 		},
@@ -189,7 +189,7 @@ func (g *getter) eachPage(ctx context.Context, each func(page []*coordv1.ObjectS
 // notFoundFailure returns the failure that no object has a name. If there are similar names, it
 // suggests them.
 func notFoundFailure(ctx context.Context, n *app.Nodes, action, name string, resources []app.Resource) *app.Failure {
-	f := &app.Failure{Action: action, Reason: "nobody holds it or waits for it", Hint: "see coordctl get " + resources[0].Plural, Code: app.ExitNotFound}
+	f := &app.Failure{Action: action, Reason: "nobody holds it or is waiting for it", Hint: "see coordctl get " + resources[0].Plural, Code: app.ExitNotFound}
 	if len(resources) == 1 && !grantedInTurn(resources[0].Kind) {
 		f.Reason = "there is no such " + resources[0].Name
 	}

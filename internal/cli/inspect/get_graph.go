@@ -26,7 +26,7 @@ func graphCommand(a *app.App, cmd *cobra.Command, args []string, watch bool) err
 	case a.Output == app.FormatWide:
 		return app.UsageError(cmd, "-o wide does not work with --graph: use table, dot or json")
 	case len(args) == 1:
-		return app.UsageError(cmd, "--graph needs KIND and NAME, or neither")
+		return app.UsageError(cmd, "--graph requires both KIND and NAME, or neither")
 	case len(args) == 2:
 		r, err := app.ParseObjectKind(args[0])
 		if err != nil {
@@ -124,7 +124,7 @@ func (g *graphPrinter) print(r *coordv1.GetWaitGraphResponse) error {
 		}
 	}
 	if len(r.GetCalls()) == 0 {
-		b.WriteString("nobody waits\n")
+		b.WriteString("nobody is waiting\n")
 	}
 	for _, note := range notes {
 		b.WriteString(note + "\n")

@@ -61,7 +61,7 @@ func TestGetSuggestsSimilarNames(t *testing.T) {
 	node := &fakeNode{objects: []*coordv1.ObjectSummary{lockOf("deploy-a"), lockOf("deploz"), lockOf("nightly")}}
 	code, out, errs := node.run(t, "get", "lock", "deploy")
 	if code != app.ExitNotFound || out != "" ||
-		errs != "coordctl: get lock deploy: nobody holds it or waits for it; did you mean deploy-a or deploz?\n" {
+		errs != "coordctl: get lock deploy: nobody holds it or is waiting for it; did you mean deploy-a or deploz?\n" {
 		t.Errorf("exit code %d: %s%s", code, out, errs)
 	}
 	code, out, errs = node.run(t, "get", "locks,elections", "zzz", "-o", "json")

@@ -46,7 +46,7 @@ func (g *getter) handle(ctx context.Context, r *coordv1.WatchResponse, restarted
 
 // reportSkipped tells the user that up to n changes were missed.
 func (g *getter) reportSkipped(n uint64) error {
-	fmt.Fprintf(g.Stderr, "coordctl: %s: up to %d changes were missed; the current objects follow\n", g.action, n)
+	fmt.Fprintf(g.Stderr, "coordctl: %s: up to %d changes were missed; listing the current objects again\n", g.action, n)
 	if g.Output != app.FormatJSON {
 		return nil
 	}

@@ -36,9 +36,9 @@ func (x *explanation) explainLimiter(r *coordv1.ExplainObjectResponse) {
 	case rate >= math.MaxFloat64, d.GetTokens() >= 1 && d.GetWaiting() == 0:
 		x.addf("A token is available now.")
 	case d.GetBucket().GetBurst() == 0:
-		x.addf("It rejects all calls until you raise its burst: coordctl limit --set --burst N %s", name)
+		x.addf("The limiter rejects all calls until you raise its burst: coordctl limit --set --burst N %s", name)
 	case rate == 0:
-		x.addf("It gets no new tokens until you raise its rate: coordctl limit --set --rate RATE %s", name)
+		x.addf("The limiter will not refill until you raise its rate: coordctl limit --set --rate RATE %s", name)
 	default:
 		x.addf("At this rate, %s.", expectedWaitsText(r, "proceeds"))
 		x.addf("Wait, or raise the rate: coordctl limit --set --rate RATE %s", name)

@@ -43,7 +43,7 @@ func (e *explainer) addKeyAdvice(x *explanation, p *coordv1.Party) {
 	default:
 		x.Command = e.revokeCommand(p.GetSessionId())
 		x.addf("Wait, or revoke the key: %s", x.Command)
-		x.addf("A revoked key cannot be extended, so the lock is released when the key expires. --now releases the lock immediately, even if the holder is still writing.")
+		x.addf("A revoked key cannot be extended, so the lock is released when the key expires. Add --now to release the lock immediately, even if the holder is still writing.")
 	}
 }
 

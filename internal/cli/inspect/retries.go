@@ -56,7 +56,7 @@ func (e *explainer) addRetries(x *explanation, d *coordv1.Description) {
 		x.addf("The next delayed element can be received in %s.", humanize.Duration(d.GetDueIn().AsDuration()))
 	}
 	if n := int(d.GetSetAside()); n > 0 {
-		x.addf("%s %s set aside, because the dead-letter channel is full or cannot be used. Make room there, or try again: %sredrive %s",
+		x.addf("%s %s set aside, because the dead-letter channel is full or cannot be used. Free up space in that channel, or retry with: %sredrive %s",
 			humanize.Plural(n, "dead letter"), app.IsAre(n), e.CommandPrefix(), name)
 	}
 	if len(d.GetDeadLetters()) == 0 {

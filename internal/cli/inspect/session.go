@@ -219,7 +219,7 @@ func revokeSession(ctx context.Context, a *app.App, id uint64, now bool) error {
 	}
 	if redis {
 		fmt.Fprintf(a.Stderr, "coordctl: session %[1]s revoked; its Redis client is not notified, but cannot extend the key, which expires after its TTL; "+
-			"to delete it immediately, or if it has no TTL: %[2]ssession revoke --now %[1]s\n", humanize.SessionID(id), a.CommandPrefix())
+			"if the key has no TTL or must be deleted immediately, run: %[2]ssession revoke --now %[1]s\n", humanize.SessionID(id), a.CommandPrefix())
 		return nil
 	}
 	if now {

@@ -104,7 +104,7 @@ func printTopReport(ctx context.Context, a *app.App, config top.Config, once boo
 		return err
 	}
 	if !once {
-		fmt.Fprintln(a.Stderr, "coordctl: top printed one report, because the live view needs a terminal and TERM; over ssh, use ssh -t")
+		fmt.Fprintln(a.Stderr, "coordctl: top printed one report, because the live view requires a terminal and the TERM variable; over SSH, use ssh -t")
 	}
 	return nil
 }
@@ -119,7 +119,7 @@ func topFailure(err error) error {
 	if errors.Is(err, top.ErrTooOld) {
 		return &app.Failure{Action: "top", Reason: "the nodes are too old for this command", Hint: app.UpgradeHint + ". Until then, use coordctl get all -w", Code: app.ExitRefused}
 	}
-	return &app.Failure{Action: "top", Reason: err.Error(), Hint: "coordctl top --once needs no terminal", Code: app.ExitFailed}
+	return &app.Failure{Action: "top", Reason: err.Error(), Hint: "to print a report without a terminal, run: coordctl top --once", Code: app.ExitFailed}
 }
 
 // hasScreen reports whether a user can see a screen and press keys.

@@ -183,14 +183,14 @@ func (u *unlocker) choose(holders []*coordv1.Party) (*coordv1.Party, error) {
 	case len(holders) == 0:
 		return nil, &app.Failure{
 			Action: u.action, Reason: "nobody holds a " + humanize.Kind(u.kind) + " with this name",
-			Hint: "coordctl get all " + shell.Operand(u.name) + " shows objects of all kinds", Code: app.ExitNotFound,
+			Hint: "to search all kinds of objects, run: coordctl get all " + shell.Operand(u.name), Code: app.ExitNotFound,
 		}
 	case holders[0].GetSeq() == 0: // the leader does not number holds
 		return nil, u.notUpgradedError(holders[0])
 	case len(chosen) == 0:
 		f := &app.Failure{Action: u.action, Reason: "that hold has ended or never existed", Hint: "omit --session and --seq only if you mean the current holder", Code: app.ExitNotFound}
 		if len(holders) >= minHoldersListed {
-			f.Reason, f.Hint = fmt.Sprintf("that hold is not among the %d that the cluster lists", len(holders)), "if it exists, revoke its session: coordctl session revoke "+humanize.SessionID(u.session)
+			f.Reason, f.Hint = fmt.Sprintf("that hold is not among the %d holds listed by the cluster", len(holders)), "if it exists, revoke its session: coordctl session revoke "+humanize.SessionID(u.session)
 		}
 		return nil, f
 	case len(chosen) == 1:
@@ -200,7 +200,7 @@ func (u *unlocker) choose(holders []*coordv1.Party) (*coordv1.Party, error) {
 		return nil, err
 	}
 	return nil, &app.Failure{
-		Action: u.action, Reason: "there are several holds, and nothing was revoked",
+		Action: u.action, Reason: "there are several holds, so nothing was revoked",
 		Hint: "choose one with --session ID, and with --seq N if that session has several", Code: app.ExitUsage,
 	}
 }
@@ -245,7 +245,7 @@ func (u *unlocker) revokeError(p *coordv1.Party, err error) error {
 	case app.ReasonOf(f.Err) == coordv1.Reason_REASON_UNFIT && !humanize.HasLease(p) && !u.now:
 		f.Hint = "end it immediately with --now"
 	case f.Code == app.ExitNotFound && !f.MaybeDone:
-		f.Reason, f.Hint = "the hold of "+humanize.Party(p)+" has just ended, and nothing was revoked", ""
+		f.Reason, f.Hint = "the hold of "+humanize.Party(p)+" has just ended, so nothing was revoked", ""
 	case f.Code == app.ExitNotFound:
 		f.Reason = "the hold of " + humanize.Party(p) + " has already ended"
 	}
@@ -280,7 +280,7 @@ func (u *unlocker) revokedText(p *coordv1.Party, r *coordv1.RevokeHoldResponse) 
 	case p.GetRedis():
 		s += "; its client is not notified, but cannot extend the key"
 	case !r.GetSessionRevoked():
-		s += "; its client is told to stop, and loses its whole session if it keeps the hold for " + humanize.Duration(p.GetTtl().AsDuration())
+		s += "; its client will be told to stop, and will lose its whole session if it keeps the hold for " + humanize.Duration(p.GetTtl().AsDuration())
 	}
 	if r.GetSessionRevoked() && !p.GetRedis() {
 		s += "; the whole session is revoked, and its other holds end when its lease expires"

@@ -43,7 +43,7 @@ func (u *unlocker) awaitEnd(ctx context.Context, p *coordv1.Party, within time.D
 		case expired:
 			return &app.Failure{
 				Action: u.action, Reason: "the hold is revoked, but has not ended yet: " + obstacleOf(present) + "; " + remainingText(within-waited),
-				Hint: "--now ends it immediately", Code: app.ExitTimeout,
+				Hint: "use --now to end the hold immediately", Code: app.ExitTimeout,
 			}
 		case err == nil:
 			if answered = time.Now(); waited >= app.QuietPeriod && obstacleOf(present) != reported {
@@ -99,5 +99,5 @@ func remainingText(left time.Duration) string {
 	if left <= 0 {
 		return "it should have ended by now"
 	}
-	return "it ends within " + humanize.Duration((left + time.Second - 1).Truncate(time.Second))
+	return "it will end within " + humanize.Duration((left + time.Second - 1).Truncate(time.Second))
 }

@@ -71,7 +71,7 @@ func window(p *page, selected int, scroll *int, height int) []line {
 			lines[y] = line{selectionMark + p.rows[i].text, styleSelected}
 		case i >= len(p.rows):
 		case y == height-1 && i < len(p.rows)-1 && selected < 0 && y > 0:
-			lines[y] = line{"  (Down shows more)", styleHeading}
+			lines[y] = line{"  (press Down for more)", styleHeading}
 		default:
 			lines[y] = line{strings.Repeat(" ", len(selectionMark)) + p.rows[i].text, p.rows[i].style}
 		}
@@ -120,7 +120,7 @@ func countsText(s *coordv1.StatusResponse) string {
 
 // notice says why the data may be old. It is empty if they are current.
 func (m *model) notice() string {
-	old := "OLD DATA, read " + humanize.Duration(m.now.Sub(m.readAt).Truncate(time.Second)) + " ago: "
+	old := "STALE DATA, read " + humanize.Duration(m.now.Sub(m.readAt).Truncate(time.Second)) + " ago: "
 	switch {
 	case m.readErr != nil:
 		return old + m.readErr.Error()
@@ -138,7 +138,7 @@ func nodeNotice(s *snapshot) string {
 	case s.status.GetLeaderId() == "":
 		return "NO LEADER: showing the node's last known state, which may be stale"
 	}
-	return "OLD DATA: the node is not ready: " + s.status.GetNotReadyReason()
+	return "STALE DATA: the node is not ready: " + s.status.GetNotReadyReason()
 }
 
 // tabs lists the views. If the names do not fit, only the open view has its name.

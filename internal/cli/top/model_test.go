@@ -79,13 +79,13 @@ func TestKeysAnswerDuringSlowRead(t *testing.T) {
 	slow, _ := u.startRead()
 	u.types("j")
 	u.waits(3 * time.Second)
-	u.sees("OLD DATA, read 5s ago: waiting for a node to respond", "> limiter api")
+	u.sees("STALE DATA, read 5s ago: waiting for a node to respond", "> limiter api")
 	u.types("5")
 	s, err := read(t.Context(), u.cluster, slow)
 	u.finishRead(slow, s, err)
 	u.sees("[5 Sessions]", "Reading...", "!api")
 	u.waits(0)
-	u.sees("2 sessions", "!OLD DATA")
+	u.sees("2 sessions", "!STALE DATA")
 }
 
 func TestChoiceOfNode(t *testing.T) {
@@ -104,7 +104,7 @@ func TestChoiceOfNode(t *testing.T) {
 		n.failures["Status"] = status.Error(codes.Unavailable, "")
 	}
 	u.waits(time.Minute)
-	u.sees("OLD DATA, read 1m ago: no node answers", "limiter api")
+	u.sees("STALE DATA, read 1m ago: no node answers", "limiter api")
 }
 
 func TestOldNodes(t *testing.T) {
@@ -161,7 +161,7 @@ func TestActionsApplyToTheQuestion(t *testing.T) {
 
 func TestReleaseSaysWhatHappensToEachKindOfHolder(t *testing.T) {
 	for holder, want := range map[string]string{
-		"":                      "does not do so within 15s",
+		"":                      "fails to comply within 15s",
 		"redis: true":           "The Redis client is not notified",
 		"delayed {seconds: 60}": "Nothing changes unless you force",
 	} {

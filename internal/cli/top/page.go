@@ -149,7 +149,7 @@ func (p *page) refusal(s *snapshot) {
 	reason := operror.Strip(operror.FromStatus(s.refusal)).Error()
 	switch {
 	case s.tooOld():
-		p.print(styleWarning, "This node is too old for coordctl top. Upgrade the nodes; coordctl status shows their versions.")
+		p.print(styleWarning, "This node is too old for coordctl top. Upgrade the nodes. To see their versions, run: coordctl status")
 	case status.Code(s.refusal) != codes.PermissionDenied:
 		p.print(styleWarning, "The node rejected the request: "+reason)
 	default:

@@ -53,7 +53,7 @@ func (q *question) page(l layout) *page {
 	var text []string
 	switch q.verb {
 	case verbRevoke:
-		text = append([]string{when(s.client != "", "Client: "+s.client), "All its holds and waits end with it."}, q.ends...)
+		text = append([]string{when(s.client != "", "Client: "+s.client), "This also ends all its holds and waits."}, q.ends...)
 		if !q.complete() {
 			text = append(text, "Loading its holds and waits...")
 		}
@@ -81,7 +81,7 @@ func (q *question) page(l layout) *page {
 
 // effect says when a revocation or a release takes effect, and what it risks.
 func (q *question) effect() string {
-	const withoutStream = "it has no stream and so cannot be notified about an individual hold."
+	const withoutStream = "it has no open stream on which to be notified."
 	hold := q.subject.hold
 	switch {
 	case q.verb == verbRedrive:
@@ -97,7 +97,7 @@ func (q *question) effect() string {
 	case hold.GetRedis():
 		return "The Redis client is not notified, but cannot extend its key. A key without a TTL remains unless you force this action."
 	}
-	return "The client is asked to release the hold. Its whole session is revoked if it does not do so within " +
+	return "The client is asked to release the hold. Its whole session is revoked if it fails to comply within " +
 		duration(hold.GetTtl()) + ", or if " + withoutStream
 }
 

@@ -86,7 +86,7 @@ func (p *page) objectList(s *snapshot, noun string, columns []column, cells func
 	}
 	p.print(stylePlain, title)
 	if n := s.contention.GetCycles(); n > 0 {
-		p.print(styleDanger, fmt.Sprintf("DEADLOCK: %s of waits; view %d, %s, shows which hold to release", plural(n, "cycle"), viewWaits, viewWaits))
+		p.print(styleDanger, fmt.Sprintf("DEADLOCK: %s found; to see which hold to release, press %d (%s)", plural(n, "cycle"), viewWaits, viewWaits))
 	}
 	var rows []tableRow
 	for _, f := range found {

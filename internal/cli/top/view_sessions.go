@@ -76,7 +76,7 @@ func (p *page) sessionDetails(x *coordv1.Session) {
 	}
 	p.print(stylePlain, capitalize(joinWords(plural(x.GetHolds(), "hold"), plural(x.GetWaits(), "waiting call"), lease)))
 	if x.GetRevoked() {
-		p.print(styleWarning, "It is revoked and lasts only until its lease expires.")
+		p.print(styleWarning, "The session is revoked and lasts only until its lease expires.")
 	}
 	metadata := x.GetWho().GetMetadata()
 	var pairs []string
@@ -116,7 +116,7 @@ const maxObjectsInQuestion = 5
 func sessionSummary(s *snapshot) []string {
 	var lines []string
 	if x := s.foundSession(); x != nil {
-		lines = append(lines, fmt.Sprintf("It has %s and %s now.", plural(x.GetHolds(), "hold"), plural(x.GetWaits(), "waiting call")))
+		lines = append(lines, fmt.Sprintf("It currently has %s and %s.", plural(x.GetHolds(), "hold"), plural(x.GetWaits(), "waiting call")))
 	} else {
 		lines = append(lines, "It may have holds and waiting calls that you cannot see.")
 	}

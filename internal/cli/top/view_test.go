@@ -109,7 +109,7 @@ func TestForbiddenViewsSaySo(t *testing.T) {
 	u.types("2")
 	u.sent("GetContention", `kind: KIND_LOCK prefix: "deploy/"`)
 	u.types("5")
-	u.sees("Forbidden: ann may not read this", "!OLD DATA")
+	u.sees("Forbidden: ann may not read this", "!STALE DATA")
 	u.types("1 Enter Enter")
 	u.sees("Session 000000000000000a", "Forbidden", "holds lock deploy/")
 
@@ -144,7 +144,7 @@ func TestObjectShowsDeadLetters(t *testing.T) {
 func TestFirstViewShowsDeadlocks(t *testing.T) {
 	node := newNode("")
 	node.answers["SearchObjects"] = `total: 1 contended: 1 objects {summary {kind: KIND_LOCK name: "a" waiting: 2}}`
-	newUser(t, Config{}, node).sees("DEADLOCK: 1 cycle of waits; view 2, Waits", "[CYCLE]")
+	newUser(t, Config{}, node).sees("DEADLOCK: 1 cycle found; to see which hold to release, press 2 (Waits)", "[CYCLE]")
 	node.answers["GetContention"] = `contended: 1`
 	newUser(t, Config{}, node).sees("!DEADLOCK", "!CYCLE")
 }

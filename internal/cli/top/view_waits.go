@@ -33,7 +33,7 @@ func (p *page) waits(s *snapshot) {
 		st = styleDanger
 	}
 	p.print(st, joinWords(listTitle(s.query, "contended object", len(g.contended), c.GetContended()),
-		plural(c.GetCycles(), "cycle"), plural(int64(len(c.GetRefused())), "refused deadlock")))
+		plural(c.GetCycles(), "cycle"), plural(int64(len(c.GetRefused())), "prevented deadlock")))
 	if c.GetCut() {
 		p.print(styleWarning, "There are too many waiting calls to check, so some cycles may not be shown.")
 	}
@@ -133,7 +133,7 @@ func (g *graph) follow(section string, object int32, depth int) {
 
 func (p *page) refusedDeadlock(n int, r *coordv1.RefusedDeadlock) {
 	p.print(stylePlain, "")
-	p.print(styleWarning, "REFUSED DEADLOCK, "+duration(r.GetAgo())+" ago: the first of these calls was rejected")
+	p.print(styleWarning, "DEADLOCK PREVENTED "+duration(r.GetAgo())+" ago: the first of these calls was rejected")
 	for i, w := range r.GetWaits() {
 		var holds []string
 		for _, h := range w.GetHolds() {

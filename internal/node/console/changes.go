@@ -190,7 +190,7 @@ func (c *Console) redrive(ctx context.Context, v *view) error {
 	defer cancel()
 	moved, err := c.moveDeadLetters(ctx, name, v.form.Get("from"), count)
 	c.logChange(ctx, v, "send dead letters back", err, "channel", shorten(name), "moved", moved)
-	text := fmt.Sprintf("Sent back to %s: %s of %s.", shorten(name), humanize.Count(moved), humanize.Count(count))
+	text := fmt.Sprintf("Sent back to %s: %s of %s requested.", shorten(name), humanize.Count(moved), humanize.Count(count))
 	if p := problemOfChange(err); p != nil {
 		if moved > 0 {
 			p.Title, p.Text = "Only part of the request is confirmed", text+" Then an error occurred: "+p.Text

@@ -147,6 +147,6 @@ func (c *Console) redriveLetter(ctx context.Context, v *view) error {
 		return err
 	}
 	v.Title = "The dead letter was sent back"
-	v.Content = result{"It is in " + shorten(name) + " again.", link{"Watch the channel", v.objectURL(coordv1.Kind_KIND_CHAN, name)}}
+	v.Content = result{"It was returned to channel " + shorten(name) + ".", link{"Watch the channel", v.objectURL(coordv1.Kind_KIND_CHAN, name)}}
 	return nil
 }

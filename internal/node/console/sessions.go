@@ -98,7 +98,7 @@ func (c *Console) describeSession(ctx context.Context, v *view, id uint64) (*ses
 		return nil, err
 	}
 	if len(r.GetSessions()) == 0 {
-		return nil, &problem{http.StatusNotFound, "The session has ended", "There is no session " + humanize.SessionID(id) + " in the cluster now."}
+		return nil, &problem{http.StatusNotFound, "The session has ended", "Session " + humanize.SessionID(id) + " was not found in the cluster."}
 	}
 	s := r.GetSessions()[0]
 	page := &sessionPage{sessionRow: v.newSessionRow(s)}

@@ -49,7 +49,7 @@ func (l Links) session(id uint64) string {
 func render(name string, data any) (template.HTML, error) {
 	t, err := templates()
 	if err != nil {
-		return "", fmt.Errorf("parse templates of figures: %w", err)
+		return "", fmt.Errorf("parse figure templates: %w", err)
 	}
 	var b strings.Builder
 	if err := t.ExecuteTemplate(&b, name, data); err != nil {
