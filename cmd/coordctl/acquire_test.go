@@ -30,7 +30,7 @@ func (nodeWithoutLeader) Status(context.Context, *coordv1.StatusRequest) (*coord
 // leads, and does not claim that somebody holds the lock.
 func TestLockReportsMissingLeader(t *testing.T) {
 	addr := clitest.Serve(t, func(s *grpc.Server) { coordv1.RegisterClusterServiceServer(s, nodeWithoutLeader{}) })
-	want := "coordctl: no leader at " + addr + ": no leader known; try again: it is unknown whether anyone holds deploy\n"
+	want := "coordctl: no leader at " + addr + ": no leader known; could not determine whether anyone holds deploy; try again\n"
 	for _, wait := range []string{"1100ms", "5s", "25s"} { // the node may answer too late on a busy machine
 		var out, errs strings.Builder
 		args := []string{"--endpoints", addr, "lock", "-w", wait, "deploy", "--", "true"}
@@ -97,7 +97,7 @@ func TestTimeoutHint(t *testing.T) {
 	if strings.HasPrefix(message, "coordctl: no response from ") { // the session took more than a second
 		message, err = lines.ReadString('\n')
 	}
-	if want := "; --timeout 1m only limits how long the cluster may take to respond: to give up after 1m, use -w 1m\n"; err != nil || !strings.HasSuffix(message, want) {
+	if want := "; --timeout 1m only limits how long the cluster may take to respond (to stop waiting after 1m, use -w 1m)\n"; err != nil || !strings.HasSuffix(message, want) {
 		t.Errorf("the message is %q, %v", message, err)
 	}
 	if err := hold.Unlock(t.Context()); err != nil {

@@ -203,7 +203,7 @@ func scriptCommands() map[string]func(*testscript.TestScript, bool, []string) {
 
 // slowClusterMessages are correct messages about a cluster that takes its time.
 var slowClusterMessages = regexp.MustCompile(
-	`(?m)^coordctl: (no response from .* yet; trying for .*|waiting for .*: .*|.*: waiting: .*|.*: the cluster has not confirmed the release; .*)\n`)
+	`(?m)^coordctl: (no response from .* yet; retrying for up to .*|waiting for .*: .*|.*: waiting: .*|.*: the cluster has not confirmed the release; .*)\n`)
 
 // noAnswerMessages are the failures to acquire something if the cluster does not say within a second
 // who holds it.

@@ -38,7 +38,7 @@ A is stopped .*
 B holds orders/42, with token (\d+)
 B has written
 A resumes .*
-A is refused: orders/42: stale fencing token \d+: (\d+) was seen(?s:.*)
+A is refused: orders/42: stale fencing token \d+ \(the highest token seen is (\d+)\)(?s:.*)
 the order is paid by B; payments in the ledger: 1
 $`},
 		"unfenced": {[]string{"-unfenced"}, coordd, `^building and starting coordd \.\.\.

@@ -192,9 +192,9 @@ func TestTicksWithWrongClocks(t *testing.T) {
 	setTime("c", 72*time.Hour)
 	h.await("c.log", "skipped the missed ticks from 2031-03-02 to 2031-03-03", 1)
 	setTime("c", 47*time.Hour)
-	h.await("c.log", "ahead of this clock", 1)
+	h.await("c.log", "ahead of the local clock", 1)
 	setTime("c", 48*time.Hour)
-	h.await("c.log", "ahead of this clock", 2)
+	h.await("c.log", "ahead of the local clock", 2)
 	setTime("c", 96*time.Hour)
 	h.await("cron.log", "2031-03-05", 1)
 	if got, want := h.read("cron.log"), "2031-03-04\n2031-03-05\n"; got != want {

@@ -110,7 +110,7 @@ func TestMutualTLS(t *testing.T) {
 		flags         []string
 		fault, advice string
 	}{
-		"no certificate": {noCert, "it requires a client certificate", "pass one with --cert FILE --key FILE"},
+		"no certificate": {noCert, "it requires a client certificate", "pass a certificate with --cert FILE --key FILE"},
 		"no TLS": {
 			nil, "it closed the connection: it is not ready, or requires TLS or another certificate",
 			"check the node's /readyz; if it uses TLS, pass --cacert FILE",
@@ -125,7 +125,7 @@ func TestMutualTLS(t *testing.T) {
 		},
 		"another host": {
 			append(alice, "--server-name", "n9.example"), "its certificate is for another host: certificate is valid for localhost, not n9.example",
-			"use one of its names",
+			"use one of the certificate's names",
 		},
 	} {
 		for _, command := range [][]string{{"session", "ls"}, {"lock", "-w", "5", "demo", "--", "true"}, {"map", "get", "m", "k"}} {
@@ -138,7 +138,7 @@ func TestMutualTLS(t *testing.T) {
 	}
 	own.issue(t, "old", -2*time.Hour, -time.Hour)
 	own.issue(t, "soon", time.Hour, 2*time.Hour)
-	for name, want := range map[string]string{"old": "old.pem: it expired on", "soon": "soon.pem: it is not valid before"} {
+	for name, want := range map[string]string{"old": "old.pem: the certificate expired on", "soon": "soon.pem: the certificate is not valid before"} {
 		if out, err := coordctl(ctx, t, c, append(own.clientFlags(name), "status")...); err == nil || !strings.Contains(out, want) {
 			t.Errorf("certificate %s: %v, want %q\n%s", name, err, want, out)
 		}

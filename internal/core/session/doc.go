@@ -79,9 +79,9 @@
 // collect them.
 //
 // A Once stores its own result, so a client that misses the response can simply retry. If the result
-// has expired by then, however, the retry could run the function a second time. To prevent this, a
-// result that can expire is also copied to the session of each caller that was waiting to run the
-// function. A session gets a copy only if it has room for one.
+// has expired by then, however, the retry could run the function a second time. To prevent this, each
+// caller that was waiting to run the function gets a copy of any result that can expire. The copy is
+// stored in the caller's session if there is room.
 //
 // B4. A single op, End, both cancels waiting calls and releases holds. It identifies the target call
 // by sequence number. A different op is used to release only some of a hold's semaphore permits.
