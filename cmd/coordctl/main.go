@@ -33,9 +33,9 @@ func rootCommand(a *app.App) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "coordctl",
 		Short: "Run commands under distributed locks and manage a coordd cluster",
-		Long: `coordctl runs a command while holding a lock, semaphore permits or an election's
-leadership in a coordd cluster. It also provides access to the cluster's rate limiters,
-channels, wait groups and maps, and shows who is holding or waiting for each object.
+		Long: `coordctl runs a command while holding a lock or semaphore permits, or while acting as the
+elected leader. It also provides access to a coordd cluster's rate limiters, channels,
+wait groups and maps, and shows who is holding or waiting for each object.
 
 The lock, sem, limit, elect, shards, once, recv --ack and waitgroup run subcommands return
 the exit code of the command they run, or one of the following:

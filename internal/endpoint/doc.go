@@ -27,7 +27,7 @@
 //     switching.
 //   - The client sends its cluster ID in the coord-cluster metadata of every call except Status. A
 //     node in a different cluster rejects the call with WRONG_CLUSTER. This check is needed because a
-//     load balancer may route a new connection to a different node.
+//     load balancer might route a new connection to a different node.
 //
 // To decide whether two nodes belong to the same cluster, the package compares only the IDs that both
 // nodes report. An ID can be missing if a node has not joined a cluster yet or runs an older release.

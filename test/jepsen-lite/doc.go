@@ -34,8 +34,8 @@
 // fault and repairs the damage as an operator or process supervisor would.
 //
 // Some faults destroy a node's data, demote a voter or remove a member. These faults are injected only
-// when all nodes are ready and no other fault is active. Otherwise, the cluster could lose a majority
-// of its nodes, which coordd is not designed to survive.
+// when all nodes are ready and no other fault is active. Without this restriction, the cluster could
+// lose a majority of its nodes, which coordd is not designed to survive.
 //
 // # Workloads that measure time
 //

@@ -74,7 +74,7 @@ func snapshotSkipWaitCommand(a *app.App) *cobra.Command {
 lease in the backup to expire.
 
 Use this command only if all of the old cluster's nodes and clients have stopped.
-Otherwise, clients of the old and new clusters may both believe they hold the same lock,
+Otherwise, clients of the old and new clusters might both believe they hold the same lock,
 leaving only fencing tokens to protect your data.
 
 Exit codes:

@@ -28,7 +28,7 @@ remote members without TLS, pass --insecure-allow-remote and do not use a token.
 member does not respond, its row shows its name and the address that was tried. If other
 nodes can still reach that member, the READY column shows "unknown".
 
-The second table describes each node's log, and may be a few seconds out of date:
+The second table describes each node's log, and might be a few seconds out of date:
 
   BEHIND     the number of entries not yet applied
   LOG        the range of stored entries

@@ -54,8 +54,8 @@ func (g *getter) reportSkipped(n uint64) error {
 }
 
 // printPresent prints the current state of the watched objects. If the "only" argument is non-nil,
-// printPresent prints just that object. Otherwise, it fetches the list from the cluster. Because the
-// watch is already running by then, a concurrent change is never missed, although it might be printed
+// printPresent prints just that object instead of fetching the list from the cluster. The watch starts
+// before the list is fetched, so a concurrent change is never missed, although it might be printed
 // twice.
 func (g *getter) printPresent(ctx context.Context, only *coordv1.Description) error {
 	t := newObjectTable(g.App, g.resources)

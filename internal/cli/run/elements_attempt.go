@@ -54,7 +54,8 @@ func (w *elementWorker) process(ctx context.Context, c *client.Client, element e
 
 // survive reports whether the worker should continue with the next element. A non-nil err means that
 // the current element might no longer be reserved for this worker. The worker stops if --follow is not
-// set or an operator revoked the element. Otherwise, it prints any error as a warning and continues.
+// set or if an operator revoked the element. In all other cases, the worker prints any error as a
+// warning and continues.
 func (w *elementWorker) survive(follow bool, element elementHold, err error) (goOn bool, _ error) {
 	if err == nil || !follow || isRevoked(element.Err()) {
 		return follow && err == nil, err

@@ -26,8 +26,8 @@ import (
 //	PUT /fenced/KEY, PUT /plain/KEY    sets the value and returns it
 //
 // Requests to /plain always succeed. Requests to /fenced require a fencing token, and fail with status
-// 409 if the server has seen a higher token. Reads require the token too. Otherwise, the previous lock
-// holder could overwrite a value that the current holder has just read.
+// 409 if the server has seen a higher token. Reads require the token too, so that the previous lock
+// holder cannot overwrite a value that the current holder has just read.
 type Register struct {
 	http.Handler
 	mu     sync.Mutex  // held during the check of a token and the write that follows
