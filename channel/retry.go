@@ -73,8 +73,8 @@ func validatePolicy(obj core.Object, p core.RetryPolicy) (core.Code, int64) {
 
 // Fail ends a hold after a failed attempt, and reports whether the element became a dead letter. If
 // the element has no attempts left or permanent is set, it becomes a dead letter and is set aside for
-// MoveDeadLetters. Otherwise it returns to the buffer after its backoff. The caller may set permanent
-// only if a dead-letter channel is configured.
+// MoveDeadLetters. In all other cases, the element returns to the buffer after its backoff. The caller
+// may set permanent only if a dead-letter channel is configured.
 func (t *Table) Fail(id core.ID, obj core.Object, reason string, permanent bool) (dead bool) {
 	c, d := t.takeDelivery(id, obj)
 	switch p := c.policy; {
@@ -103,8 +103,8 @@ func backoff(p core.RetryPolicy, attempt int64) int64 {
 	return min(pause, longest)
 }
 
-// Undeliver takes back an element that was delivered to a client but never used. The element returns
-// to its original position, and the delivery does not count as an attempt.
+// Undeliver requeues an element that was delivered to a client but never used. The element returns to
+// its original position, and the delivery does not count as an attempt.
 func (t *Table) Undeliver(id core.ID, obj core.Object) {
 	c, d := t.takeDelivery(id, obj)
 	d.attempts--

@@ -30,7 +30,7 @@ const closeTimeout = time.Second // for sending the last releases
 // as well as methods that take no context, such as [Chan.Send].
 //
 // Shutdown does not signal running work to stop. To call Shutdown while you hold a lock, use a
-// separate goroutine. Otherwise Shutdown blocks waiting for you to release that lock.
+// separate goroutine. Shutdown blocks until you release that lock.
 func (c *Client) Shutdown(ctx context.Context) error {
 	s := c.session
 	s.mu.Lock()

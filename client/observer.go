@@ -72,7 +72,8 @@ func (o *observer) handleResponse(resp *coordv1.WatchResponse) error {
 
 // currentState converts an election's description into a Leader. If there is no leader, the result is
 // marked as vacant and describes the previous leader. During a lock delay, the description still names
-// that leader. Otherwise, currentState falls back on the last leader that this observer saw.
+// that leader. If there is no lock delay, currentState falls back on the last leader that this
+// observer saw.
 func (o *observer) currentState(d *coordv1.Description) Leader {
 	now := leaderFrom(d)
 	if !now.Vacant {

@@ -24,8 +24,8 @@ const listPause = 50 * time.Microsecond
 // owns too few, it campaigns for more.
 //
 // Workers are ranked by age. If the shards do not divide evenly, the oldest workers get one extra
-// shard each. With this ranking, existing workers only give up shards when a worker joins, and only
-// gain shards when a worker leaves. They never need to exchange shards with each other.
+// shard each. With this ranking, existing workers only release shards when a worker joins, and only
+// acquire shards when a worker leaves. They never need to exchange shards with each other.
 //
 // A stale worker list can delay rebalancing, but it cannot give a shard two owners, because each
 // shard's owner is chosen by an election.

@@ -28,8 +28,8 @@
 //
 // # Once invariants
 //
-//   - The call that is running a Once's function is called the runner, and holds the Once exclusively.
-//     A Once never has both a result and a runner. If it has neither, nothing is stored.
+//   - The call that is running the function passed to a Once is called the runner, and holds the Once
+//     exclusively. A Once never has both a result and a runner. If it has neither, nothing is stored.
 //   - A result is immutable. It is kept until it expires or the Once is deleted.
 //
 // # Rules
@@ -45,7 +45,8 @@
 //     and future calls to Wait return an error. Further calls to Done have no effect.
 //   - If the counter is zero, Add starts a new round of tasks and clears the "cut short" mark.
 //     Deleting the group has the same effect. Applications should use a different group name for each
-//     round. Otherwise, a late Done from the previous round decrements the new round's counter.
+//     round. If a name is reused, a late Done from the previous round decrements the new round's
+//     counter.
 //   - The counter cannot become negative, so an extra call to Done is rejected and has no effect. If
 //     the group is marked as "cut short", the extra call is ignored instead.
 //   - A session can have unfinished tasks in up to 10,000 groups. This limit bounds the cost of ending

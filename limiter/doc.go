@@ -41,8 +41,8 @@
 //   - Because a reservation's due time is fixed, the reservation overtakes any earlier waiter that is
 //     still queued at that time. A waiter can be delayed this long if a log entry is late, if Adjust
 //     takes tokens, or if a cancelled call leaves tokens unused.
-//   - When the rate changes, all reservations take their tokens immediately. Otherwise, they would
-//     block the queue until due times that were computed from the old rate.
+//   - When the rate changes, all reservations take their tokens immediately. Their due times were
+//     computed from the old rate, so waiting for those times would block the queue.
 //   - Adjust takes or refunds tokens immediately, even if calls are waiting.
 //   - A limiter is removed after it has been full and unused for a minute, unless it was configured
 //     with Set. This makes it practical to have one limiter per user.

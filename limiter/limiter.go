@@ -177,7 +177,8 @@ func (t *Table) Set(a core.Arm, rate *core.Rate, burst *int64) (core.Code, int64
 
 // DueAt returns the next time at which the state machine must update a limiter. If the limiter has
 // reservations, this is when the first one becomes due and Settle must be called. If the limiter has
-// neither reservations nor waiters, this is when Tidy can remove it. Otherwise DueAt returns Never.
+// neither reservations nor waiters, this is when Tidy can remove it. In all other cases, DueAt returns
+// Never.
 func (t *Table) DueAt(obj core.Object, hasWaiters bool) core.Clock {
 	if _, first, ok := t.firstReservation(obj); ok {
 		return first.at

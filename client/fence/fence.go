@@ -48,7 +48,7 @@ type Guard struct {
 }
 
 // Check returns a [*StaleError] if it has already seen a higher token for the resource, and
-// [ErrNoToken] if t is 0. Otherwise it records t and returns nil.
+// [ErrNoToken] if t is 0. In all other cases, it records t and returns nil.
 //
 // The caller must make the check and the write atomic, for example by holding a mutex around both. If
 // a write might depend on an earlier read, call Check before that read as well.

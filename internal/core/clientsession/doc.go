@@ -114,9 +114,9 @@
 // not ended, and finally that the session's deadline has not passed. If the deadline has passed, the
 // client undoes the first step and requests the lock from the cluster.
 //
-// The client must mark the hold as in use before it performs these checks. Otherwise, a process could
-// pass the checks, pause until its lease expired, and then enter the critical section while another
-// client holds the lock. Unlock also checks the deadline, so that it can report a lost hold.
+// The client must mark the hold as in use before it performs these checks. If the checks came first, a
+// process could pass them, pause until its lease expired, and then enter the critical section while
+// another client holds the lock. Unlock also checks the deadline, so that it can report a lost hold.
 //
 // F6. Once the program unlocks a delegated hold, the hold is idle, and calling Unlock again panics. No
 // work depends on an idle hold. If such a hold is lost, the client therefore neither notifies the
@@ -128,8 +128,8 @@
 //
 // If another client requests an idle lock, the handle disables delegation for its next 2 calls. This
 // gives the other client a chance to retry a failed Try (F10). If another client requests the lock
-// before the program has reused the hold, the number of calls doubles, up to 64. It resets once the
-// program reuses a delegated hold.
+// before the program has reused the hold, the number of calls without delegation doubles, up to 64.
+// The number resets once the program reuses a delegated hold.
 //
 // F8. When another client requests the lock, the handle's goroutines may keep passing the lock among
 // themselves for 1 ms. This greatly increases the throughput of a contended lock, because every

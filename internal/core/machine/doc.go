@@ -147,10 +147,10 @@
 // values must also exceed t<<12, where t is the current Unix time in milliseconds. As a result, two
 // clusters restored from the same backup do not issue the same IDs and revisions.
 //
-// C2. Only exclusive holds have fencing tokens. These are mutexes, write locks, LockAll holds,
-// leaderships, running Once calls and unacknowledged elements. For a leadership, the token is also the
-// term. Read locks and semaphores can have several valid holders at the same time. Their token is 0,
-// which never passes a token check.
+// C2. Only exclusive holds have fencing tokens. Mutexes, write locks, LockAll calls, elections,
+// running Once calls and unacknowledged elements all use exclusive holds. In an election, the token is
+// also the term. Read locks and semaphores can have several valid holders at the same time. Their
+// token is 0, which never passes a token check.
 //
 // C3. Each exclusive hold on an object has a higher token than all earlier holds on that object.
 //
@@ -177,8 +177,8 @@
 // every queue, so it cannot starve. Its arms must be distinct and sorted, and must refer to locks,
 // semaphores or elections.
 //
-// D5. A waiter is granted its request in the same log entry that unblocks it. The state machine keeps
-// trying waiters until none can proceed. It tries the highest priority first, and breaks ties by
+// D5. A waiter's request is granted in the same log entry that unblocks the waiter. The state machine
+// keeps trying waiters until none can proceed. It tries the highest priority first, and breaks ties by
 // lowest ticket. Arrival order is defined by the order of calls in the log.
 //
 // D6. A semaphore serves groups of waiters round-robin. A call can specify a group only if it has a
@@ -322,7 +322,7 @@
 // takes effect only if the stamp is unchanged.
 //
 // The stamp consists of the key's session ID and a counter. Once a client has read the stamp, every
-// modification increments the counter. Freeing the key and taking it again also changes the stamp,
+// modification increments the counter. Releasing and reacquiring the key also changes the stamp,
 // because the key gets a new session.
 //
 // # Rules: limits, versions and hashes
@@ -359,8 +359,8 @@
 // entry contains at most one step. Steps run outside any session, and the state machine keeps no state
 // between them.
 //
-// A cleanup never removes anything that its preview did not count. Each session or object is removed
-// atomically; see deletion.go.
+// A cleanup never removes anything that was not counted in its preview. Each session or object is
+// removed atomically; see deletion.go.
 //
 // # Rules: what Check verifies
 //

@@ -17,14 +17,14 @@
 //
 // # Invariants
 //
-//   - Every call with a sequence number up to State.LastSeq is in exactly one state: it is waiting,
-//     has a hold, has a stored result, or is over.
+//   - Every call with a sequence number up to State.LastSeq is in exactly one state: it is waiting, it
+//     holds an object, it has a stored result, or it is finished.
 //   - State.OpenCalls counts the calls that are waiting, hold an object, or have a stored result. The
 //     count is normally limited to MaxOpenCalls. The limit is twice as high for calls that release
 //     something, because releases must still work under load.
 //   - After a session ends, its results are kept until both GracePeriod and all its lock-delays have
-//     elapsed. However, a session that its own client closes is removed immediately. Removal is
-//     postponed if one of the session's locks is still within its minimum hold time.
+//     elapsed. However, if a client closes its own session, the session is removed immediately.
+//     Removal is postponed if one of the session's locks is still within its minimum hold time.
 //   - Each session has one timer, and each call has at most one. A session's timer can fire before the
 //     lease expires, because renewing the lease does not usually reschedule the timer. All other
 //     timers fire exactly when they are due.
@@ -59,8 +59,8 @@
 //
 // A call that repeats a sequence number is a retry, and gets the same response as the original call.
 // If the original call is still waiting, the retry waits too. If the original call has a hold or a
-// stored result, the state machine resends its response. Otherwise, the response is Over (no result is
-// available).
+// stored result, the state machine resends its response. In all other cases, the response is Over (no
+// result is available).
 //
 // B3. If a call changes state without creating a hold, the state machine stores the call's result
 // until the client acknowledges it. Stored results are included in snapshots. If a call does create a
@@ -79,8 +79,8 @@
 // collect them.
 //
 // A Once stores its own result, so a client that misses the response can simply retry. If the result
-// has expired by then, however, the retry could run the function a second time. To prevent this, each
-// caller that was waiting to run the function gets a copy of any result that can expire. The copy is
+// has expired by then, however, the retry could run the function a second time. To prevent this, any
+// result that can expire is copied for each caller that was waiting to run the function. The copy is
 // stored in the caller's session if there is room.
 //
 // B4. A single op, End, both cancels waiting calls and releases holds. It identifies the target call
@@ -118,9 +118,8 @@
 // target. In that case the session marks the ID as used, and the target returns Over when it arrives.
 // Nothing is executed twice, regardless of arrival order.
 //
-// The session remembers the request ID of every call that is waiting or has a hold. It also remembers
-// the most recently finished calls, up to a limit (MaxEndedRequests). If their data exceeds
-// MaxDataBytes, the oldest calls are dropped early. Clients must stop retrying a call before its ID is
-// dropped, because a later retry is treated as a new call. All request IDs are discarded when the
-// session ends.
+// The session stores the request ID of every call that is waiting or has a hold. It also retains the
+// most recently finished calls, up to a limit (MaxEndedRequests). If their data exceeds MaxDataBytes,
+// the oldest calls are dropped early. Clients must stop retrying a call before its ID is dropped,
+// because a later retry is treated as a new call. All request IDs are discarded when the session ends.
 package session

@@ -8,8 +8,8 @@ import (
 )
 
 // A timer fires at a given cluster time. If id.Seq is 0, the timer belongs to a session, and fires
-// when the lease expires or when the ended session's records are due to be removed. Otherwise, the
-// timer belongs to a call, and fires when the call times out or its lock-delay ends.
+// when the lease expires or when the ended session's records are due to be removed. If id.Seq is
+// nonzero, the timer belongs to a call, and fires when the call times out or its lock-delay ends.
 type timer struct {
 	at core.Clock
 	id core.ID
