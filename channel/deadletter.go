@@ -14,8 +14,8 @@ import (
 // has space, usually while the same log entry is being applied. Redrive returns the element to its
 // original channel.
 
-// A backlog says that elements of a channel wait aside for a dead-letter channel. Each such channel has two
-// backlogs: one with its codec, and one with anyCodec.
+// A backlog records that a source channel has elements waiting to move to a dead-letter channel. Each
+// such source has two backlogs: one with its codec, and one with anyCodec.
 type backlog struct{ deadLetter, codec, source string }
 
 // anyCodec is not the name of any codec, because it is a control character.
@@ -174,8 +174,8 @@ func (t *Table) Redrive(obj, from core.Object, n int64) (core.Code, int64) {
 	return core.Done, moved
 }
 
-// takeBack moves up to n dead letters of c from the buffer of dead to that of c. full says that one
-// did not fit. The caller stores both channels.
+// takeBack moves up to n of c's dead letters from the dead-letter channel's buffer back to c's buffer.
+// full reports whether a dead letter did not fit. The caller must store both channels.
 func (t *Table) takeBack(obj core.Object, c, dead *channel, n int64) (moved int64, full bool) {
 	var letters []position
 	for at, e := range t.buffered.Scan(firstPosition(dead.number)) {

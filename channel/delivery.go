@@ -66,7 +66,7 @@ func (t *Table) GiveBack(id core.ID, obj core.Object) {
 	t.requeue(obj, c, d)
 }
 
-// requeue returns an element to the buffer as GiveBack says.
+// requeue returns an element to the buffer, as described for GiveBack.
 func (t *Table) requeue(obj core.Object, c channel, d delivery) {
 	if d.attempts > 1 {
 		c.lastSend++

@@ -90,7 +90,7 @@ func (t *Table) Fail(id core.ID, obj core.Object, reason string, permanent bool)
 	return false
 }
 
-// backoff returns the pause after an attempt, in nanoseconds.
+// backoff returns the delay after an attempt, in nanoseconds.
 func backoff(p core.RetryPolicy, attempt int64) int64 {
 	longest := p.MaxBackoff
 	if longest == 0 {
@@ -111,7 +111,8 @@ func (t *Table) Undeliver(id core.ID, obj core.Object) {
 	t.putBack(obj, c, d)
 }
 
-// delay keeps an element from the receivers for so many nanoseconds. The caller stores the channel.
+// delay hides an element from receivers for the given number of nanoseconds. The caller must store the
+// channel.
 func (t *Table) delay(c *channel, priority int32, e element, nanos int64) {
 	c.lastSend++
 	c.delayed++

@@ -52,7 +52,7 @@ func (b *bucket) add(tokens float64) {
 // timeOf returns when the bucket will have gathered n tokens, or Never.
 func (b *bucket) timeOf(n int64) core.Clock { return b.after(b.at, float64(n)-b.tokens) }
 
-// after returns when so many tokens have accrued since start, or Never.
+// after returns the time at which the given number of tokens will have accrued since start, or Never.
 func (b *bucket) after(start core.Clock, tokens float64) core.Clock {
 	if tokens <= 0 {
 		return start

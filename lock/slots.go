@@ -66,7 +66,7 @@ func (set slotSet) without(other slotSet) iter.Seq[SlotRange] {
 	}
 }
 
-// A slotTable says which hold has which slots.
+// A slotTable records which slots belong to each hold.
 type slotTable struct {
 	held cow.Table[holderKey, slotSet]
 

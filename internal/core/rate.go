@@ -9,7 +9,7 @@ type Rate uint64
 // InfiniteRate allows everything. It is the largest float64, like Inf of golang.org/x/time/rate.
 const InfiniteRate Rate = 0x7fefffffffffffff
 
-// NewRate returns the rate of so many tokens a second.
+// NewRate returns the Rate for the given number of tokens per second.
 func NewRate(perSecond float64) Rate {
 	if perSecond == 0 { // also the negative zero
 		return 0

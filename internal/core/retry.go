@@ -1,14 +1,14 @@
 package core
 
-// A RetryPolicy says what a channel does with an element after a failed attempt (rule E11).
+// A RetryPolicy specifies what a channel does with an element after a failed attempt (rule E11).
 type RetryPolicy struct {
 	MaxAttempts int64  // 0 for no limit
 	Backoff     int64  // pause after the first attempt, in nanoseconds; it doubles with each further one
 	MaxBackoff  int64  // longest pause, in nanoseconds; 0 for MaxDelay
-	DeadLetter  string // name of the channel for elements that are given up
+	DeadLetter  string // name of the dead-letter channel
 }
 
-// A DeadLetter says why a channel has given up an element. It is never changed in place.
+// A DeadLetter records why a channel stopped retrying an element. It is never modified in place.
 type DeadLetter struct {
 	Channel  string
 	Attempts int64

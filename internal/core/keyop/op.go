@@ -24,7 +24,7 @@ const (
 	PlaceTTL = time.Second
 )
 
-// A Verb says what an Op does. The log contains the values: never reorder them.
+// A Verb specifies what an Op does. The values are stored in the log and must never be reordered.
 type Verb uint8
 
 const (
@@ -43,8 +43,8 @@ const (
 	Undo
 )
 
-// A Match says to which keys an Op applies. No op applies to a lock of a native client. The log contains
-// the values: never reorder them.
+// A Match specifies which keys an Op applies to. Ops never apply to a native client's lock. The values
+// are stored in the log and must never be reordered.
 type Match uint8
 
 const (

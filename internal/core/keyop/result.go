@@ -13,18 +13,19 @@ type Result struct {
 	Limit  string // for OverQuota and ClusterIsFull, from version 9 of the machine: the encoded quota.Usage
 }
 
-// A Status says whether an Op was executed. Snapshots contain the values: never reorder them.
+// A Status indicates whether an Op was executed. The values are stored in snapshots and must never be
+// reordered.
 type Status uint8
 
 const (
-	OK            Status = iota + 1 // the op was executed; Key.Applied says with what effect
+	OK            Status = iota + 1 // the op was executed; Key.Applied reports its effect
 	Invalid                         // the op is not valid, or a key would last longer than MaxTTL
 	Forbidden                       // with MatchOwner: a key belongs to another owner
 	OverQuota                       // the client would have too many keys
 	ClusterIsFull                   // the client or the cluster has as many holds as it may have
 )
 
-// A Holder says who has a lock. Snapshots contain the values: never reorder them.
+// A Holder indicates who holds a lock. The values are stored in snapshots and must never be reordered.
 type Holder uint8
 
 const (
@@ -35,13 +36,13 @@ const (
 	HolderOther
 )
 
-// A Key says what an Op did to one lock, and who had the lock before.
+// A Key describes what an Op did to one lock, and who held the lock before.
 type Key struct {
-	// Applied says that the op has taken, extended or freed the key. For Read it says that the key
-	// matches.
+	// Applied reports whether the op acquired, extended or released the key. For Read, it reports
+	// whether the key matches.
 	Applied bool
 
-	// Created says that a Take has made the client the holder, which it was not before.
+	// Created reports whether a Take op acquired a lock that the client did not already hold.
 	Created bool
 
 	Holder    Holder

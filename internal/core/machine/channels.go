@@ -124,8 +124,10 @@ func (m *Machine) ack(id core.ID, to core.Seq) {
 	}
 }
 
-// heldElement returns another call of the session that holds an element, and its channel. If there is
-// none, it answers the call. Ending such a hold is allowed for sessions with up to twice MaxOpenCalls.
+// heldElement looks up the target call in the same session, and returns its ID and the channel whose
+// element it holds. If the target holds no element, heldElement responds to the requesting call. A
+// session may release an element as long as its open calls are within twice the usual limit
+// (MaxOpenCalls).
 func (m *Machine) heldElement(id core.ID, to core.Seq) (target core.ID, on core.Object, ok bool) {
 	target = core.ID{Session: id.Session, Seq: to}
 	switch h, holds := m.activeHold(target); {

@@ -33,7 +33,7 @@ type RevokeSessions struct {
 	Now        bool
 }
 
-// Purge deletes the next elements of a channel, as channel.Room.Purge says.
+// Purge deletes the next batch of a channel's elements. See Purge in package channel.
 type Purge struct {
 	Name        string
 	Last        channel.ElementID

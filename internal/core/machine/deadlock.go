@@ -205,7 +205,8 @@ func (m *Machine) answerDeadlock(id core.ID, cycle []CycleWait) {
 	m.recordEnd(id, session.StoredResult{Code: core.Deadlock})
 }
 
-// A pathStep says how a cycleSearch came to a node: from a wait, along one of its arms.
+// A pathStep records how a cycleSearch reached a node: the waiting call that it came from, and the arm
+// that it followed.
 type pathStep struct {
 	wait, arm int
 	hold      int // the hold that blocks the arm; -1 if a waiter ahead blocks it

@@ -46,7 +46,7 @@ type armState struct {
 	sparePermits int64 // how many permits can be stuck without blocking the arm; 0 for a lock
 }
 
-// An edge says that an arm of a node depends on another node.
+// An edge records that one of a node's arms depends on another node.
 type edge struct {
 	from, arm, to int
 	permits       int64 // permits of a hold; 0 if the edge does not lead to a hold

@@ -12,8 +12,7 @@ import (
 	"coordd.dev/internal/core/waitqueue"
 )
 
-// Limits of the answers about objects, so that they stay far below the maximum size of a message, 1
-// MiB.
+// These limits keep responses that describe objects well below the maximum message size of 1 MiB.
 const (
 	maxParties     = 100       // holders and waiters of a Description, each
 	busyParties    = 8         // holders that a Busy answer names
@@ -105,7 +104,7 @@ func (m *Machine) Describe(on core.Object) *Description {
 	return d
 }
 
-// answerDescribe answers a call that describes an object. The answer is NotFound if the object does
+// answerDescribe responds to a call with an object's description, or with NotFound if the object does
 // not exist.
 func (m *Machine) answerDescribe(id core.ID, on core.Object) {
 	d := m.Describe(on)

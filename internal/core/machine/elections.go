@@ -8,8 +8,8 @@ import (
 
 // These are the ops with which a leader changes or hands over its leadership.
 
-// electionHold returns the leadership that another call of the session holds. If there is none, it
-// answers the call.
+// electionHold returns the election hold that belongs to another call in the same session. If there is
+// no such hold, it responds to the requesting call.
 func (m *Machine) electionHold(id core.ID, to core.Seq) (session.Hold, bool) {
 	if m.tooManyCalls(id, session.MaxOpenCalls) {
 		return session.Hold{}, false

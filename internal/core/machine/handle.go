@@ -54,9 +54,11 @@ type Frozen interface {
 	Info() SnapshotInfo
 }
 
-// A View is a copy of a Machine for queries that may read all of it. One goroutine may use it while
-// the machine applies entries. Its answers are for people: no entry of the log depends on them, so they may
-// differ between versions. It is an interface for the same reason as [Handle]; type view documents the methods.
+// A View is a copy of a Machine for queries that might read the entire state. One goroutine may use
+// the View while the machine applies entries. Query results are only displayed, and no log entry
+// depends on them, so they can differ between versions.
+//
+// View is an interface for the same reason as [Handle]. Its methods are documented on type view.
 type View interface {
 	Index() uint64
 	Describe(on core.Object) *Description

@@ -18,10 +18,10 @@ import (
 // twinAge is the age up to which a key counts as a twin of a refused Take; see keyop.Key.Twin.
 const twinAge = int64(time.Second)
 
-// A KeyCheck says what would become of an op of a Redis client.
+// A KeyCheck predicts the outcome of a Redis client's op.
 type KeyCheck struct {
-	// Refused says that the op would change nothing, and that Result is its answer. Otherwise the op
-	// must go through the log.
+	// Refused is true if the op would change nothing, in which case Result is the response. If Refused
+	// is false, the op must go through the log.
 	Refused bool
 	Result  keyop.Result
 
@@ -31,8 +31,9 @@ type KeyCheck struct {
 	MayQueue bool
 }
 
-// CheckKeyOp says whether an op can be refused without the log. elapsed is the time since the last entry
-// in nanoseconds: the cluster clock advances by about as much with the next one.
+// CheckKeyOp determines whether an op can be rejected without writing to the log. elapsed is the time
+// since the last entry, in nanoseconds. The next entry will advance the cluster clock by about that
+// amount.
 func (m *Machine) CheckKeyOp(op *keyop.Op, elapsed int64) KeyCheck {
 	if m.version < VersionOfKeys || op.Verb == keyop.Read || op.Verb == keyop.Undo {
 		return KeyCheck{}

@@ -60,7 +60,8 @@ func (m *Machine) refuseKeyOpForLoad(id core.ID, verb keyop.Verb) bool {
 	return m.tooManyCalls(id, session.MaxOpenCalls)
 }
 
-// changeKey does to one lock what the plan k says. For a new key it adds session and token to k.
+// changeKey applies the planned change k to one lock. If the key is new, changeKey records its session
+// and token in k.
 func (m *Machine) changeKey(op *keyop.Op, name string, k *keyop.Key) {
 	switch {
 	case !k.Applied:

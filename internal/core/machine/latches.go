@@ -28,7 +28,7 @@ func (m *Machine) addToWaitGroup(id core.ID, on core.Object, delta int64) {
 	m.answerAndStore(id, session.StoredResult{Code: core.Done, Value: count})
 }
 
-// returnBalances takes back what a session has added to wait groups and no call has settled.
+// returnBalances subtracts a session's outstanding tasks from the wait groups that it added them to.
 func (m *Machine) returnBalances(s core.SessionID) {
 	for _, on := range m.waitGroups.Leave(s) {
 		m.addChange(ChangeCutShort, core.ID{Session: s}, core.Arm{On: on})

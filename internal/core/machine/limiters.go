@@ -21,7 +21,8 @@ type LimiterOp struct {
 	NewBurst *int64
 }
 
-// A LimiterVerb says what a LimiterOp does. The log and messages contain the values: never reorder them.
+// A LimiterVerb specifies what a LimiterOp does. The values appear in the log and in messages, and
+// must never be reordered.
 type LimiterVerb uint8
 
 const (

@@ -48,9 +48,9 @@ func (m *Machine) applyMapOp(id core.ID, on core.Object, op *table.Op) {
 	}
 }
 
-// answerRead answers a Load or a Range. The result is not stored, because the client can read
-// again. For a session without a stream the value of a Load is stored; the retry of a Range gets
-// Over, so that it does not look like an empty map.
+// answerRead responds to a Load or a Range. The result is normally not stored, because the client can
+// repeat the read. If the session has no stream, however, the value returned by Load is stored. A
+// retried Range in such a session returns Over, so that the response is not mistaken for an empty map.
 func (m *Machine) answerRead(id core.ID, verb table.Verb, k session.StoredResult, entries *Entries) {
 	m.emit(Event{
 		Type: EventOutcome, Session: id.Session, Seq: id.Seq, Request: m.sessions.RequestID(id),

@@ -35,15 +35,17 @@ const (
 	// until 2039.
 	numberShift = 12
 
-	// restoredGap is by how much a restore raises session ids and revisions at least, whatever its
-	// wall clock says, so that none is repeated that was used after the backup was taken.
+	// restoredGap is the minimum amount by which a restore advances session IDs and revisions,
+	// regardless of the wall clock. This avoids reusing values that were issued after the backup was
+	// taken.
 	restoredGap = 1 << 32
 )
 
-// RestoreBegin begins a restore. The pieces of a machine's snapshot follow, and RestoreFinish
-// replaces the state by them (rule C1). A new restore supersedes the one before. The machine
-// forgets a restore when it is aborted, when it fails, and when a session opens, because the
-// cluster is in use then.
+// RestoreBegin begins a restore. Later commands carry the snapshot in chunks, and RestoreFinish
+// replaces the state with that snapshot (rule C1). A new restore supersedes the previous one.
+//
+// The state machine discards a restore that fails or is aborted. It also discards the restore if a
+// session opens, because the cluster is then in use.
 type RestoreBegin struct{ ID string } // 1 to session.MaxRequestID bytes
 
 // RestorePiece adds one piece of a snapshot. A piece that is there already is ignored.
@@ -62,7 +64,7 @@ type RestoreFinish struct {
 	TakenAt int64  // the wall clock when the backup was taken, in unix milliseconds
 }
 
-// RestoreAbort makes the machine forget a restore.
+// RestoreAbort discards a restore.
 type RestoreAbort struct{ ID string }
 
 // SkipRestoreWait lets sessions open at once after a restore. It is for operators who know that the
@@ -80,7 +82,7 @@ func (*RestoreAbort) command() {}
 
 func (*SkipRestoreWait) command() {}
 
-// A RestoreCode says how a command of a restore ended.
+// A RestoreCode is the outcome of a restore command.
 type RestoreCode uint8
 
 const (
@@ -192,8 +194,8 @@ func (m *Machine) beginRestore(c *RestoreBegin) RestoreResult {
 	return RestoreResult{Code: RestoreDone}
 }
 
-// checkEmpty checks that the cluster is empty, because a restore would take away what its clients
-// have.
+// checkEmpty checks that the cluster is empty, so that a restore does not overwrite any client's
+// state.
 func (m *Machine) checkEmpty() RestoreResult {
 	if m.cluster == "" {
 		return RestoreResult{Code: RestoreUnready}
@@ -290,9 +292,11 @@ func (m *Machine) LongestHold() int64 {
 	return longest
 }
 
-// endAllSessions ends and forgets all sessions of a backup, as if their leases had run out, and
-// returns how many were live, without key sessions. Nothing is granted, because all waiters end with their sessions.
-// Lock-delays end at once: no session opens until they would be over.
+// endAllSessions ends and removes all sessions in a backup, as if their leases had expired. It returns
+// the number of sessions that were live, excluding key sessions.
+//
+// Nothing is granted, because all waiters are removed with their sessions. Lock-delays end
+// immediately. This is safe because no session can open until those delays have elapsed.
 func (m *Machine) endAllSessions() (ended int64) {
 	var all []core.SessionID
 	for s := range m.sessions.Sessions() {

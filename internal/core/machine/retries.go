@@ -17,7 +17,7 @@ const (
 	NackDead  = 2 // the element is a dead letter
 )
 
-// An attempt says how the work on an element has ended without an acknowledgement.
+// An attempt describes the outcome of processing an element that was not acknowledged.
 type attempt struct {
 	reason    string // "" if the receiver gave none
 	permanent bool   // further attempts would fail too
@@ -128,7 +128,7 @@ func (m *Machine) moveDeadLetters(to core.Object) {
 	}
 }
 
-// channelChanged marks a channel and its waiters. created says that the channel is new.
+// channelChanged marks a channel and its waiters. created indicates that the channel is new.
 func (m *Machine) channelChanged(on core.Object, created bool) {
 	if created {
 		m.channelCreated(on)

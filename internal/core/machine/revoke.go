@@ -53,7 +53,7 @@ func (m *Machine) revokeHold(r *RevokeHold) RevokeHoldResult {
 	return out
 }
 
-// recallHold asks a client to give back one hold within a TTL. A second request does not move the
+// recallHold asks a client to release a hold within one TTL. Repeating the request does not extend the
 // deadline.
 func (m *Machine) recallHold(id core.ID, ttl int64) {
 	switch {

@@ -57,8 +57,8 @@ func (m *Machine) slotsOf(id core.ID, arms ...core.Arm) (slots []SlotRange) {
 	return slots
 }
 
-// releasePart gives back n permits of a hold: those with the given slots or, if slots is nil, with the
-// highest. The result is stored, because a retry must not give back more permits.
+// releasePart releases n of a hold's permits, identified by slots. If slots is nil, it releases the
+// highest-numbered permits. The result is stored, because a retry must not release more permits.
 func (m *Machine) releasePart(id core.ID, to core.Seq, n int64, slots []int64) {
 	target := core.ID{Session: id.Session, Seq: to}
 	if m.tooManyCalls(id, 2*session.MaxOpenCalls) {

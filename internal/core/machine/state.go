@@ -92,7 +92,7 @@ func (m *Machine) Lease(s core.SessionID) (secret Secret, ttl int64, ok bool) {
 	return l.Secret, l.TTL, ok
 }
 
-// Counts says how many records there are.
+// Counts contains the number of records by type.
 type Counts struct {
 	Sessions       int64 // live ones, without key sessions
 	Holds, Waiters int64

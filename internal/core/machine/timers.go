@@ -9,8 +9,8 @@ import (
 	"coordd.dev/internal/core/cow"
 )
 
-// objectTimers has a timer for each object that will change because time passes (rule A8). The timers
-// are derived from the objects and their queues: dueAt says how. Snapshots leave them out.
+// objectTimers contains a timer for each object that will change over time (rule A8). The timers are
+// derived from the objects and their queues (see dueAt), and are not stored in snapshots.
 type objectTimers struct {
 	byTime   cow.Index[objectTimer, struct{}]
 	byObject cow.Index[core.Object, int64]

@@ -15,8 +15,8 @@ type OpenResult struct {
 	Limit   string // for RefusedLimit: the encoded quota.Usage
 }
 
-// CallResult is the result of a Call. Refusal is 0 if the session accepts the call. Code answers OpEnd
-// and OpLeave; all other calls are answered by an event.
+// CallResult is the result of a Call. Refusal is 0 if the session accepts the call. For OpEnd and
+// OpLeave, Code is the response. All other calls receive their response as an event.
 type CallResult struct {
 	Refusal Refusal
 	Code    core.Code

@@ -2,11 +2,11 @@ package machine
 
 import "coordd.dev/internal/core"
 
-// maxBlockedEdges limits the answers of Blockers and KeptBy.
+// maxBlockedEdges limits the number of edges that Blockers and KeptBy return.
 const maxBlockedEdges = 100
 
-// An Edge of the wait-for graph says that a hold or another waiter is in the way of a wait. It
-// exists for all waits, not only for deadlocks.
+// An Edge in the wait-for graph indicates that a waiting call is blocked by a hold or another waiter.
+// Edges exist for all waiting calls, not only for deadlocked ones.
 type Edge struct {
 	From core.ID     // the wait
 	On   core.Object // what it waits for
@@ -55,8 +55,7 @@ func (m *Machine) KeptBy(hold core.ID) (waits []core.ID, more bool) {
 	return waits, false
 }
 
-// A WaitGraph shows which calls wait for which others. It combines the answers of Blockers and
-// KeptBy.
+// A WaitGraph shows the dependencies between calls. It combines the results of Blockers and KeptBy.
 type WaitGraph struct {
 	Index uint64 // of the last entry
 	Calls []GraphCall

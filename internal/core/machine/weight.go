@@ -5,8 +5,9 @@ import (
 	"coordd.dev/table"
 )
 
-// The size of a command says little about its work: ten bytes can ask for all entries of a map. So the
-// leader fills an entry by weight (rule H4). No result depends on weights, so they may differ between builds.
+// A command's size is a poor measure of its cost: a ten-byte command can request every entry in a map.
+// The leader therefore limits log entries by weight (rule H4). No result depends on weights, so they
+// can differ between builds.
 
 // The log counts a weight like a size in bytes, of which an entry has 512 KiB.
 const (

@@ -65,7 +65,7 @@ func DecodeOwner(d *wire.Decoder) Client {
 	return c
 }
 
-// A Quota says how much a client may use. The zero value has the defaults of rule Q2.
+// A Quota limits a client's resource usage. The zero value uses the defaults in rule Q2.
 type Quota struct {
 	Limits Amounts // 1 to Resource.Max, or 0 for the default
 	Admin  bool    // the cluster's limit of sessions does not apply

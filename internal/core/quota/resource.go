@@ -10,7 +10,7 @@ import (
 // the values: never reorder them.
 type Resource uint8
 
-// The resources. [Resource.Noun] says what each of them counts.
+// The resources. [Resource.Noun] describes what each one measures.
 const (
 	Sessions Resource = iota + 1
 	RedisKeys
@@ -112,7 +112,8 @@ func (r Resource) Max() int64 { return 2 * resources[r].share }
 // Amounts has a number for each resource.
 type Amounts [end]int64
 
-// A Charge says that a client uses an amount of a resource. On is zero for a session.
+// A Charge records how much of a resource a client is using. If the charge is for a session, the On
+// field is zero.
 type Charge struct {
 	Client   Client
 	On       core.Object

@@ -20,11 +20,12 @@ type Key struct {
 	Owner  string // principal
 	Client string // to whom the key counts; "" for nobody
 
-	// Place says that the session waits for the lock, or has been granted it and keeps it for the next Take
-	// of its client (rule R9).
+	// Place is true while the session is waiting for the lock. It is also true while the lock is
+	// granted but reserved for the client's next Take op (rule R9).
 	Place bool
 
-	// Confirmed says that a client may rely on the key even if the answer to its Take was lost (rule R6).
+	// Confirmed indicates that a client may rely on the key even if the response to its Take op was
+	// lost (rule R6).
 	Confirmed bool
 
 	// Stamp is 0 until a client watches the key. From then on it grows with each change (rule R18).

@@ -24,8 +24,8 @@ func (a recallKey) Compare(b recallKey) int {
 	return cmp.Or(cmp.Compare(a.id.Session, b.id.Session), timer(a).Compare(timer(b)))
 }
 
-// Recall notes that the client must give back a hold by deadline. The note ends with RemoveHold, or
-// when UpdateHold begins a lock-delay.
+// Recall records that the client must release a hold by the given deadline. The record is deleted when
+// RemoveHold removes the hold or UpdateHold starts a lock-delay.
 func (t *Table) Recall(id core.ID, deadline core.Clock) {
 	t.endRecall(id)
 	t.recalls.Put(id, recall{deadline})

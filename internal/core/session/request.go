@@ -35,8 +35,8 @@ type requestKey struct {
 	id      string
 }
 
-// A RequestRecord says which call a request became and how the call ended. If the call has a hold,
-// Hold returns it.
+// A RequestRecord maps a request to its call and that call's outcome. If the call has a hold, Hold
+// returns it.
 type RequestRecord struct {
 	Seq       core.Seq
 	EndNumber uint64 // numbers the ended requests of a session from 1; 0 while the call waits or holds
@@ -103,7 +103,7 @@ func (t *Table) AddRequest(id core.ID, name string) {
 	t.requests.ids.Put(id, name)
 }
 
-// EndRequest stores how a call of a session without a stream ended. It forgets the oldest ended
+// EndRequest stores a call's outcome in a session that has no stream. It discards the oldest finished
 // requests if there are too many or their data is too large.
 func (t *Table) EndRequest(id core.ID, k StoredResult) {
 	r := &t.requests

@@ -4,7 +4,7 @@
 // The fields of a record follow each other without tags. Unsigned numbers are uvarints, signed ones
 // are zigzag varints, and strings and lists begin with their length. Each value has exactly one
 // encoding, which the state hash needs and protocol buffers do not guarantee. The file format, such
-// as the header of a snapshot, says which version of the records follows.
+// as the header of a snapshot, specifies which version of the records follows.
 //
 // The package does not know any record, and it does no I/O.
 package wire
@@ -61,7 +61,7 @@ type Decoder struct {
 // NewDecoder returns a decoder for b, which it does not change.
 func NewDecoder(b []byte) *Decoder { return &Decoder{rest: b} }
 
-// Reset makes the decoder read b, and forgets an earlier error.
+// Reset makes the decoder read from b and clears any earlier error.
 func (d *Decoder) Reset(b []byte) { d.rest, d.err = b, nil }
 
 // Failed reports whether there was an error.
