@@ -129,7 +129,7 @@ func (l *Log) takeRound(q *roundQueue) *round {
 }
 
 // finishRound delivers a round's result to its callers. If the round failed, the error includes the
-// cause as text instead of wrapping it. Otherwise, errors.Is could match ErrUnknown or
+// cause as text instead of wrapping it. This prevents errors.Is from matching ErrUnknown or
 // context.Canceled, which would mislead callers.
 func (l *Log) finishRound(r *round, cause error) {
 	defer close(r.done)

@@ -43,10 +43,10 @@
 //
 // # Message sizes
 //
-// Every response must be smaller than 4 MiB, the default limit of gRPC clients. Otherwise, a client on
-// a session stream would reject the response, reconnect, and receive the same response again.
-// TestAnswersFit checks each method's largest response. A node that forwards a call accepts responses
-// of any size.
+// Every response must be smaller than 4 MiB, the default limit of gRPC clients. If a response exceeded
+// this limit, a client on a session stream would reject it, reconnect, and receive the same response
+// again. TestAnswersFit checks each method's largest response. A node that forwards a call accepts
+// responses of any size.
 //
 //	response                          largest   limited by
 //	Attached                          4 MiB     results retained per session

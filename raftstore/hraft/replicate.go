@@ -152,9 +152,9 @@ func (t *checkedTransport) awaitRemoval(id raft.ServerID, a *raft.AppendEntriesR
 // awaitFirstCommit blocks until an entry from the given term is committed. It returns false if this
 // node loses leadership first.
 //
-// Until an entry from its term is committed, the leader sends no entries to non-voters. Otherwise, a
-// non-voter could have the most up-to-date log when the leader fails. That node would neither start an
-// election nor vote for anyone else.
+// The leader sends no entries to non-voters until an entry from its term is committed. Without this
+// rule, a non-voter could have the most up-to-date log when the leader fails. That node would neither
+// start an election nor vote for another node.
 //
 // Normally, a candidate does not need votes from non-voters. However, if the candidate's log contains
 // an uncommitted entry that promotes a non-voter, the candidate already counts that node as a voter.

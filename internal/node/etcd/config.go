@@ -43,9 +43,9 @@ type Config struct {
 	NodeID    string
 	ClusterID string
 
-	// Members lists the cluster's members, including this node. If Join is false, they form a new
-	// cluster. Otherwise, they are the current members of an existing cluster. The field is ignored if
-	// Dir already contains data.
+	// Members lists the cluster's members, including this node. If Join is false, the listed members
+	// form a new cluster. If Join is true, they are the current members of an existing cluster. The
+	// field is ignored if Dir already contains data.
 	Members []raftstore.Member
 	Join    bool
 

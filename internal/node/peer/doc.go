@@ -17,8 +17,7 @@
 //	calls   client calls forwarded by another node           accepted by Mux.Calls
 //	etcd    HTTP requests between the nodes' etcd members    accepted by Mux.Etcd
 //
-// Connections of the etcd kind are used only when the node runs an embedded etcd member instead of
-// raft.
+// etcd connections are used only when the node runs an embedded etcd member instead of raft.
 //
 // # Invariants
 //

@@ -175,7 +175,7 @@ func versionMismatch(address string, other uint8) string {
 }
 
 // logRefusal reports a rejected connection to MuxConfig.OnRefused. It also logs rejections that need
-// an operator's attention. Each kind is logged at most once per refusalLogInterval.
+// an operator's attention. Each kind of rejection is logged at most once per refusalLogInterval.
 func (m *Mux) logRefusal(code responseCode, text string, req handshakeRequest, from net.Addr) {
 	if code != accepted {
 		m.cfg.OnRefused(from.String(), req.Node, text)

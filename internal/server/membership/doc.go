@@ -5,10 +5,10 @@
 //
 //   - Promote a new member to voter once it has caught up.
 //   - Update the address of a member that has moved.
-//   - If a node has given up its corrupt data, replace its old member entry with its new identity.
+//   - If a node has discarded its corrupt data, replace its old member entry with its new identity.
 //   - Switch to a newer state machine version once all members support it. This step is skipped if any
 //     member is configured for manual upgrades.
-//   - Compare the members' state hashes, so that a node whose state has diverged stops.
+//   - Compare the members' state hashes. If a node's state has diverged, that node stops.
 //
 // A new leader picks up where the previous one left off. This works because the steps depend only on
 // the configuration and the members' responses.

@@ -13,9 +13,9 @@
 //     allow rules, even more specific ones. Only deny rules may have wildcards inside the name. If the
 //     name in a deny rule contains stray whitespace, the rule also matches the name without it
 //     (pattern.go).
-//  2. Only the most specific allow rule applies. An exact name beats a prefix, and a longer prefix
-//     beats a shorter one. If the names are equal, a rule for one kind beats a rule for all kinds. A
-//     narrow rule can therefore withhold verbs that a broader rule grants.
+//  2. Only the most specific allow rule applies. An exact name overrides a prefix, and a longer
+//     prefix overrides a shorter one. If the names are equal, a rule for one kind overrides a rule
+//     for all kinds. A narrow rule can therefore withhold verbs that a broader rule grants.
 //  3. The verbs "read" and "acquire" are independent. The verb "admin" includes both.
 //  4. Some calls, such as listing objects, apply to a whole prefix. They need a single rule that
 //     grants the verb for the entire prefix. If another rule withholds the verb for any name under the

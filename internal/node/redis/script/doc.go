@@ -1,8 +1,8 @@
 // Package script recognizes the Lua scripts that Redis clients use to acquire, extend, read and release
 // locks.
 //
-// Rule S1: coordd does not run Lua. Instead, a table lists the equivalent [keyop.Op], the argument
-// positions and the replies for each known script. coordd never guesses what a script does. A wrong
+// Rule S1: coordd does not run Lua. Instead, a table maps each known script to its equivalent
+// [keyop.Op], its argument positions and its replies. coordd never guesses what a script does. A wrong
 // guess could silently let two clients hold the same lock, whereas a rejected script is noticed on
 // first use.
 //
@@ -10,8 +10,8 @@
 // reduction removes comments and normalizes whitespace, quotes and local variable names. Scripts with the
 // same reduced form behave identically. The Redis port caches the SHA1 of a script that matches this way.
 //
-// Rule S3: if EVALSHA names a known script, the script runs without a prior SCRIPT LOAD. Otherwise,
-// the reply is NOSCRIPT, which prompts the client to send the script's source.
+// Rule S3: if EVALSHA names a known script, the script runs without a prior SCRIPT LOAD. If the script
+// is unknown, the reply is NOSCRIPT, which prompts the client to send the script's source.
 //
 // Rule S4: for an unknown script, EVAL and SCRIPT LOAD return an error that includes its SHA1.
 //
