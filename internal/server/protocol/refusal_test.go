@@ -61,7 +61,7 @@ func TestErrorsFitIntoTrailers(t *testing.T) {
 		"a hundred holders":        {busy(100, 4_000), coordv1.Reason_REASON_BUSY},
 		"a deadlock":               {RefusalError("lock", &machine.Call{}, &Outcome{Code: core.Deadlock, Cycle: cycle}, nil), coordv1.Reason_REASON_DEADLOCK},
 		"many nodes":               {apierror.Deposed("stream", nodes[0], nodes), coordv1.Reason_REASON_NO_LEADER},
-		"a long message":           {apierror.Invalid("", fmt.Sprintf("%s", strings.Repeat("é", 10_000)), "correct it"), coordv1.Reason_REASON_INVALID},
+		"a long message":           {apierror.Invalid("", strings.Repeat("é", 10_000), "correct it"), coordv1.Reason_REASON_INVALID},
 	} {
 		st := status.Convert(test.err)
 		if n := trailerSize(st); n > 6<<10 {
