@@ -144,7 +144,7 @@ func TestEmptyKey(t *testing.T) {
 		n := startLeader(t)
 		p := n.newUnaryClient()
 		_, err := p.update("early", coordv1.MapVerb_MAP_VERB_STORE, "", "a", "")
-		wantMessage(t, err, coordv1.Reason_REASON_INVALID, "update m: key has 0 bytes; use 1 to 1024")
+		wantMessage(t, err, coordv1.Reason_REASON_INVALID, "update m: key has 0 bytes; use 1 to 1024 bytes")
 		n.useLatestVersion()
 		p.wantUpdate(mapUpdate{id: "1", verb: coordv1.MapVerb_MAP_VERB_STORE, value: "a"})
 		p.wantLoad("", "a")

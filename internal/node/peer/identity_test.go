@@ -97,7 +97,7 @@ func TestIdentityRefusesWhatItDoesNotUnderstand(t *testing.T) {
 		"no id":       {recordFile, `{"version":1,"phase":"fresh"}`, "no node id"},
 		"phase":       {recordFile, `{"version":1,"node_id":"n","phase":"x"}`, `unknown phase "x"`},
 		"no cluster":  {recordFile, `{"version":1,"node_id":"n","phase":"member"}`, "cluster id"},
-		"no servers":  {recordFile, `{"version":1,"node_id":"n","phase":"decided","cluster_id":"c"}`, "0 servers"},
+		"no servers":  {recordFile, `{"version":1,"node_id":"n","phase":"decided","cluster_id":"c"}`, "0 initial members"},
 		"other data":  {"photo.jpg", "", "not empty"},
 		"lost record": {"raft", "", "not empty"},
 	}
