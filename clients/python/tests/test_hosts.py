@@ -61,6 +61,41 @@ def test_a_signal_handler_can_run_at_any_moment(start, operator, name, handler):
     until(lambda: not any(operator.holders("lock", f"{name}/{number}") for number in range(100)))
 
 
+@pytest.mark.parametrize("exception", ["TimeoutError", "KeyboardInterrupt"])
+def test_an_exception_at_each_point_of_a_lock_cycle_is_not_logged_and_frees_the_lock(start, exception):
+    """Python runs signal handlers when a function starts and when a C function returns. A profiler sees both."""
+    assert_ends_quietly(start(f"""
+        import warnings
+        warnings.filterwarnings("ignore", "coroutine .* was never awaited")
+        sys.unraisablehook = lambda _: None  # the exception has hit a finalizer
+        tried, rounds = set(), 0
+
+        def interrupt_at_new_point(frame, event, _):
+            point = (event,)
+            while frame:
+                point, frame = (*point, id(frame.f_code), frame.f_lasti), frame.f_back
+            if event in ("call", "c_return") and point not in tried:
+                tried.add(point)
+                raise {exception}  # this also removes the profiler
+
+        while rounds == len(tried):
+            rounds += 1
+            with coordd.Client(endpoints, ttl=3600, cluster="") as interrupted:
+                lock = interrupted.lock(name)
+                lock.locked()
+                try:
+                    sys.setprofile(interrupt_at_new_point)
+                    with lock:
+                        pass
+                    sys.setprofile(None)
+                except {exception}:
+                    pass
+            with client.lock(name):
+                pass
+        assert rounds > 200, rounds
+    """))
+
+
 def test_a_signal_handler_does_not_queue_behind_the_call_that_it_interrupts(start, client, operator, name):
     program = start("""
         signal.signal(signal.SIGUSR1, lambda *_: client.queue(name).get().ack())

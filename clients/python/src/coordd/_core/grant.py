@@ -10,7 +10,7 @@ from typing import Any
 from ..errors import HoldLost
 from . import native
 from .messages import Json
-from .sessions import LOST_BY_CLOSE, Session
+from .sessions import ABANDONED, LOST_BY_CLOSE, Session
 from .waiting import Flag
 from .watchdog import Watchdog
 
@@ -54,7 +54,7 @@ class Grant:
             self._loss = why + self._faults()
             if self.session.is_of_this_process() and self._unreported.pop("loss", False):
                 self._stop_work()
-                if why != LOST_BY_CLOSE:
+                if why not in (LOST_BY_CLOSE, ABANDONED):  # the program closed the client or interrupted the call
                     self.watchdog.log.report("lost", object=self.what, reason=self._loss)
         return self._loss or ("the shutdown grace period expired" if self.cancelled else "")
 

@@ -230,7 +230,7 @@ async def _close(link: Link, caller: object, grace: Deadline) -> None:
 
 
 def _leave(link: Link, job: Job[Any], to_the_end: bool) -> None:
-    if to_the_end and not job.done.is_set:
+    if to_the_end and job.is_resumable():
         link.keeper.adopt(job)
     else:
         job.close()

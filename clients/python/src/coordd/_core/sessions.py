@@ -21,6 +21,7 @@ _MAX_OPENING = 8
 
 CLOSED = "the client is closed; create a new one"
 LOST_BY_CLOSE = "the client was closed"
+ABANDONED = "it was abandoned"
 _EXPIRED = "its lease was not renewed in time"
 
 
@@ -138,7 +139,7 @@ class Sessions:
         """Give up a session with everything in it (rule K5). `closed` is set when the cluster knows, or never will."""
         if session.dropped.is_set or not session.is_of_this_process():
             return
-        session.lose("it was abandoned")
+        session.lose(ABANDONED)
         done = self._keeper.spawn(self._end(session))
         done.listen(session.dropped.set)  # even if the client's thread has exited
         done.listen(session.closed.set)

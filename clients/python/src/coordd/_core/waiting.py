@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import math
 import types
 from collections.abc import Awaitable, Callable, Coroutine, Generator
@@ -196,6 +197,10 @@ class Job(Generic[T]):
             finally:
                 wait.forget(wake)
         return self.result()
+
+    def is_resumable(self) -> bool:
+        """Report whether the coroutine has more to do. An interrupted `step` can finish it without setting `done`."""
+        return inspect.getcoroutinestate(self._work) != inspect.CORO_CLOSED
 
     def close(self) -> None:
         """End the job where it waits."""
