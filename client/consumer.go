@@ -8,7 +8,7 @@ import (
 	"runtime/debug"
 	"sync/atomic"
 
-	"coordd.dev/internal/core"
+	"coordd.dev/internal/retry"
 )
 
 var errGoexit = errors.New("the function called runtime.Goexit")
@@ -70,7 +70,7 @@ func (s *consumer[T]) take() (job *Delivery[T], err error) {
 		s.acknowledge()
 		if s.pace.awaitTurn(s.taking, s.session.refusal(s.taking)) {
 			defer s.pace.endTurn()
-			priority = core.FailingPriority
+			priority = retry.FailingPriority
 		}
 	}
 	err = ch.followCapacity(func(handle *Chan[T]) error {

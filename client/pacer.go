@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"coordd.dev/internal/core"
+	"coordd.dev/internal/retry"
 )
 
 // A pacer throttles a worker after a job fails. Until a job succeeds, the worker may start only one
@@ -15,11 +15,13 @@ type pacer struct {
 
 	mu        sync.Mutex
 	recovered chan struct{} // closed by the next success; nil unless the worker is failing
-	backoff   core.WorkerBackoff
+	backoff   retry.WorkerBackoff
 	next      time.Time // earliest start time for the next job
 }
 
-func newPacer() *pacer { return &pacer{turn: make(chan struct{}, 1)} }
+func newPacer() *pacer {
+	return &pacer{turn: make(chan struct{}, 1), backoff: retry.WorkerBackoff{Max: retry.MaxFailurePause}}
+}
 
 func (p *pacer) failed(attempt int) {
 	p.mu.Lock()

@@ -82,6 +82,7 @@ type watcher struct {
 	ref      Ref
 	isPrefix bool // watch all objects whose names start with ref.Name
 	conn     *conn
+	loop     *loop
 	link     *link // used by the most recent stream
 	outage   outageLog
 
@@ -99,7 +100,8 @@ type watcher struct {
 
 func newWatcher(s *session, ref Ref) watcher {
 	return watcher{
-		ref: ref, conn: s.conn, outage: outageLog{logger: s.cfg.network.logger.With(ref.Kind.String(), ref.Name)},
+		ref: ref, conn: s.conn, loop: s.newLoop("watch " + ref.String()),
+		outage: outageLog{logger: s.cfg.network.logger.With(ref.Kind.String(), ref.Name)},
 	}
 }
 

@@ -48,7 +48,7 @@ var limitSources = map[string]string{
 	"map value":                                      "core.MaxValue",
 	"channel element":                                "core.MaxElement",
 	"jobs that `Chan.Work`":                          "client.maxConcurrency",
-	"worker backoff":                                 "core.MinFailurePause core.MaxFailurePause",
+	"worker backoff":                                 "retry.MinFailurePause retry.MaxFailurePause",
 	"channel buffer":                                 "core.MaxCapacity channel.MaxBytes",
 	"reason for a failed attempt":                    "core.MaxReason",
 	"dead letters redriven per call":                 "core.MaxRedrive",

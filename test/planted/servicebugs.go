@@ -21,7 +21,7 @@ func stopBugs() []bug {
 
 // workerBugs are in Chan.Work, and in the pauses that coordctl shares with it.
 func workerBugs() []bug {
-	const consumer, backoff, tests = "client/consumer.go", "internal/core/workers.go", "client "
+	const consumer, backoff, tests = "client/consumer.go", "internal/retry/worker.go", "client "
 	return []bug{
 		{"worker-ends", "a worker ends when it has lost a job", tests + "TestWorkGoesOnAfterALoss", []edit{{
 			consumer, "		s.session.release(job.hold)\n", "		s.session.release(job.hold)\n		s.stop()\n",

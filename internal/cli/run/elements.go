@@ -10,8 +10,8 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/process"
-	"coordd.dev/internal/core"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/retry"
 )
 
 // An ElementSource is the channel from which recv --ack takes elements.
@@ -29,7 +29,7 @@ type ElementSource struct {
 // and gives it back otherwise.
 func ForElements(ctx context.Context, a *app.App, o *Options, source ElementSource) error {
 	o.quiet = source.Follow // it is normal for a worker to wait for elements
-	w := &elementWorker{source: source, capacity: Capacity{Given: source.Capacity}}
+	w := &elementWorker{source: source, capacity: Capacity{Given: source.Capacity}, backoff: retry.WorkerBackoff{Max: retry.MaxFailurePause}}
 	claim := Claim{
 		Kind: client.KindChan, Name: source.Name, Acquire: w.receive,
 		Exposure: exposedTo("another client may get the element"), words: channelWording(source.Name),
@@ -67,7 +67,7 @@ type elementWorker struct {
 	source       ElementSource
 	policyStored bool // the channel has got the policy of source
 	capacity     Capacity
-	backoff      core.WorkerBackoff
+	backoff      retry.WorkerBackoff
 }
 
 // run runs the command for one element. With --follow it does so until the channel is closed and empty.
@@ -111,7 +111,7 @@ func (w *elementWorker) run(ctx context.Context, cmd *process.Command) error {
 func (w *elementWorker) channel(c *client.Client) *client.Chan[[]byte] {
 	priority := 0
 	if w.backoff.Pause() > 0 {
-		priority = core.FailingPriority
+		priority = retry.FailingPriority
 	}
 	return client.NewChan[[]byte](c, w.claim.Name, w.capacity.Current(), client.WithCodec(w.source.Codec), client.WithPriority(priority))
 }

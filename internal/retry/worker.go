@@ -1,4 +1,4 @@
-package core
+package retry
 
 import (
 	"cmp"
@@ -10,7 +10,7 @@ import (
 // workers are served first.
 const FailingPriority = math.MinInt32
 
-// The minimum and maximum backoff delays for a failing worker.
+// The initial backoff delay for a failing worker, and the default maximum.
 const (
 	MinFailurePause = 100 * time.Millisecond
 	MaxFailurePause = 10 * time.Second
@@ -18,28 +18,30 @@ const (
 
 // A WorkerBackoff computes how long a worker should wait between jobs after a failure. The backoff
 // continues until a job succeeds. It keeps a broken worker from rapidly using up every job's retry
-// attempts. The zero value is ready to use.
+// attempts.
 //
 // The delay doubles each time, up to a limit that depends on which jobs fail. If jobs fail on their
 // first attempt, the limit grows quickly, because the worker is probably broken. If only retried jobs
 // fail, the limit grows slowly, because the jobs themselves are probably bad. This keeps a backlog of
 // bad jobs from stalling a healthy worker for hours.
 type WorkerBackoff struct {
+	Max time.Duration // maximum delay; 0 disables the backoff
+
 	pause time.Duration // 0 unless the worker is failing
 	limit time.Duration // 0 until the first job has ended
 }
 
 // Succeeded resets the backoff after a job succeeds.
-func (b *WorkerBackoff) Succeeded() { *b = WorkerBackoff{limit: MinFailurePause} }
+func (b *WorkerBackoff) Succeeded() { b.pause, b.limit = 0, MinFailurePause }
 
 // Failed records that a job failed on the given attempt. Attempts are numbered from 1.
 func (b *WorkerBackoff) Failed(attempt int) {
-	limit := cmp.Or(b.limit, MaxFailurePause) // a worker that has never succeeded may be broken from its start
+	limit := cmp.Or(b.limit, b.Max) // a worker that has never succeeded may be broken from its start
 	if attempt == 1 {
 		limit *= 4
 	}
 	limit = max(limit, time.Duration(attempt)*MinFailurePause) // without a retry policy, a bad job is retried forever
-	b.pause, b.limit = max(b.pause, MinFailurePause), min(limit, MaxFailurePause)
+	b.pause, b.limit = min(max(b.pause, MinFailurePause), b.Max), min(limit, b.Max)
 }
 
 // Pause returns the time until the next job, or 0 if the worker is not failing.

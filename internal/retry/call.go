@@ -1,0 +1,49 @@
+package retry
+
+import (
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"coordd.dev/internal/operror"
+)
+
+// logInterval is the minimum time between two log messages about one call's retries.
+const logInterval = time.Minute
+
+// A Call holds the error policy's state for one long-running call. The zero value is a call that is
+// starting up. A Call is safe for concurrent use.
+type Call struct {
+	established atomic.Bool
+	loggedAt    atomic.Pointer[time.Time]
+}
+
+// Establish records that the cluster has accepted one of the call's requests.
+func (c *Call) Establish() { c.established.Store(true) }
+
+// Survives reports whether the call continues after err. All actions other than [Stop] look the same
+// to the caller, because every RPC reloads the token and the client replaces a lost session itself.
+func (c *Call) Survives(err error) bool {
+	if errors.As(err, new(parkedError)) {
+		c.Establish()
+	}
+	return Decide(err, c.established.Load()) != Stop
+}
+
+// ShouldLog reports whether to log a retry. It returns true the first time, and then at most once a
+// minute.
+func (c *Call) ShouldLog() bool {
+	last := c.loggedAt.Load()
+	return (last == nil || time.Since(*last) >= logInterval) && c.loggedAt.CompareAndSwap(last, new(time.Now()))
+}
+
+// AfterParking marks err as the rejection of a request that had already been waiting in the cluster.
+// Such an error establishes the call, even though none of its requests has completed yet.
+func AfterParking(err error) error { return parkedError{err} }
+
+type parkedError struct{ error }
+
+func (e parkedError) Unwrap() error { return e.error }
+
+// Parts makes the mark transparent to [operror.Strip].
+func (e parkedError) Parts() *operror.Error { return &operror.Error{Cause: e.error} }

@@ -1,0 +1,9 @@
+// Package retry decides how a long-running call, such as a worker or a watch, continues after a
+// failure. The Go client and coordctl share it.
+//
+// [Decide] implements the error policy, which is documented in docs/services.md and specified for
+// all clients by clients/vectors/values/policy.json. A [Call] holds the policy's state for one call.
+// A [WorkerBackoff] slows down a worker whose jobs fail.
+//
+// The package only makes decisions. Its callers do the waiting, logging and reconnecting.
+package retry
