@@ -17,6 +17,7 @@ type Case struct {
 	Steps    []int    // the numbers of the steps that are taken, in rising order
 	Only     string   // a workload that runs in place of those of the seed
 	Without  []string // workloads that are left out
+	With     []string // conditions that apply in place of those of the seed, such as "slow-disk" or "none"
 	Schedule uint64   // chooses latencies and the order of goroutines, together with Seed
 }
 
@@ -40,6 +41,9 @@ func (c Case) String() string {
 	}
 	if len(c.Without) > 0 {
 		text += " without=" + strings.Join(c.Without, ",")
+	}
+	if len(c.With) > 0 {
+		text += " with=" + strings.Join(c.With, ",")
 	}
 	if c.Schedule != 0 {
 		text += fmt.Sprintf(" schedule=%d", c.Schedule)
@@ -65,8 +69,10 @@ func Parse(text string) (c Case, err error) {
 			c.Only = value
 		case "without":
 			c.Without = strings.Split(value, ",")
+		case "with":
+			c.With = strings.Split(value, ",")
 		default:
-			err = errors.New("the fields of a case are seed, steps, only, without and schedule")
+			err = errors.New("the fields of a case are seed, steps, only, without, with and schedule")
 		}
 		if err != nil {
 			return c, fmt.Errorf("case %q: %s: %w", text, field, err)

@@ -51,7 +51,14 @@ func (w *world) endpoints(port string) (addresses []string) {
 }
 
 func (w *world) dialCluster(ctx context.Context, p *process, logger *slog.Logger, opts ...client.Option) (*client.Client, error) {
-	own := []client.Option{client.WithInsecure(), client.WithName(p.host), client.WithLogger(logger), client.WithDialer(w.dialer(p))}
+	dial := func(ctx context.Context, address string) (net.Conn, error) {
+		conn, err := w.dialer(p)(ctx, address)
+		if err == nil && w.plan.maxStreams > 0 {
+			conn = limitStreams(conn, w.plan.maxStreams)
+		}
+		return conn, err
+	}
+	own := []client.Option{w.asAdmin(), client.WithName(p.host), client.WithLogger(logger), client.WithDialer(dial)}
 	return client.Dial(ctx, strings.Join(w.endpoints(clientPort), ","), append(own, opts...)...)
 }
 
@@ -87,7 +94,7 @@ func (w *world) work(ctx context.Context, p *clientProcess, logger *slog.Logger,
 	if err != nil {
 		return err
 	}
-	connect, errs := w.dialer(&p.process), make([]error, len(w.plan.workloads))
+	connect, errs := w.adminDialer(&p.process), make([]error, len(w.plan.workloads))
 	var workers sync.WaitGroup
 	for i, l := range w.plan.workloads {
 		if final && l.Final == nil {
@@ -98,7 +105,7 @@ func (w *world) work(ctx context.Context, p *clientProcess, logger *slog.Logger,
 			Dial: dial, Register: registerAddress, Endpoints: w.endpoints(clientPort), Crowd: w.plan.crowd,
 			DialHTTP: func(ctx context.Context, _, address string) (net.Conn, error) { return connect(ctx, address) },
 			DialRedis: func(ctx context.Context) (net.Conn, error) {
-				ctx, cancel := context.WithTimeout(ctx, time.Second)
+				ctx, cancel := context.WithTimeout(ctx, time.Second+w.slow().connect)
 				defer cancel()
 				return connect(ctx, w.hosts[rand.IntN(len(w.hosts))]+redisPort)
 			},

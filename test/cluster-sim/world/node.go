@@ -105,6 +105,9 @@ func (w *world) startNode(s *server) {
 		SnapshotEntries: w.plan.snapshotEntries, SnapshotInterval: w.plan.snapshotInterval,
 		Redis: keys.Options{Queue: w.plan.redisQueue}, NoConsole: true,
 	}
+	if w.plan.secure {
+		w.secureNode(&cfg)
+	}
 	listen := func(address string) net.Listener {
 		l, err := w.network.Listen(address)
 		w.must(err)

@@ -2,7 +2,6 @@ package world
 
 import (
 	"context"
-	"net"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -36,13 +35,13 @@ func (w *world) call(calls func(context.Context, grpc.ClientConnInterface)) bool
 	if len(running) == 0 {
 		return false
 	}
-	dial, address := w.dialer(&w.operator.process), oneOf(w.choices, running...).host+clientPort
+	dial, address := w.adminDialer(&w.operator.process), oneOf(w.choices, running...).host+clientPort
 	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) { return dial(ctx, address) }))
+		grpc.WithContextDialer(dial))
 	w.must(err)
 	w.running.Go(func() {
 		defer conn.Close()
-		ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
+		ctx, cancel := context.WithTimeout(context.Background(), callTimeout+w.allow(0)/3)
 		defer cancel()
 		calls(ctx, conn)
 	})

@@ -15,6 +15,8 @@ import (
 // A plan is what a seed has chosen. Each seed has its own mix of settings and leaves out some kinds of faults
 // altogether, so that a path that is rare on average is common in some runs (Groce et al., "Swarm Testing", 2012).
 type plan struct {
+	conditions
+
 	nodes      int
 	spareHosts int    // for nodes that are added or moved
 	delegation []bool // for each client
@@ -72,7 +74,7 @@ func (l latency) String() string {
 }
 
 // newPlan returns the plan of a case. Leaving out a step or a workload changes none of the others.
-func newPlan(c trial.Case) *plan {
+func newPlan(c trial.Case) (*plan, error) {
 	const ms = time.Millisecond
 	r := rand.New(rand.NewPCG(c.Seed, 0))
 	p := &plan{
@@ -91,7 +93,7 @@ func newPlan(c trial.Case) *plan {
 		p.delegation = append(p.delegation, r.IntN(2) == 0)
 	}
 	p.crowd = c.Seed%8 == 1
-	all := load.Workloads()
+	all := workloads()
 	for _, i := range r.Perm(len(all))[:oneOf(r, 1, 1, 2, 3)] {
 		p.workloads = append(p.workloads, all[i])
 	}
@@ -99,6 +101,13 @@ func newPlan(c trial.Case) *plan {
 		p.workloads = slices.DeleteFunc(all, func(l load.Workload) bool { return l.Name != c.Only })
 	}
 	p.workloads = slices.DeleteFunc(p.workloads, func(l load.Workload) bool { return slices.Contains(c.Without, l.Name) })
+	if len(p.workloads) == 0 && len(c.Without) == 0 {
+		return nil, fmt.Errorf("no workload is called %q; go run ./test/jepsen-lite -list names them", c.Only)
+	}
+	var err error
+	if p.conditions, err = newConditions(rand.New(rand.NewPCG(c.Seed, math.MaxUint64)), c.With); err != nil {
+		return nil, err
+	}
 	m := newMix(r)
 	if slices.ContainsFunc(m.faults, func(f *fault) bool { return f.name == "add member" || f.name == "move member" }) {
 		p.spareHosts = oneOf(r, 1, 1, 2)
@@ -106,7 +115,7 @@ func newPlan(c trial.Case) *plan {
 	for _, number := range c.Steps {
 		p.steps = append(p.steps, m.step(c.Seed, number))
 	}
-	return p
+	return p, nil
 }
 
 // A mix is the distribution of the steps of a seed.
@@ -160,8 +169,10 @@ func (m *mix) step(seed uint64, number int) step {
 
 func (p *plan) String() string {
 	return fmt.Sprintf("%d nodes; %d clients, delegation %v; pace %s; network %v; disk %v; snapshots take %v, "+
-		"and come after %d entries and %s, with %d trailing; at most %d faults; yields %d; stalls %+v", p.nodes, len(p.delegation), p.delegation,
-		short(p.pace), p.network, p.disk, p.snapshotTime, p.snapshotEntries, short(p.snapshotInterval), p.trailingEntries, p.maxFaults, p.yields, p.stalls)
+		"and come after %d entries and %s, with %d trailing; at most %d faults; yields %d; stalls %+v; conditions %v; added to syncs %s, connects %s, round trips %s",
+		p.nodes, len(p.delegation), p.delegation,
+		short(p.pace), p.network, p.disk, p.snapshotTime, p.snapshotEntries, short(p.snapshotInterval), p.trailingEntries, p.maxFaults, p.yields, p.stalls,
+		p.names, short(p.sync), short(p.connect), short(p.roundTrip))
 }
 
 func oneOf[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }

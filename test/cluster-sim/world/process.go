@@ -6,6 +6,7 @@ import (
 	"net"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"coordd.dev/test/cluster-sim/seeded"
 )
@@ -33,9 +34,18 @@ func (w *world) spawn(p *process, main func(ctx context.Context, logger *slog.Lo
 	})
 }
 
+type dialFunc = func(ctx context.Context, address string) (net.Conn, error)
+
 // dialer returns the function by which a process connects.
-func (w *world) dialer(p *process) func(ctx context.Context, address string) (net.Conn, error) {
+func (w *world) dialer(p *process) dialFunc {
 	return func(ctx context.Context, address string) (net.Conn, error) {
+		if d := w.slow().connect; d > 0 {
+			select {
+			case <-time.After(d):
+			case <-ctx.Done():
+				return nil, &net.OpError{Op: "dial", Net: "mem", Err: ctx.Err()}
+			}
+		}
 		if !p.alive() {
 			return nil, net.ErrClosed
 		}

@@ -97,7 +97,7 @@ func (w *world) checkProgress() bool {
 	}
 
 	var succeeded atomic.Bool
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithTimeout(context.Background(), time.Hour) // overrides the default timeout of Dial
 	ended := make(chan error)
 	go func() {
 		err := w.lockAndUnlock(ctx)
@@ -107,7 +107,7 @@ func (w *world) checkProgress() bool {
 	ok := w.awaitRecovery(succeeded.Load)
 	cancel()
 	if err := <-ended; !ok {
-		w.failf("progress", "%s have been able to talk for %v, but calls fail: %v", hostsOf(group), recoveryLimit, err)
+		w.failf("progress", "%s have been able to talk for %v, but calls fail: %v", hostsOf(group), w.allow(recoveryLimit), err)
 	}
 	if c := w.probe.client; c != nil && !w.plan.keepProbe {
 		w.probe.client = nil
@@ -115,7 +115,7 @@ func (w *world) checkProgress() bool {
 	}
 	index := w.appliedByAny()
 	if !w.awaitRecovery(func() bool { return len(w.lagging(index)) == 0 }) {
-		w.failf("catching up", "%s has reached the leader for %v, but has not applied entry %d.", hostsOf(w.lagging(index)), recoveryLimit, index)
+		w.failf("catching up", "%s has reached the leader for %v, but has not applied entry %d.", hostsOf(w.lagging(index)), w.allow(recoveryLimit), index)
 	}
 	return true
 }
@@ -125,7 +125,7 @@ func (w *world) checkProgress() bool {
 func (w *world) awaitRecovery(done func() bool) bool {
 	for {
 		ends, configs := w.nodeEnds, w.configurations()
-		if w.await(recoveryLimit, done) || w.workingMajority() == nil {
+		if w.await(w.allow(recoveryLimit), done) || w.workingMajority() == nil {
 			return true
 		}
 		if w.nodeEnds == ends && (len(configs) == 0 || slices.Equal(configs[0], w.configurations()[0])) {
@@ -211,7 +211,7 @@ func (w *world) checkExpiry() {
 			w.failf("leases end on time", "A lease of %v has kept its lock for %v: %v", ttl, time.Since(opened), err)
 		}
 	})
-	w.await(2*callTimeout, done.Load)
+	w.await(w.allow(2*callTimeout), done.Load)
 }
 
 func hostsOf(servers []*server) string {

@@ -34,9 +34,9 @@ const changeLimit = time.Minute
 func Run(t *testing.T, c trial.Case, dir string, report func(trial.Result)) {
 	t.Helper()
 	logging.Disable() // go-redis would print each failed connection
-	p := newPlan(c)
-	if len(p.workloads) == 0 && len(c.Without) == 0 {
-		t.Fatalf("No workload is called %q; go run ./test/jepsen-lite -list names them.", c.Only)
+	p, err := newPlan(c)
+	if err != nil {
+		t.Fatal(err)
 	}
 	schedule := rand.New(rand.NewPCG(c.Seed, ^c.Schedule))
 	cryptotest.SetGlobalRandom(t, schedule.Uint64())
@@ -77,6 +77,9 @@ func newWorld(p *plan, seed uint64, schedule *rand.Rand, dir string) *world {
 	for i := range p.nodes + p.spareHosts {
 		w.hosts = append(w.hosts, fmt.Sprint("n", i+1))
 	}
+	if p.secure {
+		w.createCredentials()
+	}
 	// Many events have the same virtual time. The checkers need their order.
 	var last atomic.Int64
 	history.Now = func() int64 {
@@ -110,12 +113,13 @@ func (w *world) run() {
 	w.pass(time.Second, 0)
 	w.endFaults(func(*activeFault) bool { return true })
 	w.setCalm(true)
-	if !w.await(changeLimit, func() bool { return len(w.workingMajority()) == len(w.servers) && !w.operator.changing }) {
-		w.failf("changes of members end", "%v after the last fault, the servers are %s, and the members %v.", changeLimit, hostsOf(w.servers), w.configurations())
+	if !w.await(w.allow(changeLimit), func() bool { return len(w.workingMajority()) == len(w.servers) && !w.operator.changing }) {
+		w.failf("changes of members end", "%v after the last fault, the servers are %s, and the members %v.", w.allow(changeLimit), hostsOf(w.servers), w.configurations())
 	}
 	w.plan.keepProbe = true
 	w.checkProgress()
 	w.setCalm(true)
+	w.spedUp.Store(true)
 	if !w.hasFailed() {
 		w.stopClients()
 		w.checkExpiry()

@@ -30,7 +30,10 @@ type world struct {
 	events  chan announcement // unbuffered, so that only a driver that waits for one gets it
 	awaited atomic.Int32      // the event that it waits for
 	calm    atomic.Bool       // see setCalm
+	spedUp  atomic.Bool       // see slow
 	opening sync.Mutex        // keeps a process from being killed while it opens its disk
+
+	credentials credentials
 
 	timing   sync.Mutex
 	timeRand *rand.Rand               // for latencies; guarded by timing
@@ -118,7 +121,7 @@ func (w *world) delay(host string, more time.Duration) {
 func (w *world) latency(from, to string) time.Duration {
 	w.timing.Lock()
 	defer w.timing.Unlock()
-	return w.plan.network.draw(w.timeRand, w.calm.Load()) + w.delays[from] + w.delays[to]
+	return w.plan.network.draw(w.timeRand, w.calm.Load()) + w.delays[from] + w.delays[to] + w.slow().roundTrip/2
 }
 
 // must ends the program after an error of the simulation itself, such as a full disk.

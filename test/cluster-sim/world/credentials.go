@@ -1,0 +1,141 @@
+package world
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/tls"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"coordd.dev/client"
+	"coordd.dev/internal/certs"
+	"coordd.dev/internal/node"
+)
+
+// The files of a secure cluster, which all processes share. Each certificate file also contains its key.
+const (
+	caFile          = "ca.pem"
+	nodeCertFile    = "node.pem"
+	adminCertFile   = "admin.pem"
+	tokenFile       = "token"
+	credentialsFile = "credentials.json"
+)
+
+// The operator and the workloads authenticate with a certificate, and the service with a token.
+const (
+	adminPrincipal   = "admin"
+	servicePrincipal = "shop"
+)
+
+// credentials are the operator's records for a secure cluster.
+type credentials struct {
+	admin *certs.Source
+	ca    *certs.Authority
+
+	mu      sync.Mutex
+	service grant
+}
+
+// A grant is the service's entry in the credentials file.
+type grant struct {
+	tokens []string
+	denied string // a kind of object that the service may not use, "*" for all, or empty
+	quota  map[string]int
+}
+
+func (w *world) path(name string) string { return filepath.Join(w.dir, name) }
+
+// deploy replaces a file atomically. The modification time is virtual, so that reloading is deterministic.
+func (w *world) deploy(name string, content ...[]byte) {
+	next := w.path(name + ".next")
+	w.must(os.WriteFile(next, slices.Concat(content...), 0o600))
+	w.must(os.Chtimes(next, time.Now(), time.Now()))
+	w.must(os.Rename(next, w.path(name)))
+}
+
+func (w *world) createCredentials() {
+	c, token := &w.credentials, rand.Text()
+	c.ca = w.newCA()
+	w.deploy(caFile, c.ca.Cert)
+	w.issueCertificates(c.ca)
+	w.deploy(tokenFile, []byte(token))
+	w.changeGrant(func(g *grant) { g.tokens, g.quota = []string{token}, map[string]int{} })
+	var err error
+	c.admin, err = certs.Open(certs.Files{CA: w.path(caFile), Cert: w.path(adminCertFile), Key: w.path(adminCertFile)}, slog.New(slog.DiscardHandler))
+	w.must(err)
+}
+
+func (w *world) newCA() *certs.Authority {
+	ca, err := certs.NewAuthority(rand.Text(), w.began, w.began.AddDate(1, 0, 0))
+	w.must(err)
+	return ca
+}
+
+func (w *world) issueCertificates(ca *certs.Authority) {
+	issue := func(file, name string, hosts []string) {
+		pair, err := ca.Issue(certs.Subject{Name: name, Hosts: hosts, NotBefore: w.began, NotAfter: w.began.AddDate(1, 0, 0)})
+		w.must(err)
+		w.deploy(file, pair.Cert, pair.Key)
+	}
+	issue(nodeCertFile, "node", w.hosts)
+	issue(adminCertFile, adminPrincipal, nil)
+}
+
+// changeGrant edits the credentials file.
+func (w *world) changeGrant(edit func(*grant)) {
+	type object = map[string]any
+	w.credentials.mu.Lock()
+	defer w.credentials.mu.Unlock()
+	g := &w.credentials.service
+	edit(g)
+	var hashes []object
+	for _, token := range g.tokens {
+		hashes = append(hashes, object{"sha256": fmt.Sprintf("%x", sha256.Sum256([]byte(token)))})
+	}
+	use := []string{"read", "acquire"}
+	rules := []object{{"kind": "*", "name": servicePrincipal + "/*", "verbs": use}}
+	if g.denied != "" {
+		rules = append(rules, object{"kind": g.denied, "name": servicePrincipal + "/*", "verbs": use, "deny": true})
+	}
+	data, err := json.Marshal(object{"principals": []object{
+		{"name": adminPrincipal, "certificates": []string{adminPrincipal}, "rules": []object{{"kind": "*", "name": "*", "verbs": []string{"admin"}}}},
+		{"name": servicePrincipal, "tokens": hashes, "rules": rules, "quota": g.quota},
+	}})
+	w.must(err)
+	w.deploy(credentialsFile, data)
+}
+
+func (w *world) secureNode(cfg *node.Config) {
+	cfg.CertFile, cfg.KeyFile, cfg.TrustedCAFile = w.path(nodeCertFile), w.path(nodeCertFile), w.path(caFile)
+	cfg.PeerCertFile, cfg.PeerKeyFile, cfg.PeerTrustedCAFile = cfg.CertFile, cfg.KeyFile, cfg.TrustedCAFile
+	cfg.CredentialsFile, cfg.AuditLog = w.path(credentialsFile), filepath.Join(cfg.DataDir, "audit.log")
+}
+
+// asAdmin returns the option with which a Go client connects as an administrator.
+func (w *world) asAdmin() client.Option {
+	if !w.plan.secure {
+		return client.WithInsecure()
+	}
+	return client.WithTLSFiles(client.TLSFiles{CA: w.path(caFile), Cert: w.path(adminCertFile), Key: w.path(adminCertFile)})
+}
+
+// adminDialer is like dialer, but in a secure cluster it adds TLS with the administrator's certificate. Its connections
+// can carry gRPC, JSON or the Redis protocol.
+func (w *world) adminDialer(p *process) dialFunc {
+	dial := w.dialer(p)
+	return func(ctx context.Context, address string) (net.Conn, error) {
+		conn, err := dial(ctx, address)
+		if err != nil || !w.plan.secure || address == registerAddress {
+			return conn, err
+		}
+		return tls.Client(conn, w.credentials.admin.ClientConfig(hostOf(address))), nil
+	}
+}
