@@ -83,12 +83,13 @@ func (h *hold) change(ctx context.Context, op string, body *coordv1.Op, endsHold
 	if endsHold {
 		closed = s.closed // Shutdown waits for h to end, so let the change finish
 	}
-	e, err := s.awaitEvent(ctx, op, clientsession.ClassChange, c, closed)
-	if err != nil {
+	return h.boundByLease(ctx, op, func(ctx context.Context) error {
+		e, err := s.awaitEvent(ctx, op, clientsession.ClassChange, c, closed)
+		if err == nil {
+			_, err = h.resultOf(op, e)
+		}
 		return err
-	}
-	_, err = h.resultOf(op, e)
-	return err
+	})
 }
 
 // endWith sends a final operation that releases h and reports the outcome of the holder's work.

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"coordd.dev/internal/core/clientsession"
@@ -18,13 +19,13 @@ import (
 const closeTimeout = time.Second // for sending the last releases
 
 // Shutdown gracefully shuts down the client. It stops accepting new work and waits until all holds are
-// released or ctx is done. It then requeues any unacknowledged channel elements and calls
-// [Client.Close]. Requeuing does not count as a failed attempt. If ctx is done while something is
-// still held, Shutdown returns the context's error.
+// released and all tasks started by [WaitGroup.Go] or [WaitGroup.GoContext] have finished, or until ctx
+// is done. It then requeues any unacknowledged channel elements and calls [Client.Close]. Requeuing
+// does not count as a failed attempt. If ctx is done first, Shutdown returns the context's error.
 //
 // While Shutdown waits, code that already holds a lock or another [Hold] can finish its work and
 // release the hold. That code can also make new calls, as long as it uses the hold's context. For
-// example, it can use the context that [Mutex.Do] passes to its function.
+// example, it can use the context that [Mutex.Do] or [WaitGroup.GoContext] passes to its function.
 //
 // All other calls behave as if the client were closed. This includes calls that are already blocked,
 // as well as methods that take no context, such as [Chan.Send].
@@ -42,7 +43,7 @@ func (c *Client) Shutdown(ctx context.Context) error {
 	select {
 	case <-noHolds:
 	case <-ctx.Done():
-		err = contextEnded(ctx, "shut down: some holds have not been released", nil)
+		err = contextEnded(ctx, "shut down: some holds have not been released or tasks are still running", nil)
 	}
 	return errors.Join(err, c.Close())
 }
@@ -81,6 +82,18 @@ func (s *session) close() {
 	s.wg.Wait()
 	s.conn.removeSession(s)
 	close(s.closed)
+}
+
+// delayShutdown makes Shutdown wait until finished is called. Calling it again has no effect.
+func (s *session) delayShutdown() (finished func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.holds.add()
+	return sync.OnceFunc(func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.holds.done()
+	})
 }
 
 // drain starts rejecting new and pending calls, except those made with a hold's context. The caller
@@ -191,8 +204,8 @@ type untilCloseKey struct{}
 // servedUntilClose returns a copy of ctx for calls that must continue during Shutdown. Such calls are
 // served until the client is closed.
 //
-// Flight uses this context for requests shared by several goroutines. During Shutdown, lock holders
-// are allowed to finish their work, and they might need the shared result to do so.
+// Wait group tasks use this context, and so do the requests that a Flight shares among its callers,
+// because a lock holder might need the shared result to finish its work.
 func servedUntilClose(ctx context.Context) context.Context {
 	return context.WithValue(ctx, untilCloseKey{}, true)
 }
@@ -206,34 +219,6 @@ func (s *session) refuses(ctx context.Context) bool {
 	default:
 		return false
 	}
-}
-
-// beginCallback records that a user function is about to run, so that Close waits until endCallback is
-// called. It returns false if the client is already closing. The function must not run in that case,
-// because another client might already hold the lock.
-func (s *session) beginCallback() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.isClosing {
-		s.callbacks.add()
-	}
-	return !s.isClosing
-}
-
-func (s *session) endCallback() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.callbacks.done()
-}
-
-// callBack calls f and returns f's error. A concurrent Close waits for f to return. If the client is
-// already closing, callBack returns ErrClientClosed without calling f.
-func (s *session) callBack(f func() error) error {
-	if !s.beginCallback() {
-		return ErrClientClosed
-	}
-	defer s.endCallback()
-	return f()
 }
 
 // A counter is like a sync.WaitGroup, but can be used in a select. It is guarded by session.mu.

@@ -83,7 +83,8 @@ func NewFlight[T any](c *Client, name string, opts ...HandleOption) *Flight[T] {
 //
 // If the process running f crashes or loses its session, its result is discarded and a waiting caller
 // runs its own function. Because f can therefore run twice, fence its reads and writes with the token
-// t.
+// t. If f is still running 5 s after such a loss, only the call that supplied f keeps waiting for it.
+// All other callers continue with a new run.
 func (g *Flight[T]) Do(ctx context.Context, key string, f func(ctx context.Context, t Token) (T, error)) (T, error) {
 	var zero, v T
 	if g.group.session == nil {
@@ -130,6 +131,7 @@ type flightResult struct {
 	value    json.RawMessage
 	err      error
 	panicked any
+	evicted  bool // the caller must join another flightCall
 }
 
 func (g *flightGroup) do(ctx context.Context, op, key string, f onceFunc) (json.RawMessage, error) {
@@ -145,6 +147,9 @@ func (g *flightGroup) do(ctx context.Context, op, key string, f onceFunc) (json.
 	}
 	caller := &flightCaller{ctx: ctx, f: f, result: make(chan flightResult, 1)}
 	r := g.join(key, once, caller).await(ctx, op, caller)
+	if r.evicted {
+		return g.do(ctx, op, key, f)
+	}
 	if r.panicked != nil {
 		panic(r.panicked)
 	}

@@ -313,3 +313,37 @@ func TestFlightLeavesNothing(t *testing.T) {
 		wantEqual(t, "objects", len(list.GetObjects()), 0)
 	})
 }
+
+func TestCallersLeaveAHungRun(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		var log logBook
+		c := cluster.Dial(log.option())
+		g, ctx := newFlight(c, client.WithKeep(time.Hour)), within(t, 10*time.Second)
+		runner, waiter := startDo(t.Context(), g, returning("hung", 20*time.Second)), startDo(ctx, g, returning("new", 0))
+		revokeHold(t, c, coordv1.Kind_KIND_ONCE, "f/k", true)
+		wantEqual(t, "results", []any{(<-waiter).value, (<-startDo(ctx, g, nil)).value, (<-runner).value}, []any{"new", "new", "new"})
+		wantEqual(t, "hung functions", log.find(hungWarning), []string{"once f/k"})
+	})
+}
+
+func TestFlightDetectsADeadlockAmongManyCallers(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		c, ctx := cluster.Dial(), within(t, 10*time.Second)
+		g := newFlight(c)
+		startDo(ctx, g, func(ctx context.Context, _ client.Token) (any, error) {
+			time.Sleep(time.Second)
+			return nil, c.Mutex("19").Do(ctx, func(context.Context, client.Token) error { return nil })
+		})
+		var callers sync.WaitGroup
+		for i := range 20 {
+			callers.Go(func() {
+				err := c.Mutex(fmt.Sprint(i)).Do(ctx, func(ctx context.Context, _ client.Token) error { return errOf(g.Do(ctx, "k", nil)) })
+				if i == 19 {
+					wantErr(t, err, client.ErrDeadlock)
+				}
+			})
+			time.Sleep(10 * time.Millisecond)
+		}
+		callers.Wait()
+	})
+}

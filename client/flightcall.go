@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
@@ -20,10 +21,12 @@ import (
 // the goroutine's request lists them. In a Flight, however, all goroutines that wait for a key share
 // one request, and they can join or leave after it is sent. Each goroutine that holds locks therefore
 // sends an extra request to list them. This is costly, because every response contains a copy of the
-// result.
+// result. If there are too many such goroutines, they take turns. A deadlock persists, so it is
+// detected when its goroutine's turn comes.
 const (
 	declareAfter = 100 * time.Millisecond
-	maxDeclaring = 8 // per key
+	declareTurn  = 500 * time.Millisecond // on average
+	maxDeclaring = 8                      // per key
 )
 
 // A flightCall fetches results on behalf of all local callers of one key. Its goroutine exits when the
@@ -38,6 +41,7 @@ type flightCall struct {
 	once      *Once
 	cancel    context.CancelFunc
 	declaring chan struct{} // a semaphore of maxDeclaring
+	declarers atomic.Int64  // callers that have or want a turn
 	joins     chan struct{} // see notify
 
 	// Guarded by group.mu.
@@ -105,14 +109,36 @@ func (c *flightCall) await(ctx context.Context, op string, caller *flightCaller)
 // cluster detects a deadlock, the caller receives a deadlock error.
 func (c *flightCall) declareHolds(ctx context.Context, caller *flightCaller) {
 	sleep(ctx, declareAfter)
-	select {
-	case c.declaring <- struct{}{}:
-		defer func() { <-c.declaring }()
-	case <-ctx.Done():
-		return
+	c.declarers.Add(1)
+	defer c.declarers.Add(-1)
+	for ctx.Err() == nil {
+		select {
+		case c.declaring <- struct{}{}:
+			c.declareForTurn(ctx, caller)
+			<-c.declaring
+		case <-ctx.Done():
+		}
 	}
-	if err := waitForEvent(ctx, c.once.OnDone()); errors.Is(err, ErrDeadlock) {
-		c.answer(caller, flightResult{err: err})
+}
+
+// declareForTurn keeps the caller's extra request open until it ends or another caller needs a turn.
+// Turns vary in length, so that the turns of callers in different flights eventually coincide.
+func (c *flightCall) declareForTurn(ctx context.Context, caller *flightCaller) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	turn, end := context.WithCancel(ctx)
+	defer end()
+	wg.Go(func() {
+		defer end()
+		if err := waitForEvent(turn, c.once.OnDone()); errors.Is(err, ErrDeadlock) {
+			c.answer(caller, flightResult{err: err})
+		}
+	})
+	for {
+		sleep(ctx, declareTurn/2+rand.N(declareTurn))
+		if turn.Err() != nil || c.declarers.Load() > maxDeclaring {
+			return
+		}
 	}
 }
 
@@ -138,9 +164,30 @@ func (c *flightCall) answerLocked(caller *flightCaller, r flightResult) bool {
 // endIfUnused removes a call that has neither callers nor a running function.
 // The caller must hold group.mu.
 func (c *flightCall) endIfUnused() {
-	if c.callers.Len() == 0 && !c.running && c.group.calls[c.key] == c {
-		delete(c.group.calls, c.key)
+	if c.callers.Len() == 0 && !c.running {
+		c.unlist()
 		c.cancel()
+	}
+}
+
+// unlist makes future callers start a new flightCall. The caller must hold group.mu.
+func (c *flightCall) unlist() {
+	if c.group.calls[c.key] == c {
+		delete(c.group.calls, c.key)
+	}
+}
+
+// isolate moves all current and future callers away from a hung function. Only the runner stays,
+// because its function must not be called twice concurrently.
+func (c *flightCall) isolate(runner *flightCaller) {
+	c.group.mu.Lock()
+	defer c.group.mu.Unlock()
+	c.unlist()
+	for e := c.callers.Front(); e != nil; {
+		caller, _ := e.Value.(*flightCaller)
+		if e = e.Next(); caller != runner {
+			c.answerLocked(caller, flightResult{evicted: true})
+		}
 	}
 }
 
@@ -251,7 +298,7 @@ func (c *flightCall) run(ctx context.Context, h *hold) (run flightRun) {
 	if run.runner == nil {
 		return run
 	}
-	data, panicked, failure := run.runner.call(h)
+	data, panicked, failure := c.call(run.runner, h)
 	run.panicked, run.upTo = panicked, c.latestCaller()
 	var err error
 	if failure == nil {
@@ -275,24 +322,29 @@ func (c *flightCall) run(ctx context.Context, h *hold) (run flightRun) {
 }
 
 // call runs the caller's function while holding h. It uses a separate goroutine in case the function
-// calls runtime.Goexit.
-func (caller *flightCaller) call(h *hold) (data []byte, panicked any, err error) {
+// hangs or calls runtime.Goexit.
+func (c *flightCall) call(caller *flightCaller, h *hold) (data []byte, panicked any, err error) {
 	ctx, stop := h.within(detached(caller.ctx))
 	defer stop()
 	err = errGoexit
+	patience, returned := endingAfter(ctx, hungAfter)
 	var wg sync.WaitGroup
 	wg.Go(func() {
+		defer returned()
 		defer func() {
 			if panicked = recover(); panicked != nil { // log the stack, which is lost when another goroutine re-panics
 				err = fmt.Errorf("panic: %v", panicked)
 				h.session.cfg.network.logger.Error("flight function panicked", "once", h.request.ref.Name, "err", err, "stack", string(debug.Stack()))
 			}
 		}()
-		err = h.session.callBack(func() (err error) {
+		err = h.callBack(ctx, func() (err error) {
 			data, err = caller.f(ctx, h.Token())
 			return err
 		})
 	})
+	if <-patience.Done(); errors.Is(context.Cause(patience), ErrLost) {
+		c.isolate(caller)
+	}
 	wg.Wait()
 	return data, panicked, err
 }

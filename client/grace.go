@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"time"
 )
 
@@ -47,18 +48,24 @@ func withGrace(ctx context.Context, d time.Duration) (_ context.Context, stop co
 // (d) after ctx is done. The stop function cancels the returned context immediately.
 func endingAfter(ctx context.Context, d time.Duration) (_ context.Context, stop context.CancelFunc) {
 	later, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
-	detach := context.AfterFunc(ctx, func() {
-		t := time.NewTimer(d)
-		defer t.Stop()
-		select {
-		case <-t.C:
-			cancel(context.Cause(ctx))
-		case <-later.Done():
-		}
-	})
+	detach := afterDelay(ctx, d, func() { cancel(context.Cause(ctx)) })
 	return later, func() {
 		detach()
 		cancel(context.Canceled)
+	}
+}
+
+// afterDelay is like context.AfterFunc, but calls f only once ctx has been done for the duration d.
+func afterDelay(ctx context.Context, d time.Duration, f func()) (stop func()) {
+	active, cancel := context.WithCancel(context.Background())
+	detach := context.AfterFunc(ctx, func() {
+		if sleep(active, d); active.Err() == nil {
+			f()
+		}
+	})
+	return func() {
+		detach()
+		cancel()
 	}
 }
 
@@ -97,4 +104,17 @@ func (h *hold) answerContext(ctx context.Context) (_ context.Context, stop conte
 		return ctx, func() {}
 	}
 	return outlasting(ctx)
+}
+
+// boundByLease runs an operation on h, and interrupts it if there is still no response settleTimeout
+// after h's lease has ended. The delay lets a replacement session report the actual outcome.
+func (h *hold) boundByLease(ctx context.Context, op string, call func(context.Context) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer afterDelay(h.lease.ctx, settleTimeout, func() { cancel(errLeaseEndedFirst) })()
+	err := call(ctx)
+	if errors.Is(err, errLeaseEndedFirst) {
+		return opError(op, errLeaseEndedFirst) // without context.Canceled, because the caller did not cancel
+	}
+	return err
 }

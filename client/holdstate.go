@@ -61,7 +61,7 @@ type unlockCall struct {
 
 var (
 	errClosedFirst     = errors.New("client closed before the cluster responded")
-	errLeaseEndedFirst = errors.New("the lease expired before the cluster responded")
+	errLeaseEndedFirst = fmt.Errorf("%w: the lease ended before the cluster responded", ErrUnknown)
 	errBeingHandedOver = fmt.Errorf("the hold is being handed over: %w", ErrReleased)
 )
 
@@ -119,23 +119,17 @@ func (h *hold) Lost() <-chan struct{} {
 
 func (h *hold) Unlock(ctx context.Context) error { return h.unlockAs(ctx, unlockMode{}) }
 
-// unlockWithinLease is like Unlock, but stops waiting and returns nil when the client's lease expires.
-// This keeps methods such as Do from blocking forever during an outage. The lock might not be free yet
-// when unlockWithinLease returns, because a failover can make the cluster extend the lease by another
-// TTL.
-//
-// Unlock, in contrast, keeps waiting after the lease expires. A nil error from Unlock guarantees that
-// the lock has been released.
+// unlockWithinLease is like Unlock, but returns nil if the lease ends before the cluster responds.
+// Methods such as Do use it, because their work was finished while h was still held.
 func (h *hold) unlockWithinLease(ctx context.Context) error {
-	if err := h.unlockAs(ctx, unlockMode{leaseOver: h.lease.ctx.Done()}); !errors.Is(err, errLeaseEndedFirst) {
+	if err := h.Unlock(ctx); !errors.Is(err, errLeaseEndedFirst) {
 		return err
 	}
 	return nil
 }
 
 type unlockMode struct {
-	unused    bool            // see releaseUnused
-	leaseOver <-chan struct{} // aborts the wait for a response; may be nil
+	unused bool // see releaseUnused
 }
 
 func (h *hold) unlockAs(ctx context.Context, mode unlockMode) error {
@@ -175,7 +169,7 @@ func (h *hold) releaseAndWait(ctx context.Context, mode unlockMode) error {
 	if !h.session.endHold(h, !mode.unused) {
 		return h.endError()
 	}
-	if gaveUp := h.awaitRelease(ctx, mode.leaseOver); gaveUp != nil {
+	if gaveUp := h.awaitRelease(ctx); gaveUp != nil {
 		select {
 		case <-h.releaseSent: // prefer success if both were ready
 		default:
@@ -191,8 +185,8 @@ func (h *hold) releaseAndWait(ctx context.Context, mode unlockMode) error {
 }
 
 // awaitRelease waits for the cluster to confirm that h was released.
-func (h *hold) awaitRelease(ctx context.Context, leaseOver <-chan struct{}) error {
-	for ; ; leaseOver = nil {
+func (h *hold) awaitRelease(ctx context.Context) error {
+	for leaseOver := h.lease.ctx.Done(); ; leaseOver = nil {
 		select {
 		case <-h.releaseSent:
 			return nil
@@ -235,7 +229,7 @@ func (h *hold) runUnder(ctx context.Context, f func(ctx context.Context, t Token
 			h.session.release(h)
 		}
 	}()
-	err = h.session.callBack(func() error { return f(inner, h.Token()) })
+	err = h.callBack(inner, func() error { return f(inner, h.Token()) })
 	returned = true
 	lost, _ = errors.AsType[*LostError](h.Err())
 	if uerr := h.unlockWithinLease(ctx); lost == nil {

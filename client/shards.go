@@ -4,14 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core"
 )
-
-// maxRejoinDelay limits how long a worker waits to register again after its registration is revoked.
-const maxRejoinDelay = 5 * time.Second
 
 // ErrShardMoved is the cancellation cause of a shard's context when the shard is being reassigned. The
 // current worker still owns the shard until its function returns.
@@ -23,7 +19,7 @@ var ErrShardMoved = errors.New("shard moves to another worker")
 // Each shard has at most one owner. Ownership comes with a fencing token and provides the same
 // guarantees as an [Election]. Once the set of workers is stable, every shard has an owner and the
 // shards are spread as evenly as possible. When a worker joins or leaves, shards move only to or from
-// that worker.
+// that worker. A replica in a crash loop costs the others no more than its own share.
 //
 // The number of active workers is limited to the number of shards, and never exceeds 100. Additional
 // workers act as standbys.
@@ -63,8 +59,10 @@ func (c *Client) Shards(name string, n int, opts ...HandleOption) *Shards {
 //
 // f must keep running until its context is cancelled. The cancellation cause is [ErrShardMoved] if the
 // shard is being reassigned, or a [*LostError] if the shard was lost. Run waits for f to return,
-// discards the result and releases the shard. If the session is lost, Run waits until every running f
-// has returned, and then registers the worker again.
+// discards the result and releases the shard. If the session is lost, Run registers the worker again.
+// It never reacquires a shard whose previous call to f is still running, so a hung function affects
+// only its own shard. Once the worker has started, Run also retries after errors that an operator can
+// resolve, such as rejected credentials or an exhausted quota.
 //
 // When ctx is done, Run deregisters the worker. After the grace period ([WithGrace], 0 by default), it
 // cancels the context of every shard. Each shard is released as soon as its call to f returns. Run
@@ -88,44 +86,12 @@ func (s *Shards) Run(ctx context.Context, value string, f func(ctx context.Conte
 	if err := campaigns[0].invalid; err != nil {
 		return s.wrap(err)
 	}
-	if _, err := s.workers(ctx); err != nil { // check read permission first, because joining triggers a rebalance
-		return s.wrap(err)
+	w := &shardWorker{
+		set: s, f: f, value: value, campaigns: campaigns,
+		loop: s.session.newLoop("join " + s.name), campaignLoop: s.session.newLoop("acquire shards of " + s.name),
+		owned: make(map[int]*ownedShard), won: make(chan campaignResult, 1), returned: make(chan *ownedShard, s.n),
 	}
-	workers := Semaphore{name: s.name, limit: int64(s.n), cfg: handleConfig{note: value, group: core.ShardsGroup}}
-	for b := new(backOff); ; {
-		permit, err := s.session.acquire(ctx, workers.request(1), false)
-		if m, differs := errors.AsType[*MismatchError](err); differs {
-			err = s.checkCount(m.Limit)
-		}
-		if err != nil {
-			return s.wrap(err)
-		}
-		w := &shardWorker{set: s, f: f, campaigns: campaigns, permit: permit}
-		lost, err := w.run(ctx)
-		if lost == nil {
-			return err
-		}
-		if lost.Held >= maxRetryDelay {
-			b.reset()
-		}
-		if lost.Reason == ReasonRevoked {
-			s.awaitRenewal(ctx)
-		}
-		s.session.conn.pause(ctx, b, lost)
-	}
-}
-
-// awaitRenewal delays a worker's next registration after its semaphore permit has been revoked.
-//
-// The delay is needed because the operator might have revoked the whole session, which the client
-// discovers only when it next renews its lease. If the worker registered before then, it would lose
-// the new permit too and cause a needless rebalance.
-func (s *Shards) awaitRenewal(ctx context.Context) {
-	select {
-	case <-time.After(min(s.session.cfg.ttl/2, maxRejoinDelay)):
-	case <-s.session.refusal(ctx):
-	case <-ctx.Done():
-	}
+	return w.run(ctx)
 }
 
 // Of returns the shard that key belongs to, computed locally as the key's CRC-32 (IEEE) modulo n. The
@@ -190,6 +156,19 @@ func (s *Shards) workers(ctx context.Context) (workers []*coordv1.Party, err err
 		}
 	}
 	return workers, s.checkCount(d.GetLimit())
+}
+
+// awaitWorkers is like workers, but retries according to the error policy.
+func (s *Shards) awaitWorkers(ctx context.Context, l *loop) (roster, error) {
+	for b := new(backOff); ; {
+		workers, err := s.workers(ctx)
+		if err == nil {
+			return workers, nil
+		}
+		if err := l.retry(ctx, b, err); err != nil {
+			return nil, err
+		}
+	}
 }
 
 func (s *Shards) election(shard int) *Election {

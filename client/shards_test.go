@@ -210,7 +210,7 @@ func TestWorkersAtRestMakeNoCalls(t *testing.T) {
 func TestAWorkerWithARevokedSessionJoinsOnce(t *testing.T) {
 	withShards(t, 1, 4, func(t *testing.T, f *shardFixture) {
 		losses := make(chan *client.LostError, 1000)
-		f.start(f.cluster.Dial(client.WithOnLost(func(e *client.LostError) { losses <- e })), "a")
+		f.start(f.cluster.Dial(client.WithTTL(time.Hour), client.WithOnLost(func(e *client.LostError) { losses <- e })), "a")
 		time.Sleep(time.Second)
 		b := f.join("b")
 		id := must(strconv.ParseUint(string(must(b.Shards("mail", 4).Workers(t.Context()))(t)[0].Session), 16, 64))(t)

@@ -92,7 +92,7 @@ func (w *shardWorker) tryStripes(ctx context.Context, shards []int, stripes int)
 }
 
 // winOne tries to acquire any one of the shards, using a single select. The result is empty if all of
-// the shards are busy, a limit is reached, or ctx is done.
+// the shards are busy, the request should be retried, or ctx is done.
 func (w *shardWorker) winOne(ctx context.Context, shards []int, opts selectOptions) campaignResult {
 	var won *hold
 	setResult := func(_ *coordv1.Outcome, h *hold) error {
@@ -105,14 +105,14 @@ func (w *shardWorker) winOne(ctx context.Context, shards []int, opts selectOptio
 	}
 	switch chosen, err := selectCase(ctx, opts, cases...); {
 	case err == nil:
+		w.campaignLoop.Establish()
 		return campaignResult{shards: []*ownedShard{{shard: shards[slices.Index(cases, chosen)], hold: won}}}
-	case errors.Is(err, ErrBusy), ctx.Err() != nil:
-		return campaignResult{}
-	case errors.Is(err, ErrLimit):
-		w.set.session.conn.warnOfLimit(err)
-		sleep(ctx, maxRetryDelay)
-		return campaignResult{}
-	default:
+	case errors.Is(err, ErrBusy):
+		w.campaignLoop.Establish()
+	case w.campaignLoop.retry(ctx, new(backOff), err) == nil:
+		sleep(ctx, maxRetryDelay) // a scan is too expensive for a shorter backoff
+	case ctx.Err() == nil:
 		return campaignResult{err: err}
 	}
+	return campaignResult{}
 }

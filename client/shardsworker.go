@@ -8,24 +8,18 @@ import (
 	"sync"
 	"time"
 
-	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 )
 
-// Every worker rereads the worker list after a membership change. To limit the load when changes are
-// frequent, the worker sleeps after each read. The delay is listPause multiplied by the square of the
-// worker count: 3 ms for 8 workers, or 500 ms for 100.
-const listPause = 50 * time.Microsecond
+// maxRejoinDelay limits how long a worker waits to register again after its registration is revoked.
+const maxRejoinDelay = 5 * time.Second
 
-// A shardWorker contains the state of one registered worker. [Shards.Run] registers by acquiring a
-// semaphore permit. If the permit is lost, Run starts over with a new shardWorker.
+// A shardWorker contains the state of one call to [Shards.Run]. The worker registers by acquiring a
+// semaphore permit, and registers again whenever the permit is lost.
 //
 // Shards are not assigned centrally. Each worker uses its rank among the workers to compute its share,
 // which is the number of shards it should own. If it owns too many shards, it releases some. If it
 // owns too few, it campaigns for more.
-//
-// Workers are ranked by age. If the shards do not divide evenly, the oldest workers get one extra
-// shard each. With this ranking, existing workers only release shards when a worker joins, and only
-// acquire shards when a worker leaves. They never need to exchange shards with each other.
 //
 // A stale worker list can delay rebalancing, but it cannot give a shard two owners, because each
 // shard's owner is chosen by an election.
@@ -35,23 +29,24 @@ const listPause = 50 * time.Microsecond
 type shardWorker struct {
 	set       *Shards
 	f         func(ctx context.Context, shard int, term Token) error
+	value     string
 	campaigns []*acquireRequest // by shard
-	permit    *hold
 
-	share       int
-	workers     int                 // number of workers
+	// Campaigns are established separately. Otherwise a worker without the right to acquire shards would
+	// stay registered forever, and nobody would own its share.
+	loop, campaignLoop *loop
+
+	permit      *hold // of the latest registration
+	share       shardShare
 	order       []int               // scan order for the next campaign
 	owned       map[int]*ownedShard // shards whose f is still running
-	kept        []*ownedShard       // owned shards that are not being moved, oldest first
+	kept        []*ownedShard       // owned shards that count towards the share, oldest first
 	endCampaign context.CancelFunc  // nil unless a campaign is under way
 
-	shares     chan shardShare
 	won        chan campaignResult
 	returned   chan *ownedShard
 	goroutines sync.WaitGroup
 }
-
-type shardShare struct{ shards, workers int }
 
 type ownedShard struct {
 	shard int
@@ -62,73 +57,159 @@ type ownedShard struct {
 	early  bool  // f returned before its context was cancelled
 }
 
-// run serves shards until the worker must stop, and then releases the shards and the worker's
-// semaphore permit. The lost result is set if the permit was lost, and err reports any other failure.
-func (w *shardWorker) run(ctx context.Context) (lost *LostError, err error) {
-	w.order = rand.New(rand.NewPCG(w.permit.id.session, w.permit.id.seq)).Perm(w.set.n) // it only has to differ between workers
-	w.owned = make(map[int]*ownedShard)
-	w.shares, w.won, w.returned = make(chan shardShare), make(chan campaignResult, 1), make(chan *ownedShard, w.set.n)
+// run implements Shards.Run. It returns only after every call to f has returned.
+func (w *shardWorker) run(ctx context.Context) error {
 	defer w.goroutines.Wait()
 	running, stop := context.WithCancel(ctx)
 	defer stop()
 	working, endGrace := withGrace(running, w.set.cfg.grace)
 	defer endGrace()
-	working, abort := context.WithCancelCause(working)
-	defer abort(nil)
 
-	finished, err := w.serve(ctx, working)
-	// Release the permit first, so that other workers are already campaigning when the shards become
-	// free.
-	lost, _ = errors.AsType[*LostError](w.set.session.releaseChecked(w.permit))
-	switch {
-	case lost != nil:
-		abort(lost)
-	case !errors.Is(err, ErrClientClosed): // Shutdown has its own grace period
+	finished, err := w.stayRegistered(ctx, working)
+	if !errors.Is(err, ErrClientClosed) { // Shutdown has its own grace period
 		stop()
 	}
-	w.resignAll()
+	for len(w.owned) > 0 {
+		w.resign(<-w.returned)
+	}
 	switch {
 	case finished != nil:
-		return nil, finished.result
-	case ctx.Err() != nil:
-		return nil, contextEnded(ctx, "shards "+w.set.name, nil)
+		return finished.result
+	case ctx.Err() != nil && w.permit != nil: // otherwise err explains why the worker could not register
+		return contextEnded(ctx, "shards "+w.set.name, nil)
 	}
-	return lost, w.set.wrap(err)
+	return w.set.wrap(err)
+}
+
+// stayRegistered registers the worker and calls serve, and starts over whenever the permit is lost.
+func (w *shardWorker) stayRegistered(ctx, working context.Context) (finished *ownedShard, err error) {
+	peers, err := w.set.awaitWorkers(ctx, w.loop) // check read permission first, because joining triggers a rebalance
+	if err != nil {
+		return nil, err
+	}
+	b, began := new(backOff), w.set.session.clock.now()
+	w.permit, err = w.register(ctx, b)
+	if err == nil && w.permit.lease.since > began { // a standby that lost its session is rejoining too
+		w.share.replicas = len(peers)
+	}
+	for err == nil {
+		finished, err = w.serve(ctx, working)
+		lost := w.deregister()
+		if lost == nil || finished != nil || ctx.Err() != nil {
+			break
+		}
+		w.permit, err = w.rejoin(ctx, b, lost)
+	}
+	return finished, err
+}
+
+// register acquires a permit, retrying according to the error policy.
+func (w *shardWorker) register(ctx context.Context, b *backOff) (*hold, error) {
+	s := w.set
+	workers := Semaphore{name: s.name, limit: int64(s.n), cfg: handleConfig{note: w.value, group: core.ShardsGroup}}
+	for {
+		permit, err := s.session.acquire(ctx, workers.request(1), false)
+		if err == nil {
+			w.loop.Establish()
+			return permit, nil
+		}
+		if m, differs := errors.AsType[*MismatchError](err); differs {
+			err = &shardCountError{stored: m.Limit, asked: s.n}
+		}
+		if err := w.loop.retry(ctx, b, err); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// deregister releases the permit. It runs before the shards are released, so that other workers are
+// already campaigning when they become free. If the permit was lost, deregister cancels every function
+// and returns the loss.
+func (w *shardWorker) deregister() *LostError {
+	lost, _ := errors.AsType[*LostError](w.set.session.releaseChecked(w.permit))
+	if lost != nil {
+		for _, o := range w.kept {
+			o.stop(lost)
+		}
+	}
+	if w.endCampaign != nil {
+		for _, o := range (<-w.won).shards {
+			w.set.session.releaseUnused(o.hold)
+		}
+	}
+	w.kept, w.endCampaign, w.share = nil, nil, shardShare{replicas: w.share.replicas}
+	return lost
+}
+
+// rejoin acquires a new permit after a loss. Meanwhile, it releases the shards whose functions return.
+func (w *shardWorker) rejoin(ctx context.Context, b *backOff, lost *LostError) (permit *hold, err error) {
+	if lost.Held >= maxRetryDelay {
+		b.reset()
+	}
+	done := make(chan struct{})
+	w.goroutines.Go(func() {
+		defer close(done)
+		if lost.Reason == ReasonRevoked {
+			w.awaitRenewal(ctx)
+		}
+		if err = w.loop.retry(ctx, b, lost); err == nil {
+			permit, err = w.register(ctx, b)
+		}
+	})
+	for {
+		select {
+		case o := <-w.returned:
+			w.resign(o)
+		case <-done:
+			return permit, err
+		}
+	}
+}
+
+// awaitRenewal delays the next registration after the permit has been revoked.
+//
+// The operator might have revoked the whole session, which the client discovers only by renewing its
+// lease. If the worker registered before then, it would lose the new permit too. The renewal is sent
+// halfway through the delay, because the discovery blocks calls from functions that are cleaning up.
+func (w *shardWorker) awaitRenewal(ctx context.Context) {
+	s := w.set.session
+	delay := min(s.cfg.ttl/2, maxRejoinDelay)
+	defer time.AfterFunc(delay/2, s.renewNow).Stop()
+	select {
+	case <-time.After(delay):
+	case <-s.refusal(ctx):
+	case <-ctx.Done():
+	}
 }
 
 // serve acquires and releases shards to keep the worker at its target number of shards. It stops on an
 // error, or if the user's function returns before its context is cancelled. Each shard's context is
 // derived from the "working" context.
 func (w *shardWorker) serve(ctx, working context.Context) (finished *ownedShard, err error) {
+	w.order = rand.New(rand.NewPCG(w.permit.id.session, w.permit.id.seq)).Perm(w.set.n) // it only has to differ between workers
+	tracker := &shareTracker{
+		set: w.set, loop: w.loop, permit: w.permit.id, expected: w.share.replicas,
+		changed: make(chan struct{}, 1), shares: make(chan shardShare),
+	}
 	member, leave := context.WithCancelCause(ContextWithoutLineage(ctx)) // no hold waits for a campaign
 	defer leave(nil)
-	w.goroutines.Go(func() { leave(w.followShare(member)) })
+	w.goroutines.Go(func() { leave(tracker.watch(member)) })
+	w.goroutines.Go(func() { leave(tracker.follow(member)) })
 	for {
 		select {
 		case <-member.Done():
 			return nil, context.Cause(member)
 		case <-w.permit.Lost():
 			return nil, w.permit.Err()
-		case s := <-w.shares:
-			w.share, w.workers = s.shards, s.workers
+		case w.share = <-tracker.shares:
 		case r := <-w.won:
-			w.endCampaign, w.order = nil, slices.Concat(w.order[r.passed:], w.order[:r.passed])
-			for _, o := range r.shards {
-				// While the request was pending, the worker might have lost its session, or its target
-				// number of shards might have dropped. Keep the shard only if it is still needed.
-				if len(w.kept) < w.share && w.permit.Err() == nil && member.Err() == nil {
-					w.start(working, o)
-				} else {
-					w.set.session.releaseUnused(o.hold)
-				}
-			}
-			if r.err != nil {
+			if w.accept(member, working, r); r.err != nil {
 				return nil, r.err
 			}
 		case o := <-w.returned:
 			switch {
 			case ctx.Err() != nil:
-				w.returned <- o // for resignAll
+				w.returned <- o // run releases it
 				return nil, ctx.Err()
 			case o.early:
 				w.returned <- o
@@ -140,19 +221,33 @@ func (w *shardWorker) serve(ctx, working context.Context) (finished *ownedShard,
 	}
 }
 
+// accept starts work on the shards that a campaign has won. It releases those that are no longer
+// needed because the share has dropped or the registration has ended in the meantime.
+func (w *shardWorker) accept(member, working context.Context, r campaignResult) {
+	w.endCampaign, w.order = nil, slices.Concat(w.order[r.passed:], w.order[:r.passed])
+	for _, o := range r.shards {
+		if len(w.kept) < w.share.least && w.permit.Err() == nil && member.Err() == nil {
+			w.start(working, o)
+		} else {
+			w.set.session.releaseUnused(o.hold)
+		}
+	}
+}
+
 // balance stops work on some shards if the worker owns too many, and starts a campaign if it owns too
 // few.
 func (w *shardWorker) balance(member context.Context) {
-	for len(w.kept) > w.share {
+	w.kept = slices.DeleteFunc(w.kept, func(o *ownedShard) bool { return o.hold.endError() != nil })
+	for len(w.kept) > w.share.most {
 		w.kept[len(w.kept)-1].stop(ErrShardMoved)
 		w.kept = w.kept[:len(w.kept)-1]
 	}
-	switch missing := min(w.share-len(w.kept), w.set.n-len(w.owned)); {
-	case missing == 0 && w.endCampaign != nil:
+	switch missing := min(w.share.least-len(w.kept), w.set.n-len(w.owned)); {
+	case missing <= 0 && w.endCampaign != nil:
 		w.endCampaign()
 	case missing > 0 && w.endCampaign == nil:
 		others := slices.DeleteFunc(slices.Clone(w.order), func(shard int) bool { return w.owned[shard] != nil })
-		c := campaign{shards: others, most: missing, window: maxCampaignArms / w.workers}
+		c := campaign{shards: others, most: missing, window: maxCampaignArms / w.share.claimants}
 		waiting, end := context.WithCancel(member)
 		w.endCampaign = end
 		w.goroutines.Go(func() {
@@ -174,7 +269,7 @@ func (w *shardWorker) start(ctx context.Context, o *ownedShard) {
 			w.returned <- o
 		}()
 		o.result = errGoexit
-		o.result = w.set.session.callBack(func() error { return w.f(ctx, o.shard, o.hold.Token()) })
+		o.result = o.hold.callBack(ctx, func() error { return w.f(ctx, o.shard, o.hold.Token()) })
 	})
 }
 
@@ -188,65 +283,4 @@ func (w *shardWorker) resign(o *ownedShard) {
 	if w.endCampaign != nil {
 		w.endCampaign() // restart the campaign to include this shard
 	}
-}
-
-// resignAll releases all of the worker's shards. If a shard's function has not been started yet, the
-// shard is released immediately. Otherwise it is released when the function returns.
-func (w *shardWorker) resignAll() {
-	if w.endCampaign != nil {
-		for _, o := range (<-w.won).shards {
-			w.set.session.releaseUnused(o.hold)
-		}
-	}
-	for len(w.owned) > 0 {
-		w.resign(<-w.returned)
-	}
-}
-
-// followShare recomputes how many shards the worker should own whenever a worker joins or leaves. It
-// sends each result on w.shares, and runs until an error occurs.
-func (w *shardWorker) followShare(ctx context.Context) error {
-	s := w.set
-	changed, failed := make(chan struct{}, 1), make(chan error, 1)
-	watch := newWatcher(s.session, Ref{Kind: KindSemaphore, Name: s.name})
-	watch.onResponse = func(r *coordv1.WatchResponse) error {
-		if r.GetPresent() != nil || len(r.GetChanges()) > 0 {
-			notify(changed)
-		}
-		return nil
-	}
-	watch.onHistoryLost = watch.startOver
-	watch.onRetry = func() { notify(changed) } // fall back to polling, since other workers rely on this one to rebalance
-	w.goroutines.Go(func() { failed <- s.session.runWatch(ctx, "watch the workers", watch.run) })
-	for b := new(backOff); ; {
-		select {
-		case <-changed:
-		case err := <-failed:
-			return err
-		}
-		workers, err := s.workers(ctx)
-		if errors.Is(err, ErrLimit) {
-			s.session.conn.pause(ctx, b, err)
-			notify(changed)
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		rank := slices.IndexFunc(workers, func(p *coordv1.Party) bool { return holdID{p.GetSessionId(), p.GetSeq()} == w.permit.id })
-		select {
-		case w.shares <- shardShare{shareOf(s.n, len(workers), rank), len(workers)}:
-		case <-ctx.Done():
-		}
-		sleep(ctx, time.Duration(len(workers)*len(workers))*listPause)
-	}
-}
-
-// shareOf returns how many of the n shards the worker with the given rank should own. Standbys have
-// rank -1.
-func shareOf(n, workers, rank int) int {
-	if rank < 0 {
-		return 0
-	}
-	return (n - rank + workers - 1) / workers
 }

@@ -39,11 +39,11 @@ func (h *hold) currentSlots() []int {
 // done; ctx only limits the wait for a response.
 func (h *Hold) ReleaseSlots(ctx context.Context, slots ...int) error {
 	defer runtime.KeepAlive(h) // see watchOwner
-	return h.hold.releaseSlots(ctx, slots)
+	op := "release slots of " + h.hold.request.ref.String()
+	return h.hold.boundByLease(ctx, op, func(ctx context.Context) error { return h.hold.releaseSlots(ctx, op, slots) })
 }
 
-func (h *hold) releaseSlots(ctx context.Context, slots []int) error {
-	op := "release slots of " + h.request.ref.String()
+func (h *hold) releaseSlots(ctx context.Context, op string, slots []int) error {
 	switch err := h.Err(); {
 	case h.request.ref.Kind != KindSemaphore:
 		return opError(op, fmt.Errorf("%w: only semaphore permits have slots", ErrInvalid))

@@ -70,13 +70,13 @@ func TestDoReturnsWhenTheLeaseIsOver(t *testing.T) {
 }
 
 // A nil from Unlock says that the lock is free, which the end of the client's lease does not prove.
-func TestUnlockWaitsBeyondTheLease(t *testing.T) {
+func TestUnlockReportsAnUnconfirmedRelease(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 		c := cluster.Dial()
 		h, err := c.Mutex("m").LockContext(t.Context())
 		noErr(t, err)
 		cluster.Pause(c)
-		wantErr(t, h.Unlock(within(t, time.Minute)), context.DeadlineExceeded)
+		wantErr(t, h.Unlock(within(t, time.Minute)), client.ErrUnknown)
 	})
 }
 

@@ -78,6 +78,18 @@ func (s *session) advance() {
 	}
 }
 
+// renewNow queues a lease renewal ahead of schedule. The renewal shows other clients that this one is
+// alive, and its response reveals whether the session has been revoked.
+func (s *session) renewNow() {
+	s.mu.Lock()
+	lease, renew := s.protocol.RenewNow(s.clock.now())
+	s.applyEvents()
+	s.mu.Unlock()
+	if renew {
+		s.conn.renewals.add(dueLease{s, lease})
+	}
+}
+
 // sleep returns after d, or when ctx is done.
 func sleep(ctx context.Context, d time.Duration) {
 	select {

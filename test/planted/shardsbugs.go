@@ -2,23 +2,28 @@ package main
 
 // shardsBugs break the promises of Shards: one owner, even shares and few moves.
 func shardsBugs() []bug {
-	const set, worker, catcher = "client/shards.go", "client/shardsworker.go", clusterSimulation + " shards"
+	const set, worker, share = "client/shards.go", "client/shardsworker.go", "client/shardsshare.go"
+	const catcher = clusterSimulation + " shards"
 	return []bug{
 		{"shards-resign-early", "a worker resigns a shard that must move before its function has returned", catcher, []edit{{
 			worker, ".stop(ErrShardMoved)\n", ".stop(ErrShardMoved)\n		w.set.session.release(w.kept[len(w.kept)-1].hold)\n",
 		}}},
 		{"shards-held", "the shards are divided by the permits that are held, not by the workers that are listed", catcher, []edit{{
 			set, "	return workers, s.checkCount(",
-			"	return append(workers, make([]*coordv1.Party, int(d.GetHeld())-len(workers))...), s.checkCount(",
+			"	for _, p := range workers {\n		p.Renewed = nil\n	}\n" +
+				"	return append(workers, make([]*coordv1.Party, int(d.GetHeld())-len(workers))...), s.checkCount(",
 		}}},
 		{"shards-remainder", "shares are rounded down, so that the remaining shards have no owner", catcher, []edit{{
-			worker, "(n - rank + workers - 1) / workers", "n / workers",
+			share, "(n - rank + workers - 1) / workers", "n / workers",
 		}}},
 		{"shards-no-return", "a worker does not join again after it has lost its session", catcher, []edit{{
-			set, "		s.session.conn.pause(ctx, b, lost)\n", "		<-ctx.Done()\n",
+			worker, "		defer close(done)\n", "		defer close(done)\n		<-ctx.Done()\n",
+		}}},
+		{"shards-crash-loop", "every dead process of a crash-looping replica gets a share until its lease expires", clusterSimulation, []edit{{
+			share, "if alive < i-len(successors) {", "if alive < 0 {",
 		}}},
 		{"shards-rank", "the order of the workers changes with their number", catcher, []edit{{
-			worker, "(n - rank + workers - 1) / workers", "(n - (rank+workers/2)%workers + workers - 1) / workers",
+			share, "(n - rank + workers - 1) / workers", "(n - (rank+workers/2)%workers + workers - 1) / workers",
 		}}},
 	}
 }

@@ -94,7 +94,7 @@
 // short time after Unlock returns. If the lock is delegated, this window is about 20 ms (F10).
 //
 // Hold.Unlock blocks until the cluster has released the hold. If the session is lost in the meantime,
-// Hold.Unlock blocks until the session is replaced, because other clients can still see the hold.
+// Hold.Unlock reports an unknown outcome, because other clients might still see the hold.
 // Close sends all pending release requests before it ends the session.
 //
 // B8. Calls survive the loss of their session. If a state-changing call completed in the lost session

@@ -163,6 +163,15 @@ func (s *Session) RenewEarly(now time.Duration) (Lease, bool) {
 	return s.tryRenewal(now), true
 }
 
+// RenewNow returns the lease even if no renewal is due. It returns false if there is no session that
+// could be renewed.
+func (s *Session) RenewNow(now time.Duration) (Lease, bool) {
+	if now = s.Advance(now); !s.isRenewable() {
+		return Lease{}, false
+	}
+	return s.tryRenewal(now), true
+}
+
 func (s *Session) isRenewable() bool { return s.isOpen() && !s.current.revoked }
 
 func (s *Session) tryRenewal(now time.Duration) Lease {

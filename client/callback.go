@@ -1,0 +1,57 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+// This file tracks running user functions, so that Close can wait for them and hung ones are logged.
+
+// hungAfter is how long a function may run after its context is cancelled before it is considered hung.
+const hungAfter = 5 * time.Second
+
+// beginCallback records that a user function is about to run, so that Close waits until endCallback is
+// called. It returns false if the client is already closing. The function must not run in that case,
+// because another client might already hold the lock.
+func (s *session) beginCallback() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.isClosing {
+		s.callbacks.add()
+	}
+	return !s.isClosing
+}
+
+func (s *session) endCallback() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.callbacks.done()
+}
+
+// callBack calls f, which works under h until ctx is cancelled, and returns f's error. A concurrent
+// Close waits for f to return. If the client is already closing, callBack returns ErrClientClosed
+// without calling f.
+func (h *hold) callBack(ctx context.Context, f func() error) error {
+	if !h.session.beginCallback() {
+		return ErrClientClosed
+	}
+	defer h.session.endCallback()
+	defer h.warnIfHung(ctx)()
+	return f()
+}
+
+// warnIfHung logs a warning if the function that works under h ignores the cancellation of ctx. Call
+// stop when the function returns.
+func (h *hold) warnIfHung(ctx context.Context) (stop func()) {
+	return afterDelay(ctx, hungAfter, func() {
+		if !errors.Is(h.endError(), ErrReleased) { // a job may continue after acknowledging itself
+			h.session.logHung(ctx, h.request.ref)
+		}
+	})
+}
+
+func (s *session) logHung(ctx context.Context, ref Ref) {
+	s.cfg.network.logger.Warn("function is still running after its context was cancelled; pass the context to every blocking call",
+		"object", ref.String(), "after", hungAfter, "cause", context.Cause(ctx))
+}
