@@ -150,10 +150,12 @@ func (g *Groups) increase(s core.SessionID, group core.Object, n int64, order ui
 	}
 	_, positive := g.counters.Get(group)
 	cut, isCut := g.cut.Get(group)
-	if replaces := !positive && isCut && cut.owner == g.ledger.Caller(); !replaces {
-		if code, limit := g.ledger.Admit(quota.WaitGroups, 1); code != 0 {
-			return limit
-		}
+	freed := int64(0)
+	if isCut && !positive {
+		freed = 1
+	}
+	if code, limit := g.ledger.AdmitReplacement(quota.WaitGroups, 1, cut.owner, freed); code != 0 {
+		return limit
 	}
 	if !positive {
 		g.Delete(group) // a new round is not cut short

@@ -32,3 +32,28 @@ func TestDeletionStaysWithinItsPreview(t *testing.T) {
 		call(token, 0, 40)
 	})
 }
+
+// A channel is deleted in one log entry, so no receiver can find it partly emptied.
+func TestChannelIsDeletedAtomically(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startTeams(t, `"channels":10`)
+		a := n.newStreamClientAs("a", 1)
+		send := &coordv1.Arm{Kind: coordv1.Kind_KIND_CHAN, Name: "a/q", Side: coordv1.Side_SIDE_SEND, Limit: 3, Element: make([]byte, 32<<10)}
+		for range 3 {
+			a.wantOutcome(a.send(waitOp(&coordv1.Wait{Arms: []*coordv1.Arm{send}})), coordv1.Code_CODE_DONE)
+		}
+		req := &coordv1.DeleteObjectsRequest{Kind: coordv1.Kind_KIND_CHAN, Prefix: "a/"}
+		preview, err := n.usageAs("a").DeleteObjects(t.Context(), req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		req.PageToken = preview.GetProgress().GetNextPageToken()
+		synctest.Wait()
+		before := n.replica.State().Index
+		r, err := n.usageAs("a").DeleteObjects(t.Context(), req)
+		synctest.Wait()
+		if entries := n.replica.State().Index - before; err != nil || r.GetProgress().GetRemoved() != 1 || entries != 1 {
+			t.Errorf("got %v, %v in %d log entries; want one channel removed in one entry", r, err, entries)
+		}
+	})
+}

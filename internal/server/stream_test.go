@@ -369,7 +369,7 @@ func TestUnreadOutcomesEndStream(t *testing.T) {
 		sender.Go(func() { // until the server has ended the stream
 			// Each outcome takes 48 bytes in the outbox of the stream. Up to 10 frames do not count: 8 are in
 			// the windows of gRPC, and the handler is sending the rest.
-			for range 40 {
+			for range 56 {
 				a.send(noopOps(16 << 10)...)
 			}
 		})

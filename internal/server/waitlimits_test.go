@@ -33,18 +33,16 @@ func TestWaitQuota(t *testing.T) {
 		a.send(waitOp(&coordv1.Wait{Arms: []*coordv1.Arm{lockArm("x"), lockArm("y")}, Commit: coordv1.Commit_COMMIT_ALL}))
 		synctest.Wait()
 		first := b.send(lockOp("x"), lockOp("x"), lockOp("z"), noopOp())
-		for i := range uint64(2) {
-			if o := b.wantOutcome(first+1+i, coordv1.Code_CODE_LIMIT); o.GetValue() != 3 {
-				t.Errorf("the outcome names the limit %d, want 3", o.GetValue())
-			}
+		if o := b.wantOutcome(first+1, coordv1.Code_CODE_LIMIT); o.GetValue() != 3 {
+			t.Errorf("the outcome names the limit %d, want 3", o.GetValue())
 		}
+		b.wantOutcome(first+2, coordv1.Code_CODE_GRANTED) // does not wait
 		b.wantOutcome(first+3, coordv1.Code_CODE_DONE)
 		other.send(lockOp("x"))
 		synctest.Wait()
-		n.wantCounts(1, 3)
+		n.wantCounts(2, 3)
 
 		b.wantOutcome(b.send(endOp(first)), coordv1.Code_CODE_DONE)
-		b.mustLock("z")
 		b.mustLock("z2") // holds do not count
 		b.send(lockOp("x"))
 		synctest.Wait()

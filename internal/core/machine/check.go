@@ -337,15 +337,7 @@ func (c *checker) channels() {
 	c.faults = append(c.faults, m.channels.Check(func(id core.ID, on core.Object) bool {
 		return c.holding(id, on, 1)
 	}, c.countArms(core.Channel))...)
-	lent := map[core.SessionID]int64{}
-	for id, n := range m.channels.Delivered() {
-		lent[id.Session] += int64(n)
-	}
-	for s, st := range m.sessions.Sessions() {
-		if st.HeldBytes() != lent[s] {
-			c.failf(7, "session %v holds elements of %d bytes, counted as %d", s, lent[s], st.HeldBytes())
-		}
-	}
+	c.heldBytes()
 	queues := map[core.Object]*channelWaiters{}
 	for id, w := range m.queues.All() {
 		for _, a := range w.Arms {
@@ -409,5 +401,24 @@ func (c *checker) channelQueues(on core.Object, q *channelWaiters) {
 		c.failf(3, "%v has %d elements, but %d receivers wait", on, t.Held-t.Unacked-t.Delayed-t.Aside, q.receivers)
 	case q.senders > 0 && hasRoom && t.Bytes+int64(len(q.firstValue)) <= channel.MaxBytes:
 		c.failf(3, "%v has room for the first sender, but %d senders wait", on, q.senders)
+	}
+}
+
+// heldBytes checks the recorded sizes of the elements that sessions hold.
+func (c *checker) heldBytes() {
+	bySession, bySource := map[core.SessionID]int64{}, map[session.Source]int64{}
+	for id, n := range c.m.channels.Delivered() {
+		bySession[id.Session] += int64(n)
+		if h, ok := c.m.sessions.Hold(id); ok && n > 0 {
+			bySource[sourceOf(id, &h)] += int64(n)
+		}
+	}
+	for s, st := range c.m.sessions.Sessions() {
+		if st.HeldBytes() != bySession[s] {
+			c.failf(7, "session %v holds elements of %d bytes, counted as %d", s, bySession[s], st.HeldBytes())
+		}
+	}
+	if counted := maps.Collect(c.m.sessions.HeldBytes()); !maps.Equal(counted, bySource) {
+		c.failf(7, "the held elements have %v bytes, counted as %v", bySource, counted)
 	}
 }

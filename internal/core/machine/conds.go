@@ -22,15 +22,15 @@ func (m *Machine) condWait(id core.ID, to core.Seq, op *Wait) {
 		m.answer(id, core.Invalid, 0)
 		return
 	}
-	code, value := checkWait(op)
-	if code == 0 {
-		code, value = m.admit(op)
-	}
-	if code != 0 {
+	if code, value := checkWait(op); code != 0 {
 		m.answer(id, code, value)
 		return
 	}
-	if m.tooManyWaitingBytes(id, op.Arms) {
+	if _, r := m.admit(id, op); r.code != 0 {
+		m.answer(id, r.code, r.value)
+		return
+	}
+	if !m.mayPark(id, op, target) {
 		return
 	}
 	m.release(target, EndReleased)
@@ -43,7 +43,7 @@ func (m *Machine) signal(id core.ID, on core.Object, n int64) {
 		m.answer(id, core.Invalid, 0)
 		return
 	}
-	if m.tooManyCalls(id, session.MaxOpenCalls) {
+	if m.tooManyCalls(id, m.maxCallsForResult()) {
 		return
 	}
 	m.answerAndStore(id, session.StoredResult{Code: core.Done, Value: m.wakeWaiters(on, n)})

@@ -28,6 +28,7 @@
 //	machine.go              Apply, renewals and expiry
 //	ops.go                  op dispatch, and the objectTable interface that each primitive implements
 //	wait.go, grant.go       queueing calls and granting holds
+//	admit.go                validating calls that can wait; sessionlimits.go limits a session's calls and data
 //	release.go              releasing holds
 //	revoke.go               revoking a single hold
 //	timers.go               objects that change over time

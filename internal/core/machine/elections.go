@@ -11,7 +11,7 @@ import (
 // electionHold returns the election hold that belongs to another call in the same session. If there is
 // no such hold, it responds to the requesting call.
 func (m *Machine) electionHold(id core.ID, to core.Seq) (session.Hold, bool) {
-	if m.tooManyCalls(id, session.MaxOpenCalls) {
+	if m.tooManyCalls(id, m.maxCallsForResult()) {
 		return session.Hold{}, false
 	}
 	h, ok := m.activeHold(core.ID{Session: id.Session, Seq: to})

@@ -127,30 +127,6 @@ func (m *Machine) markChanged(on core.Object) {
 	}
 }
 
-// refuseOverQuota enforces a session's data limit before a channel element is delivered. If the
-// receiver's session has reached the limit, refuseOverQuota rejects the receiving call without
-// consuming the element, and returns true.
-//
-// Usually, w itself is the receiver. If w is instead sending on an unbuffered channel, refuseOverQuota
-// checks the receiver that w is paired with. If that receiver is rejected, the caller must retry w,
-// because another receiver might be waiting.
-func (m *Machine) refuseOverQuota(id core.ID, w *waitqueue.Waiter, arm int) bool {
-	if arm == allArms || w.Arms[arm].On.Kind != core.Channel {
-		return false
-	}
-	receiver := id
-	if !receives(w.Arms[arm]) || !m.overQuota(id.Session) {
-		peer, _, ok := m.rendezvousPeer(id, &w.Arms[arm])
-		if !ok || w.Arms[arm].Side != core.SideSend || !m.overQuota(peer.Session) {
-			return false
-		}
-		receiver = peer
-	}
-	m.unpark(receiver)
-	m.answer(receiver, core.Full, session.MaxDataBytes)
-	return true
-}
-
 // commit executes the arm selected by the try method. If parked is true, the call had to wait and has
 // already been removed from its queues.
 func (m *Machine) commit(id core.ID, w *waitqueue.Waiter, arm int, parked bool) {
@@ -202,7 +178,7 @@ func (m *Machine) deliver(id core.ID, w *waitqueue.Waiter, arm int, r core.Resul
 // original expires. It returns false if the session has reached its data limit. It also returns false
 // if the session has no stream, because such sessions already store every result.
 func (m *Machine) storesOnceResults(s core.SessionID) bool {
-	return m.version >= versionOfOnceResults && !m.sessions.Unary(s) && !m.overQuota(s)
+	return m.version >= versionOfOnceResults && !m.sessions.Unary(s) && !m.resultsFull(s)
 }
 
 // grant creates a call's hold, assigns a fencing token if the hold is exclusive, and notifies the
@@ -253,7 +229,7 @@ func (m *Machine) recordPermitsAndData(id core.ID, w *waitqueue.Waiter, h *sessi
 	if m.version >= core.VersionOfSlots {
 		m.assignSlots(id, h.Arms)
 	}
-	m.sessions.AddHeldBytes(id, m.elementBytes(id, h))
+	m.sessions.AddHeldBytes(sourceOf(id, h), m.elementBytes(id, h))
 }
 
 // armForHold prepares a granted arm to be stored in a hold. It drops the waiter's other arms so that

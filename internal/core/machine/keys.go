@@ -53,7 +53,7 @@ func (m *Machine) refuseKeyOpForLoad(id core.ID, verb keyop.Verb) bool {
 		return false
 	case verb != keyop.Take:
 		return m.tooManyCalls(id, 2*session.MaxOpenCalls)
-	case m.overQuota(id.Session):
+	case m.resultsFull(id.Session):
 		m.answer(id, core.Full, session.MaxDataBytes)
 		return true
 	}

@@ -10,9 +10,9 @@ import (
 // addToWaitGroup adds delta to the counter of a wait group. A negative delta releases something, so
 // it is allowed for sessions with up to twice MaxOpenCalls.
 func (m *Machine) addToWaitGroup(id core.ID, on core.Object, delta int64) {
-	limit := int32(session.MaxOpenCalls)
+	limit := m.maxCallsForResult()
 	if delta < 0 {
-		limit *= 2
+		limit = 2 * session.MaxOpenCalls
 	}
 	if m.tooManyCalls(id, limit) {
 		return

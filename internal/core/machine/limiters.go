@@ -37,7 +37,7 @@ const ReservationSize = 8
 
 // applyLimiterOp executes an op on a limiter (rule E10).
 func (m *Machine) applyLimiterOp(id core.ID, on core.Object, op *LimiterOp) {
-	if m.tooManyCalls(id, session.MaxOpenCalls) {
+	if m.tooManyCalls(id, m.maxCallsForResult()) {
 		return
 	}
 	a := core.Arm{On: on, N: op.Tokens, Limit: op.Burst, Rate: op.Rate}

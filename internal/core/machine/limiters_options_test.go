@@ -272,13 +272,13 @@ func TestExtremeLimiters(t *testing.T) {
 	}
 }
 
-// A session with MaxOpenCalls calls can still release things, but not add to its stored results otherwise.
+// A session with MaxCallsForResult calls can still release things, but cannot store other results.
 func TestMaxOpenOfVersion6(t *testing.T) {
 	r := newHarness(t)
 	r.apply(0, &machine.Upgrade{Version: machine.Version})
 	s := r.open(1, minute)
 	r.frame(s, permitsOp("s", 2, 2), chanOp(sendArm("q", "v", 1)), chanOp(ackArm("q", 1)))
-	r.frame(s, slices.Repeat([]machine.Op{opOf(t, "adjust l/1/1 0")}, session.MaxOpenCalls-3)...)
+	r.frame(s, slices.Repeat([]machine.Op{opOf(t, "adjust l/1/1 0")}, session.MaxCallsForResult-3)...)
 	for text, want := range map[string]core.Code{
 		"take l 1": core.Full, "reserve l 1": core.Full, "policy q": core.Full, "redrive q d 1": core.Full,
 		"releaseslots 1 0": core.Done, "nack 3": core.Done,

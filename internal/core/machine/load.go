@@ -179,7 +179,11 @@ func (m *Machine) loadRooms(take func() (*wire.Decoder, error)) error {
 		if _, ok := m.sessions.State(id.Session); !ok {
 			return fmt.Errorf("channels: %v has an element but no session", id)
 		}
-		m.sessions.AddHeldBytes(id, n)
+		h, _ := m.sessions.Hold(id)
+		if len(h.Arms) == 0 {
+			return fmt.Errorf("channels: %v has an element but no hold", id)
+		}
+		m.sessions.AddHeldBytes(sourceOf(id, &h), n)
 	}
 	return nil
 }
@@ -306,7 +310,7 @@ func (m *Machine) loadFormat9(take func() (*wire.Decoder, error), format int) er
 	if err := d.Close(); err != nil {
 		return err
 	}
-	m.ledger.AddReserve()
+	m.upgradeLedger()
 	if err := m.ledger.Restore(take); err != nil {
 		return fmt.Errorf("quotas: %w", err)
 	}

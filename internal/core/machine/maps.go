@@ -23,14 +23,14 @@ type ReadResult struct {
 // even if this one changed nothing, because a retry would find another map.
 func (m *Machine) applyMapOp(id core.ID, on core.Object, op *table.Op) {
 	reads := op.Verb == table.Load || op.Verb == table.Range
-	limit := int32(session.MaxOpenCalls)
+	limit := m.maxCallsForResult()
 	if op.Verb.Deletes() {
 		limit = m.maxCallsForDelete()
 	}
 	if !reads && m.tooManyCalls(id, limit) {
 		return
 	}
-	if !reads && (limit == session.MaxOpenCalls || op.Verb == table.LoadAndDelete) && m.overQuota(id.Session) {
+	if m.needsResultSpace(op.Verb) && m.resultsFull(id.Session) {
 		m.answer(id, core.Full, session.MaxDataBytes)
 		return
 	}
@@ -98,14 +98,6 @@ func (m *Machine) addEntryChanges(id core.ID, on core.Object, changes []table.Ch
 		}
 		m.changes = append(m.changes, c)
 	}
-}
-
-// maxCallsForDelete returns up to how many open calls a session may delete something (rule H1).
-func (m *Machine) maxCallsForDelete() int32 {
-	if m.version < VersionOfQuotas {
-		return session.MaxOpenCalls
-	}
-	return 2 * session.MaxOpenCalls
 }
 
 // deleteObject executes an OpDelete.

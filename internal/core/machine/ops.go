@@ -171,16 +171,6 @@ func (m *Machine) endCall(id core.ID, to core.Seq, unused bool) {
 	m.answer(id, core.Done, 0)
 }
 
-// tooManyCalls reports whether a call's session has reached the given limit on open calls. If so, it
-// also rejects the call.
-func (m *Machine) tooManyCalls(id core.ID, limit int32) bool {
-	if st, _ := m.sessions.State(id.Session); st.OpenCalls >= limit {
-		m.answer(id, core.Full, int64(limit))
-		return true
-	}
-	return false
-}
-
 // answerAndStore responds to a call and stores the result until the client acknowledges it. For
 // sessions without a stream, recordEnd stores the result instead.
 func (m *Machine) answerAndStore(id core.ID, k session.StoredResult) {

@@ -81,7 +81,7 @@ func (m *Machine) endHold(id core.ID, why Ending, how attempt) (dead bool) {
 		m.sessions.StopTimer(h.DelayedUntil, id)
 	}
 	if !isOneLock(h.Arms) {
-		m.sessions.AddHeldBytes(id, -m.elementBytes(id, &h))
+		m.sessions.AddHeldBytes(sourceOf(id, &h), -m.elementBytes(id, &h))
 	}
 	for _, a := range h.Arms {
 		switch {

@@ -75,7 +75,7 @@ func (m *Machine) nack(id core.ID, to core.Seq, how attempt) {
 
 // setPolicy replaces the retry policy of a channel.
 func (m *Machine) setPolicy(id core.ID, op *Op) {
-	if m.tooManyCalls(id, session.MaxOpenCalls) {
+	if m.tooManyCalls(id, m.maxCallsForResult()) {
 		return
 	}
 	dead := channel.Named(op.Policy.DeadLetter)
@@ -96,7 +96,7 @@ func (m *Machine) setPolicy(id core.ID, op *Op) {
 
 // redrive returns up to n dead letters of a channel to it.
 func (m *Machine) redrive(id core.ID, on, from core.Object, n int64) {
-	if m.tooManyCalls(id, session.MaxOpenCalls) {
+	if m.tooManyCalls(id, m.maxCallsForResult()) {
 		return
 	}
 	code, value := m.channels.Redrive(on, from, n)

@@ -132,7 +132,7 @@ func (m *Machine) mayStayAhead(id core.ID, w *waitqueue.Waiter) bool {
 // resize sets the limit of a semaphore or the capacity of a channel. It refuses waiters that ask
 // for more permits than the new limit.
 func (m *Machine) resize(id core.ID, on core.Object, limit int64) {
-	if m.tooManyCalls(id, session.MaxOpenCalls) {
+	if m.tooManyCalls(id, m.maxCallsForResult()) {
 		return
 	}
 	if m.resizeChannel(id, on, limit) {

@@ -8,19 +8,6 @@ import (
 	"coordd.dev/internal/core/session"
 )
 
-// When an Attach replaces a session, the response contains all of the old session's stored results in
-// a single message. These limits keep that message within the 4 MiB that clients accept.
-const (
-	// maxReplacedBytes limits the total size of a session's stored results. Once a session reaches the
-	// limit, it cannot receive more data. The limit is slightly below 4 MiB because the total can
-	// overshoot: the last value received might cross the limit, and results without data can still be
-	// added afterwards.
-	maxReplacedBytes = 4<<20 - 64<<10 - 64<<10
-
-	// replacedOverhead is the encoded size of one result in the response, excluding its data.
-	replacedOverhead = 32
-)
-
 // attach opens a session, moves a session to a new stream, or replaces a session with a new one (rule
 // B1).
 func (m *Machine) attach(a *Attach) {
@@ -254,15 +241,6 @@ func (m *Machine) sessionOpened() {
 	if m.staged.id != "" {
 		m.staged = newStagedSnapshot("")
 	}
-}
-
-// overQuota reports whether a session has reached its limit on unacknowledged data.
-func (m *Machine) overQuota(s core.SessionID) bool {
-	if m.sessions.AtByteLimit(s) {
-		return true
-	}
-	st, _ := m.sessions.State(s)
-	return m.version >= versionOfReplaced && st.Epoch != 0 && st.ResultBytes()+replacedOverhead*int64(st.OpenCalls) > maxReplacedBytes
 }
 
 // endSession ends a live session, cancels its waiting calls and releases its holds. Holds with a

@@ -18,7 +18,8 @@ import (
 //	9  adds quotas, a reserve above the old limits, idle timeouts, cleanups, element timestamps and key stamps;
 //	   bounds the work per entry (rule H4); requeues an element without counting the attempt, even without a retry policy;
 //	   denies new holds to an idle revoked session; stores expiring once results for their waiters
-//	10 limits bulk deletions and purges to their previews; protects a shard set's semaphore while a shard is held
+//	10 limits bulk deletions and purges to their previews; protects a shard set's semaphore while a shard is held;
+//	   applies each limit only to calls that use its resource
 const (
 	// Version is the latest version that this build supports.
 	Version = 10
@@ -56,7 +57,8 @@ const (
 	versionOfIdleRevoked = 9 // rejects new waits in an idle, revoked session without a stream
 	versionOfOnceResults = 9 // a waiter receives a once's result even if it expires before the client reattaches
 
-	versionOfShardGuard = 10 // rule E13
+	versionOfShardGuard  = 10 // rule E13
+	versionOfExactLimits = 10 // a limit rejects only calls that use its resource (rules B3 and Q5)
 )
 
 // upgrade raises the version that the cluster may use. It never lowers it.
@@ -68,10 +70,18 @@ func (m *Machine) upgrade(c *Upgrade) core.Code {
 		m.assignAllSlots()
 	}
 	m.version = max(m.version, c.Version)
+	m.upgradeLedger()
+	return core.Done
+}
+
+// upgradeLedger enables the quota rules of the current version.
+func (m *Machine) upgradeLedger() {
 	if m.version >= VersionOfQuotas {
 		m.ledger.AddReserve()
 	}
-	return core.Done
+	if m.version >= versionOfExactLimits {
+		m.ledger.SetExact()
+	}
 }
 
 // Version returns the state machine version that the op requires. If the op uses only features that

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/core/session"
 	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/lock"
@@ -13,7 +12,7 @@ import (
 // wait executes a call that acquires or receives something. If the call cannot proceed immediately, it
 // joins the queue for each of its arms (rule D2).
 func (m *Machine) wait(id core.ID, op *Wait) {
-	if m.tooManyCalls(id, session.MaxOpenCalls) {
+	if m.tooManyCalls(id, m.maxCallsForResult()) {
 		return
 	}
 	plain := op.isPlainLock()
@@ -23,11 +22,13 @@ func (m *Machine) wait(id core.ID, op *Wait) {
 			return
 		}
 	}
-	if code, value := m.admit(op); code != 0 {
-		m.answer(id, code, value)
+	arms, rejected := m.admit(id, op)
+	if arms == nil {
+		m.answer(id, rejected.code, rejected.value)
 		return
 	}
 	w := m.newWaiter(op)
+	w.Arms = arms
 	if !plain && m.version >= core.VersionOfGroups {
 		m.queues.AssignRounds(&w)
 	}
@@ -37,13 +38,16 @@ func (m *Machine) wait(id core.ID, op *Wait) {
 		arm, ok = m.try(id, &w)
 	}
 	switch {
+	case ok && (arm == allArms || m.acquiresHold(&arms[arm])) && m.tooManyCalls(id, session.MaxCallsForHold):
 	case ok:
 		m.commit(id, &w, arm, false)
+	case rejected.code != 0:
+		m.answer(id, rejected.code, rejected.value)
 	case op.Try:
 		m.answerBusy(id, &w)
 	case op.FailFast && op.TimeLimit > 0 && m.expectedWait(&w) > op.TimeLimit:
 		m.answer(id, core.TimedOut, 0)
-	case plain || !m.tooManyWaitingBytes(id, op.Arms):
+	case !m.tooManyCalls(id, session.MaxOpenCalls) && m.mayPark(id, op, core.ID{}):
 		m.park(id, w, op.TimeLimit)
 	}
 }
@@ -59,20 +63,6 @@ func (w *Wait) isPlainLock() bool {
 // isOneLock reports whether arms consists of a single lock. Locks have no rounds, slots, data or
 // timers.
 func isOneLock(arms []core.Arm) bool { return len(arms) == 1 && arms[0].On.Kind == core.Lock }
-
-// checkFeatures validates a request's optional features. Plain lock requests skip this step. It
-// returns 0 on success, or an error code and the limit that was exceeded.
-func (m *Machine) checkFeatures(id core.ID, op *Wait) (core.Code, int64) {
-	switch {
-	case slices.ContainsFunc(op.Arms, receives) && m.overQuota(id.Session):
-		return core.Full, session.MaxDataBytes
-	case !m.mayDelegate(id, op):
-		return core.Invalid, 0
-	case slices.ContainsFunc(op.Arms, isCond):
-		return core.Invalid, 0 // must go through condWait, which releases the associated lock
-	}
-	return checkWait(op)
-}
 
 // receives reports whether an arm is a channel receive, whose result may carry data.
 func receives(a core.Arm) bool {
@@ -94,121 +84,6 @@ func (m *Machine) newWaiter(op *Wait) waitqueue.Waiter {
 	}
 }
 
-// checkWait checks that a Wait request is well formed, without reading any state. It returns 0 on
-// success, or Invalid and the limit that was exceeded.
-func checkWait(op *Wait) (core.Code, int64) {
-	switch {
-	case len(op.Arms) == 0 || len(op.Arms) > core.MaxArms:
-		return core.Invalid, core.MaxArms
-	case op.Commit < core.CommitAny || op.Commit > core.CommitAll:
-		return core.Invalid, 0
-	case len(op.Note) > core.MaxNote:
-		return core.Invalid, core.MaxNote
-	case len(op.Trace) > MaxTrace:
-		return core.Invalid, MaxTrace
-	case op.LockDelay < 0 || op.LockDelay > MaxLockDelay:
-		return core.Invalid, MaxLockDelay
-	case op.TimeLimit < 0 || op.TimeLimit > MaxTimeLimit:
-		return core.Invalid, MaxTimeLimit
-	case op.Commit == core.CommitAll && !ascending(op.Arms):
-		return core.Invalid, 0
-	case core.ValueBytes(op.Arms) > MaxValueBytes:
-		return core.Invalid, MaxValueBytes
-	}
-	if code, value := checkWaitOptions(op); code != 0 {
-		return code, value
-	}
-	return checkLineage(op.Lineage)
-}
-
-// admit checks a well-formed request against the requested objects and the client's quotas. It returns
-// 0 on success, or an error code and the limit that was exceeded.
-func (m *Machine) admit(op *Wait) (core.Code, int64) {
-	for _, a := range op.Arms {
-		if op.Commit == core.CommitAll && !AllowedInLockAll(a.On.Kind) {
-			return core.Invalid, 0
-		}
-		if code, value := m.admitArm(a); code != 0 {
-			return code, value
-		}
-		if m.queues.NumArmsOn(a.On) >= MaxWaiters && !op.Try {
-			return core.Limit, MaxWaiters
-		}
-	}
-	if code, value := m.admitWaiter(op); code != 0 {
-		return code, value
-	}
-	for _, a := range op.Arms { // recheck: a later arm may have created an earlier arm's channel with a different capacity
-		if a.On.Kind != core.Channel {
-			continue
-		}
-		if code, value := m.channels.Misfit(a); code != 0 {
-			return code, value
-		}
-	}
-	return 0, 0
-}
-
-// admitArm validates an arm by calling Admit on the table that stores the arm's object.
-func (m *Machine) admitArm(a core.Arm) (core.Code, int64) {
-	if a.On.Kind == core.Lock {
-		return m.locks.Admit(a)
-	}
-	if a.On.Kind != core.Channel {
-		m.markUsed(a.On)
-		m.markChanged(a.On) // a limiter needs its timer regardless of the call's outcome
-		return m.objects(a.On.Kind).Admit(a)
-	}
-	channels := m.channels.Len()
-	code, value := m.channels.Admit(a)
-	if m.channels.Len() > channels { // the first arm that specifies a capacity creates the channel
-		m.channelCreated(a.On)
-		m.markChanged(a.On)
-	}
-	return code, value
-}
-
-// checkWaitOptions validates options that apply only to certain kinds of requests. It returns 0 on
-// success, or Invalid and the limit that was exceeded.
-func checkWaitOptions(op *Wait) (core.Code, int64) {
-	single := func(k core.Kind) bool { return len(op.Arms) == 1 && op.Arms[0].On.Kind == k }
-	noLock := func(a core.Arm) bool { return a.On.Kind != core.Lock }
-	switch {
-	case op.Group != "" && !core.ValidName(op.Group):
-		return core.Invalid, core.MaxName
-	case op.MinHold < 0 || op.MinHold > int64(core.MaxMinHold):
-		return core.Invalid, int64(core.MaxMinHold)
-	case op.Group != "" && !single(core.Semaphore), op.FailFast && !single(core.Limiter),
-		op.MinHold > 0 && slices.ContainsFunc(op.Arms, noLock):
-		return core.Invalid, 0
-	}
-	return 0, 0
-}
-
-// checkLineage validates the list of holds that a caller promises to keep while it waits. It returns 0
-// on success, or an error code and the limit that was exceeded.
-func checkLineage(l *waitqueue.Lineage) (core.Code, int64) {
-	if l == nil {
-		return 0, 0
-	}
-	if len(l.Holds) > core.MaxLineage {
-		return core.Invalid, core.MaxLineage
-	}
-	if len(l.Site) > waitqueue.MaxSite {
-		return core.Invalid, waitqueue.MaxSite
-	}
-	for i, n := range l.Holds {
-		if len(n.Site) > waitqueue.MaxSite {
-			return core.Invalid, waitqueue.MaxSite
-		}
-		again := slices.ContainsFunc(l.Holds[:i], func(o waitqueue.NamedHold) bool { return o.ID == n.ID })
-		if again || n.ID.Session == 0 || n.ID.Seq == 0 {
-			return core.Invalid, 0
-		}
-	}
-	return 0, 0
-}
-
 // liveLineage filters out holds that have already ended, because the caller cannot promise to keep
 // them. It returns nil if the resulting lineage is empty.
 func (m *Machine) liveLineage(l *waitqueue.Lineage) *waitqueue.Lineage {
@@ -223,37 +98,6 @@ func (m *Machine) liveLineage(l *waitqueue.Lineage) *waitqueue.Lineage {
 		return nil
 	}
 	return l
-}
-
-// admitWaiter checks whether the client's quotas allow another waiting call.
-func (m *Machine) admitWaiter(op *Wait) (code core.Code, limit int64) {
-	if op.Try {
-		return 0, 0
-	}
-	if code, limit = m.ledger.Admit(quota.Waits, 1); code == 0 && !op.Lineage.Empty() {
-		return m.ledger.Admit(quota.NamedHolds, 1)
-	}
-	return code, limit
-}
-
-// tooManyWaitingBytes reports whether queuing a call would exceed the client's quota for data in
-// waiting calls. If so, it also rejects the call.
-func (m *Machine) tooManyWaitingBytes(id core.ID, arms []core.Arm) bool {
-	code, limit := m.ledger.Admit(quota.WaitingBytes, core.ValueBytes(arms))
-	if code != 0 {
-		m.answer(id, code, limit)
-	}
-	return code != 0
-}
-
-// ascending reports whether the arms are sorted and distinct, as a LockAll requires (rule D4).
-func ascending(arms []core.Arm) bool {
-	for i := 1; i < len(arms); i++ {
-		if arms[i-1].On.Compare(arms[i].On) >= 0 {
-			return false
-		}
-	}
-	return true
 }
 
 // allArms is a special arm index, meaning that all of a waiter's arms are granted.

@@ -18,6 +18,13 @@
 // and is not repeated if the call has to wait. A client can therefore exceed its quota when its
 // waiting calls are granted. Lowering a quota does not revoke anything that a client already has.
 //
+// Q5. A quota must not keep a client from finishing its work or reducing its usage:
+//
+//   - The limits on waiting calls apply only to a call that has to wait.
+//   - If an arm of a select exceeds a quota, the select can still take another arm that is ready.
+//   - The cluster limit allows a call that replaces another client's record without growing the total.
+//   - A running Once can store its result even if that exceeds the limits by up to [OnceOverdraft].
+//
 // Usage is computed by summing the charges of all records, so it is not stored in snapshots.
 //
 // This package does not identify clients. Package internal/server/admission does that, and also

@@ -21,6 +21,7 @@ type SessionTable interface {
 type Ledger struct {
 	quotas   cow.Table[Client, Quota] // without zero values
 	reserve  bool
+	exact    bool
 	sessions SessionTable // nil if all sessions belong to Nobody
 
 	// These are derived.
@@ -66,6 +67,12 @@ func (l *Ledger) AddReserve() {
 
 // HasReserve reports whether AddReserve was called.
 func (l *Ledger) HasReserve() bool { return l.reserve }
+
+// SetExact enables rule Q5. The state machine calls it at version 10.
+func (l *Ledger) SetExact() { l.exact = true }
+
+// IsExact reports whether SetExact was called.
+func (l *Ledger) IsExact() bool { return l.exact }
 
 // SetQuota replaces the quota of a client or of the Cluster.
 func (l *Ledger) SetQuota(c Client, q Quota) {
@@ -159,16 +166,25 @@ func (l *Ledger) Clients() (clients []Client) {
 
 // Exceeds reports whether n more of a resource are too much for a client, and returns the limit that is in the way (rule Q2).
 func (l *Ledger) Exceeds(c Client, r Resource, n int64) (Usage, bool) {
+	return l.exceeds(c, r, demand{own: n, total: n})
+}
+
+// A demand describes how a call would change the usage of a resource.
+type demand struct {
+	own, total int64 // growth of the client's and the cluster's usage
+	overdraft  int64 // amount by which the call may exceed the limits
+}
+
+func (l *Ledger) exceeds(c Client, r Resource, d demand) (Usage, bool) {
 	own, all := l.Usage(c, r), l.Usage(Cluster, r)
 	available := all.Limit
-	if l.reserve && own.Used+n > all.Limit/100 {
+	if l.reserve && own.Used+d.own > all.Limit/100 {
 		available -= all.Limit / 10
 	}
 	switch {
-	case n <= 0:
-	case own.Used+n > own.Limit:
+	case d.own > 0 && own.Used+d.own > own.Limit+d.overdraft:
 		return own, true
-	case all.Used+n > available && !(r == Sessions && (c == Nodes || l.load(c).quota.Admin)):
+	case d.total > 0 && all.Used+d.total > available+d.overdraft && !(r == Sessions && (c == Nodes || l.load(c).quota.Admin)):
 		return all, true
 	}
 	return Usage{}, false
@@ -183,7 +199,30 @@ func (l *Ledger) Caller() Client { return l.caller }
 
 // Admit returns 0 if the caller may have n more of a resource, and otherwise core.Limit and the limit.
 func (l *Ledger) Admit(r Resource, n int64) (core.Code, int64) {
-	u, exceeds := l.Exceeds(l.caller, r, n)
+	return l.admit(r, demand{own: n, total: n})
+}
+
+// AdmitReplacement is like Admit for a call that also frees an amount that is charged to owner.
+func (l *Ledger) AdmitReplacement(r Resource, n int64, owner Client, freed int64) (core.Code, int64) {
+	switch {
+	case owner == l.caller:
+		return l.Admit(r, n-freed)
+	case l.exact:
+		return l.admit(r, demand{own: n, total: n - freed})
+	}
+	return l.Admit(r, n)
+}
+
+// AdmitOnceResult is like Admit for the result of a Once that is already running (rule Q5).
+func (l *Ledger) AdmitOnceResult(size int64) (core.Code, int64) {
+	if !l.exact {
+		return l.Admit(OnceBytes, size)
+	}
+	return l.admit(OnceBytes, demand{own: size, total: size, overdraft: OnceOverdraft})
+}
+
+func (l *Ledger) admit(r Resource, d demand) (core.Code, int64) {
+	u, exceeds := l.exceeds(l.caller, r, d)
 	if !exceeds {
 		return 0, 0
 	}

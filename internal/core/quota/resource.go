@@ -48,6 +48,10 @@ const (
 	NamedShare = 250_000
 )
 
+// OnceOverdraft is the number of bytes by which running onces may exceed the limits on OnceBytes when
+// they store their results. Reserving space for each run instead would limit how many can run at once.
+const OnceOverdraft = 64 << 20
+
 //nolint:gochecknoglobals // a constant table
 var resources = [end]struct {
 	name, noun string

@@ -20,8 +20,7 @@
 //   - Every call with a sequence number up to State.LastSeq is in exactly one state: it is waiting, it
 //     holds an object, it has a stored result, or it is finished.
 //   - State.OpenCalls counts the calls that are waiting, hold an object, or have a stored result. The
-//     count is normally limited to MaxOpenCalls. The limit is twice as high for calls that release
-//     something, because releases must still work under load.
+//     count never exceeds twice MaxOpenCalls (rule B3).
 //   - After a session ends, its results are kept until both GracePeriod and all its lock-delays have
 //     elapsed. However, if a client closes its own session, the session is removed immediately.
 //     Removal is postponed if one of the session's locks is still within its minimum hold time.
@@ -71,9 +70,13 @@
 // An unacknowledged call that returns Over therefore had no effect and is safe to retry.
 //
 // The number and size of a session's outstanding results are limited, because they are all resent
-// after an Attach. MaxOpenCalls limits the number of open calls, and MaxDataBytes limits the total
-// size of results and unacknowledged elements. Beyond these limits, calls fail with Full. This can
-// also happen to a receiver that is already waiting, in which case the element stays in the channel.
+// after an Attach. Beyond these limits, calls fail with Full. This can also happen to a receiver that
+// is already waiting, in which case the element stays in the channel.
+//
+// The limits leave room for a client to finish its work. Held elements and stored results have
+// separate size limits, and no channel can use all the space for held elements. The limit on open
+// calls is lowest for a call that waits. It is higher for one that acquires a hold immediately, higher
+// still for one that only stores a result, and highest for a release.
 //
 // After a session ends, its results are kept for GracePeriod so that the replacement session can
 // collect them.

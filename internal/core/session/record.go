@@ -230,7 +230,7 @@ func (t *Table) Copy() Table {
 	c.leases, c.states = t.leases.Copy(), t.states.Copy()
 	c.holds, c.results, c.recalls = holdTable{table: t.holds.flushed().Copy()}, t.results.Copy(), t.recalls.Copy()
 	c.timers, c.recallsByTime = t.timers.Copy(), t.recallsByTime.Copy()
-	c.requests, c.keys = t.requests.copy(), t.keys.copy()
+	c.requests, c.keys, c.heldBytes = t.requests.copy(), t.keys.copy(), t.heldBytes.Copy()
 	c.cache = make([]cachedState, cacheSize)
 	return c
 }

@@ -14,13 +14,16 @@ const (
 	// GracePeriod is how long stored results are kept after their session ends, in nanoseconds.
 	GracePeriod = int64(time.Minute)
 
-	// MaxOpenCalls limits the number of open calls per session. A call is open if it is waiting, has a
-	// hold, or has a stored result.
-	MaxOpenCalls = 65_536
+	// A call is open if it is waiting, has a hold, or has a stored result. A new call is rejected if
+	// the session's open calls have reached the limit for what the call would do (rule B3).
+	MaxOpenCalls      = 65_536 // to wait; a call that releases something has twice this limit
+	MaxCallsForHold   = 81_920 // to acquire a hold without waiting
+	MaxCallsForResult = 98_304 // to do anything else that stores a result
 
-	// MaxDataBytes limits the data in a session's stored results and holds. All of this data is resent
-	// when the session reattaches. The limit is checked before each result is added, so the total can
-	// exceed the limit by one result.
+	// MaxHeldBytes limits the channel elements that a session holds, and MaxDataBytes limits the data
+	// in its stored results. Each limit is checked before data is added, so the total can exceed it by
+	// one value.
+	MaxHeldBytes = 8 << 20
 	MaxDataBytes = 4 << 20
 )
 
@@ -47,6 +50,7 @@ type Table struct {
 	ledger        *quota.Ledger
 	timers        cow.Index[timer, struct{}]
 	recallsByTime cow.Index[recallKey, struct{}]
+	heldBytes     cow.Index[Source, int64]
 }
 
 // A cachedState is one slot in a write-back cache of session states. A single call updates its
@@ -74,6 +78,7 @@ func NewTable() Table {
 
 		requests:      newRequests(),
 		recallsByTime: cow.NewIndex[recallKey, struct{}](),
+		heldBytes:     cow.NewIndex[Source, int64](),
 	}
 }
 
@@ -266,11 +271,8 @@ func (t *Table) StoreResult(id core.ID, k StoredResult) {
 	t.modify(id.Session).resultBytes += int64(len(k.Data))
 }
 
-// AddHeldBytes adds n to the total size of the channel elements that a session holds. Pass a negative
-// n when a hold ends. The elements themselves are stored in their channels.
-func (t *Table) AddHeldBytes(id core.ID, n int) { t.modify(id.Session).heldBytes += int64(n) }
-
-// AtByteLimit reports whether a session has reached MaxDataBytes. The limit does not apply to sessions
+// AtByteLimit reports whether a session's results and held elements together have reached
+// MaxDataBytes, which is the limit before state machine version 10. It does not apply to sessions
 // without a stream, which receive data only on request.
 func (t *Table) AtByteLimit(s core.SessionID) bool {
 	c := t.load(s)

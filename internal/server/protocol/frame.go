@@ -211,7 +211,7 @@ func FrameUrgency(f *machine.Frame) raftstore.Urgency {
 func OpUrgency(op *machine.Op) raftstore.Urgency {
 	switch op.Type {
 	case machine.OpEnd, machine.OpRelease, machine.OpNoop, machine.OpLeave, machine.OpAck, machine.OpClose,
-		machine.OpReleaseSlots, machine.OpNack, machine.OpDelete:
+		machine.OpReleaseSlots, machine.OpNack, machine.OpDelete, machine.OpComplete, machine.OpTransfer:
 		return raftstore.Urgent
 	case machine.OpMap:
 		if op.MapOp.Verb.Deletes() {

@@ -162,6 +162,8 @@ func TestFrameUrgency(t *testing.T) {
 		"read":            {[]machine.Op{op(machine.OpDescribe)}, false},
 		"resize":          {[]machine.Op{op(machine.OpResize)}, false},
 		"slots and nack":  {[]machine.Op{op(machine.OpReleaseSlots), op(machine.OpNack)}, true},
+		"end of a run":    {[]machine.Op{op(machine.OpComplete)}, true},
+		"transfer":        {[]machine.Op{op(machine.OpTransfer)}, true},
 		"return tokens":   {[]machine.Op{tokens(machine.LimiterCancel, 0), tokens(machine.LimiterAdjust, -1)}, true},
 		"take tokens":     {[]machine.Op{tokens(machine.LimiterAdjust, 1)}, false},
 		"noop":            {[]machine.Op{op(machine.OpNoop)}, true},

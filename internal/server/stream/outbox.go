@@ -14,11 +14,12 @@ import (
 //
 // The limit must be high enough for the burst of outcomes that the server sends when a client
 // attaches. The burst contains one outcome for every op that the client asks about. If the session was
-// revoked, it also contains one for each of the session's holds.
+// revoked, it also contains one for each of the session's holds. The outcomes carry the session's held
+// elements and the data of its stored results.
 //
 // The slot numbers in semaphore outcomes are exempt from this limit, because one session can hold
 // hundreds of thousands of slot ranges. They still count against maxBacklogBytes.
-const maxOutboxBytes = (machine.MaxWanted+session.MaxOpenCalls)*protocol.OutcomeBytes + 1<<20
+const maxOutboxBytes = (machine.MaxWanted+session.MaxCallsForHold)*protocol.OutcomeBytes + session.MaxHeldBytes + session.MaxDataBytes + 1<<20
 
 // maxBacklogBytes limits the total size of a node's outboxes. If the total exceeds the limit, the node
 // closes streams that use more than their fair share. With only a per-stream limit, a large number of
