@@ -12,6 +12,7 @@ import threading
 import pytest
 
 import coordd
+from scripted import Node
 from support import PATIENCE, SOURCES, Operator
 
 pytest_plugins = ["coordd.pytest_plugin", "pytester"]
@@ -78,6 +79,18 @@ def start(coordd_endpoints, name):
             return process
 
         yield start
+
+
+@pytest.fixture
+def nodes(monkeypatch):
+    """Yield three scripted nodes, for which the client waits without a timeout."""
+    monkeypatch.setattr("coordd._core.leaders._START_DELAY", 0)
+    monkeypatch.setattr("coordd._core.leaders.secrets.choice", lambda others: others[0])
+    monkeypatch.setattr("coordd._core.timeouts._SHORTEST", 3600)
+    monkeypatch.setattr("coordd._core.watch._SILENCE_LIMIT", 3600)
+    monkeypatch.setattr("coordd._core.pool._PAUSE", 3600)
+    with contextlib.ExitStack() as stack:
+        yield [Node(stack) for _ in range(3)]
 
 
 class Counterparts:

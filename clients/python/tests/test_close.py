@@ -17,7 +17,7 @@ TTL = 3600  # only the client can free a hold during a test
 @pytest.fixture(autouse=True)
 def short_wait(monkeypatch):
     """Let `close` return soon although a block goes on."""
-    monkeypatch.setattr("coordd._core.runner._BLOCK_WAIT", BRIEF)
+    monkeypatch.setattr("coordd._core.lifetime._BLOCK_WAIT", BRIEF)
 
 
 def after_a_wait(client, name):
@@ -73,7 +73,7 @@ def test_a_block_keeps_its_hold_during_its_clean_up(connect, operator, name, kin
 
 
 def test_close_waits_for_the_clean_up(connect, operator, name, monkeypatch):
-    monkeypatch.setattr("coordd._core.runner._BLOCK_WAIT", TTL)
+    monkeypatch.setattr("coordd._core.lifetime._BLOCK_WAIT", TTL)
     client, entered, seen = connect(ttl=TTL), threading.Event(), []
 
     def run():
@@ -91,7 +91,7 @@ def test_close_waits_for_the_clean_up(connect, operator, name, monkeypatch):
 
 @pytest.mark.parametrize("interrupt", [True, False])
 def test_a_block_can_close_its_client(connect, operator, name, interrupt, monkeypatch):
-    monkeypatch.setattr("coordd._core.runner._BLOCK_WAIT", TTL)  # a wait for the block itself would hang
+    monkeypatch.setattr("coordd._core.lifetime._BLOCK_WAIT", TTL)  # a wait for the block itself would hang
     client = connect(ttl=TTL)
     client.semaphore(name).acquire()
     with pytest.raises(coordd.HoldLost, match="the client was closed"), client.lock(name, interrupt=interrupt):

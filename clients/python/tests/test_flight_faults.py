@@ -114,6 +114,16 @@ def test_the_result_of_a_lost_run_is_dropped(client, operator, name, how):
     assert len(tokens) == 2 and tokens[1] > tokens[0]
 
 
+def test_callers_do_not_wait_for_a_lost_run_that_hangs(client, connect, operator, name, caplog):
+    run = Run(client, name, lambda _: "lost", interrupt=False)
+    other = Job(connect().flight(name, 3600).do, "k", lambda _: "stored")
+    operator.await_waiters("once", f"{name}/k")
+    operator.take_away(client, "once", f"{name}/k")
+    assert other.result() == client.flight(name).do("k", never, PATIENCE / 2) == run.caller.result() == "stored"
+    until(lambda: f"flight {name}/k was lost and may have another holder" in caplog.text)
+    run.proceed.set()
+
+
 @pytest.mark.parametrize("waits", [True, False])
 @in_event_loop
 async def test_after_a_loss_only_a_caller_that_still_waits_runs_its_function(aclient, operator, name, waits):

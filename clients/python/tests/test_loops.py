@@ -8,6 +8,8 @@ import threading
 import pytest
 
 import coordd
+from coordd._core.calls import Call
+from coordd._core.waiting import Deadline
 from support import BRIEF, PATIENCE, Job, assert_blocked, async_until, in_event_loop, lasts, lose, until, work
 
 
@@ -39,6 +41,24 @@ def test_a_failing_worker_slows_down_and_logs(client, name, caplog):
     with lasts(0.1 + 0.2 + 0.4):
         jobs.work(handle, 3)
     until(lambda: caplog.text.count("OSError: the disk is full") == 3)
+
+
+@pytest.mark.parametrize("limit", [0, 0.001])
+def test_the_backoff_of_a_worker_can_be_limited_or_disabled(client, name, caplog, monkeypatch, limit):
+    monkeypatch.setattr("coordd._core.loops._MIN_FAILURE_PAUSE", 3600)
+    jobs = filled(client, name, "mail")
+    jobs.close()
+    jobs.work(lambda job: job.attempt > 5 or 1 / 0, max_worker_backoff=limit)
+    until(lambda: "failed on attempt 5" in caplog.text)
+    assert caplog.text.count("set max_worker_backoff") == (1 if limit else 0)
+
+
+def test_a_worker_adopts_the_stored_capacity(client, name, caplog):
+    done = []
+    filled(client, name, "a", "b").close()
+    client.queue(name, 7).work(lambda job: done.append(job.value))
+    assert done == ["a", "b"]
+    until(lambda: caplog.text.count("existing capacity 65536 instead of maxsize 7") == 1)
 
 
 def test_a_failing_worker_lets_others_go_first(client, connect, operator, name):
@@ -109,8 +129,12 @@ async def test_a_cancelled_worker_stops_in_order(client, aclient, name):
 
 def test_a_worker_reports_what_it_cannot_overcome(client, name):
     jobs = filled(client, name, "mail")
-    with pytest.raises(coordd.Refused):
-        client.queue(name, 7).work(print, 2)
+    raw = {"name": f"{name}/raw", "capacity": 7, "codec": "raw"}
+    client._runner.run(lambda calls: calls.change(Call("", "channels:send", raw, Deadline(0))))
+    with pytest.raises(coordd.Refused, match="codec"):
+        client.queue(raw["name"]).work(print, 2)
+    with pytest.raises(ValueError, match="max_worker_backoff"):
+        jobs.work(print, max_worker_backoff=-1)
     with pytest.raises(TypeError, match="AsyncClient"):
         jobs.work(asyncio.sleep)
     with pytest.raises(coordd.ClientClosed):

@@ -1,74 +1,13 @@
 """What the client does with scripted nodes: answers that arrive in pieces, and a leader that vanishes (rule K19)."""
 
-import asyncio
-import contextlib
 import json
 import queue
-import socket
 
 import pytest
 
 import coordd
+from scripted import FREE, answer, begin, connected
 from support import PATIENCE, Job
-
-FREE = {"description": {"holders": []}}
-
-
-class Node:
-    """Lets the test answer each request."""
-
-    def __init__(self, stack):
-        self._stack, self._requests = stack, queue.Queue()
-        self._listener = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
-        self.address = f"127.0.0.1:{self._listener.getsockname()[1]}"
-        stack.callback(self._listener.shutdown, socket.SHUT_RDWR)  # ends the thread
-        Job(self._accept)
-
-    def expect(self, path):
-        """Return the connection of the next request, which must have this path."""
-        request, connection = self._requests.get(timeout=PATIENCE)
-        assert request.split()[1].startswith(f"/v1/{path}")
-        return connection
-
-    def _accept(self):
-        while True:
-            Job(self._read, self._stack.enter_context(self._listener.accept()[0]))
-
-    def _read(self, connection):
-        while request := connection.recv(1 << 16):
-            self._requests.put((request.decode(), connection))
-
-
-def answer(connection, body, status=200):
-    text = json.dumps(body)
-    connection.sendall(f"HTTP/1.1 {status} X\r\nContent-Length: {len(text)}\r\n\r\n{text}".encode())
-
-
-@pytest.fixture
-def nodes(monkeypatch):
-    monkeypatch.setattr("coordd._core.leaders._START_DELAY", 0)
-    monkeypatch.setattr("coordd._core.leaders.secrets.choice", lambda others: others[0])
-    monkeypatch.setattr("coordd._core.nodes._ANSWER_LIMIT", 3600)
-    monkeypatch.setattr("coordd._core.watch._SILENCE_LIMIT", 3600)
-    with contextlib.ExitStack() as stack:
-        yield [Node(stack) for _ in range(3)]
-
-
-@contextlib.contextmanager
-def connected(nodes, kind=coordd.Client):
-    """Yield a client that has had an answer of the first node."""
-    client = kind([node.address for node in nodes], cluster="")
-    try:
-        call = begin(client.lock("a").locked)
-        answer(nodes[0].expect("objects:describe"), FREE)
-        call.result()
-        yield client
-    finally:
-        begin(client.close).result()
-
-
-def begin(method):
-    return Job(lambda: asyncio.run(result) if asyncio.iscoroutine(result := method()) else result)
 
 
 @pytest.mark.parametrize("kind", [coordd.Client, coordd.AsyncClient])

@@ -1,14 +1,17 @@
 """The part that the clients for threads and for asyncio share. It implements the rules of clients/README.md.
 
     base, holdings, blocks    the constructor of the clients; which hold a release or a `with` block means
-    runner, spans, exits      runs a call for a thread or a task, records it (K12), and closes the client
+    runner, spans             runs a call for a thread or a task, and records it (K12)
+    lifetime, exits           starts and closes the client
     loops, watch, maps        workers and leaders (K13, K14); watches (K15); maps (K17)
+    policy                    which errors end those loops (K24)
     flights, shards           the call that the callers of a key share (K20, K21); the owners of shards (K22, K23)
     operations, barrier       the calls of the other primitives
     calls, grant              one call and its end (K8 to K10, K16); what a call holds
     sessions                  opens, renews and loses sessions (K4 to K7)
     leaders                   learns of a new leader (K19)
-    nodes, pool, http         repeats a request until a node answers it (K2, K3, K18)
+    nodes, pool, http         repeats a request until a node answers it (K2, K3, K18, K25)
+    timeouts                  how long each attempt may take (K3)
     keeper, watchdog, events  the client's own thread; the timers of lost blocks; its log (K11)
     waiting, native           how all of these wait, also under gevent
     settings, arguments       K1; the checks of arguments

@@ -57,6 +57,14 @@ class SessionLost(Exception):
     """The session of a call is lost, and the call has left nothing behind."""
 
 
+class _Line(Turns):
+    """The local queue of calls that wait for the same thing (rule K9)."""
+
+    def __init__(self) -> None:
+        super().__init__(1)
+        self.parked = Flag()  # the cluster has parked one of the calls
+
+
 class Link:
     """What the calls of one client share within one process."""
 
@@ -69,13 +77,15 @@ class Link:
         self.sessions = Sessions(self.nodes, self.keeper, settings)
         self.poll = min(max(settings.ttl / 3, 1), 10)
         self.flights: dict[str, Any] = {}  # the flights.SharedCall for each once
-        self._queues: dict[Hashable, ref[Turns]] = {}  # a WeakValueDictionary takes several times as long
+        self._queues: dict[Hashable, ref[_Line]] = {}  # a WeakValueDictionary takes several times as long
+        for node in self.nodes.all:
+            self.keeper.spawn(node.pool.maintain(), self.sessions.closed)
         if len(settings.endpoints) > 1:
             self.keeper.spawn(follow_leaders(self.nodes), self.sessions.closed)
 
-    def turns(self, queue: Hashable) -> Turns:
+    def turns(self, queue: Hashable) -> _Line:
         """Return the line of the calls for a queue. It is forgotten with its last reference."""
-        new = Turns(1)
+        new = _Line()
         forget = partial(self._queues.pop, queue)  # only a stored reference calls it, and is the default of pop
         return self._queues.setdefault(queue, ref(new, forget))() or new
 
@@ -88,6 +98,7 @@ class Calls:
         self.link, self.nodes, self.sessions = link, link.nodes, link.sessions
         self.traceparent = ""
         self.takes_turns = True
+        self.parked = Flag()  # the cluster has parked the call, or one ahead of it in the local queue
         self._held = held
         self._site = site
         self._grants: list[Grant] = []
@@ -214,13 +225,11 @@ class Calls:
         except Refused as refusal:
             if refusal.reason in _RESULTS:
                 raise
-            failure = refusal
-            if refusal.reason == "SESSION_OVER":
-                revoked = "revoked" in refusal.metadata
-                session.lose("its session was revoked" if revoked else "its session has ended", over=not revoked)
-                failure = SessionLost()
+            failure = _session_failure(session, refusal, changes)
         finally:
             self.nodes.waiting.discard(request)
+            if request.parked:
+                self.parked.set()
             if request.in_doubt:
                 session.in_doubt = True
         if changes and request.in_doubt:
@@ -233,7 +242,9 @@ class Calls:
         exempt = call.queue is None or not self.takes_turns or self._lineage(call)
         if exempt or call.deadline is None or call.deadline.left() <= 0:
             return self._make(call, changes)
-        return self.link.turns(call.queue).run(lambda: self._make(call, changes), call.deadline)
+        line = self.link.turns(call.queue)
+        self.parked = line.parked
+        return line.run(lambda: self._make(call, changes), call.deadline)
 
     async def _make(self, call: Call, changes: bool) -> Json | None:
         """Make a call in a session of its own, and in a new one if that is lost. A hold is added to the grants."""
@@ -246,7 +257,10 @@ class Calls:
             except SessionLost:
                 self.sessions.drop(session)
             except Refused as refusal:
-                self.sessions.put(session)
+                if session.in_doubt and refusal.reason not in _RESULTS:  # an earlier attempt may have been granted
+                    self.sessions.drop(session)
+                else:
+                    self.sessions.put(session)
                 if refusal.reason == "INVALID" and self._lineage(call):  # the node may be too old for it
                     call.can_deadlock = False
                 elif refusal.reason not in _NOT_GRANTED:
@@ -303,6 +317,20 @@ class Calls:
     def _no_answer(self, call: Call) -> Unavailable:
         return Unavailable(f"{call.what}: still no response {_GRACE:g} s after the timeout{self.nodes.faults()}; "
                            "to check the cluster, run: coordctl status")
+
+
+def _session_failure(session: Session, refusal: Refused, changes: bool) -> Exception:
+    """Mark the session as lost if the refusal shows that it is unusable. Return the exception for the call."""
+    if refusal.reason == "SESSION_OVER":
+        revoked = "revoked" in refusal.metadata
+        session.lose("its session was revoked" if revoked else "its session has ended", over=not revoked)
+        return SessionLost()
+    if refusal.reason == "CALL_OVER" and not changes:  # granted and revoked between two attempts
+        session.lose("its hold was revoked")
+        return SessionLost()
+    if refusal.reason == "NOT_YOURS":
+        session.lose("its session belongs to another principal")
+    return refusal
 
 
 def _patience(call: Call) -> float:

@@ -11,6 +11,7 @@ from .waiting import Deadline, sleep
 _logger = logging.getLogger("coordd")
 
 _MAX_UNWRITTEN = 4_096  # beyond that, the oldest are dropped
+_THROTTLE_INTERVAL = 60.0  # seconds
 _EVENTS = {
     "retry": (logging.DEBUG, "retrying %(path)s, which failed at %(node)s: %(reason)s"),
     "failover": (logging.WARNING, "node %(node)s failed: %(reason)s; trying %(next)s"),
@@ -21,6 +22,21 @@ _EVENTS = {
                                "%(action)s\n%(stack)s"),
     "error": (logging.ERROR, "%(reason)s"),
 }
+
+
+class Throttle:
+    """Limits how often a recurring event is logged."""
+
+    def __init__(self) -> None:
+        """Allow the first event immediately."""
+        self._quiet = Deadline(0)
+
+    def allow(self) -> bool:
+        """Report whether to log the event now."""
+        if self._quiet.left() > 0:
+            return False
+        self._quiet = Deadline(_THROTTLE_INTERVAL)
+        return True
 
 
 class Log:

@@ -142,6 +142,7 @@ class SharedCall:
                     grant = await self._calls.hold(call)
             if grant.token:
                 self.grant = grant
+                grant.lost.listen(self._finish)  # the function may hang, so callers must not wait for it after a loss
                 self.answered.set()
                 return
             panicked = grant.answer.get("end") == "ONCE_END_PANICKED"  # no flight ends so
@@ -176,6 +177,8 @@ class SharedCall:
         if self.link.flights.get(self.name) is self:
             self.link.flights.pop(self.name, None)
         self.link.sessions.closed.forget(self._finish)
+        if self.grant:
+            self.grant.lost.forget(self._finish)
         self.done.set()
         self.answered.set()
 

@@ -44,6 +44,8 @@ class Connection:
     def __init__(self, address: Address) -> None:
         """Make the socket. Call `connect` next, and `close` in the end."""
         self.address = address
+        self.tls_context: ssl.SSLContext | None = None
+        self.usable_until = 0.0  # on the monotonic clock
         self._socket = native.new_socket(address[0])
         self.fileno = self._socket.fileno()
         self.readable = native.new_poll()
@@ -53,7 +55,6 @@ class Connection:
         self._received = bytearray()
         self._body = bytearray()
         self._framing: int | str = 0  # of the rest of the body
-        self._usable_until = 0.0
 
     async def connect(self) -> None:
         """Wait for the TCP connection."""
@@ -75,7 +76,7 @@ class Connection:
         while True:
             with contextlib.suppress(ssl.SSLWantReadError):
                 tls.do_handshake()  # its last message leaves with the first request
-                self._tls = tls
+                self._tls, self.tls_context = tls, context
                 return
             data = self._outgoing.read()
             while data and (data := self._send(data)):
@@ -86,7 +87,7 @@ class Connection:
 
     def is_usable(self) -> bool:
         """Report whether the connection can carry another request. On a closed one, that would be in doubt."""
-        return native.monotonic() < self._usable_until and not self._received and not self.readable.poll(0)
+        return native.monotonic() < self.usable_until and not self._received and not self.readable.poll(0)
 
     def abort(self) -> None:
         """Wake the thread that waits for the connection, which is of no use afterwards."""
@@ -128,7 +129,7 @@ class Connection:
         while self._framing:
             await self._read_part()
         content, self._body = self._body, bytearray()
-        self._usable_until = native.monotonic() + _MAX_IDLE_SECONDS if head.keep_alive else 0
+        self.usable_until = native.monotonic() + _MAX_IDLE_SECONDS if head.keep_alive else 0
         return head, content
 
     async def read_line(self) -> bytearray:
@@ -215,7 +216,7 @@ def _parse_head(text: str) -> Head:
     if not text.startswith("HTTP/"):
         raise ValueError(_NOT_HTTP)
     first, *lines = text.split("\r\n")
-    fields = (line.partition(":") for line in lines)
+    fields = [line.partition(":") for line in lines]
     status, headers = int(first[9:12]), {name.lower(): value.strip() for name, _, value in fields}
     framing: int | str
     if status < 200 or status in (204, 304):
@@ -225,7 +226,10 @@ def _parse_head(text: str) -> Head:
     else:
         framing = int(headers["content-length"]) if "content-length" in headers else "close"
     cluster = headers.get("coord-cluster", "")
-    return Head(status, framing, headers.get("connection", "").lower() != "close",
+    options = {option.strip() for name, _, value in fields if name.lower() == "connection"
+               for option in value.lower().split(",")}
+    keep_alive = "close" not in options and (not first.startswith("HTTP/1.0") or "keep-alive" in options)
+    return Head(status, framing, keep_alive,
                 cluster if cluster.isascii() and cluster.isprintable() else "", headers.get("coord-leader", ""))
 
 

@@ -1,42 +1,28 @@
-"""Retry and graceful shutdown logic shared by workers, leader loops and watches (rules K13 and K14)."""
+"""The backoff and graceful shutdown of workers and leader loops (rules K13 and K14)."""
 
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import math
-from collections.abc import Awaitable, Callable, Coroutine, Iterator
-from typing import Any, Protocol, TypeVar
+from collections.abc import Callable, Coroutine, Iterator
+from typing import Any, Protocol
 
-from ..errors import ClientClosed, QueueClosed, Refused, Unavailable
+from ..errors import ClientClosed, QueueClosed, Refused
 from .arguments import check_seconds
 from .calls import Calls
+from .events import Throttle
 from .grant import Grant
 from .nodes import FIRST_PAUSE, LONGEST_PAUSE
 from .operations import Channel, Holdable
+from .policy import Retrier
 from .runner import Runner
 from .waiting import Deadline, Flag, Stopped, Turns, sleep, within
 
-T = TypeVar("T")
-
 _FAILING_PRIORITY = -(1 << 31)  # all other receivers go first
-_MIN_FAILURE_PAUSE, _MAX_FAILURE_PAUSE = 0.1, 10.0  # seconds
+_MIN_FAILURE_PAUSE = 0.1  # seconds
+_REPORTED_PAUSE = 1.0  # seconds; a worker logs its backoff when it reaches this, or its maximum
 _STOP_INTERVAL = 0.1  # seconds between two looks at the program's event
-
-
-async def persist(calls: Calls, what: str, attempt: Callable[[], Awaitable[T]]) -> T:
-    """Repeat an attempt through outages, and while a limit is reached."""
-    pause, quiet = FIRST_PAUSE, Deadline(0)
-    while True:
-        try:
-            return await attempt()
-        except (Unavailable, Refused) as error:
-            if isinstance(error, Refused) and error.reason != "LIMIT":
-                raise
-            if quiet.left() <= 0:
-                calls.link.log.report("failed", object=what, reason=str(error).removeprefix(f"{what}: "))
-                quiet = Deadline(60)
-        await sleep(pause)
-        pause = min(2 * pause, LONGEST_PAUSE)
 
 
 class StopEvent(Protocol):
@@ -115,6 +101,7 @@ class Candidate(Loop):
         """Prepare the loop."""
         super().__init__(runner, event, grace)
         self._election = election
+        self._retrier = Retrier(election.what)
         self._pause = 0.0
         self._steady = Deadline(0)  # if a leadership is lost before this, the next campaign waits longer
 
@@ -125,7 +112,7 @@ class Candidate(Loop):
     async def _campaign(self, calls: Calls) -> Grant:
         self._pause = min(2 * self._pause or FIRST_PAUSE, LONGEST_PAUSE) if self._steady.left() > 0 else 0
         await sleep(self._pause)
-        grant = await persist(calls, self._election.what, lambda: self._election.require(calls, None))
+        grant = await self._retrier.run(calls, lambda: self._election.require(calls, None))
         self._steady = Deadline(LONGEST_PAUSE)
         return grant
 
@@ -133,16 +120,22 @@ class Candidate(Loop):
 class Worker(Loop):
     """Receives elements for several threads or tasks. From a failure until a success, it admits one after each pause.
 
-    The pauses are those of WorkerBackoff in the Go package internal/core, which gives their reasons.
+    The pauses are those of WorkerBackoff in the Go package internal/retry, which gives their reasons.
     """
 
-    def __init__(self, runner: Runner, event: StopEvent | None, grace: float, channel: Channel) -> None:
+    def __init__(
+        self, runner: Runner, event: StopEvent | None, grace: float, channel: Channel, max_backoff: float
+    ) -> None:
         """Prepare the loop."""
         super().__init__(runner, event, grace)
         self._channel = channel
+        self._reported_capacity = 0
+        self._retrier = Retrier(channel.what)
         self._receivers = Turns(1)
         self._pause = 0.0  # 0 unless the worker is failing
-        self._longest_pause = _MAX_FAILURE_PAUSE
+        self._longest_pause = self._max_pause = check_seconds("max_worker_backoff", max_backoff)
+        self._min_pause = min(_MIN_FAILURE_PAUSE, max_backoff)
+        self._backoff_reports = Throttle()
         self._next = Deadline(0)
         self._recovers = Flag()  # set and replaced by the next success
 
@@ -152,15 +145,19 @@ class Worker(Loop):
 
     def succeeded(self) -> None:
         """End the pauses."""
-        self._pause, self._longest_pause, self._next = 0, _MIN_FAILURE_PAUSE, Deadline(0)
+        self._pause, self._longest_pause, self._next = 0, self._min_pause, Deadline(0)
         recovers, self._recovers = self._recovers, Flag()
         recovers.set()
 
     def failed(self, attempt: int) -> None:
         """Note that an attempt at a job has failed."""
         longest = max(self._longest_pause * (4 if attempt == 1 else 1), attempt * _MIN_FAILURE_PAUSE)
-        self._pause, self._longest_pause = max(self._pause, _MIN_FAILURE_PAUSE), min(longest, _MAX_FAILURE_PAUSE)
+        self._pause, self._longest_pause = max(self._pause, self._min_pause), min(longest, self._max_pause)
         self._next = Deadline(self._pause)
+        if self._pause >= min(_REPORTED_PAUSE, self._max_pause) > 0 and self._backoff_reports.allow():
+            self._link.log.report("failed", object=self._channel.what, reason=(
+                f"jobs keep failing, so the worker pauses for up to {self._max_pause:g} s between jobs; "
+                "to change this, set max_worker_backoff"))
 
     def report(self, attempt: int, error: Exception) -> None:
         """Log the error of a job."""
@@ -171,11 +168,31 @@ class Worker(Loop):
         while True:
             while self._next.left() > 0:
                 await self._recovers.wait(self._next.left())
-            grant = await persist(calls, self._channel.what, lambda: self._channel.get(
-                calls, Deadline(None), priority=_FAILING_PRIORITY if self._pause else 0, requeue=True))
+            grant = await self._retrier.run(calls, lambda: self._get(calls))
             if grant and self._next.left() <= 0:
                 self._pause = min(2 * self._pause, self._longest_pause)
                 self._next = Deadline(self._pause)
                 return grant
             if grant:  # it was asked for before the failure
                 await calls.release(grant, requeue=True)
+
+    async def _get(self, calls: Calls) -> Grant | None:
+        """Receive an element, adopting the stored capacity if it differs.
+
+        Each call starts with the worker's own capacity, so that it applies once the cluster removes the empty channel.
+        """
+        channel, priority = self._channel, _FAILING_PRIORITY if self._pause else 0
+        while True:
+            try:
+                return await channel.get(calls, Deadline(None), priority, requeue=True)
+            except Refused as refusal:
+                if refusal.reason != "MISMATCH" or "codec" in refusal.metadata:
+                    raise
+                if (stored := int(refusal.metadata.get("value", 0))) <= 0 or stored == channel.capacity:
+                    raise
+            channel = dataclasses.replace(channel, capacity=stored)
+            if stored != self._reported_capacity:
+                self._reported_capacity = stored
+                self._link.log.report("failed", object=channel.what, reason=(
+                    f"using the existing capacity {stored} instead of maxsize {self._channel.capacity}; "
+                    "to change the capacity, run: coordctl send --resize"))

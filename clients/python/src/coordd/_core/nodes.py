@@ -14,6 +14,7 @@ from .events import Log
 from .messages import Json, parse_answer, parse_duration, parse_refusal
 from .pool import Pool
 from .settings import Endpoint, Settings
+from .timeouts import Timeouts, clamp
 from .waiting import Flag, Instant, Stopped, Turns, within
 
 _MAX_SHORT_REQUESTS = 64  # each has a connection, so a burst of releases would otherwise open thousands
@@ -23,11 +24,9 @@ _REPEATS_PER_SECOND = 10  # of many waits together
 
 # Seconds.
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 1.0
-_ANSWER_LIMIT = 3.0
 _LONGEST_POLL = 50.0  # most proxies allow a minute
-_FIRST_CONTACT_LIMIT = 5.0
+_FIRST_CONTACT_LIMIT, _SLOW_FIRST_CONTACT_LIMIT = 5.0, 15.0
 _DISTRUST = 60.0  # for so long after a failure, a node is not followed as the leader, and gets no longer polls
-_OUTAGE_GAP = 15.0  # two failures that are further apart belong to different outages
 
 RESTORED = "the cluster was restored from a backup"
 
@@ -41,11 +40,16 @@ class Request:
     cluster: str = ""  # the only cluster in which it has a meaning; in a restored one, its answer is SESSION_OVER
     wait: float = 0  # seconds after which the node shall answer WAITING
     delay: float = 0  # seconds for which the node may keep a request without `wait`
+    timeout: float = 0  # seconds to connect, and again to respond; see timeouts.clamp
     traceparent: str = ""
+    renewal: bool = False  # it may use the reserved connection
+    one_round: bool = False  # each node is tried only once
     stream: bool = False  # the answer is the first line; the caller reads the others from `connection`, and closes it
     outlasts_outage: bool = False  # the outage limit does not apply
     in_doubt: bool = False  # an attempt without a final answer may have taken effect, or may still arrive
+    parked: bool = False  # a node has responded with WAITING
     # Of the last attempt:
+    token: str = field(default="", repr=False)
     sent: Instant = field(init=False)
     node: Node = field(init=False)
     moved: Flag = field(init=False)  # ends it, because another node leads now
@@ -61,8 +65,8 @@ class Repeat(Exception):
         self.delay = delay
 
 
-class _Moved(Repeat):
-    """Another node leads now. That of the request has not failed."""
+class _Outdated(Repeat):
+    """The leader or the credentials have changed. The node of the request has not failed."""
 
 
 class _Waiting(Repeat):
@@ -79,6 +83,7 @@ class Node:
         self.fault = ""  # of the last attempt
         self.reason: str | None = None  # of that fault, if coordd has answered
         self.failed_at = -math.inf
+        self.timed_out = False  # its last connection failure was a timeout, so it may only be slow
         self.fails = Flag()  # set and replaced by the next failure
         self.moved = Flag()  # set and replaced when the client moves to a new leader at another node
 
@@ -99,17 +104,18 @@ class Nodes:
         self.cluster = settings.cluster
         self.waiting: set[Request] = set()  # the calls that may wait in the cluster
         self.answered = Flag()  # by any node
+        self.timeouts = Timeouts()
         self._new_leader = Flag()  # set and replaced by `move_to`
         self._moved_at = -math.inf  # requests from before do not change the current node
         self._short_requests = Turns(_MAX_SHORT_REQUESTS)
-        # All requests share the start of an outage. Otherwise those that wait for each other would add up their limits.
-        self._outage_began = math.inf
 
     async def send(self, request: Request) -> Json:
         """Return the answer to a request. Raise Refused, or Unavailable after the outage limit."""
         began, failures, pause = native.monotonic(), 0, FIRST_PAUSE
+        least_timeout = request.timeout
         while True:
             new_leader = self._new_leader
+            request.timeout = max(least_timeout, self._timeout(request, native.monotonic() - began))
             try:
                 if request.wait:
                     return await self.attempt(request)
@@ -120,20 +126,21 @@ class Nodes:
             except Repeat as repeat:
                 delay = repeat.delay
                 self._log.report("retry", node=request.node.address, path=request.path, reason=str(repeat))
-                if isinstance(repeat, _Moved):
+                if isinstance(repeat, _Outdated):
                     continue
             if not failures and request.wait:  # a prolonged poll is no part of the outage
-                began = max(began, native.monotonic() - request.wait - _ANSWER_LIMIT)
+                began = max(began, native.monotonic() - request.wait - clamp(request.timeout))
             failures += 1
             if delay is None and failures % len(self.all) == 0:
                 if await self._follow_restore():
                     continue
                 delay, pause = pause, min(2 * pause, LONGEST_PAUSE)
+            if request.one_round and failures >= len(self.all):
+                raise Unavailable(f"no node is available{self.faults()}; {self._advice()}")
             await new_leader.wait(delay or 0)
-            limit = math.inf if request.outlasts_outage else self._settings.outage_limit
-            if not self.answered.is_set:
-                limit = min(limit, _FIRST_CONTACT_LIMIT)
-            if failures >= len(self.all) and native.monotonic() - min(began, self._outage_began) >= limit:
+            # All requests share an outage. Otherwise those that wait for each other would add up their limits.
+            outage, limit = max(native.monotonic() - began, self.timeouts.outage()), self._outage_limit(request)
+            if failures >= len(self.all) and outage >= limit:
                 raise Unavailable(f"no node has been available for {limit:g} s{self.faults()}; {self._advice()}")
 
     async def attempt(self, request: Request, node: Node | None = None) -> Json:
@@ -154,6 +161,7 @@ class Nodes:
         try:
             head, content = await self._exchange(node, request, cluster)
         except (Stopped, *http.FAILURES) as error:
+            node.timed_out = isinstance(error, Stopped)
             raise self.failed(request, fault_of(error)) from None
         body = parse_answer(head.status, content)
         if body is None:
@@ -162,35 +170,16 @@ class Nodes:
             self._follow(request, head)
             request.in_doubt = was_in_doubt
             return body
-
-        refusal = body["error"]
-        reason, message = refusal["reason"], str(refusal.get("message", ""))
-        if reason == "WRONG_CLUSTER":
-            request.in_doubt = was_in_doubt
-            raise self.failed(request, message, reason)
-        self.answered.set()
-        if reason == "WAITING":
-            self._served(node)
-            raise _Waiting(message)
-        if head.status == 429 and refusal.get("repeat"):
-            request.in_doubt, node.fault, node.reason = was_in_doubt, message, reason
-            raise Repeat(message, max(parse_duration(refusal.get("retry_after")), FIRST_PAUSE))
-        if head.status == 503 or refusal.get("repeat"):
-            raise self.failed(request, message, reason)
-        self._served(node)
-        request.in_doubt = was_in_doubt
-        raise parse_refusal(refusal)
+        raise self._rejection(request, head.status, body["error"], was_in_doubt)
 
     def failed(self, request: Request, fault: str, reason: str | None = None) -> Repeat:
         """Note that the node of a request has failed it, unless the client has moved to a new leader meanwhile."""
         if request.stream and request.connection:
             request.connection.close()
         if request.moved.is_set:
-            return _Moved("the leader changed")
+            return _Outdated("the leader changed")
         node, now = request.node, native.monotonic()
-        if now - max(other.failed_at for other in self.all) > _OUTAGE_GAP:
-            self._outage_began = now
-        self._outage_began = min(self._outage_began, now)
+        self.timeouts.failed()
         following = self.move_on(request)
         if not node.fault:
             self._log.report("failover", node=node.address, next=following.address, reason=fault)
@@ -232,7 +221,7 @@ class Nodes:
 
     async def inquire(self, node: Node, path: str, cluster: str, seconds: float = 0) -> tuple[str, Json]:
         """GET from a node that may wait so long, and record no fault. Return its cluster and answer, or empty ones."""
-        request = Request(path, delay=seconds)
+        request = Request(path, delay=seconds, timeout=self.timeouts.outage())
         request.moved = Flag()
         with native.suppress(Stopped, *http.FAILURES):
             head, content = await self._exchange(node, request, cluster)
@@ -244,10 +233,53 @@ class Nodes:
         faults = "; ".join(f"{node.address}: {node.fault}" for node in self.all if node.fault)
         return f" ({faults})" if faults else ""
 
+    def are_of_another_cluster(self) -> bool:
+        """Report whether every node has failed because it belongs to another cluster."""
+        return all(node.fault and node.reason == "WRONG_CLUSTER" for node in self.all)
+
     def close(self) -> None:
         """Close the idle connections."""
         for node in self.all:
             node.pool.close()
+
+    def _outage_limit(self, request: Request) -> float:
+        limit = math.inf if request.outlasts_outage else self._settings.outage_limit
+        if self.answered.is_set:
+            return limit
+        return min(limit, _SLOW_FIRST_CONTACT_LIMIT if any(n.timed_out for n in self.all) else _FIRST_CONTACT_LIMIT)
+
+    def _timeout(self, request: Request, elapsed: float) -> float:
+        """Return for how long the request or the client has been failing, but at most the rest of the outage limit."""
+        if request.one_round:  # one silent node must not use up the time of the others
+            return 0
+        return min(max(elapsed - request.wait, self.timeouts.outage()), self._outage_limit(request) - elapsed)
+
+    def _rejection(self, request: Request, status: int, refusal: Json, was_in_doubt: bool) -> Repeat | Refused:
+        """Record an error response from coordd, and return its exception."""
+        node, reason, message = request.node, refusal["reason"], str(refusal.get("message", ""))
+        if reason == "WRONG_CLUSTER":
+            request.in_doubt = was_in_doubt
+            return self.failed(request, message, reason)
+        self.answered.set()
+        if reason == "WAITING":
+            self._served(node)
+            request.parked = True
+            return _Waiting(message)
+        if status == 429 and refusal.get("repeat"):
+            request.in_doubt, node.fault, node.reason = was_in_doubt, message, reason
+            return Repeat(message, max(parse_duration(refusal.get("retry_after")), FIRST_PAUSE))
+        if status == 503 or refusal.get("repeat"):
+            return self.failed(request, message, reason)
+        self._served(node)
+        request.in_doubt = was_in_doubt
+        rotated = reason in ("UNAUTHENTICATED", "FORBIDDEN") and self._credentials_changed(request)
+        if rotated or reason == "UNAUTHENTICATED":  # only a new connection presents a new certificate
+            node.pool.clear()
+        return _Outdated("the credentials changed") if rotated else parse_refusal(refusal)
+
+    def _credentials_changed(self, request: Request) -> bool:
+        token, tls, connection = self._settings.token, self._settings.tls, request.connection
+        return bool(token and token() != request.token or tls and connection and tls() is not connection.tls_context)
 
     async def _exchange(self, node: Node, request: Request, cluster: str) -> tuple[http.Head, bytearray]:
         wait, stops = request.wait, []
@@ -255,22 +287,29 @@ class Nodes:
             wait, stops = max(wait, min(len(self.waiting) / _REPEATS_PER_SECOND, _LONGEST_POLL)), [node.fails]
         headers = self._headers(node, request, cluster, wait)
         body = None if request.body is None else json.dumps(request.body)
-        renewal, request.connection = request.path == "sessions:renew", None
-        if not (connection := node.pool.take(renewal)):
-            connection = await within(node.pool.connect(_ANSWER_LIMIT), math.inf, request.moved)
+        timeout, reserve, dialed, request.connection = clamp(request.timeout), request.renewal, None, None
+        if not (connection := node.pool.take(request.renewal)):
+            timeout, dialed = clamp(max(timeout, self.timeouts.new_connection)), native.monotonic()
+            connection = await within(node.pool.connect(timeout), math.inf, request.moved)
         try:
             if wait and len(self.waiting) > _FEW_WAITS:
                 _check_files(connection)
+            if dialed:
+                request.sent = Instant()  # connection setup does not count against a lease
             request.connection, request.in_doubt = connection, True
             exchange = connection.exchange(f"/v1/{request.path}", headers, body, request.stream)
-            head, content = await within(exchange, _ANSWER_LIMIT + request.delay + wait, request.moved, *stops)
+            head, content = await within(exchange, timeout + request.delay + wait, request.moved, *stops)
         except BaseException as error:
             connection.close()
             if isinstance(error, Stopped) and stops and stops[0].is_set:
                 raise _Waiting("another request to this node failed") from None
             raise
+        if dialed and head.status == 200 and not (wait or request.delay):
+            self.timeouts.connected(native.monotonic() - dialed)
+            if self.timeouts.new_connection and request.path == "sessions:open":
+                reserve = True  # the lease could expire before its renewal has opened another connection
         if not request.stream:
-            node.pool.put(connection, renewal)
+            node.pool.put(connection, reserve)
         elif head.status != 200:
             connection.close()
         return head, content
@@ -284,7 +323,8 @@ class Nodes:
         if request.traceparent:
             headers += f"traceparent: {request.traceparent}\r\n"
         if self._settings.token:
-            headers += f"Authorization: Bearer {self._settings.token()}\r\n"
+            request.token = self._settings.token()
+            headers += f"Authorization: Bearer {request.token}\r\n"
         return headers
 
     def _follow(self, request: Request, head: http.Head) -> None:
@@ -317,10 +357,11 @@ class Nodes:
         return self.cluster != old
 
     def _served(self, node: Node) -> None:
-        node.fault, self._outage_began = "", math.inf
+        node.fault = ""
+        self.timeouts.served()
 
     def _advice(self) -> str:
-        if not self._settings.cluster and all(node.reason == "WRONG_CLUSTER" for node in self.all):
+        if not self._settings.cluster and self.are_of_another_cluster():
             return "if the cluster was replaced, create a new client or restart the program"
         return "check that coordd is running and the endpoints (COORD_ENDPOINTS) are correct"
 

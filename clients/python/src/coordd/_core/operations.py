@@ -8,15 +8,29 @@ from collections.abc import Coroutine
 from dataclasses import dataclass
 from typing import Any
 
-from ..errors import Error, HoldLost, NotAcquired, QueueClosed, Refused
+from ..errors import Error, HoldLost, NotAcquired, QueueClosed, Refused, Unavailable
 from ..holder import Holder
 from .calls import RELEASE_WAIT, Call, Calls, SessionLost
 from .grant import Grant
 from .messages import Json, encode, format_duration, parse_holder
+from .nodes import Request
 from .spans import Subject
 from .waiting import Deadline, Stopped, within
 
 _MAX_REQUESTS_IN_DOUBT = 100  # fewer than the cluster remembers of a session
+_NO_SESSION = str(2**64 - 1)
+
+
+async def ping(calls: Calls, seconds: float) -> None:
+    """Renew a session that cannot exist, which needs a quorum and valid credentials, but no permission (rule K26)."""
+    request = Request("sessions:renew", {"leases": [{"session_id": _NO_SESSION}]},
+                      timeout=seconds / len(calls.nodes.all), one_round=True)
+    try:
+        await within(calls.nodes.send(request), seconds)
+    except Stopped:
+        raise Unavailable(f"ping: no response within {seconds:g} s{calls.nodes.faults()}") from None
+    except Unavailable as error:
+        raise Unavailable(f"ping: {error}") from None
 
 
 async def describe(calls: Calls, kind: str, name: str) -> Json:

@@ -1,4 +1,4 @@
-"""The addresses of one endpoint, and the connections to them (rule K2)."""
+"""The addresses of one endpoint, and the connections to them (rules K2 and K25)."""
 
 from __future__ import annotations
 
@@ -12,13 +12,15 @@ from collections.abc import Callable
 from . import native
 from .http import Address, Connection
 from .settings import Endpoint
-from .waiting import Deadline, Flag, Stopped, within
+from .waiting import Deadline, Flag, Instant, Stopped, sleep, within
 
 _MAX_IDLE_CONNECTIONS = 64
+_ADDRESS_SHARE = 1 / 6  # of the timeout, to connect to an address if there is another one to try
 
 # Seconds.
 _LOOKUP_INTERVAL = 1.0
-_ADDRESS_LIMIT = 0.5  # to connect to an address, if there is another one to try
+_TICK = 1.0
+_PAUSE = 5.0  # a longer gap between two ticks means that the process was frozen
 
 
 class Pool:
@@ -31,6 +33,8 @@ class Pool:
         self._idle: list[Connection] = []
         self._reserved: list[Connection] = []
         self._closed = False
+        self._filled = Flag()  # wakes `maintain`, which replaces it
+        self._ticked = Instant()
         self._addresses: dict[Address, float] = {}  # with the time of the last failure
         self._looked_up = Flag()
         self._lookup_error = ""
@@ -41,6 +45,7 @@ class Pool:
 
     def take(self, renewal: bool) -> Connection | None:
         """Return an idle connection, if there is one. Put it back or close it."""
+        self._tick()
         while connection := renewal and _pop(self._reserved) or _pop(self._idle):
             if connection.is_usable():
                 return connection
@@ -51,37 +56,67 @@ class Pool:
         """Return a new connection, or raise Stopped after that long. Put it back or close it."""
         deadline = Deadline(seconds)
         *others, last = await within(self._resolve(), seconds)
+        slow = []
         for address in others:
-            with native.suppress(OSError, Stopped):
-                return await within(self._connect(address, _ADDRESS_LIMIT), deadline.left())
+            with native.suppress(OSError):
+                try:
+                    return await within(self._connect(address, seconds * _ADDRESS_SHARE), deadline.left())
+                except Stopped:
+                    slow.append(address)
             if deadline.left() <= 0:
                 raise Stopped
+        if slow:  # if the last address refuses the connection, a slow one gets the remaining time
+            with native.suppress(OSError):
+                return await within(self._connect(last, math.inf), deadline.left())
+            last = slow[0]
         return await within(self._connect(last, math.inf), deadline.left())
 
     def put(self, connection: Connection, renewal: bool) -> None:
         """Keep a connection for another request."""
+        if not self._filled.is_set:  # an empty pool does not tick, which must not look like a pause
+            self._tick()
         if renewal and not self._reserved:
             self._reserved.append(connection)
         elif len(self._idle) < _MAX_IDLE_CONNECTIONS:
             self._idle.append(connection)
         else:
             connection.close()
+        self._filled.set()
         if self._closed:
             self.close()
 
     def avoid(self, address: Address) -> None:
         """Try this address last, and close the idle connections: behind a proxy, new ones may reach another node."""
         self._addresses[address] = native.monotonic()
-        self._clear()
+        self.clear()
 
     def close(self) -> None:
         """Close the idle connections, and all that are put back later."""
         self._closed = True
-        self._clear()
+        self.clear()
 
-    def _clear(self) -> None:
+    def clear(self) -> None:
+        """Close the idle connections."""
         while connection := _pop(self._idle) or _pop(self._reserved):
             connection.close()
+
+    async def maintain(self) -> None:
+        """Detect pauses and close expired connections. This never returns, and sleeps while the pool is empty."""
+        while True:
+            self._filled = Flag()
+            if not (self._idle or self._reserved):
+                await self._filled.wait()
+            await sleep(_TICK)
+            self._tick()
+            _close_expired(self._idle)
+            _close_expired(self._reserved)
+
+    def _tick(self) -> None:
+        """Close the idle connections after a pause, during which a load balancer may have silently dropped them."""
+        if (gap := self._ticked.age()) > _PAUSE:
+            self.clear()
+        if gap >= _TICK / 2:  # keeps the call cheap for a busy client
+            self._ticked = Instant()
 
     async def _connect(self, address: Address, seconds: float) -> Connection:
         connection = Connection(address)
@@ -120,6 +155,14 @@ class Pool:
         finally:
             self._next_lookup = native.monotonic() + _LOOKUP_INTERVAL
             done.set()
+
+
+def _close_expired(connections: list[Connection]) -> None:
+    for connection in list(connections):
+        if connection.usable_until <= native.monotonic():
+            with contextlib.suppress(ValueError):  # another thread has taken it
+                connections.remove(connection)
+                connection.close()
 
 
 def _pop(connections: list[Connection]) -> Connection | None:

@@ -1,4 +1,4 @@
-"""Runs the calls of one client for the program's threads and tasks, and ends the client."""
+"""Runs the calls of one client for the program's threads and tasks."""
 
 from __future__ import annotations
 
@@ -7,28 +7,24 @@ import contextlib
 import math
 import os
 import sys
-import threading
+import weakref
 from collections.abc import Callable, Coroutine
 from contextvars import ContextVar
 from typing import Any, Protocol, TypeVar
 
 from ..errors import ClientClosed
-from . import exits, native, spans
+from . import native, spans
 from .arguments import valid_text
-from .calls import RELEASE_WAIT, Calls, Link
+from .calls import Calls, Link
 from .grant import Grant
+from .lifetime import Lifetime
 from .sessions import CLOSED
 from .settings import Settings
 from .spans import Spans, Subject
-from .waiting import Deadline, Flag, Job, Stopped, Wait, sleep
+from .waiting import Flag, Job, Stopped, Wait, sleep
 
 T = TypeVar("T")
 Work = Callable[[Calls], Coroutine[Any, Any, T]]
-
-# Seconds.
-_BLOCK_WAIT = 2.0  # after which `close` returns although a block still runs
-_LOG_WAIT = 0.2
-_DRAIN_INTERVAL = 0.02
 
 
 class OpenBlock(Protocol):
@@ -84,23 +80,10 @@ class Runner:
     def __init__(self, settings: Settings) -> None:
         """Start nothing yet."""
         self._settings = settings
-        self._links: dict[int, Link] = {}  # by process id; a child must not let its parent's be finalized
-        self._closed = False
-
-    def link(self, *, even_if_closed: bool = False) -> Link:
-        """Return the link of this process, or raise ClientClosed."""
-        link = self._links.get(os.getpid())
-        if link is None and not self._closed:
-            new = Link(self._settings)
-            new.keeper.spawn(self._end_after_close(new))
-            link = self._links.setdefault(os.getpid(), new)
-            if link is new and not self._closed:
-                exits.register(self._close_at_exit)
-            else:
-                new.sessions.close(False)
-        if link is None or link.sessions.closed.is_set and not even_if_closed:
-            raise ClientClosed(CLOSED)
-        return link
+        self._lifetime = Lifetime(settings)
+        self.link = self._lifetime.link
+        # The client, its handles and its holds all refer to the runner.
+        weakref.finalize(self, self._lifetime.close_when_unused).atexit = False
 
     def held(self) -> list[Grant]:
         """Return the grants of this client in whose blocks the caller runs."""
@@ -163,7 +146,7 @@ class Runner:
 
     def abandon(self, grant: Grant) -> None:
         """End a hold unless it has ended, without waiting for the cluster."""
-        if grant.end() and (link := self._links.get(os.getpid())):
+        if grant.end() and (link := self._lifetime.started()):
             link.sessions.drop(grant.session)
 
     def abandon_later(self, grant: Grant, seconds: float) -> None:
@@ -172,21 +155,17 @@ class Runner:
         waited = self.link(even_if_closed=True).keeper.spawn(sleep(seconds), grant.session.lost)
         waited.listen(lambda: self.abandon(grant))
 
-    def close(self, caller: object, grace: float | None = None, *, blocks_can_run: bool = True) -> Flag:
+    def close(self, caller: object, grace: float | None = None) -> Flag:
         """Begin to close the client. The flag is set when the caller, a thread or a task, has waited long enough.
 
         With a grace period in seconds, the client first takes no new work, and waits until nothing is held. A caller
         that would keep this work from running, as a signal handler can, does not wait.
         """
-        self._closed, at_once = True, Flag()
+        closing, at_once = self._lifetime.close(caller, grace), Flag()
         at_once.set()
-        if not (link := self._links.get(os.getpid())):
+        if not closing:
             return at_once
-        if grace is None:
-            link.sessions.close(blocks_can_run)
-        else:
-            link.sessions.stopping.set()
-        closing = link.keeper.spawn(_close(link, caller, Deadline(grace or 0)))
+        link = self.link(even_if_closed=True)
         in_the_way = _in_call.get() or native.is_hub() or caller in link.sessions.holders()
         return at_once if grace and in_the_way else closing
 
@@ -200,33 +179,6 @@ class Runner:
             calls.traceparent = recorded.traceparent
         job = Job(work(calls), link.keeper.ended) if to_the_end else Job(work(calls), link.sessions.closed, *stops)
         return calls, job, recorded
-
-    async def _end_after_close(self, link: Link) -> None:
-        """End the client's thread when all blocks or their leases have ended."""
-        await link.sessions.closed.wait()
-        await link.sessions.await_blocks(self._settings.ttl)
-        await link.sessions.await_endings(RELEASE_WAIT)
-        await link.log.flush(_LOG_WAIT)
-        link.nodes.close()
-        link.keeper.stop()
-        if self._closed:
-            exits.unregister(self._close_at_exit)
-
-    def _close_at_exit(self, others_run: bool) -> None:
-        # Without other threads, a block that is open now will never continue.
-        Job(self.close(threading.current_thread(), blocks_can_run=others_run).wait()).run()
-
-
-async def _close(link: Link, caller: object, grace: Deadline) -> None:
-    sessions = link.sessions
-    while sessions.holders() and grace.left() > 0:
-        await sleep(_DRAIN_INTERVAL)
-    sessions.close(True)
-    await sessions.await_blocks(_BLOCK_WAIT, caller)
-    if sessions.has_blocks():
-        await sessions.await_endings(RELEASE_WAIT)
-    else:
-        await link.keeper.ended.wait()
 
 
 def _leave(link: Link, job: Job[Any], to_the_end: bool) -> None:

@@ -11,7 +11,7 @@ from ..errors import ClientClosed, Error, Refused
 from . import native
 from .keeper import Keeper
 from .messages import Json, format_duration
-from .nodes import RESTORED, Node, Nodes, Repeat, Request
+from .nodes import LONGEST_PAUSE, RESTORED, Node, Nodes, Repeat, Request
 from .settings import Settings
 from .waiting import Deadline, Flag, Instant, Stopped, Turns, Wait, sleep, within
 
@@ -157,6 +157,10 @@ class Sessions:
         """Return for each hold of the program the thread or task that runs its block, or None."""
         return [session.worker for session in list(self._live) if session.holds]
 
+    def are_in_use(self) -> bool:
+        """Report whether any live session serves a call or a hold."""
+        return any(session not in self._idle for session in list(self._live))
+
     def has_blocks(self) -> bool:
         """Report whether a session that `close` has left to its block is still open."""
         return not all(session.dropped.is_set for session in list(self._in_use))
@@ -181,7 +185,8 @@ class Sessions:
         sessions = [session for session in list(self._live) if session.renewing and not session.lost.is_set]
         if not sessions:
             return
-        request = Request("sessions:renew", {"leases": [session.lease for session in sessions]}, sessions[0].cluster)
+        request = Request("sessions:renew", {"leases": [session.lease for session in sessions]}, sessions[0].cluster,
+                          timeout=self._nodes.timeouts.outage(), renewal=True)
         self._unanswered = request
         try:
             answer = await self._nodes.attempt(request, node)
@@ -246,7 +251,17 @@ class Sessions:
             requests.insert(0, session.request("channels:giveback", {"delivery": unused, "unused": True}))
         for request in requests:
             with contextlib.suppress(Error, Stopped):
-                await within(self._nodes.send(request), deadline.left())
+                await within(self._send_until_authenticated(request), deadline.left())
+
+    async def _send_until_authenticated(self, request: Request) -> Json:
+        """Wait for valid credentials, because a session that stays open could still be granted a job or a lock."""
+        while True:
+            try:
+                return await self._nodes.send(request)
+            except Refused as refusal:
+                if refusal.reason != "UNAUTHENTICATED":
+                    raise
+            await sleep(LONGEST_PAUSE)
 
     async def _keep(self) -> None:
         """Watch the deadlines, and renew."""

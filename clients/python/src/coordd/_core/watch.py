@@ -10,9 +10,9 @@ from ..errors import Refused
 from ..holder import Holder
 from . import http
 from .calls import Calls
-from .loops import persist
 from .messages import Json, is_delayed, parse_answer, parse_holder
 from .nodes import FIRST_PAUSE, Request, fault_of
+from .policy import Retrier
 from .waiting import Stopped, within
 
 T = TypeVar("T")
@@ -26,7 +26,7 @@ class Watch(abc.ABC, Generic[T]):
     def __init__(self, what: str, **query: str) -> None:
         """Connect nothing yet. Call `close` in the end."""
         self._query = query
-        self._what = what
+        self._retrier = Retrier(what)
         self._revision: str | None = None  # the last revision seen, or None to start from the current state
         self._cluster = ""  # the cluster that issued that revision
         self._streams: dict[str, Request] = {}  # the open one, unless `_read` has taken it out
@@ -34,14 +34,12 @@ class Watch(abc.ABC, Generic[T]):
 
     async def next(self, calls: Calls) -> list[T]:
         """Wait for one or more events."""
-        while True:
-            try:
-                if events := await persist(calls, self._what, lambda: self._events(calls)):
-                    return events
-            except Refused as refusal:
-                if refusal.reason != "SESSION_OVER":  # the cluster was restored
-                    raise
-                self._begin_again()
+        async def attempt() -> list[T]:
+            while not (events := await self._events(calls)):
+                pass
+            return events
+
+        return await self._retrier.run(calls, attempt, reopen=self._begin_again)
 
     def close(self) -> None:
         """Close the stream, from any thread."""
@@ -75,9 +73,12 @@ class Watch(abc.ABC, Generic[T]):
             calls.nodes.failed(request, fault_of(error))
             await request.moved.wait(FIRST_PAUSE)
             return {}
-        except BaseException:
+        except BaseException as error:
             if request.connection:
                 request.connection.close()
+            # A node that awaits a restore can reject the revision before it knows that it is in another cluster.
+            if isinstance(error, Refused) and error.reason == "INVALID" and "after" in query:
+                raise Refused(str(error), reason="SESSION_OVER") from None
             raise
         response: Json = line["result"]
         self._streams["open"], self._revision = request, response["revision"]

@@ -52,23 +52,25 @@ class Queue(_signatures.Queue):
 
     async def work(
         self, function: Callable[[Delivery], object], concurrency: int = 1, *, stop: StopEvent | None = None,
-        grace: float = 20,
+        grace: float = 20, max_worker_backoff: float = 10,
     ) -> None:
         """Call `function(job)` for each item until the queue is closed and empty.
 
         Up to `concurrency` jobs run at a time, in separate tasks. If the function returns, the job is acknowledged.
         If it raises an exception, the exception is logged and the attempt counts as failed. The worker keeps
-        running after an outage or a lost hold. It backs off if its jobs keep failing.
+        running after an outage or a lost hold. If its jobs keep failing, it pauses for up to `max_worker_backoff`
+        seconds between jobs; 0 disables this. If the queue exists with another `maxsize`, the worker uses that one.
 
         The worker stops taking jobs when the `stop` event is set, the client shuts down or this call is interrupted.
         Running jobs have `grace` seconds to finish. After that, they are interrupted and requeued without increasing
         their attempt count.
 
-        May raise ClientClosed or Refused (for example, if the client lacks permission to receive).
+        May raise ClientClosed or Refused (for example, if the client lacks permission to receive at startup). Raises
+        Unavailable if all nodes belong to another cluster at startup.
         """
         arguments.check_count("concurrency", concurrency, _MAX_CONCURRENCY)
         _style.check_function(function)
-        worker = Worker(self._runner, stop, grace, self._channel)
+        worker = Worker(self._runner, stop, grace, self._channel, max_worker_backoff)
         with worker:
             await _style.side_by_side(lambda: self._serve(worker, function), concurrency, worker.stop)
 

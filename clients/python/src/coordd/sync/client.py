@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from .._core import arguments
+from .._core import arguments, operations
 from .._core.base import BaseClient
 from . import _style
 from .elections import Election
@@ -58,6 +58,15 @@ class Client(BaseClient[Hold]):
         background. This can happen when you call it from inside such a block or from a signal handler.
         """
         _style.wait(self._runner.close(_style.current(), arguments.check_seconds("timeout", timeout)))
+
+    def ping(self, timeout: float = 10) -> None:
+        """Check that the cluster has a leader with a quorum and accepts this client's credentials.
+
+        Use this in readiness probes. It needs no permissions, and tries each node only once. Raises Unavailable if
+        no node serves the request within `timeout` seconds, and Refused if the credentials are rejected.
+        """
+        arguments.check_seconds("timeout", timeout)
+        _style.run(self._runner, lambda calls: operations.ping(calls, timeout))
 
     def lock(
         self, name: str, *, shared: bool = False, timeout: float | None = None, note: str = "",

@@ -42,7 +42,7 @@ class Election(_signatures.Election):
         When the `stop` event is set or the client shuts down, the function has `grace` seconds to finish. After
         that, it is interrupted as if leadership had been lost, and this method returns None.
 
-        May raise Refused or ClientClosed.
+        May raise Refused or ClientClosed. Raises Unavailable if all nodes belong to another cluster at startup.
         """
         _style.check_function(function)
         target = arguments.candidate(self.name, value, self._options)
