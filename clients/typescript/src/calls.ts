@@ -35,6 +35,8 @@ export interface Call {
   ordered?: boolean;
   /** Called before the call is sent in a session. */
   onSession?: (session: Session, requestId: string) => void;
+  /** Called when the cluster accepts the call, or the call ahead of it in its local queue (rule K24). */
+  onAccepted?: () => void;
   /** Set if the call has spans (rule K12). */
   subject?: Subject;
   /** The place in the program. Set if the call takes part in the search for deadlocks (rule K16). */
@@ -79,6 +81,13 @@ interface Run<T> {
   trace: Trace | undefined;
   /** Set while the session of a call that was given up is being closed. */
   cleanup?: Promise<void>;
+  queue?: LocalQueue;
+}
+
+/** The calls that wait for the same thing, of which only the first is in the cluster (rule K9). */
+class LocalQueue extends Gate {
+  /** Whether the cluster has accepted any of these calls. */
+  accepted = false;
 }
 
 export class Calls {
@@ -87,7 +96,7 @@ export class Calls {
   readonly #draining = new Cancellation();
   readonly #closed = new Cancellation();
   readonly #pool: Pool;
-  readonly #queues = new Map<string, Gate>();
+  readonly #queues = new Map<string, LocalQueue>();
   readonly #preferredWait: number;
   #waiting = 0;
 
@@ -200,6 +209,7 @@ export class Calls {
       return await (inTurn ? this.#runInTurn(run) : this.#runInSessions(run));
     } catch (error) {
       trace?.end(error);
+      if (run.queue?.accepted) call.onAccepted?.();
       if (call.giveBack) await run.cleanup;
       throw isRefusal(error, "BUSY", "TIMED_OUT") ? new Timeout(error.message) : error;
     } finally {
@@ -213,7 +223,7 @@ export class Calls {
   /** Waits in the client until the earlier calls for the same queue have ended, or the timeout has passed (rule K9). */
   async #runInTurn<T>(run: Run<T>): Promise<T> {
     const key = JSON.stringify([run.call.path, run.call.queue]);
-    const gate = this.#queues.get(key) ?? new Gate(1);
+    const gate = (run.queue = this.#queues.get(key) ?? new LocalQueue(1));
     this.#queues.set(key, gate);
     if (!gate.tryEnter() && !(await enterInTime(gate, run))) return this.#runInSessions(run);
     try {
@@ -258,12 +268,13 @@ export class Calls {
       } catch (error) {
         // The pool hands out no doubtful session, so any doubt is about this call.
         const unknown = !hold && session.doubtful && (signal.aborted || !isRefusal(error, ...RESULTS));
+        const revoked = hold !== undefined && isRefusal(error, "CALL_OVER"); // before the client learned of the grant
         // Only after a refusal is it certain that the session holds nothing. The reason of a signal can look like one.
-        const refused = error instanceof RefusedError && error.reason !== "NOT_YOURS" && !signal.aborted;
+        const refused = error instanceof RefusedError && error.reason !== "NOT_YOURS" && !revoked && !signal.aborted;
         if (refused) this.#pool.put(session);
         else run.cleanup = this.#pool.discard(session);
         if (unknown) throw outcomeUnknown(call.what, error);
-        const again = error instanceof SessionLost || (run.end === Infinity && isRefusal(error, "TIMED_OUT"));
+        const again = revoked || error instanceof SessionLost || (run.end === Infinity && isRefusal(error, "TIMED_OUT"));
         if (run.outer.length > 0 && isRefusal(error, "INVALID")) run.outer = []; // an older node knows no lineage
         else if (!again) throw error;
       } finally {
@@ -283,7 +294,7 @@ export class Calls {
   }
 
   /** Sends the call in one session, with what is left of its timeout (rule K8). */
-  async #send({ call, end, signal, outer, trace }: Run<unknown>, session: Session, requestId: string): Promise<never> {
+  async #send({ call, end, signal, outer, trace, queue }: Run<unknown>, session: Session, requestId: string): Promise<never> {
     const { path } = call;
     const traceparent = trace?.traceparent;
     const body: Record<string, unknown> = Object.assign({ request_id: requestId }, call.body); // much faster than a spread
@@ -297,9 +308,13 @@ export class Calls {
     const lineage = this.scopes.lineage(outer);
     if (lineage.length > 0) Object.assign(body, { lineage, site: call.site });
     body.wait_limit = duration(left);
+    const onAccepted = (): void => {
+      if (queue) queue.accepted = true;
+      call.onAccepted?.();
+    };
     this.#waiting++;
     try {
-      return await session.send({ path, body, wait: this.#preferredWait, signal, traceparent });
+      return await session.send({ path, body, wait: this.#preferredWait, signal, traceparent, onAccepted });
     } finally {
       this.#waiting--;
     }

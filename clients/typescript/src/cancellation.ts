@@ -12,6 +12,10 @@ export class Cancellation {
   reason: unknown;
   readonly #listeners = new Set<Listener>();
 
+  get hasListeners(): boolean {
+    return this.#listeners.size > 0;
+  }
+
   abort(reason?: unknown): void {
     if (this.aborted) return;
     this.aborted = true;
@@ -44,18 +48,27 @@ export class Cancellation {
 /** All listeners of an AbortSignal share one registration, because Node warns about more than ten. */
 const relays = new WeakMap<AbortSignal, Cancellation>();
 
-function addRelay(signal: AbortSignal): Cancellation {
-  const relay = new Cancellation();
+function relayAbort(this: AbortSignal): void {
+  relays.get(this)?.abort(this.reason);
+}
+
+/** The registration ends with the last listener, because it keeps a signal from `AbortSignal.any` in memory. */
+function listenTo(signal: AbortSignal, listener: Listener): () => void {
+  const relay = relays.get(signal) ?? new Cancellation();
   relays.set(signal, relay);
-  signal.addEventListener("abort", () => relay.abort(signal.reason), { once: true });
-  return relay;
+  if (!relay.hasListeners) signal.addEventListener("abort", relayAbort, { once: true });
+  const forget = relay.listen(listener);
+  return () => {
+    forget();
+    if (!relay.hasListeners) signal.removeEventListener("abort", relayAbort);
+  };
 }
 
 /** Calls the listener when the signal aborts, or now if it has, and returns a function that removes it. */
 export function onAbort(signal: Signal | undefined, listener: Listener): () => void {
   if (signal?.aborted) listener(signal.reason);
   if (!signal || signal.aborted) return () => {};
-  return (signal instanceof Cancellation ? signal : (relays.get(signal) ?? addRelay(signal))).listen(listener);
+  return signal instanceof Cancellation ? signal.listen(listener) : listenTo(signal, listener);
 }
 
 /** Runs work with a cancellation that also aborts when one of the signals does. */

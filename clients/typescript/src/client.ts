@@ -8,6 +8,7 @@ import { LockManager } from "./locks.js";
 import { type MapSettings, SharedMap } from "./map.js";
 import { Once, type OnceSettings } from "./once.js";
 import { graceOf } from "./options.js";
+import { ping } from "./ping.js";
 import { Queue, type QueueOptions } from "./queue.js";
 import { Semaphore, type SemaphoreSettings } from "./semaphore.js";
 import { type ClientOptions, settingsOf } from "./settings.js";
@@ -35,6 +36,16 @@ export class Client {
   /** The client's random ID, which `query` and `leader` report as `clientId`. */
   get id(): string {
     return this.#calls.clientId;
+  }
+
+  /**
+   * Checks that a leader with a quorum responds and accepts the client's credentials. Use it in readiness probes. It needs no
+   * permission and tries each node once, for up to `timeout` ms in total (default: 10 s). It rejects with an UnavailableError that
+   * lists each node's failure, or with a RefusedError if the credentials are rejected.
+   */
+  async ping(options?: { timeout?: number | undefined; signal?: AbortSignal | undefined }): Promise<void> {
+    const { timeout = 10_000, signal } = check.options(options);
+    await ping(this.#calls, check.number("timeout (ms)", timeout, 1, check.DAY), check.signal(signal));
   }
 
   /** Returns the named semaphore. All clients must use the same limit. */

@@ -14,9 +14,25 @@ export interface Instant {
 const wall = runInNewContext("Date.now") as () => number;
 const uptime = process.uptime.bind(process);
 
-/** Returns the ms since the start of the process, which are the same in all its threads. */
+/** How long the process had been running when this thread's uptime was zero, in ms. */
+let offset = 0;
+
+/** Returns the ms since the start of the process. */
 export function monotonic(): number {
-  return uptime() * 1000;
+  return uptime() * 1000 + offset;
+}
+
+/**
+ * Advances the monotonic clock to a time that the parent thread has read, because Bun and Deno restart the uptime in each thread.
+ * The clock still lags by the message's delay. That is safe: a renewal only looks older to the parent than it is.
+ */
+export function catchUp(parentTime: number): void {
+  offset += Math.max(parentTime - monotonic(), 0);
+}
+
+/** Returns the ms since `start`, on the clock that has advanced more. */
+export function elapsedSince(start: Instant): number {
+  return Math.max(monotonic() - start.monotonic, wall() - start.wall);
 }
 
 export function now(): Instant {

@@ -2,7 +2,19 @@
 // libuv's thread pool.
 
 import { readFileSync, statSync } from "node:fs";
+import tls from "node:tls";
+import { isDeepStrictEqual } from "node:util";
 import { CoorddError, messageOf } from "./errors.js";
+
+/** Lists the CAs that this thread trusts by default, if the runtime can list them. */
+export function defaultCAs(): string[] | undefined {
+  return (tls as { getCACertificates?: () => string[] }).getCACertificates?.();
+}
+
+/** Returns the CAs, unless they are this thread's defaults. An explicit list would disable OpenSSL's store, which Node cannot list. */
+export function unlessDefault(cas: string[] | undefined): string[] | undefined {
+  return cas && !isDeepStrictEqual(cas, defaultCAs()) ? cas : undefined;
+}
 
 export function parseToken(content: Buffer): string {
   const bigEndian = content[0] === 0xfe && content.length % 2 === 0;

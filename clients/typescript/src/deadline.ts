@@ -1,7 +1,7 @@
 // The deadline of a session (rule K7). It is in shared memory, so that the program's thread sees every
 // renewal at once, even if its event loop has not run for a long time.
 
-import { type Instant, now } from "./clock.js";
+import { elapsedSince, type Instant } from "./clock.js";
 
 /** Why a session is lost. */
 export const LOSSES = {
@@ -29,7 +29,7 @@ export class Deadline {
   readonly #interval: number;
 
   constructor(
-    ttl: number,
+    private readonly ttl: number,
     readonly memory: SharedArrayBuffer,
   ) {
     this.#cells = new BigInt64Array(memory);
@@ -62,6 +62,11 @@ export class Deadline {
     return this.#lifetime - this.#age();
   }
 
+  /** Returns the ms until the cluster may expire the lease. */
+  untilExpiry(): number {
+    return this.ttl - this.#age();
+  }
+
   /** Looks at the clocks, and returns why the session is lost, if it is. */
   loss(): Loss | undefined {
     if (this.remaining() <= 0) this.lose("expired");
@@ -78,10 +83,9 @@ export class Deadline {
     if (!this.loss() && began.monotonic > this.#load(MONOTONIC)) this.#store(began);
   }
 
-  /** The time since the start of the last renewal, on the clock that has advanced more. */
+  /** The time since the start of the last renewal. */
   #age(): number {
-    const { monotonic, wall } = now();
-    return Math.max(monotonic - this.#load(MONOTONIC), wall - this.#load(WALL));
+    return elapsedSince({ monotonic: this.#load(MONOTONIC), wall: this.#load(WALL) });
   }
 
   #load(cell: number): number {

@@ -2,7 +2,7 @@ import { type Call, type Calls, type Grant, orNull } from "./calls.js";
 import * as check from "./check.js";
 import { Hold } from "./hold.js";
 import { type Identity, identityOf } from "./identity.js";
-import { persist, runWithGrace } from "./loops.js";
+import { Loop, runWithGrace } from "./loops.js";
 import { type AcquireOptions, durationOf, graceOf, splitArguments, type Waiting, waitOf, type WatchOptions } from "./options.js";
 import type { Change, Changes, Party } from "./protocol.js";
 import { ignore } from "./waiting.js";
@@ -87,8 +87,10 @@ export class Election {
     const { signal, lockDelay, grace: given = 0 } = check.options(options);
     const grace = graceOf(given);
     const call = this.#call(value, { signal, lockDelay }, this.#calls.scopes.site());
+    const loop = new Loop(this.#calls, call.what, signal);
+    call.onAccepted = loop.establish;
     for (;;) {
-      const leadership = await persist(this.#calls, call.what, signal, () => this.#calls.acquire(call, leadershipOf));
+      const leadership = await loop.retry(() => this.#calls.acquire(call, leadershipOf));
       const result = runWithGrace(leadership, signal, grace, callback);
       await result.catch(ignore);
       await leadership.resign().catch(ignore);
@@ -102,9 +104,11 @@ export class Election {
    */
   async *observe(options?: WatchOptions): AsyncGenerator<Leader | null, void, undefined> {
     const signal = check.signal(check.options(options).signal);
+    const loop = new Loop(this.#calls, `election ${JSON.stringify(this.name)}`, signal);
     let last: Leader | null | undefined;
     for (;;) {
-      for await (const changes of watch(this.#calls, "election", { name: this.name }, signal)) {
+      for await (const changes of watch(loop, "election", { name: this.name })) {
+        loop.establish();
         for (const leader of leadersIn(changes)) {
           if (last === undefined || !sameLeader(leader, last)) yield (last = leader);
         }

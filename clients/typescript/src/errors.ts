@@ -16,6 +16,9 @@ export class UnavailableError extends CoorddError {
   override name = "UnavailableError";
 }
 
+/** @internal Every node belongs to another cluster. */
+export class WrongCluster extends UnavailableError {}
+
 /** A write such as `put` or `ack` may or may not have taken effect. `cause` is the underlying error. */
 export class OutcomeUnknownError extends CoorddError {
   override name = "OutcomeUnknownError";

@@ -10,9 +10,11 @@ export interface Events {
   failover: { node: string; next: string; reason: string };
   /** A hold was lost for a reason other than closing the client. */
   lost: { object: string; reason: string };
+  /** A callback or block is still running although its hold was lost and the lease has expired. */
+  overrun: { object: string };
   /** The client switched to a cluster that was restored from a backup. */
   restored: { node: string; cluster: string };
-  /** A job failed, or a long-running call such as `work` is retrying after an error. */
+  /** A job failed, or a long-running call such as `work` is retrying after an error. Retries are reported at most once a minute. */
   failed: { object: string; reason: string; error: unknown };
 }
 

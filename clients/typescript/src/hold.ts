@@ -8,7 +8,10 @@ import { HoldLostError, isRefusal, type OutcomeUnknownError } from "./errors.js"
 import { publish } from "./events.js";
 import type { Scope } from "./scopes.js";
 import { SessionLost } from "./session.js";
-import { briefly, ignore, keepAlive } from "./waiting.js";
+import { afterSilence, briefly, ignore, keepAlive } from "./waiting.js";
+
+/** The minimum time that code has to react to a loss before it is reported as an overrun. */
+const OVERRUN_GRACE = 1000;
 
 /** One acquisition of an object. It keeps the process alive until it is released or lost. */
 export abstract class Hold {
@@ -159,7 +162,7 @@ export abstract class Hold {
           this.#lossThrown = true;
           throw (this.#unknown = outcomeUnknown(`${path} for ${what}`, error));
         }
-        if (isRefusal(error, "NOT_FOUND")) session.lose("over");
+        if (isRefusal(error, "NOT_FOUND", "NOT_YOURS")) session.lose("over");
         if (error instanceof SessionLost || this.lost) this.throwIfLost();
         throw error;
       }
@@ -195,9 +198,17 @@ export abstract class Hold {
     this.#cleanUp();
     // The loss interrupts a change in progress, whose outcome must not look like a failure.
     void this.#lastChange.then(() => this.#rejectRun(this.#unknown ?? this.#loss));
+    if (loss !== "closed") this.#watchForOverrun();
     this.#updateController().abort(this.#loss);
     if (loss !== "closed") publish("lost", { object: this.#grant.what, reason: LOSSES[loss] });
     else if (this.#grant.draining.aborted) this.cutOff();
+  }
+
+  /** Reports code that ignores the loss, because it blocks its leader loop or one of its worker's slots. */
+  #watchForOverrun(): void {
+    const { session, what } = this.#grant;
+    if (!session.work) return;
+    this.#cleanups.push(afterSilence(Math.max(session.deadline.untilExpiry(), OVERRUN_GRACE), () => publish("overrun", { object: what })));
   }
 
   #cleanUp(): void {

@@ -2,14 +2,20 @@
 
 import * as net from "node:net";
 import * as tls from "node:tls";
+import { monotonic } from "./clock.js";
 import { Connection, type ExchangeOptions, type HttpResult } from "./connection.js";
-import { fromFiles, parseToken } from "./credentials.js";
+import { fromFiles, parseToken, unlessDefault } from "./credentials.js";
 import { MAX_SHORT_REQUESTS } from "./descriptors.js";
 import { messageOf } from "./errors.js";
 import type { Node } from "./node.js";
+import { PauseDetector } from "./pause.js";
 import type { Endpoint, Settings } from "./settings.js";
 import { untraced } from "./tracing.js";
 import { abortable, within } from "./waiting.js";
+
+/** The range of an attempt's timeout, not counting the time that the node may wait (rule K3). */
+export const MIN_TIMEOUT = 3000;
+export const MAX_TIMEOUT = 12_000;
 
 /** How long an address may take to accept a connection if the name has further ones, as in Node's own `connect`. */
 const CONNECT_PATIENCE = 250;
@@ -24,6 +30,8 @@ export interface HttpRequest extends ExchangeOptions {
   /** A request without a body is a GET. */
   body?: string | undefined;
   connectTimeout?: number;
+  /** The part of the timeout for which the node may delay its response on purpose. */
+  wait?: number | undefined;
 }
 
 /** Returns the line of a header, or nothing if it has no value. */
@@ -47,14 +55,31 @@ export class Connections {
   readonly #authorization: () => string;
   readonly #origins = new Map<Endpoint, Origin>();
   readonly #open = new Map<Connection, Endpoint>();
+  /** Set while any connection is open. */
+  #pauses: PauseDetector | undefined;
+  /** The minimum timeout on a new connection. It is 0 unless the last one was slow to set up. */
+  #setupTimeout = 0;
+  /** When the credentials were last loaded, on the monotonic clock. */
+  #loadedAt = -Infinity;
 
   /** Throws if a file of the settings cannot be used. */
-  constructor({ tls: secure, caFile, certFile, keyFile, tokenFile }: Settings) {
-    this.#authorization = fromFiles([tokenFile], ([token]) => header("Authorization", token && `Bearer ${parseToken(token)}`));
+  constructor({ tls: secure, caFile, certFile, keyFile, tokenFile, defaultCAs }: Settings) {
+    const loaded = <T>(value: T): T => {
+      this.#loadedAt = monotonic();
+      return value;
+    };
+    this.#authorization = fromFiles([tokenFile], ([token]) => loaded(header("Authorization", token && `Bearer ${parseToken(token)}`)));
     this.#secureContext = fromFiles([caFile, certFile, keyFile], ([ca, cert, key]) => {
       if (ca?.includes("-----BEGIN") === false) throw new Error("the CA file contains no PEM certificate");
-      return secure ? tls.createSecureContext({ ca, cert, key }) : undefined;
+      return secure ? loaded(tls.createSecureContext({ ca: ca ?? unlessDefault(defaultCAs), cert, key })) : undefined;
     });
+  }
+
+  /** Reloads the credentials, and reports whether they have changed since a time on the monotonic clock. */
+  credentialsChangedSince(time: number): boolean {
+    this.#authorization();
+    this.#secureContext();
+    return this.#loadedAt > time;
   }
 
   /** Whether a request or a stream is under way. */
@@ -72,6 +97,12 @@ export class Connections {
     for (const connection of this.#open.keys()) connection.close();
   }
 
+  /** Makes the next request to the endpoint use a new connection and a full TLS handshake. */
+  reset(endpoint: Endpoint): void {
+    for (const connection of this.#origins.get(endpoint)?.idle.splice(0) ?? []) connection.close();
+    this.#origins.delete(endpoint);
+  }
+
   /** Ends the requests at all other nodes. */
   closeOthers(leader: Node): void {
     for (const [connection, endpoint] of this.#open) if (endpoint !== leader.endpoint) connection.close(LEADER_CHANGED);
@@ -84,12 +115,22 @@ export class Connections {
       return { address: undefined, fault: `look up ${node.endpoint.host}: ${messageOf(error)}` };
     }
     const { addresses } = node;
+    const end = monotonic() + request.timeout;
+    const isFinal = (result: HttpResult): boolean =>
+      !("fault" in result) || result.address !== undefined || result.fault === LEADER_CHANGED || request.signal?.aborted === true;
+    let slow: string | undefined;
     for (const address of addresses.slice(0, -1)) {
+      const began = monotonic();
       const result = await this.#exchangeAt(node.endpoint, address, request, CONNECT_PATIENCE);
-      if (!("fault" in result) || result.address !== undefined || result.fault === LEADER_CHANGED || request.signal?.aborted) return result;
+      if (isFinal(result)) return result;
+      if (monotonic() - began >= CONNECT_PATIENCE) slow ??= address;
       node.avoid(address);
     }
-    return this.#exchangeAt(node.endpoint, addresses.at(-1) as string, request);
+    const result = await this.#exchangeAt(node.endpoint, addresses.at(-1) as string, request);
+    const timeout = end - monotonic();
+    if (isFinal(result) || slow === undefined || timeout <= 0) return result;
+    node.avoid(addresses.at(-1));
+    return this.#exchangeAt(node.endpoint, slow, { ...request, timeout }); // it might only be far away
   }
 
   #exchangeAt(endpoint: Endpoint, address: string, request: HttpRequest, patience = request.connectTimeout): Promise<HttpResult> {
@@ -100,16 +141,27 @@ export class Connections {
       body === undefined
         ? `GET ${head}\r\n`
         : `POST ${head}Content-Type: application/json\r\nContent-Length: ${Buffer.byteLength(body)}\r\n\r\n${body}`;
+    this.#pauses?.check();
     const origin = this.#originOf(endpoint, address);
     while (origin.idle.at(-1)?.stale) origin.idle.pop()?.close();
-    return (origin.idle.pop() ?? this.#connect(endpoint, origin, patience)).exchange(text, request);
+    return origin.idle.pop()?.exchange(text, request) ?? this.#firstExchange(this.#connect(endpoint, origin, patience), text, request);
+  }
+
+  /** Allows for a slow setup, which a proxy can hide by accepting the connection before it has reached the node. */
+  async #firstExchange(connection: Connection, text: string, request: HttpRequest): Promise<HttpResult> {
+    const { timeout, wait = 0 } = request;
+    const began = monotonic();
+    const result = await connection.exchange(text, { ...request, timeout: Math.max(timeout, this.#setupTimeout + wait) });
+    const elapsed = monotonic() - began;
+    if (wait === 0 && "status" in result) this.#setupTimeout = elapsed > MIN_TIMEOUT ? Math.min(2 * elapsed, MAX_TIMEOUT) : 0;
+    return result;
   }
 
   #originOf(endpoint: Endpoint, address: string): Origin {
     const secureContext = this.#secureContext();
     const last = this.#origins.get(endpoint);
     if (last?.address === address && last.secureContext === secureContext) return last;
-    for (const connection of last?.idle.splice(0) ?? []) connection.close();
+    this.reset(endpoint);
     const origin = { address, secureContext, session: undefined, idle: [] };
     this.#origins.set(endpoint, origin);
     return origin;
@@ -125,10 +177,15 @@ export class Connections {
       closed: (): void => {
         this.#open.delete(connection);
         if (idle.includes(connection)) idle.splice(idle.indexOf(connection), 1);
+        if (this.#open.size > 0) return;
+        this.#pauses?.close();
+        this.#pauses = undefined;
       },
     };
     const connection = new Connection((onread) => untraced(() => dial(endpoint, origin, onread)), address, events, patience);
     this.#open.set(connection, endpoint);
+    // A load balancer may have dropped the connections of a frozen process without closing them.
+    this.#pauses ??= new PauseDetector(() => this.#origins.forEach((_, each) => this.reset(each)));
     return connection;
   }
 }

@@ -3,7 +3,7 @@
 import { parseObject } from "./answers.js";
 import type { Signal } from "./cancellation.js";
 import { monotonic } from "./clock.js";
-import { type Connections, header } from "./http.js";
+import { type Connections, header, MIN_TIMEOUT } from "./http.js";
 import type { Node } from "./node.js";
 import { sleep } from "./waiting.js";
 
@@ -11,7 +11,7 @@ const FIRST_PAUSE = 1000;
 const LONGEST_PAUSE = 30_000;
 
 /** A node answers after 30 s at the latest. */
-const POLL_TIMEOUT = 33_000;
+const POLL_WAIT = 30_000;
 
 /** A socket keeps the process alive while it connects, even after `unref`. */
 const CONNECT_TIMEOUT = 1000;
@@ -36,7 +36,7 @@ export async function followLeaders(routing: Routing, nodes: Node[], connections
     const node = nodes[index % nodes.length] as Node;
     const began = monotonic();
     const request = { path: `/v1/leader?after_term=${known.term}`, headers: header("Coord-Cluster", known.cluster), signal };
-    const result = await connections.exchange(node, { ...request, timeout: POLL_TIMEOUT, connectTimeout: CONNECT_TIMEOUT });
+    const result = await connections.exchange(node, { ...request, wait: POLL_WAIT, timeout: POLL_WAIT + MIN_TIMEOUT, connectTimeout: CONNECT_TIMEOUT });
     signal.throwIfAborted();
     if (known.cluster !== routing.cluster) continue;
 

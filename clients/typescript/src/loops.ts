@@ -2,26 +2,65 @@
 
 import type { Calls } from "./calls.js";
 import { onAbort, type Signal } from "./cancellation.js";
-import { clearTimeout, setTimeout } from "./clock.js";
-import { isRefusal, messageOf, UnavailableError } from "./errors.js";
+import { clearTimeout, monotonic, setTimeout } from "./clock.js";
+import { messageOf } from "./errors.js";
 import { publish } from "./events.js";
 import type { Hold } from "./hold.js";
+import { actionFor } from "./policy.js";
 import { backoff, sleep } from "./waiting.js";
+
+const REPORT_INTERVAL = 60_000;
 
 export function reportFailure(object: string, error: unknown): void {
   publish("failed", { object, reason: messageOf(error), error });
 }
 
-/** Repeats a call while the cluster is unavailable or at a limit. */
-export async function persist<T>(calls: Calls, what: string, signal: Signal | undefined, call: () => Promise<T>): Promise<T> {
-  for (let failures = 0; ; failures++) {
-    try {
-      return await call();
-    } catch (error) {
-      if (!(error instanceof UnavailableError) && !isRefusal(error, "LIMIT")) throw error;
-      reportFailure(what, error);
+/** Limits the reports of a recurring problem to one per minute. */
+export class Throttle {
+  #next = 0;
+
+  allow(): boolean {
+    if (monotonic() < this.#next) return false;
+    this.#next = monotonic() + REPORT_INTERVAL;
+    return true;
+  }
+}
+
+/** Applies the error policy to the requests of one long-running call (rule K24). */
+export class Loop {
+  readonly #reports = new Throttle();
+  readonly #warnings = new Throttle();
+  #established = false;
+
+  constructor(
+    readonly calls: Calls,
+    private readonly what: string,
+    readonly signal: Signal | undefined,
+  ) {}
+
+  /** Records that the cluster has accepted the call, so a later rejection does not indicate a misconfiguration. */
+  readonly establish = (): void => {
+    this.#established = true;
+  };
+
+  /** Retries an operation until it succeeds, the signal aborts or the policy says to stop. */
+  async retry<T>(operation: () => Promise<T>): Promise<T> {
+    for (let failures = 0; ; failures++) {
+      try {
+        return await operation();
+      } catch (error) {
+        const action = actionFor(error, this.#established);
+        if (action === "stop") throw error;
+        if (this.#reports.allow()) reportFailure(this.what, error);
+        // Only an operator can fix this error, and the application might not subscribe to events.
+        if (action === "reload" && this.#warnings.allow()) process.emitWarning(`${this.what}: ${messageOf(error)}; retrying`, "CoorddWarning");
+      }
+      await this.backOff(failures);
     }
-    await calls.pending(signal, (signal) => sleep(backoff(failures), signal));
+  }
+
+  backOff(failures: number): Promise<void> {
+    return this.calls.pending(this.signal, (signal) => sleep(backoff(failures), signal));
   }
 }
 

@@ -4,7 +4,7 @@ import { isDeepStrictEqual } from "node:util";
 import type { Calls } from "./calls.js";
 import * as check from "./check.js";
 import { base64Of, decode, encode, textOf } from "./json.js";
-import { persist } from "./loops.js";
+import { Loop } from "./loops.js";
 import { durationOf, type WatchOptions } from "./options.js";
 import { type Position, watch } from "./watch.js";
 
@@ -107,20 +107,22 @@ export class SharedMap<V = unknown> {
    */
   async *watch(options?: WatchOptions): AsyncGenerator<MapEvent<V>, void, undefined> {
     const signal = check.signal(check.options(options).signal);
+    const loop = new Loop(this.#calls, this.#what, signal);
     let known: Entries = new Map();
     for (;;) {
-      const { entries, position } = await persist(this.#calls, this.#what, signal, () => this.#range(signal));
+      const { entries, position } = await loop.retry(() => this.#range(signal));
+      loop.establish();
       for (const [key, value] of known) if (!entries.has(key)) yield this.#event("deleted", key, value);
       for (const [key, value] of entries) if (known.get(key) !== value) yield this.#event("stored", key, value);
       yield { type: "synced" };
       known = entries;
-      yield* this.#changes(known, position, signal);
+      yield* this.#changes(loop, known, position);
     }
   }
 
   /** Yields the changes, and applies them to `known`, until the map must be read again. */
-  async *#changes(known: Entries, after: Position, signal: AbortSignal | undefined): AsyncGenerator<MapEvent<V>> {
-    for await (const { changes = [], skipped } of watch(this.#calls, "map", { name: this.name }, signal, after)) {
+  async *#changes(loop: Loop, known: Entries, after: Position): AsyncGenerator<MapEvent<V>> {
+    for await (const { changes = [], skipped } of watch(loop, "map", { name: this.name }, after)) {
       if (Number(skipped) > 0) return;
       for (const { type, key, data } of changes) {
         if (type === "CHANGE_TYPE_REMOVED") return;

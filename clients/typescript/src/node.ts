@@ -13,6 +13,8 @@ export interface Fault {
   reason: string;
   /** The cluster for which the node answered, if it answered. */
   cluster?: "own" | "other";
+  /** Whether the attempt timed out, in which case the node might only be slow. */
+  timedOut?: boolean;
 }
 
 export class Node {

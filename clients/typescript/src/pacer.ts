@@ -1,15 +1,22 @@
 import { monotonic } from "./clock.js";
 
 const SHORTEST_PAUSE = 100;
-const LONGEST_PAUSE = 10_000;
 
 /** Slows a worker down from a failure until its next success: it admits one job after each pause (rule K14). */
 export class Pacer {
   /** 0 unless the worker is failing. */
   #pause = 0;
   /** A worker that has never succeeded may be broken from its start. */
-  #limit = LONGEST_PAUSE;
+  #limit = Infinity;
   #next = 0;
+
+  /** A `longestPause` of 0 disables the backoff. */
+  constructor(private readonly longestPause: number) {}
+
+  /** The current interval between jobs, in ms. */
+  get pause(): number {
+    return this.#pause;
+  }
 
   get failing(): boolean {
     return this.#pause > 0;
@@ -27,7 +34,7 @@ export class Pacer {
 
   /** A retry that fails again says little about the worker, so it prolongs the pauses less than a first attempt. */
   failed(attempt: number): void {
-    this.#limit = Math.min(Math.max(attempt === 1 ? 4 * this.#limit : this.#limit, attempt * SHORTEST_PAUSE), LONGEST_PAUSE);
+    this.#limit = Math.min(Math.max(attempt === 1 ? 4 * this.#limit : this.#limit, attempt * SHORTEST_PAUSE), this.longestPause);
     this.#begin(Math.max(this.#pause, SHORTEST_PAUSE));
   }
 
@@ -39,7 +46,7 @@ export class Pacer {
   }
 
   #begin(pause: number): void {
-    this.#pause = pause;
-    this.#next = monotonic() + pause;
+    this.#pause = Math.min(pause, this.longestPause);
+    this.#next = monotonic() + this.#pause;
   }
 }

@@ -3,7 +3,7 @@
 import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
 import { onAbort, type Signal } from "./cancellation.js";
-import { clearTimeout, setTimeout } from "./clock.js";
+import { clearTimeout, elapsedSince, setTimeout } from "./clock.js";
 import { Deadline, type Loss } from "./deadline.js";
 import { CoorddError, RefusedError, UnavailableError } from "./errors.js";
 import { duration, type Lease } from "./protocol.js";
@@ -28,6 +28,7 @@ export class Pool {
   readonly #waiters = new Waiters<Session>();
   readonly #closing = new Set<Promise<void>>();
   #renewer: Renewer | undefined;
+  #renewerTimer: NodeJS.Timeout | undefined;
   #opening = 0;
   #late = 0;
 
@@ -82,6 +83,7 @@ export class Pool {
     this.loseAll("closed");
     const ends = sessions.map((session) => session.work ?? this.discard(session));
     await briefly(Promise.allSettled([...ends, ...this.#closing]));
+    clearTimeout(this.#renewerTimer);
     if (this.#renewer) await briefly(this.#renewer.close()); // the thread ends only after a lookup that it has begun
   }
 
@@ -107,11 +109,13 @@ export class Pool {
         .finally(() => {
           this.#opening--;
           this.#openMore();
+          this.#stopRenewerIfUnused();
         });
     }
   }
 
-  async #open(): Promise<void> {
+  async #open(firstTry = true): Promise<void> {
+    clearTimeout(this.#renewerTimer);
     // The thread runs before the session opens, because its start could take much of a short lease.
     const renewer = (this.#renewer ??= this.#startRenewer());
     await renewer.ready;
@@ -125,20 +129,37 @@ export class Pool {
     onAbort(session.signal, () => {
       this.#live.delete(session.id);
       if (this.#idle.has(session)) void this.discard(session);
+      this.#stopRenewerIfUnused();
     });
     if (renewer !== this.#renewer || this.closed.aborted) session.lose("unrenewed");
+    if (firstTry && !session.loss() && elapsedSince(began) > session.deadline.remaining()) {
+      // An equally slow renewal would be too late. A second request can reuse the connection, so its lease starts fresh.
+      return this.#open(false).finally(() => void this.discard(session));
+    }
     this.#late = session.loss() ? this.#late + 1 : 0;
     this.put(session);
     if (this.#late >= MAX_LATE) throw new UnavailableError(`opening a session took longer than the ttl of ${ttl} ms; increase the ttl`);
   }
 
   #startRenewer(): Renewer {
-    return new Renewer(this.settings, {
+    const renewer = new Renewer(this.settings, {
       lost: (ids) => ids.forEach((id) => this.#live.get(id)?.loss()),
       ended: () => {
+        if (this.#renewer !== renewer) return;
         this.#renewer = undefined;
         this.loseAll("unrenewed");
       },
     });
+    return renewer;
+  }
+
+  /** Stops the thread after one TTL without sessions, so that a client that is never closed can be garbage collected. */
+  #stopRenewerIfUnused(): void {
+    if (this.#live.size > 0 || this.#opening > 0 || this.closed.aborted) return;
+    clearTimeout(this.#renewerTimer);
+    this.#renewerTimer = setTimeout(() => {
+      void this.#renewer?.close();
+      this.#renewer = undefined;
+    }, this.settings.ttl).unref();
   }
 }

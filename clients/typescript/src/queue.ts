@@ -46,6 +46,8 @@ export interface WorkOptions {
    * Default: 20 s.
    */
   grace?: number | undefined;
+  /** The longest pause between jobs while they keep failing, in ms. Use 0 to disable the backoff. Default: 10 s. */
+  maxWorkerBackoff?: number | undefined;
 }
 
 /** A work queue with at-least-once delivery. Each element can be up to 64 KiB of JSON. */
@@ -85,7 +87,8 @@ export class Queue<T = unknown> {
   /**
    * Runs the callback for each element. The worker keeps retrying while the cluster is unavailable. It calls `ack` if
    * the callback succeeds and `nack` if the callback throws. It calls neither if the callback has already acknowledged
-   * or returned the job. The worker backs off while its jobs keep failing.
+   * or returned the job. The worker backs off while its jobs keep failing. If the queue has a different capacity, the
+   * worker adopts it.
    *
    * The promise resolves when the queue is closed and empty, or when `signal` or `Client.shutdown` stops the worker.
    * Jobs that fail during the shutdown are requeued. The promise can also reject with a RefusedError or a
@@ -95,12 +98,14 @@ export class Queue<T = unknown> {
   work(options: WorkOptions, callback: (job: Delivery<T>) => unknown): Promise<void>;
   async work(...rest: [(job: Delivery<T>) => unknown] | [WorkOptions, (job: Delivery<T>) => unknown]): Promise<void> {
     const [options, callback] = splitArguments(rest);
-    const { concurrency = 1, signal, grace } = check.options(options);
+    const { concurrency = 1, signal, grace, maxWorkerBackoff = 10_000 } = check.options(options);
     const worker = new Worker<T>(this.#calls, {
       what: `queue ${JSON.stringify(this.name)}`,
       concurrency: check.integer("concurrency", concurrency, 1, MAX_CONCURRENCY),
       grace: graceOf(grace),
-      receive: (signal, priority) => this.#receive({ signal, giveBack: true }, priority),
+      maxBackoff: check.number("maxWorkerBackoff (ms)", maxWorkerBackoff, 0, check.DAY),
+      capacity: this.capacity,
+      receive: (call, priority, capacity) => this.#receive(call, priority, capacity),
       callback: check.callback(callback),
     });
     await worker.run(check.signal(signal));
@@ -186,10 +191,10 @@ export class Queue<T = unknown> {
     await this.#calls.change(this.#call("set the retry policy of", "setretrypolicy", { policy })).catch(rethrow);
   }
 
-  #receive(wait: Partial<Call>, priority?: number): Promise<Delivery<T>> {
+  #receive(wait: Partial<Call>, priority?: number, capacity = this.capacity): Promise<Delivery<T>> {
     const { name } = this;
     const call: Call = {
-      ...this.#call("delivery from", "receive", { acknowledge: true, priority }),
+      ...this.#call("delivery from", "receive", { acknowledge: true, priority, capacity }),
       queue: [name, priority],
       subject: { kind: "chan", name, mode: "receive" },
       ...wait,

@@ -1,7 +1,7 @@
 // The program of the worker thread that renews the sessions of one client (rule K6). renewer.ts starts it.
 
 import { parentPort, workerData } from "node:worker_threads";
-import { clearTimeout, monotonic, setTimeout } from "./clock.js";
+import { catchUp, clearTimeout, monotonic, setTimeout } from "./clock.js";
 import { Deadline } from "./deadline.js";
 import type { Events } from "./events.js";
 import type { Fault } from "./node.js";
@@ -10,7 +10,7 @@ import type { Settings } from "./settings.js";
 import { type Route, type Target, Transport } from "./transport.js";
 
 /** A message to the thread. */
-export type Order = { type: "start"; lease: Lease; memory: SharedArrayBuffer; route: Route } | { type: "stop"; id: string };
+export type Order = { type: "start"; lease: Lease; memory: SharedArrayBuffer; route: Route; sentAt: number } | { type: "stop"; id: string };
 
 /**
  * A message from the thread: the ids of lost sessions, or an event, whose listeners run in the program's thread.
@@ -99,6 +99,7 @@ parentPort?.on("message", (order: Order) => {
     sessions.delete(order.id);
     return;
   }
+  catchUp(order.sentAt);
   const deadline = new Deadline(settings.ttl, order.memory);
   sessions.set(order.lease.session_id, { lease: order.lease, deadline });
   // While renewals fail, this thread knows better which node to ask.

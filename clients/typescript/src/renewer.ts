@@ -14,7 +14,9 @@ export class Renewer {
 
   constructor(settings: Settings, events: { lost(ids: string[]): void; ended(): void }) {
     // The flags of the program, also those in NODE_OPTIONS, could load code into the thread or keep it from starting.
-    this.#worker = new Worker(source, { eval: true, workerData: settings, execArgv: [], env: {} });
+    // The one variable that it inherits is needed to list the same default CAs as the application's thread.
+    const env = { NODE_EXTRA_CA_CERTS: process.env.NODE_EXTRA_CA_CERTS ?? "" };
+    this.#worker = new Worker(source, { eval: true, workerData: settings, execArgv: [], env });
     this.ready = new Promise((resolve, reject) => {
       let cause: unknown = "it was stopped";
       this.#worker.on("message", (report: Report) => {

@@ -1,7 +1,7 @@
 // One session, which serves one call or one hold at a time (rule K4).
 
 import { Cancellation, type Signal } from "./cancellation.js";
-import { clearTimeout, setTimeout } from "./clock.js";
+import { clearTimeout, monotonic, setTimeout } from "./clock.js";
 import type { Deadline, Loss } from "./deadline.js";
 import { isRefusal } from "./errors.js";
 import type { Lease } from "./protocol.js";
@@ -12,7 +12,7 @@ import { afterSilence, ignore } from "./waiting.js";
 /** Thrown by a request whose session is lost. It reaches the program only as the cause of another error. */
 export class SessionLost extends Error {}
 
-export interface SessionRequest extends Pick<Request, "path" | "wait" | "signal" | "traceparent" | "onDoubt"> {
+export interface SessionRequest extends Pick<Request, "path" | "wait" | "signal" | "traceparent" | "onDoubt" | "onAccepted"> {
   body: object;
 }
 
@@ -39,7 +39,7 @@ export class Session {
 
   constructor(
     private readonly lease: Lease,
-    private readonly deadline: Deadline,
+    readonly deadline: Deadline,
     private readonly transport: Transport,
     private readonly renewer: Renewer,
   ) {
@@ -86,7 +86,7 @@ export class Session {
     deadline.paused = false;
     if (this.#addresses === transport.current.addresses && deadline.untilRenewal() > 0) return;
     this.#addresses = transport.current.addresses;
-    this.renewer.send({ type: "start", lease: this.lease, memory: deadline.memory, route: transport.route });
+    this.renewer.send({ type: "start", lease: this.lease, memory: deadline.memory, route: transport.route, sentAt: monotonic() });
   }
 
   nextRequestId(): string {
@@ -95,7 +95,7 @@ export class Session {
 
   /** Sends a request, whose body has at least one field, with the lease. It ends as Transport.send does, or with SessionLost. */
   async send<T>(request: SessionRequest): Promise<T> {
-    const { path, wait, traceparent } = request;
+    const { path, wait, traceparent, onAccepted } = request;
     const body = this.#bodyStart + JSON.stringify(request.body).slice(1);
     const onDoubt = (): void => {
       this.doubtful = true;
@@ -105,7 +105,7 @@ export class Session {
     const signal = new Cancellation();
     const forget = signal.follow(request.signal, this.signal);
     try {
-      return (await this.transport.send<T>({ path, body, wait, traceparent, signal, onDoubt, persistent: this.persistent })).body;
+      return (await this.transport.send<T>({ path, body, wait, traceparent, signal, onDoubt, onAccepted, persistent: this.persistent })).body;
     } catch (error) {
       if (!isRefusal(error, "SESSION_OVER")) throw error;
       this.lose(error.metadata.revoked ? "revoked" : "over");

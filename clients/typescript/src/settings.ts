@@ -3,6 +3,7 @@
 import { isIPv4 } from "node:net";
 import { basename, resolve } from "node:path";
 import * as check from "./check.js";
+import { defaultCAs } from "./credentials.js";
 
 /**
  * Client settings. Durations are in ms. If `endpoints` is set, the client ignores the environment variables for certificate, key
@@ -56,6 +57,8 @@ export interface Settings extends Pick<ClientOptions, "caFile" | "certFile" | "k
   name: string;
   outageLimit: number;
   tls: boolean;
+  /** The CAs to trust without a `caFile`. `tls.setDefaultCACertificates` affects only the thread that calls it. */
+  defaultCAs?: string[] | undefined;
   detectDeadlocks: boolean;
   /** Set for the default client, which the program cannot replace when its cluster is replaced. */
   followsAnyCluster?: boolean;
@@ -89,7 +92,7 @@ export function settingsOf(given: ClientOptions | undefined): Settings {
     throw new TypeError(`cluster ${check.show(settings.cluster)} is not a valid cluster ID; to find the ID, run: coordctl status`);
   }
   if (!settings.tls) checkPlainText(settings, options.insecure === true);
-  return settings;
+  return { ...settings, defaultCAs: settings.tls && files.caFile === undefined ? defaultCAs() : undefined };
 }
 
 function environment(variable: string): string | undefined {

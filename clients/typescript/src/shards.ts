@@ -4,7 +4,7 @@ import type { Calls } from "./calls.js";
 import * as check from "./check.js";
 import { type Leader, leaderOrNull, leadersIn, sameLeader } from "./election.js";
 import { RefusedError } from "./errors.js";
-import { persist } from "./loops.js";
+import { Loop } from "./loops.js";
 import type { WatchOptions } from "./options.js";
 import type { Change } from "./protocol.js";
 import { watch } from "./watch.js";
@@ -64,13 +64,15 @@ export class Shards {
    */
   async *observe(options?: WatchOptions): AsyncGenerator<(Leader | null)[], void, undefined> {
     const signal = check.signal(check.options(options).signal);
+    const loop = new Loop(this.#calls, this.#what, signal);
     let last: Shard[] | undefined;
     for (;;) {
       let shards: Shard[] | undefined;
       // The watch begins before the list is read, so that no change falls between them.
-      for await (const { changes = [], skipped } of watch(this.#calls, "election", { prefix: this.#prefix }, signal)) {
+      for await (const { changes = [], skipped } of watch(loop, "election", { prefix: this.#prefix })) {
         const known = Number(skipped) > 0 ? undefined : shards;
-        shards = await persist(this.#calls, this.#what, signal, () => (known ? this.#apply(known, changes, signal) : this.#list(signal)));
+        shards = await loop.retry(() => (known ? this.#apply(known, changes, signal) : this.#list(signal)));
+        loop.establish();
         if (last && shards.every(({ owner }, i) => sameLeader(owner, last?.[i]?.owner))) continue;
         last = shards;
         yield shards.map(({ owner }) => owner);

@@ -6,7 +6,7 @@ import { type Call, type Calls, Timeout } from "./calls.js";
 import { Cancellation, onAbort } from "./cancellation.js";
 import { DeadlockError, FlightError, isRefusal, messageOf, RefusedError, UnavailableError } from "./errors.js";
 import { base64Of, MAX_VALUE_BYTES, stringify, textOf } from "./json.js";
-import { reportFailure } from "./loops.js";
+import { reportFailure, Throttle } from "./loops.js";
 import { type Begun, type OnceRun, Run, runOrResult } from "./once.js";
 import type { Session } from "./session.js";
 import { backoff, sleep, Waiters } from "./waiting.js";
@@ -127,13 +127,14 @@ export class SharedCall {
       this.#late.clear();
       this.#request = { session, id, probing: false };
     };
+    const reports = new Throttle();
     for (let failures = 0; ; failures++) {
       try {
         return await calls.acquire(call, runOrResult);
       } catch (error) {
         if (error instanceof Timeout) continue; // the request of #admitCallers has arrived first
         if (!(error instanceof UnavailableError)) throw error;
-        reportFailure(what, error);
+        if (reports.allow()) reportFailure(what, error);
       } finally {
         this.#request = undefined;
       }

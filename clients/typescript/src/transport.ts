@@ -6,17 +6,19 @@ import { Cancellation, type Signal } from "./cancellation.js";
 import { clearTimeout, type Instant, monotonic, now, setTimeout } from "./clock.js";
 import type { HttpResult, Lines } from "./connection.js";
 import { MAX_SHORT_REQUESTS, waitingRequests } from "./descriptors.js";
-import { UnavailableError } from "./errors.js";
+import { isRefusal, type RefusedError, UnavailableError, WrongCluster } from "./errors.js";
 import type { publish } from "./events.js";
-import { Connections, header } from "./http.js";
+import { Connections, header, MAX_TIMEOUT, MIN_TIMEOUT } from "./http.js";
 import { followLeaders } from "./leader.js";
 import { type Fault, Node } from "./node.js";
 import type { Status } from "./protocol.js";
 import type { Settings } from "./settings.js";
 import { abortable, backoff, Gate, ignore, sleep } from "./waiting.js";
 
-const ANSWER_TIMEOUT = 3000;
+/** The outage limits of a client that has never reached a node. The longer one applies if a node might only be slow. */
 const FIRST_CONTACT_LIMIT = 5000;
+const SLOW_FIRST_CONTACT_LIMIT = 15_000;
+
 const FAILURE_MEMORY = 60_000;
 
 /** For how long after its last request a client without sessions and watches is still in use. */
@@ -38,6 +40,8 @@ export interface Request {
   signal?: Signal | undefined;
   /** Called when an attempt may have taken effect, or may still arrive. */
   onDoubt?: () => void;
+  /** Called when the cluster has executed the request, or reports that the call is waiting. */
+  onAccepted?: (() => void) | undefined;
   traceparent?: string | undefined;
   /** The only cluster in which the request has a meaning. If the client leaves it, the request ends with ClusterChanged. */
   cluster?: string | undefined;
@@ -45,6 +49,8 @@ export interface Request {
   stream?: boolean;
   /** The outage limit does not apply, so only a final answer or the signal ends the request. */
   persistent?: boolean | undefined;
+  /** Tries each node only once, and divides this many ms among them. */
+  onceWithin?: number;
 }
 
 /** Where an attempt went. */
@@ -122,16 +128,15 @@ export class Transport {
     let outage = 0; // a sum of bounded steps, so that a blocked event loop does not count as an outage
     for (;;) {
       const { cluster } = this;
-      const attempt = await this.#attemptAtCurrent(request);
-      this.#usedAt = attempt.began.monotonic;
-      if (!this.#following && this.#everAnswered && this.#nodes.length > 1) {
-        this.#following = true;
-        followLeaders(this, this.#nodes, this.#connections, this.#closed).then(() => (this.#following = false), (error: unknown) => {
-          if (!this.#closed.aborted) process.emitWarning(`watching for leader changes failed: ${String(error)}`, "CoorddWarning");
-        });
-      }
+      const timeout = this.#timeout(request, outage);
+      const attempt = await this.#attemptAtCurrent(request, timeout);
+      this.#markUsed(attempt.began);
+      if (attempt.kind === "answer" || (attempt.kind === "later" && attempt.pause === 0)) request.onAccepted?.();
       if (attempt.kind === "answer") return attempt as Answer<T>;
-      if (attempt.kind === "refusal") throw attempt.error;
+      if (attempt.kind === "refusal") {
+        if (this.#reloadCredentials(attempt, attempt.error)) continue;
+        throw attempt.error;
+      }
       if (attempt.inDoubt) request.onDoubt?.();
       signal?.throwIfAborted();
       if (attempt.kind === "later") {
@@ -146,7 +151,7 @@ export class Transport {
         continue;
       }
       this.leave(attempt, attempt);
-      outage += Math.min(Math.max(monotonic() - attempt.began.monotonic - wait, 0), ANSWER_TIMEOUT);
+      outage += Math.min(Math.max(monotonic() - attempt.began.monotonic - wait, 0), timeout);
       const rounds = ++failures / this.#nodes.length;
       if (Number.isInteger(rounds) && this.#mayBeRestored()) {
         this.#search ??= this.#followSuccessor(outage).finally(() => (this.#search = undefined));
@@ -156,8 +161,8 @@ export class Transport {
         failures = outage = 0;
         continue;
       }
-      const limit = request.persistent ? Infinity : Math.min(this.settings.outageLimit, this.#everAnswered ? Infinity : FIRST_CONTACT_LIMIT);
-      if (rounds >= 1 && outage >= limit) throw this.unavailable(`no node has responded for ${limit} ms`);
+      const limit = this.#outageLimit(request);
+      if (rounds >= 1 && outage >= limit) throw this.unavailable(limit > 0 ? `no node has responded for ${limit} ms` : "no node is available");
       this.retrying(attempt, request.path, attempt.reason);
       if (Number.isInteger(rounds)) {
         const pause = Math.min(backoff(rounds - 1), limit - outage);
@@ -174,11 +179,13 @@ export class Transport {
     for (const each of this.#nodes) each.refresh(); // a fail-over must not wait for a lookup either
     const node = this.current;
     const began = now();
-    const request = { path: `/v1/${path}`, headers, body, timeout, signal, stream };
+    const request = { path: `/v1/${path}`, headers, body, timeout, wait, signal, stream };
     const result = await this.#connections.exchange(node, request);
     const outcome = this.#classify(result, began);
     if (outcome.kind !== "answer" && "rest" in result) result.rest?.close();
-    if (outcome.kind !== "fault") {
+    if (outcome.kind === "fault") {
+      outcome.timedOut = monotonic() - began.monotonic >= timeout;
+    } else {
       this.#everAnswered = true;
       node.fault = undefined;
     }
@@ -225,7 +232,8 @@ export class Transport {
     const advice = this.#mayBeRestored()
       ? "if the cluster was replaced, create a new Client or restart the program"
       : "check the endpoints and that a majority of nodes are running";
-    return new UnavailableError(`${why} (${nodes.join("; ")}); ${advice}`);
+    const message = `${why} (${nodes.join("; ")}); ${advice}`;
+    return this.#nodes.every(({ fault }) => fault?.cluster === "other") ? new WrongCluster(message) : new UnavailableError(message);
   }
 
   close(): void {
@@ -233,7 +241,37 @@ export class Transport {
     this.#connections.close();
   }
 
-  async #attemptAtCurrent(given: Request): Promise<Attempt> {
+  /** Grows with the outage, so that the first failover is fast, but a slow network cannot prevent progress. */
+  #timeout(request: Request, outage: number): number {
+    const { onceWithin } = request;
+    const wanted = onceWithin === undefined ? Math.min(outage, this.#outageLimit(request) - outage) : onceWithin / this.#nodes.length;
+    return Math.min(Math.max(wanted, MIN_TIMEOUT), MAX_TIMEOUT);
+  }
+
+  #outageLimit({ persistent, onceWithin }: Request): number {
+    if (persistent) return Infinity;
+    if (onceWithin !== undefined) return 0;
+    if (this.#everAnswered) return this.settings.outageLimit;
+    return Math.min(this.settings.outageLimit, this.#nodes.some(({ fault }) => fault?.timedOut) ? SLOW_FIRST_CONTACT_LIMIT : FIRST_CONTACT_LIMIT);
+  }
+
+  /** Reloads the credentials if the node has rejected them, and reports whether there are new ones to try. */
+  #reloadCredentials({ node, began }: Attempt, error: RefusedError): boolean {
+    if (error.reason === "UNAUTHENTICATED") this.#connections.reset(node.endpoint);
+    return isRefusal(error, "UNAUTHENTICATED", "FORBIDDEN") && this.#connections.credentialsChangedSince(began.monotonic);
+  }
+
+  /** Records that the client is in use, and starts watching for leader changes. */
+  #markUsed(at: Instant): void {
+    this.#usedAt = at.monotonic;
+    if (this.#following || !this.#everAnswered || this.#nodes.length === 1) return;
+    this.#following = true;
+    followLeaders(this, this.#nodes, this.#connections, this.#closed).then(() => (this.#following = false), (error: unknown) => {
+      if (!this.#closed.aborted) process.emitWarning(`watching for leader changes failed: ${String(error)}`, "CoorddWarning");
+    });
+  }
+
+  async #attemptAtCurrent(given: Request, timeout: number): Promise<Attempt> {
     const short = given.wait === undefined;
     const gate = short ? this.#shortRequests : waitingRequests;
     if (!gate.tryEnter()) await gate.waiters.wait(given.signal);
@@ -241,11 +279,11 @@ export class Transport {
       given.signal?.throwIfAborted();
       if (given.cluster !== undefined && given.cluster !== this.cluster) throw new ClusterChanged();
       const request = !short && gate.crowded ? { ...given, wait: SHORT_WAIT } : given;
-      const attempt = await this.attempt(request, ANSWER_TIMEOUT + (request.wait ?? 0));
+      const attempt = await this.attempt(request, timeout + (request.wait ?? 0));
       if (short && gate.waiters.size > 0 && attempt.kind === "answer") {
         // A backlog of releases keeps the process alive while the cluster works through it.
         clearTimeout(this.#draining);
-        this.#draining = setTimeout(ignore, ANSWER_TIMEOUT);
+        this.#draining = setTimeout(ignore, MIN_TIMEOUT);
       }
       return attempt;
     } finally {
@@ -293,7 +331,7 @@ export class Transport {
 
   /** Returns the cluster of a node, with its own id and those of the clusters from which it was restored. */
   async #clusterOf(node: Node): Promise<{ node: Node; cluster: string; ids: string[] } | undefined> {
-    const result = await this.#connections.exchange(node, { path: "/v1/status", headers: "", timeout: ANSWER_TIMEOUT });
+    const result = await this.#connections.exchange(node, { path: "/v1/status", headers: "", timeout: MIN_TIMEOUT });
     if ("fault" in result || result.status !== 200) return undefined;
     const { cluster_id: id, engine_cluster_id: engine, restored_from: origins = [] }: Status = parseObject(result.body) ?? {};
     return id ? { node, cluster: engine ? `${id}/${engine}` : id, ids: [id, ...origins] } : undefined;

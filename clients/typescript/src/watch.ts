@@ -7,10 +7,10 @@ import { now } from "./clock.js";
 import type { Lines } from "./connection.js";
 import { isRefusal, messageOf } from "./errors.js";
 import { LEADER_CHANGED } from "./http.js";
-import { persist } from "./loops.js";
+import type { Loop } from "./loops.js";
 import type { Changes } from "./protocol.js";
 import { type Answer, ClusterChanged } from "./transport.js";
-import { abortable, backoff, sleep, within } from "./waiting.js";
+import { abortable, within } from "./waiting.js";
 
 const PATH = "objects:watch";
 
@@ -31,7 +31,8 @@ export type Selector = { name: string } | { prefix: string };
  * the object's current state is yielded first. The generator returns if the position becomes invalid, for example
  * after a cluster restore. The caller must then read the state again.
  */
-export async function* watch(calls: Calls, kind: string, of: Selector, signal: Signal | undefined, after?: Position): AsyncGenerator<Changes> {
+export async function* watch(loop: Loop, kind: string, of: Selector, after?: Position): AsyncGenerator<Changes> {
+  const { calls, signal } = loop;
   const { transport } = calls;
   const [field, name] = "name" in of ? ["name", of.name] : ["prefix", of.prefix];
   const send = (filter: string): Promise<Answer<{ result: Changes }>> => {
@@ -46,7 +47,7 @@ export async function* watch(calls: Calls, kind: string, of: Selector, signal: S
     });
   for (let failures = 0; ; failures++) {
     try {
-      const answer = await persist(calls, `${kind} ${JSON.stringify(name)}`, signal, open);
+      const answer = await loop.retry(open);
       const { cluster } = transport;
       for await (const changes of read(calls, answer, signal)) {
         if (cluster !== transport.cluster) return;
@@ -58,11 +59,11 @@ export async function* watch(calls: Calls, kind: string, of: Selector, signal: S
       if (error instanceof ClusterChanged || (after && isRefusal(error, "INVALID"))) return;
       throw error;
     }
-    await calls.pending(signal, (signal) => sleep(backoff(failures), signal));
+    await loop.backOff(failures);
   }
 }
 
-/** Yields the responses of one stream. It returns after a failure that rule K3 repeats. */
+/** Yields the responses of one stream, until it fails. */
 async function* read(calls: Calls, answer: Answer<{ result: Changes }>, signal: Signal | undefined): AsyncGenerator<Changes> {
   const lines = answer.rest as Lines;
   const forget = onAbort(signal, () => lines.close());
@@ -74,7 +75,7 @@ async function* read(calls: Calls, answer: Answer<{ result: Changes }>, signal: 
       yield next;
       next = await calls.pending(signal, (signal) => abortable(readNext(lines), signal));
     }
-    if (next.kind === "refusal") throw next.error;
+    if (next.kind === "refusal") return; // a new request, with the current credentials, shows whether the error persists
     if (next.reason !== LEADER_CHANGED && !calls.transport.movedSince(heard)) calls.transport.leave(answer, next);
     calls.transport.retrying(answer, PATH, next.reason);
   } finally {

@@ -1,38 +1,47 @@
 // One call of Queue.work (rule K14).
 
-import type { Calls } from "./calls.js";
+import type { Call, Calls } from "./calls.js";
 import { Cancellation, onAbort, type Signal, withSignals } from "./cancellation.js";
 import { clearTimeout, setTimeout } from "./clock.js";
 import type { Delivery } from "./delivery.js";
-import { ClientClosedError, messageOf, QueueClosedError } from "./errors.js";
+import { ClientClosedError, CoorddError, isRefusal, messageOf, QueueClosedError } from "./errors.js";
 import { Undecodable } from "./json.js";
-import { persist, reportFailure, runWithGrace } from "./loops.js";
+import { Loop, reportFailure, runWithGrace, Throttle } from "./loops.js";
 import { Pacer } from "./pacer.js";
 import { ignore, Waiters } from "./waiting.js";
 
 /** With this priority, a failing worker gets an element only if no other receiver waits. */
 const LOWEST_PRIORITY = -(2 ** 31);
 
+/** Shorter pauses are not reported, unless they have reached the maximum. */
+const NOTABLE_PAUSE = 1000;
+
 export interface Work<T> {
   what: string;
   concurrency: number;
   grace: number;
-  receive: (signal: Signal, priority: number | undefined) => Promise<Delivery<T>>;
+  maxBackoff: number;
+  capacity: number;
+  receive: (call: Partial<Call>, priority: number | undefined, capacity: number) => Promise<Delivery<T>>;
   callback: (job: Delivery<T>) => unknown;
 }
 
 export class Worker<T> {
-  readonly #pacer = new Pacer();
+  readonly #pacer: Pacer;
+  readonly #backoffReports = new Throttle();
   readonly #jobs = new Set<Promise<void>>();
   /** Wakes the loop that takes elements. */
   readonly #wakeup = new Waiters<undefined>();
   /** Begins the grace period. A shutdown does not, because it has a grace period of its own. */
   readonly #stop = new Cancellation();
+  #reportedCapacity: number | undefined;
 
   constructor(
     private readonly calls: Calls,
     private readonly work: Work<T>,
-  ) {}
+  ) {
+    this.#pacer = new Pacer(work.maxBackoff);
+  }
 
   async run(signal: Signal | undefined): Promise<void> {
     const { calls } = this;
@@ -52,9 +61,10 @@ export class Worker<T> {
   }
 
   async #takeAll(taking: Signal): Promise<never> {
+    const loop = new Loop(this.calls, this.work.what, taking);
     for (;;) {
       await this.#awaitTurn(taking);
-      const job = await this.#take(taking);
+      const job = await this.#take(loop);
       if (job && !taking.aborted && this.#pacer.admit()) {
         const running = this.#process(job).finally(() => {
           this.#jobs.delete(running);
@@ -76,16 +86,42 @@ export class Worker<T> {
     }
   }
 
-  async #take(taking: Signal): Promise<Delivery<T> | undefined> {
-    const { what, receive } = this.work;
+  async #take(loop: Loop): Promise<Delivery<T> | undefined> {
     try {
-      return await persist(this.calls, what, taking, () => receive(taking, this.#pacer.failing ? LOWEST_PRIORITY : undefined));
+      return await loop.retry(() => this.#receive(loop));
     } catch (error) {
       if (!(error instanceof Undecodable)) throw error;
-      reportFailure(what, error);
-      this.#pacer.failed(1);
+      reportFailure(this.work.what, error);
+      this.#failed(1);
       return undefined;
     }
+  }
+
+  /**
+   * Receives an element, adopting the queue's capacity if it differs. Each call starts with the worker's own capacity, because
+   * otherwise the worker would keep recreating an empty queue with an outdated one.
+   */
+  async #receive({ signal, establish }: Loop): Promise<Delivery<T>> {
+    const { what, receive } = this.work;
+    for (let { capacity } = this.work; ; ) {
+      try {
+        return await receive({ signal, giveBack: true, onAccepted: establish }, this.#pacer.failing ? LOWEST_PRIORITY : undefined, capacity);
+      } catch (error) {
+        const stored = isRefusal(error, "MISMATCH") ? Number(error.metadata.value) : 0;
+        if (!stored || stored === capacity) throw error;
+        const message = `the capacity is ${stored}, not ${capacity}; continuing with the stored capacity`;
+        if (stored !== this.#reportedCapacity) reportFailure(what, new CoorddError(message, { cause: error }));
+        this.#reportedCapacity = capacity = stored;
+      }
+    }
+  }
+
+  #failed(attempt: number): void {
+    const { what, maxBackoff } = this.work;
+    this.#pacer.failed(attempt);
+    if (!this.#pacer.failing || this.#pacer.pause < Math.min(NOTABLE_PAUSE, maxBackoff) || !this.#backoffReports.allow()) return;
+    const message = `jobs keep failing, so the worker pauses for up to ${maxBackoff} ms between jobs; to change this, set maxWorkerBackoff`;
+    reportFailure(what, new CoorddError(message));
   }
 
   /** Runs one job, and ends its delivery. It never rejects. */
@@ -93,7 +129,7 @@ export class Worker<T> {
     const { what, grace, callback } = this.work;
     try {
       await runWithGrace(job, this.#stop, grace, callback);
-      if (job.failed) this.#pacer.failed(job.attempt);
+      if (job.failed) this.#failed(job.attempt);
       else this.#pacer.succeeded();
       if (!job.released) await job.ack().catch((error: unknown) => reportFailure(what, error));
     } catch (error) {
@@ -101,7 +137,7 @@ export class Worker<T> {
         await job.requeue().catch(ignore); // the stop may be the cause, also through a signal to a child process
       } else {
         const open = !job.released && !job.lost;
-        if (open || job.failed) this.#pacer.failed(job.attempt);
+        if (open || job.failed) this.#failed(job.attempt);
         reportFailure(what, error);
         if (open) await job.nack(messageOf(error)).catch(ignore);
       }

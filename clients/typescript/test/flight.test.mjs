@@ -173,6 +173,17 @@ describe("flights", { concurrency: 4, timeout: 240_000 }, () => {
     assert.deepEqual(await second, ["second", true]);
   });
 
+  test("a function that hangs after a loss is reported, and new callers do not wait for it", async (t) => {
+    const [flight, stop, overruns] = [connect(t).flight("hung"), new AbortController(), events(t, "overrun")];
+    const { run, finish } = await begin(flight, { signal: stop.signal });
+    stop.abort();
+    await revoke("once", "hung/k");
+    await aborted(run.signal);
+    assert.equal(await flight.do("k", () => "next"), "next");
+    await until(() => overruns.some(({ object }) => object === 'flight "hung/k"'));
+    finish(() => {});
+  });
+
   test("after a loss without callers, nobody asks again", async (t) => {
     const [flight, stop] = [connect(t).flight("alone"), new AbortController()];
     const { run, finish } = await begin(flight, { signal: stop.signal });

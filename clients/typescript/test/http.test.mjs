@@ -32,6 +32,7 @@ for (const [name, text, { body = "é!", connections = 1, end = false } = {}] of 
   ["no content", "HTTP/1.1 204 No Content\r\n\r\n", { body: "" }],
   ["a close as its end", `${ok}\r\né!`, { connections: 2, end: true }],
   ["Connection: close", `${ok}connection:Close\r\n${sized}`, { connections: 2 }],
+  ["Connection: Upgrade, close", `${ok}Connection: Upgrade, close\r\n${sized}`, { connections: 2 }],
   ["HTTP/1.0", `HTTP/1.0 200 OK\r\n${sized}`, { connections: 2 }],
   ["a short Keep-Alive", `${ok}Keep-Alive: timeout=1\r\n${sized}`, { connections: 2 }],
   ["a second answer behind it", ok + sized + ok + sized, { connections: 2 }],

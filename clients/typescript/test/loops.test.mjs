@@ -126,7 +126,8 @@ describe("loops", { concurrency: 4, timeout: 240_000 }, () => {
   });
 
   test("a worker ends with a refusal", async (t) => {
-    await queueOf(connect(t), "refused", 1);
+    const { lease } = await node.api("sessions:open", { ttl: "240s" });
+    await node.api("channels:send", { lease, request_id: "1", name: "refused", capacity: 2, codec: "raw" });
     await assert.rejects(connect(t).queue("refused", { capacity: 1 }).work(unreachable), { reason: "MISMATCH" });
   });
 
