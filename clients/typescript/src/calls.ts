@@ -271,7 +271,8 @@ export class Calls {
         const revoked = hold !== undefined && isRefusal(error, "CALL_OVER"); // before the client learned of the grant
         // Only after a refusal is it certain that the session holds nothing. The reason of a signal can look like one.
         const refused = error instanceof RefusedError && error.reason !== "NOT_YOURS" && !revoked && !signal.aborted;
-        if (refused) this.#pool.put(session);
+        const mayBeGranted = session.doubtful && isRefusal(error, "UNAUTHENTICATED", "FORBIDDEN");
+        if (refused && !mayBeGranted) this.#pool.put(session);
         else run.cleanup = this.#pool.discard(session);
         if (unknown) throw outcomeUnknown(call.what, error);
         const again = revoked || error instanceof SessionLost || (run.end === Infinity && isRefusal(error, "TIMED_OUT"));

@@ -7,7 +7,9 @@ import { isRefusal } from "./errors.js";
 import type { Lease } from "./protocol.js";
 import type { Renewer } from "./renewer.js";
 import type { Request, Transport } from "./transport.js";
-import { afterSilence, ignore } from "./waiting.js";
+import { afterSilence, ignore, sleep } from "./waiting.js";
+
+const CLOSE_RETRY_INTERVAL = 1000;
 
 /** Thrown by a request whose session is lost. It reaches the program only as the cause of another error. */
 export class SessionLost extends Error {}
@@ -125,8 +127,13 @@ export class Session {
     if (this.delayed && (this.loss() === "expired" || this.loss() === "unrenewed")) return;
     const limit = new Cancellation();
     const cancel = afterSilence(ttl, (error) => limit.abort(error));
-    const send = (path: string, fields?: object): Promise<unknown> =>
-      this.transport.send({ path, body: JSON.stringify({ lease: this.lease, ...fields }), signal: limit, cluster: this.#cluster }).catch(ignore);
+    const send = async (path: string, fields?: object): Promise<void> => {
+      const request = { path, body: JSON.stringify({ lease: this.lease, ...fields }), signal: limit, cluster: this.#cluster };
+      // Until a new token lets the client close the session, its abandoned call could still be granted.
+      while (isRefusal(await this.transport.send(request).catch((error: unknown) => error), "UNAUTHENTICATED")) {
+        await sleep(CLOSE_RETRY_INTERVAL, limit).catch(ignore);
+      }
+    };
     if (this.unused !== undefined) await send("channels:giveback", { delivery: this.unused, unused: true });
     await send("sessions:close");
     cancel();

@@ -64,6 +64,20 @@ describe("the error policy", { concurrency: 4, timeout: 240_000 }, () => {
     assert.deepEqual(await Promise.all([1, 2].map((n) => election.run("", () => n))), [1, 2]);
   });
 
+  test("requeues an element that was granted while the token was invalid", async (t) => {
+    const inTurn = (...steps) => (answer, forward) => (steps.length > 0 ? steps.shift()(answer, forward) : forward());
+    const reject = (answer) => refuse(answer, "UNAUTHENTICATED");
+    const endpoints = await startProxy(t, {
+      "/v1/channels:receive": inTurn((answer, forward) => forward(endpoint, () => park(answer)), reject),
+      "/v1/channels:giveback": inTurn(reject),
+    });
+    const [queue, attempts] = [connect(t, { endpoints, ttl: 600_000 }).queue("granted"), []];
+    await queue.put(1);
+    await queue.close();
+    await queue.work(({ attempt }) => attempts.push(attempt));
+    assert.deepEqual(attempts, [1]);
+  });
+
   test("retries a rejected request if the token has changed", async (t) => {
     const directory = mkdtempSync(join(tmpdir(), "coordd-test-"));
     t.after(() => rmSync(directory, { recursive: true }));
@@ -80,13 +94,14 @@ describe("the error policy", { concurrency: 4, timeout: 240_000 }, () => {
   });
 });
 
-test("a worker adopts the stored capacity, at startup and after a resize", async (t) => {
+test("a worker adopts the stored capacity, and survives a resize", async (t) => {
   const [client, stop, name, failures] = [connect(t), new AbortController(), "resized", events(t, "failed")];
   const { lease } = await api("sessions:open", { ttl: "240s" });
   for (const value of ["resize", "resize", "stop"]) await client.queue(name, { capacity: 4 }).put(value);
   await client.queue(name).work({ signal: stop.signal }, ({ value }) =>
     value === "stop" ? stop.abort() : api("channels:resize", { lease, request_id: "1", name, capacity: 3 }));
-  assert.deepEqual(failures.map(({ reason }) => /capacity is (\d+)/.exec(reason)[1]), ["4", "3"]);
+  assert.deepEqual(failures.map(({ reason }) => /capacity is (\d+)/.exec(reason)[1]), ["4"]); // a resized queue accepts any capacity
+  assert.equal((await api(`objects:describe?kind=chan&name=${name}`)).description.limit, "3");
 });
 
 test("maxWorkerBackoff limits or disables the pause, and is named in a report", async (t) => {
