@@ -18,6 +18,7 @@ const expected = {
   "Shards": ["show", "show"],
   "Queues": ["send"],
   "Maps": ["show"],
+  "Readiness probes": [],
   "Shutting down": [],
   "Deadlocks": ["show"],
   "Logs and traces": [],
