@@ -113,7 +113,7 @@ type debugNodeJSON struct {
 func (c *debugCollector) run(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, time.Duration(c.Timeout))
 	defer cancel()
-	nodes := surveyNodes(limited, c.App, c.targets, time.Duration(c.Timeout)/3, nil)
+	nodes := surveyNodes(limited, c.App, c.targets, time.Duration(c.Timeout)/3, time.Duration(c.Timeout)/3, nil)
 	if err := noAnswerFailure("debug", nodes, c.targets); err != nil {
 		return err
 	}

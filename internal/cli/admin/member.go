@@ -195,7 +195,7 @@ func findMemberByName(ctx context.Context, a *app.App, action, name, replacement
 		return nil, err // fetchMembers would have failed
 	}
 	var named, nameless []*coordv1.Member
-	for _, v := range mergeEndpoints(surveyNodes(ctx, a, targets, memberWait, nil)) {
+	for _, v := range mergeEndpoints(surveyNodes(ctx, a, targets, a.ConnectTimeout(), memberWait, nil)) {
 		switch {
 		case v.member == nil:
 		case v.Node == name:

@@ -71,9 +71,13 @@ Exit codes:
 }
 
 func showStatus(ctx context.Context, a *app.App, targets []string) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Duration(a.Timeout))
+	limit := a.ConnectTimeout()
+	if !a.TimeoutSet {
+		limit *= 2 // for the endpoints, and then for the members that they report
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	nodes := surveyNodes(ctx, a, targets, time.Duration(a.Timeout), nil)
+	nodes := surveyNodes(ctx, a, targets, a.ConnectTimeout(), time.Duration(a.Timeout), nil)
 	if err := noAnswerFailure("status", nodes, targets); err != nil {
 		return err
 	}

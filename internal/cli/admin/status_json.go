@@ -64,6 +64,7 @@ type nodeJSON struct {
 	response *coordv1.StatusResponse // nil if the endpoint did not answer
 	member   *coordv1.Member         // of the cluster, as the other nodes see it; nil if it is none
 	err      error                   // of the call
+	latency  time.Duration           // of the response, including the time to connect
 
 	heardByLeader bool // so the member works, although this machine does not reach it
 }

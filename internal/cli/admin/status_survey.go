@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -35,6 +36,10 @@ type survey struct {
 	pending int
 	known   []*coordv1.Member // from an earlier survey
 
+	patience  time.Duration // how long to wait for the first response
+	responded chan struct{} // closed at the first response
+	latency   time.Duration // of the first response; set before responded is closed
+
 	endpoints []nodeJSON // in the order of the command line
 	members   []nodeJSON // other nodes, which the answers have named
 	asked     map[string]bool
@@ -48,9 +53,13 @@ type surveyed struct {
 
 // surveyNodes returns the state of each endpoint, then of each other member by name. known are members that
 // an earlier survey has found; they are asked too.
-func surveyNodes(ctx context.Context, a *app.App, targets []string, wait time.Duration, known []*coordv1.Member) []nodeJSON {
+//
+// The first response may take as long as patience. After it, the other endpoints must respond within
+// wait. All limits are extended by the latency of the first response, because connecting might be slow.
+func surveyNodes(ctx context.Context, a *app.App, targets []string, patience, wait time.Duration, known []*coordv1.Member) []nodeJSON {
 	own := a.NamedCluster()
 	s := &survey{App: a, own: own, results: make(chan surveyed), endpoints: make([]nodeJSON, len(targets)), asked: make(map[string]bool), known: known}
+	s.patience, s.responded = patience, make(chan struct{})
 	for i, target := range targets {
 		s.asked[target] = true
 		s.ask(ctx, surveyed{nodeJSON{Endpoint: target}, i}, wait)
@@ -61,6 +70,10 @@ func surveyNodes(ctx context.Context, a *app.App, targets []string, wait time.Du
 	for s.pending > 0 {
 		r := <-s.results
 		s.pending--
+		if r.node.response != nil && s.latency == 0 {
+			s.latency = max(1, r.node.latency)
+			close(s.responded)
+		}
 		if r.place >= 0 {
 			s.endpoints[r.place] = r.node
 		} else {
@@ -84,10 +97,12 @@ func (s *survey) ask(ctx context.Context, r surveyed, wait time.Duration) {
 	s.pending++
 	go func() { // ends when surveyNodes has received the result
 		ctx, cancel := context.WithCancelCause(ctx)
-		defer cancel(nil)
-		stopLimit := app.RunAfterRunning(min(wait, time.Duration(s.Timeout)), func() { cancel(app.ErrNoAnswer) })
+		var limit sync.WaitGroup
+		limit.Go(func() { s.enforceLimit(ctx, wait, func() { cancel(app.ErrNoAnswer) }) })
+		start := time.Now()
 		response, err := s.StatusOf(ctx, r.node.Endpoint)
-		stopLimit()
+		cancel(nil)
+		limit.Wait()
 		if status.Code(err) == codes.Canceled && errors.Is(context.Cause(ctx), app.ErrNoAnswer) {
 			err = status.Error(codes.DeadlineExceeded, app.ErrNoAnswer.Error())
 		}
@@ -95,9 +110,23 @@ func (s *survey) ask(ctx context.Context, r surveyed, wait time.Duration) {
 			r.node.Error, r.node.err = app.CallError("status", r.node.Endpoint, err).Reason, err
 		} else {
 			r.node.fill(response)
+			r.node.latency = time.Since(start)
 		}
 		s.results <- r
 	}()
+}
+
+// enforceLimit calls expire when a node has taken too long to respond. It returns when ctx is done.
+func (s *survey) enforceLimit(ctx context.Context, wait time.Duration, expire func()) {
+	stop := app.RunAfterRunning(s.patience, expire)
+	select {
+	case <-s.responded:
+		stop()
+		stop = app.RunAfterRunning(min(wait, time.Duration(s.Timeout))+s.latency, expire)
+		<-ctx.Done()
+	case <-ctx.Done():
+	}
+	stop()
 }
 
 // askMember asks a member at the address that another node has named, unless that is not allowed.

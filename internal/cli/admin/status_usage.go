@@ -22,7 +22,7 @@ func (s *statusJSON) addWarnings(ctx context.Context, a *app.App) {
 	newest := slices.MaxFunc(ready, func(a, b nodeJSON) int { return cmp.Compare(a.memberRank(), b.memberRank()) })
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // a silent endpoint may have used up the time of ctx
 	defer cancel()
-	defer app.RunAfterRunning(memberWait, cancel)()
+	defer app.RunAfterRunning(memberWait+newest.latency, cancel)()
 	err := a.CallNode(ctx, newest.Endpoint, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		usage, err := coordv1.NewUsageServiceClient(conn).GetUsage(ctx, &coordv1.GetUsageRequest{Stale: true})
 		s.Warnings = usage.GetWarnings()

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"time"
 
@@ -20,8 +21,9 @@ type statusWatcher struct {
 	targets  []string
 	interval time.Duration
 
-	known   []*coordv1.Member // of the last state
-	printed bool
+	known    []*coordv1.Member // of the last state
+	patience time.Duration     // for the next first response; 0 if no node responded last time
+	printed  bool
 }
 
 // run shows the state again and again until ctx ends. Only the first time it is an error if no node
@@ -48,7 +50,7 @@ func (w *statusWatcher) show(ctx context.Context) error {
 	if w.printed {
 		wait = watchWait
 	}
-	nodes := surveyNodes(ctx, w.App, w.targets, wait, w.known)
+	nodes := surveyNodes(ctx, w.App, w.targets, cmp.Or(w.patience, w.ConnectTimeout()), wait, w.known)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -60,8 +62,11 @@ func (w *statusWatcher) show(ctx context.Context) error {
 			return err
 		}
 	}
-	w.known = nil
+	w.known, w.patience = nil, 0
 	for _, v := range nodes {
+		if v.response != nil {
+			w.patience = max(w.patience, watchWait+v.latency)
+		}
 		if v.member != nil {
 			w.known = append(w.known, v.member)
 		}

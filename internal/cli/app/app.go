@@ -47,7 +47,7 @@ func (a *App) RegisterFlags(root *cobra.Command) {
 	flags := root.PersistentFlags()
 	flags.StringVar(&a.Endpoints, "endpoints", "", "node addresses, as `host:port,...` (default $COORD_ENDPOINTS or "+defaultEndpoint+")")
 	flags.StringVarP(&a.Output, "output", "o", FormatTable, "output `format`: table or json (which also applies to errors); get, describe and explain also support wide")
-	flags.Var(&a.Timeout, "timeout", "how long to wait for the cluster to respond; subcommands that run a command default to 10s")
+	flags.Var(&a.Timeout, "timeout", "how long to wait for the cluster to respond; by default, connecting and subcommands that run a command get up to 10s")
 	a.tls.register(flags)
 	flags.BoolVar(&a.Insecure, "insecure-allow-remote", false, "allow connections to remote hosts without TLS; use only on trusted networks")
 	flags.StringVar(&a.tokenFile, "token-file", "", "read the authentication token from `file` (default $COORD_TOKEN_FILE)")

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"strings"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
@@ -21,6 +22,9 @@ type Nodes struct {
 	targets []string
 	conn    *grpc.ClientConn // to the current target, or nil
 	current int              // index of the target to call next; changes only on failure
+
+	connectTime  time.Duration // how long the first connection took
+	lastResponse time.Time     // when the current target last responded
 
 	clusterSelected bool             // selectCluster has run
 	cluster         endpoint.Cluster // the expected cluster; zero accepts any
@@ -65,7 +69,7 @@ func (n *Nodes) Target() string { return n.targets[n.current] }
 // would mean waiting for gRPC's reconnect backoff.
 func (n *Nodes) advance() {
 	n.Close()
-	n.current = (n.current + 1) % len(n.targets)
+	n.current, n.lastResponse = (n.current+1)%len(n.targets), time.Time{}
 }
 
 // String formats the endpoints for an error message.

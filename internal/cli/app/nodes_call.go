@@ -86,22 +86,33 @@ func (n *Nodes) attempt(ctx context.Context, try *Attempt, f func(context.Contex
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	try.Conn, try.Idle = n.conn, time.AfterFunc(time.Duration(n.app.Timeout), func() { cancel(ErrNoAnswer) })
+	try.Conn, try.Idle = n.conn, time.AfterFunc(n.timeout(), func() { cancel(ErrNoAnswer) })
 	defer try.Idle.Stop()
 	if err = f(ctx, try); status.Code(err) == codes.Canceled && errors.Is(context.Cause(ctx), ErrNoAnswer) {
 		return status.Error(codes.DeadlineExceeded, ErrNoAnswer.Error())
+	}
+	if err == nil {
+		n.lastResponse = time.Now()
 	}
 	return err
 }
 
 // Call is like [Nodes.Stream], but for unary calls. It returns within --timeout. Before each attempt,
-// it divides the remaining time equally among the nodes that it has not yet tried.
+// it divides the remaining time equally among the nodes that it has not yet tried. A node that has
+// just responded gets at least half, because it is more likely to be slow than dead.
 func (n *Nodes) Call(ctx context.Context, action string, f RPC) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Duration(n.app.Timeout))
+	ctx, cancel, err := n.withTimeout(ctx, action)
+	if err != nil {
+		return err
+	}
 	defer cancel()
 	deadline, _ := ctx.Deadline()
 	return n.Stream(ctx, action, func(ctx context.Context, try *Attempt) error {
-		ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/time.Duration(try.left))
+		shares := try.left
+		if time.Since(n.lastResponse) < recentResponse {
+			shares = min(shares, 2)
+		}
+		ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/time.Duration(shares))
 		defer cancel()
 		return f(ctx, try.Conn)
 	})
@@ -110,7 +121,10 @@ func (n *Nodes) Call(ctx context.Context, action string, f RPC) error {
 // Retry repeats [Nodes.Call] until it succeeds, retryable returns false, or --timeout expires. The
 // call must be idempotent.
 func (n *Nodes) Retry(ctx context.Context, action string, f RPC, retryable func(*Failure) bool) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Duration(n.app.Timeout))
+	ctx, cancel, err := n.withTimeout(ctx, action)
+	if err != nil {
+		return err
+	}
 	defer cancel()
 	var last *Failure
 	for maybeDone := false; ; {

@@ -7,22 +7,49 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/endpoint"
 )
 
 // selectCluster verifies, before the first call, that the endpoints belong to one cluster. If the user
-// specified a cluster, endpoints in other clusters are dropped.
+// specified a cluster, endpoints in other clusters are dropped. It connects to all endpoints
+// concurrently, and keeps one of the connections for the call.
 func (n *Nodes) selectCluster(ctx context.Context) error {
-	own := n.app.NamedCluster()
-	if n.clusterSelected || len(n.targets) == 1 && own.ID == "" {
+	if n.clusterSelected {
 		return nil
 	}
-	asking, cancel := context.WithTimeout(ctx, time.Duration(n.app.Timeout)/time.Duration(len(n.targets)+1))
+	asking, cancel := context.WithTimeout(ctx, n.app.ConnectTimeout()/4*3) // leave time for the call
 	defer cancel()
-	all := n.app.askStatusOfAll(asking, n.targets)
-	answers, err := n.app.AnswersOfCluster(asking, own, all, len(n.targets))
+	n.Close()
+	conns := make(map[string]*grpc.ClientConn)
+	for _, target := range slices.Compact(slices.Sorted(slices.Values(n.targets))) {
+		if conn, err := n.app.dialNode(target); err == nil { // otherwise the call reports the error
+			conns[target] = conn
+		}
+	}
+	err := n.selectAmong(asking, conns)
+	n.clusterSelected = err == nil
+	for target, conn := range conns {
+		if target == n.Target() {
+			n.conn = conn
+		} else {
+			_ = conn.Close() // fails only if it is closed already
+		}
+	}
+	return err
+}
+
+// selectAmong chooses the cluster and the current target, given a new connection to each target.
+func (n *Nodes) selectAmong(ctx context.Context, conns map[string]*grpc.ClientConn) error {
+	own := n.app.NamedCluster()
+	if conn := conns[n.Target()]; conn != nil && len(n.targets) == 1 && own.ID == "" { // nothing to compare
+		n.connectTime = awaitConnection(ctx, conn)
+		return nil
+	}
+	all := n.askStatusOfAll(ctx, conns)
+	answers, err := n.app.AnswersOfCluster(ctx, own, all, len(n.targets))
 	if err != nil {
 		return err
 	}
@@ -30,16 +57,25 @@ func (n *Nodes) selectCluster(ctx context.Context) error {
 		at := func(x endpoint.NodeStatus) bool { return x.Endpoint == target }
 		return slices.ContainsFunc(all, at) && !slices.ContainsFunc(answers, at)
 	})
-	n.Close()
-	n.clusterSelected, n.current = true, 0
-	n.cluster, n.excludedSome = own, len(answers) < len(all)
+	n.cluster, n.current, n.excludedSome = own, 0, len(answers) < len(all)
 	for _, x := range answers {
 		if cluster := endpoint.ClusterOf(x.Status); cluster.ID != "" {
-			n.cluster, n.current = cluster, slices.Index(n.targets, x.Endpoint)
+			n.cluster, n.current, n.lastResponse = cluster, slices.Index(n.targets, x.Endpoint), time.Now()
 			break
 		}
 	}
 	return nil
+}
+
+// awaitConnection blocks until conn has connected or failed to connect, and returns how long that
+// took. It returns 0 if ctx is done first.
+func awaitConnection(ctx context.Context, conn *grpc.ClientConn) time.Duration {
+	start := time.Now()
+	conn.Connect() // enters the Connecting state before it returns
+	if !conn.WaitForStateChange(ctx, connectivity.Connecting) {
+		return 0
+	}
+	return time.Since(start)
 }
 
 // AnswersOfCluster returns the status responses that came from the given cluster. If no cluster is
@@ -61,33 +97,35 @@ func (a *App) AnswersOfCluster(ctx context.Context, own endpoint.Cluster, answer
 // latency is used as the timeout instead.
 const minAnswerWait = 100 * time.Millisecond
 
-// askStatusOfAll queries all targets concurrently and returns the responses in target order.
-func (a *App) askStatusOfAll(ctx context.Context, targets []string) (answers []endpoint.NodeStatus) {
+// askStatusOfAll queries all targets concurrently and returns the responses in target order. It also
+// sets n.connectTime.
+func (n *Nodes) askStatusOfAll(ctx context.Context, conns map[string]*grpc.ClientConn) (answers []endpoint.NodeStatus) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type result struct {
 		endpoint.NodeStatus
 		err error
 	}
+	targets := slices.DeleteFunc(slices.Clone(n.targets), func(target string) bool { return conns[target] == nil })
 	results, began := make(chan result, len(targets)), time.Now()
-	stopLimit := RunAfter(time.Duration(a.Timeout), cancel)
-	defer func() { stopLimit() }()
 	for _, target := range targets {
 		go func() { // exits when ctx is cancelled
-			s, err := a.StatusOf(ctx, target)
+			s, err := coordv1.NewClusterServiceClient(conns[target]).Status(ctx, &coordv1.StatusRequest{})
 			results <- result{endpoint.NodeStatus{Endpoint: target, Status: s}, err}
 		}()
 	}
+	stopLimit := func() {}
 	for range targets {
 		r := <-results
 		if r.err != nil {
 			continue
 		}
 		if answers = append(answers, r.NodeStatus); len(answers) == 1 {
-			stopLimit()
-			stopLimit = RunAfterRunning(max(minAnswerWait, time.Since(began)), cancel)
+			n.connectTime = time.Since(began)
+			stopLimit = RunAfterRunning(max(minAnswerWait, n.connectTime), cancel)
 		}
 	}
+	stopLimit()
 	place := func(x endpoint.NodeStatus) int { return slices.Index(targets, x.Endpoint) }
 	slices.SortFunc(answers, func(x, y endpoint.NodeStatus) int { return cmp.Compare(place(x), place(y)) })
 	return answers

@@ -87,7 +87,7 @@ func (w *watcher) clusterReplaced(err error) bool {
 // connection with the handler's own calls, so it is closed if one of those calls fails over to another
 // node. In that case, follow returns nil so that the caller opens a new stream.
 func (w *watcher) follow(ctx context.Context, try *Attempt) error {
-	try.Idle.Reset(time.Duration(w.app.Timeout) / time.Duration(len(w.targets)))
+	try.Idle.Reset(w.timeout() / time.Duration(len(w.targets)))
 	if try.Final = w.started; w.started { // run backs off before it tries the next node
 		try.Idle.Reset(watchIdleTimeout)
 	}

@@ -3,6 +3,7 @@ package app
 import (
 	"context"
 	"slices"
+	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
@@ -18,6 +19,8 @@ type Route struct {
 	app     *App
 	cluster endpoint.Cluster
 	targets []string // starts with the node that responded most recently
+
+	connectTime time.Duration // see Nodes
 }
 
 // Discover adds the cluster's members to n's targets and returns a Route that contains all targets. It
@@ -35,12 +38,12 @@ func (n *Nodes) Discover(s *coordv1.StatusResponse) *Route {
 			n.targets = append(n.targets, address)
 		}
 	}
-	return &Route{n.app, n.cluster, slices.Concat(n.targets[n.current:], n.targets[:n.current])}
+	return &Route{n.app, n.cluster, slices.Concat(n.targets[n.current:], n.targets[:n.current]), n.connectTime}
 }
 
 // OpenNodes returns a Nodes for the route. The caller must close it.
 func (r *Route) OpenNodes() *Nodes {
-	return &Nodes{app: r.app, targets: r.targets, cluster: r.cluster, clusterSelected: true}
+	return &Nodes{app: r.app, targets: r.targets, cluster: r.cluster, clusterSelected: true, connectTime: r.connectTime}
 }
 
 // Dial opens a session in the route's cluster.

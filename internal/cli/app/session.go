@@ -34,7 +34,7 @@ func (a *App) WithSession(ctx context.Context, action string, f func(ctx context
 }
 
 func (a *App) dialSession(ctx context.Context, action string, targets []string) (*client.Client, error) {
-	limit := time.Duration(a.Timeout)
+	limit := a.ConnectTimeout()
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	verb, _, _ := strings.Cut(action, " ")
