@@ -26,7 +26,8 @@ const (
 	// windowBytes is large enough that gRPC's flow control does not slow down a busy stream.
 	windowBytes = 1 << 20
 
-	// probeTimeout applies to calls that should return immediately, such as Status.
+	// probeTimeout applies to calls that should return immediately, such as Status. It is also how long
+	// a search waits for a connection; see connector.
 	probeTimeout = time.Second
 
 	// Keepalives detect a dead peer: an unacknowledged write fails after keepaliveTimeout. An idle
@@ -40,6 +41,9 @@ const (
 type link struct {
 	addr              string
 	cc                *grpc.ClientConn
+	created           time.Time
+	slow              bool // a caller timed out while the link was connecting
+	streams           streamPool
 	activity          activityCounter
 	lastDialError     atomic.Pointer[error]
 	leads             bool              // the node was the leader when the link was chosen
@@ -76,9 +80,9 @@ func (n network) link(addr string) (*link, error) {
 	if n.tls != nil {
 		creds = credentials.NewTLS(n.tlsConfig())
 	}
-	l := &link{addr: addr}
+	l := &link{addr: addr, created: time.Now(), streams: streamPool{network: n, overflow: make(map[*link]int64)}}
 	options := []grpc.DialOption{
-		grpc.WithTransportCredentials(creds),
+		grpc.WithTransportCredentials(limitCredentials{creds, &l.streams.limit}),
 		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
 			conn, err := n.dial(ctx, addr)
 			if err != nil {
@@ -116,11 +120,6 @@ func (n network) link(addr string) (*link, error) {
 // cluster, the server rejects the call.
 func (l *link) unaryInterceptor(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	return call(l.withCluster(ctx, method), method, req, reply, cc, opts...)
-}
-
-// streamInterceptor is the streaming equivalent of unaryInterceptor.
-func (l *link) streamInterceptor(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	return open(l.withCluster(ctx, method), desc, cc, method, opts...)
 }
 
 func (l *link) withCluster(ctx context.Context, method string) context.Context {
@@ -169,4 +168,5 @@ func (l *link) close() {
 		l.stopAwaiting()
 	}
 	_ = l.cc.Close()
+	l.streams.close()
 }

@@ -41,6 +41,7 @@ type config struct {
 	onLost   func(*LostError) // or nil
 
 	delegation bool
+	lazy       bool
 
 	network network
 }
@@ -94,6 +95,15 @@ func WithName(name string) Option { return option(func(c *config) { c.name = nam
 func WithMetadata(key, value string) Option {
 	return option(func(c *config) { c.metadata[key] = value })
 }
+
+// WithLazyConnect makes [Dial] and [Client.NewSession] return immediately and open the session in the
+// background. Use it in a service that must start even if the cluster is down. Until the session is
+// open, calls behave as they do during an outage: they block, and Try methods time out.
+//
+// Dial still rejects invalid options and unreadable files, but it cannot report a wrong address,
+// certificate, token or cluster ID. The client keeps retrying and logs the cause once per minute. Use
+// [Client.Ping] to check the connection.
+func WithLazyConnect() Option { return option(func(c *config) { c.lazy = true }) }
 
 // WithTLS enables TLS with the given configuration. To reload rotated certificates from disk, use
 // [WithTLSFiles] instead.

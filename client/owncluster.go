@@ -122,12 +122,19 @@ func (n network) statusAt(ctx context.Context, name, addr string) (*coordv1.Stat
 		return nil, err
 	}
 	defer l.close()
-	return l.status(ctx)
+	return coordv1.NewClusterServiceClient(l.cc).Status(ctx, &coordv1.StatusRequest{})
 }
 
-// checkSameCluster returns an error if the responding endpoints belong to different clusters.
-func (f *finder) checkSameCluster(ctx context.Context) error {
+// checkSameCluster returns an error if the responding endpoints belong to different clusters. It might
+// have to reconnect to them, and allows more time for that if connections are slow.
+func (f *finder) checkSameCluster(ctx context.Context, slow bool) error {
+	timeout := 2 * probeTimeout
+	if slow {
+		timeout = connectTimeout
+	}
 	err := endpoint.CheckSameCluster(f.inOrder(f.answers), func(addr string) (*coordv1.StatusResponse, error) {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
 		return f.conn.network.statusAt(ctx, cmp.Or(f.names[addr], addr), addr)
 	})
 	if err != nil {

@@ -44,6 +44,14 @@ type probe struct {
 	err    error
 }
 
+// compareTime returns how much longer a new client waits for other nodes after this one has responded.
+func (p *probe) compareTime() time.Duration {
+	if p.link.slow {
+		return probeTimeout
+	}
+	return min(max(minCompareTime, p.took), probeTimeout)
+}
+
 // A finder locates the leader by probing all nodes concurrently. Nodes that report no leader, as
 // during an election, are polled until the search ends.
 type finder struct {
@@ -89,7 +97,7 @@ func (c *conn) find(ctx context.Context, hint searchHint) (*link, error) {
 // findIn searches for the leader of the given cluster. If it returns a nonzero Cluster, the caller
 // should repeat the search in that cluster.
 func (c *conn) findIn(ctx context.Context, own ownCluster, hint searchHint, members []string) (_ *link, next endpoint.Cluster, _ error) {
-	probing, cancel := context.WithCancel(ctx)
+	probing, cancel := context.WithTimeout(ctx, searchTimeout)
 	f := &finder{
 		conn:    c,
 		own:     own,
@@ -105,7 +113,7 @@ func (c *conn) findIn(ctx context.Context, own ownCluster, hint searchHint, memb
 	}
 	leader := f.awaitLeader(probing)
 	cancel()
-	f.drain()
+	f.drain(leader != nil)
 	chosen := f.relay
 	if leader != nil {
 		chosen = leader
@@ -118,9 +126,9 @@ func (c *conn) findIn(ctx context.Context, own ownCluster, hint searchHint, memb
 		}
 	}
 	if chosen != nil && !own.found {
-		f.askAllAddresses(ctx, max(minCompareTime, chosen.took))
+		f.askAllAddresses(ctx, chosen.compareTime())
 	}
-	switch err := f.checkSameCluster(ctx); {
+	switch err := f.checkSameCluster(ctx, chosen != nil && chosen.link.slow); {
 	case err != nil:
 		if chosen != nil {
 			chosen.link.close()
@@ -155,7 +163,11 @@ func (f *finder) ask(ctx context.Context, addr string, want endpoint.Cluster) {
 	go func() { // exits once awaitLeader, awaitEndpoints or drain receives the result
 		p := probe{addr: addr, want: want}
 		start := f.conn.clock.now()
-		if p.link, p.err = f.conn.network.link(addr); p.err == nil {
+		timeout := probeTimeout
+		if f.hint.lostTerm != 0 {
+			timeout += electionWait
+		}
+		if p.link, p.err = f.conn.connector.connect(ctx, addr, timeout); p.err == nil {
 			if f.hint.lostTerm != 0 {
 				_, _ = p.link.awaitLeader(ctx, f.hint.lostTerm, electionWait) // the status call reveals the result or error
 			}
@@ -190,11 +202,11 @@ func (f *finder) awaitLeader(ctx context.Context) *probe {
 		case p.err != nil:
 			f.failed(p)
 		case !f.classify(p):
-			p.link.close()
+			f.conn.connector.release(p.link, 0) // the next search might be for this node's cluster
 		case isElected(p.status) && p.status.GetClusterId() != "":
 			f.conn.learnMembers(p.status)
 			if !f.own.found {
-				f.awaitEndpoints(max(minCompareTime, p.took))
+				f.awaitEndpoints(p.compareTime())
 			}
 			return &p
 		default:
@@ -292,11 +304,15 @@ func (f *finder) followHint(ctx context.Context, p probe) {
 // isEndpoint reports whether addr is one of the configured endpoints.
 func (f *finder) isEndpoint(addr string) bool { return slices.Contains(f.conn.endpoints, addr) }
 
-// drain waits for the probes that are still running, and closes their links.
-func (f *finder) drain() {
+// drain waits for the probes that are still running, and releases their links.
+func (f *finder) drain(found bool) {
+	var maxAge time.Duration
+	if !found && len(f.conn.endpoints) > 1 { // a single endpoint might be a load balancer with better nodes
+		maxAge = reuseTime
+	}
 	for f.pending+f.pendingRepeats > 0 {
 		if p := f.nextResult(); p.link != nil {
-			p.link.close()
+			f.conn.connector.release(p.link, maxAge)
 		}
 	}
 }
@@ -346,7 +362,7 @@ func (c *conn) anyNode(ctx context.Context, f func(context.Context, *link) error
 		if ctx.Err() != nil {
 			break
 		}
-		l, err := c.network.link(addr)
+		l, err := c.connector.connect(ctx, addr, probeTimeout)
 		if err != nil {
 			e.faults = append(e.faults, endpointFault{addr, err})
 			continue

@@ -149,6 +149,15 @@ func (c *conn) suspect(l *link) {
 	}
 }
 
+// suspectCertificate checks l if the node did not recognize the client. The check passes if a rotated
+// token has been reloaded. Otherwise it drops l, so that a new connection presents the current
+// client certificate.
+func (c *conn) suspectCertificate(l *link, r *callError) {
+	if r.reason == coordv1.Reason_REASON_UNAUTHENTICATED {
+		c.suspect(l)
+	}
+}
+
 func (c *conn) checkSuspects(ctx context.Context) {
 	for {
 		select {

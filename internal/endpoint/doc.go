@@ -16,8 +16,8 @@
 //     nodes belong to different clusters. It also fails if two running processes report the same node
 //     ID, which indicates that a data directory was copied.
 //   - Once a leader responds, the client gives the remaining endpoints another 100 ms. On a slow
-//     network, it extends this timeout to match the leader's response time. Endpoints that do not
-//     respond in time are not checked.
+//     network, it extends this timeout to match the leader's response time, up to one second.
+//     Endpoints that do not respond in time are not checked.
 //   - After this initial check, the client ignores nodes from other clusters.
 //   - A cluster restored from a backup is distinct from the original. Likewise, two clusters restored
 //     from the same etcd backup are distinct.
