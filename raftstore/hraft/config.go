@@ -47,8 +47,8 @@ type Config struct {
 	// 300 ms). A candidate starts a new election after ElectionTimeout (default 300 ms). A leader
 	// steps down if it cannot reach a majority for LeaseTimeout (default 200 ms).
 	//
-	// The defaults suit a LAN. The values must satisfy LeaseTimeout <= HeartbeatTimeout <=
-	// ElectionTimeout.
+	// The values must satisfy LeaseTimeout <= HeartbeatTimeout <= ElectionTimeout. They are minimums:
+	// the Engine extends them while the network or the disks are slow.
 	HeartbeatTimeout time.Duration
 	ElectionTimeout  time.Duration
 	LeaseTimeout     time.Duration
@@ -63,7 +63,8 @@ type Config struct {
 
 	// StallLimit is the timeout for a single write to the log store or stable store. The default is 2
 	// s. If a write takes longer, the node fails. This prevents a node with a hung disk from remaining
-	// the leader. In a cluster with fewer than three voters, the node only logs a warning.
+	// the leader. In a cluster with fewer than three voters, the node only logs a warning. The limit is
+	// up to three times as long on a disk that is consistently slow.
 	StallLimit time.Duration
 
 	// The engine takes a snapshot when the log has grown by SnapshotEntries (default 16,384) or
@@ -127,6 +128,9 @@ func (c Config) validate() error {
 	}
 	return errors.Join(errs...)
 }
+
+// rpcTimeout returns the timeout for RPCs on Stream, which must not expire before an election does.
+func (c Config) rpcTimeout() time.Duration { return max(rpcTimeout, 2*c.ElectionTimeout) }
 
 // maxAppendEntries limits the number of entries that raft puts into one request to a follower. Each entry already
 // has a batch of commands. See checkedTransport.extend for followers that are far behind.

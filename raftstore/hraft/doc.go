@@ -6,7 +6,7 @@
 //
 //	Engine.Append ─► raft ─┬─ transport      checkedTransport ─► raft.NetworkTransport ─► trackedStream
 //	                       ├─ log store      overlappedLog ─► failStopLog ─► checksumLog ─► cachedLog ─► diskLog (raft-wal)
-//	                       ├─ stable store   failStopStable ─► voteStore ─► raft-wal
+//	                       ├─ stable store   timedStable ─► failStopStable ─► voteStore ─► raft-wal
 //	                       ├─ snapshot store positionedStore ─► snapshotFileStore ─► raft's files
 //	                       └─ state machine  fsm ─► raftstore.Machine
 //
@@ -157,6 +157,20 @@
 //
 // The busy follower does not start an election either, because raft checks the election timer only
 // between RPCs, and every successful RPC from the leader resets the timer.
+//
+// # Adaptive timeouts
+//
+// raft's timeouts are fixed, so it cannot elect or keep a leader if votes or heartbeats always take longer.
+// adaptiveTimeouts extends the heartbeat, election and lease timeouts in two cases (TestSlowCluster):
+//
+//   - If a node is slow to store a term or a vote, or a vote is slow to arrive, the node backs off for
+//     long enough to let one election finish. The backoff ends early when the node follows a leader.
+//   - If three consecutive round trips to a peer are slow, the node adds twice the round-trip time. One
+//     fast round trip removes the extension.
+//
+// A request without a response extends nothing, so recovery from a partition is not delayed
+// (TestPartitionKeepsTimeoutsShort). The timeouts affect only availability. In particular, the leader
+// lease only decides when an isolated leader steps down; neither reads nor session leases rely on it.
 //
 // # A data race in raft
 //

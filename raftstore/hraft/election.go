@@ -22,7 +22,12 @@ func (t *checkedTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddres
 	if !isConsentRequest(a) {
 		t.preVoted.Store(&position{a.LastLogIndex, a.LastLogTerm})
 	}
-	return skipDeadConns(func() error { return t.WithPreVote.RequestPreVote(id, to, a, r) })
+	sent := time.Now()
+	err := skipDeadConns(func() error { return t.WithPreVote.RequestPreVote(id, to, a, r) })
+	if err == nil {
+		t.timeouts.observeRoundTrip(id, sent)
+	}
+	return err
 }
 
 // RequestVote implements [raft.Transport]. If the log has changed since the pre-vote, it does not send
@@ -40,7 +45,33 @@ func (t *checkedTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, 
 	if !t.state.isVoter(t.state.self) {
 		return errNoVote
 	}
-	return skipDeadConns(func() error { return t.Transport.RequestVote(id, to, a, r) })
+	sent := time.Now()
+	err := skipDeadConns(func() error { return t.Transport.RequestVote(id, to, a, r) })
+	if err == nil && r.Granted {
+		t.timeouts.backOff(time.Since(sent) * 3 / 2) // if this vote is too late, the next one will not be
+	}
+	return err
+}
+
+// A grantedVote is a vote for another node.
+type grantedVote struct {
+	term      uint64
+	candidate string
+}
+
+// protectElection may change raft's response to a request. While this node backs off, it grants pre-votes
+// only to the candidate that it voted for. raft would let other nodes interrupt a slow election.
+func (t *checkedTransport) protectElection(request, response any) {
+	switch c := request.(type) {
+	case *raft.RequestVoteRequest:
+		if r, ok := response.(*raft.RequestVoteResponse); ok && r.Granted {
+			t.voted = grantedVote{c.Term, string(c.ID)}
+		}
+	case *raft.RequestPreVoteRequest:
+		if r, ok := response.(*raft.RequestPreVoteResponse); ok && t.timeouts.isBackingOff() {
+			r.Granted = r.Granted && t.voted == grantedVote{t.state.raft.CurrentTerm(), string(c.ID)}
+		}
+	}
 }
 
 // TimeoutNow implements [raft.Transport].

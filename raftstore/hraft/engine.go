@@ -41,6 +41,8 @@ type Engine struct {
 	state     *latest.Value[raftstore.State]
 	failure   *failure
 	catchUp   *catchUpTracker
+	timeouts  *adaptiveTimeouts
+	writes    writeTimes
 
 	// Each of these channels holds one value, which wakes the goroutine that reads it.
 	observations chan raft.Observation // the leadership may have changed
@@ -85,6 +87,7 @@ func Open(cfg Config) (*Engine, error) {
 		state:        latest.New(raftstore.State{}),
 		failure:      newFailure(),
 		catchUp:      new(catchUpTracker),
+		timeouts:     newAdaptiveTimeouts(cfg),
 		observations: make(chan raft.Observation, 1),
 		progress:     make(chan struct{}, 1),
 		snapshotDue:  make(chan struct{}, 1),
@@ -95,7 +98,7 @@ func Open(cfg Config) (*Engine, error) {
 	}
 	if cfg.Stream != nil {
 		stream := &trackedStream{StreamLayer: cfg.Stream, onClosed: func() { signal(e.connClosed) }}
-		e.cfg.Transport = newTransport(stream, cfg.Logger)
+		e.cfg.Transport = newTransport(stream, cfg.rpcTimeout(), cfg.Logger)
 	}
 	e.fsm = newFSM(cfg.Machine, e.failure)
 	e.fsm.onApplied, e.fsm.unthrottled = e.onApplied, e.closeStarted
@@ -138,10 +141,10 @@ func (e *Engine) start() (err error) {
 	if err := deleteStaleLog(log, snapshots); err != nil {
 		return err
 	}
-	w := storeWriter{e.failure, e.cfg.StallLimit, e.toleratesStall}
+	w := storeWriter{e.failure, e.cfg.StallLimit, &e.writes, e.toleratesStall}
 	e.log = newOverlappedLog(failStopLog{log, w}, e.failure, e.numVoters)
-	e.transport = newCheckedTransport(e.cfg.Transport, e.log, e.onAppendEntries)
-	if err := e.startRaft(e.log, failStopStable{e.cfg.StableStore, w}, snapshots); err != nil {
+	e.transport = newCheckedTransport(e.cfg.Transport, e.log, e.timeouts, e.onAppendEntries)
+	if err := e.startRaft(e.log, timedStable{failStopStable{e.cfg.StableStore, w}, e.timeouts}, snapshots); err != nil {
 		e.log.close()
 		if reason := unreadable.get(); reason != nil {
 			err = fmt.Errorf("%w: %w", err, reason)
@@ -149,6 +152,7 @@ func (e *Engine) start() (err error) {
 		return err
 	}
 	e.started.Store(true)
+	e.timeouts.start(e.raft)
 	e.transport.serve(raftState{raft.ServerID(e.cfg.LocalID), e.raft, log, snapshots}, e.failure.report, e.consents)
 	return nil
 }
@@ -344,6 +348,7 @@ func (e *Engine) close() error {
 	<-drained
 	e.cancel()
 	e.background.Wait()
+	e.timeouts.stop()
 	e.log.close()
 	return err
 }

@@ -141,6 +141,7 @@ func (e *Engine) campaignAgainst(ctx context.Context, dead deadLeader) {
 			return
 		}
 		if 1+e.countConsents(dead, others) > voters/2 {
+			e.dead.Store(nil) // do not consent to a second candidate while the new term is being stored
 			e.transport.campaign(dead.id)
 			return
 		}

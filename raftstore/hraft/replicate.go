@@ -36,8 +36,8 @@ var (
 func (t *checkedTransport) AppendEntries(id raft.ServerID, address raft.ServerAddress, a *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
 	<-t.serving
 	to := raft.Server{ID: id, Address: address}
-	if a.PrevLogEntry == 0 && len(a.Entries) == 0 { // a heartbeat
-		return t.send(to, a, r)
+	if isHeartbeat(a) {
+		return t.sendHeartbeat(to, a, r)
 	}
 	if !t.state.isVoter(id) && !t.awaitFirstCommit(a.Term) {
 		return errDeposed
@@ -103,6 +103,20 @@ func (t *checkedTransport) send(to raft.Server, a *raft.AppendEntriesRequest, r 
 		return errDeposed
 	}
 	return t.Transport.AppendEntries(to.ID, to.Address, a, r)
+}
+
+func isHeartbeat(a *raft.AppendEntriesRequest) bool {
+	return a.PrevLogEntry == 0 && len(a.Entries) == 0
+}
+
+// sendHeartbeat is like send, but also measures the round-trip time.
+func (t *checkedTransport) sendHeartbeat(to raft.Server, a *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
+	sent := time.Now()
+	err := t.send(to, a, r)
+	if err == nil {
+		t.timeouts.observeRoundTrip(to.ID, sent)
+	}
+	return err
 }
 
 // probe sends empty requests until the follower responds. If the term ends, the follower is removed,

@@ -89,6 +89,7 @@ func (e *Engine) updateState(ctx context.Context) {
 		e.state.Set(raftstore.State{Term: state.Term, CaughtUp: state.CaughtUp})
 	}()
 	for {
+		e.timeouts.update()
 		e.state.Set(e.readState())
 		select {
 		case <-e.observations:
@@ -137,6 +138,7 @@ func (e *Engine) onAppendEntries(a *raft.AppendEntriesRequest) {
 	if a.LeaderCommitIndex > e.committed.Load() { // messages come one after the other, and Stats need not be exact
 		e.committed.Store(a.LeaderCommitIndex)
 	}
+	e.timeouts.observeLeader(a)
 	if e.catchUp.observe(a) {
 		signal(e.progress)
 	}

@@ -91,6 +91,7 @@ func (s failStopStable) exitOnError(err error) error {
 type storeWriter struct {
 	failure    *failure
 	stallLimit time.Duration // for one write
+	times      *writeTimes
 
 	// tolerate is asked about a write that has taken stallLimit, and again after each further stallLimit. If it is
 	// nil or returns false, the write has failed.
@@ -103,9 +104,10 @@ func (w storeWriter) write(operation string, write func() error) error {
 	if err := w.failure.get(); err != nil {
 		return err
 	}
-	t := w.startStallTimer(operation)
+	began, t := time.Now(), w.startStallTimer(operation)
 	err := write()
 	t.stop()
+	w.times.add(time.Since(began))
 	if err != nil {
 		err = fmt.Errorf("%s: %w", operation, err)
 		w.failure.report(err)
@@ -139,58 +141,6 @@ func (f *failure) get() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.err
-}
-
-var errStalled = errors.New("the disk has not responded")
-
-// stallSteps is the number of timers that must expire, one after the other, before a write counts as
-// stalled. If the process was suspended (SIGSTOP, or a virtual machine that moves), only one timer has
-// expired when it continues, however long that took.
-const stallSteps = 4
-
-// A stallTimer reports a failure if a write takes too long. raft sends heartbeats while its write hangs,
-// so that such a leader could write nothing, but would keep the leadership. Nothing can cancel the write;
-// only Engine.Close waits for it.
-type stallTimer struct {
-	storeWriter
-	operation string
-
-	mu        sync.Mutex
-	timer     *time.Timer
-	stepsLeft int // 0 if the write has stalled or returned
-}
-
-func (w storeWriter) startStallTimer(operation string) *stallTimer {
-	s := &stallTimer{storeWriter: w, operation: operation, stepsLeft: stallSteps}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.timer = time.AfterFunc(s.stallLimit/stallSteps, s.tick) // stop ends it
-	return s
-}
-
-func (s *stallTimer) tick() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.stepsLeft == 0 {
-		return
-	}
-	if s.stepsLeft--; s.stepsLeft == 0 {
-		stall := fmt.Errorf("%s: %w for %v", s.operation, errStalled, s.stallLimit)
-		if s.tolerate == nil || !s.tolerate(stall) {
-			s.failure.report(stall)
-			return
-		}
-		s.stepsLeft = stallSteps
-	}
-	s.timer.Reset(s.stallLimit / stallSteps)
-}
-
-// stop is called when the write has returned.
-func (s *stallTimer) stop() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.stepsLeft = 0
-	s.timer.Stop()
 }
 
 // Each entry has a checksum in its Extensions. The leader that makes the entry adds it, and all nodes

@@ -81,7 +81,7 @@ func TestFailStopStores(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			store := &brokenStore{InmemStore: raft.NewInmemStore()}
 			f := newFailure()
-			l, s := failStopLog{store, storeWriter{f, time.Hour, nil}}, failStopStable{store, storeWriter{f, time.Hour, nil}}
+			l, s := failStopLog{store, storeWriter{f, time.Hour, new(writeTimes), nil}}, failStopStable{store, storeWriter{f, time.Hour, new(writeTimes), nil}}
 			if err := l.StoreLog(&raft.Log{Index: 1}); err != nil || !returns(func() { test.do(l, s) }) {
 				t.Fatalf("the store works, but the error is %v, or the call did not return", err)
 			}
@@ -114,7 +114,7 @@ func TestFailStopStores(t *testing.T) {
 // raft.ErrLogNotFound is no failure.
 func TestNotFoundIsNoFailure(t *testing.T) {
 	f := newFailure()
-	err := failStopLog{raft.NewInmemStore(), storeWriter{f, time.Hour, nil}}.GetLog(5, new(raft.Log))
+	err := failStopLog{raft.NewInmemStore(), storeWriter{f, time.Hour, new(writeTimes), nil}}.GetLog(5, new(raft.Log))
 	if !errors.Is(err, raft.ErrLogNotFound) || f.get() != nil {
 		t.Errorf("get: %v, failure: %v", err, f.get())
 	}
@@ -124,7 +124,7 @@ func TestNotFoundIsNoFailure(t *testing.T) {
 // that is. The write does not count as stalled.
 func TestStallSteps(t *testing.T) {
 	f := newFailure()
-	s := storeWriter{f, time.Hour, nil}.startStallTimer("write")
+	s := storeWriter{f, time.Hour, new(writeTimes), nil}.startStallTimer("write")
 	for range stallSteps - 1 {
 		s.tick()
 	}
@@ -135,7 +135,7 @@ func TestStallSteps(t *testing.T) {
 	if err := f.get(); !errors.Is(err, errStalled) {
 		t.Errorf("the node failed with %v", err)
 	}
-	s = storeWriter{newFailure(), time.Hour, nil}.startStallTimer("write")
+	s = storeWriter{newFailure(), time.Hour, new(writeTimes), nil}.startStallTimer("write")
 	s.stop()
 	for range stallSteps {
 		s.tick() // a timer that expired just before stop
@@ -174,7 +174,7 @@ func TestFault11DamagedEntry(t *testing.T) {
 			t.Errorf("the store alone returned %v", err) // it does not notice the damage
 		}
 		f := newFailure()
-		guarded := failStopLog{checksumLog{damaged}, storeWriter{f, time.Hour, nil}}
+		guarded := failStopLog{checksumLog{damaged}, storeWriter{f, time.Hour, new(writeTimes), nil}}
 		if err := guarded.GetLog(1, new(raft.Log)); err != nil {
 			t.Errorf("entry 1: %v", err)
 		}

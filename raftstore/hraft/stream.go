@@ -25,16 +25,16 @@ func NewTransport(stream raft.StreamLayer, logger *slog.Logger) *raft.NetworkTra
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
 	}
-	return newTransport(&trackedStream{StreamLayer: stream}, logger)
+	return newTransport(&trackedStream{StreamLayer: stream}, rpcTimeout, logger)
 }
 
-func newTransport(stream *trackedStream, logger *slog.Logger) *raft.NetworkTransport {
+func newTransport(stream *trackedStream, timeout time.Duration, logger *slog.Logger) *raft.NetworkTransport {
 	stream.conns = make(map[net.Conn]struct{})
 	return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream:                  stream,
 		Logger:                  newHCLog(logger),
 		MaxPool:                 poolSize,
-		Timeout:                 rpcTimeout,
+		Timeout:                 timeout,
 		MsgpackUseNewTimeFormat: true,
 	})
 }

@@ -19,7 +19,8 @@ var (
 
 // Transfer implements [raftstore.Engine], following section 3.10 of Ongaro's dissertation. The leader
 // stops accepting proposals, waits for the target's log to match its own, and tells the target to
-// start an election. Each step may take up to Config.ElectionTimeout.
+// start an election. Each step may take up to Config.ElectionTimeout, or longer if the network or the
+// disks are slow.
 //
 // Transfer first checks that the target has caught up. This avoids interrupting proposals when the
 // target is down or far behind.
@@ -56,7 +57,7 @@ func (e *Engine) transfer(ctx context.Context, id raft.ServerID) error {
 	defer e.proposals.open()
 	select {
 	case <-idle:
-	case <-time.After(e.cfg.ElectionTimeout): // the entries are in the log by now, and only their results are late
+	case <-time.After(e.transferTimeout()): // the entries are in the log by now, and only their results are late
 	case <-ctx.Done():
 	}
 	if _, err := e.awaitUpToDate(ctx, term, []raft.Server{target}); err != nil {
@@ -65,9 +66,16 @@ func (e *Engine) transfer(ctx context.Context, id raft.ServerID) error {
 	return e.handOver(ctx, term, target)
 }
 
+// transferTimeout returns the timeout for one step of a transfer. A step can include a new connection with
+// TLS, which takes several round trips, or the target's term and vote, which take two syncs each.
+func (e *Engine) transferTimeout() time.Duration {
+	extension := e.timeouts.election() - e.cfg.ElectionTimeout
+	return e.cfg.ElectionTimeout + 4*extension + 6*e.writes.typical()
+}
+
 // awaitUpToDate returns the first of the nodes that confirms that it has all entries that are now in the log.
 func (e *Engine) awaitUpToDate(ctx context.Context, term uint64, nodes []raft.Server) (raft.Server, error) {
-	limited, cancel := context.WithTimeout(ctx, e.cfg.ElectionTimeout)
+	limited, cancel := context.WithTimeout(ctx, e.transferTimeout())
 	defer cancel()
 	found := make(chan raft.Server, len(nodes))
 	for _, s := range nodes {
@@ -93,7 +101,7 @@ func (e *Engine) awaitUpToDate(ctx context.Context, term uint64, nodes []raft.Se
 
 // handOver tells a node to campaign, and waits until this one no longer leads in the term.
 func (e *Engine) handOver(ctx context.Context, term uint64, to raft.Server) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, e.cfg.ElectionTimeout, errNoTakeover)
+	ctx, cancel := context.WithTimeoutCause(ctx, e.transferTimeout(), errNoTakeover)
 	defer cancel()
 	e.spawn(func() { // the state shows whether the request arrived
 		_ = e.transport.TimeoutNow(to.ID, to.Address, &raft.TimeoutNowRequest{RPCHeader: e.header()}, new(raft.TimeoutNowResponse))

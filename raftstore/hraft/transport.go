@@ -46,11 +46,13 @@ type checkedTransport struct {
 	own             chan raft.RPC                    // from this node
 	onAppendEntries func(*raft.AppendEntriesRequest) // called before raft gets the message
 	log             *overlappedLog
+	timeouts        *adaptiveTimeouts
 	state           raftState
 	fail            func(error)                            // stops this node
 	consents        func(*raft.RequestPreVoteRequest) bool // see isConsentRequest
 
 	preVoted atomic.Pointer[position] // the end of the log at the last pre-vote; see RequestVote
+	voted    grantedVote              // the last one; only run uses it
 
 	serving  chan struct{} // closed when serve has set state, fail and consents
 	closing  sync.Once
@@ -61,7 +63,7 @@ type checkedTransport struct {
 
 // newCheckedTransport returns a transport that neither gives an RPC to raft nor sends entries before serve is
 // called.
-func newCheckedTransport(t raft.Transport, log *overlappedLog, onAppendEntries func(*raft.AppendEntriesRequest)) *checkedTransport {
+func newCheckedTransport(t raft.Transport, log *overlappedLog, timeouts *adaptiveTimeouts, onAppendEntries func(*raft.AppendEntriesRequest)) *checkedTransport {
 	preVote, _ := t.(raft.WithPreVote) // Config.validate has checked it
 	return &checkedTransport{
 		Transport:       t,
@@ -71,6 +73,7 @@ func newCheckedTransport(t raft.Transport, log *overlappedLog, onAppendEntries f
 		own:             make(chan raft.RPC),
 		onAppendEntries: onAppendEntries,
 		log:             log,
+		timeouts:        timeouts,
 		serving:         make(chan struct{}),
 		stop:            make(chan struct{}),
 		done:            make(chan struct{}),
@@ -140,6 +143,7 @@ func (t *checkedTransport) handle(rpc raft.RPC, response chan raft.RPCResponse) 
 			t.fail(errStaleLogEnd)
 		}
 	}
+	t.protectElection(rpc.Command, r.Response)
 	rpc.Respond(r.Response, r.Error)
 	return next, true
 }

@@ -19,7 +19,7 @@ func raftBugs() []bug {
 			dir + "transport.go", "			t.fail(errStaleLogEnd)\n", "",
 		}}},
 		{"raft-4-stall", "a leader whose disk hangs keeps its leadership", tests + "TestFault4StalledDisk", []edit{{
-			dir + "stores.go", "if s.stepsLeft--; s.stepsLeft == 0 {", "if s.stepsLeft == 0 {",
+			dir + "stall.go", "if s.stepsLeft--; s.stepsLeft == 0 {", "if s.stepsLeft == 0 {",
 		}}},
 		{"raft-5-write", "a failed write is retried", tests + "TestFault5WriteError", []edit{{
 			dir + "stores.go", "		err = fmt.Errorf(\"%s: %w\", operation, err)\n		w.failure.report(err)\n", "		err = fmt.Errorf(\"%s: %w\", operation, err)\n",
@@ -235,6 +235,9 @@ func campaignBugs() []bug {
 		}}},
 		{"raft-24-candidate", "a candidate that has heard from a leader never votes for another node", tests + "TestFault24CandidateKnowsLeader", []edit{{
 			election, "s.raft.State() != raft.Candidate {", "s.raft.State() != raft.Shutdown {",
+		}}},
+		{"election-without-backoff", "no leader is elected if votes take longer than the election timeout", tests + "TestSlowCluster", []edit{{
+			"raftstore/hraft/timeouts.go", "	if next != a.applied {", "	if false {",
 		}}},
 		{"raft-dead-conns", "a connection to an earlier process of a node costs an election", tests + "TestTransferAfterRestarts", []edit{{
 			election, "dead == poolSize", "dead == 0",

@@ -1,0 +1,216 @@
+package hraft
+
+import (
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+const (
+	// maxNetworkAllowance limits how much a slow network adds to each timeout.
+	maxNetworkAllowance = 2 * time.Second
+
+	// roundTripLifetime is how long a peer's round-trip time applies after its last measurement.
+	roundTripLifetime = 5 * time.Second
+)
+
+// adaptiveTimeouts extends raft's heartbeat, election and lease timeouts while the network or the disks
+// are slow. See "Adaptive timeouts" in the package documentation.
+type adaptiveTimeouts struct {
+	base       raft.Config
+	maxBackoff time.Duration
+
+	mu         sync.Mutex
+	raft       *raft.Raft // nil before start and after stop
+	applied    raftTimeouts
+	expiry     *time.Timer // calls update while the timeouts are extended
+	peers      map[raft.ServerID]roundTrips
+	heartbeat  time.Time // when the last heartbeat arrived
+	backoff    time.Duration
+	backoffEnd time.Time
+}
+
+// roundTrips holds the latest round-trip times to a peer. Only the shortest counts, and they do not
+// overlap in time, so a single partition or pause does not look like a slow network.
+type roundTrips struct {
+	samples [3]time.Duration // newest first
+	ended   time.Time        // of the newest
+}
+
+func newAdaptiveTimeouts(cfg Config) *adaptiveTimeouts {
+	return &adaptiveTimeouts{
+		base:       *cfg.raft(),
+		maxBackoff: cfg.rpcTimeout(), // no vote arrives later
+		applied:    raftTimeouts{cfg.HeartbeatTimeout, cfg.ElectionTimeout, cfg.LeaseTimeout},
+		peers:      make(map[raft.ServerID]roundTrips),
+	}
+}
+
+func (a *adaptiveTimeouts) start(r *raft.Raft) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.raft, a.expiry = r, time.AfterFunc(roundTripLifetime, a.update)
+}
+
+func (a *adaptiveTimeouts) stop() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.raft = nil
+	a.expiry.Stop()
+}
+
+// observeRoundTrip records that a peer has just responded to a request that needs no disk write.
+func (a *adaptiveTimeouts) observeRoundTrip(id raft.ServerID, sent time.Time) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	now, p := time.Now(), a.peers[id]
+	if sent.Before(p.ended) {
+		p.samples[0] = min(p.samples[0], now.Sub(sent))
+	} else {
+		p = roundTrips{[...]time.Duration{now.Sub(sent), p.samples[0], p.samples[1]}, now}
+	}
+	a.peers[id] = p
+	a.updateLocked()
+}
+
+// observeLeader lets a follower, which sends no requests, measure the round-trip time. The leader sends
+// each heartbeat at least a tenth of HeartbeatTimeout after it received the response to the previous one.
+func (a *adaptiveTimeouts) observeLeader(r *raft.AppendEntriesRequest) {
+	if !isHeartbeat(r) || len(r.Leader) == 0 { //nolint:staticcheck // raft's heartbeats set this field, and those of Confirm do not
+		return
+	}
+	a.mu.Lock()
+	previous := a.heartbeat
+	a.heartbeat = time.Now()
+	a.mu.Unlock()
+	if !previous.IsZero() {
+		a.observeRoundTrip(raft.ServerID(r.ID), previous.Add(a.base.HeartbeatTimeout/10))
+	}
+}
+
+// backOff postpones the next election by d plus jitter. It does nothing if there is a leader, or if the
+// configured timeout leaves enough time.
+func (a *adaptiveTimeouts) backOff(d time.Duration) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.raft == nil || d < a.base.ElectionTimeout/2 {
+		return
+	}
+	if _, leader := a.raft.LeaderWithID(); leader != "" {
+		return
+	}
+	d = min(d, a.maxBackoff) + rand.N(a.base.ElectionTimeout)
+	if end := time.Now().Add(d); end.After(a.backoffEnd) {
+		a.backoff, a.backoffEnd = d, end
+		a.updateLocked()
+	}
+}
+
+func (a *adaptiveTimeouts) isBackingOff() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.backoff > 0
+}
+
+// election returns the current election timeout.
+func (a *adaptiveTimeouts) election() time.Duration {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.applied.election
+}
+
+// update recomputes the timeouts. It must be called when the leader changes.
+func (a *adaptiveTimeouts) update() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.updateLocked()
+}
+
+func (a *adaptiveTimeouts) updateLocked() {
+	if a.raft == nil {
+		return
+	}
+	role, remaining := a.raft.State(), time.Until(a.backoffEnd)
+	if role == raft.Leader {
+		remaining += a.maxBackoff // it needs the longer lease until it has reached and measured its followers
+	}
+	if _, leader := a.raft.LeaderWithID(); role == raft.Follower && leader != "" || remaining <= 0 {
+		a.backoff, a.backoffEnd = 0, time.Time{}
+	}
+	extra := a.backoff + a.networkAllowance()
+	next := raftTimeouts{a.base.HeartbeatTimeout + extra, a.base.ElectionTimeout + extra, a.base.LeaderLeaseTimeout + extra}
+	if role == raft.Leader {
+		next.heartbeat = a.base.HeartbeatTimeout // it determines how often the leader sends heartbeats
+	}
+	if next != a.applied {
+		next.apply(a.raft, a.base, next.heartbeat < a.applied.heartbeat || role == raft.Candidate)
+		a.applied = next
+	}
+	if a.backoff > 0 {
+		a.expiry.Reset(remaining)
+	} else if extra > 0 {
+		a.expiry.Reset(roundTripLifetime)
+	}
+}
+
+// networkAllowance returns twice the round-trip time to the slowest peer. It rounds down to whole leases,
+// so the result changes rarely, and is zero on a network for which the configured timeouts suffice.
+func (a *adaptiveTimeouts) networkAllowance() time.Duration {
+	var slowest time.Duration
+	for id, p := range a.peers {
+		switch age := time.Since(p.ended); {
+		case age < roundTripLifetime:
+			slowest = max(slowest, slices.Min(p.samples[:]))
+		case age > time.Hour: // the peer may have been removed
+			delete(a.peers, id)
+		}
+	}
+	return min(2*slowest, maxNetworkAllowance).Truncate(a.base.LeaderLeaseTimeout)
+}
+
+type raftTimeouts struct{ heartbeat, election, lease time.Duration }
+
+// apply sets the timeouts of a running node. It takes the same steps as raft's ReloadConfig, which can
+// neither change the lease nor extend an election that is in progress.
+func (t raftTimeouts) apply(r *raft.Raft, cfg raft.Config, restartTimers bool) {
+	cfg.HeartbeatTimeout, cfg.ElectionTimeout, cfg.LeaderLeaseTimeout = t.heartbeat, t.election, t.lease
+	raftField[atomic.Value](r, "conf").Store(cfg)
+	if restartTimers {
+		signal(*raftField[chan struct{}](r, "followerNotifyCh"))
+		signal(*raftField[chan struct{}](r, "leaderNotifyCh"))
+	}
+}
+
+// raftField returns a pointer to an unexported field of r, or nil if the field's type is not T.
+func raftField[T any](r *raft.Raft, name string) *T {
+	field := reflect.ValueOf(r).Elem().FieldByName(name)
+	pointer, _ := reflect.TypeAssert[*T](reflect.NewAt(field.Type(), field.Addr().UnsafePointer()))
+	return pointer
+}
+
+// A timedStable backs off when this node is slow to store a term or a vote.
+type timedStable struct {
+	raft.StableStore
+	timeouts *adaptiveTimeouts
+}
+
+// Set implements [raft.StableStore].
+func (s timedStable) Set(key, value []byte) error {
+	defer s.observe(time.Now())
+	return s.StableStore.Set(key, value)
+}
+
+// SetUint64 implements [raft.StableStore].
+func (s timedStable) SetUint64(key []byte, value uint64) error {
+	defer s.observe(time.Now())
+	return s.StableStore.SetUint64(key, value)
+}
+
+// observe allows for the three writes that can follow in an election: the candidate's vote, and a voter's
+// term and vote.
+func (s timedStable) observe(began time.Time) { s.timeouts.backOff(3 * time.Since(began)) }

@@ -1,0 +1,163 @@
+package hraft_test
+
+import (
+	"context"
+	"net"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"coordd.dev/raftstore"
+	"coordd.dev/raftstore/hraft"
+)
+
+// A slowStable takes two syncs to store a term or a vote, like the store on a real disk.
+type slowStable struct {
+	raft.StableStore
+	sync time.Duration
+}
+
+func (s slowStable) Set(key, value []byte) error {
+	time.Sleep(2 * s.sync)
+	return s.StableStore.Set(key, value)
+}
+
+func (s slowStable) SetUint64(key []byte, value uint64) error {
+	if string(key) == "CurrentTerm" {
+		time.Sleep(2 * s.sync)
+	}
+	return s.StableStore.SetUint64(key, value)
+}
+
+// A tlsLikeStream adds the two round trips of the TLS and peer handshakes to each new connection.
+type tlsLikeStream struct {
+	raft.StreamLayer
+	roundTrip time.Duration
+}
+
+func (s tlsLikeStream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	time.Sleep(2 * s.roundTrip)
+	return s.StreamLayer.Dial(to, timeout)
+}
+
+// awaitCommit waits until a node other than except commits an entry, and returns it with its term.
+func awaitCommit(t *testing.T, c *memCluster, except int, limit time.Duration) (leader int, term uint64) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), limit)
+	defer cancel()
+	for began := time.Now(); ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
+		for i, e := range c.engines {
+			if state, _ := e.State(); state.Leader && i != except {
+				if _, _, err := e.Append(ctx, raftstore.AppendEntry(nil, raftstore.Entry{Term: state.Term})); err == nil {
+					t.Logf("commit in term %d after %v", state.Term, time.Since(began))
+					return i, state.Term
+				}
+			}
+		}
+	}
+	t.Fatalf("no entry was committed within %v", limit)
+	return 0, 0
+}
+
+// awaitStableLeader waits until a node other than except stays the leader for longer than any backoff lasts.
+// A rival's election may still be in progress when a node wins, so the first leaders need not last.
+func awaitStableLeader(t *testing.T, c *memCluster, except int) int {
+	t.Helper()
+	for range 3 {
+		leader, term := awaitCommit(t, c, except, 5*time.Minute)
+		time.Sleep(7 * time.Second)
+		if state, _ := c.engines[leader].State(); state.Leader && state.Term == term {
+			appendAs(t, c.engines[leader], term)
+			return leader
+		}
+	}
+	t.Fatal("the leader keeps changing")
+	return 0
+}
+
+// A slow cluster elects a leader, keeps it, and replaces it after a transfer, a crash and a partition.
+func TestSlowCluster(t *testing.T) {
+	const slow, far = 500 * time.Millisecond, 300 * time.Millisecond
+	for name, test := range map[string]struct {
+		syncs     []time.Duration // by node
+		roundTrip time.Duration
+	}{
+		"disks":      {[]time.Duration{slow, slow, slow}, 0},
+		"five disks": {[]time.Duration{slow, slow, slow, slow, slow}, 0},
+		"two disks":  {[]time.Duration{slow, 0, slow}, 0},
+		"network":    {[]time.Duration{0, 0, 0}, far},
+		"both":       {[]time.Duration{slow, slow, slow}, far},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newMemCluster(t, len(test.syncs)).(*memCluster)
+				c.network.Latency = func(_, _ string) time.Duration { return test.roundTrip / 2 }
+				c.tune = func(i int, cfg *hraft.Config) {
+					withSlowDisk(test.syncs[i], 0)(i, cfg)
+					cfg.StableStore = slowStable{cfg.StableStore, test.syncs[i]}
+					cfg.Stream = tlsLikeStream{cfg.Stream, test.roundTrip}
+				}
+				for i := range c.engines {
+					restart(t, c, i)
+				}
+				defer closeAll(t, c.engines)
+				leader := awaitStableLeader(t, c, -1)
+				if test.syncs[0] == test.syncs[1] { // a leader knows only the speed of its own disk
+					if err := c.engines[leader].Transfer(t.Context(), ""); err != nil {
+						t.Fatal(err)
+					}
+				}
+				killed := awaitStableLeader(t, c, -1)
+				c.Kill(killed)
+				leader = awaitStableLeader(t, c, killed)
+				restart(t, c, killed)
+				time.Sleep(5 * time.Second)
+				c.network.Isolate(host(leader))
+				awaitStableLeader(t, c, leader)
+				if state, _ := c.engines[leader].State(); state.Leader {
+					t.Error("the isolated leader has not stepped down")
+				}
+			})
+		})
+	}
+}
+
+func expectDefaultTimeouts(t *testing.T, c *memCluster) {
+	t.Helper()
+	for i, e := range c.engines {
+		if got := e.Raft().ReloadableConfig(); got.HeartbeatTimeout != 300*time.Millisecond || got.ElectionTimeout != 300*time.Millisecond {
+			t.Fatalf("node %d has extended timeouts: %+v", i, got)
+		}
+	}
+}
+
+func TestPartitionKeepsTimeoutsShort(t *testing.T) {
+	withCluster(t, 3, func(t *testing.T, c *memCluster, _ int, _ raftstore.State) {
+		c.Partition()
+		time.Sleep(20 * time.Second)
+		c.Heal()
+		for range 100 {
+			expectDefaultTimeouts(t, c)
+			time.Sleep(10 * time.Millisecond)
+		}
+		awaitCommit(t, c, -1, 4*time.Second)
+	})
+}
+
+func TestTimeoutsRecoverWithTheNetwork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var delay atomic.Int64
+		delay.Store(int64(150 * time.Millisecond))
+		c := newMemCluster(t, 3).(*memCluster)
+		c.network.Latency = func(_, _ string) time.Duration { return time.Duration(delay.Load()) }
+		startAll(t, c)
+		defer closeAll(t, c.engines)
+		awaitCommit(t, c, -1, time.Minute)
+		delay.Store(0)
+		time.Sleep(7 * time.Second)
+		expectDefaultTimeouts(t, c)
+	})
+}
