@@ -37,6 +37,7 @@ type Config struct {
 	SnapshotEntries  uint64 // 0: the engine's default
 	SnapshotInterval time.Duration
 	DiskStallLimit   time.Duration // 0: the engine's default
+	ElectionTimeout  time.Duration // 0: the engine's default
 
 	BackupDir      string // empty: no scheduled backups
 	BackupInterval time.Duration

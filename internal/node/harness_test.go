@@ -116,6 +116,12 @@ func memoryConfig(t *testing.T, number int) Config {
 // startInMemory runs a node whose ports are on a network in memory.
 func startInMemory(t *testing.T, memory *hrafttest.Network, cfg Config) *process {
 	t.Helper()
+	return startWithSetupTime(t, memory, cfg, 0)
+}
+
+// startWithSetupTime is like startInMemory, but delays each connection to another node.
+func startWithSetupTime(t *testing.T, memory *hrafttest.Network, cfg Config, setup time.Duration) *process {
+	t.Helper()
 	listen := func(address string) net.Listener {
 		l, err := memory.Listen(address)
 		if err != nil {
@@ -126,7 +132,12 @@ func startInMemory(t *testing.T, memory *hrafttest.Network, cfg Config) *process
 	p := startNode(t, cfg, &Ports{
 		Client: listen(cfg.ListenClient), Peer: listen(cfg.ListenPeer), Admin: listen(cfg.ListenAdmin), Redis: listen(cfg.ListenRedis),
 		DialPeer: func(ctx context.Context, address string) (net.Conn, error) {
-			return memory.Dial(ctx, cfg.ListenPeer, address)
+			select {
+			case <-time.After(setup):
+				return memory.Dial(ctx, cfg.ListenPeer, address)
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
 		},
 	})
 	p.connect = func(ctx context.Context, _, address string) (net.Conn, error) {

@@ -41,6 +41,9 @@ func (n *Node) openRaft(ctx context.Context) (raftstore.Engine, io.Closer, error
 		SnapshotEntries:  n.cfg.SnapshotEntries,
 		SnapshotInterval: n.cfg.SnapshotInterval,
 		StallLimit:       n.cfg.DiskStallLimit,
+		HeartbeatTimeout: n.cfg.ElectionTimeout,
+		ElectionTimeout:  n.cfg.ElectionTimeout,
+		LeaseTimeout:     n.cfg.ElectionTimeout * 2 / 3,
 	})
 	if err != nil {
 		return nil, nil, errors.Join(err, disk.Close())

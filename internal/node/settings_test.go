@@ -89,6 +89,7 @@ func TestPrecedence(t *testing.T) {
 		Etcd:                EtcdConfig{Prefix: DefaultEtcdPrefix},
 		MaxStreamsPerClient: 8_192, MaxCallsPerClient: 4_096,
 		SnapshotEntries: 7, SnapshotInterval: 30 * time.Second, BackupInterval: 24 * time.Hour, BackupKeep: 7, DiskStallLimit: 2 * time.Second,
+		ElectionTimeout: 300 * time.Millisecond,
 	}
 	if diff := cmp.Diff(want, got, cmp.AllowUnexported(Config{})); diff != "" {
 		t.Error(diff)

@@ -50,7 +50,7 @@ func (f *tokenFloor) askClocks(ctx context.Context) (offset time.Duration, agree
 	others := slices.DeleteFunc(slices.Clone(n.members()), func(m raftstore.Member) bool { return !m.Voter || m.ID == n.identity.NodeID() })
 	var asking sync.WaitGroup
 	defer asking.Wait()
-	ctx, cancel := context.WithTimeout(ctx, clockTimeout)
+	ctx, cancel := context.WithTimeout(ctx, clockTimeout+n.mux.SetupAllowance())
 	defer cancel()
 	clocks := make(chan int64, len(others))
 	for _, m := range others {

@@ -16,7 +16,10 @@ import (
 const (
 	minSnapshotInterval = 5 * time.Millisecond   // raft's own limit
 	minStallLimit       = 100 * time.Millisecond // a healthy disk writes faster
-	minEtcdQuota        = 1 << 30                // the log alone may take a fifth of it
+
+	minElectionTimeout = 100 * time.Millisecond
+	maxElectionTimeout = 10 * time.Second
+	minEtcdQuota       = 1 << 30 // the log alone may take a fifth of it
 )
 
 // Validate returns all errors in the settings that can be found before anything is opened.
@@ -55,6 +58,9 @@ func (c *Config) Validate() error {
 	}
 	if c.DiskStallLimit != 0 && c.DiskStallLimit < minStallLimit {
 		fail("--disk-stall-limit %v: must be at least %v", c.DiskStallLimit, minStallLimit)
+	}
+	if c.ElectionTimeout != 0 && (c.ElectionTimeout < minElectionTimeout || c.ElectionTimeout > maxElectionTimeout) {
+		fail("--election-timeout %v: must be from %v to %v", c.ElectionTimeout, minElectionTimeout, maxElectionTimeout)
 	}
 	if c.MaxTTL != 0 && (c.MaxTTL < server.DefaultTTL || c.MaxTTL > server.LongestTTL) {
 		fail("--max-ttl %v: must be from %v (the default client TTL) to %v", c.MaxTTL, server.DefaultTTL, server.LongestTTL)

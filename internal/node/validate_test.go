@@ -56,6 +56,9 @@ func TestValidate(t *testing.T) {
 		{[]string{"--snapshot-interval", "1ms"}, "--snapshot-interval 1ms: must be at least 5ms"},
 		{[]string{"--disk-stall-limit", "99ms"}, "--disk-stall-limit 99ms: must be at least 100ms"},
 		{[]string{"--disk-stall-limit", "1m"}, ""},
+		{[]string{"--election-timeout", "99ms"}, "--election-timeout 99ms: must be from 100ms to 10s"},
+		{[]string{"--election-timeout", "11s"}, "--election-timeout 11s: must be from 100ms to 10s"},
+		{[]string{"--election-timeout", "2s"}, ""},
 	}
 	for _, tt := range tests {
 		t.Run(strings.Join(tt.args, " "), func(t *testing.T) { wantConfigError(t, tt.args, tt.want) })

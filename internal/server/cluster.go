@@ -250,7 +250,7 @@ func (c *cluster) TransferLeader(ctx context.Context, req *coordv1.TransferLeade
 // handTo hands leadership to a node, or to any voter if to is empty. It returns the id of the new
 // leader.
 func (c *cluster) handTo(ctx context.Context, action, to string) (leader string, err error) {
-	limited, cancel := context.WithTimeout(ctx, transferLimit)
+	limited, cancel := context.WithTimeout(ctx, transferLimit+c.cfg.SetupAllowance())
 	defer cancel()
 	failpoint.Here(failpoint.TransferUnasked)
 	switch err := c.cfg.Log.Engine().Transfer(limited, to); {
@@ -262,6 +262,8 @@ func (c *cluster) handTo(ctx context.Context, action, to string) (leader string,
 		return "", c.changeFailed(ctx, action, err)
 	}
 	failpoint.Here(failpoint.TransferDone)
+	election, stop := context.WithTimeout(ctx, electionLimit)
+	defer stop()
 	for {
 		l, changed := c.cfg.Log.Leadership()
 		if l.LeaderID != "" && l.LeaderID != c.cfg.NodeID {
@@ -271,7 +273,7 @@ func (c *cluster) handTo(ctx context.Context, action, to string) (leader string,
 		case <-changed:
 		case <-c.stopping:
 			return "", apierror.Stopping()
-		case <-limited.Done():
+		case <-election.Done():
 			return "", apierror.NoLeader(action, "")
 		}
 	}

@@ -84,6 +84,9 @@ type Config struct {
 	Heard func(nodeID string) string
 	// Contact returns what this node knows about another member. It does not block, and may be nil.
 	Contact func(nodeID string) membership.Contact
+	// SetupAllowance returns the time to add to the timeouts of Locate, Dial and Ask, because connecting
+	// to other nodes is slow. It may be nil.
+	SetupAllowance func() time.Duration
 	// TLS is required of the connections of clients, unless it is nil. It does not apply to listeners
 	// from admission.FromNodes, nor to connections that have TLS already.
 	TLS *tls.Config
@@ -125,6 +128,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Contact == nil {
 		c.Contact = func(string) membership.Contact { return membership.Contact{} }
+	}
+	if c.SetupAllowance == nil {
+		c.SetupAllowance = func() time.Duration { return 0 }
 	}
 	if c.Logger == nil {
 		c.Logger = slog.Default()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"net"
 	"strings"
 	"sync"
 	"time"
@@ -253,10 +254,17 @@ func (f *forwarder) connect(to route) (*grpc.ClientConn, error) {
 	return conn, nil
 }
 
+// dial connects to a node. Its timeout is short, because forwarded calls wait for the result.
+func (f *forwarder) dial(ctx context.Context, node string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second+f.cfg.SetupAllowance())
+	defer cancel()
+	return f.cfg.Dial(ctx, node)
+}
+
 func (f *forwarder) dialOptions() []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(f.cfg.Dial),
+		grpc.WithContextDialer(f.dial),
 		grpc.WithInitialWindowSize(windowBytes),
 		grpc.WithInitialConnWindowSize(windowBytes),
 		// The leader is trusted, and the machine limits the size of its answers.
@@ -265,7 +273,7 @@ func (f *forwarder) dialOptions() []grpc.DialOption {
 			Backoff: backoff.Config{
 				BaseDelay: 50 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: time.Second,
 			},
-			MinConnectTimeout: time.Second,
+			MinConnectTimeout: time.Minute, // dial has its own timeout
 		}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: pingInterval, Timeout: pingTimeout}),
 		grpc.WithDisableServiceConfig(),

@@ -23,6 +23,9 @@ const (
 	firstRoundLimit = 400 * time.Millisecond
 	surveyLifetime  = time.Second // for which further callers get the same answer
 
+	// maxSurveyAllowance limits how much longer a survey waits for slow connections, so that pages still load.
+	maxSurveyAllowance = 2 * time.Second
+
 	maxProblemBytes = 1 << 10
 )
 
@@ -74,9 +77,10 @@ func (o *overview) SurveyMembers(ctx context.Context, _ *coordv1.SurveyMembersRe
 }
 
 func (o *overview) survey(ctx context.Context) []*coordv1.MemberHealth {
-	ctx, cancel := context.WithTimeout(ctx, surveyLimit)
+	allowance := min(o.cfg.SetupAllowance(), maxSurveyAllowance)
+	ctx, cancel := context.WithTimeout(ctx, surveyLimit+allowance)
 	defer cancel()
-	firstRound, endRound := context.WithTimeout(ctx, firstRoundLimit)
+	firstRound, endRound := context.WithTimeout(ctx, firstRoundLimit+allowance)
 	defer endRound()
 	members := o.cfg.Log.Engine().Members()
 	health := make([]*coordv1.MemberHealth, len(members))

@@ -52,6 +52,7 @@ const (
 	pingInterval   = 20 * time.Second // to an idle client
 	pingTimeout    = 10 * time.Second
 	transferLimit  = 3 * time.Second  // to hand over leadership
+	electionLimit  = 10 * time.Second // for the election that follows
 	idleLimit      = 10 * time.Minute // before a connection without calls is closed
 	minPing        = 2 * time.Second  // a client that pings more often loses its connection
 
@@ -110,10 +111,9 @@ func New(cfg Config) (*Server, error) {
 		debugs:   make(chan struct{}, maxDebugCalls),
 		stopping: make(chan struct{}),
 		draining: make(chan struct{}),
-
-		upgradeDeadline: sync.OnceValue(func() time.Time { return time.Now().Add(firstUpgradeWait) }),
 	}
-	s.leadership = replica.NewLeadership(cfg.Log, cfg.Replica, cfg.NodeID, cfg.Locate)
+	s.upgradeDeadline = sync.OnceValue(func() time.Time { return time.Now().Add(firstUpgradeWait + s.cfg.SetupAllowance()) })
+	s.leadership = replica.NewLeadership(cfg.Log, cfg.Replica, cfg.NodeID, cfg.Locate, s.cfg.SetupAllowance)
 	s.admission = admission.New(admission.Config{
 		Rights: cfg.Rights, Audit: cfg.Audit, Quota: cfg.PerClient, Logger: s.cfg.Logger, Refusals: telemetry.NewRefusals(s.cfg.MeterProvider),
 		MachineVersion: func() uint64 { return cfg.Replica.State().Version }, Traits: cfg.Replica.Traits, Ledger: cfg.Replica.Ledger,
@@ -127,7 +127,7 @@ func New(cfg Config) (*Server, error) {
 	}, s.hub)
 	s.members = membership.New(membership.Config{
 		Log: cfg.Log, Replica: cfg.Replica, Leader: s.leadership, NodeID: cfg.NodeID, ClusterID: cfg.ClusterID,
-		Ask: cfg.Ask, Heard: cfg.Heard, ManualUpgrade: cfg.ManualUpgrade, Logger: s.cfg.Logger,
+		Ask: cfg.Ask, Heard: cfg.Heard, SetupAllowance: s.cfg.SetupAllowance, ManualUpgrade: cfg.ManualUpgrade, Logger: s.cfg.Logger,
 	})
 	s.forward = newForwarder(s.cfg)
 	s.telemetry = telemetry.NewServer(s.cfg.TracerProvider, s.cfg.MeterProvider, s.gauges)

@@ -94,8 +94,8 @@ func (id *Identity) contact(nodeID string) Contact {
 }
 
 func (id *Identity) setContacts(contacts map[string]Contact) error {
-	id.mu.Lock()
-	defer id.mu.Unlock()
+	id.writing.Lock()
+	defer id.writing.Unlock()
 	if id.reset || len(contacts) == 0 || maps.Equal(contacts, id.record.Contacts) {
 		return nil
 	}
@@ -104,6 +104,6 @@ func (id *Identity) setContacts(contacts map[string]Contact) error {
 	if err := writeRecord(id.dir, next); err != nil {
 		return fmt.Errorf("store names of other members: %w", err)
 	}
-	id.record = next
+	id.publish(next)
 	return nil
 }

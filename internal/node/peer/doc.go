@@ -102,6 +102,8 @@
 //     store an entry while C is partitioned from them. A then fails, and B is restored from an older
 //     copy. C has not polled B since the copy was made, so C cannot detect the loss. B and C then
 //     elect a leader that lacks the entry.
+//   - Connecting to the member that knows takes more than a second, for example because DNS is slow. The
+//     node then starts raft, and detects the loss only when the two connect.
 //   - The lost entries were applied after the most recent poll. Polls are 10 s apart.
 //   - The node had acknowledged the lost entries but had not applied them yet. Other members track
 //     only what a node has applied.

@@ -153,7 +153,7 @@ func (f *formation) pause(ctx context.Context, d time.Duration) error {
 // ask asks all addresses of the list at once who is there. The nodes that it asks also learn this
 // node's cluster id, if it has one.
 func (f *formation) ask(ctx context.Context) []reply {
-	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+	ctx, cancel := f.Mux.withTimeout(ctx, roundTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	replies := make([]reply, len(f.Join))

@@ -23,6 +23,8 @@ func (m *Mux) DialCalls(ctx context.Context, nodeID string) (net.Conn, error) {
 
 // dial connects to the node with the id target, or to any node at the address if target is empty.
 func (m *Mux) dial(ctx context.Context, p purpose, address, target string) (net.Conn, error) {
+	ctx, cancel := m.withTimeout(ctx, handshakeTimeout)
+	defer cancel()
 	return m.connect(ctx, m.newRequest(p, target), address)
 }
 
@@ -33,10 +35,9 @@ func (m *Mux) newRequest(p purpose, target string) handshakeRequest {
 
 // connect opens a connection and makes the handshake. The connection that it returns has no
 // deadline.
-func (m *Mux) connect(ctx context.Context, req handshakeRequest, address string) (net.Conn, error) {
+func (m *Mux) connect(ctx context.Context, req handshakeRequest, address string) (_ net.Conn, err error) {
 	req.Node, req.Address = m.cfg.Identity.NodeID(), m.cfg.Address
-	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
-	defer cancel()
+	defer func(began time.Time) { m.observeSetup(ctx, address, began, err) }(time.Now())
 	conn, err := m.cfg.Dial(ctx, address)
 	if err != nil {
 		return nil, fmt.Errorf("dial peer %s: %w", address, err)

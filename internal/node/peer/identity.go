@@ -30,10 +30,14 @@ type Identity struct {
 	nodeID string
 	lock   *os.File
 
-	mu     sync.Mutex
-	record record        // as on disk; after a reset, as it was before
 	joined chan struct{} // closed once the node has a cluster id
-	reset  bool          // the record on disk is that of a new node: see reset.go
+
+	// writing serializes changes. Readers take only mu, so that a slow disk does not delay handshakes.
+	writing sync.Mutex
+	reset   bool // the record on disk is that of a new node: see reset.go
+
+	mu     sync.Mutex
+	record record // as on disk; after a reset, as it was before. Changing it requires both mutexes.
 }
 
 // OpenIdentity locks a data directory and reads the identity of its node. It creates the directory
@@ -207,8 +211,8 @@ func (id *Identity) Joined() <-chan struct{} { return id.joined }
 // Adopt makes the node one of the cluster, unless it belongs to another: then the error is
 // ErrWrongCluster.
 func (id *Identity) Adopt(cluster string) error {
-	id.mu.Lock()
-	defer id.mu.Unlock()
+	id.writing.Lock()
+	defer id.writing.Unlock()
 	if id.record.ClusterID == cluster {
 		return nil
 	}
@@ -225,8 +229,8 @@ func (id *Identity) Adopt(cluster string) error {
 // createClusterID begins a new cluster, whose id the other nodes can then adopt. It returns
 // errAdopted if this node has adopted a cluster, which the Mux may do at any moment.
 func (id *Identity) createClusterID() error {
-	id.mu.Lock()
-	defer id.mu.Unlock()
+	id.writing.Lock()
+	defer id.writing.Unlock()
 	if id.record.Phase == PhaseAdopted {
 		return errAdopted
 	}
@@ -240,8 +244,8 @@ func (id *Identity) createClusterID() error {
 // decide stores the first configuration of the cluster. That is possible only once. A fresh node
 // that forms a cluster by itself gets its cluster id in the same write.
 func (id *Identity) decide(members []raftstore.Member) error {
-	id.mu.Lock()
-	defer id.mu.Unlock()
+	id.writing.Lock()
+	defer id.writing.Unlock()
 	next := id.record
 	if next.ClusterID == "" {
 		next.ClusterID = NewClusterID()
@@ -255,8 +259,8 @@ func (id *Identity) decide(members []raftstore.Member) error {
 // ConfirmMember notes that the engine's own data have a configuration with this node. If the
 // engine's data are missing after that, the node has lost them.
 func (id *Identity) ConfirmMember() error {
-	id.mu.Lock()
-	defer id.mu.Unlock()
+	id.writing.Lock()
+	defer id.writing.Unlock()
 	if id.record.Phase == PhaseMember {
 		return nil
 	}
@@ -267,7 +271,7 @@ func (id *Identity) ConfirmMember() error {
 	return err
 }
 
-// advance moves the record to its next phase. The caller holds mu. The record changes on disk first
+// advance moves the record to its next phase. The caller holds writing. The record changes on disk first
 // and then in memory, so that no other node hears of a step that a crash could undo.
 func (id *Identity) advance(next record) error {
 	before := id.record
@@ -280,19 +284,26 @@ func (id *Identity) advance(next record) error {
 	if err := writeRecord(id.dir, next); err != nil {
 		return err
 	}
-	id.record = next
+	id.publish(next)
 	if before.ClusterID == "" {
 		close(id.joined)
 	}
 	return nil
 }
 
+// publish makes a record that has been written visible to readers. The caller holds writing.
+func (id *Identity) publish(next record) {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	id.record = next
+}
+
 // SetMembers persists the current cluster membership. The node uses this list to query the other
 // members before starting raft. If the node has to discard its data, it also uses the list to rejoin
 // the cluster.
 func (id *Identity) SetMembers(members []raftstore.Member) error {
-	id.mu.Lock()
-	defer id.mu.Unlock()
+	id.writing.Lock()
+	defer id.writing.Unlock()
 	if id.reset || slices.Equal(id.record.Members, members) {
 		return nil
 	}
@@ -301,6 +312,6 @@ func (id *Identity) SetMembers(members []raftstore.Member) error {
 	if err := writeRecord(id.dir, next); err != nil {
 		return err
 	}
-	id.record = next
+	id.publish(next)
 	return nil
 }

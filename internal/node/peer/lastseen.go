@@ -36,8 +36,8 @@ func (id *Identity) LastSeen(nodeID string) uint64 {
 // down. The index of a node that is no longer a member is forgotten, because its id never comes
 // back.
 func (id *Identity) UpdateLastSeen(applied map[string]uint64, members []raftstore.Member) error {
-	id.mu.Lock()
-	defer id.mu.Unlock()
+	id.writing.Lock()
+	defer id.writing.Unlock()
 	if id.reset || len(members) == 0 {
 		return nil // raft has not started, so the members are not known yet
 	}
@@ -61,7 +61,7 @@ func (id *Identity) UpdateLastSeen(applied map[string]uint64, members []raftstor
 		return fmt.Errorf("store applied indexes of other members: %w", err)
 	}
 	failpoint.Here(failpoint.FloorsKept)
-	id.record = next
+	id.publish(next)
 	return nil
 }
 
@@ -74,8 +74,8 @@ func (id *Identity) LogIndex() uint64 {
 
 // SetLogIndex stores an index that a log outside the data directory has reached. It never lowers the stored one.
 func (id *Identity) SetLogIndex(index uint64) error {
-	id.mu.Lock()
-	defer id.mu.Unlock()
+	id.writing.Lock()
+	defer id.writing.Unlock()
 	if id.reset || index <= id.record.LogIndex {
 		return nil
 	}
@@ -84,7 +84,7 @@ func (id *Identity) SetLogIndex(index uint64) error {
 	if err := writeRecord(id.dir, next); err != nil {
 		return err
 	}
-	id.record = next
+	id.publish(next)
 	return nil
 }
 
@@ -124,7 +124,7 @@ func (m *Mux) DetectOldCopy(ctx context.Context) error {
 
 // askAppliedIndexes returns the applied index of each member that answers in time, by node id.
 func (m *Mux) askAppliedIndexes(ctx context.Context, members []raftstore.Member, timeout time.Duration) map[string]uint64 {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := m.withTimeout(ctx, timeout)
 	defer cancel()
 	applied := make(map[string]uint64, len(members))
 	m.askAll(ctx, members, func(info NodeInfo) { applied[info.NodeID] = info.Applied })

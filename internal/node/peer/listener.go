@@ -2,7 +2,6 @@ package peer
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"io"
 	"net"
@@ -145,17 +144,8 @@ func (l *RaftLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net
 	if timeout <= 0 {
 		timeout = handshakeTimeout
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	// When raft stops, it waits for its dials, so Close has to end them.
-	var watching sync.WaitGroup
-	watching.Go(func() {
-		select {
-		case <-l.stop:
-			cancel()
-		case <-ctx.Done():
-		}
-	})
-	defer watching.Wait()
+	ctx, cancel := contextUntil(l.stop, timeout+l.mux.SetupAllowance())
 	defer cancel()
 	return l.mux.dial(ctx, purposeRaft, string(address), nodeID)
 }

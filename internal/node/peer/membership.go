@@ -49,7 +49,7 @@ func (m *Mux) AwaitMembership(ctx context.Context, waiting func(joinCommand stri
 // the first configuration: the other members may run already but be too few to let this node in. If
 // ok is false, found has the configuration without this node, if a node reported one.
 func (m *Mux) findMembership(ctx context.Context) (found Membership, ok bool) {
-	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+	ctx, cancel := m.withTimeout(ctx, roundTimeout)
 	defer cancel()
 	isSelf := func(member raftstore.Member) bool { return member.ID == m.cfg.Identity.NodeID() }
 	m.askAll(ctx, m.knownAddresses(), func(info NodeInfo) {
@@ -108,7 +108,7 @@ func (m *Mux) contactLeader(ctx context.Context) {
 		return
 	}
 	ask := func(nodes []raftstore.Member, received func(NodeInfo)) {
-		ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+		ctx, cancel := m.withTimeout(ctx, roundTimeout)
 		defer cancel()
 		m.askAll(ctx, nodes, received)
 	}
@@ -120,6 +120,10 @@ func (m *Mux) contactLeader(ctx context.Context) {
 	})
 	ask(leaders, func(NodeInfo) {})
 }
+
+// conflictTimeout limits FindConflicts. It is long enough for a slow DNS lookup, because the first round
+// decides whether the node serves clients, and runs before any setup time has been measured.
+const conflictTimeout = 8 * time.Second
 
 // A Conflict is a node in the join list that should be in one cluster with this node, but is not.
 type Conflict struct {
@@ -148,7 +152,7 @@ const (
 // clusters do not both serve clients while the network between them is down. It ends when the host
 // refuses the connection: then no coordd runs there, and one that starts asks this node first.
 func (m *Mux) FindConflicts(ctx context.Context, before []Conflict) []Conflict {
-	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+	ctx, cancel := m.withTimeout(ctx, conflictTimeout)
 	defer cancel()
 	found := make([]*Conflict, len(m.cfg.Join))
 	var asking sync.WaitGroup

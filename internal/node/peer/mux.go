@@ -14,6 +14,7 @@ import (
 
 const (
 	// handshakeTimeout bounds the time from the start of a connection until its handshake is done.
+	// Like the other timeouts for connections, it is extended by Mux.SetupAllowance.
 	handshakeTimeout = 5 * time.Second
 
 	// defaultMaxConns bounds the inbound connections. Another member opens about five.
@@ -92,7 +93,7 @@ type Mux struct {
 	cfg   MuxConfig
 	raft  *RaftLayer
 	calls *connListener
-	wg    sync.WaitGroup // accept, and one goroutine for each handshake
+	wg    sync.WaitGroup // accept, and one goroutine for each handshake and measurement
 	stop  chan struct{}  // closed by Close
 
 	failed chan struct{} // closed when err is set
@@ -106,6 +107,8 @@ type Mux struct {
 	refusalLogged     map[responseCode]time.Time // when each kind of refusal was logged last
 	reportedAddresses map[string]string          // node id to the address that the node reported last
 	contacts          map[string]heardContact    // by node id, of members that have answered
+	setupTimes        map[string]setupTime       // by address
+	measuring         map[string]bool            // addresses for which measureSetup is running
 }
 
 // NewMux begins to serve the listener.
@@ -118,6 +121,8 @@ func NewMux(cfg MuxConfig) *Mux {
 		refusalLogged:     make(map[responseCode]time.Time),
 		reportedAddresses: make(map[string]string),
 		contacts:          make(map[string]heardContact),
+		setupTimes:        make(map[string]setupTime),
+		measuring:         make(map[string]bool),
 	}
 	m.raft = &RaftLayer{newConnListener(m, handshakeTimeout)}
 	m.calls = newConnListener(m, handshakeTimeout)
@@ -208,8 +213,8 @@ func (m *Mux) closeConn(conn net.Conn) error {
 // handleConn makes the handshake and then answers the connection or passes it to a listener. It
 // returns within handshakeTimeout, unless a listener has taken the connection.
 func (m *Mux) handleConn(conn net.Conn) {
-	deadline := time.Now().Add(handshakeTimeout)
-	_ = conn.SetDeadline(deadline) // if this fails, so does the first read
+	deadline := time.Now().Add(handshakeTimeout + m.SetupAllowance()) // findMember may have to connect to other nodes
+	_ = conn.SetDeadline(deadline)                                    // if this fails, so does the first read
 	var to *connListener
 	conn, cert, err := m.acceptTLS(conn)
 	if err == nil {

@@ -64,6 +64,8 @@ type StateHash struct {
 // NodeInfo asks the node at an address about itself. If nodeID is not empty, only that node may
 // answer, and the error for any other is ErrWrongNode.
 func (m *Mux) NodeInfo(ctx context.Context, address, nodeID string) (NodeInfo, error) {
+	ctx, cancel := m.withTimeout(ctx, handshakeTimeout)
+	defer cancel()
 	return m.fetchInfo(ctx, m.newRequest(purposeInfo, nodeID), address)
 }
 

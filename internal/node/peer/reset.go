@@ -35,8 +35,8 @@ var (
 // If the node knows of no other node of its cluster, the error is ErrNoOtherMember and nothing has
 // changed.
 func (id *Identity) ResetDamaged() (newID, asidePath string, err error) {
-	id.mu.Lock()
-	defer id.mu.Unlock()
+	id.writing.Lock()
+	defer id.writing.Unlock()
 	if id.reset {
 		return "", "", fmt.Errorf("reset node: %w", errReset)
 	}
@@ -61,8 +61,8 @@ func (id *Identity) ResetDamaged() (newID, asidePath string, err error) {
 // node has no cluster. engineDir is RaftDir or EtcdDir. ResetUnused returns the name that engineDir
 // will get.
 func (id *Identity) ResetUnused(engineDir string) (asideName string, err error) {
-	id.mu.Lock()
-	defer id.mu.Unlock()
+	id.writing.Lock()
+	defer id.writing.Unlock()
 	if id.reset {
 		return "", fmt.Errorf("reset node: %w", errReset)
 	}

@@ -192,7 +192,7 @@ func (m *Mux) findMember(cert *peerCert, matches func(raftstore.Member) bool) (m
 
 // askForMember asks the members whether they know another member that matches.
 func (m *Mux) askForMember(members []raftstore.Member, matches func(raftstore.Member) bool) (found raftstore.Member, ok bool) {
-	ctx, cancel := context.WithTimeout(context.Background(), askMemberTimeout)
+	ctx, cancel := m.withTimeout(context.Background(), askMemberTimeout)
 	defer cancel()
 	m.askAll(ctx, members, func(info NodeInfo) {
 		if i := slices.IndexFunc(info.Members, matches); i >= 0 {

@@ -45,7 +45,7 @@ type reply struct {
 // askAll asks the nodes at the addresses of all other members, at the same time. It returns their
 // replies by member id.
 func (r *Reconciler) askAll(ctx context.Context, members []raftstore.Member) map[string]reply {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, askTimeout+r.cfg.SetupAllowance())
 	defer cancel()
 	var mu sync.Mutex
 	var asking sync.WaitGroup

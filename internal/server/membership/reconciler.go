@@ -37,6 +37,8 @@ type Config struct {
 	Heard     func(nodeID string) string                              // the peer address that a member last gave as its own, or ""
 	Logger    *slog.Logger
 
+	SetupAllowance func() time.Duration // the time to add to the timeout of Ask
+
 	ManualUpgrade bool // this node leaves the switch to a new version of the machine to an operator
 }
 
@@ -242,7 +244,7 @@ func (t *leaderTerm) compareStates(ctx context.Context, members []raftstore.Memb
 // awaitApplied asks the members until those that answer have applied the entry at index, or
 // askTimeout has passed. A member that is further behind is compared next time.
 func (t *leaderTerm) awaitApplied(ctx context.Context, index uint64, members []raftstore.Member) map[string]reply {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, askTimeout+t.cfg.SetupAllowance())
 	defer cancel()
 	for {
 		views, behind := t.askAll(ctx, members), false

@@ -56,20 +56,24 @@ type Leadership struct {
 	nodeID  string // of this node
 	locate  func(ctx context.Context, nodeID string) (string, error)
 
+	setupAllowance func() time.Duration
+
 	mu        sync.Mutex
 	addresses map[string]string // by node id
 }
 
 // NewLeadership returns the view of the node with this id. locate returns the client address of a
-// node.
-func NewLeadership(log *raftstore.Log, replica *Replica, nodeID string, locate func(context.Context, string) (string, error)) *Leadership {
-	return &Leadership{log: log, replica: replica, nodeID: nodeID, locate: locate, addresses: make(map[string]string)}
+// node, and setupAllowance the time to add to its timeout.
+func NewLeadership(log *raftstore.Log, replica *Replica, nodeID string,
+	locate func(context.Context, string) (string, error), setupAllowance func() time.Duration,
+) *Leadership {
+	return &Leadership{log: log, replica: replica, nodeID: nodeID, locate: locate, setupAllowance: setupAllowance, addresses: make(map[string]string)}
 }
 
 // lookUpOnce asks for the address of a node again, because it may have changed while the node did
 // not lead.
 func (l *Leadership) lookUpOnce(ctx context.Context, id string) error {
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout+l.setupAllowance())
 	defer cancel()
 	addr, err := l.locate(ctx, id)
 	if err != nil {
