@@ -17,3 +17,59 @@ func limitBugs() []bug {
 		}}},
 	}
 }
+
+// quotaModel is the test that compares quotas and idle timeouts with the reference model.
+const quotaModel = "internal/core/machine TestQuotasAgainstModel"
+
+// quotaBugs charge the wrong client or reject the wrong calls, but keep the ledger consistent.
+func quotaBugs() []bug {
+	const admit, ledger = "internal/core/machine/admit.go", "internal/core/quota/ledger.go"
+	return []bug{
+		{"quota-off-by-one", "a client cannot use the last unit of its quota", quotaModel, []edit{{
+			ledger, "own.Used+d.own > own.Limit", "own.Used+d.own >= own.Limit",
+		}}},
+		{"quota-no-reserve", "large clients can use the reserve for small ones", quotaModel, []edit{{
+			ledger, "available -= all.Limit / 10", "",
+		}}},
+		{"quota-blocks-overwrite", "a full cluster rejects an overwrite that adds nothing", quotaModel, []edit{{
+			ledger, "total: n - freed", "total: n",
+		}}},
+		{"quota-blocks-once", "a running once cannot store its result", quotaModel, []edit{{
+			ledger, ", overdraft: OnceOverdraft", "",
+		}}},
+		{"quota-blocks-select", "one arm over its quota rejects a select that has another ready arm", quotaModel, []edit{{
+			admit, "code == core.Limit || code == core.Full", "code == core.Full",
+		}}},
+		{"quota-unlimited-waits", "a call parks without a check of the waits quota", quotaModel, []edit{{
+			admit, "case m.version < versionOfExactLimits: //", "case true: //",
+		}}},
+		{"quota-before-upgrade", "the quota rules of version 10 apply in version 9", quotaModel, []edit{{
+			admit, "exact := m.version >= versionOfExactLimits", "exact := true",
+		}}},
+		{"quota-dead-letter-owner", "a dead letter is charged to the creator of its channel", quotaModel, []edit{{
+			"channel/deadletter.go", "owner: d.owner", "owner: c.owner",
+		}}},
+	}
+}
+
+// idleBugs delete an object that has an idle timeout at the wrong time.
+func idleBugs() []bug {
+	const dir = "internal/core/machine/"
+	return []bug{
+		{"idle-ignores-read", "a read does not restart the idle timeout", quotaModel, []edit{{
+			dir + "machine.go", "m.markUsed(c.On)", "",
+		}}},
+		{"idle-ignores-release", "a release does not restart the idle timeout", quotaModel, []edit{{
+			dir + "release.go", "m.markUsed(a.On)", "",
+		}}},
+		{"idle-after-resize", "a resized semaphore keeps its idle timeout", quotaModel, []edit{{
+			dir + "semaphores.go", "m.stopIdleTimer(on)", "",
+		}}},
+		{"idle-existing-map", "an op sets the idle timeout of a map that it did not create", quotaModel, []edit{{
+			dir + "idle.go", "op.Type == OpMap && !m.exists(op.On)", "op.Type == OpMap && op.On.Kind == core.Map",
+		}}},
+		{"idle-lost-in-use", "a semaphore that is held when its idle timeout expires is never deleted", quotaModel, []edit{{
+			dir + "idle.go", "		m.markUsed(on)\n", "		m.stopIdleTimer(on)\n",
+		}}},
+	}
+}

@@ -23,6 +23,7 @@ const (
 	onVersion6
 	onKeys        // needs version 7
 	onRevocations // needs version 8
+	onQuotas      // and idle timeouts, which need version 9
 )
 
 // oneOf returns one of the values.
@@ -36,18 +37,28 @@ func mostly[T any](h *history, usual T, rare ...T) T {
 	return usual
 }
 
-func (h *history) drawsOnFocus() bool { return h.focus != 0 && h.intn(5) > 0 }
+func (h *history) drawsOnFocus() bool {
+	if h.focus == onQuotas {
+		return h.intn(2) == 0 // quotas apply to the other ops too
+	}
+	return h.focus != 0 && h.intn(5) > 0
+}
 
 func (h *history) drawFocusedOp(s core.SessionID) machine.Op {
 	f := h.focus
-	if f == onVersion6 {
+	switch f {
+	case onVersion6:
 		f = oneOf(h, onLimiters, onSemaphores, onRetries, onTimes)
-	} else if f == onRevocations {
+	case onQuotas:
+		f = oneOf(h, onLimiters, onSemaphores, onRetries, onRetries, onTimes, onKeys, onQuotas, onQuotas, onQuotas)
+	case onRevocations:
 		f = oneOf(h, onSemaphores, onRetries, onTimes, onKeys)
 	}
 	switch {
 	case h.intn(7) == 0:
 		return machine.Op{Type: machine.OpEnd, Target: h.drawOwnCall(s, oneOf(h, parked, held), 0).seq, Unused: h.intn(4) == 0}
+	case f == onQuotas:
+		return h.drawGrowth()
 	case f == onKeys:
 		return h.drawKeyCall(s)
 	case f == onLimiters:

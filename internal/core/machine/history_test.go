@@ -57,11 +57,14 @@ func (h *history) run(entries int) {
 		h.channelShare = 0
 	}
 	h.apply(0, &machine.Bootstrap{Cluster: "c", Floor: core.Token(h.intn(1000))})
-	if h.intn(3) > 0 {
+	switch {
+	case h.intn(3) > 0:
 		h.apply(0, &machine.Upgrade{Version: machine.Version})
-	} else if h.focus == onKeys {
+	case h.focus == onQuotas:
+		h.apply(0, &machine.Upgrade{Version: oneOf[uint64](h, 8, 9, 9, 9)})
+	case h.focus == onKeys:
 		h.apply(0, &machine.Upgrade{Version: 6})
-	} else if h.focus != 0 {
+	case h.focus != 0:
 		h.apply(0, &machine.Upgrade{Version: 5})
 	}
 	for range entries {
@@ -112,6 +115,9 @@ func (h *history) step() {
 	if h.focus != 0 && h.intn(30) == 0 {
 		commands = slices.Insert(commands, h.intn(len(commands)+1), machine.Command(&machine.Upgrade{Version: machine.Version}))
 	}
+	if h.focus == onQuotas {
+		commands = h.addQuotasAndIdleTimeouts(commands)
+	}
 	h.apply(increment, commands...)
 	if h.focus == onKeys && h.model.version >= 7 && !h.model.undecided && h.intn(50) == 1 {
 		h.checkRefusals()
@@ -157,6 +163,7 @@ func (h *history) apply(increment int64, commands ...machine.Command) {
 		h.compare(results, commands, events)
 		h.compareChanges(changes)
 		h.comparePlaces()
+		h.compareUsage()
 	}
 	if err := h.machine.Check(); err != nil {
 		h.tb.Fatalf("entry %d: %v", h.index, err)

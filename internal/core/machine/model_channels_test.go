@@ -6,6 +6,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/quota"
 )
 
 // This is the model of channels. Each is a list of elements in the order in which they were sent,
@@ -19,6 +20,7 @@ type modelChan struct {
 	resized  bool
 	policy   core.RetryPolicy
 	elements []*modelElement
+	owner    quota.Client
 }
 
 type modelElement struct {
@@ -29,6 +31,7 @@ type modelElement struct {
 	due      int64      // 0 unless it is delayed
 	aside    bool
 	dead     *core.DeadLetter
+	owner    quota.Client
 }
 
 func isChan(k core.Kind) bool { return k == core.Channel }
@@ -93,8 +96,11 @@ func (m *model) admitChan(commit core.Commit, a core.Arm) (core.Code, int64) {
 	if code, value := m.mismatch(a); code != 0 {
 		return code, value
 	}
+	if limit := m.lacksForChannel(a); limit != 0 {
+		return core.Limit, limit
+	}
 	if m.findChannel(a.On) == nil && a.Limit >= 0 {
-		m.createChannel(&modelChan{on: a.On, capacity: a.Limit, codec: a.Codec})
+		m.createChannel(&modelChan{on: a.On, capacity: a.Limit, codec: a.Codec, owner: m.caller})
 	}
 	return 0, 0
 }
@@ -227,7 +233,7 @@ func (m *model) commitChannelArm(c *modelCall, arm int) bool {
 		m.rendezvous(c, arm)
 	case a.Side == core.SideSend:
 		m.reachedWait("sent", waited, len(c.arms) > 1)
-		ch.elements = append(ch.elements, &modelElement{prio: c.prio, value: a.Value})
+		ch.elements = append(ch.elements, &modelElement{prio: c.prio, value: a.Value, owner: c.s.client})
 		if a.After > 0 {
 			ch.elements[len(ch.elements)-1].due = m.clock + a.After
 		}
@@ -362,9 +368,11 @@ func (m *model) closeChan(s *modelSession, op *machine.Op) {
 		m.reached["close of a missing channel"]++
 		refused(core.NotFound, 0)
 		return
+	case m.rejectedBy(s, op, m.lacksForChannel(a)):
+		return
 	case ch == nil:
 		m.reached["created by a close"]++
-		m.createChannel(&modelChan{on: op.On, capacity: op.N, codec: op.Codec, closed: true})
+		m.createChannel(&modelChan{on: op.On, capacity: op.N, codec: op.Codec, closed: true, owner: m.caller})
 	case ch.closed:
 		m.reached["closed twice"]++
 		refused(core.Closed, 0)

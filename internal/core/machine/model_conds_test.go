@@ -16,10 +16,10 @@ import (
 func isCond(a core.Arm) bool { return a.On.Kind == core.Cond }
 
 // admitWait checks the arms of OpWait, which may not contain a cond.
-func (m *model) admitWait(w *machine.Wait) (core.Code, int64) {
+func (m *model) admitWait(w *machine.Wait) (r modelResult, overQuota []int) {
 	if slices.ContainsFunc(w.Arms, isCond) {
 		m.reached["a cond in a select refused"]++
-		return core.Invalid, 0
+		return invalid(0), nil
 	}
 	return m.admit(w)
 }
@@ -55,9 +55,13 @@ func (m *model) condWait(s *modelSession, op *machine.Op) {
 		m.answer(s, op.Seq, core.Invalid, 0)
 		return
 	}
-	if code, value := m.admit(w); code != 0 {
+	if r, _ := m.admit(w); r.code != 0 {
 		m.reached["await not admitted"]++
-		m.answer(s, op.Seq, code, value)
+		m.answerResult(s, op.Seq, r)
+		return
+	}
+	keeps := slices.DeleteFunc(m.liveHolds(w.Lineage), func(id core.ID) bool { return id == h.id() })
+	if m.rejectedBy(s, op, m.lacksToPark(w.Arms, keeps)) {
 		return
 	}
 	if h.delay > 0 {
@@ -67,7 +71,7 @@ func (m *model) condWait(s *modelSession, op *machine.Op) {
 	m.ticket++
 	c := &modelCall{
 		s: s, seq: op.Seq, state: parked, arms: w.Arms, commit: w.Commit, prio: w.Priority, ticket: m.ticket,
-		since: m.clock, delay: w.LockDelay, note: w.Note, trace: w.Trace, namedHolds: m.liveHolds(w.Lineage),
+		since: m.clock, delay: w.LockDelay, note: w.Note, trace: w.Trace, namedHolds: keeps,
 	}
 	if w.TimeLimit > 0 {
 		c.deadline = m.clock + w.TimeLimit

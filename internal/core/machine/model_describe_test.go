@@ -103,6 +103,7 @@ func (m *model) description(on core.Object, holders, waiters int) machine.Descri
 	m.describeLatch(&d)
 	m.describeChan(&d)
 	m.describeMap(&d)
+	m.describeIdle(&d)
 	m.describeLimiter(&d)
 	if waiters > 0 {
 		d.DeadLetters = m.deadLetters(on)

@@ -11,6 +11,7 @@ import (
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/quota"
 )
 
 // This is the model of the keys of Redis clients (rules R2 to R10). It uses only the types of package
@@ -34,6 +35,11 @@ func (m *model) applyKeyOp(s *modelSession, seq core.Seq, op *keyop.Op) {
 	}
 	keys, status := m.lookAtKeys(op)
 	m.reached[fmt.Sprintf("key status %d", status)]++
+	created := slices.DeleteFunc(slices.Clone(keys), func(k keyop.Key) bool { return !k.Applied || k.Holder != keyop.HolderNone })
+	if r := m.checkKeyQuotas(op, len(created)); r.Status != keyop.OK {
+		m.answerResult(s, seq, modelResult{code: core.Done, data: string(r.Append(nil))})
+		return
+	}
 	changes := op.Verb != keyop.Read && slices.ContainsFunc(keys, func(k keyop.Key) bool { return k.Applied })
 	switch {
 	case status != keyop.OK:
@@ -271,7 +277,7 @@ func (m *model) changeKey(op *keyop.Op, name string, k *keyop.Key) {
 // openKeySession returns the call of a new key session. It neither waits nor holds yet.
 func (m *model) openKeySession(op *keyop.Op, name string, place bool) *modelCall {
 	s := &modelSession{
-		id: core.SessionID(len(m.sessions) + 1), metadata: op.Metadata, renewedAt: m.clock, last: 1,
+		id: core.SessionID(len(m.sessions) + 1), metadata: op.Metadata, renewedAt: m.clock, last: 1, client: quota.Client(op.Client),
 		key: &modelKey{lock: name, owner: op.Owner, value: op.Value, place: place},
 	}
 	if !place {
@@ -304,6 +310,10 @@ func (m *model) changeNoKey(op *keyop.Op, keys []keyop.Key) {
 			m.reached["a place kept"]++
 			return
 		}
+	}
+	if m.checkKeyQuotas(op, 1).Status != keyop.OK || m.exceeded(quota.Client(op.Client), quota.Waits, 1, 1).Limit != 0 {
+		m.reached["no quota for a place"]++
+		return
 	}
 	c := m.openKeySession(op, op.Names[0], true)
 	if m.tryGrant(c) {

@@ -3,10 +3,12 @@ package machine_test
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/quota"
 )
 
 // This is the model of wait groups and onces. It keeps one element for each count of a wait group,
@@ -14,8 +16,8 @@ import (
 
 type modelLatches struct {
 	added       []modelAdded
-	cutGroups   []core.Object
-	numAdds     int // number of Adds so far
+	cutGroups   map[core.Object]quota.Client // with the client that is charged
+	numAdds     int                          // number of Adds so far
 	doneOnces   []modelDone
 	failedOnces map[core.Object]bool // onces that were run in vain
 }
@@ -33,6 +35,7 @@ type modelDone struct {
 	how     int64
 	data    string
 	expires int64
+	owner   quota.Client
 }
 
 func isLatch(k core.Kind) bool { return k == core.WaitGroup || k == core.Once }
@@ -46,11 +49,12 @@ func (l *modelLatches) count(on core.Object) (n int64) {
 	return n
 }
 
-func (l *modelLatches) isCut(on core.Object) bool { return slices.Contains(l.cutGroups, on) }
-
-func (l *modelLatches) uncut(on core.Object) {
-	l.cutGroups = slices.DeleteFunc(l.cutGroups, func(o core.Object) bool { return o == on })
+func (l *modelLatches) isCut(on core.Object) bool {
+	_, cut := l.cutGroups[on]
+	return cut
 }
+
+func (l *modelLatches) uncut(on core.Object) { delete(l.cutGroups, on) }
 
 func (l *modelLatches) result(on core.Object) *modelDone {
 	for i := range l.doneOnces {
@@ -75,13 +79,13 @@ func (m *model) admitLatch(commit core.Commit, a core.Arm) (core.Code, int64) {
 	reads := plain
 	reads.Side = core.SideRecv
 	switch {
-	case !isLatch(a.On.Kind):
-		return 0, 0
 	case commit == core.CommitAll:
 		m.reached["a latch in a LockAll refused"]++
 		return core.Invalid, 0
 	case a.On.Name == "":
 		return core.Invalid, 256
+	case a == plain && a.On.Kind == core.Once:
+		return limited(m.lacksToRun(a.On))
 	case a == plain, a == reads && a.On.Kind == core.Once:
 		return 0, 0
 	}
@@ -171,6 +175,8 @@ func (m *model) add(s *modelSession, op *machine.Op) {
 		m.reached["below zero"]++
 		m.answer(s, op.Seq, core.Invalid, count)
 		return
+	case n > 0 && m.rejectedBy(s, op, m.lacksToAdd(s, op.On)):
+		return
 	case n < -count:
 		m.reached["below zero of a cut group"]++
 	}
@@ -235,8 +241,9 @@ func (m *model) returnBalances(s *modelSession) {
 	for _, name := range slices.Compact(groups) {
 		on := core.Object{Kind: core.WaitGroup, Name: name}
 		m.added = slices.DeleteFunc(m.added, func(a modelAdded) bool { return a.s == s && a.on == on })
-		m.uncut(on)
-		m.cutGroups = append(m.cutGroups, on)
+		if !m.isCut(on) {
+			m.cutGroups[on] = s.client
+		}
 		if m.count(on) > 0 {
 			m.reached["cut, and others are left"]++
 		}
@@ -266,13 +273,15 @@ func (m *model) complete(s *modelSession, op *machine.Op) {
 		m.reached["a result too long"]++
 		m.answer(s, op.Seq, core.Invalid, 65536)
 		return
+	case m.rejectedBy(s, op, m.lacksToComplete(op.Value)):
+		return
 	}
 	m.reached["completed"]++
 	m.reachedUnary(s, "unary completed")
 	if c.arm > 0 {
 		m.reached["completed, run by a select"]++
 	}
-	m.doneOnces = append(m.doneOnces, modelDone{c.arms[0].On, op.N, op.Value, m.clock + cmp.Or(op.Keep, never)})
+	m.doneOnces = append(m.doneOnces, modelDone{c.arms[0].On, op.N, op.Value, m.clock + cmp.Or(op.Keep, never), s.client})
 	m.release(c, machine.EndCompleted)
 	m.answerAndStore(s, op.Seq, core.Done, 0)
 }
@@ -339,7 +348,7 @@ func (m *model) latchObjects() (all []core.Object) {
 			all = append(all, c.arms[0].On)
 		}
 	}
-	return append(all, m.cutGroups...)
+	return slices.AppendSeq(all, maps.Keys(m.cutGroups))
 }
 
 func (m *model) describeLatch(d *machine.Description) {

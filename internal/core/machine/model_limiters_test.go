@@ -6,6 +6,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/quota"
 )
 
 // This is the model of limiters (rule E10). It has no timers: each entry refills all buckets. It also
@@ -26,11 +27,13 @@ type modelLimiter struct {
 	clock        int64 // up to which the bucket was refilled
 	fullSince    int64 // and unused
 	reservations []modelReservation
+	owner        quota.Client
 }
 
 type modelReservation struct {
 	ticket int
 	n, at  int64
+	owner  quota.Client
 }
 
 func isLimiter(a core.Arm) bool { return a.On.Kind == core.Limiter }
@@ -126,7 +129,10 @@ func (m *model) findLimiter(a core.Arm) (*modelLimiter, modelResult) {
 	case l == nil && a.Limit == -1:
 		return nil, modelResult{code: core.NotFound}
 	case l == nil:
-		return &modelLimiter{rate: a.Rate, burst: a.Limit, level: a.Limit * oneToken, clock: m.clock, fullSince: m.clock}, modelResult{}
+		if limit := m.lacksOne(quota.Limiters); limit != 0 {
+			return nil, overLimit(limit)
+		}
+		return &modelLimiter{rate: a.Rate, burst: a.Limit, level: a.Limit * oneToken, clock: m.clock, fullSince: m.clock, owner: m.caller}, modelResult{}
 	case a.Limit == -1 || l.wasSet || a.Limit == l.burst && a.Rate == l.rate:
 		return l, modelResult{}
 	default:
@@ -227,7 +233,10 @@ func (m *model) reserve(a core.Arm) modelResult {
 	case m.wanted(a.On) > 0:
 		m.reached["reserved behind waiters"]++
 	}
-	l.reservations = append(l.reservations, modelReservation{m.ticket, a.N, m.clock + delay})
+	if limit := m.lacksOne(quota.Reservations); limit != 0 {
+		return overLimit(limit)
+	}
+	l.reservations = append(l.reservations, modelReservation{m.ticket, a.N, m.clock + delay, m.caller})
 	return modelResult{code: core.Done, value: delay, data: reservationName(m.ticket)}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/table"
 )
 
@@ -17,11 +18,13 @@ import (
 type modelMap struct {
 	name, codec string
 	pairs       []modelPair
+	owner       quota.Client
 }
 
 type modelPair struct {
 	key, value string
 	revision   uint64
+	owner      quota.Client
 }
 
 // findMap returns a map, or nil.
@@ -106,6 +109,7 @@ func (m *model) checkMapOp(on core.Object, op *table.Op) (core.Code, int64) {
 // one did not.
 func (m *model) applyMapOp(s *modelSession, op *machine.Op) {
 	t := op.MapOp
+	m.use(op.On, "a map op")
 	if code, value := m.checkMapOp(op.On, t); code != 0 {
 		m.reached["map refused"]++
 		m.answer(s, op.Seq, code, value)
@@ -140,26 +144,17 @@ func (m *model) applyMapOp(s *modelSession, op *machine.Op) {
 // changeEntry executes the ops that can change one entry.
 func (m *model) changeEntry(s *modelSession, op *machine.Op, there bool, was string) {
 	t := op.MapOp
-	equal := there && was == t.Old
-	switch t.Verb {
-	case table.Store, table.Swap:
+	if t.Verb == table.CompareAndSwap || t.Verb == table.CompareAndDelete {
+		there = there && was == t.Old
+	}
+	switch v := t.Verb; {
+	case v == table.Store, v == table.Swap, v == table.LoadOrStore && !there, v == table.CompareAndSwap && there:
+		if m.rejectedBy(s, op, m.lacksToStore(op.On, t.Key, t.Value)) {
+			return
+		}
 		m.storeEntry(s, op)
-	case table.LoadOrStore:
-		if !there {
-			m.storeEntry(s, op)
-		}
-	case table.LoadAndDelete, table.Delete:
-		if there {
-			m.deleteEntry(s, op, t.Key)
-		}
-	case table.CompareAndSwap:
-		if there = equal; equal {
-			m.storeEntry(s, op)
-		}
-	case table.CompareAndDelete:
-		if there = equal; equal {
-			m.deleteEntry(s, op, t.Key)
-		}
+	case there && (v == table.LoadAndDelete || v == table.Delete || v == table.CompareAndDelete):
+		m.deleteEntry(s, op, t.Key)
 	}
 	if t.Verb != table.LoadOrStore && t.Verb != table.LoadAndDelete && t.Verb != table.Swap {
 		was = ""
@@ -177,12 +172,13 @@ func boolValue(is bool) int64 {
 func (m *model) storeEntry(s *modelSession, op *machine.Op) {
 	h := m.findMap(op.On)
 	if h == nil {
-		h = &modelMap{name: op.On.Name, codec: op.MapOp.Codec}
+		h = &modelMap{name: op.On.Name, codec: op.MapOp.Codec, owner: s.client}
 		m.maps = append(m.maps, h)
+		m.created(op.On)
 	}
 	m.entryChange(s, op, op.MapOp.Key, op.MapOp.Value, machine.ChangeStored)
 	h.pairs = slices.DeleteFunc(h.pairs, func(p modelPair) bool { return p.key == op.MapOp.Key })
-	h.pairs = append(h.pairs, modelPair{op.MapOp.Key, op.MapOp.Value, m.revision})
+	h.pairs = append(h.pairs, modelPair{op.MapOp.Key, op.MapOp.Value, m.revision, s.client})
 }
 
 func (m *model) deleteEntry(s *modelSession, op *machine.Op, key string) {
@@ -252,6 +248,7 @@ func dataText(data string) string {
 
 // read executes a Read command.
 func (m *model) read(r *machine.Read) {
+	m.use(r.On, "a read")
 	h := m.findMap(r.On)
 	out := func(code core.Code, value int64, data, pairs string) {
 		m.record("read index %d revision %d code %d value %d%s:%s", m.index, m.revision, code, value, dataText(data), pairs)
@@ -331,6 +328,7 @@ func (m *model) deleteObject(s *modelSession, op *machine.Op) {
 		m.answer(s, op.Seq, code, value)
 		return
 	}
+	m.dropIdleTimeout(op.On, "a delete")
 	m.addChange(&modelCall{s: s, seq: op.Seq}, core.Arm{On: op.On}, machine.Change{Type: machine.ChangeRemoved})
 	m.answerAndStore(s, op.Seq, core.Done, 0)
 }

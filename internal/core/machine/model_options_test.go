@@ -9,8 +9,8 @@ import (
 	"coordd.dev/internal/core/machine"
 )
 
-// This is the model of the upgrade to version 6, of the options that it adds to waits, of minimum holds
-// (rule E1), and of results that expire (rule E5).
+// This is the model of the upgrade to version 6, of the options that it adds to waits, and of minimum
+// holds (rule E1).
 
 func done(value int64) modelResult { return modelResult{code: core.Done, value: value} }
 
@@ -94,14 +94,6 @@ func (m *model) letGo(c *modelCall, how machine.Ending) {
 		}
 		m.reachedUnary(c.s, "unary lock-delay")
 		m.endRequestOf(c.s, c.seq, modelResult{code: core.Over})
-	}
-}
-
-func (m *model) expireResults() {
-	slices.SortFunc(m.doneOnces, func(a, b modelDone) int { return cmp.Or(cmp.Compare(a.expires, b.expires), a.on.Compare(b.on)) })
-	for ; len(m.doneOnces) > 0 && m.doneOnces[0].expires <= m.clock; m.doneOnces = m.doneOnces[1:] {
-		m.reached["a result expired"]++
-		m.addChange(&modelCall{s: &modelSession{}}, core.Arm{On: m.doneOnces[0].on}, machine.Change{Type: machine.ChangeRemoved})
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/quota"
 )
 
 // This is the model of delayed elements, failed attempts and dead letters (rule E11). All elements stay
@@ -54,7 +55,7 @@ func (ch *modelChan) move(e *modelElement, to *modelChan) {
 
 // revive is move for a dead letter that becomes a new element.
 func (ch *modelChan) revive(e *modelElement, to *modelChan) {
-	*e = modelElement{prio: e.prio, value: e.value}
+	*e = modelElement{prio: e.prio, value: e.value, owner: e.owner}
 	ch.move(e, to)
 }
 
@@ -140,9 +141,9 @@ func (m *model) nack(s *modelSession, op *machine.Op) modelResult {
 
 // openDeadLetter returns the channel of a name. If there is none, it creates one for the dead letters
 // of another channel.
-func (m *model) openDeadLetter(name string, of *modelChan) *modelChan {
+func (m *model) openDeadLetter(name string, of *modelChan, owner quota.Client) *modelChan {
 	if m.findChannel(chanOf(name)) == nil {
-		m.createChannel(&modelChan{on: chanOf(name), capacity: 65536, codec: of.codec, resized: true})
+		m.createChannel(&modelChan{on: chanOf(name), capacity: 65536, codec: of.codec, resized: true, owner: owner})
 	}
 	return m.findChannel(chanOf(name))
 }
@@ -161,6 +162,11 @@ func (m *model) setPolicy(op *machine.Op) modelResult {
 		return modelResult{code: code, value: value}
 	}
 	ch := m.findChannel(op.On)
+	if ch != nil && p.DeadLetter != "" {
+		if limit := m.lacksForChannel(recvArm(p.DeadLetter, 65536)); limit != 0 {
+			return overLimit(limit)
+		}
+	}
 	switch {
 	case ch == nil:
 		return modelResult{code: core.NotFound}
@@ -169,7 +175,7 @@ func (m *model) setPolicy(op *machine.Op) modelResult {
 			m.reached["revived by a policy"]++
 			ch.revive(e, ch)
 		}
-	case m.openDeadLetter(p.DeadLetter, ch).takes(ch):
+	case m.openDeadLetter(p.DeadLetter, ch, m.caller).takes(ch):
 		m.findChannel(chanOf(p.DeadLetter)).resized = true
 	default:
 		m.reached["an unfit dead-letter channel"]++
@@ -187,7 +193,7 @@ func (m *model) moveDeadLetters() bool {
 			if m.findChannel(chanOf(ch.policy.DeadLetter)) == nil {
 				m.reached["a dead-letter channel created again"]++
 			}
-			switch dead := m.openDeadLetter(ch.policy.DeadLetter, ch); {
+			switch dead := m.openDeadLetter(ch.policy.DeadLetter, ch, ch.owner); {
 			case !dead.takes(ch):
 				m.reached[fmt.Sprintf("aside for an unfit channel, closed %v", dead.closed)]++
 			case dead.full():

@@ -6,6 +6,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/lock"
 )
 
@@ -154,9 +155,13 @@ func (m *model) resize(s *modelSession, op *machine.Op) {
 	}
 	l := m.limits[op.On]
 	if l == nil {
-		l = &modelLimit{stored: op.N}
+		if m.rejectedBy(s, op, m.lacksOne(quota.Semaphores)) {
+			return
+		}
+		l = &modelLimit{stored: op.N, owner: m.caller}
 		m.limits[op.On] = l
 	}
+	m.dropIdleTimeout(op.On, "a resize")
 	lower := op.N < l.limit
 	l.limit = op.N
 	if m.version >= 4 {
@@ -189,15 +194,21 @@ func (m *model) resize(s *modelSession, op *machine.Op) {
 }
 
 func (m *model) admitPermits(a core.Arm) (core.Code, int64) {
-	l := m.limits[a.On]
-	switch {
+	l, needs := m.limits[a.On], []quota.Resource{quota.Holds, quota.SlotRanges}
+	if l == nil && a.Limit != 0 {
+		needs = append(needs, quota.Semaphores)
+	}
+	switch limit := m.lacksOne(needs...); {
+	case limit != 0:
+		return core.Limit, limit
 	case l == nil && a.Limit == 0:
 		return core.NotFound, 0
 	case l == nil && a.N > a.Limit:
 		return core.Invalid, a.Limit
 	case l == nil:
-		l = &modelLimit{a.Limit, a.Limit}
+		l = &modelLimit{a.Limit, a.Limit, m.caller}
 		m.limits[a.On] = l
+		m.created(a.On)
 	case a.Limit != 0 && l.stored != 0 && a.Limit != l.stored:
 		return core.Mismatch, l.stored
 	}

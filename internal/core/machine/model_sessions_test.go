@@ -6,6 +6,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/quota"
 )
 
 // This is the model of sessions, with and without a stream.
@@ -117,47 +118,57 @@ func (m *model) attach(a *machine.Attach) {
 }
 
 func (m *model) openSession(a *machine.Attach) {
+	old := m.session(a.Replaces)
+	if old != nil && (old.secret != a.ReplacesSecret || old.instance != a.Instance || old.unary || old.key != nil) {
+		m.refuseAttach(a, machine.RefusedNotYours)
+		return
+	}
+	if m.exceeded(a.Client, quota.Sessions, 1, 1).Limit != 0 {
+		if old == nil || old.hasEnded {
+			m.refuseAttach(a, machine.RefusedLimit)
+			return
+		}
+		m.reached["replaced a session at the quota"]++
+	}
 	var left []string
 	var last core.Seq
-	gone := false
-	if a.Replaces != 0 {
-		old := m.session(a.Replaces)
-		if gone = old == nil; !gone {
-			if old.secret != a.ReplacesSecret || old.instance != a.Instance || old.unary || old.key != nil {
-				m.refuseAttach(a, machine.RefusedNotYours)
-				return
-			}
-			if !old.hasEnded {
-				m.endSession(old, machine.EndReplaced)
-				if m.lastDelay(old) > 0 {
-					m.reached["replaced with a lock-delay"]++
-				}
-			}
-			last = old.last
-			for seq := core.Seq(1); seq <= last; seq++ {
-				if !listed(a.Wanted, seq) {
-					continue
-				}
-				r := modelResult{code: core.Over}
-				if c := m.call(old, seq); c != nil && c.state == kept {
-					r = c.modelResult
-				}
-				if r.data != "" {
-					m.reached["an element for the successor"]++
-				}
-				if r.arm > 0 {
-					m.reached["a result of a wait for the successor"]++
-				}
-				left = append(left, fmt.Sprintf("%d:%d:%d:%d:%q", seq, r.code, r.value, r.arm, r.data))
-			}
-		}
+	gone := a.Replaces != 0 && old == nil
+	if old != nil {
+		left, last = m.replaceSession(old, a.Wanted), old.last
 	}
 	s := &modelSession{
 		id: core.SessionID(len(m.sessions) + 1), secret: a.Secret, instance: a.Instance,
-		epoch: a.Epoch, ttl: a.TTL, renewedAt: m.clock, metadata: a.Metadata,
+		epoch: a.Epoch, ttl: a.TTL, renewedAt: m.clock, metadata: a.Metadata, client: m.sessionClient(a.Client),
 	}
 	m.sessions = append(m.sessions, s)
 	m.record("attached %v to %d/%d last %d replaced %d gone %v %v", s.id, a.Instance, a.Epoch, 0, last, gone, left)
+}
+
+// replaceSession ends a session, and returns the outcomes of the wanted calls.
+func (m *model) replaceSession(old *modelSession, wanted []machine.Range) (left []string) {
+	if !old.hasEnded {
+		m.endSession(old, machine.EndReplaced)
+		if m.lastDelay(old) > 0 {
+			m.reached["replaced with a lock-delay"]++
+		}
+	}
+	for seq := core.Seq(1); seq <= old.last; seq++ {
+		if !listed(wanted, seq) {
+			continue
+		}
+		r := modelResult{code: core.Over}
+		if c := m.call(old, seq); c != nil && c.state == kept {
+			r = c.modelResult
+		}
+		if r.data != "" {
+			m.reached["an element for the successor"]++
+		}
+		if r.arm > 0 {
+			m.reached["a result of a wait for the successor"]++
+		}
+		left = append(left, fmt.Sprintf("%d:%d:%d:%d:%q", seq, r.code, r.value, r.arm, r.data))
+	}
+	return left
 }
 
 func (m *model) answerRetry(s *modelSession, seq core.Seq) {
@@ -294,9 +305,13 @@ func (m *model) openUnary(o *machine.Open) {
 		m.record("opened %+v", machine.OpenResult{Refusal: machine.RefusedInvalid})
 		return
 	}
+	if u := m.exceeded(o.Client, quota.Sessions, 1, 1); u.Limit != 0 {
+		m.record("opened %+v", machine.OpenResult{Refusal: machine.RefusedLimit, Limit: u.Encode()})
+		return
+	}
 	s := &modelSession{
 		id: core.SessionID(len(m.sessions) + 1), secret: o.Secret, ttl: o.TTL, renewedAt: m.clock, metadata: o.Metadata,
-		unary: true, forgotten: map[string]bool{},
+		unary: true, forgotten: map[string]bool{}, client: m.sessionClient(o.Client),
 	}
 	m.sessions = append(m.sessions, s)
 	m.record("opened %+v", machine.OpenResult{Session: s.id})

@@ -7,6 +7,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/quota"
 )
 
 // A model is a second implementation of the machine, as simple as possible: it stores everything in
@@ -33,12 +34,17 @@ type model struct {
 	leftGroups  []modelGroup       // by a waiter, since the last grant
 	undecided   bool               // the rules allow several results, so the machine may have another one
 
+	modelQuotas
+	idle        map[core.Object]modelIdle
+	idleTimeout int64 // of the current op
+
 	// choice is the arm that the machine took for a call that could take several.
 	choice func(core.ID) int
 }
 
 type modelSession struct {
 	id                   core.SessionID
+	client               quota.Client
 	secret               machine.Secret
 	metadata             string
 	instance, epoch      uint64
@@ -74,7 +80,10 @@ type modelResult struct {
 	expiresIn int64 // what a retry on a stream learns
 }
 
-type modelLimit struct{ stored, limit int64 }
+type modelLimit struct {
+	stored, limit int64
+	owner         quota.Client
+}
 
 type callState int
 
@@ -101,6 +110,7 @@ type modelCall struct {
 	trace        string
 	token        core.Token
 	namedHolds   []core.ID // holds that it promises to keep
+	overQuota    []int     // arms that it may not take
 	modelResult
 	signal          string // the cond whose Signal it took
 	woken           bool   // by a Signal or a Broadcast
@@ -129,6 +139,9 @@ type modelRelease struct {
 func newModel(seen map[string]int) *model {
 	return &model{
 		limits: map[core.Object]*modelLimit{}, limiters: map[core.Object]*modelLimiter{}, served: map[modelLevel]int{}, reached: seen,
+		idle:         map[core.Object]modelIdle{},
+		modelLatches: modelLatches{cutGroups: map[core.Object]quota.Client{}},
+		modelQuotas:  modelQuotas{quotas: map[quota.Client]quota.Quota{}},
 	}
 }
 
@@ -160,6 +173,9 @@ func (m *model) answer(s *modelSession, seq core.Seq, code core.Code, value int6
 }
 
 func (m *model) answerResult(s *modelSession, seq core.Seq, r modelResult) {
+	if r.code == core.Limit {
+		r.data = m.refusal
+	}
 	m.record("%s", r.text(s, seq))
 	if r.code != core.Recalled {
 		m.endRequestOf(s, seq, r)
@@ -191,6 +207,7 @@ func (m *model) endHold(c *modelCall, a core.Arm, n int64, why machine.Ending) {
 	if n == 0 {
 		n = a.N
 	}
+	m.use(a.On, "a release")
 	m.addChange(c, a, machine.Change{Type: machine.ChangeEnded, N: n, Held: m.clock - c.since, Ending: why})
 	for _, w := range m.calls {
 		if w.state == parked && slices.ContainsFunc(w.arms, func(b core.Arm) bool { return b.On == a.On }) {
@@ -234,6 +251,10 @@ func (m *model) apply(index uint64, increment int64, commands []machine.Command)
 			m.token = max(m.token, c.Floor)
 		case *machine.Upgrade:
 			m.upgrade(c.Version)
+		case *machine.SetQuota:
+			if m.version >= 9 {
+				m.quotas[c.Client] = c.Quota
+			}
 		case *machine.Attach:
 			m.attach(c)
 		case *machine.Frame:
@@ -324,7 +345,7 @@ func (m *model) expire() {
 	for _, i := range items {
 		i.end()
 	}
-	m.expireResults()
+	m.expireObjects()
 	m.endDelays()
 	m.refillLimiters()
 	m.serveWaiters()
@@ -338,81 +359,4 @@ func (m *model) lastDelay(s *modelSession) (at int64) {
 		}
 	}
 	return at
-}
-
-func (m *model) execute(s *modelSession, op *machine.Op) {
-	if m.version < 6 && needsVersion6(op) {
-		m.reached["refused before version 6"]++
-		m.answer(s, op.Seq, core.Invalid, 0)
-		return
-	}
-	switch op.Type {
-	case machine.OpWait:
-		m.wait(s, op)
-	case machine.OpEnd:
-		m.end(s, op)
-	case machine.OpRelease, machine.OpReleaseSlots:
-		m.answerOp(s, op, m.releasePart(s, op))
-	case machine.OpLimiter:
-		m.answerOp(s, op, m.applyLimiterOp(s, op))
-	case machine.OpNack:
-		m.answerOp(s, op, m.nack(s, op))
-	case machine.OpSetPolicy:
-		m.answerOp(s, op, m.setPolicy(op))
-	case machine.OpRedrive:
-		m.answerOp(s, op, m.redrive(op))
-	case machine.OpResize:
-		m.resize(s, op)
-	case machine.OpNoop:
-		m.answer(s, op.Seq, core.Done, 0)
-	case machine.OpRefuse:
-		code := core.Limit
-		if op.N == 0 {
-			code = core.Forbidden
-		}
-		m.answer(s, op.Seq, code, op.N)
-	case machine.OpDescribe:
-		m.describe(s, op)
-	case machine.OpProclaim:
-		m.proclaim(s, op)
-	case machine.OpTransfer:
-		m.transfer(s, op)
-	case machine.OpAdd:
-		m.add(s, op)
-	case machine.OpComplete:
-		m.complete(s, op)
-	case machine.OpAck:
-		m.ack(s, op)
-	case machine.OpClose:
-		m.closeChan(s, op)
-	case machine.OpCondWait:
-		m.condWait(s, op)
-	case machine.OpSignal:
-		m.signal(s, op)
-	case machine.OpMap:
-		m.applyMapOp(s, op)
-	case machine.OpKey:
-		m.applyKeyOp(s, op.Seq, op.KeyOp)
-	case machine.OpDelete:
-		m.deleteObject(s, op)
-	case machine.OpLeave:
-		m.answer(s, op.Seq, core.Done, 0)
-		m.endSession(s, machine.EndLeft)
-	}
-}
-
-func (m *model) end(s *modelSession, op *machine.Op) {
-	if op.Target == 0 || op.Target >= op.Seq {
-		m.answer(s, op.Seq, core.Invalid, 0)
-		return
-	}
-	switch c := m.call(s, op.Target); {
-	case c == nil:
-	case c.state == held:
-		c.unused = op.Unused
-		m.letGo(c, machine.EndReleased)
-	case c.state == parked:
-		m.cancelWait(c, "a cancel")
-	}
-	m.answer(s, op.Seq, core.Done, 0)
 }

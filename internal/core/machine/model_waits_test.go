@@ -26,63 +26,6 @@ func before(a, b *modelCall) int {
 	return cmp.Or(cmp.Compare(b.prio, a.prio), cmp.Compare(a.ticket, b.ticket))
 }
 
-func (m *model) admit(w *machine.Wait) (core.Code, int64) {
-	if len(w.Trace) > 64 {
-		return core.Invalid, 64
-	}
-	if w.Commit == core.CommitAll {
-		for i := 1; i < len(w.Arms); i++ {
-			if w.Arms[i-1].On.Compare(w.Arms[i].On) >= 0 {
-				return core.Invalid, 0
-			}
-		}
-	}
-	if r := m.admitOptions(w); r.code != 0 {
-		return r.code, r.value
-	}
-	if code, value := m.admitLineage(w.Lineage); code != 0 {
-		return code, value
-	}
-	for _, a := range w.Arms {
-		if code, value := m.admitLatch(w.Commit, a); code != 0 {
-			return code, value
-		}
-		if isChan(a.On.Kind) {
-			if code, value := m.admitChan(w.Commit, a); code != 0 {
-				return code, value
-			}
-			continue
-		}
-		if a.On.Kind == core.Cond || a.On.Kind == core.Map {
-			return admitOther(w, a)
-		}
-		switch {
-		case isLatch(a.On.Kind):
-		case isLimiter(a) && w.Commit == core.CommitAll:
-			return core.Invalid, 0
-		case isLimiter(a):
-			if r := m.admitTokens(a); r.code != 0 {
-				return r.code, r.value
-			}
-		case a.On.Name == "":
-			return core.Invalid, 256
-		case a.On.Kind != core.Election && a.Value != "":
-			return core.Invalid, 0
-		case a.On.Kind == core.Election && (a.Shared || a.N != 1 || a.Limit != 0):
-			return core.Invalid, 1
-		case len(a.Value) > 4096:
-			return core.Invalid, 4096
-		}
-		if a.On.Kind != core.Semaphore {
-			continue
-		}
-		if code, value := m.admitPermits(a); code != 0 {
-			return code, value
-		}
-	}
-	return m.mismatches(w.Arms)
-}
-
 func (m *model) wait(s *modelSession, op *machine.Op) {
 	if slices.ContainsFunc(op.Wait.Arms, isDelegated) {
 		a := op.Wait.Arms[0]
@@ -93,21 +36,31 @@ func (m *model) wait(s *modelSession, op *machine.Op) {
 			return
 		}
 	}
-	if code, value := m.admitWait(&op.Wait); code != 0 {
-		m.answer(s, op.Seq, code, value)
+	rejection, overQuota := m.admitWait(&op.Wait)
+	if rejection.code != 0 && overQuota == nil {
+		m.answerResult(s, op.Seq, rejection)
 		return
 	}
 	m.ticket++
 	c := &modelCall{
 		s: s, seq: op.Seq, state: closed, arms: op.Wait.Arms, commit: op.Wait.Commit,
 		prio: op.Wait.Priority, ticket: m.ticket, since: m.clock, delay: op.Wait.LockDelay, note: op.Wait.Note,
-		trace: op.Wait.Trace, group: op.Wait.Group, minHold: op.Wait.MinHold,
+		trace: op.Wait.Trace, group: op.Wait.Group, minHold: op.Wait.MinHold, overQuota: overQuota,
 	}
 	m.assignRounds(c)
 	m.calls = append(m.calls, c)
-	if m.tryGrant(c) {
-		return
+	switch {
+	case m.tryGrant(c):
+		m.countImmediate(c)
+	case overQuota != nil:
+		m.answerResult(s, op.Seq, rejection)
+	default:
+		m.block(s, op, c)
 	}
+}
+
+// block parks or rejects a call that cannot proceed.
+func (m *model) block(s *modelSession, op *machine.Op, c *modelCall) {
 	if op.Wait.Try {
 		arm := slices.IndexFunc(c.arms, func(a core.Arm) bool { return !m.ready(c, a) })
 		m.answerDescription(s, op.Seq, core.Busy, arm, m.description(c.arms[arm].On, 8, 0))
@@ -119,7 +72,11 @@ func (m *model) wait(s *modelSession, op *machine.Op) {
 		m.answer(s, op.Seq, core.TimedOut, 0)
 		return
 	}
-	c.state, c.namedHolds = parked, m.liveHolds(op.Wait.Lineage)
+	c.namedHolds = m.liveHolds(op.Wait.Lineage)
+	if m.rejectedBy(s, op, m.lacksToPark(c.arms, c.namedHolds)) {
+		return
+	}
+	c.state = parked
 	if m.refuseDeadlock(c) {
 		return
 	}
@@ -191,7 +148,7 @@ func (m *model) keepArm(c *modelCall, arm int) {
 func (m *model) tryGrant(c *modelCall) bool {
 	var ready []int
 	for i, a := range c.arms {
-		if m.ready(c, a) {
+		if !slices.Contains(c.overQuota, i) && m.ready(c, a) {
 			ready = append(ready, i)
 		}
 	}

@@ -94,7 +94,7 @@ func compareWithModel(t *testing.T, atLeast uint64, states []string, focuses ...
 
 func FuzzApply(f *testing.F) {
 	f.Add([]byte("a history is the choices it makes"))
-	for on := range byte(onRevocations) {
+	for on := range byte(onQuotas) {
 		choices := make([]byte, 4_000)
 		_, _ = rand.NewChaCha8([32]byte{on}).Read(choices) // never fails
 		f.Add(append([]byte{1, on + 1}, choices...))
@@ -113,7 +113,7 @@ func FuzzApply(f *testing.F) {
 			return v % n
 		}
 		h := newHistory(t, intn, map[string]int{})
-		h.focus = focus(intn(int(onRevocations) + 1))
+		h.focus = focus(intn(int(onQuotas) + 1))
 		h.run(0)
 		for range 150 {
 			if len(choices) == 0 {

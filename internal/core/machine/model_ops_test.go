@@ -1,0 +1,97 @@
+package machine_test
+
+import (
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/machine"
+)
+
+// This is the model of op dispatch.
+
+func (m *model) execute(s *modelSession, op *machine.Op) {
+	m.caller, m.refusal, m.idleTimeout = s.client, "", op.IdleTimeout
+	switch {
+	case m.version < 6 && needsVersion6(op):
+		m.reached["refused before version 6"]++
+		m.answer(s, op.Seq, core.Invalid, 0)
+	case op.IdleTimeout != 0 && m.version < 9:
+		m.reached["refused before version 9"]++
+		m.answer(s, op.Seq, core.Invalid, 0)
+	case op.IdleTimeout != 0 && (op.IdleTimeout < 1_000*ms || op.IdleTimeout > 10*year):
+		m.reached["an invalid idle timeout"]++
+		m.answer(s, op.Seq, core.Invalid, 10*year)
+	default:
+		m.dispatch(s, op)
+	}
+}
+
+func (m *model) dispatch(s *modelSession, op *machine.Op) {
+	switch op.Type {
+	case machine.OpWait:
+		m.wait(s, op)
+	case machine.OpEnd:
+		m.end(s, op)
+	case machine.OpRelease, machine.OpReleaseSlots:
+		m.answerOp(s, op, m.releasePart(s, op))
+	case machine.OpLimiter:
+		m.answerOp(s, op, m.applyLimiterOp(s, op))
+	case machine.OpNack:
+		m.answerOp(s, op, m.nack(s, op))
+	case machine.OpSetPolicy:
+		m.answerOp(s, op, m.setPolicy(op))
+	case machine.OpRedrive:
+		m.answerOp(s, op, m.redrive(op))
+	case machine.OpResize:
+		m.resize(s, op)
+	case machine.OpNoop:
+		m.answer(s, op.Seq, core.Done, 0)
+	case machine.OpRefuse:
+		code := core.Limit
+		if op.N == 0 {
+			code = core.Forbidden
+		}
+		m.answer(s, op.Seq, code, op.N)
+	case machine.OpDescribe:
+		m.describe(s, op)
+	case machine.OpProclaim:
+		m.proclaim(s, op)
+	case machine.OpTransfer:
+		m.transfer(s, op)
+	case machine.OpAdd:
+		m.add(s, op)
+	case machine.OpComplete:
+		m.complete(s, op)
+	case machine.OpAck:
+		m.ack(s, op)
+	case machine.OpClose:
+		m.closeChan(s, op)
+	case machine.OpCondWait:
+		m.condWait(s, op)
+	case machine.OpSignal:
+		m.signal(s, op)
+	case machine.OpMap:
+		m.applyMapOp(s, op)
+	case machine.OpKey:
+		m.applyKeyOp(s, op.Seq, op.KeyOp)
+	case machine.OpDelete:
+		m.deleteObject(s, op)
+	case machine.OpLeave:
+		m.answer(s, op.Seq, core.Done, 0)
+		m.endSession(s, machine.EndLeft)
+	}
+}
+
+func (m *model) end(s *modelSession, op *machine.Op) {
+	if op.Target == 0 || op.Target >= op.Seq {
+		m.answer(s, op.Seq, core.Invalid, 0)
+		return
+	}
+	switch c := m.call(s, op.Target); {
+	case c == nil:
+	case c.state == held:
+		c.unused = op.Unused
+		m.letGo(c, machine.EndReleased)
+	case c.state == parked:
+		m.cancelWait(c, "a cancel")
+	}
+	m.answer(s, op.Seq, core.Done, 0)
+}

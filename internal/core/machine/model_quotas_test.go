@@ -1,0 +1,298 @@
+package machine_test
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/keyop"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/quota"
+)
+
+// This is the model of quotas (rules Q1 to Q5). It has no counters: every check recounts all usage.
+// Histories are too small to reach a default limit, so the model knows only configured ones.
+
+type modelQuotas struct {
+	quotas  map[quota.Client]quota.Quota
+	caller  quota.Client // of the current op
+	refusal string       // the encoded limit that the current op last exceeded
+}
+
+// A modelUsage contains the usage of each client and of quota.Cluster.
+type modelUsage map[quota.Client]quota.Amounts
+
+func (u modelUsage) add(c quota.Client, r quota.Resource, n int) {
+	for _, c := range []quota.Client{c, quota.Cluster} {
+		amounts := u[c]
+		amounts[r] += int64(n)
+		u[c] = amounts
+	}
+}
+
+func elementSize(value string) int { return len(value) + 128 }
+
+func entrySize(key, value string) int { return len(key) + len(value) + 256 }
+
+func (m *model) usage() modelUsage {
+	u := modelUsage{}
+	for _, s := range m.sessions {
+		switch {
+		case s.hasEnded:
+		case s.key != nil:
+			u.add(s.client, quota.RedisKeys, 1)
+		default:
+			u.add(s.client, quota.Sessions, 1)
+		}
+	}
+	for _, c := range m.calls {
+		u.addCall(c)
+	}
+	u.addLatches(&m.modelLatches)
+	u.addObjects(m)
+	return u
+}
+
+func (u modelUsage) addCall(c *modelCall) {
+	client := c.s.client
+	if c.state == parked {
+		u.add(client, quota.Waits, len(c.arms))
+		u.add(client, quota.WaitingBytes, valueSize(c.arms)+len(c.signal))
+		u.add(client, quota.NamedHolds, len(c.namedHolds))
+	}
+	for _, a := range c.arms {
+		switch {
+		case c.state != held:
+		case a.On.Kind == core.Lock, isSemaphore(a):
+			u.add(client, quota.Holds, 1)
+			u.add(client, quota.SlotRanges, len(c.slotRanges(a)))
+		case isElection(a):
+			u.add(client, quota.Leaderships, 1)
+		case a.On.Kind == core.Once:
+			u.add(client, quota.Onces, 1)
+		}
+	}
+}
+
+func valueSize(arms []core.Arm) (n int) {
+	for _, a := range arms {
+		n += len(a.Value)
+	}
+	return n
+}
+
+func (u modelUsage) addLatches(l *modelLatches) {
+	for i, a := range l.added {
+		if slices.Index(l.added, a) == i {
+			u.add(a.s.client, quota.WaitGroups, 1)
+		}
+	}
+	for _, owner := range l.cutGroups {
+		u.add(owner, quota.WaitGroups, 1)
+	}
+	for _, d := range l.doneOnces {
+		u.add(d.owner, quota.Onces, 1)
+		u.add(d.owner, quota.OnceBytes, len(d.data))
+	}
+}
+
+func (u modelUsage) addObjects(m *model) {
+	for _, l := range m.limits {
+		u.add(l.owner, quota.Semaphores, 1)
+	}
+	for _, l := range m.limiters {
+		u.add(l.owner, quota.Limiters, 1)
+		for _, r := range l.reservations {
+			u.add(r.owner, quota.Reservations, 1)
+		}
+	}
+	for _, h := range m.maps {
+		u.add(h.owner, quota.Maps, 1)
+		for _, p := range h.pairs {
+			u.add(p.owner, quota.MapBytes, entrySize(p.key, p.value))
+		}
+	}
+	for _, ch := range m.allChannels {
+		u.add(ch.owner, quota.Channels, 1)
+		for _, e := range ch.elements {
+			dead := cmp.Or(e.dead, &core.DeadLetter{})
+			u.add(e.owner, quota.ChannelBytes, elementSize(e.value+dead.Channel+dead.Reason))
+		}
+	}
+}
+
+// exceeded returns the limit that keeps a client's usage from growing by own and the cluster's by
+// total, or the zero Usage.
+func (m *model) exceeded(c quota.Client, r quota.Resource, own, total int) quota.Usage {
+	cluster := cmp.Or(m.quotas[quota.Cluster].Limits[r], never)
+	limit := cmp.Or(m.quotas[c].Limits[r], cluster-cluster/2)
+	if limit == never/2 {
+		return quota.Usage{}
+	}
+	u := m.usage()
+	ownAfter, free := u[c][r]+int64(own), cluster-u[quota.Cluster][r]-int64(total)
+	switch {
+	case own > 0 && ownAfter > limit:
+		m.reached[fmt.Sprint("over the quota for ", r)]++
+		return quota.Usage{Client: c, Resource: r, Used: u[c][r], Limit: limit}
+	case free >= cluster/10, own <= 0:
+	case total <= 0:
+		m.reached["replaced a record in a full cluster"]++
+	case r == quota.Sessions && m.quotas[c].Admin:
+		m.reached["an administrator's session in a full cluster"]++
+	case free >= 0 && 100*ownAfter <= cluster:
+		m.reached["a small client used the reserve"]++
+	default:
+		m.reached[fmt.Sprintf("over the cluster limit, reserve left %v", free >= 0)]++
+		return quota.Usage{Client: quota.Cluster, Resource: r, Used: u[quota.Cluster][r], Limit: cluster}
+	}
+	return quota.Usage{}
+}
+
+// lacks returns the limit that keeps the caller from using n more of a resource, or 0.
+func (m *model) lacks(r quota.Resource, n int) int64 { return m.lacksToReplace(r, n, m.caller, 0) }
+
+// lacksToReplace is like lacks for a call that also removes a record of the given owner and size.
+func (m *model) lacksToReplace(r quota.Resource, n int, owner quota.Client, size int) int64 {
+	own, total := n, n
+	if owner == m.caller {
+		own -= size
+	}
+	if owner == m.caller || m.version >= 10 {
+		total -= size
+	}
+	u := m.exceeded(m.caller, r, own, total)
+	if u.Limit != 0 {
+		m.refusal = u.Encode()
+	}
+	return u.Limit
+}
+
+// lacksOne returns the first limit that keeps the caller from using one more of each resource, or 0.
+func (m *model) lacksOne(resources ...quota.Resource) int64 {
+	for _, r := range resources {
+		if limit := m.lacks(r, 1); limit != 0 {
+			return limit
+		}
+	}
+	return 0
+}
+
+// limited converts a result of lacks to a code and its value.
+func limited(limit int64) (core.Code, int64) {
+	if limit == 0 {
+		return 0, 0
+	}
+	return core.Limit, limit
+}
+
+func overLimit(limit int64) modelResult { return modelResult{code: core.Limit, value: limit} }
+
+// rejectedBy rejects an op unless limit is 0, and reports whether it did.
+func (m *model) rejectedBy(s *modelSession, op *machine.Op, limit int64) bool {
+	if limit != 0 {
+		m.answer(s, op.Seq, core.Limit, limit)
+	}
+	return limit != 0
+}
+
+func (m *model) lacksForWaiter(namesHolds bool) int64 {
+	if namesHolds {
+		return m.lacksOne(quota.Waits, quota.NamedHolds)
+	}
+	return m.lacksOne(quota.Waits)
+}
+
+// lacksToPark checks a call that has to wait, and would keep the given holds.
+func (m *model) lacksToPark(arms []core.Arm, holds []core.ID) int64 {
+	if m.version >= 10 {
+		if limit := m.lacksForWaiter(len(holds) > 0); limit != 0 {
+			return limit
+		}
+	}
+	return m.lacks(quota.WaitingBytes, valueSize(arms))
+}
+
+func (m *model) lacksToRun(once core.Object) int64 {
+	if m.result(once) != nil || m.holderOf(once) != nil {
+		return 0
+	}
+	if limit := m.lacksOne(quota.Onces); limit != 0 {
+		return limit
+	}
+	return m.lacks(quota.OnceBytes, 65536)
+}
+
+// lacksToComplete checks the result of a once. No history exhausts the overdraft of version 10.
+func (m *model) lacksToComplete(result string) int64 {
+	limit := m.lacks(quota.OnceBytes, len(result))
+	if limit != 0 && m.version >= 10 {
+		m.reached["completed over the quota"]++
+		return 0
+	}
+	return limit
+}
+
+func (m *model) lacksToAdd(s *modelSession, on core.Object) int64 {
+	if slices.ContainsFunc(m.added, func(a modelAdded) bool { return a.on == on && a.s == s }) {
+		return 0
+	}
+	return m.lacksToReplace(quota.WaitGroups, 1, m.cutGroups[on], int(boolValue(m.isCut(on) && m.count(on) == 0)))
+}
+
+func (m *model) lacksToStore(on core.Object, key, value string) int64 {
+	h := m.findMap(on)
+	if h == nil {
+		if limit := m.lacksOne(quota.Maps); limit != 0 {
+			return limit
+		}
+	}
+	if i := h.find(key); i >= 0 {
+		return m.lacksToReplace(quota.MapBytes, entrySize(key, value), h.pairs[i].owner, entrySize(key, h.pairs[i].value))
+	}
+	return m.lacks(quota.MapBytes, entrySize(key, value))
+}
+
+// lacksForChannel checks an arm that might store an element or create its channel.
+func (m *model) lacksForChannel(a core.Arm) int64 {
+	ch := m.findChannel(a.On)
+	if to := cmp.Or(ch, &modelChan{capacity: a.Limit}); a.Side == core.SideSend && to.capacity != 0 && !to.closed {
+		if limit := m.lacks(quota.ChannelBytes, elementSize(a.Value)); limit != 0 {
+			return limit
+		}
+	}
+	if ch == nil && a.Limit >= 0 {
+		return m.lacksOne(quota.Channels)
+	}
+	return 0
+}
+
+// sessionClient returns the client that is charged for a new session.
+func (m *model) sessionClient(c quota.Client) quota.Client {
+	if m.version < 9 {
+		return quota.Nobody
+	}
+	return c
+}
+
+// checkKeyQuotas checks whether a Redis client may have n more keys or places.
+func (m *model) checkKeyQuotas(op *keyop.Op, n int) keyop.Result {
+	if u := m.exceeded(quota.Client(op.Client), quota.RedisKeys, n, n); u.Limit != 0 {
+		return keyop.Result{Status: keyop.OverQuota, Limit: u.Encode()}
+	}
+	if u := m.exceeded(quota.Client(op.Client), quota.Holds, min(n, 1), min(n, 1)); u.Limit != 0 {
+		return keyop.Result{Status: keyop.ClusterIsFull, Limit: u.Encode()}
+	}
+	return keyop.Result{Status: keyop.OK}
+}
+
+// countImmediate records whether a call that did not have to wait was close to being rejected.
+func (m *model) countImmediate(c *modelCall) {
+	if len(c.overQuota) > 0 {
+		m.reached["a select skipped an arm over its quota"]++
+	}
+	if limit := m.quotas[m.caller].Limits[quota.Waits]; limit != 0 && m.usage()[m.caller][quota.Waits] >= limit {
+		m.reached["proceeded at the quota for waits"]++
+	}
+}
