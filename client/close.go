@@ -166,7 +166,7 @@ func (s *session) endSession() {
 	s.mu.Unlock()
 	s.wakeSender()
 
-	t := time.NewTimer(closeTimeout)
+	t := time.NewTimer(s.conn.latency.scale(closeTimeout))
 	defer t.Stop()
 	select {
 	case <-last.done:

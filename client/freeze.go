@@ -13,7 +13,8 @@ import (
 // minFreeze is the shortest gap between two calls of detectFreeze that counts as a freeze.
 const minFreeze = 3 * maxClockInterval
 
-// detectFreeze schedules a check of the link if the process has just been thawed.
+// detectFreeze schedules a check of the link if the process has just been thawed. watchClock calls it
+// periodically.
 func (c *conn) detectFreeze() {
 	now := c.clock.now()
 	if now-time.Duration(c.lastAwake.Swap(int64(now))) >= minFreeze {
@@ -22,12 +23,8 @@ func (c *conn) detectFreeze() {
 }
 
 func (c *conn) checkAfterFreezes(ctx context.Context) {
-	t := time.NewTicker(maxClockInterval)
-	defer t.Stop()
 	for {
 		select {
-		case <-t.C:
-			c.detectFreeze()
 		case <-c.thawed:
 			c.checkAfterFreeze(ctx)
 		case <-ctx.Done():

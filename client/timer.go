@@ -27,6 +27,7 @@ func (c *conn) watchClock(ctx context.Context) {
 			c.mu.Unlock()
 		case <-t.C:
 		}
+		c.detectFreeze()
 		suspended := c.clock.suspended()
 		if suspended-seen < minClockJump {
 			continue
