@@ -42,12 +42,10 @@ func (s *consumer[T]) serve() {
 			if errors.Is(err, errUndecodableIsBack) {
 				s.pace.failed(1) // the attempt number is unknown
 			}
-		case errors.Is(err, ErrLimit):
-			s.session.conn.pause(s.taking, b, err)
 		case errors.Is(err, ErrClientClosed): // Shutdown has its own grace period
 			s.failure.CompareAndSwap(nil, new(err))
 			return
-		default:
+		case s.loop.retry(s.taking, b, err) != nil:
 			if s.taking.Err() == nil && !errors.Is(err, ErrClosed) {
 				s.failure.CompareAndSwap(nil, new(err))
 			}
@@ -83,7 +81,10 @@ func (s *consumer[T]) take() (job *Delivery[T], err error) {
 			s.receive = &DeliveryCase[T]{channel: &handle.untypedChan, request: handle.deliveryRequest(cfg)}
 			s.receive.request.worker = true
 		}
-		_, err := selectCase(s.taking, selectOptions{sent: func(*call) { s.acknowledge() }}, s.receive)
+		chosen, err := selectCase(s.taking, selectOptions{sent: func(*call) { s.acknowledge() }}, s.receive)
+		if chosen != nil {
+			s.loop.Establish()
+		}
 		return err
 	})
 	switch job = s.receive.Delivery; {

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"os"
 	"strings"
-	"sync"
-	"time"
+	"sync/atomic"
 
 	"google.golang.org/grpc/credentials"
 
@@ -18,10 +18,7 @@ import (
 	"coordd.dev/internal/input"
 )
 
-const (
-	maxToken          = 4096        // maximum token length in bytes
-	tokenFileInterval = time.Second // minimum time between reloads
-)
+const maxToken = 4096 // maximum token length in bytes
 
 var errPlainText = errors.New("a token is only sent over TLS or to a loopback address")
 
@@ -96,20 +93,32 @@ func WithCredentialsFile(path string) Option {
 // directly can pass them to grpc.WithPerRPCCredentials. TokenFile returns an error if the file does
 // not contain a token.
 func TokenFile(path string) (credentials.PerRPCCredentials, error) {
-	f := &tokenFile{path: path}
-	if err := f.read(time.Now()); err != nil {
+	token, err := readToken(path)
+	if err != nil {
 		return nil, fmt.Errorf("read token: %w", err)
 	}
+	f := &tokenFile{path: path}
+	f.last.Store(&token)
 	return f, nil
 }
 
-// A tokenFile caches the last valid token, because the file might briefly disappear during rotation.
+// A tokenFile reads its file for every RPC, so that it never sends a token that has been replaced.
+// This is cheap, because a session's operations share one long-lived RPC.
 type tokenFile struct {
 	path string
+	last atomic.Pointer[string] // the last valid token
+}
 
-	mu     sync.Mutex
-	readAt time.Time
-	token  string
+// current returns the token to send. It falls back on the last valid token, because the file might
+// briefly disappear during rotation.
+func (f *tokenFile) current() string {
+	if info, err := os.Stat(f.path); err == nil && info.Mode().IsRegular() { // reopening a pipe could block
+		if token, err := readToken(f.path); err == nil {
+			f.last.Store(&token)
+			return token
+		}
+	}
+	return *f.last.Load()
 }
 
 // GetRequestMetadata implements [credentials.PerRPCCredentials].
@@ -118,31 +127,24 @@ func (f *tokenFile) GetRequestMetadata(ctx context.Context, audience ...string) 
 	if credentials.CheckSecurityLevel(info.AuthInfo, credentials.PrivacyAndIntegrity) != nil && !toLoopback(audience) {
 		return nil, errPlainText
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if now := time.Now(); now.Sub(f.readAt) >= tokenFileInterval {
-		_ = f.read(now) // on error, keep the previous token
-	}
-	return map[string]string{"authorization": "Bearer " + f.token}, nil
+	return map[string]string{"authorization": "Bearer " + f.current()}, nil
 }
 
 // RequireTransportSecurity implements [credentials.PerRPCCredentials]. It returns false because
 // GetRequestMetadata performs its own check, which exempts loopback addresses.
 func (f *tokenFile) RequireTransportSecurity() bool { return false }
 
-func (f *tokenFile) read(now time.Time) error {
-	f.readAt = now
-	data, err := input.ReadFile(f.path)
+func readToken(path string) (string, error) {
+	data, err := input.ReadFile(path)
 	if err != nil {
-		return err
+		return "", err
 	}
 	token := strings.TrimSpace(string(data))
 	printable := !strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' })
 	if token == "" || len(token) > maxToken || !printable {
-		return fmt.Errorf("%w: %s does not contain a token (expected one line without spaces)", ErrInvalid, f.path)
+		return "", fmt.Errorf("%w: %s does not contain a token (expected one line without spaces)", ErrInvalid, path)
 	}
-	f.token = token
-	return nil
+	return token, nil
 }
 
 // toLoopback reports whether a call goes to this machine. gRPC passes the URL of the call as the

@@ -57,12 +57,10 @@ func TestTokenFile(t *testing.T) {
 			}
 		}
 		writeToken(t, path, "two\n")
-		time.Sleep(time.Second)
 		if got := sent(home); got != "Bearer two" {
 			t.Errorf("after the file has changed, the client sends %q", got)
 		}
 		writeToken(t, path, "")
-		time.Sleep(time.Second)
 		if got := sent(home); got != "Bearer two" {
 			t.Errorf("while the file is empty, the client sends %q", got)
 		}

@@ -47,6 +47,8 @@ type handleConfig struct {
 	idleTimeout time.Duration
 	grace       time.Duration
 	hasGrace    bool
+
+	maxWorkerBackoff *time.Duration // nil means the default
 }
 
 // handleOptions returns the configuration of a handle of the given kind.
@@ -110,6 +112,14 @@ func WithPriority(p int) HandleOption {
 // object must use the same codec; using a different one fails with [ErrMismatch].
 func WithCodec(c Codec) HandleOption {
 	return handleOption{"WithCodec", kinds(KindMap, KindChan), func(h *handleConfig) { h.codec = c }}
+}
+
+// WithMaxWorkerBackoff sets the maximum time that [Chan.Work] waits between jobs after a failure. The
+// default is 10 s. Lower it if bursts of failing jobs are normal and must not delay the queue.
+//
+// A value of 0 disables the backoff. A broken worker can then quickly exhaust the retries of valid jobs.
+func WithMaxWorkerBackoff(d time.Duration) HandleOption {
+	return handleOption{"WithMaxWorkerBackoff", kinds(KindChan), func(c *handleConfig) { c.maxWorkerBackoff = &d }}
 }
 
 // WithGroup assigns the handle's calls to the named group. Use it to share a [Semaphore] fairly among

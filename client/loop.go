@@ -3,7 +3,9 @@ package client
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 
+	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/retry"
 )
 
@@ -14,6 +16,8 @@ type loop struct {
 	retry.Call
 	conn *conn
 	op   string // identifies the call in errors and log messages
+
+	reloaded atomic.Bool // see mayReload
 }
 
 func (s *session) newLoop(op string) *loop { return &loop{conn: s.conn, op: op} }
@@ -22,16 +26,51 @@ func (s *session) newLoop(op string) *loop { return &loop{conn: s.conn, op: op} 
 // Otherwise it returns the error that ends the call.
 func (l *loop) retry(ctx context.Context, b *backOff, err error) error {
 	switch {
+	case l.mayReload(err):
 	case !l.Survives(err), errors.Is(err, ctx.Err()):
 		return err
+	case ctx.Err() != nil && errors.Is(err, ErrUnknown):
+		return contextEnded(ctx, l.op, ErrUnknown)
 	case ctx.Err() != nil:
 		return contextEnded(ctx, l.op, nil)
 	case endedByClose(err): // the next attempt returns ErrClientClosed
 	case errors.Is(err, ErrLimit): // pause logs it, once for the whole connection
 	case errors.Is(retry.Classify(err), ErrUnavailable): // routine during a leader change; see outageLog
-	case l.ShouldLog():
+	case errors.Is(err, ErrUnknown), l.ShouldLog(): // an element might be lost, which must not go unnoticed
 		l.conn.network.logger.Warn("retrying after an error", "call", l.op, "err", err)
 	}
 	l.conn.pause(ctx, b, err)
 	return nil
+}
+
+// mayReload reports whether err is the first rejection of the credentials since they last worked. The
+// call then makes one more attempt without logging, even at startup, because the token has probably
+// been rotated since the request was sent.
+func (l *loop) mayReload(err error) bool {
+	r, ok := errors.AsType[*callError](err)
+	return ok && r.reason == coordv1.Reason_REASON_UNAUTHENTICATED && !l.reloaded.Swap(true)
+}
+
+// do calls attempt until it succeeds or the policy ends the call.
+func (l *loop) do(ctx context.Context, attempt func() error) error {
+	for b := new(backOff); ; {
+		err := attempt()
+		if err == nil {
+			l.Establish()
+			return nil
+		}
+		if err := l.retry(ctx, b, err); err != nil {
+			return err
+		}
+	}
+}
+
+// rejected returns the error for a blocking call that the cluster has rejected with err. The cluster
+// does not confirm that it has parked a call, but it rejects a bad call immediately. A call that was
+// still waiting when its first session ended therefore counts as parked.
+func (c *call) rejected(err error) error {
+	if c.outlivedSession {
+		return retry.AfterParking(err)
+	}
+	return err
 }

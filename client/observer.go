@@ -9,7 +9,7 @@ import (
 
 // Observe returns an iterator that yields the election's current state, followed by each change in
 // order. It resumes automatically after a reconnect. Iteration stops when ctx is done, the client is
-// closed, or an error occurs.
+// closed, or a permanent error occurs.
 //
 // Each new leader has a higher term than the previous one. If the leader publishes a new value or the
 // election becomes leaderless, the term does not change. The same term can therefore appear in several

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -11,7 +12,9 @@ import (
 // A pacer throttles a worker after a job fails. Until a job succeeds, the worker may start only one
 // job per backoff interval.
 type pacer struct {
-	turn chan struct{} // lets only one consumer of a failing worker receive at a time
+	turn     chan struct{} // lets only one consumer of a failing worker receive at a time
+	logger   *slog.Logger
+	logLimit retry.LogLimit
 
 	mu        sync.Mutex
 	recovered chan struct{} // closed by the next success; nil unless the worker is failing
@@ -19,11 +22,17 @@ type pacer struct {
 	next      time.Time // earliest start time for the next job
 }
 
-func newPacer() *pacer {
-	return &pacer{turn: make(chan struct{}, 1), backoff: retry.WorkerBackoff{Max: retry.MaxFailurePause}}
+func newPacer(maxBackoff time.Duration, logger *slog.Logger) *pacer {
+	return &pacer{turn: make(chan struct{}, 1), logger: logger, backoff: retry.WorkerBackoff{Max: maxBackoff}}
 }
 
 func (p *pacer) failed(attempt int) {
+	if p.backoff.Max == 0 { // Max never changes, so it needs no lock
+		return
+	}
+	if p.logLimit.ShouldLog() {
+		p.logger.Warn("worker is backing off until a job succeeds; use WithMaxWorkerBackoff to change the maximum delay", "max", p.backoff.Max)
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.recovered == nil {

@@ -14,7 +14,7 @@ const listPageSize = 1_000
 
 // Observe returns an iterator that yields the owners of all shards, initially and whenever they
 // change. Each result is a new slice indexed by shard number. Observe resumes automatically after a
-// reconnect. Iteration stops when ctx is done, the client is closed, or an error occurs.
+// reconnect. Iteration stops when ctx is done, the client is closed, or a permanent error occurs.
 //
 // Several changes can be combined into one result, but a shard's term never decreases. Results can be
 // stale, so a request might be routed to a former owner. A worker must therefore check that the

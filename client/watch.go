@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"io"
 	"iter"
 	"log/slog"
 	"sync"
@@ -28,7 +29,7 @@ const (
 )
 
 // Watch returns an iterator over changes to the map, in order. It resumes automatically after a
-// reconnect. Iteration stops when ctx is done, the client is closed, or an error occurs.
+// reconnect. Iteration stops when ctx is done, the client is closed, or a permanent error occurs.
 //
 // If the starting revision is 0, Watch first yields every existing entry, followed by an [EventSynced]
 // event. Otherwise it starts with the first change after that revision. If the cluster has already
@@ -92,7 +93,7 @@ type watcher struct {
 
 	// onResponse is called for each response, before the watcher advances its revision. onHistoryLost
 	// is called if that revision is missing from the cluster's history, for example after a restore.
-	// If either callback returns an error, the watcher stops.
+	// An error from onResponse is subject to the error policy. One from onHistoryLost stops the watcher.
 	onResponse    func(*coordv1.WatchResponse) error
 	onHistoryLost func() error
 	onRetry       func() // may be nil
@@ -111,39 +112,44 @@ func (w *watcher) startOver() error {
 	return nil
 }
 
-// run watches until a permanent error occurs. It returns nil if the user breaks out of the loop.
+// run watches until the error policy ends the call. It returns nil if the user breaks out of the loop.
 func (w *watcher) run(ctx context.Context) error {
 	defer w.outage.stop()
 	for b := new(backOff); ; {
 		received, err := w.watchOnce(ctx)
 		if received {
+			w.loop.Establish()
+			w.loop.reloaded.Store(false)
 			b.reset()
 		}
-		switch r := (*callError)(nil); {
+		switch r, _ := errors.AsType[*callError](err); {
 		case w.stopped:
 			return nil
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case errors.As(err, &r) && r.reason == coordv1.Reason_REASON_INVALID && w.revision > 0:
+		case r == nil:
+		case r.reason == coordv1.Reason_REASON_INVALID && w.revision > 0:
 			if err := w.onHistoryLost(); err != nil {
 				return err
 			}
-		case errors.As(err, &r) && r.permanent():
-			return r
-		case !errors.As(err, &r) && received:
-			return err // from onResponse
-		default:
+			continue
+		case r.reason == coordv1.Reason_REASON_WRONG_CLUSTER, errors.Is(r, io.EOF):
+			err = ErrUnavailable // only this link is unusable; the leader search detects a wrong cluster
+		}
+		if !errors.Is(err, ErrForbidden) {
 			w.outage.begin()
-			w.conn.pause(ctx, b, err)
-			if w.onRetry != nil {
-				w.onRetry()
-			}
+		}
+		if err := w.loop.retry(ctx, b, err); err != nil {
+			return err
+		}
+		if w.onRetry != nil {
+			w.onRetry()
 		}
 	}
 }
 
-// watchOnce opens a stream and handles its responses until it ends. It reports whether there were
-// any.
+// watchOnce opens a stream and handles its responses until it ends. It reports whether it handled any
+// response successfully.
 func (w *watcher) watchOnce(ctx context.Context) (received bool, err error) {
 	l, err := w.conn.leader(ctx)
 	if err != nil {
@@ -163,11 +169,11 @@ func (w *watcher) watchOnce(ctx context.Context) (received bool, err error) {
 	for err == nil && !w.stopped {
 		var resp *coordv1.WatchResponse
 		if resp, err = stream.Recv(); err == nil {
-			received = true
 			w.outage.end()
 			if err := w.onResponse(resp); err != nil {
-				return true, err
+				return received, err
 			}
+			received = true
 			w.revision, w.hasRevision = max(w.revision, resp.GetRevision()), true
 		}
 	}
@@ -247,7 +253,12 @@ func (w *mapWatcher[K, V]) yieldSnapshot(ctx context.Context) error {
 	if err := checkName(w.ref.Name); err != nil || w.hasRevision {
 		return err
 	}
-	entries, at, err := w.watched.snapshot(ctx)
+	var entries []Entry[K, V]
+	var at Revision
+	err := w.loop.do(ctx, func() (err error) {
+		entries, at, err = w.watched.snapshot(ctx)
+		return err
+	})
 	if err != nil {
 		return err
 	}

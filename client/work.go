@@ -6,6 +6,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/retry"
 )
 
 const (
@@ -27,15 +30,16 @@ const (
 // Alternatively, f can report the outcome itself, for example by calling [Delivery.Reject].
 //
 // The context passed to f is cancelled if the delivery is lost. Work itself keeps running through lost
-// deliveries and cluster outages.
+// deliveries, cluster outages, exhausted quotas and temporary loss of permission.
 //
 // After a failure, Work backs off: it starts only one job per interval and lets other waiting
 // receivers go first. The next successful job restores full speed. Without this backoff, a broken
 // worker could quickly exhaust the retries of valid jobs.
 //
-// The backoff interval starts at 100 ms and doubles up to a maximum of 10 s. If the failing jobs are
-// all retries, the interval grows more slowly. Such failures suggest a problem with the jobs rather
-// than the worker. This exception applies only after the worker's first successful job.
+// The backoff interval starts at 100 ms and doubles up to a maximum ([WithMaxWorkerBackoff], 10 s by
+// default). If the failing jobs are all retries, the interval grows more slowly. Such failures suggest
+// a problem with the jobs rather than the worker. This exception applies only after the worker's first
+// successful job.
 //
 // When ctx is done, Work shuts down gracefully. It stops receiving and gives running jobs a grace
 // period to finish ([WithGrace], 20 s by default). It then cancels their contexts and waits for them
@@ -43,17 +47,27 @@ const (
 // attempt.
 //
 // Work returns nil after a graceful shutdown, or once ch is closed and drained. Work also shuts down
-// if the client is closed or the cluster reports a permanent error such as [ErrForbidden]. In those
-// cases, it follows the same steps but returns the error.
+// if the client is closed or the cluster reports a permanent error, such as [ErrForbidden] at startup.
+// In those cases, it follows the same steps but returns the error.
 func (ch *Chan[T]) Work(ctx context.Context, concurrency int, f func(ctx context.Context, job *Delivery[T]) error) error {
 	if concurrency < 1 || concurrency > maxConcurrency {
 		return fmt.Errorf("work on %s: %w: concurrency %d is not between 1 and %d", ch.ref, ErrInvalid, concurrency, maxConcurrency)
+	}
+	maxBackoff := retry.MaxFailurePause
+	if ch.cfg.maxWorkerBackoff != nil {
+		maxBackoff = *ch.cfg.maxWorkerBackoff
+	}
+	if err := checkDuration("maximum worker backoff", maxBackoff, core.MaxDelay); err != nil {
+		return fmt.Errorf("work on %s: %w", ch.ref, err)
 	}
 	grace := defaultWorkGrace
 	if ch.cfg.hasGrace {
 		grace = ch.cfg.grace
 	}
-	w := &worker[T]{f: f, pace: newPacer()}
+	w := &worker[T]{
+		f: f, loop: ch.session.newLoop("work on " + ch.ref.String()),
+		pace: newPacer(maxBackoff, ch.session.cfg.network.logger.With("channel", ch.ref.Name)),
+	}
 	w.channel.Store(ch)
 	w.taking, w.stop = context.WithCancel(ctx)
 	defer w.stop()
@@ -80,6 +94,7 @@ type worker[T any] struct {
 	f       func(context.Context, *Delivery[T]) error
 	channel atomic.Pointer[Chan[T]] // a handle with the capacity that the cluster last accepted
 	pace    *pacer
+	loop    *loop
 
 	// A graceful shutdown cancels these contexts in order.
 	taking, working, answering context.Context    //nolint:containedctx // scoped to one Work call

@@ -174,7 +174,7 @@ func (a *App) addToken(options []grpc.DialOption) ([]grpc.DialOption, error) {
 	}
 	token, err := client.TokenFile(path)
 	if err != nil {
-		return nil, &Failure{Action: err.Error(), Hint: "to create a token, run: coordctl token new FILE", Code: ExitUsage}
+		return nil, &Failure{Action: err.Error(), Hint: "to create a token, run: coordctl token new FILE", Code: ExitUsage, Err: client.ErrForbidden}
 	}
 	return append(options, grpc.WithPerRPCCredentials(token)), nil
 }

@@ -57,6 +57,9 @@ func (n *Nodes) Stream(ctx context.Context, action string, f func(context.Contex
 		}
 		maybeDone = maybeDone || MayHaveHappened(err)
 		reasons = append(reasons, target+": "+CallError("", target, err).Reason)
+		if ReasonOf(err) == coordv1.Reason_REASON_UNAUTHENTICATED {
+			n.Close() // only a new connection presents a rotated certificate
+		}
 		if AnotherNodeMayHelp(err) {
 			n.advance()
 		} else {

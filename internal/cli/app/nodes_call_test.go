@@ -111,7 +111,7 @@ func (n *watchedNode) Watch(_ *coordv1.WatchRequest, s grpc.ServerStreamingServe
 	own := n.cluster.Load().(string)
 	if want := metadata.ValueFromIncomingContext(s.Context(), endpoint.MetadataKey); len(want) > 0 && want[0] != own {
 		if n.rejected.Add(1) == 3 {
-			return rejection("FORBIDDEN") // ends the test
+			return rejection("UNFIT") // ends the test
 		}
 		return rejection("WRONG_CLUSTER")
 	}

@@ -3,6 +3,7 @@ package app
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/client"
 	"coordd.dev/internal/endpoint"
 )
 
@@ -23,12 +25,7 @@ func (n *Nodes) selectCluster(ctx context.Context) error {
 	asking, cancel := context.WithTimeout(ctx, n.app.ConnectTimeout()/4*3) // leave time for the call
 	defer cancel()
 	n.Close()
-	conns := make(map[string]*grpc.ClientConn)
-	for _, target := range slices.Compact(slices.Sorted(slices.Values(n.targets))) {
-		if conn, err := n.app.dialNode(target); err == nil { // otherwise the call reports the error
-			conns[target] = conn
-		}
-	}
+	conns := n.dialAll()
 	err := n.selectAmong(asking, conns)
 	n.clusterSelected = err == nil
 	for target, conn := range conns {
@@ -39,6 +36,17 @@ func (n *Nodes) selectCluster(ctx context.Context) error {
 		}
 	}
 	return err
+}
+
+// dialAll returns a new connection to each target. The caller must close them.
+func (n *Nodes) dialAll() map[string]*grpc.ClientConn {
+	conns := make(map[string]*grpc.ClientConn)
+	for _, target := range slices.Compact(slices.Sorted(slices.Values(n.targets))) {
+		if conn, err := n.app.dialNode(target); err == nil { // otherwise the call reports the error
+			conns[target] = conn
+		}
+	}
+	return conns
 }
 
 // selectAmong chooses the cluster and the current target, given a new connection to each target.
@@ -76,6 +84,28 @@ func awaitConnection(ctx context.Context, conn *grpc.ClientConn) time.Duration {
 		return 0
 	}
 	return time.Since(start)
+}
+
+// FollowRestore switches n to a cluster that was restored from a backup of its own, as the client does.
+// Call it with the error from a failed call. It does nothing if the user has pinned the cluster, or
+// while a node of the old cluster still responds.
+func (n *Nodes) FollowRestore(ctx context.Context, err error) {
+	if !errors.Is(classify(err), client.ErrWrongCluster) || n.app.NamedCluster().ID != "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, n.app.ConnectTimeout())
+	defer cancel()
+	conns := n.dialAll()
+	answers := n.askStatusOfAll(ctx, conns)
+	for _, conn := range conns {
+		_ = conn.Close() // fails only if it is closed already
+	}
+	if slices.ContainsFunc(answers, func(x endpoint.NodeStatus) bool { return n.cluster.Matches(endpoint.ClusterOf(x.Status)) }) {
+		return
+	}
+	if next, err := endpoint.Successor(n.cluster, answers); err == nil && next.ID != "" {
+		n.cluster = next
+	}
 }
 
 // AnswersOfCluster returns the status responses that came from the given cluster. If no cluster is
@@ -143,5 +173,5 @@ func (a *App) StatusOf(ctx context.Context, target string) (s *coordv1.StatusRes
 // WrongClusterFailure converts a cluster mismatch error into a Failure.
 func WrongClusterFailure(action string, err error) *Failure {
 	reason, hint := Explain(err)
-	return &Failure{Action: action, Reason: "wrong cluster: " + reason, Hint: hint, Code: ExitRefused}
+	return &Failure{Action: action, Reason: "wrong cluster: " + reason, Hint: hint, Code: ExitRefused, Err: client.ErrWrongCluster}
 }

@@ -9,25 +9,20 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 )
 
-const (
-	// watchIdleTimeout is how long a watch may be silent before its stream is considered dead. Nodes
-	// send a heartbeat every five seconds.
-	watchIdleTimeout = 15 * time.Second
-
-	minWatchBackoff = 50 * time.Millisecond
-	maxWatchBackoff = time.Second
-)
+// watchIdleTimeout is how long a watch may be silent before its stream is considered dead. Nodes send
+// a heartbeat every five seconds.
+const watchIdleTimeout = 15 * time.Second
 
 // A WatchHandler processes one message from a watch. If restarted is true, the watch has just started
 // or has missed changes, and the handler should show the current state.
 //
-// The handler may make its own calls through the watch's [Nodes]. If such a call fails because of an
-// outage, the message is delivered again.
+// The handler may make its own calls through the watch's [Nodes]. If such a call fails with a transient
+// error, the message is delivered again.
 type WatchHandler func(ctx context.Context, r *coordv1.WatchResponse, restarted bool) error
 
 // Watch calls handle for each message until ctx is cancelled, handle fails, or standard output is
-// closed. If no node responds initially, Watch returns an error. If the connection is lost later,
-// Watch retries indefinitely with backoff, and then resumes after the last revision that it handled.
+// closed. If no node responds initially, Watch returns an error. Otherwise it follows the error
+// policy, and resumes after the last revision that it handled.
 func (n *Nodes) Watch(ctx context.Context, action string, req *coordv1.WatchRequest, handle WatchHandler) error {
 	return n.app.UntilReaderGone(ctx, (&watcher{Nodes: n, action: action, req: req, handle: handle}).run)
 }
@@ -38,12 +33,12 @@ type watcher struct {
 	req    *coordv1.WatchRequest // After is the last revision that was handled
 	handle WatchHandler
 
+	retrier  Retrier
 	started  bool // a message has been handled
 	failures int  // streams that have failed since the last message
 }
 
 func (w *watcher) run(ctx context.Context) error {
-	var backoff time.Duration
 	var outageBegan time.Time // zero once the outage has been reported
 	for ctx.Err() == nil {
 		err := w.Stream(ctx, w.action, w.follow)
@@ -51,24 +46,23 @@ func (w *watcher) run(ctx context.Context) error {
 		switch {
 		case err == nil, ctx.Err() != nil:
 			continue
-		case !ok, !w.started:
+		case !ok, !w.started && IsOutage(err):
 			return err
 		case w.clusterReplaced(fail.Err):
 			fmt.Fprintf(w.app.Stderr, "coordctl: %s: the cluster was replaced and its revisions start at 1; restarting the watch\n", w.action)
 			w.req.After, w.clusterSelected = nil, false
 			continue
-		case !fail.IsOutage() && !AnotherNodeMayHelp(fail.Err):
+		case !w.retrier.Survives(err):
 			return err
 		}
 		if w.failures++; w.failures == 1 {
-			backoff, outageBegan = minWatchBackoff, time.Now()
+			outageBegan = time.Now()
 		}
-		if !outageBegan.IsZero() && time.Since(outageBegan) > QuietPeriod {
+		if IsOutage(err) && !outageBegan.IsZero() && time.Since(outageBegan) > QuietPeriod {
 			fmt.Fprintf(w.app.Stderr, "coordctl: %s: lost the connection to %s: %s; trying again\n", w.action, w.Nodes, fail.Reason)
 			outageBegan = time.Time{}
 		}
-		_ = Sleep(ctx, backoff) // the loop checks ctx
-		backoff = min(2*backoff, maxWatchBackoff)
+		w.retrier.Retry(ctx, w.app.Stderr, w.action, err) // the loop checks ctx
 	}
 	return context.Cause(ctx)
 }
@@ -109,6 +103,7 @@ func (w *watcher) follow(ctx context.Context, try *Attempt) error {
 			return err
 		}
 		w.started, try.Final, w.failures = true, true, 0
+		w.retrier.Succeeded()
 		w.req.After = new(max(w.req.GetAfter(), r.GetRevision()))
 		try.Idle.Reset(watchIdleTimeout)
 	}

@@ -4,15 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 	"strings"
 	"time"
 
 	"coordd.dev/client"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/operror"
 	"coordd.dev/internal/shell"
 )
 
@@ -50,26 +47,21 @@ func (a *App) dialSession(ctx context.Context, action string, targets []string) 
 func (a *App) DialOptions(name string, more ...client.Option) []client.Option {
 	opts := append([]client.Option{
 		client.WithName(strings.ToValidUTF8(name, "\uFFFD")),
-		client.WithLogger(slog.New(limitLog{slog.DiscardHandler, a.Stderr})),
+		client.WithLogger(slog.New(retryLog{slog.DiscardHandler, a.Stderr})),
 	}, more...)
 	return append(opts, a.connectionOptions()...)
 }
 
-// A limitLog discards all client log records except warnings about limits. The client logs such a
-// warning when it has lost its session and a quota prevents it from opening a new one.
-type limitLog struct {
+// A retryLog discards all client log records except warnings about retries.
+type retryLog struct {
 	slog.Handler
 	stderr io.Writer
 }
 
-func (limitLog) Enabled(_ context.Context, level slog.Level) bool { return level >= slog.LevelWarn }
+func (retryLog) Enabled(_ context.Context, level slog.Level) bool { return level >= slog.LevelWarn }
 
-func (l limitLog) Handle(_ context.Context, r slog.Record) error {
-	for attr := range r.Attrs {
-		if err, ok := attr.Value.Any().(error); ok && errors.Is(err, client.ErrLimit) {
-			fmt.Fprintln(l.stderr, "coordctl: waiting because a limit was reached: "+humanize.Sanitize(operror.Strip(err).Error()))
-		}
-	}
+func (l retryLog) Handle(_ context.Context, r slog.Record) error {
+	PrintClientRetry(l.stderr, r)
 	return nil
 }
 

@@ -259,16 +259,19 @@ standard error and lists all keys and values again.`,
 }
 
 func (m *mapRun) watch(ctx context.Context) error {
+	var retrier app.Retrier // stays established when the watch restarts
 	for {
 		for e, err := range m.entries.Watch(ctx, 0) {
 			switch {
 			case errors.Is(err, client.ErrSkipped):
 				fmt.Fprintf(m.Log(), "coordctl: %s: some changes were missed; the current entries follow\n", m.action)
+			case retrier.Retry(ctx, m.Log(), m.action, err):
 			case ctx.Err() != nil:
 				return context.Cause(ctx)
 			case err != nil:
 				return app.SessionError(m.action, err)
 			default:
+				retrier.Succeeded()
 				if err := m.printEvent(e); err != nil {
 					return err
 				}

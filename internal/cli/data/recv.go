@@ -12,7 +12,9 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/run"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/retry"
 )
 
 // recvFlags are the flags of recv. Those of package run need --ack, except for -n and -w.
@@ -25,6 +27,7 @@ type recvFlags struct {
 	codec            string
 	count            int
 	rejectCode       int
+	maxWorkerBackoff app.Duration
 }
 
 const recvHelp = `Receive an element from a channel and print it. Use --count to receive several elements,
@@ -43,7 +46,8 @@ the queue for later ones. The channel must have a capacity of at least 1.
 
 With --ack --follow, coordctl acts as a worker: it processes elements one at a time and
 continues after failures and outages. After a failure, it backs off until its next
-success: it waits 100ms to 10s before each element and lets other workers go first.
+success: it waits 100ms to 10s before each element and lets other workers go first. Use
+--max-worker-backoff to change the maximum.
 
 A signal stops both the worker and the running COMMAND; use --grace to let COMMAND finish
 first. An interrupted attempt does not count against --max-attempts.
@@ -81,7 +85,7 @@ channel is closed and empty, the exit code in that mode is 75 (or 0 with --follo
 ` + run.Help
 
 func recvCommand(a *app.App) *cobra.Command {
-	var f recvFlags
+	f := recvFlags{maxWorkerBackoff: app.Duration(retry.MaxFailurePause)}
 	cmd := &cobra.Command{
 		Use:   "recv [flags] CHANNEL\n  coordctl recv --ack [flags] CHANNEL -- COMMAND [ARG...]",
 		Short: "Receive from a channel, or run a command for each element",
@@ -107,6 +111,7 @@ func recvCommand(a *app.App) *cobra.Command {
 	flags.BoolVar(&f.raw, "raw", false, "do not print a newline after each element")
 	flags.IntVar(&f.count, "count", 1, "number of elements to receive")
 	flags.IntVar(&f.rejectCode, "reject-exit-code", 0, "dead-letter the element immediately if the command exits with `CODE`")
+	flags.Var(&f.maxWorkerBackoff, "max-worker-backoff", "after a failure, wait at most `DUR` between elements; 0 disables the backoff")
 	flags.IntVar(&f.capacity, "capacity", client.AnyCapacity, capacityHelp)
 	flags.StringVar(&f.codec, "codec", "raw", codecHelp)
 	onFlagError := cmd.FlagErrorFunc()
@@ -129,7 +134,7 @@ func recvCommand(a *app.App) *cobra.Command {
 
 // recvPrintCommand carries out recv without --ack.
 func recvPrintCommand(a *app.App, cmd *cobra.Command, f *recvFlags, args []string) error {
-	for _, name := range append(retryFlagNames(), "conflict-exit-code", "ttl", "kill-after", "max-run", "grace", "reject-exit-code") {
+	for _, name := range append(retryFlagNames(), "conflict-exit-code", "ttl", "kill-after", "max-run", "grace", "reject-exit-code", "max-worker-backoff") {
 		if cmd.Flags().Changed(name) {
 			return app.UsageError(cmd, "--"+name+" needs --ack, because recv only runs a command in that mode")
 		}
@@ -161,8 +166,9 @@ type receiver struct {
 	*app.App
 	*recvFlags
 	waitFlags
-	name   string
-	action string
+	name    string
+	action  string
+	retrier app.Retrier
 }
 
 func (r *receiver) run(ctx context.Context, c *client.Client) error {
@@ -179,13 +185,15 @@ func (r *receiver) run(ctx context.Context, c *client.Client) error {
 		next = r.printNextWithReason
 	}
 	for received := 0; r.follow || received < r.count; received++ {
+		began := time.Now()
 		ok, err := next(ctx, channel(), obstacle)
-		if !ok && err != nil && app.AsFailure(err).Code == app.ExitRefused && capacity.Forget() {
+		for err != nil && r.mayRetry(ctx, &capacity, began, err) {
 			ok, err = next(ctx, channel(), obstacle)
 		}
 		if err != nil {
 			return app.WithMismatchHint(err, "channel", r.name)
 		}
+		r.retrier.Succeeded()
 		if !ok {
 			if r.follow {
 				return nil
@@ -198,6 +206,16 @@ func (r *receiver) run(ctx context.Context, c *client.Client) error {
 		}
 	}
 	return nil
+}
+
+// mayRetry reports whether to repeat a failed receive, which was first attempted at the given time.
+// With --follow, it applies the error policy for as long as -n and -w allow.
+func (r *receiver) mayRetry(ctx context.Context, capacity *run.Capacity, began time.Time, err error) bool {
+	if errors.Is(app.AsFailure(err).Err, client.ErrMismatch) {
+		return capacity.Forget() || r.follow && capacity.Adopt(r.Log(), r.action, err)
+	}
+	mayWait := !r.nonblock && (r.wait == 0 || time.Since(began) < time.Duration(r.wait))
+	return r.follow && mayWait && r.retrier.Retry(ctx, r.Log(), r.action, err)
 }
 
 // printNext receives an element and prints it. It returns false if the channel is closed and empty.
@@ -271,11 +289,17 @@ func recvAckCommand(a *app.App, cmd *cobra.Command, f *recvFlags, args []string)
 	if cmd.Flags().Changed("reject-exit-code") && (f.rejectCode < 1 || f.rejectCode > 255) {
 		return app.UsageError(cmd, fmt.Sprintf("--reject-exit-code %d is out of range: use 1 to 255", f.rejectCode))
 	}
+	if cmd.Flags().Changed("max-worker-backoff") && !f.follow {
+		return app.UsageError(cmd, "--max-worker-backoff needs --follow")
+	}
 	name, o, err := f.Parse(cmd, args)
 	if err != nil {
 		return err
 	}
-	source := run.ElementSource{Name: name, Capacity: f.capacity, Codec: newRawCodec(f.codec), Follow: f.follow, RejectCode: f.rejectCode}
+	source := run.ElementSource{
+		Name: name, Capacity: f.capacity, Codec: newRawCodec(f.codec), Follow: f.follow,
+		RejectCode: f.rejectCode, MaxBackoff: min(time.Duration(f.maxWorkerBackoff), core.MaxDelay),
+	}
 	if f.retry.given(cmd) {
 		p, err := f.retry.policy(cmd, name)
 		if err != nil {

@@ -28,7 +28,7 @@ func TestClientStringsCannotControlTerminal(t *testing.T) {
 		node := hostileNode()
 		node.streams = append(node.streams, func(_ *coordv1.WatchRequest, send func(*coordv1.WatchResponse)) error {
 			send(&coordv1.WatchResponse{Changes: []*coordv1.ObjectChange{change}, Revision: 1})
-			return status.Error(codes.Internal, hostile)
+			return status.Error(codes.Unimplemented, hostile)
 		})
 		_, out, errs := node.run(t, args...)
 		for _, line := range strings.SplitAfter(out+errs, "\n") {

@@ -15,7 +15,7 @@ import (
 )
 
 // A topCluster is the top.Cluster of the command line. After the first answer it accepts only nodes of
-// that cluster, so that an action never reaches another cluster than the one on the screen.
+// that cluster or of its restored successor, so that an action reaches only the cluster on the screen.
 type topCluster struct {
 	app    *app.App
 	reader *app.Nodes                // used by Read and Discover only
@@ -24,6 +24,7 @@ type topCluster struct {
 
 func (c *topCluster) Read(ctx context.Context, call top.Call) error {
 	err := c.reader.Call(ctx, "top", call)
+	c.reader.FollowRestore(ctx, err)
 	f, ok := errors.AsType[*app.Failure](err)
 	if !ok || c.route.Load() == nil {
 		return err

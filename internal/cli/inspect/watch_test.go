@@ -39,7 +39,7 @@ func TestWatchResumes(t *testing.T) {
 			answers(lost, resizeMessage(3, 4, "b"), &coordv1.WatchResponse{Revision: 9}),
 			answers(lost, &coordv1.WatchResponse{Skipped: 11, Revision: 20}, resizeMessage(20, 21, "c")),
 			answers(apierror.New(coordv1.Reason_REASON_INVALID, "watch", "after is 21, and the last revision is 1", "", nil)),
-			answers(status.Error(codes.Internal, "the end"), &coordv1.WatchResponse{Revision: 1}, resizeMessage(1, 2, "d")),
+			answers(status.Error(codes.Unimplemented, "the end"), &coordv1.WatchResponse{Revision: 1}, resizeMessage(1, 2, "d")),
 		},
 	}
 	code, out, errs := node.run(t, "get", "all", "-w", "-o", "json")
@@ -72,6 +72,22 @@ func TestWatchResumes(t *testing.T) {
 	}
 }
 
+func TestWatchFollowsErrorPolicy(t *testing.T) {
+	node := new(fakeNode)
+	for i, reason := range []coordv1.Reason{coordv1.Reason_REASON_LIMIT, coordv1.Reason_REASON_UNAUTHENTICATED, coordv1.Reason_REASON_FORBIDDEN} {
+		node.streams = append(node.streams, func(_ *coordv1.WatchRequest, send func(*coordv1.WatchResponse)) error {
+			if i == 1 {
+				send(&coordv1.WatchResponse{Revision: 6})
+			}
+			return apierror.New(reason, "watch", "refused", "", nil)
+		})
+	}
+	node.streams = append(node.streams, answersAfter(t, 6))
+	if _, _, errs := node.run(t, "get", "locks", "-w"); !strings.Contains(errs, "refused; retrying") || !strings.Contains(errs, "the end") {
+		t.Errorf("stderr is %q", errs)
+	}
+}
+
 func resizeMessage(after, revision uint64, name string) *coordv1.WatchResponse {
 	return &coordv1.WatchResponse{Revision: revision, Changes: []*coordv1.ObjectChange{{
 		Revision: after + 1, Type: coordv1.ChangeType_CHANGE_TYPE_RESIZED, Kind: coordv1.Kind_KIND_SEMAPHORE, Name: name, Count: int64(revision),
@@ -87,7 +103,7 @@ func TestWatchOneObject(t *testing.T) {
 			Revision: 6, Type: coordv1.ChangeType_CHANGE_TYPE_ENDED, EndReason: coordv1.EndReason_END_REASON_EXPIRED,
 			Kind: coordv1.Kind_KIND_LOCK, Name: "deploy", SessionId: 1, Held: seconds(121),
 		}}})
-		return status.Error(codes.Internal, "the end")
+		return status.Error(codes.Unimplemented, "the end")
 	})
 	_, out, _ := node.run(t, "get", "lock", "deploy", "-w")
 	want := `NAME     HOLDER                     HELD   WAITING
@@ -106,7 +122,7 @@ func TestWatchReportsWriteError(t *testing.T) {
 	node := &fakeNode{}
 	node.streams = append(node.streams, func(_ *coordv1.WatchRequest, send func(*coordv1.WatchResponse)) error {
 		send(&coordv1.WatchResponse{Revision: 1})
-		return status.Error(codes.Internal, "the end")
+		return status.Error(codes.Unimplemented, "the end")
 	})
 	var errs bytes.Buffer
 	code := execute(t.Context(), []string{"--endpoints", node.serve(t), "--timeout", "60", "get", "locks", "-w"}, nil, w, &errs, nil)
@@ -125,7 +141,7 @@ func TestDescribeWatch(t *testing.T) {
 		send(&coordv1.WatchResponse{Revision: 7, Changes: []*coordv1.ObjectChange{one}})
 		send(&coordv1.WatchResponse{Revision: 8})
 		send(&coordv1.WatchResponse{Revision: 9, Changes: []*coordv1.ObjectChange{one}})
-		return status.Error(codes.Internal, "the end")
+		return status.Error(codes.Unimplemented, "the end")
 	})
 	_, out, errs := node.run(t, "describe", "lock", "deploy", "-w", "-o", "json")
 	if n := strings.Count(out, "\n"); n != 2 {
@@ -143,7 +159,7 @@ func answersAfter(t *testing.T, after uint64, responses ...*coordv1.WatchRespons
 		for _, r := range responses {
 			send(r)
 		}
-		return status.Error(codes.Internal, "the end")
+		return status.Error(codes.Unimplemented, "the end")
 	}
 }
 

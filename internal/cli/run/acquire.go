@@ -148,5 +148,8 @@ func (r *runner) waitForHold(ctx context.Context, cancel context.CancelCauseFunc
 	}
 	p := r.reportProgress(ctx, cancel, c)
 	hold, err := r.claim.Acquire(ctx, c)
+	for r.claim.retrier != nil && r.claim.retrier.Retry(ctx, r.Log(), r.title(), err) {
+		hold, err = r.claim.Acquire(ctx, c)
+	}
 	return hold, r.acquireError(err, p.stop())
 }

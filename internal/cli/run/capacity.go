@@ -3,9 +3,13 @@ package run
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"io"
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/cli/app"
 )
 
 // A Capacity is what a receiver that takes one element after the other names as the capacity of its channel. The
@@ -39,4 +43,19 @@ func (k *Capacity) Forget() (retry bool) {
 	retry = k.seen != nil
 	k.seen, k.asked = nil, false
 	return retry
+}
+
+// Adopt switches to the channel's stored capacity if err reports that it differs from the given one, and
+// reports whether it did. Like [client.Chan.Work], it never switches between buffered and unbuffered.
+func (k *Capacity) Adopt(log io.Writer, action string, err error) bool {
+	if f, ok := errors.AsType[*app.Failure](err); ok {
+		err = f.Err
+	}
+	m, ok := errors.AsType[*client.MismatchError](err)
+	if !ok || !m.Resizable || k.Given <= 0 || m.Limit <= 0 || int(m.Limit) == k.Given {
+		return false
+	}
+	fmt.Fprintf(log, "coordctl: %s: using the channel's capacity of %d instead of %d\n", action, m.Limit, k.Given)
+	k.Given = int(m.Limit)
+	return true
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/process"
 	"coordd.dev/internal/humanize"
 )
@@ -24,6 +25,7 @@ type Claim struct {
 	words   wording
 	share   share         // how much of the object it takes
 	minHold time.Duration // minimum time the object stays held, even if released earlier
+	retrier *app.Retrier  // applies the error policy to Acquire; nil unless the command is long-running
 }
 
 // An AcquireFunc asks the cluster for an object, and waits for it unless -n is set. If it returns an error,

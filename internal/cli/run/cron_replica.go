@@ -15,6 +15,7 @@ import (
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/process"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/retry"
 	"coordd.dev/internal/shell"
 )
 
@@ -31,6 +32,10 @@ type cronReplica struct {
 	rules  cronRules
 	client *client.Client // nil until the cluster has answered
 	store  cronStore
+
+	// The lock needs its own permission, so reading the record does not establish the call for the lock.
+	retrier, lockRetrier app.Retrier
+	logLimit             retry.LogLimit
 
 	started  time.Time
 	adopted  bool      // rules.since is known
@@ -51,9 +56,9 @@ func (r *cronReplica) run(ctx context.Context) error {
 	}()
 	r.reportf("the next tick is %s", r.rules.schedule.Format(r.rules.schedule.Next(r.checked)))
 	for !r.stopping && ctx.Err() == nil {
-		if err := r.takeTurn(ctx); err != nil && !r.stopping {
-			if fail := r.permanent(err); fail != nil {
-				return fail
+		if err := r.takeTurn(ctx); err != nil && !r.stopping && ctx.Err() == nil {
+			if !errors.Is(err, errRecordChanged) && !r.retrier.Survives(err) {
+				return r.fatal(err)
 			}
 			r.reportTrouble(err)
 			_ = r.untilSignal(ctx, 0, func(ctx context.Context) error { return app.Sleep(ctx, cronRetryPause) })
@@ -67,7 +72,7 @@ func (r *cronReplica) takeTurn(ctx context.Context) error {
 	var hold *client.Hold
 	err := r.untilSignal(ctx, 0, func(ctx context.Context) (err error) {
 		if err = r.awaitTick(ctx); err == nil {
-			hold, err = r.client.Mutex(r.claim.Name).LockContext(ctx)
+			hold, err = r.lock(ctx)
 		}
 		return err
 	})
@@ -95,6 +100,17 @@ func (r *cronReplica) takeTurn(ctx context.Context) error {
 		return nil
 	}
 	return r.runTick(ctx, hold, record)
+}
+
+// lock waits for the job's lock.
+func (r *cronReplica) lock(ctx context.Context) (*client.Hold, error) {
+	hold, err := r.client.Mutex(r.claim.Name).LockContext(ctx)
+	if err == nil {
+		r.lockRetrier.Succeeded()
+	} else if !r.lockRetrier.Survives(err) {
+		return nil, r.fatal(err)
+	}
+	return hold, err
 }
 
 // awaitTick returns when a tick is due or running.
@@ -140,6 +156,9 @@ func (r *cronReplica) load(ctx context.Context) (cronRecord, error) {
 	if err == nil && !r.adopted {
 		r.rules.since, err = r.store.adopt(ctx, r.rules.schedule, last, r.started)
 		r.adopted = err == nil
+	}
+	if err == nil {
+		r.retrier.Succeeded()
 	}
 	if err == nil && r.trouble != "" {
 		r.trouble = ""
@@ -254,7 +273,7 @@ func (r *cronReplica) finish(ctx context.Context, running, ended cronRecord) {
 		defer app.RunAfter(r.answerLimit(dialTimeout), func() { r.reportf("waiting for the cluster to record the outcome") })()
 		for {
 			_, err := r.store.replace(ctx, running, ended)
-			if err == nil || errors.Is(err, errRecordChanged) || r.permanent(err) != nil || app.Sleep(ctx, cronRetryPause) != nil {
+			if !r.retrier.Retry(ctx, r.Log(), r.title(), err) {
 				return err
 			}
 		}
@@ -286,8 +305,8 @@ func (r *cronReplica) untilSignal(ctx context.Context, grace time.Duration, f fu
 	return <-done
 }
 
-// permanent returns the failure for an error that needs a person, or nil if it makes sense to try again.
-func (r *cronReplica) permanent(err error) *app.Failure {
+// fatal returns the failure for an error that ends the replica.
+func (r *cronReplica) fatal(err error) *app.Failure {
 	if fail, ok := errors.AsType[*app.Failure](err); ok {
 		return fail
 	}
@@ -296,15 +315,14 @@ func (r *cronReplica) permanent(err error) *app.Failure {
 		return r.failure(errNotARecord.Error(), "choose another NAME, or delete the map with: "+r.CommandPrefix()+"delete map "+shell.Operand(r.claim.Name), app.ExitCoordctl)
 	case errors.Is(err, client.ErrForbidden):
 		return r.failure(err.Error(), "the job needs the read and acquire permissions on the lock and the map "+humanize.Quote(r.claim.Name), app.ExitCoordctl)
-	case errors.Is(err, client.ErrInvalid), errors.Is(err, client.ErrWrongCluster), errors.Is(err, client.ErrDeadlock):
-		return r.refusal(err, "")
 	}
-	return nil
+	return r.refusal(err, "")
 }
 
-// reportTrouble reports why the replica cannot continue. It suppresses consecutive duplicate messages.
+// reportTrouble reports why the replica cannot continue. It reports an outage once, and other errors at
+// a limited rate.
 func (r *cronReplica) reportTrouble(err error) {
-	text := err.Error()
+	var text string
 	switch {
 	case r.client == nil:
 		fail := r.WithEndpointsHint(app.DialError("open a session", r.targets, err, r.answerLimit(dialTimeout), app.ExitCoordctl))
@@ -314,6 +332,11 @@ func (r *cronReplica) reportTrouble(err error) {
 		text = fail.Error()
 	case errors.Is(err, app.ErrNoAnswer):
 		text = "no response from " + strings.Join(r.targets, ",")
+	default:
+		if r.logLimit.ShouldLog() {
+			r.reportf("%s; retrying", humanize.Sanitize(err.Error()))
+		}
+		return
 	}
 	if text != r.trouble {
 		r.trouble = text

@@ -77,7 +77,7 @@ func processName() string {
 // electionClaim returns the claim of a candidate.
 func electionClaim(name, value string, priority int) Claim {
 	return Claim{
-		Kind: client.KindElection, Name: name,
+		Kind: client.KindElection, Name: name, retrier: new(app.Retrier),
 		Exposure: exposedTo("another client may become the leader"),
 		words: wording{
 			missed: "not elected", question: "who the leader is", freed: "another candidate can lead",

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"strconv"
 	"strings"
+	"time"
 
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
@@ -22,17 +23,21 @@ type ElementSource struct {
 	Policy   *client.RetryPolicy // to store with the channel, or nil
 	Follow   bool                // take one element after the other, until the channel is closed and empty
 
-	RejectCode int // exit code of the command that makes its element a dead letter at once; 0: none
+	RejectCode int           // exit code of the command that makes its element a dead letter at once; 0: none
+	MaxBackoff time.Duration // maximum delay between elements after a failure; 0 disables the backoff
 }
 
 // ForElements is [Under] for the elements of a channel. It acknowledges an element if the command succeeds,
 // and gives it back otherwise.
 func ForElements(ctx context.Context, a *app.App, o *Options, source ElementSource) error {
 	o.quiet = source.Follow // it is normal for a worker to wait for elements
-	w := &elementWorker{source: source, capacity: Capacity{Given: source.Capacity}, backoff: retry.WorkerBackoff{Max: retry.MaxFailurePause}}
+	w := &elementWorker{source: source, capacity: Capacity{Given: source.Capacity}, backoff: retry.WorkerBackoff{Max: source.MaxBackoff}}
 	claim := Claim{
 		Kind: client.KindChan, Name: source.Name, Acquire: w.receive,
 		Exposure: exposedTo("another client may get the element"), words: channelWording(source.Name),
+	}
+	if source.Follow {
+		claim.retrier = &w.retrier
 	}
 	return withRunner(ctx, a, o, claim, func(r *runner, ctx context.Context, cmd *process.Command) error {
 		w.runner = r
@@ -68,6 +73,8 @@ type elementWorker struct {
 	policyStored bool // the channel has got the policy of source
 	capacity     Capacity
 	backoff      retry.WorkerBackoff
+	backoffLog   retry.LogLimit
+	retrier      app.Retrier
 }
 
 // run runs the command for one element. With --follow it does so until the channel is closed and empty.
@@ -91,9 +98,11 @@ func (w *elementWorker) run(ctx context.Context, cmd *process.Command) error {
 		case err != nil || !ok:
 			return err
 		}
-		if err := w.storePolicy(ctx, c); err != nil { // the channel may not have existed before
+		// The channel may not have existed before. After a transient error, the next receive tries again.
+		if err := w.storePolicy(ctx, c); err != nil && (!w.source.Follow || !w.retrier.Survives(err)) {
 			return err
 		}
+		w.retrier.Succeeded()
 		if w.source.Follow {
 			w.capacity.Learn(ctx, c, w.claim.Name, w.answerLimit(app.StatusTimeout))
 		}
@@ -131,8 +140,15 @@ func (w *elementWorker) storePolicy(ctx context.Context, c *client.Client) error
 		return nil
 	case errors.Is(err, errWaitOver):
 		return err
+	case w.adoptCapacity(err):
+		return w.storePolicy(ctx, c)
 	}
-	return w.failure("cannot set the retry policy: "+f.Reason, f.Hint, app.ExitCoordctl)
+	f.Reason = "cannot set the retry policy: " + f.Reason
+	return f.WithCode(app.ExitCoordctl)
+}
+
+func (w *elementWorker) adoptCapacity(err error) bool {
+	return w.source.Follow && w.capacity.Adopt(w.Log(), w.title(), err)
 }
 
 // receive receives an element that has to be acknowledged.
@@ -147,7 +163,7 @@ func (w *elementWorker) receive(ctx context.Context, c *client.Client) (Hold, er
 	}
 	selected, err := client.Select(ctx, cases...)
 	switch {
-	case errors.Is(err, client.ErrMismatch) && w.capacity.Forget():
+	case errors.Is(err, client.ErrMismatch) && w.capacity.Forget(), w.adoptCapacity(err):
 		return w.receive(ctx, c)
 	case err != nil:
 		return nil, err

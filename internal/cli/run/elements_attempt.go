@@ -23,9 +23,9 @@ func (w *elementWorker) process(ctx context.Context, c *client.Client, element e
 	switch {
 	case err == nil:
 		w.backoff.Succeeded()
-		return w.survive(goOn, element, w.acknowledge(ctx, element))
+		return w.survive(ctx, goOn, element, w.acknowledge(ctx, element))
 	case app.AsFailure(err).Code == app.ExitLost:
-		return w.survive(goOn, element, err)
+		return w.survive(ctx, goOn, element, err)
 	case stopping:
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.answerLimit(releaseTimeout))
 		defer cancel()
@@ -53,14 +53,18 @@ func (w *elementWorker) process(ctx context.Context, c *client.Client, element e
 }
 
 // survive reports whether the worker should continue with the next element. A non-nil err means that
-// the current element might no longer be reserved for this worker. The worker stops if --follow is not
-// set or if an operator revoked the element. In all other cases, the worker prints any error as a
-// warning and continues.
-func (w *elementWorker) survive(follow bool, element elementHold, err error) (goOn bool, _ error) {
-	if err == nil || !follow || isRevoked(element.Err()) {
-		return follow && err == nil, err
+// the current element might no longer be reserved for this worker. With --follow, the worker prints the
+// error as a warning and continues.
+func (w *elementWorker) survive(ctx context.Context, follow bool, element elementHold, err error) (goOn bool, _ error) {
+	if err == nil || !follow {
+		return follow, err
 	}
 	w.warnf("%s; continuing", err)
+	if isRevoked(element.Err()) { // the cluster waits for the element, and would otherwise end the session
+		ctx, cancel := context.WithTimeout(ctx, w.answerLimit(releaseTimeout))
+		defer cancel()
+		_ = element.Nack(ctx) // returns the loss that was just reported
+	}
 	return true, nil
 }
 
@@ -132,6 +136,12 @@ func attemptText(attempt int, dead bool, p client.RetryPolicy) string {
 
 // rest pauses after a failure, unless a signal comes.
 func (w *elementWorker) rest(ctx context.Context) error {
+	if w.backoff.Pause() == 0 {
+		return nil
+	}
+	if w.backoffLog.ShouldLog() {
+		w.warnf("%s: backing off for up to %s between elements until one succeeds; use --max-worker-backoff to change this", w.title(), humanize.Duration(w.backoff.Max))
+	}
 	defer w.backoff.Paused()
 	ctx, cancel := context.WithTimeout(ctx, w.backoff.Pause())
 	defer cancel()

@@ -174,8 +174,8 @@ func (o *observer) leaderText(l client.Leader) string {
 	return v.State + " " + v.Term + " " + humanize.Quote(v.Value) + " " + humanize.Sanitize(l.Who.String())
 }
 
-// A reachabilityLog takes the log of the client, and prints only whether the observer can reach the
-// cluster.
+// A reachabilityLog takes the log of the client, and prints only retries and whether the observer can
+// reach the cluster.
 type reachabilityLog struct{ observer *observer }
 
 func (reachabilityLog) Enabled(_ context.Context, level slog.Level) bool {
@@ -183,6 +183,7 @@ func (reachabilityLog) Enabled(_ context.Context, level slog.Level) bool {
 }
 
 func (r reachabilityLog) Handle(_ context.Context, rec slog.Record) error {
+	app.PrintClientRetry(r.observer.Log(), rec)
 	for attr := range rec.Attrs {
 		if connected, ok := attr.Value.Any().(bool); ok && attr.Key == "connected" {
 			r.observer.reportConnection(connected)

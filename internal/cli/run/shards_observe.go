@@ -41,20 +41,27 @@ func (o *observer) printShards(ctx context.Context) error {
 	}
 	defer nodes.Close()
 	s := &shardObserver{observer: o, nodes: nodes}
-	for failures := 0; ctx.Err() == nil; _ = app.Sleep(ctx, app.QuietPeriod) {
+	var retrier app.Retrier
+	for outages := 0; ctx.Err() == nil; _ = app.Sleep(ctx, app.QuietPeriod) {
 		err := s.show(ctx)
 		if err == nil {
-			failures, err = 0, nodes.Stream(ctx, s.title(), s.follow)
+			retrier.Succeeded()
+			outages, err = 0, nodes.Stream(ctx, s.title(), s.follow)
 		}
-		if err == nil {
-			continue
-		}
-		if s.shown == "" || !app.AsFailure(err).IsOutage() {
+		switch {
+		case err == nil:
+		case !app.IsOutage(err):
+			if !retrier.Retry(ctx, s.Log(), s.title(), err) {
+				return err
+			}
+			nodes.FollowRestore(ctx, err)
+		case s.shown == "":
 			return err
-		}
-		if failures++; failures == 2 {
-			s.unreachable = true
-			s.reportConnection(false)
+		default:
+			if outages++; outages == 2 {
+				s.unreachable = true
+				s.reportConnection(false)
+			}
 		}
 	}
 	return nil

@@ -1,0 +1,61 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/client"
+	"coordd.dev/coordtest"
+)
+
+// The tests of the error policy that need access control are in internal/server/longrunning_test.go.
+
+func TestMaxWorkerBackoff(t *testing.T) {
+	for _, limit := range []time.Duration{0, 20 * time.Millisecond, time.Second, 12 * time.Second} {
+		inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+			var log logBook
+			jobs := queueOf(t, cluster.Dial(log.option()), 9, 1, client.WithMaxWorkerBackoff(limit))
+			jobs.Close()
+			last, longest := time.Now(), time.Duration(0)
+			noErr(t, jobs.Work(t.Context(), 1, func(context.Context, job) error {
+				last, longest = time.Now(), max(longest, time.Since(last))
+				return errors.New("bad job")
+			}))
+			wantEqual(t, "longest delay", longest.Round(10*time.Millisecond), limit)
+			wantEqual(t, "mentions of the option", len(log.find("WithMaxWorkerBackoff")), min(int(limit.Milliseconds()), 1))
+			wantErr(t, queueOf(t, cluster.Dial(), 0, 0, client.WithMaxWorkerBackoff(-1)).Work(t.Context(), 1, nil), client.ErrInvalid)
+		})
+	}
+}
+
+func TestDeliveriesReleasesARevokedElement(t *testing.T) {
+	withAndWithoutNow(t, func(t *testing.T, a, b *client.Client, now bool) {
+		jobs := queueOf(t, a, 1, 0)
+		jobs.Close()
+		for d, err := range jobs.Deliveries(t.Context()) {
+			noErr(t, err)
+			if d.Attempt == 1 {
+				revokeHold(t, b, coordv1.Kind_KIND_CHAN, "jobs", now)
+				<-d.Lost()
+				continue
+			}
+			noErr(t, d.Ack(t.Context()))
+		}
+	})
+}
+
+func TestIteratorAdoptsTheCapacityOfARecreatedChannel(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		c := cluster.Dial()
+		for v, err := range queueOf(t, c, 1, 0).All(t.Context()) {
+			noErr(t, err)
+			if v == 2 {
+				break
+			}
+			noErr(t, client.NewChan[int](c, "jobs", 7).SendContext(t.Context(), 2))
+		}
+	})
+}

@@ -1,0 +1,206 @@
+package server_test
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/client"
+)
+
+// This file tests the Go client's error policy against a node with access control.
+
+// A longCall runs until ctx is done, and calls progress whenever it receives something.
+type longCall func(ctx context.Context, c *client.Client, progress func()) error
+
+func consume[T any](seq iter.Seq2[T, error], f func(T)) error {
+	for v, err := range seq {
+		if err != nil {
+			return err
+		}
+		f(v)
+	}
+	return nil
+}
+
+var longCalls = map[string]longCall{
+	"Election.Run": func(ctx context.Context, c *client.Client, progress func()) error {
+		return c.Election("set/0").Run(ctx, "", func(ctx context.Context, _ client.Token) error {
+			progress()
+			<-ctx.Done()
+			return ctx.Err()
+		})
+	},
+	"Work": func(ctx context.Context, c *client.Client, progress func()) error {
+		return client.NewChan[int](c, "work", 1).Work(ctx, 2, func(context.Context, *client.Delivery[int]) error {
+			progress()
+			return nil
+		})
+	},
+	"All": func(ctx context.Context, c *client.Client, progress func()) error {
+		return consume(client.NewChan[int](c, "all", 1).All(ctx), func(int) { progress() })
+	},
+	"Deliveries": func(ctx context.Context, c *client.Client, progress func()) error {
+		return consume(client.NewChan[int](c, "deliveries", 1).Deliveries(ctx), func(d *client.Delivery[int]) {
+			if d.Ack(ctx) == nil {
+				progress()
+			}
+		})
+	},
+	"Map.Watch": func(ctx context.Context, c *client.Client, progress func()) error {
+		return consume(client.NewMap[string, int](c, "map").Watch(ctx, 0), func(client.Event[string, int]) { progress() })
+	},
+	"Election.Observe": func(ctx context.Context, c *client.Client, progress func()) error {
+		return consume(c.Election("set/0").Observe(ctx), func(client.Leader) { progress() })
+	},
+	"Shards.Observe": func(ctx context.Context, c *client.Client, progress func()) error {
+		return consume(c.Shards("set", 1).Observe(ctx), func([]client.Leader) { progress() })
+	},
+}
+
+// A deployment is a node with an application and an administrator.
+type deployment struct {
+	*securedNode
+	app, root *client.Client
+	tokenPath string // the application's
+	appLog    lockedBuffer
+}
+
+func newDeployment(t *testing.T) *deployment {
+	t.Helper()
+	d := &deployment{securedNode: startSecured(t, principalJSON("root", allRights()), principalJSON("app", allRights()))}
+	d.root, _ = d.dialAs("root", slog.DiscardHandler)
+	d.app, d.tokenPath = d.dialAs("app", slog.NewTextHandler(&d.appLog, nil))
+	return d
+}
+
+func (d *deployment) check(err error) {
+	d.t.Helper()
+	if err != nil {
+		d.t.Fatal(err)
+	}
+}
+
+func (d *deployment) dialAs(token string, log slog.Handler) (c *client.Client, tokenPath string) {
+	tokenPath = filepath.Join(d.t.TempDir(), "token")
+	d.check(os.WriteFile(tokenPath, []byte(token), 0o600))
+	c, err := client.Dial(d.t.Context(), "127.0.0.1:1", client.WithCredentialsFile(tokenPath), client.WithLogger(slog.New(log)),
+		client.WithDialer(func(ctx context.Context, _ string) (net.Conn, error) { return d.listener.DialContext(ctx) }))
+	d.check(err)
+	d.t.Cleanup(func() { _ = c.Close() })
+	return c, tokenPath
+}
+
+// setApp replaces the application's entry in the credentials file.
+func (d *deployment) setApp(principal string) {
+	d.writeCredentials(principalJSON("root", allRights()), principal)
+	awaitReload()
+}
+
+// restrict replaces the application's entry for a while. It revokes the session, so that parked
+// calls are sent again.
+func (d *deployment) restrict(principal string) {
+	d.setApp(principal)
+	id, err := strconv.ParseUint(string(d.app.Session().ID), 16, 64)
+	d.check(err)
+	_, err = coordv1.NewSessionServiceClient(d.as("root")).RevokeSession(d.t.Context(), &coordv1.RevokeSessionRequest{SessionId: id})
+	d.check(err)
+	time.Sleep(30 * time.Second)
+	d.setApp(principalJSON("app", allRights()))
+}
+
+// wantSurvival starts every long-running call as a standby or an idle receiver, calls disturb, and
+// checks that each call still makes progress.
+func (d *deployment) wantSurvival(disturb func()) {
+	ctx := d.t.Context()
+	leader, err := d.root.Election("set/0").Campaign(ctx, "")
+	d.check(err)
+	progressed := map[string]*atomic.Bool{}
+	for name, call := range longCalls {
+		flag := new(atomic.Bool)
+		progressed[name] = flag
+		go func() { // exits with the test
+			if err := call(ctx, d.app, func() { flag.Store(true) }); ctx.Err() == nil {
+				d.t.Errorf("%s returned %v", name, err)
+			}
+		}()
+	}
+	time.Sleep(time.Second)
+	disturb()
+	for _, flag := range progressed {
+		flag.Store(false)
+	}
+	d.check(leader.Resign(ctx))
+	client.NewMap[string, int](d.root, "map").Store("key", 1)
+	for _, name := range []string{"work", "all", "deliveries"} {
+		client.NewChan[int](d.root, name, 1).Send(1)
+	}
+	time.Sleep(20 * time.Second)
+	for name, flag := range progressed {
+		if !flag.Load() {
+			d.t.Errorf("%s made no progress; the log is:\n%s", name, &d.appLog)
+		}
+	}
+}
+
+func TestLongCallsSurviveTokenRotation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDeployment(t)
+		hold, err := d.app.Mutex("held").LockContext(t.Context())
+		d.check(err)
+		d.wantSurvival(func() {
+			d.check(os.WriteFile(d.tokenPath, []byte("next"), 0o600))
+			d.setApp(strings.Replace(principalJSON("next", allRights()), `"next"`, `"app" `, 1))
+		})
+		d.check(hold.Unlock(t.Context()))
+		if log := d.appLog.String(); strings.Contains(log, `call="watch`) {
+			t.Errorf("a watch logged a routine rotation:\n%s", log)
+		}
+	})
+}
+
+func TestLongCallsSurviveRestrictions(t *testing.T) {
+	for name, tt := range map[string]struct {
+		principal, message string
+		atLeast            int
+	}{
+		"no rights": {principalJSON("app", ruleJSON("lock", "x", "read", "")), "retrying after an error", len(longCalls)},
+		"no token":  {principalJSON("other", allRights()), "retrying after an error", 1},
+		"quota":     {withQuota(principalJSON("app", allRights()), `"waits":1`), "because of a limit", 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				d := newDeployment(t)
+				d.wantSurvival(func() { d.restrict(tt.principal) })
+				if n := strings.Count(d.appLog.String(), tt.message); n < tt.atLeast || n > len(longCalls)+1 { // and one for the session
+					t.Errorf("%q was logged %d times:\n%s", tt.message, n, &d.appLog)
+				}
+			})
+		})
+	}
+}
+
+func TestLongCallsFailFastWithoutRights(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDeployment(t)
+		d.setApp(principalJSON("app", ruleJSON("lock", "x", "read", "")))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		for name, call := range longCalls {
+			if err := call(ctx, d.app, func() {}); !errors.Is(err, client.ErrForbidden) {
+				t.Errorf("%s returned %v, want ErrForbidden", name, err)
+			}
+		}
+	})
+}
