@@ -32,6 +32,7 @@ type settings struct {
 	duration, shrink time.Duration
 	steps, repeat    int
 	only, workload   string
+	cover            string
 	plain, logs      bool
 }
 
@@ -46,6 +47,7 @@ func main() {
 	flag.IntVar(&s.repeat, "repeat", 1, "with -case: run it this often, and count the runs that were the same")
 	flag.BoolVar(&s.logs, "logs", false, "with -case: add the logs of nodes and clients to the trace")
 	flag.BoolVar(&s.plain, "plain", false, "build without the overlay of Go's runtime; runs then cannot be repeated")
+	flag.StringVar(&s.cover, "cover", "", "report the statement coverage, and write a profile to this `file`")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx, s, os.Stdout)
@@ -74,14 +76,29 @@ func run(ctx context.Context, s settings, out io.Writer) error {
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
 	fmt.Fprintln(out, "Building the simulation, which takes minutes the first time.")
-	program, err := search.Build(ctx, root, dir, nil, s.plain)
+	program, err := build(ctx, root, dir, s)
 	if err != nil {
 		return err
 	}
 	if s.only != "" {
-		return replay(ctx, program, only, s, out)
+		err = replay(ctx, program, only, s, out)
+	} else {
+		err = searchSeeds(ctx, program, s, out)
 	}
-	return searchSeeds(ctx, program, s, out)
+	if c := program.Coverage; c != nil {
+		fmt.Fprintf(out, "Coverage (for details, run go tool cover -html %s):\n%v", s.cover, c)
+		err = errors.Join(err, os.WriteFile(s.cover, c.Profile(), 0o600))
+	}
+	return err
+}
+
+func build(ctx context.Context, root, dir string, s settings) (search.Program, error) {
+	if s.cover == "" {
+		return search.Build(ctx, root, dir, nil, s.plain)
+	}
+	program, err := search.Build(ctx, root, dir, nil, s.plain, search.CoverFlag())
+	program.Coverage = new(search.Coverage)
+	return program, err
 }
 
 func searchSeeds(ctx context.Context, program search.Program, s settings, out io.Writer) error {

@@ -27,12 +27,15 @@ const runLimit = 20 * time.Minute
 type Program struct {
 	Path string
 	Env  []string // added to the environment of each run
+
+	// Coverage, if not nil, collects the coverage of the runs that pass. The program must be built with CoverFlag.
+	Coverage *Coverage
 }
 
 // Build builds the world of the checkout at root into dir, with edits to the checkout. With plain, Go's runtime
-// has no overlay, and runs cannot be repeated.
-func Build(ctx context.Context, root, dir string, edits []overlay.Edit, plain bool) (Program, error) {
-	tags, args := "noetcd", []string{"test", "-c", "-vet=off", "-ldflags=-w"}
+// has no overlay, and runs cannot be repeated. The flags are passed to the go command.
+func Build(ctx context.Context, root, dir string, edits []overlay.Edit, plain bool, flags ...string) (Program, error) {
+	tags, args := "noetcd", append([]string{"test", "-c", "-vet=off", "-ldflags=-w"}, flags...)
 	if !plain {
 		runtime, err := runtimeEdits(ctx, root)
 		if err != nil {
@@ -96,6 +99,10 @@ func (p Program) Run(ctx context.Context, c trial.Case, trace bool) (Run, error)
 	limited, cancel := context.WithTimeout(ctx, runLimit)
 	defer cancel()
 	cmd := exec.CommandContext(limited, p.Path, "-test.run=^TestCase$", "-case", c.String(), "-dir", dir, "-trace="+strconv.FormatBool(trace))
+	profile := filepath.Join(dir, "cover.out")
+	if p.Coverage != nil {
+		cmd.Args = append(cmd.Args, "-test.coverprofile", profile, "-test.gocoverdir", dir)
+	}
 	// The run gets no other variables, which could change it. After SIGQUIT, Go prints its goroutines.
 	cmd.Env = append([]string{"GOMAXPROCS=1", "GOGC=800", "GODEBUG=adaptivestackstart=0,gcshrinkstackoff=1"}, p.Env...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) }
@@ -115,6 +122,9 @@ func (p Program) Run(ctx context.Context, c trial.Case, trace bool) (Run, error)
 		if limited.Err() != nil {
 			r.Violation.Check = "no hang"
 		}
+	}
+	if r.Violation == nil && p.Coverage != nil {
+		return r, p.Coverage.add(profile)
 	}
 	return r, nil
 }
