@@ -9,8 +9,11 @@
 //	make cluster-sim CASE=seed=7 CLUSTERFLAGS=-logs   include node and client logs
 //	make planted PLANTED="-search 5m raft-16-commit"  see how soon the search finds a known bug
 //
-// To measure coverage, the command counts how often certain rare situations occur. A search that
-// injects at least 200,000 faults is expected to trigger all of them, and fails if it misses any.
+// A search that injects at least 200,000 faults must be complete. It fails unless it has exercised every state
+// machine command, op and result code, received a successful response to every RPC, passed every scenario of package
+// contract, and reached every rare situation that package world counts. The commands, ops, codes and RPCs are derived
+// from the code, so a new one needs a workload or an exemption in search/completeness.go. A stale exemption also fails
+// the search.
 //
 // On failure, the command prints the failing case, shrinks it to fewer faults and workloads, and
 // prints the trace of the smallest failing run. A case is reproducible as long as the source and Go

@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"maps"
 	"math/rand/v2"
 	"os"
 	"os/signal"
@@ -20,8 +19,8 @@ import (
 )
 
 const (
-	// coverageSteps is the number of fault steps within which a search must reach every situation.
-	coverageSteps = 200_000
+	// completenessSteps is the number of fault steps after which a search must pass the completeness check.
+	completenessSteps = 200_000
 
 	progressInterval = 30 * time.Second
 	storyLines       = 60
@@ -83,7 +82,7 @@ func run(ctx context.Context, s settings, out io.Writer) error {
 	if s.only != "" {
 		err = replay(ctx, program, only, s, out)
 	} else {
-		err = searchSeeds(ctx, program, s, out)
+		err = searchSeeds(ctx, root, program, s, out)
 	}
 	if c := program.Coverage; c != nil {
 		fmt.Fprintf(out, "Coverage (for details, run go tool cover -html %s):\n%v", s.cover, c)
@@ -101,7 +100,11 @@ func build(ctx context.Context, root, dir string, s settings) (search.Program, e
 	return program, err
 }
 
-func searchSeeds(ctx context.Context, program search.Program, s settings, out io.Writer) error {
+func searchSeeds(ctx context.Context, root string, program search.Program, s settings, out io.Writer) error {
+	features, err := search.FindFeatures(root)
+	if err != nil {
+		return err
+	}
 	if s.seed == 0 {
 		s.seed = 1 + rand.Uint64N(1e9)
 	}
@@ -124,14 +127,13 @@ func searchSeeds(ctx context.Context, program search.Program, s settings, out io
 		fmt.Fprintf(out, "FAILED after %v.\n", &totals)
 		return shrink(ctx, program, *failed, s.shrink, out)
 	}
-	for _, name := range slices.Sorted(maps.Keys(totals.Reached)) {
-		fmt.Fprintf(out, "%9d  %s\n", totals.Reached[name], name)
-	}
+	census := totals.Census(features)
+	fmt.Fprint(out, census)
 	minutes := totals.CPU.Minutes()
 	fmt.Fprintf(out, "No violation in %v.\nIn each processor minute: %.0f seeds, %.0f fault steps, %.0f minutes of virtual time.\n",
 		&totals, float64(totals.Seeds)/minutes, float64(totals.Steps)/minutes, totals.Virtual.Minutes()/minutes)
-	if missed := totals.Unreached(); len(missed) > 0 && totals.Steps >= coverageSteps && s.workload == "" {
-		return fmt.Errorf("the search has not reached %q, so it proves nothing about that; change the faults in test/cluster-sim/world", missed)
+	if totals.Steps >= completenessSteps && s.workload == "" {
+		return census.Check()
 	}
 	return nil
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"maps"
 	"runtime"
 	"slices"
 	"sync"
@@ -67,11 +66,6 @@ func (t *Totals) Add(r *Run) {
 	for name, n := range r.Reached {
 		t.Reached[name] += n
 	}
-}
-
-// Unreached returns the situations and faults that no run has reached.
-func (t *Totals) Unreached() []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(t.Reached)), func(name string) bool { return t.Reached[name] > 0 })
 }
 
 func (t *Totals) String() string {

@@ -17,7 +17,9 @@ type Result struct {
 	Entries    int           // committed entries of the log
 	Operations int           // of the workloads
 
-	// Reached counts the situations and the kinds of faults. Those that the run did not reach have 0.
+	// Reached counts the situations and the kinds of faults. Those that the run did not reach have 0. It also counts
+	// the features that the run exercised: commands by type ("*machine.Frame"), ops and result codes by type and value
+	// ("core.Code(3)"), and RPCs by full name ("coord.v1.LockService.Lock").
 	Reached map[string]int
 
 	// Digest is a hash of the times at which the nodes stored and applied each entry. Runs with the same digest

@@ -8,6 +8,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/hraft/hrafttest"
 )
 
@@ -35,6 +37,7 @@ type ledger struct {
 	leaders   map[uint64]*disk // by term
 	term      uint64           // the highest one with a leader
 	digest    uint64           // see trial.Result
+	shadow    *shadow          // nil until a node has applied an entry
 }
 
 type position struct{ index, term uint64 }
@@ -226,16 +229,22 @@ func (l *ledger) snapshotting(d *disk, at position, members []raft.Server) {
 }
 
 // applied is called after a node has applied an entry, with the hash of its state.
-func (l *ledger) applied(d *disk, at position, state uint64) {
+func (l *ledger) applied(d *disk, index uint64, content raftstore.Entry, state uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.note(at.index)
-	switch e := l.commit(d, at); {
-	case e == nil:
-	case e.state == 0:
-		e.state = state
-	case e.state != state:
-		l.failf(equalStates, "%s has another state after entry %d than other nodes.", d.host, at.index)
+	l.note(index)
+	e := l.commit(d, position{index, content.Term})
+	if e == nil {
+		return
+	}
+	if l.shadow == nil {
+		l.shadow = &shadow{l.record, machine.New()}
+	}
+	if e.state == 0 {
+		e.state = l.shadow.apply(index, content)
+	}
+	if e.state != state {
+		l.failf(equalStates, "The state of %s after entry %d differs from the state that the log produces.", d.host, index)
 	}
 }
 

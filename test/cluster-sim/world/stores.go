@@ -221,7 +221,7 @@ type watchedMachine struct {
 func (m watchedMachine) Apply(index uint64, e raftstore.Entry) ([]any, error) {
 	results, err := m.Replica.Apply(index, e)
 	if s := m.stores; err == nil && s.node.alive() {
-		s.w.applied(s.disk, position{index, e.Term}, m.Hash().Hash)
+		s.w.applied(s.disk, index, e, m.Hash().Hash)
 	}
 	return results, err
 }

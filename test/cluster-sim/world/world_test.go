@@ -32,7 +32,9 @@ func TestCase(t *testing.T) {
 		t.Fatal(err)
 	}
 	limitProcessorTime(t)
+	rpcs := countRPCs(t)
 	Run(t, c, *dirFlag, func(r trial.Result) {
+		rpcs.addTo(r.Reached)
 		if r.Violation == nil && !*traceFlag {
 			r.Trace = nil
 		}
