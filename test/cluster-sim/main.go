@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/signal"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -31,7 +32,7 @@ type settings struct {
 	duration, shrink time.Duration
 	steps, repeat    int
 	only, workload   string
-	cover            string
+	with, cover      string
 	plain, logs      bool
 }
 
@@ -42,6 +43,7 @@ func main() {
 	flag.IntVar(&s.steps, "steps", 0, "search for at least this many fault steps")
 	flag.DurationVar(&s.shrink, "shrink", 2*time.Minute, "shrink a failure for at most this long")
 	flag.StringVar(&s.workload, "workload", "", "search with only this workload, such as shards")
+	flag.StringVar(&s.with, "with", "", "search under these comma-separated conditions, such as secure,slow-disk")
 	flag.StringVar(&s.only, "case", "", "run only this case, such as 'seed=7 steps=0-3,17', and print its trace")
 	flag.IntVar(&s.repeat, "repeat", 1, "with -case: run it this often, and count the runs that were the same")
 	flag.BoolVar(&s.logs, "logs", false, "with -case: add the logs of nodes and clients to the trace")
@@ -113,6 +115,9 @@ func searchSeeds(ctx context.Context, root string, program search.Program, s set
 	began, reported := time.Now(), time.Now()
 	first := trial.New(s.seed, trial.DefaultSteps)
 	first.Only = s.workload
+	if s.with != "" {
+		first.With = strings.Split(s.with, ",")
+	}
 	failed, err := program.Search(ctx, first, &totals, func() bool {
 		if time.Since(reported) > progressInterval {
 			reported = time.Now()
@@ -132,7 +137,7 @@ func searchSeeds(ctx context.Context, root string, program search.Program, s set
 	minutes := totals.CPU.Minutes()
 	fmt.Fprintf(out, "No violation in %v.\nIn each processor minute: %.0f seeds, %.0f fault steps, %.0f minutes of virtual time.\n",
 		&totals, float64(totals.Seeds)/minutes, float64(totals.Steps)/minutes, totals.Virtual.Minutes()/minutes)
-	if totals.Steps >= completenessSteps && s.workload == "" {
+	if totals.Steps >= completenessSteps && s.workload == "" && s.with == "" {
 		return census.Check()
 	}
 	return nil

@@ -178,6 +178,7 @@ func (w *world) checkHistories() int {
 	}
 	for _, l := range w.plan.workloads {
 		for _, v := range l.Check(byWorkload[l.Name]) {
+			w.countScenarios(&v)
 			w.count(lateWriteRefused, v.Counts[load.CountLateWrites])
 			w.count(updateLost, v.Counts[load.CountLostUpdates])
 			w.count(lockedLocally, v.Counts[load.CountLocalPasses])

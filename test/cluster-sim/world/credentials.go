@@ -18,6 +18,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/certs"
 	"coordd.dev/internal/node"
+	"coordd.dev/test/cluster-sim/contract"
 )
 
 // The files of a secure cluster, which all processes share. Each certificate file also contains its key.
@@ -105,9 +106,10 @@ func (w *world) changeGrant(edit func(*grant)) {
 	if g.denied != "" {
 		rules = append(rules, object{"kind": g.denied, "name": servicePrincipal + "/*", "verbs": use, "deny": true})
 	}
-	data, err := json.Marshal(object{"principals": []object{
-		{"name": adminPrincipal, "certificates": []string{adminPrincipal}, "rules": []object{{"kind": "*", "name": "*", "verbs": []string{"admin"}}}},
-		{"name": servicePrincipal, "tokens": hashes, "rules": rules, "quota": g.quota},
+	data, err := json.Marshal(object{"principals": []any{
+		object{"name": adminPrincipal, "certificates": []string{adminPrincipal}, "rules": []object{{"kind": "*", "name": "*", "verbs": []string{"admin"}}}},
+		contract.Tenant(),
+		object{"name": servicePrincipal, "tokens": hashes, "rules": rules, "quota": g.quota},
 	}})
 	w.must(err)
 	w.deploy(credentialsFile, data)

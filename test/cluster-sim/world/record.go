@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"coordd.dev/test/cluster-sim/contract"
 	"coordd.dev/test/cluster-sim/trial"
 )
 
@@ -85,6 +86,9 @@ func newRecord() *record {
 	}
 	for _, f := range faults() {
 		r.reached["fault: "+f.name] = 0
+	}
+	for _, l := range contract.Workloads() {
+		r.countScenarios(&l.Check(nil)[0])
 	}
 	return r
 }

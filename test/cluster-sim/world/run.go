@@ -51,6 +51,7 @@ func Run(t *testing.T, c trial.Case, dir string, report func(trial.Result)) {
 			report(result)
 		}
 		stopRegister()
+		w.checkDebug()
 		w.stop()
 		if result.Violation == nil && w.hasFailed() {
 			result = w.result()
