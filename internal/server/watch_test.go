@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/raftstore"
 )
 
 type watchStream = grpc.ServerStreamingClient[coordv1.WatchResponse]
@@ -172,6 +173,17 @@ func TestInvalidWatch(t *testing.T) {
 	}, func(t *testing.T, req *coordv1.WatchRequest) {
 		_, err := startLeader(t).watch(req).Recv()
 		wantReason(t, err, coordv1.Reason_REASON_INVALID)
+	})
+}
+
+// A leader that has not yet noticed its successor must not call the successor's revisions invalid.
+func TestWatchResumesAtADeposedLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startLeader(t)
+		synctest.Wait()
+		n.engine.failNext(raftstore.ErrUnknown)
+		_, err := n.watch(&coordv1.WatchRequest{After: proto.Uint64(1)}).Recv()
+		wantReason(t, err, coordv1.Reason_REASON_NO_LEADER)
 	})
 }
 
