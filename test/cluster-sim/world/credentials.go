@@ -138,6 +138,12 @@ func (w *world) adminDialer(p *process) dialFunc {
 		if err != nil || !w.plan.secure || address == registerAddress {
 			return conn, err
 		}
-		return tls.Client(conn, w.credentials.admin.ClientConfig(hostOf(address))), nil
+		// A lazy handshake would block a reader on a mutex, which stops virtual time without the runtime overlay.
+		secured := tls.Client(conn, w.credentials.admin.ClientConfig(hostOf(address)))
+		if err := secured.HandshakeContext(ctx); err != nil {
+			_ = conn.Close()
+			return nil, err
+		}
+		return secured, nil
 	}
 }
