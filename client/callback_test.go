@@ -26,11 +26,14 @@ func TestHungFunctionsAreLogged(t *testing.T) {
 		calls.Go(func() { _ = c.Once("o").DoContext(ctx, hang) })
 		calls.Go(func() { _ = c.Mutex("m").Do(ctx, hang) })
 		calls.Go(func() { _ = c.Mutex("healthy").Do(ctx, obey) })
+		jobs := client.NewChan[int](c, "jobs", 1)
+		jobs.Send(1)
+		calls.Go(func() { _ = jobs.Work(ctx, 1, func(ctx context.Context, _ job) error { return hang(ctx, 0) }) })
 		noErr(t, c.WaitGroup("g").GoContext(ctx, func(context.Context) { <-ctx.Done() }))
 		time.Sleep(time.Second)
 		cluster.Pause(c)
 		<-ctx.Done()
-		wantEqual(t, "hung functions", slices.Sorted(slices.Values(log.find(hungWarning))), []string{"election e", "lock m", "once o", "wait group g"})
+		wantEqual(t, "hung functions", slices.Sorted(slices.Values(log.find(hungWarning))), []string{"channel jobs", "election e", "lock m", "once o", "wait group g"})
 	})
 }
 

@@ -122,6 +122,7 @@ func (s *consumer[T]) run(job *Delivery[T]) {
 			s.fail(job, err)
 		}
 	}()
+	defer job.hold.warnIfHung(ctx)()
 	if err, returned = s.f(ctx, job), true; err != nil || job.failed.Load() {
 		return
 	}

@@ -13,6 +13,11 @@ import (
 	"coordd.dev/internal/core/clientsession"
 )
 
+// The cluster recalls every hold that it grants to a revoked session. If a hold is revoked within
+// instantRecall, the client therefore checks its session by renewing the lease. Otherwise it would keep
+// acquiring and losing holds until the next regular renewal.
+const instantRecall = 100 * time.Millisecond
+
 // A hold is the internal state behind a [Hold], [Leadership], [Delivery] or locked Mutex. The session
 // tracks it from the initial request until it is released or lost. Its exported methods are documented
 // on Hold.
@@ -310,6 +315,9 @@ func (h *hold) setLost(reason Reason, detail string) bool {
 		return false
 	}
 	h.setEnd(&holdEnd{lost})
+	if reason == ReasonRevoked && lost.Held < instantRecall {
+		go h.session.renewNow() // in a goroutine, because it needs session.mu
+	}
 	if f := h.session.cfg.onLost; f != nil && reason != ReasonClosed {
 		go f(lost) // not awaited, because user code may exit the process
 	}
