@@ -11,7 +11,7 @@ func stopBugs() []bug {
 			dir + "grace.go", "		if l.hold == h {", "		if l.hold == h && h == nil {",
 		}}},
 		{"stop-past-lease", "Do waits for its release through a whole outage", tests + "TestDoReturnsWhenTheLeaseIsOver", []edit{{
-			dir + "holdstate.go", "unlockMode{leaseOver: h.lease.ctx.Done()}", "unlockMode{}",
+			dir + "holdstate.go", "leaseOver := h.lease.ctx.Done()", "leaseOver := context.Background().Done()",
 		}}},
 		{"stop-costs-attempt", "an element that is given back at a stop loses an attempt", tests + "TestOrderlyStopCostsNoAttempt", []edit{{
 			dir + "delivery.go", "unlockMode{unused: true}", "unlockMode{}",
