@@ -116,16 +116,6 @@ func (w *world) work(ctx context.Context, p *clientProcess, logger *slog.Logger,
 	return errors.Join(append(errs, conn.Close())...)
 }
 
-// killClient ends a client at once. Its goroutines may be in calls that wait for the cluster without a limit,
-// so they stay until the run is over.
-func (w *world) killClient(p *clientProcess) {
-	p.killed.Store(true)
-	w.must(p.history.Close())
-	w.network.Kill(p.host)
-	p.terminate()
-	p.goroutines.Pause()
-}
-
 // stopClients ends the workloads, and then reads what they must have left.
 func (w *world) stopClients() {
 	for _, p := range w.clients {

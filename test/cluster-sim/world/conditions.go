@@ -13,6 +13,7 @@ type conditions struct {
 
 	slowness
 	secure     bool   // all ports use TLS, and the nodes have a credentials file
+	oldVersion bool   // see olderMachine
 	maxStreams uint32 // per connection of a Go client, as behind a proxy; 0 keeps the node's limit
 }
 
@@ -20,7 +21,7 @@ type conditions struct {
 type slowness struct{ sync, connect, roundTrip time.Duration }
 
 // newConditions returns the named conditions, or random ones if names is empty.
-func newConditions(r *rand.Rand, names []string) (c conditions, err error) {
+func newConditions(r *rand.Rand, names []string, service bool) (c conditions, err error) {
 	const ms = time.Millisecond
 	known := []string{"none"}
 	has := func(name string, oneIn int) bool {
@@ -31,16 +32,21 @@ func newConditions(r *rand.Rand, names []string) (c conditions, err error) {
 		c.names = append(c.names, name)
 		return true
 	}
-	if has("slow-disk", rare) {
+	if has("slow-disk", 20) {
 		c.sync = logUniform(r, 200*ms, 500*ms)
 	}
-	if has("slow-connect", rare) {
+	if has("slow-connect", 20) {
 		c.connect = logUniform(r, 1200*ms, 5*time.Second)
 	}
-	if has("slow-network", rare) {
+	if has("slow-network", 20) {
 		c.roundTrip = logUniform(r, 150*ms, 300*ms)
 	}
-	if c.secure = has("secure", 8); !c.secure && has("few-streams", rare) { // see limitStreams
+	secureOneIn, oldOneIn := 30, 10 // TLS handshakes take much CPU time
+	if service {
+		secureOneIn, oldOneIn = 2, 5
+	}
+	c.secure, c.oldVersion = has("secure", secureOneIn), has("old-version", oldOneIn)
+	if !c.secure && has("few-streams", 10) { // see limitStreams
 		c.maxStreams = oneOf[uint32](r, 8, 16)
 	}
 	for _, name := range names {
@@ -50,8 +56,6 @@ func newConditions(r *rand.Rand, names []string) (c conditions, err error) {
 	}
 	return c, nil
 }
-
-const rare = 1 << 30
 
 // slow returns the current slowness. It ends just before the workloads read their final state, because some of them use
 // leases that are shorter than a slow commit.

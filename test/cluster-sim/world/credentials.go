@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"coordd.dev/client"
@@ -41,15 +42,18 @@ type credentials struct {
 	admin *certs.Source
 	ca    *certs.Authority
 
+	rotatingToken, rotatingCA atomic.Bool
+
 	mu      sync.Mutex
 	service grant
 }
 
 // A grant is the service's entry in the credentials file.
 type grant struct {
-	tokens []string
-	denied string // a kind of object that the service may not use, "*" for all, or empty
-	quota  map[string]int
+	tokens    []string
+	denied    string    // a kind of object that the service may not use, "*" for all, or empty
+	allowedAt time.Time // when the last denial stopped having an effect
+	quota     map[string]int
 }
 
 func (w *world) path(name string) string { return filepath.Join(w.dir, name) }

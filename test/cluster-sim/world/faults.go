@@ -48,6 +48,7 @@ func faults() []fault {
 		{"remove member", 1, false, (*world).removeMember},
 		{"lose data", 1, false, (*world).loseData},
 		{"move member", 1, false, (*world).moveMember},
+		{"switch version", 1, false, (*world).switchVersion},
 		{"cut client", 1, false, (*world).cutClient},
 		{"pause client", 1, false, (*world).pauseClient},
 		{"kill client", 1, false, (*world).replaceClient},
@@ -93,6 +94,9 @@ func (w *world) everybody() []string {
 	hosts := append(slices.Clone(w.hosts), w.operator.host)
 	for _, c := range w.clients {
 		hosts = append(hosts, c.host)
+	}
+	for _, p := range w.service.replicas {
+		hosts = append(hosts, p.host)
 	}
 	return hosts
 }
@@ -294,19 +298,29 @@ func (w *world) takeSnapshot(s *step, at *server) effect {
 }
 
 func (w *world) cutClient(s *step, _ *server) effect {
+	if len(w.clients) == 0 {
+		return effect{}
+	}
 	host := oneOf(s.rand, w.clients...).host
 	return effect{host + " is cut off", w.cut(between(host, w.hosts))}
 }
 
 func (w *world) pauseClient(s *step, _ *server) effect {
+	if len(w.clients) == 0 {
+		return effect{}
+	}
 	return w.pause(&oneOf(s.rand, w.clients...).process)
 }
 
 func (w *world) replaceClient(s *step, _ *server) effect {
+	if len(w.clients) == 0 {
+		return effect{}
+	}
 	i := s.rand.IntN(len(w.clients))
 	old := w.clients[i]
 	synctest.Wait()
-	w.killClient(old)
+	w.must(old.history.Close())
+	w.killProcess(&old.process)
 	w.clients[i] = w.startClient(old.delegation, false)
 	return effect{text: old.host + " is killed, and " + w.clients[i].host + " takes its place"}
 }

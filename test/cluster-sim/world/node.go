@@ -99,11 +99,13 @@ func (w *world) moveData(s *server, keep bool) {
 func (w *world) startNode(s *server) {
 	p := &nodeProcess{process: process{host: s.host}, server: s, badData: s.damaged}
 	s.process, s.damaged = p, false
+	restored := w.operator.restores.Load() > 0
+	older := w.plan.oldVersion && !restored
 	cfg := node.Config{
 		Name: s.host, DataDir: s.dir, Engine: node.EngineRaft, Version: "simulated", Join: s.join, BootstrapExpect: s.expect,
 		ListenClient: s.host + clientPort, ListenPeer: s.host + peerPort, ListenAdmin: s.host + adminPort, ListenRedis: s.host + redisPort,
 		SnapshotEntries: w.plan.snapshotEntries, SnapshotInterval: w.plan.snapshotInterval,
-		Redis: keys.Options{Queue: w.plan.redisQueue}, NoConsole: true,
+		Redis: keys.Options{Queue: w.plan.redisQueue}, NoConsole: true, AwaitRestore: restored, ManualUpgrade: older,
 	}
 	if w.plan.secure {
 		w.secureNode(&cfg)
@@ -117,7 +119,7 @@ func (w *world) startNode(s *server) {
 		Client: listen(cfg.ListenClient), Peer: listen(cfg.ListenPeer), Admin: listen(cfg.ListenAdmin), Redis: listen(cfg.ListenRedis),
 		DialPeer: w.dialer(&p.process),
 		OpenDisk: func(dir string, _ *slog.Logger) (*hraft.Disk, error) { return w.openDisk(p, dir) },
-		OpenRaft: func(cfg hraft.Config) (*hraft.Engine, error) { return w.openRaft(p, cfg) },
+		OpenRaft: func(cfg hraft.Config) (*hraft.Engine, error) { return w.openRaft(p, cfg, older) },
 	}
 	w.notef(s.host, "starts")
 	w.spawn(&p.process, func(ctx context.Context, logger *slog.Logger) {
@@ -151,13 +153,16 @@ func (w *world) openDisk(p *nodeProcess, dir string) (*hraft.Disk, error) {
 	return hraft.NewDisk(s, s, s)
 }
 
-func (w *world) openRaft(p *nodeProcess, cfg hraft.Config) (*hraft.Engine, error) {
+func (w *world) openRaft(p *nodeProcess, cfg hraft.Config, older bool) (*hraft.Engine, error) {
 	s := p.stores.Load()
 	r, _ := cfg.Machine.(*replica.Replica)
 	p.replica.Store(r)
 	cfg.Machine, cfg.StableStore = watchedMachine{r, s}, watchedStable{cfg.StableStore, w.ledger, s.disk}
+	if older {
+		cfg.Machine = olderMachine{watchedMachine{r, s}}
+	}
 	cfg.TrailingEntries = w.plan.trailingEntries
-	cfg.Logger = slog.New(logHandler{record: w.record, process: &p.process}) // the node would drop most lines
+	cfg.Logger = w.loggerOf(&p.process) // the node would drop most lines
 	engine, err := hraft.Open(cfg)
 	p.engine.Store(engine)
 	return engine, err

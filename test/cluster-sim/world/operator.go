@@ -24,9 +24,25 @@ const (
 // repeats each change until it is committed, whatever other faults happen meanwhile.
 type operator struct {
 	process
-	changing bool        // the members may not be those that the operator wants
-	nextTry  time.Time   // to change them
-	calling  atomic.Bool // such a call has not returned
+	changing bool         // the members may not be those that the operator wants
+	nextTry  time.Time    // to change them
+	calling  atomic.Bool  // such a call has not returned
+	pending  atomic.Int32 // number of operations in progress
+
+	backup         atomic.Pointer[backup]  // the latest one
+	restores       atomic.Int32            // number of restores that have begun
+	restore        atomic.Pointer[restore] // nil unless one is in progress
+	restoring      atomic.Bool             // a call for it has not returned
+	nextRestoreTry time.Time
+}
+
+// inBackground starts an operation.
+func (w *world) inBackground(operation func()) {
+	w.operator.pending.Add(1)
+	w.running.Go(func() {
+		defer w.operator.pending.Add(-1)
+		operation()
+	})
 }
 
 // call runs calls of the operator in the background, at any node that runs.
@@ -39,7 +55,7 @@ func (w *world) call(calls func(context.Context, grpc.ClientConnInterface)) bool
 	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(dial))
 	w.must(err)
-	w.running.Go(func() {
+	w.inBackground(func() {
 		defer conn.Close()
 		ctx, cancel := context.WithTimeout(context.Background(), callTimeout+w.allow(0)/3)
 		defer cancel()
@@ -77,6 +93,15 @@ func (w *world) newServer(host string, join []string, expect int) {
 	s := &server{host: host, join: join, expect: expect}
 	w.moveData(s, false)
 	w.servers = append(w.servers, s)
+}
+
+// formCluster starts the nodes of a new cluster.
+func (w *world) formCluster() {
+	w.servers = nil
+	for _, host := range w.hosts[:w.plan.nodes] {
+		w.newServer(host, w.endpoints(peerPort)[:w.plan.nodes], w.plan.nodes)
+	}
+	w.superviseNodes()
 }
 
 func (w *world) peerAddresses() (addresses []string) {

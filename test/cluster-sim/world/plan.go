@@ -24,6 +24,10 @@ type plan struct {
 	pace       time.Duration // see load.Worker
 	crowd      bool          // the same
 
+	service    bool // package shop runs, and the operator performs routine operations
+	serviceTTL time.Duration
+	drills     []drill
+
 	network, disk latency
 	snapshotTime  latency // to create, close or open a snapshot
 
@@ -42,15 +46,16 @@ type plan struct {
 
 // A step causes a fault.
 type step struct {
-	number  int
-	fault   *fault
-	after   time.Duration // since the last step
-	trigger event         // if it happens earlier, the step is taken then, and at the node of the event
-	leader  bool          // the step prefers the leader to other nodes
-	lasts   time.Duration
-	alone   bool       // the next step waits until the fault has ended
-	check   bool       // progress is checked after the step
-	rand    *rand.Rand // for all other choices
+	number    int
+	fault     *fault
+	ofService bool          // the fault needs the service
+	after     time.Duration // since the last step
+	trigger   event         // if it happens earlier, the step is taken then, and at the node of the event
+	leader    bool          // the step prefers the leader to other nodes
+	lasts     time.Duration
+	alone     bool       // the next step waits until the fault has ended
+	check     bool       // progress is checked after the step
+	rand      *rand.Rand // for all other choices
 }
 
 // A latency is a distribution of times with a long tail.
@@ -101,21 +106,45 @@ func newPlan(c trial.Case) (*plan, error) {
 		p.workloads = slices.DeleteFunc(all, func(l load.Workload) bool { return l.Name != c.Only })
 	}
 	p.workloads = slices.DeleteFunc(p.workloads, func(l load.Workload) bool { return slices.Contains(c.Without, l.Name) })
-	if len(p.workloads) == 0 && len(c.Without) == 0 {
-		return nil, fmt.Errorf("no workload is called %q; go run ./test/jepsen-lite -list names them", c.Only)
-	}
-	var err error
-	if p.conditions, err = newConditions(rand.New(rand.NewPCG(c.Seed, math.MaxUint64)), c.With); err != nil {
+	m := newMix(r)
+	if err := p.chooseEnvironment(c, &m); err != nil {
 		return nil, err
 	}
-	m := newMix(r)
 	if slices.ContainsFunc(m.faults, func(f *fault) bool { return f.name == "add member" || f.name == "move member" }) {
 		p.spareHosts = oneOf(r, 1, 1, 2)
 	}
 	for _, number := range c.Steps {
-		p.steps = append(p.steps, m.step(c.Seed, number))
+		if s := m.step(c.Seed, number); p.service || !s.ofService {
+			p.steps = append(p.steps, s)
+		}
 	}
 	return p, nil
+}
+
+// serviceName stands for package shop among the workloads of a case.
+const serviceName = "shop"
+
+// chooseEnvironment chooses the conditions and whether the service runs. It adds the service's faults to m.
+func (p *plan) chooseEnvironment(c trial.Case, m *mix) (err error) {
+	r := rand.New(rand.NewPCG(c.Seed, math.MaxUint64))
+	chosen := r.IntN(5) == 0 && c.Only == "" || c.Only == serviceName
+	if len(p.workloads) == 0 && len(c.Without) == 0 && !chosen {
+		return fmt.Errorf("no workload is called %q; use %s, or one that go run ./test/jepsen-lite -list names", c.Only, serviceName)
+	}
+	if p.conditions, err = newConditions(r, c.With, chosen); err != nil || !chosen {
+		return err
+	}
+	p.service, p.serviceTTL = !slices.Contains(c.Without, serviceName), 10*time.Second
+	if r.IntN(3) != 0 && p.slowness == (slowness{}) {
+		p.serviceTTL = 3 * time.Second
+	}
+	if r.IntN(3) != 0 {
+		p.workloads = nil // see backUpOrRestore
+	}
+	p.drills = slices.DeleteFunc(drills(), func(d drill) bool { return d.secure && !p.secure || !d.secure && r.IntN(3) != 0 })
+	r.Shuffle(len(p.drills), func(i, j int) { p.drills[i], p.drills[j] = p.drills[j], p.drills[i] })
+	m.serviceFaults, m.serviceShare = someFaults(r, serviceFaults(), 0.5), oneOf(r, 0.3, 0.7, 0.95)
+	return nil
 }
 
 // A mix is the distribution of the steps of a seed.
@@ -125,6 +154,9 @@ type mix struct {
 	gap      time.Duration
 	long     float64 // share of faults that last from seconds to minutes
 	checked  float64 // share of steps after which progress is checked
+
+	serviceFaults []*fault
+	serviceShare  float64 // share of steps that use them
 }
 
 func newMix(r *rand.Rand) mix {
@@ -134,17 +166,23 @@ func newMix(r *rand.Rand) mix {
 		checked:  oneOf(r, 0.02, 0.05, 0.05, 0.2),
 		triggers: make([]event, 4),
 	}
-	for share := oneOf(r, 0.1, 0.25, 0.5); len(m.faults) == 0; {
-		for _, f := range faults() {
-			if r.Float64() < share {
-				m.faults = append(m.faults, slices.Repeat([]*fault{&f}, f.weight*oneOf(r, 1, 1, 4))...)
-			}
-		}
-	}
+	m.faults = someFaults(r, faults(), oneOf(r, 0.1, 0.25, 0.5))
 	for e := eventWrite; e <= eventLast; e++ {
 		m.triggers = append(m.triggers, slices.Repeat([]event{e}, oneOf(r, 0, 0, 1, 3))...)
 	}
 	return m
+}
+
+// someFaults chooses a share of the faults, and repeats each according to its weight.
+func someFaults(r *rand.Rand, all []fault, share float64) (chosen []*fault) {
+	for len(chosen) == 0 {
+		for _, f := range all {
+			if r.Float64() < share {
+				chosen = append(chosen, slices.Repeat([]*fault{&f}, f.weight*oneOf(r, 1, 1, 4))...)
+			}
+		}
+	}
+	return chosen
 }
 
 func (m *mix) step(seed uint64, number int) step {
@@ -163,6 +201,9 @@ func (m *mix) step(seed uint64, number int) step {
 			s.lasts = logUniform(r, time.Minute, 4*time.Minute)
 		}
 		s.alone, s.check = true, true
+	}
+	if s.ofService = r.Float64() < m.serviceShare; s.ofService {
+		s.fault = oneOf(r, m.serviceFaults...)
 	}
 	return s
 }

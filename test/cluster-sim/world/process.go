@@ -30,8 +30,28 @@ func (w *world) spawn(p *process, main func(ctx context.Context, logger *slog.Lo
 	w.running.Go(func() {
 		defer cancel()
 		p.goroutines.Enter()
-		main(ctx, slog.New(logHandler{record: w.record, process: p}))
+		main(ctx, w.loggerOf(p))
 	})
+}
+
+func (w *world) loggerOf(p *process) *slog.Logger {
+	return slog.New(logHandler{record: w.record, process: p})
+}
+
+// killProcess kills a client. Its goroutines might wait for the cluster indefinitely, so they are paused until the run is over.
+func (w *world) killProcess(p *process) {
+	p.killed.Store(true)
+	w.network.Kill(p.host)
+	p.terminate()
+	p.goroutines.Pause()
+}
+
+// finish lets the goroutines of a client exit at the end of the run.
+func (p *process) finish() {
+	if p.killed.Swap(false) {
+		p.goroutines.Resume()
+	}
+	p.terminate()
 }
 
 type dialFunc = func(ctx context.Context, address string) (net.Conn, error)

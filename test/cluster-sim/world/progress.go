@@ -3,7 +3,6 @@ package world
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -83,7 +82,7 @@ func (w *world) workingMajority() (best []*server) {
 // a majority.
 func (w *world) checkProgress() bool {
 	group := w.workingMajority()
-	if group == nil {
+	if group == nil || w.operator.restore.Load() != nil {
 		return false
 	}
 	w.setCalm(true)
@@ -138,8 +137,7 @@ func (w *world) awaitRecovery(done func() bool) bool {
 func (w *world) lockAndUnlock(ctx context.Context) (err error) {
 	p := &w.probe
 	if p.client == nil {
-		logger := slog.New(logHandler{record: w.record, process: &w.operator.process})
-		if p.client, err = w.dialCluster(ctx, &w.operator.process, logger); err != nil {
+		if p.client, err = w.dialCluster(ctx, &w.operator.process, w.loggerOf(&w.operator.process)); err != nil {
 			return err
 		}
 	}

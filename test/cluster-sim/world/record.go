@@ -50,6 +50,9 @@ const (
 	flightErrorShared   situation = "a waiter of a flight gets the error of another session"
 	flightResultLate    situation = "a waiter of a flight is out of reach when the run ends"
 	flightTakenOver     situation = "a waiter of a flight runs its function after a lost run"
+	failedFast          situation = "a replica exits at startup because it lacks a permission"
+	versionSwitched     situation = "the operator switches to the latest state machine version"
+	backupRestored      situation = "a backup is restored"
 )
 
 func situations() []situation {
@@ -59,6 +62,7 @@ func situations() []situation {
 		memberPromoted, memberRemoved, memberReplaced, memberMoved, progressOfMajority, progressAfterMinute, expiryTimed,
 		holdLost, outcomeUnknown, lateWriteRefused, updateLost, lockedLocally, requestRepeated, lateRedisRelease,
 		shardsJoined, shardsLeft, shardsRecovered, flightErrorShared, flightResultLate, flightTakenOver,
+		failedFast, versionSwitched, backupRestored,
 	}
 }
 
@@ -84,7 +88,10 @@ func newRecord() *record {
 	for _, s := range situations() {
 		r.reached[string(s)] = 0
 	}
-	for _, f := range faults() {
+	for _, d := range drills() {
+		r.reached["drill: "+d.name] = 0
+	}
+	for _, f := range slices.Concat(faults(), serviceFaults()) {
 		r.reached["fault: "+f.name] = 0
 	}
 	for _, l := range contract.Workloads() {

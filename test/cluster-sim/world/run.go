@@ -97,15 +97,19 @@ func newWorld(p *plan, seed uint64, schedule *rand.Rand, dir string) *world {
 // run forms the cluster, takes the steps, and lets the cluster recover.
 func (w *world) run() {
 	w.setCalm(false)
-	for _, host := range w.hosts[:w.plan.nodes] {
-		w.newServer(host, w.endpoints(peerPort)[:w.plan.nodes], w.plan.nodes)
+	w.formCluster()
+	if len(w.plan.workloads) > 0 {
+		for _, delegation := range w.plan.delegation {
+			w.clients = append(w.clients, w.startClient(delegation, false))
+		}
 	}
-	w.superviseNodes()
-	for _, delegation := range w.plan.delegation {
-		w.clients = append(w.clients, w.startClient(delegation, false))
+	if w.plan.service {
+		w.startService()
 	}
-	if !w.plan.unformed {
-		w.checkProgress()
+	if !w.plan.unformed && w.checkProgress() && w.plan.service {
+		w.setCalm(true)
+		w.checkService(0)
+		w.setCalm(false)
 	}
 	for i := 0; i < len(w.plan.steps) && !w.hasFailed(); i++ {
 		w.take(&w.plan.steps[i])
@@ -117,9 +121,19 @@ func (w *world) run() {
 	if !w.await(w.allow(changeLimit), func() bool { return len(w.workingMajority()) == len(w.servers) && !w.operator.changing }) {
 		w.failf("changes of members end", "%v after the last fault, the servers are %s, and the members %v.", w.allow(changeLimit), hostsOf(w.servers), w.configurations())
 	}
+	if w.plan.service {
+		w.awaitOperator()
+	}
 	w.plan.keepProbe = true
 	w.checkProgress()
 	w.setCalm(true)
+	if w.plan.service {
+		for _, p := range w.clients {
+			p.terminate() // to save CPU time
+		}
+		w.runDrills()
+		w.stopService()
+	}
 	w.spedUp.Store(true)
 	if !w.hasFailed() {
 		w.stopClients()
@@ -130,11 +144,12 @@ func (w *world) run() {
 // stop ends all processes. None of their goroutines may remain.
 func (w *world) stop() {
 	for _, p := range w.allClients {
-		if p.killed.Swap(false) {
-			p.goroutines.Resume() // its history is closed
-		}
-		p.terminate()
+		p.finish()
 	}
+	for _, p := range w.service.all {
+		p.finish()
+	}
+	w.service.replicas = nil
 	w.endFaults(func(*activeFault) bool { return true })
 	w.await(finalLimit, func() bool { return !slices.ContainsFunc(w.allClients, (*clientProcess).runs) })
 	if w.probe.client != nil {
@@ -159,6 +174,9 @@ func (w *world) result() trial.Result {
 	r := trial.Result{Settings: w.plan.String(), Taken: w.taken, Virtual: time.Since(w.began)}
 	for _, l := range w.plan.workloads {
 		r.Workloads = append(r.Workloads, l.Name)
+	}
+	if w.plan.service {
+		r.Workloads = append(r.Workloads, serviceName)
 	}
 	w.ledger.mu.Lock()
 	r.Entries, r.Digest = len(w.committed), w.digest

@@ -45,6 +45,7 @@ type world struct {
 	clients     []*clientProcess // that run
 	allClients  []*clientProcess
 	operator    operator
+	service     service
 	probe       probe
 	active      []*activeFault // oldest first
 	frozen      bool           // faults do not end
@@ -144,7 +145,9 @@ func (w *world) pass(d time.Duration, until event) *server {
 	for end := time.Now().Add(d); ; {
 		w.endFaults(func(f *activeFault) bool { return !w.frozen && !time.Now().Before(f.ends) })
 		w.changeMembers()
+		w.continueRestore()
 		w.superviseNodes()
+		w.superviseReplicas()
 		if !time.Now().Before(end) {
 			return nil
 		}

@@ -1,0 +1,58 @@
+package world
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+
+	"google.golang.org/grpc"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/raftstore"
+)
+
+// An olderMachine makes a cluster start with the previous state machine version, as if the last release had created it.
+// With --manual-upgrade, the cluster keeps that version until the operator finishes the upgrade.
+type olderMachine struct{ watchedMachine }
+
+// Apply implements raftstore.Machine.
+func (m olderMachine) Apply(index uint64, e raftstore.Entry) ([]any, error) {
+	if m.State().Version < machine.Version-1 {
+		e.Commands = slices.Clone(e.Commands)
+		for i, command := range e.Commands {
+			if bytes.Equal(command, machine.AppendCommand(nil, &machine.Upgrade{Version: machine.Version})) {
+				e.Commands[i] = machine.AppendCommand(nil, &machine.Upgrade{Version: machine.Version - 1})
+			}
+		}
+	}
+	return m.watchedMachine.Apply(index, e)
+}
+
+// checkUpgraded returns an error unless the cluster uses the latest state machine version.
+func checkUpgraded(ctx context.Context, conn grpc.ClientConnInterface) error {
+	status, err := coordv1.NewClusterServiceClient(conn).Status(ctx, &coordv1.StatusRequest{})
+	if err == nil && status.GetMachineVersion() < machine.Version {
+		return fmt.Errorf("the cluster uses version %d", status.GetMachineVersion())
+	}
+	return err
+}
+
+func (w *world) finishUpgrade(ctx context.Context, conn grpc.ClientConnInterface) error {
+	r, err := coordv1.NewClusterServiceClient(conn).FinishUpgrade(ctx, &coordv1.FinishUpgradeRequest{})
+	if err != nil {
+		return err
+	}
+	if r.GetPreviousMachineVersion() == machine.Version-1 {
+		w.reach(versionSwitched)
+	}
+	return checkUpgraded(ctx, conn)
+}
+
+func (w *world) switchVersion(s *step, _ *server) effect {
+	if !w.plan.oldVersion || s.rand.IntN(4) != 0 {
+		return effect{}
+	}
+	return w.operate("finish the upgrade", w.finishUpgrade)
+}
