@@ -36,7 +36,7 @@ func (l *loop) retry(ctx context.Context, b *backOff, err error) error {
 	case endedByClose(err): // the next attempt returns ErrClientClosed
 	case errors.Is(err, ErrLimit): // pause logs it, once for the whole connection
 	case errors.Is(retry.Classify(err), ErrUnavailable): // routine during a leader change; see outageLog
-	case errors.Is(err, ErrUnknown), l.ShouldLog(): // an element might be lost, which must not go unnoticed
+	case l.ShouldLog():
 		l.conn.network.logger.Warn("retrying after an error", "call", l.op, "err", err)
 	}
 	l.conn.pause(ctx, b, err)

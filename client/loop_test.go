@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -56,6 +57,26 @@ func TestIteratorAdoptsTheCapacityOfARecreatedChannel(t *testing.T) {
 				break
 			}
 			noErr(t, client.NewChan[int](c, "jobs", 7).SendContext(t.Context(), 2))
+		}
+	})
+}
+
+func TestAllReportsAnUnknownOutcomeAndContinues(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		c, ch := cluster.Dial(), client.NewChan[int](cluster.Dial(), "jobs", 1)
+		time.AfterFunc(time.Second, func() { cluster.Pause(c) })
+		time.AfterFunc(3*time.Minute, func() { // after the cluster has discarded the session's results
+			ch.Send(7)
+			ch.Close()
+			cluster.Resume(c)
+		})
+		var values []int
+		var errs []error
+		for v, err := range client.NewChan[int](c, "jobs", 1).All(t.Context()) {
+			values, errs = append(values, v), append(errs, err)
+		}
+		if !slices.Equal(values, []int{0, 7}) || !errors.Is(errs[0], client.ErrUnknown) || errs[1] != nil {
+			t.Errorf("All yielded %v with the errors %v, want ErrUnknown and then 7", values, errs)
 		}
 	})
 }

@@ -19,7 +19,7 @@ func shardsBugs() []bug {
 		{"shards-no-return", "a worker does not join again after it has lost its session", catcher, []edit{{
 			worker, "		defer close(done)\n", "		defer close(done)\n		<-ctx.Done()\n",
 		}}},
-		{"shards-crash-loop", "every dead process of a crash-looping replica gets a share until its lease expires", clusterSimulation, []edit{{
+		{"shards-crash-loop", "every dead process of a crash-looping replica gets a share until its lease expires", clusterSimulation + " shop", []edit{{
 			share, "if alive < i-len(successors) {", "if alive < 0 {",
 		}}},
 		{"shards-rank", "the order of the workers changes with their number", catcher, []edit{{

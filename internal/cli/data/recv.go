@@ -169,6 +169,7 @@ type receiver struct {
 	name    string
 	action  string
 	retrier app.Retrier
+	unknown error // from the last receive that might have lost an element
 }
 
 func (r *receiver) run(ctx context.Context, c *client.Client) error {
@@ -196,7 +197,7 @@ func (r *receiver) run(ctx context.Context, c *client.Client) error {
 		r.retrier.Succeeded()
 		if !ok {
 			if r.follow {
-				return nil
+				return r.unknown
 			}
 			reason := "the channel is closed and empty"
 			if received > 0 {
@@ -213,6 +214,9 @@ func (r *receiver) run(ctx context.Context, c *client.Client) error {
 func (r *receiver) mayRetry(ctx context.Context, capacity *run.Capacity, began time.Time, err error) bool {
 	if errors.Is(app.AsFailure(err).Err, client.ErrMismatch) {
 		return capacity.Forget() || r.follow && capacity.Adopt(r.Log(), r.action, err)
+	}
+	if errors.Is(app.AsFailure(err).Err, client.ErrUnknown) {
+		r.unknown = err
 	}
 	mayWait := !r.nonblock && (r.wait == 0 || time.Since(began) < time.Duration(r.wait))
 	return r.follow && mayWait && r.retrier.Retry(ctx, r.Log(), r.action, err)
