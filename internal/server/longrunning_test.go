@@ -204,3 +204,13 @@ func TestLongCallsFailFastWithoutRights(t *testing.T) {
 		}
 	})
 }
+
+func TestTaskFinishesOnceItsRightIsRestored(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDeployment(t)
+		d.app.WaitGroup("batch").Go(func() { d.setApp(principalJSON("app", ruleJSON("lock", "x", "read", ""))) })
+		time.Sleep(10 * time.Second)
+		d.setApp(principalJSON("app", allRights()))
+		d.check(d.root.WaitGroup("batch").WaitContext(t.Context()))
+	})
+}
