@@ -13,7 +13,6 @@ func exemptions() map[string]string {
 	return map[string]string{
 		"command: Sessions": "only releases up to 0.2.0 propose it",
 		"code: Ended":       "the state machine never returns it",
-		"code: Full":        "it takes 65,536 open calls or 4 MiB of unacknowledged results in one session",
 	}
 }
 

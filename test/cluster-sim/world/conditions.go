@@ -21,7 +21,7 @@ type conditions struct {
 type slowness struct{ sync, connect, roundTrip time.Duration }
 
 // newConditions returns the named conditions, or random ones if names is empty.
-func newConditions(r *rand.Rand, names []string, service bool) (c conditions, err error) {
+func newConditions(r *rand.Rand, names []string, secureOneIn int) (c conditions, err error) {
 	const ms = time.Millisecond
 	known := []string{"none"}
 	has := func(name string, oneIn int) bool {
@@ -41,11 +41,7 @@ func newConditions(r *rand.Rand, names []string, service bool) (c conditions, er
 	if has("slow-network", 20) {
 		c.roundTrip = logUniform(r, 150*ms, 300*ms)
 	}
-	secureOneIn, oldOneIn := 30, 10 // TLS handshakes take much CPU time
-	if service {
-		secureOneIn, oldOneIn = 2, 5
-	}
-	c.secure, c.oldVersion = has("secure", secureOneIn), has("old-version", oldOneIn)
+	c.secure, c.oldVersion = has("secure", secureOneIn), has("old-version", 8)
 	if !c.secure && has("few-streams", 10) { // see limitStreams
 		c.maxStreams = oneOf[uint32](r, 8, 16)
 	}

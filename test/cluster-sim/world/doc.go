@@ -5,10 +5,10 @@
 // The nodes bootstrap their own cluster and run the production code, including package node,
 // hashicorp/raft and the safeguards in package hraft. The clients run the jepsen-lite workloads
 // through the Go client (with and without delegation), the non-streaming JSON API and the Redis
-// protocol.
+// protocol. In one run out of five, three replicas of package shop run as a long-lived service (service.go).
 //
 // Package hrafttest simulates the network and Raft storage. The simulation therefore does not cover raft-wal,
-// snapshot files, TLS or the etcd engine, and it has no clock drift. Those are left to jepsen-lite.
+// snapshot files or the etcd engine, and it has no clock drift. Those are left to jepsen-lite.
 //
 // # What a seed chooses
 //
@@ -16,6 +16,14 @@
 // the latencies, the snapshot settings and the faults. A scenario is a sequence of steps. Each step
 // injects one fault (faults.go), either after a delay or in response to an event such as a vote. Steps
 // that have no effect are not counted.
+//
+// The seed also chooses conditions that last for the whole run (conditions.go): slow syncs, connection
+// attempts or round trips, a low stream limit, TLS with access control, and a cluster that still uses the
+// previous state machine version.
+//
+// While the service runs, some steps are routine operations (routine.go, cleanup.go, restore.go) or make a
+// replica crash, hang or shut down. The operations affect only the service, because the workloads'
+// checkers assume that nobody revokes a hold or deletes data.
 //
 // # What is checked
 //
@@ -25,7 +33,11 @@
 //     never replace a newer one.
 //   - Liveness is checked after some steps and at the end (progress.go). As long as a majority of
 //     nodes can communicate, calls must succeed and members must catch up within recoveryLimit. This
-//     applies even while faults are active.
+//     applies even while faults are active. Slow conditions extend the limit.
+//   - The service's loops must not exit, except at startup for lack of a permission. After the last fault,
+//     every job must finish, every shard must have an owner, and ownership must become stable. Once the
+//     service has shut down, none of its sessions or temporary objects may remain (liveness.go).
+//   - Drills check that a single disturbance, such as a crash loop, does only limited damage (drills.go).
 //   - Nodes must not exit unexpectedly, membership changes must finish, and goroutines must not leak.
 //   - At the end of the run, a lease must expire on time, and the client histories must pass the jepsen-lite
 //     checkers.

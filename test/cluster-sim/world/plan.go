@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"coordd.dev/test/cluster-sim/contract"
 	"coordd.dev/test/cluster-sim/seeded"
 	"coordd.dev/test/cluster-sim/trial"
 	"coordd.dev/test/jepsen-lite/load"
@@ -105,11 +106,11 @@ func newPlan(c trial.Case) (*plan, error) {
 	if c.Only != "" {
 		p.workloads = slices.DeleteFunc(all, func(l load.Workload) bool { return l.Name != c.Only })
 	}
-	p.workloads = slices.DeleteFunc(p.workloads, func(l load.Workload) bool { return slices.Contains(c.Without, l.Name) })
 	m := newMix(r)
 	if err := p.chooseEnvironment(c, &m); err != nil {
 		return nil, err
 	}
+	p.workloads = slices.DeleteFunc(p.workloads, func(l load.Workload) bool { return slices.Contains(c.Without, l.Name) })
 	if slices.ContainsFunc(m.faults, func(f *fault) bool { return f.name == "add member" || f.name == "move member" }) {
 		p.spareHosts = oneOf(r, 1, 1, 2)
 	}
@@ -128,10 +129,16 @@ const serviceName = "shop"
 func (p *plan) chooseEnvironment(c trial.Case, m *mix) (err error) {
 	r := rand.New(rand.NewPCG(c.Seed, math.MaxUint64))
 	chosen := r.IntN(5) == 0 && c.Only == "" || c.Only == serviceName
-	if len(p.workloads) == 0 && len(c.Without) == 0 && !chosen {
+	if len(p.workloads) == 0 && !chosen {
 		return fmt.Errorf("no workload is called %q; use %s, or one that go run ./test/jepsen-lite -list names", c.Only, serviceName)
 	}
-	if p.conditions, err = newConditions(r, c.With, chosen); err != nil || !chosen {
+	secureOneIn := 30 // TLS handshakes are expensive
+	if chosen {
+		secureOneIn = 2
+	} else if slices.ContainsFunc(p.workloads, func(l load.Workload) bool { return l.Name == contract.TenantWorkload }) {
+		secureOneIn = 1
+	}
+	if p.conditions, err = newConditions(r, c.With, secureOneIn); err != nil || !chosen {
 		return err
 	}
 	p.service, p.serviceTTL = !slices.Contains(c.Without, serviceName), 10*time.Second

@@ -64,7 +64,7 @@ func (w *world) backUpOrRestore(s *step, _ *server) effect {
 func (l *ledger) forgetCluster() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.disks, l.committed, l.term = nil, nil, 0
+	l.disks, l.committed, l.shadow, l.term = nil, nil, nil, 0
 	clear(l.entries)
 	clear(l.leaders)
 }

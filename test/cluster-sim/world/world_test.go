@@ -73,6 +73,7 @@ func TestSeeds(t *testing.T) {
 	for seed := range uint64(testenv.Size(6, 10)) {
 		c := trial.New(seed+1, 40)
 		c.Only = map[uint64]string{5: "shards", 6: "flight"}[c.Seed]
+		c.With, c.Without = []string{"none"}, []string{serviceName} // TLS and the service rely on the overlay
 		t.Run(fmt.Sprint(c.Seed), func(t *testing.T) {
 			Run(t, c, t.TempDir(), func(r trial.Result) {
 				if r.Violation != nil {
