@@ -226,7 +226,7 @@ func (n *Node) logReadiness(ctx context.Context, level slog.Level, state string,
 }
 
 // membershipHint describes what a non-member node is waiting for. The joinCommand callback returns the
-// command that an operator must run to add the node.
+// command that an operator must run to add the node, or "" if none is needed.
 func (n *Node) membershipHint(joinCommand func() string) string {
 	switch {
 	case n.identity.Phase() == peer.PhaseMember:
@@ -235,5 +235,8 @@ func (n *Node) membershipHint(joinCommand func() string) string {
 		return "this node has set its damaged data aside and is replacing node " + n.identity.Replaces() + ": waiting for the leader to add it. If " +
 			"that takes too long, run: coordctl member add " + shell.Operand(n.peerAddress)
 	}
-	return "this node is not a member yet, so it waits to be added; run: " + joinCommand()
+	if command := joinCommand(); command != "" {
+		return "this node is not a member yet, so it waits to be added; run: " + command
+	}
+	return "this node has been added, and is waiting to hear from the leader"
 }

@@ -33,6 +33,11 @@ func TestSlowConnectionSetup(t *testing.T) {
 		if strings.Contains(nodes[leader].log.String(), "whose clocks agree") {
 			t.Error("the leader has not set the token floor")
 		}
+		for _, p := range nodes {
+			if strings.Contains(p.log.String(), "member replace") {
+				t.Errorf("%s advises replacing a healthy member", p.cfg.Name)
+			}
+		}
 		nodes[leader].stop(t)
 		expectService(t, slices.Delete(nodes, leader, leader+1))
 	})
@@ -50,6 +55,18 @@ func expectService(t *testing.T, nodes []*process) {
 			}
 			_, err := sessions.OpenSession(t.Context(), &coordv1.OpenSessionRequest{})
 			return err
+		})
+	}
+}
+
+func TestElectionTimeoutSetting(t *testing.T) {
+	for _, timeout := range []time.Duration{minElectionTimeout, maxElectionTimeout} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			startInBubble(t, func(c *Config) { c.ElectionTimeout = timeout })
+			if took := time.Since(began); took < timeout {
+				t.Errorf("with a timeout of %v, the node was elected after %v", timeout, took)
+			}
 		})
 	}
 }

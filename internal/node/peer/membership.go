@@ -68,8 +68,12 @@ func (m *Mux) findMembership(ctx context.Context) (found Membership, ok bool) {
 
 // JoinCommand returns the command with which an operator makes this node a member of its cluster. It
 // asks the other nodes, because a node whose data were wiped has to replace the member that it was.
+// It returns "" if they already list this node as a member.
 func (m *Mux) JoinCommand(ctx context.Context) string {
-	found, _ := m.findMembership(ctx)
+	found, isMember := m.findMembership(ctx)
+	if isMember {
+		return ""
+	}
 	return joinCommand(found.Members, m.cfg.Address)
 }
 
