@@ -133,7 +133,7 @@ CONCURRENT := ./client ./internal/multistream ./internal/node/redis ./internal/s
 # The race detector has nothing to find in packages without goroutines, or in tests that mainly read source or run
 # other programs. cluster-sim would trigger the harmless race that raftstore/hraft/doc.go describes.
 PURE      := ./channel ./election ./latch ./limiter ./lock ./table ./internal/core/... ./test/sim ./test/jepsen-lite/report
-HARNESSES := ./internal/arch ./internal/buildinfo $(addprefix ./test/,cluster-sim/... compat crash differential docs e2e overlay planted quickstart stress)
+HARNESSES := ./internal/arch ./internal/buildinfo $(addprefix ./test/,cluster-sim/... compat crash differential docs drill e2e overlay planted quickstart stress)
 OTHER      = $$($(GO) list $(ALL) | grep -vxF "$$($(GO) list $(CONCURRENT) $(PURE) $(HARNESSES))")
 
 # Race builds share no packages with other builds, so they can use flags that compile faster.
@@ -196,7 +196,7 @@ compat: clients/typescript/node_modules ## check that the data, API, commands, n
 
 ### Search for bugs
 
-.PHONY: sim cluster-sim jepsen jepsen-soak crash abuse fuzz exact planted
+.PHONY: sim cluster-sim jepsen jepsen-soak crash abuse drill fuzz exact planted
 
 # The first seed of sim, cluster-sim and jepsen. The default is random.
 SEED ?=
@@ -236,6 +236,9 @@ crash: ## kill nodes at each critical point of their code, and restart them
 
 abuse: ## flood a cluster with connections, streams and waiting calls while other clients use it
 	$(GOTEST) -v ./test/e2e -run TestAttack -args -full
+
+drill: test-binaries typescript ## check that real nodes and clients keep working unattended; RUN=TestSlow selects drills
+	$(GOTEST) -v ./test/drill -parallel 4 -run '$(value RUN)' -args -full -python '$(PYTHON)'
 
 fuzz: ## run all fuzz targets for a total of FUZZTIME=60 seconds
 	.ci/fuzz $(FUZZTIME)
@@ -299,7 +302,7 @@ bench-console: ## measure how fast the console's pages load, and what an open pa
 .PHONY: test-binaries typescript opentelemetry bench-libraries precompile
 
 # All tests share these programs; see daemons.Build.
-test-system test-etcd test-clients test-hosts: export TEST_BINARIES = $(CURDIR)/bin/test
+test-system test-etcd test-clients test-hosts drill: export TEST_BINARIES = $(CURDIR)/bin/test
 test-clients test-hosts: export COORDD_BINARY = $(CURDIR)/bin/test/coordd
 test-binaries:
 	$(GO) build -ldflags=-s -o bin/test/ ./cmd/coordd ./cmd/coordctl

@@ -1,0 +1,32 @@
+package drill
+
+import (
+	"flag"
+	"testing"
+
+	"coordd.dev/test/bench/latency"
+)
+
+var (
+	full   = flag.Bool("full", false, "run the drills")
+	python = flag.String("python", "python3", "the Python `interpreter`")
+)
+
+func TestMain(m *testing.M) {
+	latency.Main()
+	m.Run()
+}
+
+func skipUnlessFull(t *testing.T) {
+	t.Helper()
+	if !*full {
+		t.Skip("run make drill")
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
