@@ -95,7 +95,7 @@ func (e *Engine) askVoter(ctx context.Context, term uint64, voter raft.Server, b
 	heartbeat := e.heartbeat(term)
 	for ctx.Err() == nil && leadsIn(e.raft, term) {
 		var r raft.AppendEntriesResponse
-		if e.transport.AppendEntries(voter.ID, voter.Address, heartbeat, &r) == nil {
+		if e.transport.sendHeartbeat(voter, heartbeat, &r) == nil {
 			return r.Success && r.Term == term
 		}
 		select {

@@ -37,7 +37,7 @@ func (t *checkedTransport) AppendEntries(id raft.ServerID, address raft.ServerAd
 	<-t.serving
 	to := raft.Server{ID: id, Address: address}
 	if isHeartbeat(a) {
-		return t.sendHeartbeat(to, a, r)
+		return t.renewLease(to, a, r)
 	}
 	if !t.state.isVoter(id) && !t.awaitFirstCommit(a.Term) {
 		return errDeposed
@@ -102,21 +102,15 @@ func (t *checkedTransport) send(to raft.Server, a *raft.AppendEntriesRequest, r 
 	if !leadsIn(t.state.raft, a.Term) {
 		return errDeposed
 	}
-	return t.Transport.AppendEntries(to.ID, to.Address, a, r)
+	err := t.Transport.AppendEntries(to.ID, to.Address, a, r)
+	if err == nil {
+		t.leases.follower(to.ID, a.Term).renew()
+	}
+	return err
 }
 
 func isHeartbeat(a *raft.AppendEntriesRequest) bool {
 	return a.PrevLogEntry == 0 && len(a.Entries) == 0
-}
-
-// sendHeartbeat is like send, but also measures the round-trip time.
-func (t *checkedTransport) sendHeartbeat(to raft.Server, a *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
-	sent := time.Now()
-	err := t.send(to, a, r)
-	if err == nil {
-		t.timeouts.observeRoundTrip(to.ID, sent)
-	}
-	return err
 }
 
 // probe sends empty requests until the follower responds. If the term ends, the follower is removed,

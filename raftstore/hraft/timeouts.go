@@ -2,10 +2,8 @@ package hraft
 
 import (
 	"math/rand/v2"
-	"reflect"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -46,7 +44,7 @@ func newAdaptiveTimeouts(cfg Config) *adaptiveTimeouts {
 	return &adaptiveTimeouts{
 		base:       *cfg.raft(),
 		maxBackoff: cfg.rpcTimeout(), // no vote arrives later
-		applied:    raftTimeouts{cfg.HeartbeatTimeout, cfg.ElectionTimeout, cfg.LeaseTimeout},
+		applied:    raftTimeouts{cfg.HeartbeatTimeout, cfg.ElectionTimeout},
 		peers:      make(map[raft.ServerID]roundTrips),
 	}
 }
@@ -79,7 +77,7 @@ func (a *adaptiveTimeouts) observeRoundTrip(id raft.ServerID, sent time.Time) {
 }
 
 // observeLeader lets a follower, which sends no requests, measure the round-trip time. The leader sends
-// each heartbeat at least a tenth of HeartbeatTimeout after it received the response to the previous one.
+// each heartbeat about a tenth of HeartbeatTimeout after it received the response to the previous one.
 func (a *adaptiveTimeouts) observeLeader(r *raft.AppendEntriesRequest) {
 	if !isHeartbeat(r) || len(r.Leader) == 0 { //nolint:staticcheck // raft's heartbeats set this field, and those of Confirm do not
 		return
@@ -117,11 +115,11 @@ func (a *adaptiveTimeouts) isBackingOff() bool {
 	return a.backoff > 0
 }
 
-// election returns the current election timeout.
-func (a *adaptiveTimeouts) election() time.Duration {
+// extension returns the time that is currently added to the timeouts.
+func (a *adaptiveTimeouts) extension() time.Duration {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.applied.election
+	return a.applied.election - a.base.ElectionTimeout
 }
 
 // update recomputes the timeouts. It must be called when the leader changes.
@@ -143,12 +141,15 @@ func (a *adaptiveTimeouts) updateLocked() {
 		a.backoff, a.backoffEnd = 0, time.Time{}
 	}
 	extra := a.backoff + a.networkAllowance()
-	next := raftTimeouts{a.base.HeartbeatTimeout + extra, a.base.ElectionTimeout + extra, a.base.LeaderLeaseTimeout + extra}
+	next := raftTimeouts{a.base.HeartbeatTimeout + extra, a.base.ElectionTimeout + extra}
 	if role == raft.Leader {
 		next.heartbeat = a.base.HeartbeatTimeout // it determines how often the leader sends heartbeats
 	}
 	if next != a.applied {
-		next.apply(a.raft, a.base, next.heartbeat < a.applied.heartbeat || role == raft.Candidate)
+		if role == raft.Candidate { // raft restarts the election timer only when HeartbeatTimeout decreases
+			raftTimeouts{next.heartbeat + 1, next.election + 1}.apply(a.raft)
+		}
+		next.apply(a.raft)
 		a.applied = next
 	}
 	if a.backoff > 0 {
@@ -173,24 +174,13 @@ func (a *adaptiveTimeouts) networkAllowance() time.Duration {
 	return min(2*slowest, maxNetworkAllowance).Truncate(a.base.LeaderLeaseTimeout)
 }
 
-type raftTimeouts struct{ heartbeat, election, lease time.Duration }
+// raftTimeouts are the timeouts that raft can change while it runs. For the lease, see renewLease.
+type raftTimeouts struct{ heartbeat, election time.Duration }
 
-// apply sets the timeouts of a running node. It takes the same steps as raft's ReloadConfig, which can
-// neither change the lease nor extend an election that is in progress.
-func (t raftTimeouts) apply(r *raft.Raft, cfg raft.Config, restartTimers bool) {
-	cfg.HeartbeatTimeout, cfg.ElectionTimeout, cfg.LeaderLeaseTimeout = t.heartbeat, t.election, t.lease
-	raftField[atomic.Value](r, "conf").Store(cfg)
-	if restartTimers {
-		signal(*raftField[chan struct{}](r, "followerNotifyCh"))
-		signal(*raftField[chan struct{}](r, "leaderNotifyCh"))
-	}
-}
-
-// raftField returns a pointer to an unexported field of r, or nil if the field's type is not T.
-func raftField[T any](r *raft.Raft, name string) *T {
-	field := reflect.ValueOf(r).Elem().FieldByName(name)
-	pointer, _ := reflect.TypeAssert[*T](reflect.NewAt(field.Type(), field.Addr().UnsafePointer()))
-	return pointer
+func (t raftTimeouts) apply(r *raft.Raft) {
+	cfg := r.ReloadableConfig()
+	cfg.HeartbeatTimeout, cfg.ElectionTimeout = t.heartbeat, t.election
+	_ = r.ReloadConfig(cfg) // extending valid timeouts keeps them in a valid order
 }
 
 // A timedStable backs off when this node is slow to store a term or a vote.

@@ -161,3 +161,24 @@ func TestTimeoutsRecoverWithTheNetwork(t *testing.T) {
 		expectDefaultTimeouts(t, c)
 	})
 }
+
+// An isolated leader cannot confirm its leadership, even while its extended lease lasts.
+func TestExtendedLeaseConfirmsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newMemCluster(t, 3).(*memCluster)
+		c.network.Latency = func(_, _ string) time.Duration { return 150 * time.Millisecond }
+		for i := range c.engines {
+			restart(t, c, i)
+		}
+		defer closeAll(t, c.engines)
+		n := awaitStableLeader(t, c, -1)
+		state, _ := c.engines[n].State()
+		if err := c.engines[n].Confirm(t.Context(), state.Term); err != nil {
+			t.Fatal(err)
+		}
+		c.network.Isolate(host(n))
+		if c.engines[n].Confirm(t.Context(), state.Term) == nil {
+			t.Error("the isolated leader has confirmed its leadership")
+		}
+	})
+}

@@ -69,8 +69,7 @@ func (e *Engine) transfer(ctx context.Context, id raft.ServerID) error {
 // transferTimeout returns the timeout for one step of a transfer. A step can include a new connection with
 // TLS, which takes several round trips, or the target's term and vote, which take two syncs each.
 func (e *Engine) transferTimeout() time.Duration {
-	extension := e.timeouts.election() - e.cfg.ElectionTimeout
-	return e.cfg.ElectionTimeout + 4*extension + 6*e.writes.typical()
+	return e.cfg.ElectionTimeout + 4*e.timeouts.extension() + 6*e.writes.typical()
 }
 
 // awaitUpToDate returns the first of the nodes that confirms that it has all entries that are now in the log.

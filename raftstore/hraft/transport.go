@@ -47,6 +47,7 @@ type checkedTransport struct {
 	onAppendEntries func(*raft.AppendEntriesRequest) // called before raft gets the message
 	log             *overlappedLog
 	timeouts        *adaptiveTimeouts
+	leases          leaseTracker
 	state           raftState
 	fail            func(error)                            // stops this node
 	consents        func(*raft.RequestPreVoteRequest) bool // see isConsentRequest

@@ -187,10 +187,10 @@ func sendBugs() []bug {
 			file, "	t.extend(a)\n", "",
 		}}},
 		{"raft-19-torn", "a deposed leader sends a mixture of its own log and that of the next leader", tests + "TestFault19TornRequest", []edit{{
-			file, "		return errDeposed\n	}\n	return t.", "	}\n	return t.",
+			file, "		return errDeposed\n	}\n	err := t.Transport.Append", "	}\n	err := t.Transport.Append",
 		}}},
 		{"raft-19-snapshot", "a deposed leader sends a snapshot of a later term", tests + "TestDeposedLeaderSendsNoSnapshot", []edit{{
-			file, "		return errDeposed\n	}\n	err :=", "	}\n	err :=",
+			file, "		return errDeposed\n	}\n	err := t.Transport.Install", "	}\n	err := t.Transport.Install",
 		}}},
 		{"raft-4-pipeline", "raft sends entries through its pipelines", tests + "TestLeaderSendsWhileItWrites", []edit{
 			{file, "AppendEntriesPipeline(raft.ServerID, raft.ServerAddress)", "AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress)"},

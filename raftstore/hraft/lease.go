@@ -1,0 +1,85 @@
+package hraft
+
+import (
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+var errNoResponse = errors.New("no response within the leader lease")
+
+// A leaseTracker holds the state with which checkedTransport extends the leader lease.
+type leaseTracker struct {
+	sending sync.WaitGroup // heartbeats in flight; wait for them after raft has shut down
+
+	mu        sync.Mutex
+	term      uint64
+	followers map[raft.ServerID]*followerLease // in term
+}
+
+type followerLease struct {
+	contact  atomic.Pointer[time.Time] // the last response, or else the first request
+	inFlight atomic.Bool
+}
+
+func (f *followerLease) renew() {
+	now := time.Now()
+	f.contact.Store(&now)
+}
+
+// follower returns the state of a follower in a term. It retains only that of the latest term.
+func (l *leaseTracker) follower(id raft.ServerID, term uint64) *followerLease {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if term > l.term || l.followers == nil {
+		l.term, l.followers = term, make(map[raft.ServerID]*followerLease)
+	}
+	if f := l.followers[id]; f != nil && term == l.term {
+		return f
+	}
+	f := new(followerLease)
+	f.renew()
+	if term == l.term {
+		l.followers[id] = f
+	}
+	return f
+}
+
+// renewLease handles a heartbeat from raft. raft's lease cannot be reconfigured, but every heartbeat that
+// returns without an error renews it. While the timeouts are extended, renewLease therefore sends heartbeats
+// in the background, one at a time, and returns nil if the follower has responded within the extended lease.
+//
+// Such a result only keeps the leader from stepping down. It does not set r.Success, heartbeats never
+// commit entries, and Confirm calls sendHeartbeat directly.
+func (t *checkedTransport) renewLease(to raft.Server, a *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
+	extension := t.timeouts.extension()
+	if extension == 0 {
+		return t.sendHeartbeat(to, a, r)
+	}
+	*r = raft.AppendEntriesResponse{}
+	f := t.leases.follower(to.ID, a.Term)
+	if !f.inFlight.Swap(true) {
+		request := *a
+		t.leases.sending.Go(func() {
+			defer f.inFlight.Store(false)
+			_ = t.sendHeartbeat(to, &request, new(raft.AppendEntriesResponse)) // send records a response
+		})
+	}
+	if time.Since(*f.contact.Load()) > t.timeouts.base.LeaderLeaseTimeout+extension {
+		return errNoResponse
+	}
+	return nil
+}
+
+// sendHeartbeat is like send, but also measures the round-trip time.
+func (t *checkedTransport) sendHeartbeat(to raft.Server, a *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
+	sent := time.Now()
+	err := t.send(to, a, r)
+	if err == nil {
+		t.timeouts.observeRoundTrip(to.ID, sent)
+	}
+	return err
+}
