@@ -136,7 +136,7 @@ func (c *flightCall) declareForTurn(ctx context.Context, caller *flightCaller) {
 	})
 	for {
 		sleep(ctx, declareTurn/2+rand.N(declareTurn))
-		if turn.Err() != nil || c.declarers.Load() > maxDeclaring {
+		if ctx.Err() != nil || turn.Err() != nil || c.declarers.Load() > maxDeclaring {
 			return
 		}
 	}

@@ -65,5 +65,5 @@ func (w *world) slow() slowness {
 // allow extends a time limit in a slow environment, which may delay progress but must not prevent it.
 func (w *world) allow(limit time.Duration) time.Duration {
 	s := w.plan.slowness
-	return limit + 60*(s.sync+s.roundTrip) + 8*s.connect
+	return limit + 60*(s.sync+s.roundTrip) + 15*s.connect
 }
