@@ -99,6 +99,9 @@ func (s *Server) target(ctx context.Context, method string) (string, error) {
 	}
 	action := path.Base(method)
 	leader, err := s.route(ctx, action)
+	if err == nil && leader == "" {
+		err = s.checkCallCluster(ctx, method, true) // the node might not have known its cluster when the call arrived
+	}
 	if err == nil {
 		err = s.checkOpen(method)
 	}
@@ -115,7 +118,7 @@ func (s *Server) target(ctx context.Context, method string) (string, error) {
 func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	ctx, rule, err := s.admission.Admit(ctx, info.FullMethod)
 	if err == nil {
-		err = s.checkCallCluster(ctx, info.FullMethod)
+		err = s.checkCallCluster(ctx, info.FullMethod, stale(req) || isOverview(info.FullMethod))
 	}
 	if err != nil {
 		return nil, err
@@ -156,7 +159,7 @@ func (s *Server) serveUnary(ctx context.Context, req any, info *grpc.UnaryServer
 func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	ctx, rule, err := s.admission.Admit(ss.Context(), info.FullMethod)
 	if err == nil {
-		err = s.checkCallCluster(ctx, info.FullMethod)
+		err = s.checkCallCluster(ctx, info.FullMethod, isOverview(info.FullMethod))
 	}
 	if err != nil {
 		return err
@@ -279,9 +282,11 @@ func (s *Server) Leader() (address string, known bool) {
 
 // checkCallCluster refuses a call whose metadata names another cluster. A client can reach the
 // wrong node through a load balancer, or if an address has a new owner. A call without this
-// metadata is served. So is a call that arrives before this node knows its cluster; the leader then
-// checks the forwarded call.
-func (s *Server) checkCallCluster(ctx context.Context, method string) error {
+// metadata is served.
+//
+// Until this node knows its cluster, it rejects the calls that it would answer from its own state, as
+// indicated by servedHere. It admits the others, because the leader checks them again.
+func (s *Server) checkCallCluster(ctx context.Context, method string, servedHere bool) error {
 	named := metadata.ValueFromIncomingContext(ctx, endpoint.MetadataKey)
 	if len(named) == 0 || servesAnyCluster(method) {
 		return nil
@@ -291,6 +296,10 @@ func (s *Server) checkCallCluster(ctx context.Context, method string) error {
 		return apierror.Invalid(path.Base(method), fmt.Sprintf("the metadata %s is not a single valid cluster id", endpoint.MetadataKey), "omit it or correct it")
 	}
 	own := s.Cluster()
+	if servedHere && own.ID == "" && want.ID != "" {
+		return apierror.New(coordv1.Reason_REASON_NO_LEADER,
+			path.Base(method), "this node does not know its cluster yet", "try again, or use another node", nil)
+	}
 	if want.Matches(own) {
 		return nil
 	}

@@ -1,6 +1,7 @@
 package server_test
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -82,5 +83,34 @@ func TestCallsForAnotherCluster(t *testing.T) {
 				t.Errorf("the error names cluster %q, want %q", info.GetMetadata()["cluster"], own+"/e1")
 			}
 		}
+	})
+}
+
+// A call for another cluster is not served, even if it arrives before the node knows its own cluster.
+func TestCallsForAnotherClusterDuringStartup(t *testing.T) {
+	type testCase struct {
+		call func(context.Context, *node) error
+		want coordv1.Reason
+	}
+	runEach(t, map[string]testCase{
+		"unary": {func(ctx context.Context, n *node) error {
+			_, err := n.sessions.OpenSession(ctx, &coordv1.OpenSessionRequest{})
+			return err
+		}, coordv1.Reason_REASON_WRONG_CLUSTER},
+		"resumed watch": {func(ctx context.Context, n *node) error {
+			stream, err := n.inspect.Watch(ctx, &coordv1.WatchRequest{After: new(uint64(62))})
+			if err == nil {
+				_, err = stream.Recv()
+			}
+			return err
+		}, coordv1.Reason_REASON_WRONG_CLUSTER},
+		"stale read": {func(ctx context.Context, n *node) error {
+			_, err := coordv1.NewMapServiceClient(n.conn).Load(ctx, &coordv1.LoadRequest{Name: "m", Key: []byte("k"), Stale: true})
+			return err
+		}, coordv1.Reason_REASON_NO_LEADER},
+	}, func(t *testing.T, test testCase) {
+		n := startNode(t, nil)
+		time.AfterFunc(leaderWait/2, n.engine.lead)
+		wantReason(t, test.call(metadata.AppendToOutgoingContext(t.Context(), "coord-cluster", "c2"), n), test.want)
 	})
 }
