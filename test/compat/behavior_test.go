@@ -48,7 +48,7 @@ func TestBehavior(t *testing.T) {
 	_, coordctl := present(t)
 	versions := map[string]map[string][]string{current: behaviorCommands(t, checkout(t), coordctl)}
 	for _, r := range tested {
-		_, coordctl := programs(t, r.commit)
+		_, coordctl := daemons.BuildRelease(t, r.commit)
 		versions[r.name] = behaviorCommands(t, source(t, r.commit), coordctl)
 	}
 	never, cancel := context.WithCancel(t.Context())

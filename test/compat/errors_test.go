@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/test/daemons"
 )
 
 // TestErrorsAcrossReleases provokes errors with each combination of the latest release's and the current coordctl and
@@ -15,7 +16,7 @@ import (
 func TestErrorsAcrossReleases(t *testing.T) {
 	latest := needReleases(t, releases[len(releases)-1])[0]
 	coordd, coordctl := present(t)
-	oldCoordd, oldCoordctl := programs(t, latest.commit)
+	oldCoordd, oldCoordctl := daemons.BuildRelease(t, latest.commit)
 	for _, node := range []string{oldCoordd, coordd} {
 		u := startUpgrade(t, node, oldCoordctl, nil)
 		u.awaitVersion(map[string]uint64{oldCoordd: latest.machine, coordd: machine.Version}[node])

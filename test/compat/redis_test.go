@@ -23,7 +23,7 @@ import (
 func TestRollingUpgradeToRedis(t *testing.T) {
 	needReleases(t, releases[0])
 	coordd, _ := present(t)
-	oldCoordd, oldCoordctl := programs(t, releases[0].commit)
+	oldCoordd, oldCoordctl := daemons.BuildRelease(t, releases[0].commit)
 	for engine, flags := range engines {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
@@ -55,7 +55,7 @@ func TestRollingUpgradeToRedis(t *testing.T) {
 func TestRedisBesideOlderMembers(t *testing.T) {
 	needReleases(t, releases[1])
 	coordd, _ := present(t)
-	oldCoordd, oldCoordctl := programs(t, releases[1].commit)
+	oldCoordd, oldCoordctl := daemons.BuildRelease(t, releases[1].commit)
 	block, err := ports.Reserve(1)
 	if err != nil {
 		t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/test/daemons"
 )
 
 // TestUpgradeTakenBack upgrades a cluster of each release since 0.2.0 with --manual-upgrade, while it has objects of
@@ -29,7 +30,7 @@ func TestUpgradeTakenBack(t *testing.T) {
 
 func testUpgradeTakenBack(t *testing.T, r release, flags []string) {
 	coordd, coordctl := present(t)
-	oldCoordd, oldCoordctl := programs(t, r.commit)
+	oldCoordd, oldCoordctl := daemons.BuildRelease(t, r.commit)
 	switches := r.machine < machine.Version // otherwise the upgrade only replaces the program
 	u := startUpgrade(t, oldCoordd, oldCoordctl, slices.Concat(flags, []string{"--snapshot-entries", "8", "--snapshot-interval", "100ms"}))
 	u.awaitVersion(r.machine)

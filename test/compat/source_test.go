@@ -10,7 +10,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 
 	"coordd.dev/test/daemons"
@@ -35,25 +34,6 @@ func source(t *testing.T, commit string) string {
 		t.Fatal(err)
 	}
 	return dir
-}
-
-// built has the commits whose programs are in bin/test.
-var built = struct {
-	sync.Mutex
-	commits map[string]bool
-}{commits: map[string]bool{}}
-
-// programs returns the programs of a commit. It builds them once for all tests.
-func programs(t *testing.T, commit string) (coordd, coordctl string) {
-	t.Helper()
-	dir := filepath.Join(checkout(t), "bin", "test", commit)
-	built.Lock()
-	defer built.Unlock()
-	if !built.commits[commit] {
-		run(t, source(t, commit), "go", "build", "-trimpath", "-ldflags=-s", "-o", dir+"/", "./cmd/coordd", "./cmd/coordctl")
-		built.commits[commit] = true
-	}
-	return filepath.Join(dir, "coordd"), filepath.Join(dir, "coordctl")
 }
 
 // present returns the programs of the present source.
@@ -181,7 +161,7 @@ func TestCommands(t *testing.T) {
 	is.read(t, coordctl)
 	for _, r := range tested {
 		t.Run(r.name, func(t *testing.T) {
-			oldCoordd, oldCoordctl := programs(t, r.commit)
+			oldCoordd, oldCoordctl := daemons.BuildRelease(t, r.commit)
 			for _, program := range []string{oldCoordd, oldCoordctl} {
 				was := usage{}
 				was.read(t, program)

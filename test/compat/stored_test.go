@@ -284,7 +284,7 @@ func TestRecord(t *testing.T) {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		t.Fatalf("recorded files must not be written again: %v", err)
 	}
-	coordd, coordctl := programs(t, *record)
+	coordd, coordctl := daemons.BuildRelease(t, *record)
 	backup := filepath.Join(dir, "backup")
 	for engine, flags := range engines {
 		data := t.TempDir()

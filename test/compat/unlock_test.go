@@ -8,6 +8,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/test/daemons"
 )
 
 // TestRollingUpgradeToUnlock replaces the nodes of the first release, which lacks RevokeHold. While an old member
@@ -16,7 +17,7 @@ import (
 func TestRollingUpgradeToUnlock(t *testing.T) {
 	needReleases(t, releases[0])
 	coordd, coordctl := present(t)
-	oldCoordd, oldCoordctl := programs(t, releases[0].commit)
+	oldCoordd, oldCoordctl := daemons.BuildRelease(t, releases[0].commit)
 	u := startUpgrade(t, oldCoordd, oldCoordctl, nil)
 	unlock := func(args ...string) (int, string) {
 		args = append([]string{"--endpoints", u.cluster.Target(), "--timeout", "1m", "unlock", "--force"}, args...)

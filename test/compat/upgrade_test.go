@@ -28,7 +28,7 @@ import (
 func TestRollingUpgrade(t *testing.T) {
 	needReleases(t, releases[0])
 	coordd, coordctl := present(t)
-	oldCoordd, oldCoordctl := programs(t, releases[0].commit)
+	oldCoordd, oldCoordctl := daemons.BuildRelease(t, releases[0].commit)
 	for engine, flags := range engines {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
@@ -59,7 +59,7 @@ func TestRollingUpgradeOfLaterReleases(t *testing.T) {
 	later := needReleases(t, releases[1:]...)
 	coordd, coordctl := present(t)
 	for _, r := range later {
-		oldCoordd, oldCoordctl := programs(t, r.commit)
+		oldCoordd, oldCoordctl := daemons.BuildRelease(t, r.commit)
 		for engine, flags := range engines {
 			for leader, kind := range []string{"new leader", "old leader"} {
 				t.Run(r.name+"/"+engine+"/"+kind, func(t *testing.T) {

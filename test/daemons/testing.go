@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"sync"
 	"syscall"
@@ -84,6 +85,42 @@ func BuildForTest(t testing.TB, pkg string, edits ...overlay.Edit) string {
 		t.Fatal(err)
 	}
 	return binary
+}
+
+// BuildRelease builds coordd and coordctl from a commit in the Git history, once for all tests of this process.
+func BuildRelease(t testing.TB, commit string) (coordd, coordctl string) {
+	t.Helper()
+	build, _ := builds.LoadOrStore(commit, sync.OnceValues(func() (string, error) {
+		return buildRelease(context.Background(), commit, t.TempDir())
+	}))
+	dir, err := build.(func() (string, error))()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return filepath.Join(dir, "coordd"), filepath.Join(dir, "coordctl")
+}
+
+// buildRelease checks out a commit into the directory source, and returns the directory with its binaries.
+func buildRelease(ctx context.Context, commit, source string) (string, error) {
+	root, err := overlay.Root(ctx)
+	if err != nil {
+		return "", err
+	}
+	if err := overlay.Checkout(ctx, root, commit, source); err != nil {
+		return "", err
+	}
+	lock, err := lockFile(filepath.Join(root, "bin", "test", "releases.lock")) // each build fills the cache for the next
+	if err != nil {
+		return "", fmt.Errorf("build %s: %w", commit, err)
+	}
+	defer lock.Close()
+	dir := filepath.Join(root, "bin", "test", commit)
+	build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-ldflags=-s", "-o", dir+"/", "./cmd/coordd", "./cmd/coordctl")
+	build.Dir, build.Env = source, append(os.Environ(), "GOWORK=off")
+	if out, err := build.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("build %s: %w\n%s", commit, err, out)
+	}
+	return dir, nil
 }
 
 func buildShared(ctx context.Context, pkg string, edits []overlay.Edit) (string, error) {
