@@ -44,9 +44,10 @@ func (g *getter) handle(ctx context.Context, r *coordv1.WatchResponse, restarted
 	return nil
 }
 
-// reportSkipped tells the user that up to n changes were missed.
+// reportSkipped tells the user that up to n changes were missed. The message omits n, which is
+// meaninglessly large after a restore.
 func (g *getter) reportSkipped(n uint64) error {
-	fmt.Fprintf(g.Stderr, "coordctl: %s: up to %d changes were missed; listing the current objects again\n", g.action, n)
+	fmt.Fprintf(g.Stderr, "coordctl: %s: some changes were missed; listing the current objects again\n", g.action)
 	if g.Output != app.FormatJSON {
 		return nil
 	}

@@ -65,7 +65,7 @@ func TestWatchResumes(t *testing.T) {
 	if d := cmp.Diff([]string{"none", "0", "3", "3", "9", "21", "none"}, afters); d != "" {
 		t.Error(d)
 	}
-	for _, text := range []string{"up to 11 changes were missed", "the cluster was replaced", "the end"} {
+	for _, text := range []string{"some changes were missed", "the cluster was replaced", "the end"} {
 		if !strings.Contains(errs, text) {
 			t.Errorf("%q is missing in\n%s", text, errs)
 		}

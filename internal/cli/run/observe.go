@@ -131,7 +131,7 @@ func (o *observer) printLeaders(ctx context.Context) (err error) {
 			return &app.Failure{Action: o.title(), Reason: reason, Hint: hint, Code: app.ExitRefused}
 		}
 		if l.Missed > 0 {
-			o.warnf("%s may have been missed before this update", humanize.Plural(int(l.Missed), "change"))
+			o.warnf("some changes may have been missed before this update")
 		}
 		if err := o.PrintText(o.leaderText(l) + "\n"); err != nil {
 			return err
