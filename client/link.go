@@ -131,7 +131,11 @@ func (l *link) withCluster(ctx context.Context, method string) context.Context {
 
 // status asks the node for its status.
 func (l *link) status(ctx context.Context) (*coordv1.StatusResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	return l.statusWithin(ctx, probeTimeout)
+}
+
+func (l *link) statusWithin(ctx context.Context, timeout time.Duration) (*coordv1.StatusResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return coordv1.NewClusterServiceClient(l.cc).Status(ctx, &coordv1.StatusRequest{})
 }

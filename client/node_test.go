@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -80,4 +81,19 @@ func (n *scripted) Attach(s coordv1.SessionService_AttachServer) error {
 		return err
 	}
 	return n.stream(req.GetAttach(), s)
+}
+
+// Behind a proxy, Status includes the time that the proxy needs to connect to the node.
+func TestSlowStatus(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := &scripted{
+			status: func() { time.Sleep(2 * time.Second) },
+			stream: func(_ *coordv1.Attach, s coordv1.SessionService_AttachServer) error {
+				<-s.Context().Done()
+				return nil
+			},
+		}
+		t.Cleanup(n.status) // lets the remaining calls finish
+		n.dial(t)
+	})
 }

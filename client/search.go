@@ -17,6 +17,11 @@ const (
 	// reports.
 	searchTimeout = 2*probeTimeout + probeTimeout/2
 
+	// proxyAllowance extends the timeouts of a search if endpoints have accepted connections, but none
+	// has responded in time. A proxy connects to its node only when the first call arrives, and abandons
+	// the attempt if that call is cancelled, so retrying with the same timeout might never succeed.
+	proxyAllowance = 3 * time.Second
+
 	// After a new client finds the leader, it gives the remaining endpoints at least minCompareTime to
 	// respond. It uses their responses to verify that all endpoints belong to the same cluster.
 	minCompareTime = 100 * time.Millisecond
@@ -61,6 +66,7 @@ type finder struct {
 	members []string // known member addresses
 	results chan probe
 	asked   map[string]bool
+	extra   time.Duration // 0 or proxyAllowance
 
 	pending          int // initial probes in flight
 	pendingEndpoints int // initial probes in flight to configured endpoints
@@ -97,7 +103,6 @@ func (c *conn) find(ctx context.Context, hint searchHint) (*link, error) {
 // findIn searches for the leader of the given cluster. If it returns a nonzero Cluster, the caller
 // should repeat the search in that cluster.
 func (c *conn) findIn(ctx context.Context, own ownCluster, hint searchHint, members []string) (_ *link, next endpoint.Cluster, _ error) {
-	probing, cancel := context.WithTimeout(ctx, searchTimeout)
 	f := &finder{
 		conn:    c,
 		own:     own,
@@ -108,12 +113,19 @@ func (c *conn) findIn(ctx context.Context, own ownCluster, hint searchHint, memb
 		faults:  make(map[string]error),
 		names:   make(map[string]string),
 	}
+	if c.slowStatus.Load() {
+		f.extra = proxyAllowance
+	}
+	probing, cancel := context.WithTimeout(ctx, searchTimeout+f.extra)
 	for _, addr := range slices.Concat([]string{hint.leader}, c.endpoints, members) {
 		f.ask(probing, addr, own.Cluster)
 	}
 	leader := f.awaitLeader(probing)
 	cancel()
 	f.drain(leader != nil)
+	if leader != nil || f.answered {
+		c.slowStatus.Store(false)
+	}
 	chosen := f.relay
 	if leader != nil {
 		chosen = leader
@@ -171,7 +183,7 @@ func (f *finder) ask(ctx context.Context, addr string, want endpoint.Cluster) {
 			if f.hint.lostTerm != 0 {
 				_, _ = p.link.awaitLeader(ctx, f.hint.lostTerm, electionWait) // the status call reveals the result or error
 			}
-			p.status, p.err = p.link.status(ctx)
+			p.status, p.err = p.link.statusWithin(ctx, probeTimeout+f.extra)
 		}
 		p.took = f.conn.clock.now() - start
 		f.results <- p
@@ -245,6 +257,9 @@ func (f *finder) failed(p probe) {
 		return
 	}
 	f.faults[p.addr] = p.link.fault(p.err)
+	if errors.Is(f.faults[p.addr], errSilentEndpoint) {
+		f.conn.slowStatus.Store(true)
+	}
 	if r := newCallError(p.err); errors.Is(r, ErrForbidden) {
 		f.refused = fmt.Errorf("%s: %w: %w", p.addr, ErrForbidden, r)
 	}
