@@ -15,7 +15,7 @@ import (
 )
 
 // nginxMain surrounds the manual's configuration, so that nginx needs no file outside its directory.
-const nginxMain = `daemon off; pid master.pid; events {}
+const nginxMain = `daemon off; pid master.pid; worker_processes 4; events {}
 http {
 access_log off; client_body_temp_path tmp; proxy_temp_path tmp; fastcgi_temp_path tmp; uwsgi_temp_path tmp; scgi_temp_path tmp;
 %s}`

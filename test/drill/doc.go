@@ -8,4 +8,11 @@
 // lookups are slow. Every client must acquire a lock, both before and after the leader is killed. Each
 // case runs in its own network and mount namespaces, and has the requirements of package
 // coordd.dev/test/bench/latency.
+//
+// TestOperations runs every long-running call of every client against three nodes with TLS and access
+// control, behind the nginx configuration from docs/proxies.md. An operator upgrades the nodes from
+// release 0.3.0, restores a backup, rotates tokens and the CA, sets a quota and revokes the sessions.
+// After each operation, every call must do new work. Only the restore and the revocation may end holds,
+// and no process may leak memory, goroutines, threads or file descriptors. The test needs nginx and the
+// Git history.
 package drill
