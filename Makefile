@@ -267,7 +267,7 @@ lint: tool-golangci-lint tool-buf ## run gofmt, golangci-lint and buf
 
 lint-clients: typescript ## run the linters and type checkers for Python and TypeScript
 	cd clients/python && $(PYTHON) -m flake8 . ../../test/bench ../../test/clients ../../test/compat/samples ../../examples/recipes/python ../../deploy/install/testdata
-	cd clients/python && $(PYTHON) -m flake8 --extend-ignore D1 ../../test/hosts/testdata/python ../../test/compat/behavior
+	cd clients/python && $(PYTHON) -m flake8 --extend-ignore D1 ../../test/drill ../../test/hosts/testdata/python ../../test/compat/behavior
 	cd clients/python && $(PYTHON) -m mypy
 	cd clients/typescript && npm run lint -- test/hosts test/bench test/compat/samples test/compat/behavior
 
