@@ -91,6 +91,10 @@ func transportReason(message string) string {
 	if f := certs.ParseFault(message); f != "" {
 		return string(f)
 	}
+	if rest, ok := strings.CutPrefix(message, "unexpected HTTP status code received from server: "); ok {
+		code, _, _ := strings.Cut(rest, ")") // a proxy's error page may follow
+		return "HTTP status " + code + ")"
+	}
 	message = strings.Trim(message, `"`)
 	if i := strings.LastIndex(message, ": "); i >= 0 {
 		message = message[i+2:]
