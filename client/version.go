@@ -9,6 +9,13 @@ import (
 	"coordd.dev/internal/core/clientsession"
 )
 
+// initialVersion is the state machine version of a new cluster until the leader has reached every member.
+const initialVersion = 1
+
+// errStillForming is transient, so long-running calls retry it.
+var errStillForming = fmt.Errorf("%w: %w", errors.ErrUnsupported,
+	unavailableError("the cluster is new, and enables this operation once all of its members are running"))
+
 // requireVersion returns an error if the cluster's state machine version is lower than the given
 // version. Call it before using a newer feature, because older nodes silently ignore unknown fields.
 // Failures are not cached, since an upgrade might complete at any time.
@@ -27,6 +34,8 @@ func (s *session) requireVersion(ctx context.Context, op string, version uint64,
 		return err
 	}
 	switch _, err = resultOf(op, e); {
+	case errors.Is(err, ErrInvalid) && s.version.Load() == initialVersion:
+		return opError(op, errStillForming)
 	case errors.Is(err, ErrInvalid), errors.Is(err, ErrForbidden): // old nodes with access control reject unknown ops as forbidden
 		return opError(op, fmt.Errorf("%w: the cluster has a node that is too old to support this operation; upgrade all nodes", errors.ErrUnsupported))
 	case err == nil:

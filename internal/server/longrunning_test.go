@@ -17,6 +17,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
+	"coordd.dev/internal/server/admission"
 )
 
 // This file tests the Go client's error policy against a node with access control.
@@ -212,5 +213,22 @@ func TestTaskFinishesOnceItsRightIsRestored(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		d.setApp(principalJSON("app", allRights()))
 		d.check(d.root.WaitGroup("batch").WaitContext(t.Context()))
+	})
+}
+
+func TestShardWorkerWaitsForANewCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &deployment{securedNode: startSecuredWithOldMachine(t, admission.Quota{}, principalJSON("app", allRights()))}
+		d.app, _ = d.dialAs("app", slog.NewTextHandler(&d.appLog, nil))
+		result := make(chan error)
+		go func() {
+			result <- d.app.Shards("set", 1).Run(t.Context(), "", func(context.Context, int, client.Token) error { return nil })
+		}()
+		time.Sleep(10 * time.Second)
+		d.useLatestVersion()
+		d.check(<-result)
+		if n := strings.Count(d.appLog.String(), "the cluster is new"); n != 1 {
+			t.Errorf("the cause was logged %d times:\n%s", n, &d.appLog)
+		}
 	})
 }
