@@ -35,6 +35,8 @@ const (
 
 // policy lists the action for each class of errors. The first matching row applies, and an error that
 // matches no row stops the call.
+//
+//nolint:gochecknoglobals // a constant table
 var policy = []struct {
 	class                error
 	startup, established Action
