@@ -14,6 +14,8 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"google.golang.org/grpc/metadata"
+
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/server"
 	"coordd.dev/raftstore"
@@ -89,6 +91,30 @@ func TestCallIsForwardedOnce(t *testing.T) {
 			t.Errorf("the error names the leader %q, want %q", got, want)
 		}
 		if err := forwardTo(leader); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// After a transfer, the old leader can learn of its successor before the successor's server does.
+func TestCallFromThePreviousLeaderWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
+		leader := c.leader()
+		next := c.nodes[(leader+1)%3].id
+		conn := c.dialAddress(next + ":7603")
+		c.conns = append(c.conns, conn)
+		result := make(chan error)
+		go func() {
+			ctx := metadata.AppendToOutgoingContext(t.Context(), "coordd-node", c.nodes[leader].id)
+			_, err := coordv1.NewSessionServiceClient(conn).ListSessions(ctx, &coordv1.ListSessionsRequest{})
+			result <- err
+		}()
+		time.Sleep(100 * time.Millisecond)
+		if _, err := coordv1.NewClusterServiceClient(c.conns[leader]).TransferLeader(t.Context(), &coordv1.TransferLeaderRequest{NodeId: next}); err != nil {
+			t.Error(err)
+		}
+		if err := <-result; err != nil {
 			t.Error(err)
 		}
 	})

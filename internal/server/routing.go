@@ -30,7 +30,7 @@ const (
 func (s *Server) leaving() error { return apierror.Stopping(s.leadership.Addresses()...) }
 
 // route returns the id of the leader if another node leads, or "" if this node serves. It waits for
-// a leader.
+// a leader. A node that has forwarded the call is no longer the leader, even if this node has not noticed yet.
 func (s *Server) route(ctx context.Context, action string) (leader string, err error) {
 	limit := time.NewTimer(leaderWait)
 	defer limit.Stop()
@@ -41,7 +41,7 @@ func (s *Server) route(ctx context.Context, action string) (leader string, err e
 		case l.Leading && s.cfg.Replica.ClusterID() != "":
 			s.awaitFirstUpgrade(ctx)
 			return "", nil
-		case l.LeaderID != "" && l.LeaderID != s.cfg.NodeID:
+		case l.LeaderID != "" && l.LeaderID != s.cfg.NodeID && l.LeaderID != admission.ForwarderOf(ctx):
 			return l.LeaderID, nil
 		case !l.Leading:
 			founded = nil // it is irrelevant here, and may be closed already

@@ -62,6 +62,14 @@ func PrincipalOf(ctx context.Context) string {
 	return ""
 }
 
+// ForwarderOf returns the ID of the node that forwarded the call, or "".
+func ForwarderOf(ctx context.Context) string {
+	if caller := CallerOf(ctx); caller != nil {
+		return caller.via
+	}
+	return ""
+}
+
 // SetIndex notes the log index of the entry that the call made, for the audit log.
 func SetIndex(ctx context.Context, index uint64) {
 	if caller := CallerOf(ctx); caller != nil {
