@@ -10,11 +10,10 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/types/known/durationpb"
-
-	"google.golang.org/grpc/metadata"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/server"
