@@ -2,6 +2,7 @@ package shop
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -115,12 +116,16 @@ func (s *Shop) SendUploads(ctx context.Context, c *client.Client) (err error) {
 	return err
 }
 
-// Redrive returns the dead letters to the channel Orders.
+// Redrive returns the dead letters to the channel Orders. If the leader keeps that channel full, Redrive enlarges it
+// for the next attempt.
 func Redrive(ctx context.Context, c *client.Client) error {
 	if err := setRetryPolicy(ctx, c); err != nil {
 		return err
 	}
 	_, err := orders(c).Redrive(ctx, 0)
+	if errors.Is(err, client.ErrBusy) {
+		return errors.Join(err, ResizeOrders(ctx, c, 1000))
+	}
 	return err
 }
 
