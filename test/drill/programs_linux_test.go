@@ -64,13 +64,13 @@ func (s *site) startPrograms(principal, cluster string) (programs []*program) {
 		programs = append(programs, p)
 	}
 	r := role{
-		library: true, holds: []string{"leader", "job"}, queues: []string{"work"},
+		library: true, holds: []string{"leader", "job"}, queues: []string{"work", "deliveries"},
 		prints: []string{"^standby elected", "^observe .*ROUND", "^owners .*ROUND", "^watch .*ROUND"},
 	}
 	start("threads", s.httpAddr, r, *python, "-B", "testdata/threads.py", "PREFIX")
 	start("asyncio", s.httpAddr, r, *python, "-B", "testdata/tasks.py", "PREFIX")
 	start("typescript", s.httpAddr, r, "node", "--expose-gc", "testdata/app.mjs", "PREFIX")
-	r.holds, r.queues = append(r.holds, "shard"), append(r.queues, "all", "deliveries")
+	r.holds, r.queues = append(r.holds, "shard"), append(r.queues, "all")
 	start("go", s.grpcAddrs, r, daemons.BuildForTest(s.t, "coordd.dev/test/drill/testdata/app"), "PREFIX")
 	for _, c := range coordctlCommands() {
 		command := append([]string{s.coordctl}, strings.Fields(c.args)...)

@@ -16,6 +16,7 @@ from support import Job, until, vectors
 
 LOOPS = {
     "work": lambda client, name, seen: client.queue(name).work(lambda job: seen.append(job.value)),
+    "iterate": lambda client, name, seen: follow(client.queue(f"{name}/0"), seen),
     "run": lambda client, name, seen: client.election(name).run(lambda _: seen.append("new")),
     "leader": lambda client, name, seen: follow(client.election(f"{name}/0").observe(), seen),
     "owners": lambda client, name, seen: follow(client.shards(name, 1).observe(), seen),
@@ -126,7 +127,7 @@ def test_established_loops_survive_a_loss_of_access(login, tmp_path, caplog, mon
     leadership = admin.election("a").campaign()
     runs = [(loop, []) for loop in [*LOOPS, "run"]]  # the second candidate waits in the local queue
     jobs = [begin(lambda loop=loop, seen=seen: LOOPS[loop](app, "a", seen)) for loop, seen in runs]
-    until(lambda: sum(request.parked for request in set(app._runner.link().nodes.waiting)) == 2)
+    until(lambda: sum(request.parked for request in set(app._runner.link().nodes.waiting)) == 3)
     until(lambda: sum(bool(seen) for _, seen in runs) == 3)
 
     write_credentials(tmp_path, token, verbs)
@@ -140,7 +141,8 @@ def test_established_loops_survive_a_loss_of_access(login, tmp_path, caplog, mon
 
     leadership.resign()
     admin.queue("a").put("new")
+    admin.queue("a/0").put("new")
     admin.election("a/0").campaign("new")
     admin.map("a").set("key", "new")
-    until(lambda: all("'new'" in repr(seen) for _, seen in runs))
+    until(lambda: all("'new'" in repr([getattr(event, "value", event) for event in seen]) for _, seen in runs))
     assert caplog.text.count("retrying after an error") == len(jobs)

@@ -5,6 +5,7 @@ import * as check from "./check.js";
 import { Delivery, type Received } from "./delivery.js";
 import { isRefusal, QueueClosedError } from "./errors.js";
 import { decode, encode } from "./json.js";
+import { Loop } from "./loops.js";
 import { type AcquireOptions, durationOf, graceOf, splitArguments, type Waiting, waitOf, type WaitOptions } from "./options.js";
 import { duration } from "./protocol.js";
 import { ignore, sleep } from "./waiting.js";
@@ -129,14 +130,16 @@ export class Queue<T = unknown> {
   /**
    * Yields deliveries until the queue is closed and empty. If the loop body does not call `ack`, `nack` or `requeue`,
    * the element returns to the queue. If that happens twice in a row, the iterator emits a warning and backs off.
+   * Like `work`, it keeps retrying while the cluster is unavailable.
    */
   async *deliveries(options?: Pick<WaitOptions, "signal">): AsyncGenerator<Delivery<T>, void, undefined> {
-    const { signal } = check.options(options);
+    const signal = check.signal(check.options(options).signal);
+    const loop = new Loop(this.#calls, `queue ${JSON.stringify(this.name)}`, signal);
     for (let unsettled = 0; ; ) {
       let delivery: Delivery<T>;
       try {
         if (unsettled > 1) await this.#backOff(unsettled, signal);
-        delivery = await this.get({ signal });
+        delivery = await loop.retry(() => this.#receive({ signal, giveBack: true, onAccepted: loop.establish }));
       } catch (error) {
         if (error instanceof QueueClosedError) return;
         throw error;

@@ -24,6 +24,7 @@ async function drain(iterator) {
 /** Each loop, with its request and a response that establishes it. */
 const loops = [
   ["worker", "channels:receive", park, (client, name) => client.queue(name).work(unreachable)],
+  ["queue iterator", "channels:receive", park, (client, name) => drain(client.queue(name).deliveries())],
   ["standby", "elections:campaign", park, (client, name) => client.election(name).run("", unreachable)],
   ["leader observer", "objects:watch", interrupt, (client, name) => drain(client.election(name).observe())],
   ["shard observer", "objects:watch", interrupt, (client, name) => drain(client.shards(name, 1).observe())],

@@ -26,6 +26,13 @@ async function standBy() {
   }
 }
 
+async function receiveAll(queue) {
+  for await (const job of queue) {
+    await job.ack();
+    console.log("deliveries", job.value);
+  }
+}
+
 async function printAll(name, values) {
   for await (const value of values) console.log(name, inspect(value, { compact: true, breakLength: Infinity }));
 }
@@ -42,6 +49,7 @@ await Promise.race([
   client.queue(`${prefix}/job`, { capacity: 100 }).work((job) => hold("job", job)),
   standBy(),
   client.queue(`${prefix}/work`, { capacity: 100 }).work({ concurrency: 2 }, (job) => console.log("work", job.value)),
+  receiveAll(client.queue(`${prefix}/deliveries`, { capacity: 100 })),
   printAll("observe", client.election("app/primary").observe()),
   printAll("owners", client.shards("app/routes", 1).observe()),
   printAll("watch", client.map("app/config").watch()),

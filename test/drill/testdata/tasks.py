@@ -21,6 +21,13 @@ async def work(job: aio.Delivery) -> None:
     report("work", job.value)
 
 
+async def receive_all(queue: aio.Queue) -> None:
+    async for job in queue:
+        async with job:
+            value = job.value
+        report("deliveries", value)
+
+
 async def keep(name: str, hold: aio.Hold) -> None:
     try:
         while True:
@@ -59,6 +66,7 @@ async def main(prefix: str) -> None:
         client.queue(f"{prefix}/job", 100).work(partial(keep, "job"), 1),
         stand_by(client.election("app/standby")),
         client.queue(f"{prefix}/work", 100).work(work, 2),
+        receive_all(client.queue(f"{prefix}/deliveries", 100)),
         report_all("observe", client.election("app/primary").observe()),
         report_all("owners", client.shards("app/routes", 1).observe()),
         report_all("watch", client.map("app/config").watch()),

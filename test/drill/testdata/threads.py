@@ -28,6 +28,13 @@ def report_all(name: str, values: Iterable[object]) -> None:
         report(name, value)
 
 
+def receive_all(queue: coordd.Queue) -> None:
+    for job in queue:
+        with job:
+            value = job.value
+        report("deliveries", value)
+
+
 def keep(name: str, hold: coordd.Hold) -> None:
     try:
         while True:
@@ -73,6 +80,7 @@ def main(prefix: str) -> None:
         lambda: client.queue(f"{prefix}/job", 100).work(lambda job: keep("job", job), 1),
         lambda: stand_by(client.election("app/standby")),
         lambda: client.queue(f"{prefix}/work", 100).work(lambda job: report("work", job.value), 2),
+        lambda: receive_all(client.queue(f"{prefix}/deliveries", 100)),
         lambda: report_all("observe", client.election("app/primary").observe()),
         lambda: report_all("owners", client.shards("app/routes", 1).observe()),
         lambda: report_all("watch", client.map("app/config").watch()),

@@ -5,11 +5,14 @@ from __future__ import annotations
 
 import warnings
 import weakref
-from collections.abc import Iterator, Callable
+from collections.abc import Iterator, Callable, Coroutine
+from typing import Any
 
 from .._core import arguments
+from .._core.calls import Calls
 from .._core.grant import Grant
 from .._core.loops import StopEvent, Worker
+from .._core.policy import Retrier
 from .._core.runner import Runner
 from .._core.spans import Subject
 from .._core.waiting import Deadline
@@ -40,11 +43,14 @@ class Queue(_signatures.Queue):
         """Yield deliveries until the queue is closed and empty. Most programs should use `work` instead.
 
         Wrap each delivery in a `with` block. If you drop a delivery without acknowledging or rejecting it,
-        the client logs an error and returns the item to the queue after a backoff.
+        the client logs an error and returns the item to the queue after a backoff. Like `work`, the iterator keeps
+        retrying while the cluster is unavailable.
         """
+        retrier = Retrier(self._channel.what)
         while True:
             try:
-                delivery = self._get(None)
+                delivery = self._receive(
+                    lambda calls: retrier.run(calls, lambda: self._channel.get(calls, Deadline(None), requeue=True)))
             except QueueClosed:
                 return
             weakref.finalize(delivery, self._give_back_dropped, delivery._grant).atexit = False
@@ -117,8 +123,11 @@ class Queue(_signatures.Queue):
             raise _style.Full(f"queue {self.name} is full")
 
     def _get(self, timeout: float | None) -> Delivery:
-        deadline, subject = Deadline(timeout), Subject("chan", self.name, "receive")
-        grant = run(self._runner, lambda calls: self._channel.get(calls, deadline), subject)
+        deadline = Deadline(timeout)
+        return self._receive(lambda calls: self._channel.get(calls, deadline))
+
+    def _receive(self, get: Callable[[Calls], Coroutine[Any, Any, Grant | None]]) -> Delivery:
+        grant = run(self._runner, get, Subject("chan", self.name, "receive"))
         if grant is None:
             raise _style.Empty(f"queue {self.name} is empty")
         return Delivery(self._runner, grant, self._interrupt)
