@@ -103,9 +103,9 @@ func (p Program) Run(ctx context.Context, c trial.Case, trace bool) (Run, error)
 	if p.Coverage != nil {
 		cmd.Args = append(cmd.Args, "-test.coverprofile", profile, "-test.gocoverdir", dir)
 	}
-	// The run gets no other variables, which could change it. After SIGQUIT, Go prints its goroutines.
-	cmd.Env = append([]string{"GOMAXPROCS=1", "GOGC=800", "GODEBUG=adaptivestackstart=0,gcshrinkstackoff=1"}, p.Env...)
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) }
+	// The run gets no other variables, which could change it. The GOGC and GODEBUG settings save CPU time.
+	cmd.Env = append([]string{"GOMAXPROCS=1", "GOGC=800", "GODEBUG=adaptivestackstart=0,gcshrinkstackoff=1,tlsmlkem=0"}, p.Env...)
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // prints the goroutines
 	out, err := cmd.CombinedOutput()
 	if cmd.ProcessState == nil || ctx.Err() != nil {
 		return r, fmt.Errorf("run %s: %w", c, errors.Join(ctx.Err(), err))
