@@ -37,3 +37,32 @@ func TestWatchBehindNginx(t *testing.T) {
 		check(t, answer.Body.Close())
 	}
 }
+
+// nginx avoids a node for some time after a failure. It must still use the nodes if all of them have failed recently, as
+// in a quick rolling restart.
+func TestRestartBehindNginx(t *testing.T) {
+	if !*full {
+		t.Skip("it needs -full; run make test-hosts")
+	}
+	t.Parallel()
+	node := daemons.StartForTest(t, 1).Nodes()[0]
+	proxy := startProxy(t, t.TempDir(), "nginx", node, node, node)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
+	defer cancel()
+	expect := func(status int) {
+		t.Helper()
+		request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+proxy+"/v1/status", http.NoBody)
+		check(t, err)
+		response, err := http.DefaultClient.Do(request)
+		check(t, err)
+		check(t, response.Body.Close())
+		if response.StatusCode != status {
+			t.Fatalf("got %s, want status %d", response.Status, status)
+		}
+	}
+	check(t, node.Terminate())
+	expect(http.StatusBadGateway)
+	check(t, node.Start())
+	check(t, node.AwaitReady(ctx))
+	expect(http.StatusOK)
+}
