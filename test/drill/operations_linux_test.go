@@ -26,7 +26,7 @@ func TestOperations(t *testing.T) {
 	old, _ := daemons.BuildRelease(t, oldRelease)
 	w := &workload{site: newSite(t)}
 	t.Cleanup(w.closeDriver)
-	checkNodeUsage := w.recordNodeUsage()
+	checkNodeUsage := w.recordColdUsage()
 
 	w.startNodes(old)
 	w.awaitNodes(func(n nodeStatus) bool { return n.Ready && n.Version == oldVersion })
@@ -59,12 +59,38 @@ func TestOperations(t *testing.T) {
 	for _, check := range usageChecks {
 		check()
 	}
+	w.stopClients()
+	checkNodeUsage()
+
+	// The nodes are now warm, so a second pass can detect much smaller leaks.
+	checkNodeUsage = w.recordWarmUsage()
+	w.restartClients()
+	w.rotateToken()
+	w.exhaustQuota()
+	w.revoke()
+	w.stopClients()
+	checkNodeUsage()
+}
+
+// stopClients leaves the nodes without sessions and client connections.
+func (w *workload) stopClients() {
 	for _, p := range w.programs {
-		must(t, p.Kill())
+		must(w.t, p.Kill())
 	}
 	w.closeDriver()
-	must(t, w.nginx.Terminate())
-	checkNodeUsage()
+	must(w.t, w.nginx.Terminate())
+	w.ctl("session revoke --principal app --now --yes")
+}
+
+func (w *workload) restartClients() {
+	w.nginx.StartListening(w.t, w.httpAddr)
+	w.skipOutput()
+	w.startRound()
+	for _, p := range w.programs {
+		p.start()
+	}
+	w.finishRound(false)
+	w.checkRenewed()
 }
 
 // checkRenewed checks that the holds outlast the leases that they had at the last restart. It also waits for at

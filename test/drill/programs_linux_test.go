@@ -56,11 +56,8 @@ func (s *site) startPrograms(principal, cluster string) (programs []*program) {
 		if name == "top" {
 			p.Launch = p.launchInTerminal
 		}
-		must(s.t, p.Start())
 		s.t.Cleanup(func() { _ = p.Kill() }) // it might have exited
-		if len(r.prints) > 0 {
-			p.await(".") // starting all programs at once would overload a small machine
-		}
+		p.start()
 		programs = append(programs, p)
 	}
 	r := role{
@@ -120,6 +117,13 @@ func (p *program) launchInTerminal(cmd *exec.Cmd) error {
 	p.t.Cleanup(func() { _ = recorder.Wait() }) // it fails when the terminal closes
 	cmd.Stdin, cmd.Stdout = tty, tty
 	return cmd.Start()
+}
+
+func (p *program) start() {
+	must(p.t, p.Start())
+	if len(p.prints) > 0 {
+		p.await(".") // starting all programs at once would overload a small machine
+	}
 }
 
 func (p *program) prefix() string { return "app/" + p.Name }

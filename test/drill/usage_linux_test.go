@@ -72,18 +72,28 @@ func recordUsage(t *testing.T, name string, slack tolerance, processes ...*daemo
 	}
 }
 
-// recordNodeUsage measures a new cluster of the current version, without clients. It adds up the nodes, because a
-// leader uses more than a follower.
-func (s *site) recordNodeUsage() (check func()) {
+// recordColdUsage measures a new cluster of the current version. Its nodes have not yet opened all their connections to
+// each other, or created most of their metrics.
+func (s *site) recordColdUsage() (check func()) {
 	s.startNodes(s.coordd)
 	defer s.killNodes()
 	s.awaitNodes(isReady)
+	return s.recordNodeUsage(tolerance{tasks: 54, files: 30, tasksPerFile: 3, heap: 15 << 20})
+}
+
+// recordWarmUsage measures nodes that have served clients. They open more connections to each other if the leader changes,
+// but fewer than there are programs.
+func (s *site) recordWarmUsage() (check func()) {
+	return s.recordNodeUsage(tolerance{tasks: 2, files: 18, tasksPerFile: 5})
+}
+
+// recordNodeUsage adds up the nodes, because a leader uses more than a follower.
+func (s *site) recordNodeUsage(slack tolerance) (check func()) {
 	var nodes []*daemons.Process
 	for _, n := range s.Nodes() {
 		nodes = append(nodes, &n.Process)
 	}
-	// New nodes have not yet opened all their connections to each other, or created most of their metrics.
-	return recordUsage(s.t, "the nodes", tolerance{tasks: 54, files: 30, tasksPerFile: 3, heap: 15 << 20}, nodes...)
+	return recordUsage(s.t, "the nodes", slack, nodes...)
 }
 
 // recordUsage measures the program while all its calls are running.
