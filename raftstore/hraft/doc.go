@@ -166,7 +166,7 @@
 //   - If a node is slow to store a term or a vote, or a vote is slow to arrive, the node backs off for
 //     long enough to let one election finish. The backoff ends early when the node follows a leader.
 //   - If three consecutive round trips to a peer are slow, the node adds twice the round-trip time. One
-//     fast round trip removes the extension.
+//     fast round trip removes the extension, and so do 3 s without a response.
 //
 // A request without a response extends nothing, so recovery from a partition is not delayed
 // (TestPartitionKeepsTimeoutsShort). The timeouts affect only availability. In particular, the leader

@@ -59,8 +59,8 @@ type grantedVote struct {
 	candidate string
 }
 
-// protectElection may change raft's response to a request. While this node backs off, it grants pre-votes
-// only to the candidate that it voted for. raft would let other nodes interrupt a slow election.
+// protectElection may change raft's response to a request. While a candidate or a node that has voted backs
+// off, it grants no pre-votes to rivals. raft would let them interrupt a slow election.
 func (t *checkedTransport) protectElection(request, response any) {
 	switch c := request.(type) {
 	case *raft.RequestVoteRequest:
@@ -69,7 +69,11 @@ func (t *checkedTransport) protectElection(request, response any) {
 		}
 	case *raft.RequestPreVoteRequest:
 		if r, ok := response.(*raft.RequestPreVoteResponse); ok && t.timeouts.isBackingOff() {
-			r.Granted = r.Granted && t.voted == grantedVote{t.state.raft.CurrentTerm(), string(c.ID)}
+			isRival := t.state.raft.State() == raft.Candidate
+			if t.voted.term == t.state.raft.CurrentTerm() {
+				isRival = t.voted.candidate != string(c.ID)
+			}
+			r.Granted = r.Granted && !isRival
 		}
 	}
 }

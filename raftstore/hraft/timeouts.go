@@ -13,8 +13,9 @@ const (
 	// maxNetworkAllowance limits how much a slow network adds to each timeout.
 	maxNetworkAllowance = 2 * time.Second
 
-	// roundTripLifetime is how long a peer's round-trip time applies after its last measurement.
-	roundTripLifetime = 5 * time.Second
+	// roundTripLifetime is how long a peer's round-trip time applies after its last measurement. It leaves
+	// time for an election within the 5 s in which the cluster must recover from a fault.
+	roundTripLifetime = 3 * time.Second
 )
 
 // adaptiveTimeouts extends raft's heartbeat, election and lease timeouts while the network or the disks
@@ -140,7 +141,8 @@ func (a *adaptiveTimeouts) updateLocked() {
 	if _, leader := a.raft.LeaderWithID(); role == raft.Follower && leader != "" || remaining <= 0 {
 		a.backoff, a.backoffEnd = 0, time.Time{}
 	}
-	extra := a.backoff + a.networkAllowance()
+	allowance, lifetime := a.networkAllowance()
+	extra := a.backoff + allowance
 	next := raftTimeouts{a.base.HeartbeatTimeout + extra, a.base.ElectionTimeout + extra}
 	if role == raft.Leader {
 		next.heartbeat = a.base.HeartbeatTimeout // it determines how often the leader sends heartbeats
@@ -155,23 +157,24 @@ func (a *adaptiveTimeouts) updateLocked() {
 	if a.backoff > 0 {
 		a.expiry.Reset(remaining)
 	} else if extra > 0 {
-		a.expiry.Reset(roundTripLifetime)
+		a.expiry.Reset(lifetime)
 	}
 }
 
-// networkAllowance returns twice the round-trip time to the slowest peer. It rounds down to whole leases,
-// so the result changes rarely, and is zero on a network for which the configured timeouts suffice.
-func (a *adaptiveTimeouts) networkAllowance() time.Duration {
+// networkAllowance returns twice the round-trip time to the slowest peer, and how much longer that
+// measurement applies. It rounds down to whole leases, so the allowance changes rarely, and is zero on a
+// network for which the configured timeouts suffice.
+func (a *adaptiveTimeouts) networkAllowance() (allowance, lifetime time.Duration) {
 	var slowest time.Duration
 	for id, p := range a.peers {
-		switch age := time.Since(p.ended); {
-		case age < roundTripLifetime:
-			slowest = max(slowest, slices.Min(p.samples[:]))
+		switch age, roundTrip := time.Since(p.ended), slices.Min(p.samples[:]); {
+		case age < roundTripLifetime && roundTrip > slowest:
+			slowest, lifetime = roundTrip, roundTripLifetime-age
 		case age > time.Hour: // the peer may have been removed
 			delete(a.peers, id)
 		}
 	}
-	return min(2*slowest, maxNetworkAllowance).Truncate(a.base.LeaderLeaseTimeout)
+	return min(2*slowest, maxNetworkAllowance).Truncate(a.base.LeaderLeaseTimeout), lifetime
 }
 
 // raftTimeouts are the timeouts that raft can change while it runs. For the lease, see renewLease.

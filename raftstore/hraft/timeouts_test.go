@@ -162,6 +162,55 @@ func TestTimeoutsRecoverWithTheNetwork(t *testing.T) {
 	})
 }
 
+// Without responses, no fast round trip removes the extension. It must expire in time for the recovery guarantee.
+func TestStaleRoundTripsExpire(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newMemCluster(t, 3).(*memCluster)
+		c.network.Latency = func(_, _ string) time.Duration { return 150 * time.Millisecond }
+		for i := range c.engines {
+			restart(t, c, i)
+		}
+		defer closeAll(t, c.engines)
+		awaitStableLeader(t, c, -1)
+		c.Partition()
+		time.Sleep(3500 * time.Millisecond)
+		expectDefaultTimeouts(t, c)
+	})
+}
+
+// A stallingStable is slow to store the next term after stall is set.
+type stallingStable struct {
+	raft.StableStore
+	stall *atomic.Int64
+}
+
+func (s stallingStable) SetUint64(key []byte, value uint64) error {
+	time.Sleep(time.Duration(s.stall.Swap(0)))
+	return s.StableStore.SetUint64(key, value)
+}
+
+// A node that was slow to store a term, but has not voted in it, has no election to protect.
+func TestOneSlowWriteDoesNotBlockAnElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var stalls [3]atomic.Int64
+		c := newMemCluster(t, 3).(*memCluster)
+		c.tune = func(i int, cfg *hraft.Config) { cfg.StableStore = stallingStable{cfg.StableStore, &stalls[i]} }
+		for i := range c.engines {
+			restart(t, c, i)
+		}
+		defer closeAll(t, c.engines)
+		slow := awaitStableLeader(t, c, -1)
+		c.network.Isolate(host(slow))
+		leader := awaitStableLeader(t, c, slow)
+		c.Kill(leader)
+		defer restart(t, c, leader)
+		time.Sleep(time.Second)
+		stalls[slow].Store(int64(time.Second))
+		c.Heal()
+		awaitCommit(t, c, leader, 3500*time.Millisecond)
+	})
+}
+
 // An isolated leader cannot confirm its leadership, even while its extended lease lasts.
 func TestExtendedLeaseConfirmsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -124,7 +124,7 @@ func (w *world) checkProgress() bool {
 func (w *world) awaitRecovery(done func() bool) bool {
 	for {
 		ends, configs := w.nodeEnds, w.configurations()
-		if w.await(w.allow(recoveryLimit), done) || w.workingMajority() == nil {
+		if w.await(w.remainingStall()+w.allow(recoveryLimit), done) || w.workingMajority() == nil {
 			return true
 		}
 		if w.nodeEnds == ends && (len(configs) == 0 || slices.Equal(configs[0], w.configurations()[0])) {

@@ -43,7 +43,7 @@ func (s *stores) write(e event, l latency, w *write) error {
 	s.writes = append(s.writes, w)
 	s.mu.Unlock()
 	s.w.announce(e, s.node)
-	time.Sleep(s.w.slow().sync + s.w.draw(l) + s.w.draw(latency{usual: 1 + time.Duration(s.node.diskDelay.Load())}))
+	time.Sleep(s.w.slow().sync + s.w.draw(l) + s.w.stallWrite(time.Duration(s.node.diskDelay.Load())))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range s.writes {

@@ -38,6 +38,7 @@ type world struct {
 	timing   sync.Mutex
 	timeRand *rand.Rand               // for latencies; guarded by timing
 	delays   map[string]time.Duration // added to the latency of a host; guarded by timing
+	stallEnd time.Time                // of the last write that a slow-disk fault delays; guarded by timing
 
 	// Only the driver uses these.
 	choices     *rand.Rand
@@ -104,6 +105,25 @@ func (w *world) draw(l latency) time.Duration {
 	w.timing.Lock()
 	defer w.timing.Unlock()
 	return l.draw(w.timeRand, w.calm.Load())
+}
+
+// stallWrite returns how long a fault delays a write, given the usual delay.
+func (w *world) stallWrite(usual time.Duration) time.Duration {
+	d := w.draw(latency{usual: 1 + usual})
+	w.timing.Lock()
+	defer w.timing.Unlock()
+	if end := time.Now().Add(d); end.After(w.stallEnd) {
+		w.stallEnd = end
+	}
+	return d
+}
+
+// remainingStall returns the time until the slow-disk faults have cleared. Ending a fault does not speed up the writes
+// that are in progress.
+func (w *world) remainingStall() time.Duration {
+	w.timing.Lock()
+	defer w.timing.Unlock()
+	return max(0, time.Until(w.stallEnd))
 }
 
 func (w *world) float() float64 {
