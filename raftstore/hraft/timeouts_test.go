@@ -201,12 +201,21 @@ func TestOneSlowWriteDoesNotBlockAnElection(t *testing.T) {
 		defer closeAll(t, c.engines)
 		slow := awaitStableLeader(t, c, -1)
 		c.network.Isolate(host(slow))
-		leader := awaitStableLeader(t, c, slow)
-		c.Kill(leader)
-		defer restart(t, c, leader)
-		time.Sleep(time.Second)
+		follower := awaitStableLeader(t, c, slow)
+		if err := c.engines[follower].Transfer(t.Context(), ""); err != nil {
+			t.Fatal(err)
+		}
+		leader := awaitStableLeader(t, c, follower)
+
+		// The slow node is two terms behind, and learns the current term from the follower.
 		stalls[slow].Store(int64(time.Second))
 		c.Heal()
+		c.network.Cut(host(leader), host(slow))
+		c.network.Cut(host(slow), host(leader))
+		for stalls[slow].Load() > 0 {
+			time.Sleep(time.Millisecond)
+		}
+		c.network.Isolate(host(leader))
 		awaitCommit(t, c, leader, 3500*time.Millisecond)
 	})
 }
