@@ -241,11 +241,12 @@ func (a *attacker) dial(address string) (*grpc.ClientConn, error) {
 
 type stream = grpc.BidiStreamingClient[coordv1.AttachRequest, coordv1.AttachResponse]
 
-// atLeader repeats a call on the next node while the cluster is unavailable. On a busy machine, another node
-// may begin to lead during the attack.
+// atLeader retries a call on the next node while the cluster is unavailable or is shedding load. On a busy
+// machine, the attack can cause either.
 func (a *attacker) atLeader(call func(address string) error) error {
 	for i := 0; ; i++ {
-		if err := call(a.nodes[i%len(a.nodes)]); status.Code(err) != codes.Unavailable {
+		err := call(a.nodes[i%len(a.nodes)])
+		if code := status.Code(err); code != codes.Unavailable && code != codes.ResourceExhausted {
 			return err
 		}
 		time.Sleep(100 * time.Millisecond) // when a.ctx ends, the call returns another code
