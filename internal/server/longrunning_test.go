@@ -232,3 +232,19 @@ func TestShardWorkerWaitsForANewCluster(t *testing.T) {
 		}
 	})
 }
+
+// A resize must not lock out workers that use another limit, as it would under version 1 of the state machine.
+func TestResizeOnANewCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &deployment{securedNode: startSecuredWithOldMachine(t, admission.Quota{}, principalJSON("app", allRights()))}
+		d.app, _ = d.dialAs("app", slog.DiscardHandler)
+		sem := d.app.Semaphore("s", 2)
+		if err := sem.Resize(t.Context(), 1); !errors.Is(err, client.ErrUnavailable) {
+			t.Errorf("Resize before the first upgrade = %v, want ErrUnavailable", err)
+		}
+		d.useLatestVersion()
+		d.check(sem.Acquire(t.Context(), 2))
+		d.check(sem.Resize(t.Context(), 3))
+		d.check(sem.Acquire(t.Context(), 1))
+	})
+}

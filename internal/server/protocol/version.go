@@ -24,7 +24,7 @@ func RestrictFrame(f *machine.Frame, version uint64) {
 		if version < core.VersionOfRetries {
 			op.Unused = false
 		}
-		if neededVersion(op) > version {
+		if NeededVersion(op) > version {
 			*op = invalidOp(op.Seq)
 		}
 	}
@@ -36,9 +36,15 @@ func parseRequireVersion(out *machine.Op, in *coordv1.RequireVersion) {
 	out.Type, out.N = machine.OpNoop, int64(min(in.GetVersion(), math.MaxInt64))
 }
 
-func neededVersion(op *machine.Op) uint64 {
-	if op.Type == machine.OpNoop && op.N > 0 {
+// NeededVersion returns the lowest state machine version at which a node accepts the op.
+func NeededVersion(op *machine.Op) uint64 {
+	switch {
+	case op.Type == machine.OpNoop && op.N > 0:
 		return uint64(op.N)
+	case op.Type == machine.OpResize && op.On.Kind == core.Semaphore:
+		// A new cluster uses version 1 until its leader has reached every member. A semaphore resized
+		// during that time would permanently reject handles with other limits.
+		return max(op.Version(), 2)
 	}
 	return op.Version()
 }
