@@ -386,6 +386,21 @@ func TestClientRemembersMoreThanANodeSays(t *testing.T) {
 	}
 }
 
+// Without the cluster ID, a client would create invalid hold IDs and could later connect to another cluster.
+func TestDialWaitsForTheClusterID(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &fleet{}
+		follower := f.start(t, one, &coordv1.StatusResponse{LeaderAddress: two})
+		time.AfterFunc(time.Second, func() { follower.says.Store(&coordv1.StatusResponse{ClusterId: "a", LeaderAddress: two}) })
+		if _, err := f.dial(t, one); err != nil {
+			t.Fatal(err)
+		}
+		if got, _ := follower.named.Load(coordv1.SessionService_Attach_FullMethodName); got != "a" {
+			t.Errorf("the session was opened for cluster %q, want a", got)
+		}
+	})
+}
+
 // The address of the leader may lead to an unrelated machine from here. The client ignores it, even
 // if the node that names the address does not know its cluster yet.
 func TestLeaderOfAnotherClusterIsIgnored(t *testing.T) {

@@ -127,7 +127,8 @@ func (c *conn) findIn(ctx context.Context, own ownCluster, hint searchHint, memb
 		c.slowStatus.Store(false)
 	}
 	chosen := f.relay
-	if leader != nil {
+	switch {
+	case leader != nil:
 		chosen = leader
 		leader.link.leads = true
 		if len(leader.status.GetMembers()) > 1 {
@@ -136,6 +137,9 @@ func (c *conn) findIn(ctx context.Context, own ownCluster, hint searchHint, memb
 		if f.relay != nil {
 			f.relay.link.close()
 		}
+	case chosen != nil && chosen.status.GetClusterId() == "" && own.ID == "":
+		chosen.link.close() // a new follower can forward calls, but the client must first learn the cluster ID
+		chosen = nil
 	}
 	if chosen != nil && !own.found {
 		f.askAllAddresses(ctx, chosen.compareTime())
