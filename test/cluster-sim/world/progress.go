@@ -188,6 +188,8 @@ func (w *world) checkExpiry() {
 	const ttl, name = 500 * time.Millisecond, "probe/expiry"
 	var done atomic.Bool
 	_, _, terms := w.state()
+	w.checkProgress() // the probe might still be reconnecting after a late leadership transfer
+	w.setCalm(true)
 	w.call(func(ctx context.Context, conn grpc.ClientConnInterface) {
 		defer done.Store(true)
 		asked := time.Now()
