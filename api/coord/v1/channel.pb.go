@@ -194,6 +194,155 @@ func (*SendResponse) Descriptor() ([]byte, []int) {
 	return file_coord_v1_channel_proto_rawDescGZIP(), []int{1}
 }
 
+type SendAllRequest struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Lease     *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
+	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Name      string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// The batch: 1 to 1,024 elements of up to 64 KiB each, and up to 256 KiB in total.
+	Elements [][]byte `protobuf:"bytes,4,rep,name=elements,proto3" json:"elements,omitempty"`
+	// The channel's expected capacity. If unset, the capacity is not checked, and nothing is sent unless
+	// the channel exists.
+	Capacity *int64 `protobuf:"varint,5,opt,name=capacity,proto3,oneof" json:"capacity,omitempty"`
+	// See SendRequest for the remaining fields, which apply to every element.
+	Codec         string               `protobuf:"bytes,6,opt,name=codec,proto3" json:"codec,omitempty"`
+	Priority      int32                `protobuf:"zigzag32,7,opt,name=priority,proto3" json:"priority,omitempty"`
+	Delay         *durationpb.Duration `protobuf:"bytes,8,opt,name=delay,proto3" json:"delay,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SendAllRequest) Reset() {
+	*x = SendAllRequest{}
+	mi := &file_coord_v1_channel_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SendAllRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SendAllRequest) ProtoMessage() {}
+
+func (x *SendAllRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_channel_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SendAllRequest.ProtoReflect.Descriptor instead.
+func (*SendAllRequest) Descriptor() ([]byte, []int) {
+	return file_coord_v1_channel_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *SendAllRequest) GetLease() *Lease {
+	if x != nil {
+		return x.Lease
+	}
+	return nil
+}
+
+func (x *SendAllRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *SendAllRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SendAllRequest) GetElements() [][]byte {
+	if x != nil {
+		return x.Elements
+	}
+	return nil
+}
+
+func (x *SendAllRequest) GetCapacity() int64 {
+	if x != nil && x.Capacity != nil {
+		return *x.Capacity
+	}
+	return 0
+}
+
+func (x *SendAllRequest) GetCodec() string {
+	if x != nil {
+		return x.Codec
+	}
+	return ""
+}
+
+func (x *SendAllRequest) GetPriority() int32 {
+	if x != nil {
+		return x.Priority
+	}
+	return 0
+}
+
+func (x *SendAllRequest) GetDelay() *durationpb.Duration {
+	if x != nil {
+		return x.Delay
+	}
+	return nil
+}
+
+type SendAllResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of elements sent. It is 0 if the first element would have had to wait.
+	Sent          int32 `protobuf:"varint,1,opt,name=sent,proto3" json:"sent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SendAllResponse) Reset() {
+	*x = SendAllResponse{}
+	mi := &file_coord_v1_channel_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SendAllResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SendAllResponse) ProtoMessage() {}
+
+func (x *SendAllResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_channel_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SendAllResponse.ProtoReflect.Descriptor instead.
+func (*SendAllResponse) Descriptor() ([]byte, []int) {
+	return file_coord_v1_channel_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *SendAllResponse) GetSent() int32 {
+	if x != nil {
+		return x.Sent
+	}
+	return 0
+}
+
 type ReceiveRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
@@ -221,7 +370,7 @@ type ReceiveRequest struct {
 
 func (x *ReceiveRequest) Reset() {
 	*x = ReceiveRequest{}
-	mi := &file_coord_v1_channel_proto_msgTypes[2]
+	mi := &file_coord_v1_channel_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -233,7 +382,7 @@ func (x *ReceiveRequest) String() string {
 func (*ReceiveRequest) ProtoMessage() {}
 
 func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_channel_proto_msgTypes[2]
+	mi := &file_coord_v1_channel_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -246,7 +395,7 @@ func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveRequest.ProtoReflect.Descriptor instead.
 func (*ReceiveRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_channel_proto_rawDescGZIP(), []int{2}
+	return file_coord_v1_channel_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ReceiveRequest) GetLease() *Lease {
@@ -337,7 +486,7 @@ type ReceiveResponse struct {
 
 func (x *ReceiveResponse) Reset() {
 	*x = ReceiveResponse{}
-	mi := &file_coord_v1_channel_proto_msgTypes[3]
+	mi := &file_coord_v1_channel_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -349,7 +498,7 @@ func (x *ReceiveResponse) String() string {
 func (*ReceiveResponse) ProtoMessage() {}
 
 func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_channel_proto_msgTypes[3]
+	mi := &file_coord_v1_channel_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -362,7 +511,7 @@ func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveResponse.ProtoReflect.Descriptor instead.
 func (*ReceiveResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_channel_proto_rawDescGZIP(), []int{3}
+	return file_coord_v1_channel_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ReceiveResponse) GetElement() []byte {
@@ -413,7 +562,7 @@ type AcknowledgeRequest struct {
 
 func (x *AcknowledgeRequest) Reset() {
 	*x = AcknowledgeRequest{}
-	mi := &file_coord_v1_channel_proto_msgTypes[4]
+	mi := &file_coord_v1_channel_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -425,7 +574,7 @@ func (x *AcknowledgeRequest) String() string {
 func (*AcknowledgeRequest) ProtoMessage() {}
 
 func (x *AcknowledgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_channel_proto_msgTypes[4]
+	mi := &file_coord_v1_channel_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -438,7 +587,7 @@ func (x *AcknowledgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_channel_proto_rawDescGZIP(), []int{4}
+	return file_coord_v1_channel_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *AcknowledgeRequest) GetLease() *Lease {
@@ -470,7 +619,7 @@ type AcknowledgeResponse struct {
 
 func (x *AcknowledgeResponse) Reset() {
 	*x = AcknowledgeResponse{}
-	mi := &file_coord_v1_channel_proto_msgTypes[5]
+	mi := &file_coord_v1_channel_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -482,7 +631,7 @@ func (x *AcknowledgeResponse) String() string {
 func (*AcknowledgeResponse) ProtoMessage() {}
 
 func (x *AcknowledgeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_channel_proto_msgTypes[5]
+	mi := &file_coord_v1_channel_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -495,7 +644,7 @@ func (x *AcknowledgeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeResponse.ProtoReflect.Descriptor instead.
 func (*AcknowledgeResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_channel_proto_rawDescGZIP(), []int{5}
+	return file_coord_v1_channel_proto_rawDescGZIP(), []int{7}
 }
 
 type GiveBackRequest struct {
@@ -513,7 +662,7 @@ type GiveBackRequest struct {
 
 func (x *GiveBackRequest) Reset() {
 	*x = GiveBackRequest{}
-	mi := &file_coord_v1_channel_proto_msgTypes[6]
+	mi := &file_coord_v1_channel_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -525,7 +674,7 @@ func (x *GiveBackRequest) String() string {
 func (*GiveBackRequest) ProtoMessage() {}
 
 func (x *GiveBackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_channel_proto_msgTypes[6]
+	mi := &file_coord_v1_channel_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -538,7 +687,7 @@ func (x *GiveBackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GiveBackRequest.ProtoReflect.Descriptor instead.
 func (*GiveBackRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_channel_proto_rawDescGZIP(), []int{6}
+	return file_coord_v1_channel_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GiveBackRequest) GetLease() *Lease {
@@ -570,7 +719,7 @@ type GiveBackResponse struct {
 
 func (x *GiveBackResponse) Reset() {
 	*x = GiveBackResponse{}
-	mi := &file_coord_v1_channel_proto_msgTypes[7]
+	mi := &file_coord_v1_channel_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -582,7 +731,7 @@ func (x *GiveBackResponse) String() string {
 func (*GiveBackResponse) ProtoMessage() {}
 
 func (x *GiveBackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_channel_proto_msgTypes[7]
+	mi := &file_coord_v1_channel_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -595,7 +744,7 @@ func (x *GiveBackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GiveBackResponse.ProtoReflect.Descriptor instead.
 func (*GiveBackResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_channel_proto_rawDescGZIP(), []int{7}
+	return file_coord_v1_channel_proto_rawDescGZIP(), []int{9}
 }
 
 type CloseChannelRequest struct {
@@ -614,7 +763,7 @@ type CloseChannelRequest struct {
 
 func (x *CloseChannelRequest) Reset() {
 	*x = CloseChannelRequest{}
-	mi := &file_coord_v1_channel_proto_msgTypes[8]
+	mi := &file_coord_v1_channel_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -626,7 +775,7 @@ func (x *CloseChannelRequest) String() string {
 func (*CloseChannelRequest) ProtoMessage() {}
 
 func (x *CloseChannelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_channel_proto_msgTypes[8]
+	mi := &file_coord_v1_channel_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -639,7 +788,7 @@ func (x *CloseChannelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseChannelRequest.ProtoReflect.Descriptor instead.
 func (*CloseChannelRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_channel_proto_rawDescGZIP(), []int{8}
+	return file_coord_v1_channel_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CloseChannelRequest) GetLease() *Lease {
@@ -685,7 +834,7 @@ type CloseChannelResponse struct {
 
 func (x *CloseChannelResponse) Reset() {
 	*x = CloseChannelResponse{}
-	mi := &file_coord_v1_channel_proto_msgTypes[9]
+	mi := &file_coord_v1_channel_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -697,7 +846,7 @@ func (x *CloseChannelResponse) String() string {
 func (*CloseChannelResponse) ProtoMessage() {}
 
 func (x *CloseChannelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_channel_proto_msgTypes[9]
+	mi := &file_coord_v1_channel_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -710,7 +859,7 @@ func (x *CloseChannelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseChannelResponse.ProtoReflect.Descriptor instead.
 func (*CloseChannelResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_channel_proto_rawDescGZIP(), []int{9}
+	return file_coord_v1_channel_proto_rawDescGZIP(), []int{11}
 }
 
 type ResizeChannelRequest struct {
@@ -726,7 +875,7 @@ type ResizeChannelRequest struct {
 
 func (x *ResizeChannelRequest) Reset() {
 	*x = ResizeChannelRequest{}
-	mi := &file_coord_v1_channel_proto_msgTypes[10]
+	mi := &file_coord_v1_channel_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -738,7 +887,7 @@ func (x *ResizeChannelRequest) String() string {
 func (*ResizeChannelRequest) ProtoMessage() {}
 
 func (x *ResizeChannelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_channel_proto_msgTypes[10]
+	mi := &file_coord_v1_channel_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -751,7 +900,7 @@ func (x *ResizeChannelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResizeChannelRequest.ProtoReflect.Descriptor instead.
 func (*ResizeChannelRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_channel_proto_rawDescGZIP(), []int{10}
+	return file_coord_v1_channel_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ResizeChannelRequest) GetLease() *Lease {
@@ -790,7 +939,7 @@ type ResizeChannelResponse struct {
 
 func (x *ResizeChannelResponse) Reset() {
 	*x = ResizeChannelResponse{}
-	mi := &file_coord_v1_channel_proto_msgTypes[11]
+	mi := &file_coord_v1_channel_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -802,7 +951,7 @@ func (x *ResizeChannelResponse) String() string {
 func (*ResizeChannelResponse) ProtoMessage() {}
 
 func (x *ResizeChannelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_channel_proto_msgTypes[11]
+	mi := &file_coord_v1_channel_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -815,7 +964,7 @@ func (x *ResizeChannelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResizeChannelResponse.ProtoReflect.Descriptor instead.
 func (*ResizeChannelResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_channel_proto_rawDescGZIP(), []int{11}
+	return file_coord_v1_channel_proto_rawDescGZIP(), []int{13}
 }
 
 type NackRequest struct {
@@ -837,7 +986,7 @@ type NackRequest struct {
 
 func (x *NackRequest) Reset() {
 	*x = NackRequest{}
-	mi := &file_coord_v1_channel_proto_msgTypes[12]
+	mi := &file_coord_v1_channel_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -849,7 +998,7 @@ func (x *NackRequest) String() string {
 func (*NackRequest) ProtoMessage() {}
 
 func (x *NackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_channel_proto_msgTypes[12]
+	mi := &file_coord_v1_channel_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -862,7 +1011,7 @@ func (x *NackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NackRequest.ProtoReflect.Descriptor instead.
 func (*NackRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_channel_proto_rawDescGZIP(), []int{12}
+	return file_coord_v1_channel_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *NackRequest) GetLease() *Lease {
@@ -909,7 +1058,7 @@ type NackResponse struct {
 
 func (x *NackResponse) Reset() {
 	*x = NackResponse{}
-	mi := &file_coord_v1_channel_proto_msgTypes[13]
+	mi := &file_coord_v1_channel_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -921,7 +1070,7 @@ func (x *NackResponse) String() string {
 func (*NackResponse) ProtoMessage() {}
 
 func (x *NackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_channel_proto_msgTypes[13]
+	mi := &file_coord_v1_channel_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -934,7 +1083,7 @@ func (x *NackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NackResponse.ProtoReflect.Descriptor instead.
 func (*NackResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_channel_proto_rawDescGZIP(), []int{13}
+	return file_coord_v1_channel_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *NackResponse) GetResult() NackResult {
@@ -961,7 +1110,7 @@ type SetRetryPolicyRequest struct {
 
 func (x *SetRetryPolicyRequest) Reset() {
 	*x = SetRetryPolicyRequest{}
-	mi := &file_coord_v1_channel_proto_msgTypes[14]
+	mi := &file_coord_v1_channel_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -973,7 +1122,7 @@ func (x *SetRetryPolicyRequest) String() string {
 func (*SetRetryPolicyRequest) ProtoMessage() {}
 
 func (x *SetRetryPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_channel_proto_msgTypes[14]
+	mi := &file_coord_v1_channel_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -986,7 +1135,7 @@ func (x *SetRetryPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetryPolicyRequest.ProtoReflect.Descriptor instead.
 func (*SetRetryPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_channel_proto_rawDescGZIP(), []int{14}
+	return file_coord_v1_channel_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SetRetryPolicyRequest) GetLease() *Lease {
@@ -1039,7 +1188,7 @@ type SetRetryPolicyResponse struct {
 
 func (x *SetRetryPolicyResponse) Reset() {
 	*x = SetRetryPolicyResponse{}
-	mi := &file_coord_v1_channel_proto_msgTypes[15]
+	mi := &file_coord_v1_channel_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1051,7 +1200,7 @@ func (x *SetRetryPolicyResponse) String() string {
 func (*SetRetryPolicyResponse) ProtoMessage() {}
 
 func (x *SetRetryPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_channel_proto_msgTypes[15]
+	mi := &file_coord_v1_channel_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1064,7 +1213,7 @@ func (x *SetRetryPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetryPolicyResponse.ProtoReflect.Descriptor instead.
 func (*SetRetryPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_channel_proto_rawDescGZIP(), []int{15}
+	return file_coord_v1_channel_proto_rawDescGZIP(), []int{17}
 }
 
 type RedriveRequest struct {
@@ -1083,7 +1232,7 @@ type RedriveRequest struct {
 
 func (x *RedriveRequest) Reset() {
 	*x = RedriveRequest{}
-	mi := &file_coord_v1_channel_proto_msgTypes[16]
+	mi := &file_coord_v1_channel_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1095,7 +1244,7 @@ func (x *RedriveRequest) String() string {
 func (*RedriveRequest) ProtoMessage() {}
 
 func (x *RedriveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_channel_proto_msgTypes[16]
+	mi := &file_coord_v1_channel_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1108,7 +1257,7 @@ func (x *RedriveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveRequest.ProtoReflect.Descriptor instead.
 func (*RedriveRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_channel_proto_rawDescGZIP(), []int{16}
+	return file_coord_v1_channel_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RedriveRequest) GetLease() *Lease {
@@ -1155,7 +1304,7 @@ type RedriveResponse struct {
 
 func (x *RedriveResponse) Reset() {
 	*x = RedriveResponse{}
-	mi := &file_coord_v1_channel_proto_msgTypes[17]
+	mi := &file_coord_v1_channel_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1167,7 +1316,7 @@ func (x *RedriveResponse) String() string {
 func (*RedriveResponse) ProtoMessage() {}
 
 func (x *RedriveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_channel_proto_msgTypes[17]
+	mi := &file_coord_v1_channel_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1180,7 +1329,7 @@ func (x *RedriveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveResponse.ProtoReflect.Descriptor instead.
 func (*RedriveResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_channel_proto_rawDescGZIP(), []int{17}
+	return file_coord_v1_channel_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RedriveResponse) GetMoved() int64 {
@@ -1211,7 +1360,20 @@ const file_coord_v1_channel_proto_rawDesc = "" +
 	" \x01(\tR\x04note\x12/\n" +
 	"\x05delay\x18\v \x01(\v2\x19.google.protobuf.DurationR\x05delayB\v\n" +
 	"\t_capacity\"\x0e\n" +
-	"\fSendResponse\"\xcc\x02\n" +
+	"\fSendResponse\"\x97\x02\n" +
+	"\x0eSendAllRequest\x12%\n" +
+	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x02 \x01(\tR\trequestId\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12\x1a\n" +
+	"\belements\x18\x04 \x03(\fR\belements\x12\x1f\n" +
+	"\bcapacity\x18\x05 \x01(\x03H\x00R\bcapacity\x88\x01\x01\x12\x14\n" +
+	"\x05codec\x18\x06 \x01(\tR\x05codec\x12\x1a\n" +
+	"\bpriority\x18\a \x01(\x11R\bpriority\x12/\n" +
+	"\x05delay\x18\b \x01(\v2\x19.google.protobuf.DurationR\x05delayB\v\n" +
+	"\t_capacity\"%\n" +
+	"\x0fSendAllResponse\x12\x12\n" +
+	"\x04sent\x18\x01 \x01(\x05R\x04sent\"\xcc\x02\n" +
 	"\x0eReceiveRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1d\n" +
 	"\n" +
@@ -1290,9 +1452,10 @@ const file_coord_v1_channel_proto_rawDesc = "" +
 	"deadLetter\x12\x14\n" +
 	"\x05count\x18\x05 \x01(\x03R\x05count\"'\n" +
 	"\x0fRedriveResponse\x12\x14\n" +
-	"\x05moved\x18\x01 \x01(\x03R\x05moved2\xb0\x05\n" +
+	"\x05moved\x18\x01 \x01(\x03R\x05moved2\xf5\x05\n" +
 	"\x0eChannelService\x12:\n" +
 	"\x04Send\x12\x15.coord.v1.SendRequest\x1a\x16.coord.v1.SendResponse\"\x03\x90\x02\x02\x12C\n" +
+	"\aSendAll\x12\x18.coord.v1.SendAllRequest\x1a\x19.coord.v1.SendAllResponse\"\x03\x90\x02\x02\x12C\n" +
 	"\aReceive\x12\x18.coord.v1.ReceiveRequest\x1a\x19.coord.v1.ReceiveResponse\"\x03\x90\x02\x02\x12O\n" +
 	"\vAcknowledge\x12\x1c.coord.v1.AcknowledgeRequest\x1a\x1d.coord.v1.AcknowledgeResponse\"\x03\x90\x02\x02\x12F\n" +
 	"\bGiveBack\x12\x19.coord.v1.GiveBackRequest\x1a\x1a.coord.v1.GiveBackResponse\"\x03\x90\x02\x02\x12R\n" +
@@ -1314,71 +1477,77 @@ func file_coord_v1_channel_proto_rawDescGZIP() []byte {
 	return file_coord_v1_channel_proto_rawDescData
 }
 
-var file_coord_v1_channel_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_coord_v1_channel_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_coord_v1_channel_proto_goTypes = []any{
 	(*SendRequest)(nil),            // 0: coord.v1.SendRequest
 	(*SendResponse)(nil),           // 1: coord.v1.SendResponse
-	(*ReceiveRequest)(nil),         // 2: coord.v1.ReceiveRequest
-	(*ReceiveResponse)(nil),        // 3: coord.v1.ReceiveResponse
-	(*AcknowledgeRequest)(nil),     // 4: coord.v1.AcknowledgeRequest
-	(*AcknowledgeResponse)(nil),    // 5: coord.v1.AcknowledgeResponse
-	(*GiveBackRequest)(nil),        // 6: coord.v1.GiveBackRequest
-	(*GiveBackResponse)(nil),       // 7: coord.v1.GiveBackResponse
-	(*CloseChannelRequest)(nil),    // 8: coord.v1.CloseChannelRequest
-	(*CloseChannelResponse)(nil),   // 9: coord.v1.CloseChannelResponse
-	(*ResizeChannelRequest)(nil),   // 10: coord.v1.ResizeChannelRequest
-	(*ResizeChannelResponse)(nil),  // 11: coord.v1.ResizeChannelResponse
-	(*NackRequest)(nil),            // 12: coord.v1.NackRequest
-	(*NackResponse)(nil),           // 13: coord.v1.NackResponse
-	(*SetRetryPolicyRequest)(nil),  // 14: coord.v1.SetRetryPolicyRequest
-	(*SetRetryPolicyResponse)(nil), // 15: coord.v1.SetRetryPolicyResponse
-	(*RedriveRequest)(nil),         // 16: coord.v1.RedriveRequest
-	(*RedriveResponse)(nil),        // 17: coord.v1.RedriveResponse
-	(*Lease)(nil),                  // 18: coord.v1.Lease
-	(*durationpb.Duration)(nil),    // 19: google.protobuf.Duration
-	(*DeadLetter)(nil),             // 20: coord.v1.DeadLetter
-	(NackResult)(0),                // 21: coord.v1.NackResult
-	(*RetryPolicy)(nil),            // 22: coord.v1.RetryPolicy
+	(*SendAllRequest)(nil),         // 2: coord.v1.SendAllRequest
+	(*SendAllResponse)(nil),        // 3: coord.v1.SendAllResponse
+	(*ReceiveRequest)(nil),         // 4: coord.v1.ReceiveRequest
+	(*ReceiveResponse)(nil),        // 5: coord.v1.ReceiveResponse
+	(*AcknowledgeRequest)(nil),     // 6: coord.v1.AcknowledgeRequest
+	(*AcknowledgeResponse)(nil),    // 7: coord.v1.AcknowledgeResponse
+	(*GiveBackRequest)(nil),        // 8: coord.v1.GiveBackRequest
+	(*GiveBackResponse)(nil),       // 9: coord.v1.GiveBackResponse
+	(*CloseChannelRequest)(nil),    // 10: coord.v1.CloseChannelRequest
+	(*CloseChannelResponse)(nil),   // 11: coord.v1.CloseChannelResponse
+	(*ResizeChannelRequest)(nil),   // 12: coord.v1.ResizeChannelRequest
+	(*ResizeChannelResponse)(nil),  // 13: coord.v1.ResizeChannelResponse
+	(*NackRequest)(nil),            // 14: coord.v1.NackRequest
+	(*NackResponse)(nil),           // 15: coord.v1.NackResponse
+	(*SetRetryPolicyRequest)(nil),  // 16: coord.v1.SetRetryPolicyRequest
+	(*SetRetryPolicyResponse)(nil), // 17: coord.v1.SetRetryPolicyResponse
+	(*RedriveRequest)(nil),         // 18: coord.v1.RedriveRequest
+	(*RedriveResponse)(nil),        // 19: coord.v1.RedriveResponse
+	(*Lease)(nil),                  // 20: coord.v1.Lease
+	(*durationpb.Duration)(nil),    // 21: google.protobuf.Duration
+	(*DeadLetter)(nil),             // 22: coord.v1.DeadLetter
+	(NackResult)(0),                // 23: coord.v1.NackResult
+	(*RetryPolicy)(nil),            // 24: coord.v1.RetryPolicy
 }
 var file_coord_v1_channel_proto_depIdxs = []int32{
-	18, // 0: coord.v1.SendRequest.lease:type_name -> coord.v1.Lease
-	19, // 1: coord.v1.SendRequest.wait_limit:type_name -> google.protobuf.Duration
-	19, // 2: coord.v1.SendRequest.delay:type_name -> google.protobuf.Duration
-	18, // 3: coord.v1.ReceiveRequest.lease:type_name -> coord.v1.Lease
-	19, // 4: coord.v1.ReceiveRequest.wait_limit:type_name -> google.protobuf.Duration
-	20, // 5: coord.v1.ReceiveResponse.dead_letter:type_name -> coord.v1.DeadLetter
-	18, // 6: coord.v1.AcknowledgeRequest.lease:type_name -> coord.v1.Lease
-	18, // 7: coord.v1.GiveBackRequest.lease:type_name -> coord.v1.Lease
-	18, // 8: coord.v1.CloseChannelRequest.lease:type_name -> coord.v1.Lease
-	18, // 9: coord.v1.ResizeChannelRequest.lease:type_name -> coord.v1.Lease
-	18, // 10: coord.v1.NackRequest.lease:type_name -> coord.v1.Lease
-	21, // 11: coord.v1.NackResponse.result:type_name -> coord.v1.NackResult
-	18, // 12: coord.v1.SetRetryPolicyRequest.lease:type_name -> coord.v1.Lease
-	22, // 13: coord.v1.SetRetryPolicyRequest.policy:type_name -> coord.v1.RetryPolicy
-	18, // 14: coord.v1.RedriveRequest.lease:type_name -> coord.v1.Lease
-	0,  // 15: coord.v1.ChannelService.Send:input_type -> coord.v1.SendRequest
-	2,  // 16: coord.v1.ChannelService.Receive:input_type -> coord.v1.ReceiveRequest
-	4,  // 17: coord.v1.ChannelService.Acknowledge:input_type -> coord.v1.AcknowledgeRequest
-	6,  // 18: coord.v1.ChannelService.GiveBack:input_type -> coord.v1.GiveBackRequest
-	8,  // 19: coord.v1.ChannelService.CloseChannel:input_type -> coord.v1.CloseChannelRequest
-	10, // 20: coord.v1.ChannelService.ResizeChannel:input_type -> coord.v1.ResizeChannelRequest
-	12, // 21: coord.v1.ChannelService.Nack:input_type -> coord.v1.NackRequest
-	14, // 22: coord.v1.ChannelService.SetRetryPolicy:input_type -> coord.v1.SetRetryPolicyRequest
-	16, // 23: coord.v1.ChannelService.Redrive:input_type -> coord.v1.RedriveRequest
-	1,  // 24: coord.v1.ChannelService.Send:output_type -> coord.v1.SendResponse
-	3,  // 25: coord.v1.ChannelService.Receive:output_type -> coord.v1.ReceiveResponse
-	5,  // 26: coord.v1.ChannelService.Acknowledge:output_type -> coord.v1.AcknowledgeResponse
-	7,  // 27: coord.v1.ChannelService.GiveBack:output_type -> coord.v1.GiveBackResponse
-	9,  // 28: coord.v1.ChannelService.CloseChannel:output_type -> coord.v1.CloseChannelResponse
-	11, // 29: coord.v1.ChannelService.ResizeChannel:output_type -> coord.v1.ResizeChannelResponse
-	13, // 30: coord.v1.ChannelService.Nack:output_type -> coord.v1.NackResponse
-	15, // 31: coord.v1.ChannelService.SetRetryPolicy:output_type -> coord.v1.SetRetryPolicyResponse
-	17, // 32: coord.v1.ChannelService.Redrive:output_type -> coord.v1.RedriveResponse
-	24, // [24:33] is the sub-list for method output_type
-	15, // [15:24] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	20, // 0: coord.v1.SendRequest.lease:type_name -> coord.v1.Lease
+	21, // 1: coord.v1.SendRequest.wait_limit:type_name -> google.protobuf.Duration
+	21, // 2: coord.v1.SendRequest.delay:type_name -> google.protobuf.Duration
+	20, // 3: coord.v1.SendAllRequest.lease:type_name -> coord.v1.Lease
+	21, // 4: coord.v1.SendAllRequest.delay:type_name -> google.protobuf.Duration
+	20, // 5: coord.v1.ReceiveRequest.lease:type_name -> coord.v1.Lease
+	21, // 6: coord.v1.ReceiveRequest.wait_limit:type_name -> google.protobuf.Duration
+	22, // 7: coord.v1.ReceiveResponse.dead_letter:type_name -> coord.v1.DeadLetter
+	20, // 8: coord.v1.AcknowledgeRequest.lease:type_name -> coord.v1.Lease
+	20, // 9: coord.v1.GiveBackRequest.lease:type_name -> coord.v1.Lease
+	20, // 10: coord.v1.CloseChannelRequest.lease:type_name -> coord.v1.Lease
+	20, // 11: coord.v1.ResizeChannelRequest.lease:type_name -> coord.v1.Lease
+	20, // 12: coord.v1.NackRequest.lease:type_name -> coord.v1.Lease
+	23, // 13: coord.v1.NackResponse.result:type_name -> coord.v1.NackResult
+	20, // 14: coord.v1.SetRetryPolicyRequest.lease:type_name -> coord.v1.Lease
+	24, // 15: coord.v1.SetRetryPolicyRequest.policy:type_name -> coord.v1.RetryPolicy
+	20, // 16: coord.v1.RedriveRequest.lease:type_name -> coord.v1.Lease
+	0,  // 17: coord.v1.ChannelService.Send:input_type -> coord.v1.SendRequest
+	2,  // 18: coord.v1.ChannelService.SendAll:input_type -> coord.v1.SendAllRequest
+	4,  // 19: coord.v1.ChannelService.Receive:input_type -> coord.v1.ReceiveRequest
+	6,  // 20: coord.v1.ChannelService.Acknowledge:input_type -> coord.v1.AcknowledgeRequest
+	8,  // 21: coord.v1.ChannelService.GiveBack:input_type -> coord.v1.GiveBackRequest
+	10, // 22: coord.v1.ChannelService.CloseChannel:input_type -> coord.v1.CloseChannelRequest
+	12, // 23: coord.v1.ChannelService.ResizeChannel:input_type -> coord.v1.ResizeChannelRequest
+	14, // 24: coord.v1.ChannelService.Nack:input_type -> coord.v1.NackRequest
+	16, // 25: coord.v1.ChannelService.SetRetryPolicy:input_type -> coord.v1.SetRetryPolicyRequest
+	18, // 26: coord.v1.ChannelService.Redrive:input_type -> coord.v1.RedriveRequest
+	1,  // 27: coord.v1.ChannelService.Send:output_type -> coord.v1.SendResponse
+	3,  // 28: coord.v1.ChannelService.SendAll:output_type -> coord.v1.SendAllResponse
+	5,  // 29: coord.v1.ChannelService.Receive:output_type -> coord.v1.ReceiveResponse
+	7,  // 30: coord.v1.ChannelService.Acknowledge:output_type -> coord.v1.AcknowledgeResponse
+	9,  // 31: coord.v1.ChannelService.GiveBack:output_type -> coord.v1.GiveBackResponse
+	11, // 32: coord.v1.ChannelService.CloseChannel:output_type -> coord.v1.CloseChannelResponse
+	13, // 33: coord.v1.ChannelService.ResizeChannel:output_type -> coord.v1.ResizeChannelResponse
+	15, // 34: coord.v1.ChannelService.Nack:output_type -> coord.v1.NackResponse
+	17, // 35: coord.v1.ChannelService.SetRetryPolicy:output_type -> coord.v1.SetRetryPolicyResponse
+	19, // 36: coord.v1.ChannelService.Redrive:output_type -> coord.v1.RedriveResponse
+	27, // [27:37] is the sub-list for method output_type
+	17, // [17:27] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_coord_v1_channel_proto_init() }
@@ -1389,15 +1558,16 @@ func file_coord_v1_channel_proto_init() {
 	file_coord_v1_session_proto_init()
 	file_coord_v1_channel_proto_msgTypes[0].OneofWrappers = []any{}
 	file_coord_v1_channel_proto_msgTypes[2].OneofWrappers = []any{}
-	file_coord_v1_channel_proto_msgTypes[8].OneofWrappers = []any{}
-	file_coord_v1_channel_proto_msgTypes[14].OneofWrappers = []any{}
+	file_coord_v1_channel_proto_msgTypes[4].OneofWrappers = []any{}
+	file_coord_v1_channel_proto_msgTypes[10].OneofWrappers = []any{}
+	file_coord_v1_channel_proto_msgTypes[16].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coord_v1_channel_proto_rawDesc), len(file_coord_v1_channel_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -20,6 +20,7 @@ const _ = grpc.SupportPackageIsVersion9
 
 const (
 	ChannelService_Send_FullMethodName           = "/coord.v1.ChannelService/Send"
+	ChannelService_SendAll_FullMethodName        = "/coord.v1.ChannelService/SendAll"
 	ChannelService_Receive_FullMethodName        = "/coord.v1.ChannelService/Receive"
 	ChannelService_Acknowledge_FullMethodName    = "/coord.v1.ChannelService/Acknowledge"
 	ChannelService_GiveBack_FullMethodName       = "/coord.v1.ChannelService/GiveBack"
@@ -45,6 +46,16 @@ type ChannelServiceClient interface {
 	// Send adds an element to the channel's buffer or hands it directly to a receiver. The element is
 	// sent exactly once. If the call fails with CLOSED, BUSY or TIMED_OUT, nothing was sent.
 	Send(ctx context.Context, in *SendRequest, opts ...grpc.CallOption) (*SendResponse, error)
+	// SendAll sends a batch of elements in order, in a single commit. It never waits: it sends the
+	// longest prefix of the batch that the channel can accept now, and returns the length of that
+	// prefix. A retry with the same request ID returns the same number and sends nothing more.
+	//
+	// If elements remain, use Send for the next one. Send waits for room, or reports why the element
+	// cannot be sent. If SendAll is rejected, for example with CLOSED or LIMIT, nothing was sent.
+	//
+	// Below cluster version 10, the call fails with UNFIT, and older nodes do not implement it. Before
+	// falling back to Send, make sure that no earlier attempt can have taken effect.
+	SendAll(ctx context.Context, in *SendAllRequest, opts ...grpc.CallOption) (*SendAllResponse, error)
 	// Receive takes the highest-priority element, choosing the oldest if there is a tie. It fails with
 	// CLOSED once the channel is closed and no more elements can be delivered. If it fails with BUSY or
 	// TIMED_OUT (ABORTED), nothing was received.
@@ -103,6 +114,16 @@ func (c *channelServiceClient) Send(ctx context.Context, in *SendRequest, opts .
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SendResponse)
 	err := c.cc.Invoke(ctx, ChannelService_Send_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *channelServiceClient) SendAll(ctx context.Context, in *SendAllRequest, opts ...grpc.CallOption) (*SendAllResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SendAllResponse)
+	err := c.cc.Invoke(ctx, ChannelService_SendAll_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -204,6 +225,16 @@ type ChannelServiceServer interface {
 	// Send adds an element to the channel's buffer or hands it directly to a receiver. The element is
 	// sent exactly once. If the call fails with CLOSED, BUSY or TIMED_OUT, nothing was sent.
 	Send(context.Context, *SendRequest) (*SendResponse, error)
+	// SendAll sends a batch of elements in order, in a single commit. It never waits: it sends the
+	// longest prefix of the batch that the channel can accept now, and returns the length of that
+	// prefix. A retry with the same request ID returns the same number and sends nothing more.
+	//
+	// If elements remain, use Send for the next one. Send waits for room, or reports why the element
+	// cannot be sent. If SendAll is rejected, for example with CLOSED or LIMIT, nothing was sent.
+	//
+	// Below cluster version 10, the call fails with UNFIT, and older nodes do not implement it. Before
+	// falling back to Send, make sure that no earlier attempt can have taken effect.
+	SendAll(context.Context, *SendAllRequest) (*SendAllResponse, error)
 	// Receive takes the highest-priority element, choosing the oldest if there is a tie. It fails with
 	// CLOSED once the channel is closed and no more elements can be delivered. If it fails with BUSY or
 	// TIMED_OUT (ABORTED), nothing was received.
@@ -260,6 +291,9 @@ type UnimplementedChannelServiceServer struct{}
 
 func (UnimplementedChannelServiceServer) Send(context.Context, *SendRequest) (*SendResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Send not implemented")
+}
+func (UnimplementedChannelServiceServer) SendAll(context.Context, *SendAllRequest) (*SendAllResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SendAll not implemented")
 }
 func (UnimplementedChannelServiceServer) Receive(context.Context, *ReceiveRequest) (*ReceiveResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Receive not implemented")
@@ -320,6 +354,24 @@ func _ChannelService_Send_Handler(srv interface{}, ctx context.Context, dec func
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ChannelServiceServer).Send(ctx, req.(*SendRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ChannelService_SendAll_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SendAllRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ChannelServiceServer).SendAll(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ChannelService_SendAll_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ChannelServiceServer).SendAll(ctx, req.(*SendAllRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -478,6 +530,10 @@ var ChannelService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Send",
 			Handler:    _ChannelService_Send_Handler,
+		},
+		{
+			MethodName: "SendAll",
+			Handler:    _ChannelService_SendAll_Handler,
 		},
 		{
 			MethodName: "Receive",

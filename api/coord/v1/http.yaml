@@ -25,6 +25,7 @@ http:
     - {selector: coord.v1.ElectionService.GetLeader, get: "/v1/elections:leader"}
 
     - {selector: coord.v1.ChannelService.Send, post: "/v1/channels:send", body: "*"}
+    - {selector: coord.v1.ChannelService.SendAll, post: "/v1/channels:sendall", body: "*"}
     - {selector: coord.v1.ChannelService.Receive, post: "/v1/channels:receive", body: "*"}
     - {selector: coord.v1.ChannelService.Acknowledge, post: "/v1/channels:acknowledge", body: "*"}
     - {selector: coord.v1.ChannelService.GiveBack, post: "/v1/channels:giveback", body: "*"}

@@ -1573,6 +1573,7 @@ type Op struct {
 	//	*Op_SetRetryPolicy
 	//	*Op_Redrive
 	//	*Op_Key
+	//	*Op_SendAll
 	Op            isOp_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1847,6 +1848,15 @@ func (x *Op) GetKey() []byte {
 	return nil
 }
 
+func (x *Op) GetSendAll() *SendAll {
+	if x != nil {
+		if x, ok := x.Op.(*Op_SendAll); ok {
+			return x.SendAll
+		}
+	}
+	return nil
+}
+
 type isOp_Op interface {
 	isOp_Op()
 }
@@ -1952,6 +1962,10 @@ type Op_Key struct {
 	Key []byte `protobuf:"bytes,26,opt,name=key,proto3,oneof"`
 }
 
+type Op_SendAll struct {
+	SendAll *SendAll `protobuf:"bytes,27,opt,name=send_all,json=sendAll,proto3,oneof"`
+}
+
 func (*Op_Wait) isOp_Op() {}
 
 func (*Op_End) isOp_Op() {}
@@ -2002,6 +2016,8 @@ func (*Op_Redrive) isOp_Op() {}
 
 func (*Op_Key) isOp_Op() {}
 
+func (*Op_SendAll) isOp_Op() {}
+
 // Arm specifies one object that a call waits for, like a case in a select statement.
 type Arm struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2039,7 +2055,14 @@ type Arm struct {
 	Bucket *TokenBucket `protobuf:"bytes,12,opt,name=bucket,proto3" json:"bucket,omitempty"`
 	// How long a sent element stays in the channel before it can be received, up to 366 days. The
 	// channel must be buffered. Requires cluster version 6.
-	Delay         *durationpb.Duration `protobuf:"bytes,13,opt,name=delay,proto3" json:"delay,omitempty"`
+	Delay *durationpb.Duration `protobuf:"bytes,13,opt,name=delay,proto3" json:"delay,omitempty"`
+	// If true, the cluster notifies the holder when another call requests the lock. The notification is
+	// the same as for `delegated`: a GRANTED outcome with Outcome.delegated unset. In every other
+	// respect the hold is an ordinary one, and the client need not release it.
+	//
+	// Valid only on a stream, for an exclusive lock that is not delegated and not part of a COMMIT_ALL.
+	// Requires cluster version 10.
+	Notify        bool `protobuf:"varint,14,opt,name=notify,proto3" json:"notify,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2163,6 +2186,13 @@ func (x *Arm) GetDelay() *durationpb.Duration {
 		return x.Delay
 	}
 	return nil
+}
+
+func (x *Arm) GetNotify() bool {
+	if x != nil {
+		return x.Notify
+	}
+	return false
 }
 
 // TokenBucket contains a limiter's settings. The first call stores them. Later calls must specify the
@@ -3581,6 +3611,96 @@ func (x *DeadLetter) GetReason() string {
 	return ""
 }
 
+// SendAll sends the longest prefix of a batch that the channel can accept without waiting. It returns
+// DONE with the number of elements sent, which can be 0. Any other code means that nothing was sent.
+// See ChannelService.SendAll. Requires cluster version 10.
+type SendAll struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The channel's capacity (0 to 65,536), or -1 to accept any capacity.
+	Capacity int64  `protobuf:"varint,2,opt,name=capacity,proto3" json:"capacity,omitempty"`
+	Codec    string `protobuf:"bytes,3,opt,name=codec,proto3" json:"codec,omitempty"`
+	// The batch: 1 to 1,024 elements of up to 64 KiB each, and up to 256 KiB in total.
+	Elements [][]byte `protobuf:"bytes,4,rep,name=elements,proto3" json:"elements,omitempty"`
+	// The priority and the delay apply to every element. See Wait.priority and Arm.delay.
+	Priority      int32                `protobuf:"zigzag32,5,opt,name=priority,proto3" json:"priority,omitempty"`
+	Delay         *durationpb.Duration `protobuf:"bytes,6,opt,name=delay,proto3" json:"delay,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SendAll) Reset() {
+	*x = SendAll{}
+	mi := &file_coord_v1_session_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SendAll) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SendAll) ProtoMessage() {}
+
+func (x *SendAll) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_session_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SendAll.ProtoReflect.Descriptor instead.
+func (*SendAll) Descriptor() ([]byte, []int) {
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *SendAll) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SendAll) GetCapacity() int64 {
+	if x != nil {
+		return x.Capacity
+	}
+	return 0
+}
+
+func (x *SendAll) GetCodec() string {
+	if x != nil {
+		return x.Codec
+	}
+	return ""
+}
+
+func (x *SendAll) GetElements() [][]byte {
+	if x != nil {
+		return x.Elements
+	}
+	return nil
+}
+
+func (x *SendAll) GetPriority() int32 {
+	if x != nil {
+		return x.Priority
+	}
+	return 0
+}
+
+func (x *SendAll) GetDelay() *durationpb.Duration {
+	if x != nil {
+		return x.Delay
+	}
+	return nil
+}
+
 // CloseChannel closes a channel. If the request specifies a capacity, the channel is first created if
 // necessary.
 type CloseChannel struct {
@@ -3595,7 +3715,7 @@ type CloseChannel struct {
 
 func (x *CloseChannel) Reset() {
 	*x = CloseChannel{}
-	mi := &file_coord_v1_session_proto_msgTypes[34]
+	mi := &file_coord_v1_session_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3607,7 +3727,7 @@ func (x *CloseChannel) String() string {
 func (*CloseChannel) ProtoMessage() {}
 
 func (x *CloseChannel) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[34]
+	mi := &file_coord_v1_session_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3620,7 +3740,7 @@ func (x *CloseChannel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseChannel.ProtoReflect.Descriptor instead.
 func (*CloseChannel) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{34}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CloseChannel) GetName() string {
@@ -3664,7 +3784,7 @@ type CondWait struct {
 
 func (x *CondWait) Reset() {
 	*x = CondWait{}
-	mi := &file_coord_v1_session_proto_msgTypes[35]
+	mi := &file_coord_v1_session_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3676,7 +3796,7 @@ func (x *CondWait) String() string {
 func (*CondWait) ProtoMessage() {}
 
 func (x *CondWait) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[35]
+	mi := &file_coord_v1_session_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3689,7 +3809,7 @@ func (x *CondWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CondWait.ProtoReflect.Descriptor instead.
 func (*CondWait) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{35}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CondWait) GetTarget() uint64 {
@@ -3760,7 +3880,7 @@ type Signal struct {
 
 func (x *Signal) Reset() {
 	*x = Signal{}
-	mi := &file_coord_v1_session_proto_msgTypes[36]
+	mi := &file_coord_v1_session_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3772,7 +3892,7 @@ func (x *Signal) String() string {
 func (*Signal) ProtoMessage() {}
 
 func (x *Signal) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[36]
+	mi := &file_coord_v1_session_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3785,7 +3905,7 @@ func (x *Signal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Signal.ProtoReflect.Descriptor instead.
 func (*Signal) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{36}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Signal) GetName() string {
@@ -3826,7 +3946,7 @@ type MapOp struct {
 
 func (x *MapOp) Reset() {
 	*x = MapOp{}
-	mi := &file_coord_v1_session_proto_msgTypes[37]
+	mi := &file_coord_v1_session_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3838,7 +3958,7 @@ func (x *MapOp) String() string {
 func (*MapOp) ProtoMessage() {}
 
 func (x *MapOp) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[37]
+	mi := &file_coord_v1_session_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3851,7 +3971,7 @@ func (x *MapOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapOp.ProtoReflect.Descriptor instead.
 func (*MapOp) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{37}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *MapOp) GetName() string {
@@ -3915,7 +4035,7 @@ type Delete struct {
 
 func (x *Delete) Reset() {
 	*x = Delete{}
-	mi := &file_coord_v1_session_proto_msgTypes[38]
+	mi := &file_coord_v1_session_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3927,7 +4047,7 @@ func (x *Delete) String() string {
 func (*Delete) ProtoMessage() {}
 
 func (x *Delete) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[38]
+	mi := &file_coord_v1_session_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3940,7 +4060,7 @@ func (x *Delete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delete.ProtoReflect.Descriptor instead.
 func (*Delete) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{38}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Delete) GetKind() Kind {
@@ -3968,7 +4088,7 @@ type Describe struct {
 
 func (x *Describe) Reset() {
 	*x = Describe{}
-	mi := &file_coord_v1_session_proto_msgTypes[39]
+	mi := &file_coord_v1_session_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3980,7 +4100,7 @@ func (x *Describe) String() string {
 func (*Describe) ProtoMessage() {}
 
 func (x *Describe) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[39]
+	mi := &file_coord_v1_session_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3993,7 +4113,7 @@ func (x *Describe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Describe.ProtoReflect.Descriptor instead.
 func (*Describe) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{39}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Describe) GetKind() Kind {
@@ -4019,7 +4139,7 @@ type Noop struct {
 
 func (x *Noop) Reset() {
 	*x = Noop{}
-	mi := &file_coord_v1_session_proto_msgTypes[40]
+	mi := &file_coord_v1_session_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4031,7 +4151,7 @@ func (x *Noop) String() string {
 func (*Noop) ProtoMessage() {}
 
 func (x *Noop) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[40]
+	mi := &file_coord_v1_session_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4044,7 +4164,7 @@ func (x *Noop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Noop.ProtoReflect.Descriptor instead.
 func (*Noop) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{40}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{41}
 }
 
 // Leave ends the session and releases everything that it holds.
@@ -4056,7 +4176,7 @@ type Leave struct {
 
 func (x *Leave) Reset() {
 	*x = Leave{}
-	mi := &file_coord_v1_session_proto_msgTypes[41]
+	mi := &file_coord_v1_session_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4068,7 +4188,7 @@ func (x *Leave) String() string {
 func (*Leave) ProtoMessage() {}
 
 func (x *Leave) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[41]
+	mi := &file_coord_v1_session_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4081,7 +4201,7 @@ func (x *Leave) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leave.ProtoReflect.Descriptor instead.
 func (*Leave) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{41}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{42}
 }
 
 // AttachResponse is a message from the server on a session's stream.
@@ -4098,7 +4218,7 @@ type AttachResponse struct {
 
 func (x *AttachResponse) Reset() {
 	*x = AttachResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[42]
+	mi := &file_coord_v1_session_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4110,7 +4230,7 @@ func (x *AttachResponse) String() string {
 func (*AttachResponse) ProtoMessage() {}
 
 func (x *AttachResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[42]
+	mi := &file_coord_v1_session_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4123,7 +4243,7 @@ func (x *AttachResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachResponse.ProtoReflect.Descriptor instead.
 func (*AttachResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{42}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *AttachResponse) GetFrame() isAttachResponse_Frame {
@@ -4197,7 +4317,7 @@ type Attached struct {
 
 func (x *Attached) Reset() {
 	*x = Attached{}
-	mi := &file_coord_v1_session_proto_msgTypes[43]
+	mi := &file_coord_v1_session_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4209,7 +4329,7 @@ func (x *Attached) String() string {
 func (*Attached) ProtoMessage() {}
 
 func (x *Attached) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[43]
+	mi := &file_coord_v1_session_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4222,7 +4342,7 @@ func (x *Attached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attached.ProtoReflect.Descriptor instead.
 func (*Attached) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{43}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Attached) GetSessionId() uint64 {
@@ -4284,7 +4404,7 @@ type Outcomes struct {
 
 func (x *Outcomes) Reset() {
 	*x = Outcomes{}
-	mi := &file_coord_v1_session_proto_msgTypes[44]
+	mi := &file_coord_v1_session_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4296,7 +4416,7 @@ func (x *Outcomes) String() string {
 func (*Outcomes) ProtoMessage() {}
 
 func (x *Outcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[44]
+	mi := &file_coord_v1_session_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4309,7 +4429,7 @@ func (x *Outcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
 func (*Outcomes) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{44}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Outcomes) GetOutcomes() []*Outcome {
@@ -4354,7 +4474,8 @@ type Outcome struct {
 	// For DEADLOCK, the calls in the cycle, starting with this one. Each call waits for the next, and
 	// the last waits for the first.
 	Cycle []*CycleWait `protobuf:"bytes,10,rep,name=cycle,proto3" json:"cycle,omitempty"`
-	// In a GRANTED outcome, reports whether the client may cache the lock. See Arm.delegated.
+	// In a GRANTED outcome, true if the arm set `delegated` or `notify` and no other call has requested
+	// the lock yet.
 	Delegated bool `protobuf:"varint,11,opt,name=delegated,proto3" json:"delegated,omitempty"`
 	// The slot numbers of the granted permits, in ascending order within each arm. Slots require cluster
 	// version 6. When the cluster upgrades to that version, it assigns slots to existing holders and
@@ -4370,7 +4491,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_coord_v1_session_proto_msgTypes[45]
+	mi := &file_coord_v1_session_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4382,7 +4503,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[45]
+	mi := &file_coord_v1_session_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4395,7 +4516,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{45}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Outcome) GetSeq() uint64 {
@@ -4509,7 +4630,7 @@ type MapEntries struct {
 
 func (x *MapEntries) Reset() {
 	*x = MapEntries{}
-	mi := &file_coord_v1_session_proto_msgTypes[46]
+	mi := &file_coord_v1_session_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4521,7 +4642,7 @@ func (x *MapEntries) String() string {
 func (*MapEntries) ProtoMessage() {}
 
 func (x *MapEntries) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[46]
+	mi := &file_coord_v1_session_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4534,7 +4655,7 @@ func (x *MapEntries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapEntries.ProtoReflect.Descriptor instead.
 func (*MapEntries) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{46}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *MapEntries) GetRevision() uint64 {
@@ -4563,7 +4684,7 @@ type MapEntry struct {
 
 func (x *MapEntry) Reset() {
 	*x = MapEntry{}
-	mi := &file_coord_v1_session_proto_msgTypes[47]
+	mi := &file_coord_v1_session_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4575,7 +4696,7 @@ func (x *MapEntry) String() string {
 func (*MapEntry) ProtoMessage() {}
 
 func (x *MapEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[47]
+	mi := &file_coord_v1_session_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4588,7 +4709,7 @@ func (x *MapEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapEntry.ProtoReflect.Descriptor instead.
 func (*MapEntry) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{47}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *MapEntry) GetKey() []byte {
@@ -4629,7 +4750,7 @@ type CycleWait struct {
 
 func (x *CycleWait) Reset() {
 	*x = CycleWait{}
-	mi := &file_coord_v1_session_proto_msgTypes[48]
+	mi := &file_coord_v1_session_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4641,7 +4762,7 @@ func (x *CycleWait) String() string {
 func (*CycleWait) ProtoMessage() {}
 
 func (x *CycleWait) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[48]
+	mi := &file_coord_v1_session_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4654,7 +4775,7 @@ func (x *CycleWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CycleWait.ProtoReflect.Descriptor instead.
 func (*CycleWait) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{48}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *CycleWait) GetSessionId() uint64 {
@@ -4712,7 +4833,7 @@ type Ref struct {
 
 func (x *Ref) Reset() {
 	*x = Ref{}
-	mi := &file_coord_v1_session_proto_msgTypes[49]
+	mi := &file_coord_v1_session_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4724,7 +4845,7 @@ func (x *Ref) String() string {
 func (*Ref) ProtoMessage() {}
 
 func (x *Ref) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[49]
+	mi := &file_coord_v1_session_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4737,7 +4858,7 @@ func (x *Ref) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ref.ProtoReflect.Descriptor instead.
 func (*Ref) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{49}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Ref) GetKind() Kind {
@@ -4817,7 +4938,7 @@ type Description struct {
 
 func (x *Description) Reset() {
 	*x = Description{}
-	mi := &file_coord_v1_session_proto_msgTypes[50]
+	mi := &file_coord_v1_session_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4829,7 +4950,7 @@ func (x *Description) String() string {
 func (*Description) ProtoMessage() {}
 
 func (x *Description) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[50]
+	mi := &file_coord_v1_session_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4842,7 +4963,7 @@ func (x *Description) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Description.ProtoReflect.Descriptor instead.
 func (*Description) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{50}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Description) GetKind() Kind {
@@ -5056,7 +5177,7 @@ type Party struct {
 
 func (x *Party) Reset() {
 	*x = Party{}
-	mi := &file_coord_v1_session_proto_msgTypes[51]
+	mi := &file_coord_v1_session_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5068,7 +5189,7 @@ func (x *Party) String() string {
 func (*Party) ProtoMessage() {}
 
 func (x *Party) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[51]
+	mi := &file_coord_v1_session_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5081,7 +5202,7 @@ func (x *Party) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Party.ProtoReflect.Descriptor instead.
 func (*Party) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{51}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Party) GetSessionId() uint64 {
@@ -5241,7 +5362,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_coord_v1_session_proto_msgTypes[52]
+	mi := &file_coord_v1_session_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5253,7 +5374,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[52]
+	mi := &file_coord_v1_session_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5266,7 +5387,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{52}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RenewRequest) GetLeases() []*Lease {
@@ -5287,7 +5408,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_coord_v1_session_proto_msgTypes[53]
+	mi := &file_coord_v1_session_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5299,7 +5420,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[53]
+	mi := &file_coord_v1_session_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5312,7 +5433,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{53}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Lease) GetSessionId() uint64 {
@@ -5339,7 +5460,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[54]
+	mi := &file_coord_v1_session_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5351,7 +5472,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[54]
+	mi := &file_coord_v1_session_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5364,7 +5485,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{54}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RenewResponse) GetRenewals() []Renewal {
@@ -5385,7 +5506,7 @@ type OpenSessionRequest struct {
 
 func (x *OpenSessionRequest) Reset() {
 	*x = OpenSessionRequest{}
-	mi := &file_coord_v1_session_proto_msgTypes[55]
+	mi := &file_coord_v1_session_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5397,7 +5518,7 @@ func (x *OpenSessionRequest) String() string {
 func (*OpenSessionRequest) ProtoMessage() {}
 
 func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[55]
+	mi := &file_coord_v1_session_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5410,7 +5531,7 @@ func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionRequest.ProtoReflect.Descriptor instead.
 func (*OpenSessionRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{55}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *OpenSessionRequest) GetTtl() *durationpb.Duration {
@@ -5438,7 +5559,7 @@ type OpenSessionResponse struct {
 
 func (x *OpenSessionResponse) Reset() {
 	*x = OpenSessionResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[56]
+	mi := &file_coord_v1_session_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5450,7 +5571,7 @@ func (x *OpenSessionResponse) String() string {
 func (*OpenSessionResponse) ProtoMessage() {}
 
 func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[56]
+	mi := &file_coord_v1_session_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5463,7 +5584,7 @@ func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionResponse.ProtoReflect.Descriptor instead.
 func (*OpenSessionResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{56}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *OpenSessionResponse) GetLease() *Lease {
@@ -5489,7 +5610,7 @@ type CloseSessionRequest struct {
 
 func (x *CloseSessionRequest) Reset() {
 	*x = CloseSessionRequest{}
-	mi := &file_coord_v1_session_proto_msgTypes[57]
+	mi := &file_coord_v1_session_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5501,7 +5622,7 @@ func (x *CloseSessionRequest) String() string {
 func (*CloseSessionRequest) ProtoMessage() {}
 
 func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[57]
+	mi := &file_coord_v1_session_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5514,7 +5635,7 @@ func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionRequest.ProtoReflect.Descriptor instead.
 func (*CloseSessionRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{57}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *CloseSessionRequest) GetLease() *Lease {
@@ -5532,7 +5653,7 @@ type CloseSessionResponse struct {
 
 func (x *CloseSessionResponse) Reset() {
 	*x = CloseSessionResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[58]
+	mi := &file_coord_v1_session_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5544,7 +5665,7 @@ func (x *CloseSessionResponse) String() string {
 func (*CloseSessionResponse) ProtoMessage() {}
 
 func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[58]
+	mi := &file_coord_v1_session_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5557,7 +5678,7 @@ func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionResponse.ProtoReflect.Descriptor instead.
 func (*CloseSessionResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{58}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{59}
 }
 
 type CancelCallRequest struct {
@@ -5571,7 +5692,7 @@ type CancelCallRequest struct {
 
 func (x *CancelCallRequest) Reset() {
 	*x = CancelCallRequest{}
-	mi := &file_coord_v1_session_proto_msgTypes[59]
+	mi := &file_coord_v1_session_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5583,7 +5704,7 @@ func (x *CancelCallRequest) String() string {
 func (*CancelCallRequest) ProtoMessage() {}
 
 func (x *CancelCallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[59]
+	mi := &file_coord_v1_session_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5596,7 +5717,7 @@ func (x *CancelCallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelCallRequest.ProtoReflect.Descriptor instead.
 func (*CancelCallRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{59}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *CancelCallRequest) GetLease() *Lease {
@@ -5621,7 +5742,7 @@ type CancelCallResponse struct {
 
 func (x *CancelCallResponse) Reset() {
 	*x = CancelCallResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[60]
+	mi := &file_coord_v1_session_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5633,7 +5754,7 @@ func (x *CancelCallResponse) String() string {
 func (*CancelCallResponse) ProtoMessage() {}
 
 func (x *CancelCallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[60]
+	mi := &file_coord_v1_session_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5646,7 +5767,7 @@ func (x *CancelCallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelCallResponse.ProtoReflect.Descriptor instead.
 func (*CancelCallResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{60}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{61}
 }
 
 type ListSessionsRequest struct {
@@ -5668,7 +5789,7 @@ type ListSessionsRequest struct {
 
 func (x *ListSessionsRequest) Reset() {
 	*x = ListSessionsRequest{}
-	mi := &file_coord_v1_session_proto_msgTypes[61]
+	mi := &file_coord_v1_session_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5680,7 +5801,7 @@ func (x *ListSessionsRequest) String() string {
 func (*ListSessionsRequest) ProtoMessage() {}
 
 func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[61]
+	mi := &file_coord_v1_session_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5693,7 +5814,7 @@ func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsRequest.ProtoReflect.Descriptor instead.
 func (*ListSessionsRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{61}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ListSessionsRequest) GetPageSize() int32 {
@@ -5738,7 +5859,7 @@ type ListSessionsResponse struct {
 
 func (x *ListSessionsResponse) Reset() {
 	*x = ListSessionsResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[62]
+	mi := &file_coord_v1_session_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5750,7 +5871,7 @@ func (x *ListSessionsResponse) String() string {
 func (*ListSessionsResponse) ProtoMessage() {}
 
 func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[62]
+	mi := &file_coord_v1_session_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5763,7 +5884,7 @@ func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsResponse.ProtoReflect.Descriptor instead.
 func (*ListSessionsResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{62}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ListSessionsResponse) GetIndex() uint64 {
@@ -5804,7 +5925,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_coord_v1_session_proto_msgTypes[63]
+	mi := &file_coord_v1_session_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5816,7 +5937,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[63]
+	mi := &file_coord_v1_session_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5829,7 +5950,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{63}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Session) GetSessionId() uint64 {
@@ -5891,7 +6012,7 @@ type RevokeSessionRequest struct {
 
 func (x *RevokeSessionRequest) Reset() {
 	*x = RevokeSessionRequest{}
-	mi := &file_coord_v1_session_proto_msgTypes[64]
+	mi := &file_coord_v1_session_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5903,7 +6024,7 @@ func (x *RevokeSessionRequest) String() string {
 func (*RevokeSessionRequest) ProtoMessage() {}
 
 func (x *RevokeSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[64]
+	mi := &file_coord_v1_session_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5916,7 +6037,7 @@ func (x *RevokeSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeSessionRequest.ProtoReflect.Descriptor instead.
 func (*RevokeSessionRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{64}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *RevokeSessionRequest) GetSessionId() uint64 {
@@ -5941,7 +6062,7 @@ type RevokeSessionResponse struct {
 
 func (x *RevokeSessionResponse) Reset() {
 	*x = RevokeSessionResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[65]
+	mi := &file_coord_v1_session_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5953,7 +6074,7 @@ func (x *RevokeSessionResponse) String() string {
 func (*RevokeSessionResponse) ProtoMessage() {}
 
 func (x *RevokeSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[65]
+	mi := &file_coord_v1_session_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5966,7 +6087,7 @@ func (x *RevokeSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeSessionResponse.ProtoReflect.Descriptor instead.
 func (*RevokeSessionResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{65}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{66}
 }
 
 var File_coord_v1_session_proto protoreflect.FileDescriptor
@@ -6021,7 +6142,8 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\x04last\x18\x02 \x01(\x04R\x04last\"]\n" +
 	"\x03Ops\x12\x1e\n" +
 	"\x03ops\x18\x01 \x03(\v2\f.coord.v1.OpR\x03ops\x126\n" +
-	"\facknowledged\x18\x02 \x03(\v2\x12.coord.v1.SeqRangeR\facknowledged\"\xd4\t\n" +
+	"\facknowledged\x18\x02 \x03(\v2\x12.coord.v1.SeqRangeR\facknowledged\"\x84\n" +
+	"\n" +
 	"\x02Op\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12$\n" +
 	"\x04wait\x18\x02 \x01(\v2\x0e.coord.v1.WaitH\x00R\x04wait\x12!\n" +
@@ -6050,8 +6172,9 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\x04nack\x18\x17 \x01(\v2\x0e.coord.v1.NackH\x00R\x04nack\x12D\n" +
 	"\x10set_retry_policy\x18\x18 \x01(\v2\x18.coord.v1.SetRetryPolicyH\x00R\x0esetRetryPolicy\x12-\n" +
 	"\aredrive\x18\x19 \x01(\v2\x11.coord.v1.RedriveH\x00R\aredrive\x12\x12\n" +
-	"\x03key\x18\x1a \x01(\fH\x00R\x03keyB\x04\n" +
-	"\x02op\"\x8b\x03\n" +
+	"\x03key\x18\x1a \x01(\fH\x00R\x03key\x12.\n" +
+	"\bsend_all\x18\x1b \x01(\v2\x11.coord.v1.SendAllH\x00R\asendAllB\x04\n" +
+	"\x02op\"\xa3\x03\n" +
 	"\x03Arm\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -6066,7 +6189,8 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	" \x01(\tR\x05codec\x12\x1c\n" +
 	"\tdelegated\x18\v \x01(\bR\tdelegated\x12-\n" +
 	"\x06bucket\x18\f \x01(\v2\x15.coord.v1.TokenBucketR\x06bucket\x12/\n" +
-	"\x05delay\x18\r \x01(\v2\x19.google.protobuf.DurationR\x05delay\"7\n" +
+	"\x05delay\x18\r \x01(\v2\x19.google.protobuf.DurationR\x05delay\x12\x16\n" +
+	"\x06notify\x18\x0e \x01(\bR\x06notify\"7\n" +
 	"\vTokenBucket\x12\x12\n" +
 	"\x04rate\x18\x01 \x01(\x01R\x04rate\x12\x14\n" +
 	"\x05burst\x18\x02 \x01(\x03R\x05burst\"\x89\x04\n" +
@@ -6166,7 +6290,14 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"DeadLetter\x12\x18\n" +
 	"\achannel\x18\x01 \x01(\tR\achannel\x12\x1a\n" +
 	"\battempts\x18\x02 \x01(\x03R\battempts\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"T\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xb8\x01\n" +
+	"\aSendAll\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\bcapacity\x18\x02 \x01(\x03R\bcapacity\x12\x14\n" +
+	"\x05codec\x18\x03 \x01(\tR\x05codec\x12\x1a\n" +
+	"\belements\x18\x04 \x03(\fR\belements\x12\x1a\n" +
+	"\bpriority\x18\x05 \x01(\x11R\bpriority\x12/\n" +
+	"\x05delay\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x05delay\"T\n" +
 	"\fCloseChannel\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bcapacity\x18\x02 \x01(\x03R\bcapacity\x12\x14\n" +
@@ -6485,7 +6616,7 @@ func file_coord_v1_session_proto_rawDescGZIP() []byte {
 }
 
 var file_coord_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
-var file_coord_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
+var file_coord_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
 var file_coord_v1_session_proto_goTypes = []any{
 	(Reason)(0),                   // 0: coord.v1.Reason
 	(Kind)(0),                     // 1: coord.v1.Kind
@@ -6532,40 +6663,41 @@ var file_coord_v1_session_proto_goTypes = []any{
 	(*SetRetryPolicy)(nil),        // 42: coord.v1.SetRetryPolicy
 	(*Redrive)(nil),               // 43: coord.v1.Redrive
 	(*DeadLetter)(nil),            // 44: coord.v1.DeadLetter
-	(*CloseChannel)(nil),          // 45: coord.v1.CloseChannel
-	(*CondWait)(nil),              // 46: coord.v1.CondWait
-	(*Signal)(nil),                // 47: coord.v1.Signal
-	(*MapOp)(nil),                 // 48: coord.v1.MapOp
-	(*Delete)(nil),                // 49: coord.v1.Delete
-	(*Describe)(nil),              // 50: coord.v1.Describe
-	(*Noop)(nil),                  // 51: coord.v1.Noop
-	(*Leave)(nil),                 // 52: coord.v1.Leave
-	(*AttachResponse)(nil),        // 53: coord.v1.AttachResponse
-	(*Attached)(nil),              // 54: coord.v1.Attached
-	(*Outcomes)(nil),              // 55: coord.v1.Outcomes
-	(*Outcome)(nil),               // 56: coord.v1.Outcome
-	(*MapEntries)(nil),            // 57: coord.v1.MapEntries
-	(*MapEntry)(nil),              // 58: coord.v1.MapEntry
-	(*CycleWait)(nil),             // 59: coord.v1.CycleWait
-	(*Ref)(nil),                   // 60: coord.v1.Ref
-	(*Description)(nil),           // 61: coord.v1.Description
-	(*Party)(nil),                 // 62: coord.v1.Party
-	(*RenewRequest)(nil),          // 63: coord.v1.RenewRequest
-	(*Lease)(nil),                 // 64: coord.v1.Lease
-	(*RenewResponse)(nil),         // 65: coord.v1.RenewResponse
-	(*OpenSessionRequest)(nil),    // 66: coord.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),   // 67: coord.v1.OpenSessionResponse
-	(*CloseSessionRequest)(nil),   // 68: coord.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),  // 69: coord.v1.CloseSessionResponse
-	(*CancelCallRequest)(nil),     // 70: coord.v1.CancelCallRequest
-	(*CancelCallResponse)(nil),    // 71: coord.v1.CancelCallResponse
-	(*ListSessionsRequest)(nil),   // 72: coord.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),  // 73: coord.v1.ListSessionsResponse
-	(*Session)(nil),               // 74: coord.v1.Session
-	(*RevokeSessionRequest)(nil),  // 75: coord.v1.RevokeSessionRequest
-	(*RevokeSessionResponse)(nil), // 76: coord.v1.RevokeSessionResponse
-	nil,                           // 77: coord.v1.Who.MetadataEntry
-	(*durationpb.Duration)(nil),   // 78: google.protobuf.Duration
+	(*SendAll)(nil),               // 45: coord.v1.SendAll
+	(*CloseChannel)(nil),          // 46: coord.v1.CloseChannel
+	(*CondWait)(nil),              // 47: coord.v1.CondWait
+	(*Signal)(nil),                // 48: coord.v1.Signal
+	(*MapOp)(nil),                 // 49: coord.v1.MapOp
+	(*Delete)(nil),                // 50: coord.v1.Delete
+	(*Describe)(nil),              // 51: coord.v1.Describe
+	(*Noop)(nil),                  // 52: coord.v1.Noop
+	(*Leave)(nil),                 // 53: coord.v1.Leave
+	(*AttachResponse)(nil),        // 54: coord.v1.AttachResponse
+	(*Attached)(nil),              // 55: coord.v1.Attached
+	(*Outcomes)(nil),              // 56: coord.v1.Outcomes
+	(*Outcome)(nil),               // 57: coord.v1.Outcome
+	(*MapEntries)(nil),            // 58: coord.v1.MapEntries
+	(*MapEntry)(nil),              // 59: coord.v1.MapEntry
+	(*CycleWait)(nil),             // 60: coord.v1.CycleWait
+	(*Ref)(nil),                   // 61: coord.v1.Ref
+	(*Description)(nil),           // 62: coord.v1.Description
+	(*Party)(nil),                 // 63: coord.v1.Party
+	(*RenewRequest)(nil),          // 64: coord.v1.RenewRequest
+	(*Lease)(nil),                 // 65: coord.v1.Lease
+	(*RenewResponse)(nil),         // 66: coord.v1.RenewResponse
+	(*OpenSessionRequest)(nil),    // 67: coord.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),   // 68: coord.v1.OpenSessionResponse
+	(*CloseSessionRequest)(nil),   // 69: coord.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),  // 70: coord.v1.CloseSessionResponse
+	(*CancelCallRequest)(nil),     // 71: coord.v1.CancelCallRequest
+	(*CancelCallResponse)(nil),    // 72: coord.v1.CancelCallResponse
+	(*ListSessionsRequest)(nil),   // 73: coord.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),  // 74: coord.v1.ListSessionsResponse
+	(*Session)(nil),               // 75: coord.v1.Session
+	(*RevokeSessionRequest)(nil),  // 76: coord.v1.RevokeSessionRequest
+	(*RevokeSessionResponse)(nil), // 77: coord.v1.RevokeSessionResponse
+	nil,                           // 78: coord.v1.Who.MetadataEntry
+	(*durationpb.Duration)(nil),   // 79: google.protobuf.Duration
 }
 var file_coord_v1_session_proto_depIdxs = []int32{
 	13,  // 0: coord.v1.CheckKeysResponse.checks:type_name -> coord.v1.KeyCheck
@@ -6574,28 +6706,28 @@ var file_coord_v1_session_proto_depIdxs = []int32{
 	18,  // 3: coord.v1.AttachRequest.attach:type_name -> coord.v1.Attach
 	21,  // 4: coord.v1.AttachRequest.ops:type_name -> coord.v1.Ops
 	20,  // 5: coord.v1.Attach.wanted:type_name -> coord.v1.SeqRange
-	78,  // 6: coord.v1.Attach.ttl:type_name -> google.protobuf.Duration
+	79,  // 6: coord.v1.Attach.ttl:type_name -> google.protobuf.Duration
 	19,  // 7: coord.v1.Attach.who:type_name -> coord.v1.Who
-	77,  // 8: coord.v1.Who.metadata:type_name -> coord.v1.Who.MetadataEntry
+	78,  // 8: coord.v1.Who.metadata:type_name -> coord.v1.Who.MetadataEntry
 	22,  // 9: coord.v1.Ops.ops:type_name -> coord.v1.Op
 	20,  // 10: coord.v1.Ops.acknowledged:type_name -> coord.v1.SeqRange
 	25,  // 11: coord.v1.Op.wait:type_name -> coord.v1.Wait
 	27,  // 12: coord.v1.Op.end:type_name -> coord.v1.End
 	28,  // 13: coord.v1.Op.release:type_name -> coord.v1.Release
 	33,  // 14: coord.v1.Op.resize:type_name -> coord.v1.Resize
-	50,  // 15: coord.v1.Op.describe:type_name -> coord.v1.Describe
-	51,  // 16: coord.v1.Op.noop:type_name -> coord.v1.Noop
-	52,  // 17: coord.v1.Op.leave:type_name -> coord.v1.Leave
+	51,  // 15: coord.v1.Op.describe:type_name -> coord.v1.Describe
+	52,  // 16: coord.v1.Op.noop:type_name -> coord.v1.Noop
+	53,  // 17: coord.v1.Op.leave:type_name -> coord.v1.Leave
 	35,  // 18: coord.v1.Op.proclaim:type_name -> coord.v1.Proclaim
 	36,  // 19: coord.v1.Op.transfer:type_name -> coord.v1.Transfer
 	37,  // 20: coord.v1.Op.add:type_name -> coord.v1.Add
 	38,  // 21: coord.v1.Op.complete:type_name -> coord.v1.Complete
 	39,  // 22: coord.v1.Op.acknowledge:type_name -> coord.v1.Acknowledge
-	45,  // 23: coord.v1.Op.close_channel:type_name -> coord.v1.CloseChannel
-	46,  // 24: coord.v1.Op.cond_wait:type_name -> coord.v1.CondWait
-	47,  // 25: coord.v1.Op.signal:type_name -> coord.v1.Signal
-	48,  // 26: coord.v1.Op.map_op:type_name -> coord.v1.MapOp
-	49,  // 27: coord.v1.Op.delete:type_name -> coord.v1.Delete
+	46,  // 23: coord.v1.Op.close_channel:type_name -> coord.v1.CloseChannel
+	47,  // 24: coord.v1.Op.cond_wait:type_name -> coord.v1.CondWait
+	48,  // 25: coord.v1.Op.signal:type_name -> coord.v1.Signal
+	49,  // 26: coord.v1.Op.map_op:type_name -> coord.v1.MapOp
+	50,  // 27: coord.v1.Op.delete:type_name -> coord.v1.Delete
 	34,  // 28: coord.v1.Op.resize_channel:type_name -> coord.v1.ResizeChannel
 	31,  // 29: coord.v1.Op.require_version:type_name -> coord.v1.RequireVersion
 	32,  // 30: coord.v1.Op.limiter_op:type_name -> coord.v1.LimiterOp
@@ -6603,96 +6735,98 @@ var file_coord_v1_session_proto_depIdxs = []int32{
 	40,  // 32: coord.v1.Op.nack:type_name -> coord.v1.Nack
 	42,  // 33: coord.v1.Op.set_retry_policy:type_name -> coord.v1.SetRetryPolicy
 	43,  // 34: coord.v1.Op.redrive:type_name -> coord.v1.Redrive
-	1,   // 35: coord.v1.Arm.kind:type_name -> coord.v1.Kind
-	2,   // 36: coord.v1.Arm.side:type_name -> coord.v1.Side
-	24,  // 37: coord.v1.Arm.bucket:type_name -> coord.v1.TokenBucket
-	78,  // 38: coord.v1.Arm.delay:type_name -> google.protobuf.Duration
-	23,  // 39: coord.v1.Wait.arms:type_name -> coord.v1.Arm
-	3,   // 40: coord.v1.Wait.commit:type_name -> coord.v1.Commit
-	78,  // 41: coord.v1.Wait.lock_delay:type_name -> google.protobuf.Duration
-	78,  // 42: coord.v1.Wait.wait_limit:type_name -> google.protobuf.Duration
-	26,  // 43: coord.v1.Wait.lineage:type_name -> coord.v1.NamedHold
-	78,  // 44: coord.v1.Wait.min_hold:type_name -> google.protobuf.Duration
-	78,  // 45: coord.v1.Wait.idle_timeout:type_name -> google.protobuf.Duration
-	4,   // 46: coord.v1.LimiterOp.verb:type_name -> coord.v1.LimiterVerb
-	24,  // 47: coord.v1.LimiterOp.bucket:type_name -> coord.v1.TokenBucket
-	5,   // 48: coord.v1.Complete.end:type_name -> coord.v1.OnceEnd
-	78,  // 49: coord.v1.Complete.keep:type_name -> google.protobuf.Duration
-	78,  // 50: coord.v1.RetryPolicy.backoff:type_name -> google.protobuf.Duration
-	78,  // 51: coord.v1.RetryPolicy.max_backoff:type_name -> google.protobuf.Duration
-	41,  // 52: coord.v1.SetRetryPolicy.policy:type_name -> coord.v1.RetryPolicy
-	78,  // 53: coord.v1.CondWait.wait_limit:type_name -> google.protobuf.Duration
-	26,  // 54: coord.v1.CondWait.lineage:type_name -> coord.v1.NamedHold
-	7,   // 55: coord.v1.MapOp.verb:type_name -> coord.v1.MapVerb
-	78,  // 56: coord.v1.MapOp.idle_timeout:type_name -> google.protobuf.Duration
-	1,   // 57: coord.v1.Delete.kind:type_name -> coord.v1.Kind
-	1,   // 58: coord.v1.Describe.kind:type_name -> coord.v1.Kind
-	54,  // 59: coord.v1.AttachResponse.attached:type_name -> coord.v1.Attached
-	55,  // 60: coord.v1.AttachResponse.outcomes:type_name -> coord.v1.Outcomes
-	56,  // 61: coord.v1.Attached.replaced:type_name -> coord.v1.Outcome
-	56,  // 62: coord.v1.Outcomes.outcomes:type_name -> coord.v1.Outcome
-	8,   // 63: coord.v1.Outcome.code:type_name -> coord.v1.Code
-	61,  // 64: coord.v1.Outcome.description:type_name -> coord.v1.Description
-	57,  // 65: coord.v1.Outcome.entries:type_name -> coord.v1.MapEntries
-	59,  // 66: coord.v1.Outcome.cycle:type_name -> coord.v1.CycleWait
-	30,  // 67: coord.v1.Outcome.slots:type_name -> coord.v1.SlotRange
-	44,  // 68: coord.v1.Outcome.dead_letter:type_name -> coord.v1.DeadLetter
-	78,  // 69: coord.v1.Outcome.expires_in:type_name -> google.protobuf.Duration
-	58,  // 70: coord.v1.MapEntries.entries:type_name -> coord.v1.MapEntry
-	19,  // 71: coord.v1.CycleWait.who:type_name -> coord.v1.Who
-	60,  // 72: coord.v1.CycleWait.holds:type_name -> coord.v1.Ref
-	60,  // 73: coord.v1.CycleWait.wants:type_name -> coord.v1.Ref
-	1,   // 74: coord.v1.Ref.kind:type_name -> coord.v1.Kind
-	1,   // 75: coord.v1.Description.kind:type_name -> coord.v1.Kind
-	62,  // 76: coord.v1.Description.holders:type_name -> coord.v1.Party
-	62,  // 77: coord.v1.Description.waiters:type_name -> coord.v1.Party
-	9,   // 78: coord.v1.Description.state:type_name -> coord.v1.ObjectState
-	24,  // 79: coord.v1.Description.bucket:type_name -> coord.v1.TokenBucket
-	41,  // 80: coord.v1.Description.retry_policy:type_name -> coord.v1.RetryPolicy
-	44,  // 81: coord.v1.Description.dead_letters:type_name -> coord.v1.DeadLetter
-	78,  // 82: coord.v1.Description.due_in:type_name -> google.protobuf.Duration
-	19,  // 83: coord.v1.Party.who:type_name -> coord.v1.Who
-	78,  // 84: coord.v1.Party.for:type_name -> google.protobuf.Duration
-	78,  // 85: coord.v1.Party.delayed:type_name -> google.protobuf.Duration
-	78,  // 86: coord.v1.Party.renewed:type_name -> google.protobuf.Duration
-	78,  // 87: coord.v1.Party.ttl:type_name -> google.protobuf.Duration
-	2,   // 88: coord.v1.Party.side:type_name -> coord.v1.Side
-	30,  // 89: coord.v1.Party.slots:type_name -> coord.v1.SlotRange
-	64,  // 90: coord.v1.RenewRequest.leases:type_name -> coord.v1.Lease
-	10,  // 91: coord.v1.RenewResponse.renewals:type_name -> coord.v1.Renewal
-	78,  // 92: coord.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
-	19,  // 93: coord.v1.OpenSessionRequest.who:type_name -> coord.v1.Who
-	64,  // 94: coord.v1.OpenSessionResponse.lease:type_name -> coord.v1.Lease
-	78,  // 95: coord.v1.OpenSessionResponse.ttl:type_name -> google.protobuf.Duration
-	64,  // 96: coord.v1.CloseSessionRequest.lease:type_name -> coord.v1.Lease
-	64,  // 97: coord.v1.CancelCallRequest.lease:type_name -> coord.v1.Lease
-	74,  // 98: coord.v1.ListSessionsResponse.sessions:type_name -> coord.v1.Session
-	19,  // 99: coord.v1.Session.who:type_name -> coord.v1.Who
-	78,  // 100: coord.v1.Session.ttl:type_name -> google.protobuf.Duration
-	78,  // 101: coord.v1.Session.remaining:type_name -> google.protobuf.Duration
-	17,  // 102: coord.v1.SessionService.Attach:input_type -> coord.v1.AttachRequest
-	14,  // 103: coord.v1.SessionService.AttachMany:input_type -> coord.v1.AttachManyRequest
-	63,  // 104: coord.v1.SessionService.Renew:input_type -> coord.v1.RenewRequest
-	66,  // 105: coord.v1.SessionService.OpenSession:input_type -> coord.v1.OpenSessionRequest
-	68,  // 106: coord.v1.SessionService.CloseSession:input_type -> coord.v1.CloseSessionRequest
-	70,  // 107: coord.v1.SessionService.CancelCall:input_type -> coord.v1.CancelCallRequest
-	72,  // 108: coord.v1.SessionService.ListSessions:input_type -> coord.v1.ListSessionsRequest
-	75,  // 109: coord.v1.SessionService.RevokeSession:input_type -> coord.v1.RevokeSessionRequest
-	11,  // 110: coord.v1.SessionService.CheckKeys:input_type -> coord.v1.CheckKeysRequest
-	53,  // 111: coord.v1.SessionService.Attach:output_type -> coord.v1.AttachResponse
-	15,  // 112: coord.v1.SessionService.AttachMany:output_type -> coord.v1.AttachManyResponse
-	65,  // 113: coord.v1.SessionService.Renew:output_type -> coord.v1.RenewResponse
-	67,  // 114: coord.v1.SessionService.OpenSession:output_type -> coord.v1.OpenSessionResponse
-	69,  // 115: coord.v1.SessionService.CloseSession:output_type -> coord.v1.CloseSessionResponse
-	71,  // 116: coord.v1.SessionService.CancelCall:output_type -> coord.v1.CancelCallResponse
-	73,  // 117: coord.v1.SessionService.ListSessions:output_type -> coord.v1.ListSessionsResponse
-	76,  // 118: coord.v1.SessionService.RevokeSession:output_type -> coord.v1.RevokeSessionResponse
-	12,  // 119: coord.v1.SessionService.CheckKeys:output_type -> coord.v1.CheckKeysResponse
-	111, // [111:120] is the sub-list for method output_type
-	102, // [102:111] is the sub-list for method input_type
-	102, // [102:102] is the sub-list for extension type_name
-	102, // [102:102] is the sub-list for extension extendee
-	0,   // [0:102] is the sub-list for field type_name
+	45,  // 35: coord.v1.Op.send_all:type_name -> coord.v1.SendAll
+	1,   // 36: coord.v1.Arm.kind:type_name -> coord.v1.Kind
+	2,   // 37: coord.v1.Arm.side:type_name -> coord.v1.Side
+	24,  // 38: coord.v1.Arm.bucket:type_name -> coord.v1.TokenBucket
+	79,  // 39: coord.v1.Arm.delay:type_name -> google.protobuf.Duration
+	23,  // 40: coord.v1.Wait.arms:type_name -> coord.v1.Arm
+	3,   // 41: coord.v1.Wait.commit:type_name -> coord.v1.Commit
+	79,  // 42: coord.v1.Wait.lock_delay:type_name -> google.protobuf.Duration
+	79,  // 43: coord.v1.Wait.wait_limit:type_name -> google.protobuf.Duration
+	26,  // 44: coord.v1.Wait.lineage:type_name -> coord.v1.NamedHold
+	79,  // 45: coord.v1.Wait.min_hold:type_name -> google.protobuf.Duration
+	79,  // 46: coord.v1.Wait.idle_timeout:type_name -> google.protobuf.Duration
+	4,   // 47: coord.v1.LimiterOp.verb:type_name -> coord.v1.LimiterVerb
+	24,  // 48: coord.v1.LimiterOp.bucket:type_name -> coord.v1.TokenBucket
+	5,   // 49: coord.v1.Complete.end:type_name -> coord.v1.OnceEnd
+	79,  // 50: coord.v1.Complete.keep:type_name -> google.protobuf.Duration
+	79,  // 51: coord.v1.RetryPolicy.backoff:type_name -> google.protobuf.Duration
+	79,  // 52: coord.v1.RetryPolicy.max_backoff:type_name -> google.protobuf.Duration
+	41,  // 53: coord.v1.SetRetryPolicy.policy:type_name -> coord.v1.RetryPolicy
+	79,  // 54: coord.v1.SendAll.delay:type_name -> google.protobuf.Duration
+	79,  // 55: coord.v1.CondWait.wait_limit:type_name -> google.protobuf.Duration
+	26,  // 56: coord.v1.CondWait.lineage:type_name -> coord.v1.NamedHold
+	7,   // 57: coord.v1.MapOp.verb:type_name -> coord.v1.MapVerb
+	79,  // 58: coord.v1.MapOp.idle_timeout:type_name -> google.protobuf.Duration
+	1,   // 59: coord.v1.Delete.kind:type_name -> coord.v1.Kind
+	1,   // 60: coord.v1.Describe.kind:type_name -> coord.v1.Kind
+	55,  // 61: coord.v1.AttachResponse.attached:type_name -> coord.v1.Attached
+	56,  // 62: coord.v1.AttachResponse.outcomes:type_name -> coord.v1.Outcomes
+	57,  // 63: coord.v1.Attached.replaced:type_name -> coord.v1.Outcome
+	57,  // 64: coord.v1.Outcomes.outcomes:type_name -> coord.v1.Outcome
+	8,   // 65: coord.v1.Outcome.code:type_name -> coord.v1.Code
+	62,  // 66: coord.v1.Outcome.description:type_name -> coord.v1.Description
+	58,  // 67: coord.v1.Outcome.entries:type_name -> coord.v1.MapEntries
+	60,  // 68: coord.v1.Outcome.cycle:type_name -> coord.v1.CycleWait
+	30,  // 69: coord.v1.Outcome.slots:type_name -> coord.v1.SlotRange
+	44,  // 70: coord.v1.Outcome.dead_letter:type_name -> coord.v1.DeadLetter
+	79,  // 71: coord.v1.Outcome.expires_in:type_name -> google.protobuf.Duration
+	59,  // 72: coord.v1.MapEntries.entries:type_name -> coord.v1.MapEntry
+	19,  // 73: coord.v1.CycleWait.who:type_name -> coord.v1.Who
+	61,  // 74: coord.v1.CycleWait.holds:type_name -> coord.v1.Ref
+	61,  // 75: coord.v1.CycleWait.wants:type_name -> coord.v1.Ref
+	1,   // 76: coord.v1.Ref.kind:type_name -> coord.v1.Kind
+	1,   // 77: coord.v1.Description.kind:type_name -> coord.v1.Kind
+	63,  // 78: coord.v1.Description.holders:type_name -> coord.v1.Party
+	63,  // 79: coord.v1.Description.waiters:type_name -> coord.v1.Party
+	9,   // 80: coord.v1.Description.state:type_name -> coord.v1.ObjectState
+	24,  // 81: coord.v1.Description.bucket:type_name -> coord.v1.TokenBucket
+	41,  // 82: coord.v1.Description.retry_policy:type_name -> coord.v1.RetryPolicy
+	44,  // 83: coord.v1.Description.dead_letters:type_name -> coord.v1.DeadLetter
+	79,  // 84: coord.v1.Description.due_in:type_name -> google.protobuf.Duration
+	19,  // 85: coord.v1.Party.who:type_name -> coord.v1.Who
+	79,  // 86: coord.v1.Party.for:type_name -> google.protobuf.Duration
+	79,  // 87: coord.v1.Party.delayed:type_name -> google.protobuf.Duration
+	79,  // 88: coord.v1.Party.renewed:type_name -> google.protobuf.Duration
+	79,  // 89: coord.v1.Party.ttl:type_name -> google.protobuf.Duration
+	2,   // 90: coord.v1.Party.side:type_name -> coord.v1.Side
+	30,  // 91: coord.v1.Party.slots:type_name -> coord.v1.SlotRange
+	65,  // 92: coord.v1.RenewRequest.leases:type_name -> coord.v1.Lease
+	10,  // 93: coord.v1.RenewResponse.renewals:type_name -> coord.v1.Renewal
+	79,  // 94: coord.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	19,  // 95: coord.v1.OpenSessionRequest.who:type_name -> coord.v1.Who
+	65,  // 96: coord.v1.OpenSessionResponse.lease:type_name -> coord.v1.Lease
+	79,  // 97: coord.v1.OpenSessionResponse.ttl:type_name -> google.protobuf.Duration
+	65,  // 98: coord.v1.CloseSessionRequest.lease:type_name -> coord.v1.Lease
+	65,  // 99: coord.v1.CancelCallRequest.lease:type_name -> coord.v1.Lease
+	75,  // 100: coord.v1.ListSessionsResponse.sessions:type_name -> coord.v1.Session
+	19,  // 101: coord.v1.Session.who:type_name -> coord.v1.Who
+	79,  // 102: coord.v1.Session.ttl:type_name -> google.protobuf.Duration
+	79,  // 103: coord.v1.Session.remaining:type_name -> google.protobuf.Duration
+	17,  // 104: coord.v1.SessionService.Attach:input_type -> coord.v1.AttachRequest
+	14,  // 105: coord.v1.SessionService.AttachMany:input_type -> coord.v1.AttachManyRequest
+	64,  // 106: coord.v1.SessionService.Renew:input_type -> coord.v1.RenewRequest
+	67,  // 107: coord.v1.SessionService.OpenSession:input_type -> coord.v1.OpenSessionRequest
+	69,  // 108: coord.v1.SessionService.CloseSession:input_type -> coord.v1.CloseSessionRequest
+	71,  // 109: coord.v1.SessionService.CancelCall:input_type -> coord.v1.CancelCallRequest
+	73,  // 110: coord.v1.SessionService.ListSessions:input_type -> coord.v1.ListSessionsRequest
+	76,  // 111: coord.v1.SessionService.RevokeSession:input_type -> coord.v1.RevokeSessionRequest
+	11,  // 112: coord.v1.SessionService.CheckKeys:input_type -> coord.v1.CheckKeysRequest
+	54,  // 113: coord.v1.SessionService.Attach:output_type -> coord.v1.AttachResponse
+	15,  // 114: coord.v1.SessionService.AttachMany:output_type -> coord.v1.AttachManyResponse
+	66,  // 115: coord.v1.SessionService.Renew:output_type -> coord.v1.RenewResponse
+	68,  // 116: coord.v1.SessionService.OpenSession:output_type -> coord.v1.OpenSessionResponse
+	70,  // 117: coord.v1.SessionService.CloseSession:output_type -> coord.v1.CloseSessionResponse
+	72,  // 118: coord.v1.SessionService.CancelCall:output_type -> coord.v1.CancelCallResponse
+	74,  // 119: coord.v1.SessionService.ListSessions:output_type -> coord.v1.ListSessionsResponse
+	77,  // 120: coord.v1.SessionService.RevokeSession:output_type -> coord.v1.RevokeSessionResponse
+	12,  // 121: coord.v1.SessionService.CheckKeys:output_type -> coord.v1.CheckKeysResponse
+	113, // [113:122] is the sub-list for method output_type
+	104, // [104:113] is the sub-list for method input_type
+	104, // [104:104] is the sub-list for extension type_name
+	104, // [104:104] is the sub-list for extension extendee
+	0,   // [0:104] is the sub-list for field type_name
 }
 
 func init() { file_coord_v1_session_proto_init() }
@@ -6730,9 +6864,10 @@ func file_coord_v1_session_proto_init() {
 		(*Op_SetRetryPolicy)(nil),
 		(*Op_Redrive)(nil),
 		(*Op_Key)(nil),
+		(*Op_SendAll)(nil),
 	}
 	file_coord_v1_session_proto_msgTypes[21].OneofWrappers = []any{}
-	file_coord_v1_session_proto_msgTypes[42].OneofWrappers = []any{
+	file_coord_v1_session_proto_msgTypes[43].OneofWrappers = []any{
 		(*AttachResponse_Attached)(nil),
 		(*AttachResponse_Outcomes)(nil),
 	}
@@ -6742,7 +6877,7 @@ func file_coord_v1_session_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coord_v1_session_proto_rawDesc), len(file_coord_v1_session_proto_rawDesc)),
 			NumEnums:      11,
-			NumMessages:   67,
+			NumMessages:   68,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

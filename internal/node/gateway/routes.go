@@ -98,6 +98,7 @@ func postPaths() map[string]string {
 		"/v1/elections:resign":        v1.ElectionService_Resign_FullMethodName,
 		"/v1/elections:transfer":      v1.ElectionService_TransferLeadership_FullMethodName,
 		"/v1/channels:send":           v1.ChannelService_Send_FullMethodName,
+		"/v1/channels:sendall":        v1.ChannelService_SendAll_FullMethodName,
 		"/v1/channels:receive":        v1.ChannelService_Receive_FullMethodName,
 		"/v1/channels:acknowledge":    v1.ChannelService_Acknowledge_FullMethodName,
 		"/v1/channels:giveback":       v1.ChannelService_GiveBack_FullMethodName,

@@ -202,6 +202,7 @@ func objectMethods() map[string]MethodRule {
 		coordv1.ElectionService_GetLeader_FullMethodName:          namedObject(rights.Read, core.Election),
 
 		coordv1.ChannelService_Send_FullMethodName:           acquire(core.Channel),
+		coordv1.ChannelService_SendAll_FullMethodName:        acquire(core.Channel),
 		coordv1.ChannelService_Receive_FullMethodName:        acquire(core.Channel),
 		coordv1.ChannelService_Acknowledge_FullMethodName:    neverLimited(),
 		coordv1.ChannelService_GiveBack_FullMethodName:       neverLimited(),
