@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -36,6 +37,10 @@ type Config struct {
 
 	// Size, if not nil, returns the total size of the stores in bytes. It is used by Engine.Stats.
 	Size func() int64
+
+	// Free, if not nil, returns the free space on the stores' disk in bytes, or 0 if it is unknown. The
+	// Engine postpones snapshots only while Free reports ample space.
+	Free func() int64
 
 	// Bootstrap is the initial cluster configuration, which must be the same on every node. It is
 	// ignored if the stores already contain data.
@@ -70,13 +75,19 @@ type Config struct {
 	// The engine takes a snapshot when the log has grown by SnapshotEntries (default 16,384) or
 	// SnapshotBytes (default 128 MiB). The size is checked after every entry. The entry count is
 	// checked every SnapshotInterval (default 30 s), with up to 100% jitter added to the interval.
-	//
-	// TrailingEntries (default 4,096) is the number of entries to retain after a snapshot. These
-	// entries let slightly lagging followers catch up from the log.
+	// If Free is set, both thresholds grow with the state. See "Disk use" in the package documentation.
 	SnapshotEntries  uint64
 	SnapshotBytes    int64
 	SnapshotInterval time.Duration
-	TrailingEntries  uint64
+
+	// After a snapshot, the engine retains the newest entries up to TrailingEntries (default 4,096) or
+	// TrailingBytes (default 64 MiB), whichever is reached first. These entries let slightly lagging
+	// followers catch up from the log. The last entry is retained regardless of its size.
+	TrailingEntries uint64
+	TrailingBytes   int64
+
+	// CacheBytes limits the size of the newest entries that are kept in memory. The default is 8 MiB.
+	CacheBytes int64
 }
 
 // withDefaults returns c with zero values replaced.
@@ -93,6 +104,8 @@ func (c Config) withDefaults() Config {
 	setDefault(&c.SnapshotBytes, 128<<20)
 	setDefault(&c.SnapshotInterval, 30*time.Second)
 	setDefault(&c.TrailingEntries, 4<<10)
+	setDefault(&c.TrailingBytes, 64<<20)
+	setDefault(&c.CacheBytes, 8<<20)
 	return c
 }
 
@@ -120,6 +133,9 @@ func (c Config) validate() error {
 	if c.StallLimit < stallSteps {
 		errs = append(errs, fmt.Errorf("invalid StallLimit %v", c.StallLimit))
 	}
+	if c.TrailingBytes < 0 || c.CacheBytes < 0 {
+		errs = append(errs, errors.New("TrailingBytes and CacheBytes must not be negative"))
+	}
 	if _, ok := c.Transport.(raft.WithPreVote); c.Transport != nil && !ok {
 		errs = append(errs, errors.New("Transport does not support pre-votes"))
 	}
@@ -145,8 +161,8 @@ func (c Config) raft() *raft.Config {
 	r.LeaderLeaseTimeout = c.LeaseTimeout
 	r.CommitTimeout = c.CommitTimeout
 	r.MaxAppendEntries = maxAppendEntries
-	r.BatchApplyCh = true // so that an append whose caller gave up does not delay the next
-	r.SnapshotThreshold = c.SnapshotEntries
+	r.BatchApplyCh = true                // so that an append whose caller gave up does not delay the next
+	r.SnapshotThreshold = math.MaxUint64 // see Engine.takeSnapshots
 	r.SnapshotInterval = c.SnapshotInterval
 	r.TrailingLogs = c.TrailingEntries
 	r.ShutdownOnRemove = false // the process decides what to do when its node is removed

@@ -22,7 +22,7 @@ import (
 )
 
 // keptSnapshots is the number of snapshots on disk. A node starts only from the newest one. The one
-// before it is for manual recovery if the newest is damaged.
+// before it is for manual recovery if the newest is damaged. It is deleted when the next snapshot begins.
 const keptSnapshots = 2
 
 // A Disk holds a node's persistent Raft state in a directory. It uses raft-wal for the log store and

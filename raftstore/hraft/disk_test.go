@@ -61,7 +61,8 @@ func TestDiskLastIndex(t *testing.T) {
 type diskCluster struct {
 	t         testing.TB
 	dir       string
-	timeout   time.Duration // of heartbeats and elections; 0 for the default
+	timeout   time.Duration       // of heartbeats and elections; 0 for the default
+	tune      func(*hraft.Config) // may be nil
 	addresses []string
 	engines   []*hraft.Engine
 	disks     []*hraft.Disk
@@ -117,7 +118,7 @@ func (c *diskCluster) Start(i int, m raftstore.Machine) (raftstore.Engine, error
 	if err != nil {
 		return nil, err
 	}
-	c.engines[i], err = hraft.Open(hraft.Config{
+	cfg := hraft.Config{
 		LocalID:          host(i),
 		Machine:          m,
 		Stream:           tcpLayer{l},
@@ -131,7 +132,11 @@ func (c *diskCluster) Start(i int, m raftstore.Machine) (raftstore.Engine, error
 		ElectionTimeout:  c.timeout,
 		LeaseTimeout:     c.timeout,
 		StallLimit:       time.Minute, // other tests use the same disk
-	})
+	}
+	if c.tune != nil {
+		c.tune(&cfg)
+	}
+	c.engines[i], err = hraft.Open(cfg)
 	return c.engines[i], err
 }
 

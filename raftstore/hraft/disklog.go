@@ -101,8 +101,7 @@ func (d *diskLog) lowerEndMark(from uint64) error {
 
 // verify checks the log when it is opened: together with the newest snapshot it reaches as far as the
 // endMark says, without a gap, and every entry matches its checksum. It takes 10 µs for each entry and
-// 2 ms for each megabyte in the page cache, which is up to half a second for the longest log that
-// normally exists between two snapshots.
+// 2 ms for each megabyte in the page cache, and reads one entry at a time.
 func (d *diskLog) verify() error {
 	first, err := d.FirstIndex()
 	if err != nil {

@@ -5,7 +5,7 @@
 // against them by wrapping the transport and every store:
 //
 //	Engine.Append ─► raft ─┬─ transport      checkedTransport ─► raft.NetworkTransport ─► trackedStream
-//	                       ├─ log store      overlappedLog ─► failStopLog ─► checksumLog ─► cachedLog ─► diskLog (raft-wal)
+//	                       ├─ log store      lazyLog ─► overlappedLog ─► failStopLog ─► checksumLog ─► cachedLog ─► diskLog (raft-wal)
 //	                       ├─ stable store   timedStable ─► failStopStable ─► voteStore ─► raft-wal
 //	                       ├─ snapshot store positionedStore ─► snapshotFileStore ─► raft's files
 //	                       └─ state machine  fsm ─► raftstore.Machine
@@ -145,7 +145,46 @@
 //     (TestBootstrapCutShort).
 //   - The log cache limits the number of entries but not their size. Guard: cachedLog
 //     (TestCacheBounds).
+//   - Requests and the apply queue are not limited by size either. Guards: lazyLog and sendInParts
+//     (TestCatchUpInSmallRequests*).
+//   - Neither is the log that remains after a snapshot. Guard: limitTrailing (TestTrailingBytes*).
+//   - A leader deletes the entries that a follower needs after installing a snapshot. Guard:
+//     installTracker (TestInstallUnderContinuousWrites*).
 //   - Deleted entries can still be read. Guard: cachedLog (TestCacheOnDisk).
+//
+// # Disk use
+//
+// The peak size of a [Disk] is
+//
+//	2*S + max(TrailingBytes, W) + max(L, W) + 2*64 MiB
+//
+// The terms are as follows. BenchmarkDiskUse measures their sum.
+//
+//   - S is the size of a snapshot. The disk has the latest one, and either its predecessor or the one
+//     being written or received. Add a third S in two cases: a follower receives a snapshot while
+//     writing its own, or a leader is still sending a snapshot that it has deleted.
+//   - L is the log growth that triggers a snapshot. On a tight disk, it is Config.SnapshotBytes.
+//   - W is the log growth while a snapshot is written. It is negligible for locks, but approaches S if
+//     clients write as fast as the disk allows. Appends never wait for a snapshot. Instead, the snapshot
+//     is no longer throttled once W reaches L/2, or L/16 on a tight disk.
+//   - The log consists of preallocated 64 MiB segments, of which the first and last are partly unused.
+//
+// A disk is tight unless Config.Free reports at least 3*(S + log growth) + 256 MiB. With that much
+// space, snapshots are postponed, and the space is checked again as the log grows:
+//
+//   - L is max(SnapshotBytes, S), and Config.SnapshotEntries applies per 64 MiB of S. A state of constant
+//     size then costs about two bytes written per byte stored. To keep restarts fast, this postponement
+//     ends once the new entries have taken 10 s to apply.
+//   - While a follower installs a snapshot and catches up, the leader's L is four times as large, and
+//     the number of entries is ignored.
+//
+// On any disk, no snapshot begins while a [raftstore.Loader] is loading.
+//
+// # Memory use
+//
+// The Engine's buffers do not grow with the log or the state (BenchmarkCatchUp). They consist of
+// Config.CacheBytes, about 10 MiB for raft's apply queue, and about 3 MiB per follower that is catching
+// up. Snapshots are streamed. However, the Machine holds both the old and the new state during an install.
 //
 // # Slow disks and large snapshots
 //

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"reflect"
 	"sync"
 	"sync/atomic"
@@ -47,14 +48,16 @@ type Engine struct {
 	// Each of these channels holds one value, which wakes the goroutine that reads it.
 	observations chan raft.Observation // the leadership may have changed
 	progress     chan struct{}         // this node may have caught up
-	snapshotDue  chan struct{}
-	connClosed   chan struct{} // another node has closed a connection; its process may have ended
+	logGrew      chan struct{}         // a snapshot may be due
+	snapshotDue  chan struct{}         // the latest snapshot is unreadable
+	connClosed   chan struct{}         // another node has closed a connection; its process may have ended
 
 	dead    atomic.Pointer[deadLeader] // the last one that was found, or nil
 	isAhead chan struct{}              // a node that wants to replace it lacks entries that this one has
 
-	bytesSinceSnapshot atomic.Int64  // size of the entries applied since the last snapshot
-	committed          atomic.Uint64 // the last entry that a leader has reported as committed
+	snapshotSize atomic.Int64  // of the latest snapshot, when needsSnapshot last looked
+	wasLoading   bool          // the Machine was loading after the previous entry; only checkLogSize uses it
+	committed    atomic.Uint64 // the last entry that a leader has reported as committed
 
 	cancel     context.CancelFunc // stops the goroutines of background
 	background sync.WaitGroup
@@ -90,6 +93,7 @@ func Open(cfg Config) (*Engine, error) {
 		timeouts:     newAdaptiveTimeouts(cfg),
 		observations: make(chan raft.Observation, 1),
 		progress:     make(chan struct{}, 1),
+		logGrew:      make(chan struct{}, 1),
 		snapshotDue:  make(chan struct{}, 1),
 		connClosed:   make(chan struct{}, 1),
 		isAhead:      make(chan struct{}, 1),
@@ -101,7 +105,7 @@ func Open(cfg Config) (*Engine, error) {
 		e.cfg.Transport = newTransport(stream, cfg.rpcTimeout(), cfg.Logger)
 	}
 	e.fsm = newFSM(cfg.Machine, e.failure)
-	e.fsm.onApplied, e.fsm.unthrottled = e.onApplied, e.closeStarted
+	e.fsm.onApplied, e.fsm.isUrgent, e.fsm.unthrottled = e.onApplied, e.snapshotIsUrgent, e.closeStarted
 	if err := e.start(); err != nil {
 		return nil, fmt.Errorf("open raft: %w", err)
 	}
@@ -110,7 +114,7 @@ func Open(cfg Config) (*Engine, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	e.cancel = cancel
 	e.background.Go(func() { e.updateState(ctx) })
-	e.background.Go(func() { e.snapshotBySize(ctx) })
+	e.background.Go(func() { e.takeSnapshots(ctx) })
 	if cfg.Stream != nil {
 		e.background.Go(func() { e.replaceDeadLeaders(ctx) })
 	}
@@ -124,7 +128,7 @@ func (e *Engine) start() (err error) {
 			_ = closeTransport(e.cfg.Transport) // err is the more important error
 		}
 	}()
-	cached, err := newCachedLog(e.cfg.LogStore, cacheEntries, cacheBytes)
+	cached, err := newCachedLog(e.cfg.LogStore, cacheEntries, int(min(e.cfg.CacheBytes, math.MaxInt)))
 	if err != nil {
 		return err
 	}
@@ -132,6 +136,7 @@ func (e *Engine) start() (err error) {
 	if err := bootstrap(e.cfg, log); err != nil {
 		return err
 	}
+	e.fsm.log, e.fsm.onPersisted = log, func() { e.limitTrailing(cached) }
 	unreadable := newFailure() // raft does not return the reason if it cannot restore a snapshot at its start
 	e.fsm.onUnreadable = unreadable.report
 	snapshots := positionedStore{e.cfg.SnapshotStore, func(err error) {
@@ -144,7 +149,7 @@ func (e *Engine) start() (err error) {
 	w := storeWriter{e.failure, e.cfg.StallLimit, &e.writes, e.toleratesStall}
 	e.log = newOverlappedLog(failStopLog{log, w}, e.failure, e.numVoters)
 	e.transport = newCheckedTransport(e.cfg.Transport, e.log, e.timeouts, e.onAppendEntries)
-	if err := e.startRaft(e.log, timedStable{failStopStable{e.cfg.StableStore, w}, e.timeouts}, snapshots); err != nil {
+	if err := e.startRaft(lazyLog{e.log}, timedStable{failStopStable{e.cfg.StableStore, w}, e.timeouts}, snapshots); err != nil {
 		e.log.close()
 		if reason := unreadable.get(); reason != nil {
 			err = fmt.Errorf("%w: %w", err, reason)
@@ -226,8 +231,8 @@ func (e *Engine) Append(ctx context.Context, data []byte) (uint64, []any, error)
 	return future.Index(), applied.results, nil
 }
 
-// Snapshot implements [raftstore.Engine]. Log compaction retains the number of entries set by
-// Config.TrailingEntries.
+// Snapshot implements [raftstore.Engine]. Log compaction retains the entries allowed by
+// Config.TrailingEntries and Config.TrailingBytes.
 func (e *Engine) Snapshot(ctx context.Context) error {
 	err := e.await(ctx, func() raft.Future {
 		// raft.Snapshot itself blocks while another snapshot is taken.

@@ -167,7 +167,8 @@ const (
 type throttledWriter struct {
 	w           io.Writer
 	unthrottled <-chan struct{}
-	busySince   time.Time // when the last rest ended
+	isUrgent    func() bool // if not nil, reports whether to skip a rest
+	busySince   time.Time   // when the last rest ended
 }
 
 // Write implements [io.Writer].
@@ -175,6 +176,9 @@ func (p *throttledWriter) Write(b []byte) (int, error) {
 	n, err := p.w.Write(b)
 	if err != nil {
 		return n, err // raft adds the context
+	}
+	if p.isUrgent != nil && p.isUrgent() {
+		return n, nil
 	}
 	rest := time.NewTimer(min(restFactor*time.Since(p.busySince), maxRest))
 	defer rest.Stop()

@@ -12,6 +12,7 @@ import (
 
 	"coordd.dev/internal/failpoint"
 	"coordd.dev/raftstore"
+	"coordd.dev/raftstore/internal/trigger"
 )
 
 // A position identifies a log entry.
@@ -24,9 +25,12 @@ type position struct{ index, term uint64 }
 // them as applied. As a result, even an idle cluster can include those entries in a snapshot.
 type fsm struct {
 	machine      raftstore.Machine
+	log          raft.LogStore // has the data that lazyLog omits
 	failure      *failure
 	onApplied    func(int64)     // called with the size of the applied entries
 	unthrottled  <-chan struct{} // closed when snapshots must be written at full speed
+	isUrgent     func() bool     // see throttledWriter
+	onPersisted  func()          // called after a snapshot is written, before raft compacts the log
 	onUnreadable func(error)     // called if a snapshot cannot be restored
 
 	// finishing is a semaphore that blocks Restore while raft finalizes a local snapshot. Without it,
@@ -34,12 +38,16 @@ type fsm struct {
 	finishing chan struct{}
 	restores  atomic.Uint64 // number of Restore calls
 
-	mu   sync.Mutex
-	last position // the last entry that was applied or skipped
+	mu    sync.Mutex
+	last  position       // the last entry that was applied or skipped
+	grown trigger.Growth // since a snapshot was last started or restored
 }
 
 func newFSM(machine raftstore.Machine, f *failure) *fsm {
-	return &fsm{machine: machine, failure: f, onApplied: func(int64) {}, onUnreadable: func(error) {}, finishing: make(chan struct{}, 1)}
+	return &fsm{
+		machine: machine, failure: f, finishing: make(chan struct{}, 1),
+		onApplied: func(int64) {}, onPersisted: func() {}, onUnreadable: func(error) {},
+	}
 }
 
 // An applyResult carries the outcome of applying an entry back to Engine.Append.
@@ -54,11 +62,28 @@ func (f *fsm) position() position {
 	return f.last
 }
 
-func (f *fsm) setPosition(last position, size int64) {
+func (f *fsm) growth() trigger.Growth {
 	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.grown
+}
+
+// advance records that the entries up to last were applied.
+func (f *fsm) advance(last position, size int64, took time.Duration) {
+	f.mu.Lock()
+	f.grown.Entries += last.index - f.last.index
+	f.grown.Bytes += size
+	f.grown.ApplyTime += took
 	f.last = last
 	f.mu.Unlock()
 	f.onApplied(size)
+}
+
+// resetGrowth records that the current state is that of a snapshot at the given position.
+func (f *fsm) resetGrowth(at position) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.last, f.grown = at, trigger.Growth{}
 }
 
 // Apply implements [raft.FSM].
@@ -67,21 +92,26 @@ func (f *fsm) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l})[0] }
 // ApplyBatch implements [raft.BatchingFSM]. Once the node has failed, it applies no more entries.
 func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	results := make([]any, len(logs))
-	var size int64
+	size, began := int64(0), time.Now()
 	for i, l := range logs {
-		size += int64(len(l.Data))
 		if l.Type != raft.LogCommand {
 			continue
+		}
+		// The entry is still in the log, because raft deletes it only after a snapshot includes it.
+		loaded, err := loadEntry(f.log, l)
+		if err != nil {
+			f.failure.report(err)
 		}
 		if err := f.failure.get(); err != nil {
 			results[i] = applyResult{err: err}
 			continue
 		}
-		results[i] = f.apply(l)
+		size += int64(len(loaded.Data))
+		results[i] = f.apply(loaded)
 	}
 	if f.failure.get() == nil {
 		last := logs[len(logs)-1]
-		f.setPosition(position{last.Index, last.Term}, size)
+		f.advance(position{last.Index, last.Term}, size, time.Since(began))
 	}
 	return results
 }
@@ -111,8 +141,9 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 		return nil, err
 	}
 	if raftstore.IsLoading(f.machine) {
-		return nil, raft.ErrNothingNewToSnapshot // raft asks again after its interval
+		return nil, raft.ErrNothingNewToSnapshot // Engine.takeSnapshots retries after the load
 	}
+	f.resetGrowth(f.position())
 	return &machineSnapshot{fsm: f, state: f.machine.Snapshot(), restores: f.restores.Load()}, nil
 }
 
@@ -135,7 +166,8 @@ func (f *fsm) Restore(source io.ReadCloser) error {
 		return err
 	}
 	failpoint.Here(failpoint.SnapshotRestored)
-	f.setPosition(at, 0)
+	f.resetGrowth(at)
+	f.onApplied(0)
 	return nil
 }
 
@@ -155,13 +187,14 @@ type machineSnapshot struct {
 // Persist implements [raft.FSMSnapshot]. It leaves the sink open, because raft closes the sink on
 // success and cancels it on failure.
 func (s *machineSnapshot) Persist(sink raft.SnapshotSink) error {
-	w := newFrameWriter(&throttledWriter{w: sink, unthrottled: s.fsm.unthrottled, busySince: time.Now()})
+	w := newFrameWriter(&throttledWriter{w: sink, unthrottled: s.fsm.unthrottled, isUrgent: s.fsm.isUrgent, busySince: time.Now()})
 	if err := s.state.Persist(w); err != nil {
 		return fmt.Errorf("persist snapshot: %w", err)
 	}
 	if err := w.finish(); err != nil {
 		return fmt.Errorf("persist snapshot: %w", err)
 	}
+	s.fsm.onPersisted()
 	s.fsm.finishing <- struct{}{}
 	s.written = true
 	if s.fsm.restores.Load() != s.restores {

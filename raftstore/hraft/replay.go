@@ -23,6 +23,7 @@ func Replay(disk *Disk, machine raftstore.Machine) (index, term uint64, err erro
 	f := newFSM(machine, failure)
 	f.onUnreadable = failure.report
 	log, snapshots := checksumLog{disk.LogStore}, positionedStore{disk.SnapshotStore, failure.report}
+	f.log = log
 	if err := deleteStaleLog(log, snapshots); err != nil {
 		return 0, 0, fmt.Errorf("replay: %w", err)
 	}

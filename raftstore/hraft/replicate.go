@@ -19,7 +19,8 @@ const (
 	minResendPause = time.Millisecond
 	maxResendPause = 100 * time.Millisecond
 
-	// These limits bound the size of a request to a follower that is far behind.
+	// These limits bound the size of a request to a follower that is far behind. The last entry may
+	// exceed catchUpBytes.
 	catchUpEntries = 4 << 10
 	catchUpBytes   = 1 << 20
 )
@@ -46,7 +47,7 @@ func (t *checkedTransport) AppendEntries(id raft.ServerID, address raft.ServerAd
 	if !t.awaitRemoval(id, a) {
 		return errNotCommitted
 	}
-	err := t.send(to, a, r)
+	err := t.sendInParts(to, a, r)
 	if err != nil && r.Term == 0 { // no response: even an error response carries a term
 		// If this method returns an error, raft backs off for up to 10 s, even if the follower
 		// recovers sooner (fault 17). To avoid that delay, probe the follower with empty requests
@@ -70,7 +71,12 @@ func (t *checkedTransport) InstallSnapshot(id raft.ServerID, address raft.Server
 	if !leadsIn(t.state.raft, a.Term) { // the snapshot may be of a later term, see send
 		return errDeposed
 	}
+	t.installs.begin()
 	err := t.Transport.InstallSnapshot(id, address, a, r, data)
+	t.installs.end(err == nil && r.Success)
+	if file, ok := data.(io.Closer); ok {
+		_ = file.Close() // probing can take days, and an open file occupies the disk even after it is deleted
+	}
 	if err == nil {
 		return nil
 	}
@@ -105,6 +111,53 @@ func (t *checkedTransport) send(to raft.Server, a *raft.AppendEntriesRequest, r 
 	err := t.Transport.AppendEntries(to.ID, to.Address, a, r)
 	if err == nil {
 		t.leases.follower(to.ID, a.Term).renew()
+	}
+	return err
+}
+
+// sendInParts is like send, but loads the data that lazyLog has omitted, and sends about catchUpBytes
+// at a time. If a part other than the first fails, it shortens a.Entries to those that the follower
+// has stored, and reports success.
+func (t *checkedTransport) sendInParts(to raft.Server, a *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
+	part := *a
+	if err := t.sendPart(to, &part, r); err != nil || !r.Success {
+		return err
+	}
+	sent := len(part.Entries)
+	for sent < len(a.Entries) {
+		next, previous := *a, a.Entries[sent-1]
+		next.PrevLogEntry, next.PrevLogTerm, next.Entries = previous.Index, previous.Term, a.Entries[sent:]
+		next.LeaderCommitIndex = t.state.raft.CommitIndex() // catchUpTracker needs a current value in each request
+		var response raft.AppendEntriesResponse
+		if t.sendPart(to, &next, &response) != nil || !response.Success {
+			break
+		}
+		sent += len(next.Entries)
+	}
+	a.Entries = a.Entries[:sent]
+	return nil
+}
+
+// sendPart replaces a.Entries with the prefix that fits in one request, and sends it.
+func (t *checkedTransport) sendPart(to raft.Server, a *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
+	if slices.ContainsFunc(a.Entries, lacksData) {
+		all := a.Entries
+		a.Entries = nil
+		for i, size := 0, 0; i < len(all) && size < catchUpBytes; i++ {
+			l, err := loadEntry(t.log, all[i])
+			if err != nil {
+				break // the entry is gone, which raft notices when it prepares the next request
+			}
+			a.Entries, size = append(a.Entries, l), size+len(l.Data)
+		}
+		if len(a.Entries) == 0 {
+			*r = raft.AppendEntriesResponse{}
+			return raft.ErrLogNotFound
+		}
+	}
+	err := t.send(to, a, r)
+	if err == nil && r.Success && a.PrevLogEntry+uint64(len(a.Entries)) < a.LeaderCommitIndex {
+		t.installs.progress()
 	}
 	return err
 }
@@ -190,15 +243,22 @@ func (t *checkedTransport) repeat(term uint64, done func() bool) bool {
 // extend adds more entries to a request that raft has capped at maxAppendEntries. Larger requests let
 // a follower catch up faster, because each request costs one disk sync.
 //
-// Raising maxAppendEntries instead would have two drawbacks: the request's size in bytes would be
-// unbounded, and raft would allocate a larger slice for every commit.
+// Raising maxAppendEntries instead would lengthen raft's apply queue, and raft would allocate a larger
+// slice for every commit.
 func (t *checkedTransport) extend(a *raft.AppendEntriesRequest) {
 	if len(a.Entries) < maxAppendEntries {
 		return
 	}
 	size := 0
-	for _, l := range a.Entries {
-		size += len(l.Data)
+	for i, l := range a.Entries {
+		loaded, err := loadEntry(t.log, l)
+		if err != nil {
+			return
+		}
+		if size += len(loaded.Data); size >= catchUpBytes {
+			return
+		}
+		a.Entries[i] = loaded
 	}
 	for last := t.state.raft.LastIndex(); len(a.Entries) < catchUpEntries && size < catchUpBytes; {
 		next, l := a.Entries[len(a.Entries)-1].Index+1, new(raft.Log)

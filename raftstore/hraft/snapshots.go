@@ -125,6 +125,9 @@ type snapshotFileStore struct {
 func (s snapshotFileStore) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration,
 	configurationIndex uint64, trans raft.Transport,
 ) (raft.SnapshotSink, error) {
+	if err := s.removeOlder(); err != nil {
+		return nil, fmt.Errorf("remove older snapshot: %w", err)
+	}
 	sink, err := s.SnapshotStore.Create(version, index, term, configuration, configurationIndex, trans)
 	if err != nil {
 		return nil, err // raft adds the context
@@ -151,6 +154,24 @@ func (s snapshotFileStore) Create(version raft.SnapshotVersion, index, term uint
 		return nil, fmt.Errorf("create snapshot: %w", err)
 	}
 	return &syncingSink{SnapshotSink: sink, dir: dir, file: f}, nil
+}
+
+// removeOlder deletes all snapshots except the newest. raft would delete them only after the next one
+// is complete, which takes space for one more.
+func (s snapshotFileStore) removeOlder() error {
+	metas, err := s.List()
+	if err != nil || len(metas) < 2 {
+		return err
+	}
+	if err := durable.SyncDir(s.dir); err != nil { // a crash may have left the newest one's name unsynced
+		return err
+	}
+	for _, meta := range metas[1:] {
+		if err := os.RemoveAll(filepath.Join(s.dir, meta.ID)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // unfinishedSuffix ends the names of snapshots that are not complete.

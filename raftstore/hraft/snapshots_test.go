@@ -139,3 +139,25 @@ func TestOpenDiskRemovesUnfinishedSnapshots(t *testing.T) {
 		t.Errorf("the snapshots are %v, %v; want only the finished one", left, err)
 	}
 }
+
+// The disk never has more than two snapshots, including the one that is being written.
+func TestOlderSnapshotMakesRoom(t *testing.T) {
+	disk, first := createSink(t)
+	_, transport := raft.NewInmemTransport("")
+	var sink raft.SnapshotSink = first
+	for index := uint64(8); index <= 9; index++ {
+		err := sink.Close()
+		if err == nil {
+			sink, err = disk.SnapshotStore.Create(raft.SnapshotVersionMax, index, 3, raft.Configuration{}, 1, transport)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if metas, err := disk.SnapshotStore.List(); err != nil || len(metas) != 1 || metas[0].Index != 8 {
+		t.Errorf("got snapshots %v, %v, want only that at entry 8", metas, err)
+	}
+	if err := sink.Cancel(); err != nil {
+		t.Error(err)
+	}
+}

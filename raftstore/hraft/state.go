@@ -150,27 +150,7 @@ func (e *Engine) onApplied(size int64) {
 	if !e.catchUp.isCaughtUp() {
 		signal(e.progress)
 	}
-	if e.bytesSinceSnapshot.Add(size) >= e.cfg.SnapshotBytes && !raftstore.IsLoading(e.cfg.Machine) {
-		signal(e.snapshotDue)
-	}
-}
-
-// snapshotBySize takes a snapshot whenever the log has grown by SnapshotBytes. raft itself counts only
-// the entries.
-func (e *Engine) snapshotBySize(ctx context.Context) {
-	for {
-		select {
-		case <-e.snapshotDue:
-			e.bytesSinceSnapshot.Store(0)
-			if err := e.Snapshot(ctx); err != nil {
-				e.cfg.Logger.Warn("size-triggered snapshot failed", "error", err)
-			}
-		case <-e.failure.failed:
-			return
-		case <-ctx.Done():
-			return
-		}
-	}
+	e.checkLogSize(size)
 }
 
 // signal sends to a channel that holds one value, unless there is one already.

@@ -240,11 +240,8 @@ func withChecksums(logs []*raft.Log) []*raft.Log {
 	return out
 }
 
-// The limits of the cache. It has the newest entries, which the leader sends to its followers.
-const (
-	cacheEntries = 8 << 10
-	cacheBytes   = 64 << 20
-)
+// cacheEntries limits the number of cached entries. Config.CacheBytes limits their size.
+const cacheEntries = 8 << 10
 
 // A cachedLog keeps the newest entries of a log store in memory. raft.LogCache would limit only their
 // number, and so many of our batches can take gigabytes.

@@ -186,6 +186,16 @@ func (t raftTimeouts) apply(r *raft.Raft) {
 	_ = r.ReloadConfig(cfg) // extending valid timeouts keeps them in a valid order
 }
 
+// setTrailingLogs changes raft's TrailingLogs. raft can only reload all its settings together, so this
+// needs the same mutex as a change of the timeouts.
+func (a *adaptiveTimeouts) setTrailingLogs(n uint64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	cfg := a.raft.ReloadableConfig()
+	cfg.TrailingLogs = n
+	_ = a.raft.ReloadConfig(cfg) // every number is valid
+}
+
 // A timedStable backs off when this node is slow to store a term or a vote.
 type timedStable struct {
 	raft.StableStore

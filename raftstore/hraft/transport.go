@@ -48,6 +48,7 @@ type checkedTransport struct {
 	log             *overlappedLog
 	timeouts        *adaptiveTimeouts
 	leases          leaseTracker
+	installs        installTracker
 	state           raftState
 	fail            func(error)                            // stops this node
 	consents        func(*raft.RequestPreVoteRequest) bool // see isConsentRequest

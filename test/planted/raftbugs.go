@@ -104,6 +104,15 @@ func storeBugs() []bug {
 		{"raft-cache", "the log's cache has no limit for its size", tests + "TestCacheBounds", []edit{{
 			dir + "stores.go", "== uint64(len(c.ring)) || c.size+len(l.Data) > c.maxBytes)", "== uint64(len(c.ring)))",
 		}}},
+		{"raft-eager", "requests and the apply queue have no size limit", tests + "TestCatchUpInSmallRequests", []edit{{
+			dir + "lazy.go", "		l.Data = nil\n", "",
+		}}},
+		{"raft-trailing", "the log retained after a snapshot has no size limit", tests + "TestTrailingBytes", []edit{{
+			dir + "fsm.go", "	s.fsm.onPersisted()\n", "",
+		}}},
+		{"raft-reinstall", "a follower installs one snapshot after another", tests + "TestInstallUnderContinuousWrites", []edit{{
+			dir + "compaction.go", "if e.transport.installs.active() {", "if false {",
+		}}},
 		{"raft-deleted", "deleted entries can still be read", tests + "TestCacheOnDisk", []edit{{
 			dir + "stores.go", "	hit, gone := index >= c.first && index < c.next, index < c.firstStored\n", "	hit, gone := index >= c.first && index < c.next, index == 0\n",
 		}}},
@@ -190,7 +199,7 @@ func sendBugs() []bug {
 			file, "		return errDeposed\n	}\n	err := t.Transport.Append", "	}\n	err := t.Transport.Append",
 		}}},
 		{"raft-19-snapshot", "a deposed leader sends a snapshot of a later term", tests + "TestDeposedLeaderSendsNoSnapshot", []edit{{
-			file, "		return errDeposed\n	}\n	err := t.Transport.Install", "	}\n	err := t.Transport.Install",
+			file, "		return errDeposed\n	}\n	t.installs.begin", "	}\n	t.installs.begin",
 		}}},
 		{"raft-4-pipeline", "raft sends entries through its pipelines", tests + "TestLeaderSendsWhileItWrites", []edit{
 			{file, "AppendEntriesPipeline(raft.ServerID, raft.ServerAddress)", "AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress)"},
