@@ -28,6 +28,10 @@ type Config struct {
 	// Embedded is the etcd server embedded in coordd, or nil when using an external etcd cluster.
 	Embedded Embedded
 
+	// Free, if not nil, returns the free space on the embedded server's disk in bytes, or 0 if it is
+	// unknown. With Embedded, the snapshot thresholds grow only while Free reports ample space.
+	Free func() int64
+
 	Logger *slog.Logger // nil disables logging
 
 	// TTL is the duration of the leader's etcd lease, in whole seconds. If the leader crashes,
@@ -36,7 +40,8 @@ type Config struct {
 	TTL time.Duration
 
 	// The leader takes a snapshot when the log has grown by SnapshotEntries (default 16,384) or
-	// SnapshotBytes (default 128 MiB).
+	// SnapshotBytes (default 128 MiB). Both thresholds grow with the state, as long as etcd reports a
+	// quota and the next snapshot would leave half of it free.
 	//
 	// TrailingEntries (default 4,096) is the number of entries to retain after a snapshot. These
 	// entries let slightly lagging followers catch up from the log. The total size of the retained

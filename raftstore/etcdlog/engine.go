@@ -13,6 +13,7 @@ import (
 
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/internal/latest"
+	"coordd.dev/raftstore/internal/trigger"
 )
 
 var (
@@ -38,6 +39,7 @@ type Engine struct {
 	trouble atomic.Pointer[string] // the last error of etcd; nil while requests succeed
 	stats   atomic.Pointer[raftstore.Stats]
 	reached atomic.Uint64 // applied, for Stats
+	free    atomic.Int64  // the latest result of Config.Free
 
 	jobs      chan job // for the goroutine of run, while it leads
 	freshness *freshness
@@ -46,15 +48,9 @@ type Engine struct {
 
 	// The following fields belong to the goroutine of run.
 	applied  uint64          // the last entry that was applied
-	grown    growth          // of the log since the last snapshot
+	grown    trigger.Growth  // of the log since the last snapshot
 	trailing trailingEntries // the entries that stay in the log when it is truncated
 	removed  bool            // the leader removed this node from the members while it was running
-}
-
-// A growth is how much the log has grown. It decides when a snapshot is due.
-type growth struct {
-	entries uint64
-	bytes   int64
 }
 
 var _ raftstore.Engine = (*Engine)(nil)

@@ -203,7 +203,9 @@ func (e *Engine) apply(r record) ([]any, error) {
 	}
 	var results []any
 	if err == nil {
+		began := time.Now()
 		results, err = e.cfg.Machine.Apply(r.index, entry)
+		e.grown.ApplyTime += time.Since(began)
 	}
 	if err != nil {
 		err = fmt.Errorf("apply entry %d of term %d: %w", r.index, r.term, err)
@@ -217,8 +219,8 @@ func (e *Engine) apply(r record) ([]any, error) {
 func (e *Engine) recordApplied(r record) {
 	e.applied = r.index
 	e.reached.Store(r.index)
-	e.grown.entries++
-	e.grown.bytes += int64(len(r.data))
+	e.grown.Entries++
+	e.grown.Bytes += int64(len(r.data))
 	e.trailing.add(len(r.data))
 }
 

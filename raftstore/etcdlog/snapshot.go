@@ -10,6 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"coordd.dev/raftstore"
+	"coordd.dev/raftstore/internal/trigger"
 )
 
 // chunkSize is how much of a snapshot is stored in one key. An append waits at most until one chunk is
@@ -51,12 +52,28 @@ func (j *snapshotJob) finished() <-chan struct{} {
 	return j.done
 }
 
+// needsSnapshot reports whether to replace the latest snapshot, which has the given size.
+func (e *Engine) needsSnapshot(size int64) bool {
+	limits := trigger.Thresholds{Entries: e.cfg.SnapshotEntries, Bytes: e.cfg.SnapshotBytes}
+	if !limits.Reached(e.grown) || raftstore.IsLoading(e.cfg.Machine) {
+		return false
+	}
+	// The new entries count twice: they may enlarge the snapshot, and Stats may not include them yet.
+	return !limits.Premature(e.grown, size) || !e.hasRoom(size+2*e.grown.Bytes)
+}
+
+// hasRoom reports whether etcd can grow by size bytes and still leave half of its quota free, as well
+// as half of the free space on an embedded server's disk.
+func (e *Engine) hasRoom(size int64) bool {
+	s := e.Stats()
+	return s.Bytes+size <= s.EtcdQuota/2 && (e.cfg.Embedded == nil || size <= e.free.Load()/2)
+}
+
 // startSnapshot begins to write a snapshot if one is due or requested, unless one is being written
 // already.
 func (l *leader) startSnapshot(ctx context.Context) {
 	e := l.engine
-	due := (e.grown.entries >= e.cfg.SnapshotEntries || e.grown.bytes >= e.cfg.SnapshotBytes) && !raftstore.IsLoading(e.cfg.Machine)
-	if l.writing != nil || !due && len(l.snapshotWaiters) == 0 {
+	if l.writing != nil || !e.needsSnapshot(l.manifest.Bytes) && len(l.snapshotWaiters) == 0 {
 		return
 	}
 	if e.applied == l.manifest.Index {
@@ -64,7 +81,7 @@ func (l *leader) startSnapshot(ctx context.Context) {
 		l.snapshotWaiters = nil
 		return
 	}
-	e.grown = growth{}
+	e.grown = trigger.Growth{}
 	name := number(e.applied) + "-" + number(l.term) + "-" + number(l.snapshotsBegun)
 	l.snapshotsBegun++
 	j := &snapshotJob{
@@ -239,7 +256,7 @@ func (e *Engine) restore(ctx context.Context, m manifest) error {
 		e.fail(err)
 		return err
 	}
-	e.applied, e.grown = m.Index, growth{}
+	e.applied, e.grown = m.Index, trigger.Growth{}
 	e.reached.Store(m.Index)
 	e.trailing.clear() // there is a gap between the last entry and the next
 	return nil
