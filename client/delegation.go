@@ -164,6 +164,7 @@ func newDelegation(name string, cfg handleConfig) *delegation {
 	if cfg.delay > 0 || cfg.minHold > 0 {
 		return nil
 	}
+	cfg.wanted = false // only Lock and TryLock use delegation, and they return no Hold
 	d := &delegation{
 		plain: lockRequest(name, false, cfg), delegated: lockRequest(name, false, cfg),
 		unlockedAt: -time.Hour, // never unlocked

@@ -47,6 +47,7 @@ type handleConfig struct {
 	idleTimeout time.Duration
 	grace       time.Duration
 	hasGrace    bool
+	wanted      bool
 
 	maxWorkerBackoff *time.Duration // nil means the default
 }

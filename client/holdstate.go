@@ -37,6 +37,7 @@ type hold struct {
 	detached  bool          // being released by Cond.Wait; guarded by session.mu
 	kept      *keptHold     // nil unless a Mutex may retain the hold between Lock calls
 
+	wanted    chan struct{} // nil without WithWanted; set at the grant
 	spanEnded chan struct{} // nil unless the hold is traced
 
 	slots []*coordv1.SlotRange // semaphore slots, excluding those being released; guarded by session.mu

@@ -12,6 +12,10 @@ type Arm struct {
 	// an exclusive lock can be delegated.
 	Delegated bool
 
+	// Notify asks for a notification when another call requests the lock (rule F13). In a hold, it is
+	// cleared once that has happened.
+	Notify bool
+
 	N     int64  // semaphore permits or limiter tokens; 1 for all other kinds
 	Limit int64  // semaphore limit (0 uses the stored limit), channel capacity or limiter burst
 	Rate  Rate   // limiter refill rate

@@ -57,10 +57,11 @@ const (
 	flagCodec // a codec follows
 	flagDelegated
 	flagTimed // a rate and a delay follow
-	allFlags  = flagShared | flagValue | flagSend | flagRecv | flagAck | flagCodec | flagDelegated | flagTimed
+	flagNotify
+	allFlags = flagShared | flagValue | flagSend | flagRecv | flagAck | flagCodec | flagDelegated | flagTimed | flagNotify
 )
 
-func (a Arm) flags() (f uint8) {
+func (a Arm) flags() (f uint16) {
 	if a.Shared {
 		f |= flagShared
 	}
@@ -80,6 +81,9 @@ func (a Arm) flags() (f uint8) {
 	if a.Codec != "" {
 		f |= flagCodec
 	}
+	if a.Notify {
+		f |= flagNotify
+	}
 	if a.Delegated {
 		f |= flagDelegated
 	}
@@ -92,7 +96,7 @@ func (a Arm) flags() (f uint8) {
 func decodeArm(d *wire.Decoder) Arm {
 	a := Arm{On: DecodeObject(d)}
 	f := d.Uint(allFlags)
-	a.Shared, a.Ack, a.Delegated = f&flagShared != 0, f&flagAck != 0, f&flagDelegated != 0
+	a.Shared, a.Ack, a.Delegated, a.Notify = f&flagShared != 0, f&flagAck != 0, f&flagDelegated != 0, f&flagNotify != 0
 	switch f & (flagSend | flagRecv) {
 	case flagSend:
 		a.Side = SideSend

@@ -5,7 +5,7 @@ func delegationBugs() []bug {
 	const machine, pure, tests = "internal/core/machine/", "internal/core/clientsession/", "client "
 	return []bug{
 		{"delegation-granted", "a lock is delegated although other calls wait for it", simulation, []edit{{
-			machine + "grant.go", "	if wanted {\n		granted[0].Delegated = false\n	}\n", "",
+			machine + "grant.go", "	if wanted {\n		granted[0].Delegated, granted[0].Notify = false, false\n	}\n", "",
 		}}},
 		{"delegation-signal", "a signal makes a call wait for a delegated lock without withdrawing the delegation", simulation, []edit{{
 			machine + "conds.go", "		m.withdraw(w.Arms)\n", "",

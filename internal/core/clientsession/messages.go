@@ -30,7 +30,7 @@ const (
 	Recalled                    // an operator wants the hold back: the user has to stop its work and call End
 	Lost                        // the hold is lost, or a change had no effect because its target hold was lost first
 	Unknown                     // the change may or may not have taken effect; final
-	Withdrawn                   // only in an Event: the hold is no longer delegated, because another client is waiting
+	Withdrawn                   // only in an Event: another call has requested a hold that was granted with Delegated
 	Numbered                    // only in an Event: a hold that was granted without slots has them now
 )
 
@@ -50,7 +50,7 @@ const (
 type Event struct {
 	Call          CallID
 	Status        Status
-	Delegated     bool   // for Granted: the client may keep the hold while the program is not using it
+	Delegated     bool   // for Granted: Withdrawn follows when another call requests the lock (rules F3 and F13)
 	Reason        Reason // for Lost
 	InLostSession bool   // for Done and Refused: the call was applied in a session that has since been lost
 	Body          any

@@ -17,7 +17,7 @@ func (m *Machine) checkFeatures(id core.ID, op *Wait) (core.Code, int64) {
 	switch {
 	case m.version < versionOfExactLimits && slices.ContainsFunc(op.Arms, receives) && m.resultsFull(id.Session):
 		return core.Full, session.MaxDataBytes
-	case !m.mayDelegate(id, op):
+	case !m.mayDelegate(id, op), !m.mayNotify(id, op):
 		return core.Invalid, 0
 	case slices.ContainsFunc(op.Arms, isCond):
 		return core.Invalid, 0 // must go through condWait, which releases the associated lock

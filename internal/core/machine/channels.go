@@ -28,14 +28,15 @@ func (m *Machine) rendezvousPeer(id core.ID, a *core.Arm) (peer core.ID, w waitq
 }
 
 // rendezvous commits an arm together with an arm of the first waiter on the opposite side. This is
-// how a channel without a buffer passes an element from a sender to a receiver.
+// how a channel without a buffer passes an element from a sender to a receiver. It delivers the
+// waiter's result, and returns the arm's.
 //
 // It is enough to try the heads of the queues. When a call comes that can meet a waiter, it does so
 // at once. So if calls wait on both sides of such a channel, they are all the same call, a select
 // that sends and receives, which meets the next call that comes. The exception is a channel that is
 // created while calls wait for it: then the heads are tried until one side is empty or one waiter
 // remains.
-func (m *Machine) rendezvous(id core.ID, w *waitqueue.Waiter, arm int, parked bool) {
+func (m *Machine) rendezvous(id core.ID, w *waitqueue.Waiter, arm int) core.Result {
 	a := w.Arms[arm]
 	peerID, peer, ok := m.rendezvousPeer(id, &a)
 	if !ok {
@@ -48,7 +49,7 @@ func (m *Machine) rendezvous(id core.ID, w *waitqueue.Waiter, arm int, parked bo
 	result := channels.Commit(id, a, w.Priority, &b)
 	peerResult := channels.Commit(peerID, b, peer.Priority, &a)
 	m.deliver(peerID, &peer, peerArm, peerResult, true)
-	m.deliver(id, w, arm, result, parked)
+	return result
 }
 
 // channelCreated must be called when an op may have created a channel. Calls that accept any

@@ -166,8 +166,11 @@ func (c *checker) holds() {
 			if a.Delegated && (len(h.Arms) > 1 || !isDelegable(a) || h.Options.Get().Delay > 0 || c.m.sessions.Unary(id.Session)) {
 				c.failf(9, "hold %v is delegated against rule F2: %+v", id, a)
 			}
-			if n := c.m.queues.NumArmsOn(a.On); a.Delegated && n > 0 {
-				c.failf(9, "hold %v is delegated, but %d calls wait for %v", id, n, a.On)
+			if a.Notify && (len(h.Arms) > 1 || !isDelegable(a) || a.Delegated) {
+				c.failf(9, "hold %v asks for a notification against rule F13: %+v", id, a)
+			}
+			if n := c.m.queues.NumArmsOn(a.On); notifies(&a) && n > 0 {
+				c.failf(9, "hold %v is delegated or awaits a notification, but %d calls wait for %v", id, n, a.On)
 			}
 			c.held[a.On] = append(c.held[a.On], heldArm{id, a, h.Token})
 			alone = alone || c.m.isExclusive(a)

@@ -189,6 +189,8 @@ func (v *HashReport) Majority() (hash uint64, ok bool) {
 type Op struct {
 	Seq       core.Seq
 	Type      OpType
+	Unused    bool           // for OpEnd: the program never saw Target's grant
+	Permanent bool           // for OpNack: dead-letter the element without further attempts
 	Wait      Wait           // for OpWait and OpCondWait
 	Target    core.Seq       // the call whose wait or hold the op applies to
 	N         int64          // meaning depends on Type
@@ -198,14 +200,13 @@ type Op struct {
 	NewLeader core.SessionID // for OpTransfer: the session of the new leader
 	MapOp     *table.Op      // for OpMap
 	KeyOp     *keyop.Op      // for OpKey
+	Batch     *Batch         // for OpSendAll
 
 	LimiterOp   *LimiterOp        // for OpLimiter
 	Policy      *core.RetryPolicy // for OpSetPolicy
 	Slots       []int64           // for OpReleaseSlots
 	Keep        int64             // for OpComplete: how long to keep the result, in nanoseconds; 0 means forever
 	IdleTimeout int64             // for OpWait and OpMap: applies to newly created semaphores or maps, in nanoseconds; 0 for none
-	Unused      bool              // for OpEnd: the program never saw Target's grant
-	Permanent   bool              // for OpNack: dead-letter the element without further attempts
 }
 
 // An OpType identifies what an op does. The values appear in the log and must never be reordered.
@@ -238,6 +239,8 @@ const (
 	OpRedrive      // return up to N dead letters from the channel named Value to the channel On
 
 	OpKey // take, extend, read or free keys of a Redis client
+
+	OpSendAll // send as many elements of Batch as possible without waiting
 )
 
 // A Wait is a request to acquire one or more objects (rules D1 to D6).

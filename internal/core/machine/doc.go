@@ -35,7 +35,7 @@
 //	quotas.go, cleanup.go   per-client usage and operator cleanups; idle.go deletes unused objects
 //	sessions.go, unary.go   sessions with and without a stream
 //	semaphores.go, maps.go  ops specific to one kind of object; see also channels.go, retries.go,
-//	                        conds.go, elections.go, latches.go and limiters.go
+//	                        sendall.go, conds.go, elections.go, latches.go and limiters.go
 //	keyplan.go, keys.go     planning and executing ops on Redis keys
 //	delegate.go             uncontended locks that a client keeps between uses
 //	deadlock*.go            deadlock detection and its graphs
@@ -219,6 +219,14 @@
 // different shards, which could give a key two owners at once. To prevent this, the semaphore cannot
 // be deleted or resized while any shard is held or has an unexpired lock-delay.
 //
+// # Rules: bulk sends
+//
+// E14. OpSendAll sends the elements of a batch in order, and stops at the first one that would have to
+// wait or is rejected. Each element obeys the rules of an ordinary send, and waiting receivers are
+// served after each one. The number of elements sent is the call's stored result, so a retry sends
+// nothing. Pipelining ordinary sends would not guarantee a prefix: one could be rejected while a later
+// one succeeds.
+//
 // # Rules: delegation
 //
 // F2. A client can request a delegated lock. When the program unlocks it, the client may leave the
@@ -231,6 +239,11 @@
 // delegated flag. These results are also resent whenever a client reattaches, so the notification
 // survives a broken stream or a leader change. Each notification identifies a specific hold, so a
 // delayed notification cannot affect a later hold.
+//
+// F13. An arm with Notify gets the notification of rule F3 for an otherwise ordinary hold. The client
+// never leaves such a hold idle, so it can have a lock-delay or minimum hold time, and can come from a
+// select. The arm must request an exclusive lock outside a LockAll, and its session must have a stream.
+// Read locks are excluded because one request would have to scan all readers (rule H4).
 //
 // Package clientsession documents the remaining F rules, which cover how a client manages an idle
 // hold.
@@ -393,7 +406,7 @@
 // J8. No session's renewal time is in the future. No session has outlived its lease, unless more than
 // MaxEndsPerEntry sessions expired at the same time.
 //
-// J9. A delegated lock has no waiters. Every delegated arm satisfies rule F2.
+// J9. A lock whose hold is Delegated or Notify has no waiters, and that hold satisfies rule F2 or F13.
 //
 // J10. Derived timers, indexes, counters, usage and hashes match the values recomputed from the
 // records. All state that is no longer needed has been discarded. The last entry's changes have

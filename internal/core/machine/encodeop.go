@@ -63,6 +63,8 @@ func appendOp(b []byte, op *Op) []byte {
 		return op.Policy.Append(wire.AppendString(wire.AppendInt(op.On.Append(b), op.N), op.Codec))
 	case OpRedrive:
 		return wire.AppendInt(wire.AppendString(op.On.Append(b), op.Value), op.N)
+	case OpSendAll:
+		return appendBatch(b, op.Batch)
 	case OpKey:
 		return op.KeyOp.Append(b)
 	case OpNoop, OpLeave:
@@ -175,6 +177,8 @@ func decodeOp(d *wire.Decoder, op *Op) {
 		op.On, op.N, op.Codec, op.Policy = core.DecodeObject(d), d.Int(), d.String(), new(core.DecodeRetryPolicy(d))
 	case OpRedrive:
 		op.On, op.Value, op.N = core.DecodeObject(d), d.String(), d.Int()
+	case OpSendAll:
+		op.Batch = decodeBatch(d)
 	case OpKey:
 		op.KeyOp = keyop.DecodeOp(d)
 	case OpNoop, OpLeave:
@@ -229,4 +233,22 @@ func decodeLimiterOp(d *wire.Decoder) *LimiterOp {
 		op.NewBurst = new(d.Int())
 	}
 	return op
+}
+
+func appendBatch(b []byte, batch *Batch) []byte {
+	b = wire.AppendString(wire.AppendInt(wire.AppendString(b, batch.Channel), batch.Capacity), batch.Codec)
+	b = wire.AppendInt(wire.AppendInt(b, batch.Priority), batch.After)
+	b = wire.AppendUint(b, uint64(len(batch.Elements)))
+	for _, e := range batch.Elements {
+		b = wire.AppendString(b, e)
+	}
+	return b
+}
+
+func decodeBatch(d *wire.Decoder) *Batch {
+	b := &Batch{Channel: d.String(), Capacity: d.Int(), Codec: d.String(), Priority: d.Int32(), After: d.Int()}
+	for n := d.Len(); n > 0 && !d.Failed(); n-- {
+		b.Elements = append(b.Elements, d.String())
+	}
+	return b
 }

@@ -32,7 +32,7 @@ type Event struct {
 	Request     string // request id, if the session has no stream
 	Code        core.Code
 	Token       core.Token
-	Delegated   bool // for Granted: the client may keep the lock while the program is not using it
+	Delegated   bool // for Granted: the arm is Delegated or Notify, and no other call has requested the lock
 	Arm         int  // index of the granted arm
 	Value       int64
 	Data        string       // a received element, a map value or a once's result; see also answerLimit

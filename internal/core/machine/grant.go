@@ -140,7 +140,7 @@ func (m *Machine) commit(id core.ID, w *waitqueue.Waiter, arm int, parked bool) 
 	a := w.Arms[arm]
 	onChannel := a.On.Kind == core.Channel
 	if onChannel && m.channels.Ready(a) == core.Rendezvous {
-		m.rendezvous(id, w, arm, parked)
+		m.deliver(id, w, arm, m.rendezvous(id, w, arm), parked)
 		return
 	}
 	m.deliver(id, w, arm, m.objects(a.On.Kind).Commit(id, a, w.Priority, nil), parked)
@@ -234,10 +234,10 @@ func (m *Machine) recordPermitsAndData(id core.ID, w *waitqueue.Waiter, h *sessi
 
 // armForHold prepares a granted arm to be stored in a hold. It drops the waiter's other arms so that
 // their memory can be freed, and clears the fields that are needed only while waiting. It also
-// disables delegation if other calls are waiting for the object (rule F2).
+// clears Delegated and Notify if other calls are waiting for the object (rules F2 and F13).
 func (m *Machine) armForHold(arms []core.Arm, arm int) []core.Arm {
 	_, signalled := lock.TookSignal(arms[arm])
-	wanted := arms[arm].Delegated && m.queues.NumArmsOn(arms[arm].On) > 0
+	wanted := notifies(&arms[arm]) && m.queues.NumArmsOn(arms[arm].On) > 0
 	if len(arms) == 1 && !signalled && !wanted {
 		return arms
 	}
@@ -246,7 +246,7 @@ func (m *Machine) armForHold(arms []core.Arm, arm int) []core.Arm {
 		granted[0].Value = "" // was the name of the signalled condition variable
 	}
 	if wanted {
-		granted[0].Delegated = false
+		granted[0].Delegated, granted[0].Notify = false, false
 	}
 	return granted
 }
@@ -260,7 +260,7 @@ func (m *Machine) emitGrant(id core.ID, h session.Hold, r core.Result, waitedFor
 	}
 	m.emit(Event{
 		Type: EventOutcome, Session: id.Session, Seq: id.Seq, Request: m.sessions.RequestID(id),
-		Code: core.Granted, Token: h.Token, Delegated: h.Arms[0].Delegated, Arm: int(h.ArmIndex),
+		Code: core.Granted, Token: h.Token, Delegated: notifies(&h.Arms[0]), Arm: int(h.ArmIndex),
 		Value: r.Value, Data: r.Data, WaitedFor: waitedFor, Slots: slots, DeadLetter: r.DeadLetter,
 	})
 }

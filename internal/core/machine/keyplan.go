@@ -42,7 +42,7 @@ func (m *Machine) CheckKeyOp(op *keyop.Op, elapsed int64) KeyCheck {
 	for i := range r.Keys {
 		k := &r.Keys[i]
 		expired := k.Remaining == overdue
-		if k.Applied || expired || m.confirms(op, k) || op.Verb == keyop.Take && m.isDelegated(op.Names[i]) {
+		if k.Applied || expired || m.confirms(op, k) || op.Verb == keyop.Take && m.notifiesHolder(op.Names[i]) {
 			return KeyCheck{}
 		}
 	}
@@ -53,10 +53,10 @@ func (m *Machine) CheckKeyOp(op *keyop.Op, elapsed int64) KeyCheck {
 	return c
 }
 
-// isDelegated reports whether the holder of a lock may be keeping it without using it.
-func (m *Machine) isDelegated(name string) bool {
+// notifiesHolder reports whether a failed attempt to take a lock would notify its holder.
+func (m *Machine) notifiesHolder(name string) bool {
 	_, h, held := m.firstHold(name)
-	return held && h.Arms[0].Delegated
+	return held && notifies(&h.Arms[0])
 }
 
 // firstHold returns one of the holds of a lock.

@@ -105,6 +105,8 @@ func (m *Machine) dispatch(id core.ID, op *Op) {
 		m.addToWaitGroup(id, op.On, op.N)
 	case OpComplete:
 		m.completeOnce(id, op.Target, op.Value, op.N, op.Keep)
+	case OpSendAll:
+		m.sendAll(id, op.Batch)
 	case OpAck:
 		m.ack(id, op.Target)
 	case OpNack:

@@ -19,7 +19,7 @@ import (
 //	   bounds the work per entry (rule H4); requeues an element without counting the attempt, even without a retry policy;
 //	   denies new holds to an idle revoked session; stores expiring once results for their waiters
 //	10 limits bulk deletions and purges to their previews; protects a shard set's semaphore while a shard is held;
-//	   applies each limit only to calls that use its resource
+//	   applies each limit only to calls that use its resource; adds bulk sends and Arm.Notify
 const (
 	// Version is the latest version that this build supports.
 	Version = 10
@@ -88,8 +88,8 @@ func (m *Machine) upgradeLedger() {
 // predate version 6, Version returns 1. An op must not be proposed until the cluster uses the required
 // version, because an older node would either stop or compute a different result.
 func (op *Op) Version() uint64 {
-	if op.IdleTimeout != 0 {
-		return VersionOfQuotas
+	if op.Type == OpSendAll {
+		return core.VersionOfSendAll
 	}
 	if op.Type == OpKey {
 		if op.KeyOp != nil && op.KeyOp.Match == keyop.MatchStamp {
@@ -102,7 +102,13 @@ func (op *Op) Version() uint64 {
 		w.Group != "" || w.MinHold != 0 || w.FailFast
 	for i := range w.Arms {
 		a := &w.Arms[i]
+		if a.Notify {
+			return core.VersionOfNotify
+		}
 		limiters = limiters || a.On.Kind == core.Limiter || a.Rate != 0 || a.After != 0
+	}
+	if op.IdleTimeout != 0 {
+		return VersionOfQuotas
 	}
 	if limiters {
 		return VersionOfLimiters

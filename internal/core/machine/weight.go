@@ -89,6 +89,8 @@ func (op *Op) cost() int64 {
 		return clearCost
 	case OpRedrive:
 		return redriveCost
+	case OpSendAll:
+		return int64(max(len(op.Batch.Elements), 1))
 	case OpKey:
 		return 1 + int64(len(op.KeyOp.Names)+len(op.KeyOp.Sessions))
 	default:

@@ -349,6 +349,8 @@ func opPermissions(to []Permission, op *machine.Op) []Permission {
 		return to
 	case machine.OpAdd, machine.OpClose, machine.OpSignal:
 		return on(rights.Acquire, op.On)
+	case machine.OpSendAll:
+		return on(rights.Acquire, core.Object{Kind: core.Channel, Name: op.Batch.Channel})
 	case machine.OpLimiter:
 		if op.LimiterOp.Verb == machine.LimiterSet {
 			return on(rights.Admin, op.On)

@@ -39,7 +39,7 @@ func TestAllMethodsHaveRules(t *testing.T) {
 // to nobody.
 func TestPermissionsOfOps(t *testing.T) {
 	for typ := machine.OpType(1); typ < 255; typ++ {
-		op := machine.Op{Type: typ, MapOp: &table.Op{}, Wait: machine.Wait{Arms: []core.Arm{{Value: "lock"}}}}
+		op := machine.Op{Type: typ, MapOp: &table.Op{}, Batch: &machine.Batch{}, Wait: machine.Wait{Arms: []core.Arm{{Value: "lock"}}}}
 		op.LimiterOp, op.Policy, op.KeyOp = new(machine.LimiterOp), new(core.RetryPolicy), new(keyop.Op)
 		permissions := opPermissions(nil, &op)
 		nobody := len(permissions) == 1 && permissions[0].on.Kind == noResource

@@ -102,6 +102,8 @@ func parseOpOnObject(out *machine.Op, in *coordv1.Op) bool {
 		out.Type, out.N = machine.OpClose, op.CloseChannel.GetCapacity()
 		out.On = Object(core.Channel, op.CloseChannel.GetName())
 		out.Codec = Clip(op.CloseChannel.GetCodec(), channel.MaxCodec)
+	case *coordv1.Op_SendAll:
+		out.Type, out.Batch = machine.OpSendAll, parseBatch(op.SendAll)
 	case *coordv1.Op_Signal:
 		out.Type, out.N = machine.OpSignal, 1
 		if op.Signal.GetAll() {
@@ -233,6 +235,7 @@ func appendArms(arms []core.Arm, in []*coordv1.Arm) []core.Arm {
 			Codec:  Clip(arm.GetCodec(), channel.MaxCodec),
 
 			Delegated: arm.GetDelegated(),
+			Notify:    arm.GetNotify(),
 		})
 	}
 	return arms

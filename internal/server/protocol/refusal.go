@@ -210,6 +210,8 @@ func timedOutText(op *machine.Op) (cause, hint string) {
 
 func closedText(op *machine.Op, arm uint32) (cause, hint string) {
 	switch arms := op.Wait.Arms; {
+	case op.Type == machine.OpSendAll:
+		return "the channel is closed, and nothing was sent", "send to another channel"
 	case op.Type == machine.OpClose:
 		return "the channel is already closed", "receive what is left, or choose another name"
 	case int(arm) < len(arms) && arms[arm].Side == core.SideSend:
@@ -288,6 +290,8 @@ func armsOf(op *machine.Op) []core.Arm {
 		return []core.Arm{{On: op.On, Limit: op.LimiterOp.Burst, Rate: op.LimiterOp.Rate}}
 	case op.Type == machine.OpClose, op.Type == machine.OpSetPolicy:
 		return []core.Arm{{On: op.On, Limit: op.N, Codec: op.Codec}}
+	case op.Batch != nil:
+		return []core.Arm{op.Batch.Arm("")}
 	case op.Type == machine.OpMap && op.MapOp != nil:
 		return []core.Arm{{On: op.On, Codec: op.MapOp.Codec}}
 	default:
@@ -299,8 +303,8 @@ func armsOf(op *machine.Op) []core.Arm {
 // that the op exceeds.
 func invalidText(op *machine.Op, value int64) (cause, hint string) {
 	switch op.Type {
-	case machine.OpWait:
-		return invalidWaitText(op.Wait.Arms, value)
+	case machine.OpWait, machine.OpSendAll:
+		return invalidWaitText(armsOf(op), value)
 	case machine.OpLimiter:
 		return fmt.Sprintf(aboveBurst, value), aboveBurstHint
 	case machine.OpSetPolicy:

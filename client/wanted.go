@@ -1,0 +1,45 @@
+package client
+
+import (
+	"fmt"
+
+	"coordd.dev/internal/core"
+)
+
+// WithWanted enables [Hold.Wanted] for a [Mutex], or for the write lock of an [RWMutex]. Use it to
+// keep a lock until someone else needs it. It works with [WithLockDelay], [WithMinHold],
+// [WithDelegation] and [Select]. The clients that wait for the lock do not need the option.
+//
+// A handle with this option cannot take read locks or be used with a [Cond]; such calls fail with
+// [ErrInvalid]. If the cluster has a node that is too old for the option, locking fails with
+// [errors.ErrUnsupported].
+func WithWanted() HandleOption {
+	return handleOption{"WithWanted", kinds(KindLock), func(c *handleConfig) { c.wanted = true }}
+}
+
+// Wanted returns a channel that is closed when another call requests the lock, so that the holder can
+// yield without polling. If calls were waiting when h was granted, the channel is already closed. The
+// signal is advisory: h remains valid until it is unlocked.
+//
+// Every request counts, including one from the same client, a failed TryLock, and a failed attempt by
+// a Redis client. Callers that poll would otherwise never get the lock. The channel stays closed even
+// if the requester gives up. Losing or releasing h does not close it, so also watch [Hold.Context].
+//
+// The hold must come from a handle with [WithWanted]. For any other hold, such as one from
+// [Client.LockAll], Wanted logs a warning and returns nil, which blocks forever.
+func (h *Hold) Wanted() <-chan struct{} {
+	if h.hold.wanted == nil {
+		h.hold.session.warnOnce("Wanted never fires for a hold that was acquired without WithWanted", "acquired_at", h.hold.from.callSite())
+	}
+	return h.hold.wanted
+}
+
+// askForNotification applies WithWanted to a new request (rule F13).
+func (r *acquireRequest) askForNotification() error {
+	if r.ref.Kind != KindLock || r.shared {
+		return fmt.Errorf("%w: WithWanted applies only to an exclusive lock; use a handle without it", ErrInvalid)
+	}
+	r.wanted, r.wait.Arms[0].Notify = true, true
+	r.minVersion = max(r.minVersion, core.VersionOfNotify)
+	return nil
+}
