@@ -58,12 +58,9 @@ type Config struct {
 	ElectionTimeout  time.Duration
 	LeaseTimeout     time.Duration
 
-	// CommitTimeout is how often an idle leader sends its commit index to followers. A follower can
-	// take up to twice this long to learn that an entry is committed. The delay affects only stale
-	// reads.
-	//
-	// The default is 20 ms. At 10 ms, an idle three-node cluster would use an additional 1.5% of a CPU
-	// core.
+	// CommitTimeout is how long the leader waits for another entry before it sends a new commit index
+	// on its own. A follower can take up to twice this long to learn that an entry is committed. The
+	// delay affects only stale reads. The default is 20 ms.
 	CommitTimeout time.Duration
 
 	// StallLimit is the timeout for a single write to the log store or stable store. The default is 2

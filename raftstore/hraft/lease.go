@@ -23,6 +23,7 @@ type leaseTracker struct {
 type followerLease struct {
 	contact  atomic.Pointer[time.Time] // the last response, or else the first request
 	inFlight atomic.Bool
+	idle     idleTracker
 }
 
 func (f *followerLease) renew() {

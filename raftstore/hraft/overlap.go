@@ -31,6 +31,9 @@ type overlappedLog struct {
 	mu      sync.Mutex
 	pending []*raft.Log   // entries being written, in log order; retained after a failure
 	written chan struct{} // closed when pending is written
+
+	last     uint64        // index of the last entry passed to StoreLogs
+	appended chan struct{} // closed when last changes; nil if nobody waits
 }
 
 // newOverlappedLog returns an overlappedLog and starts its writer goroutine. Call close to stop it.
@@ -79,6 +82,26 @@ func (o *overlappedLog) awaitWritten(index uint64) error {
 	}
 }
 
+// endsAt reports whether index is the entry that was appended last. If so, the next append closes the
+// channel.
+func (o *overlappedLog) endsAt(index uint64) (appended <-chan struct{}, ok bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.appended == nil {
+		o.appended = make(chan struct{})
+	}
+	return o.appended, o.last == index
+}
+
+func (o *overlappedLog) announce(last uint64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.appended != nil {
+		close(o.appended)
+	}
+	o.last, o.appended = last, nil
+}
+
 // IsMonotonic implements [raft.MonotonicLogStore].
 func (o *overlappedLog) IsMonotonic() bool { return isMonotonic(o.LogStore) }
 
@@ -101,6 +124,9 @@ func (o *overlappedLog) StoreLog(l *raft.Log) error { return o.StoreLogs([]*raft
 func (o *overlappedLog) StoreLogs(logs []*raft.Log) error {
 	if err := o.awaitAllWritten(); err != nil {
 		return err
+	}
+	if len(logs) > 0 {
+		o.announce(logs[len(logs)-1].Index)
 	}
 	for _, l := range logs {
 		if l.Type != raft.LogCommand || len(l.Extensions) > 0 { // an entry that already has a checksum came from another node

@@ -40,6 +40,10 @@ func (t *checkedTransport) AppendEntries(id raft.ServerID, address raft.ServerAd
 	if isHeartbeat(a) {
 		return t.renewLease(to, a, r)
 	}
+	if t.holdIfIdle(id, a) {
+		*r = raft.AppendEntriesResponse{Term: a.Term, Success: true}
+		return nil
+	}
 	if !t.state.isVoter(id) && !t.awaitFirstCommit(a.Term) {
 		return errDeposed
 	}
@@ -109,9 +113,11 @@ func (t *checkedTransport) send(to raft.Server, a *raft.AppendEntriesRequest, r 
 		return errDeposed
 	}
 	err := t.Transport.AppendEntries(to.ID, to.Address, a, r)
+	f := t.leases.follower(to.ID, a.Term)
 	if err == nil {
-		t.leases.follower(to.ID, a.Term).renew()
+		f.renew()
 	}
+	f.idle.observe(a, err == nil && r.Success, t.timeouts.base.HeartbeatTimeout/3)
 	return err
 }
 
