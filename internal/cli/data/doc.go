@@ -5,5 +5,5 @@
 // codec name but never encode or decode them. "recv --ack" and "waitgroup run" validate their flags
 // and then delegate to package run.
 //
-// The subcommands are tested by the scripts in cmd/coordctl/testdata.
+// Most tests of the subcommands are the scripts in cmd/coordctl/testdata.
 package data

@@ -1,15 +1,9 @@
 package data
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"math"
-	"regexp"
-	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,7 +12,6 @@ import (
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/input"
 )
 
 // sendFlags are the flags of send.
@@ -38,7 +31,12 @@ endings and any byte order mark are stripped, and UTF-16 is converted to UTF-8. 
 --raw, send all of standard input unchanged as a single value.
 
 Values are limited to 64 KiB. send blocks while the channel's buffer is full. On an
-unbuffered channel (capacity 0), it blocks until a receiver is ready.
+unbuffered channel (capacity 0), it blocks until a receiver is ready. -w limits the wait
+for each value.
+
+Values that are ready are sent in batches, except with -n, --after or --priority, which
+need one commit per value. A line never waits for the next one. If standard error is a
+terminal, send shows its progress after a second.
 
 The first caller to pass --capacity creates the channel; later callers must pass the same
 capacity or omit the flag. Without --capacity, send waits until the channel exists. The
@@ -59,7 +57,8 @@ Exit codes:
     5  the channel is closed, or has a different capacity or codec
   124  timed out (with -w)
 
-On failure, the number of values already sent is printed to standard error.`
+The values sent are always a prefix of the input. After a failure or a signal, the message
+on standard error says how many were sent, which ones are in doubt, and where to resume.`
 
 func sendCommand(a *app.App) *cobra.Command {
 	var f sendFlags
@@ -108,16 +107,11 @@ func sendCommand(a *app.App) *cobra.Command {
 		case !f.lines && !f.raw && len(values) == 0:
 			return app.UsageError(cmd, "VALUE is missing; pass - or --lines to send lines from standard input")
 		}
+		f.lines = f.lines && !f.raw // --raw also accepts -
 		s := &sender{App: a, sendFlags: &f, name: args[0], action: "send " + humanize.Quote(args[0])}
-		return a.WithSession(cmd.Context(), s.action, func(ctx context.Context, c *client.Client) error {
-			switch {
-			case f.raw:
-				return s.sendRaw(ctx, c)
-			case f.lines:
-				return s.withSentCount(s.sendLines(ctx, c))
-			}
-			return s.withSentCount(s.sendAll(ctx, c, values))
-		})
+		return s.withPosition(a.WithSession(cmd.Context(), s.action, func(ctx context.Context, c *client.Client) error {
+			return s.run(ctx, c, values)
+		}))
 	}
 	return cmd
 }
@@ -152,124 +146,6 @@ func resizeChannel(a *app.App, cmd *cobra.Command, args []string, capacity int) 
 
 // noSuchChannel is why a channel that was used before is not found.
 const noSuchChannel = "there is no such channel (open channels are removed when empty)"
-
-// A sender carries out send.
-type sender struct {
-	*app.App
-	*sendFlags
-	name   string
-	action string
-	sent   int // values sent so far
-}
-
-func (s *sender) sendAll(ctx context.Context, c *client.Client, values []string) error {
-	for _, v := range values {
-		if err := s.send(ctx, c, []byte(v)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (s *sender) sendLines(ctx context.Context, c *client.Client) error {
-	in := bufio.NewScanner(input.NewReader(s.ReadStdin(ctx)))
-	in.Buffer(nil, core.MaxElement+len("\r\n"))
-	warned := map[string]bool{}
-	for in.Scan() && in.Err() == nil { // after an error, Scan also returns the part of a line
-		if s.sent == 0 && isUTF16(in.Bytes()) {
-			return &app.Failure{
-				Action: s.action, Reason: "line 1 looks like UTF-16 without a byte order mark",
-				Hint: "save it as UTF-8, or send binary data with --raw", Code: app.ExitRefused,
-			}
-		}
-		if warning := lineWarning(in.Bytes()); warning != "" && !warned[warning] {
-			warned[warning] = true
-			fmt.Fprintf(s.Log(), "coordctl: %s: line %d %s; such lines are sent as they are\n", s.action, s.sent+1, warning)
-		}
-		if err := s.send(ctx, c, in.Bytes()); err != nil {
-			return err
-		}
-	}
-	switch err := in.Err(); {
-	case errors.Is(err, bufio.ErrTooLong):
-		return &app.Failure{Action: s.action, Reason: "line " + strconv.Itoa(s.sent+1) + " exceeds 64 KiB", Code: app.ExitRefused}
-	case err != nil:
-		return &app.Failure{Action: s.action, Reason: "read stdin: " + err.Error(), Code: app.ExitFailed}
-	}
-	return nil
-}
-
-// lineWarning describes suspicious whitespace in line, or returns "" if there is none. The whitespace may be
-// intentional, so it is not an error.
-func lineWarning(line []byte) string {
-	switch visible := bytes.TrimRight(line, " \t"); {
-	case len(visible) == 0:
-		return "is blank"
-	case bytes.ContainsRune(line, '\r'):
-		return "contains a carriage return without a line feed"
-	case len(visible) < len(line):
-		return "has trailing whitespace"
-	}
-	return ""
-}
-
-// isUTF16 reports whether every other byte of a line is NUL, and the rest is printable ASCII.
-func isUTF16(line []byte) bool {
-	return regexp.MustCompile(`^(([ -~]\x00){2,}|(\x00[ -~]){2,}\x00?)(\r\x00|\r)?$`).Match(line)
-}
-
-func (s *sender) sendRaw(ctx context.Context, c *client.Client) error {
-	switch value, err := io.ReadAll(io.LimitReader(s.ReadStdin(ctx), core.MaxElement+1)); {
-	case err != nil:
-		return &app.Failure{Action: s.action, Reason: "read stdin: " + err.Error(), Code: app.ExitFailed}
-	case len(value) > core.MaxElement:
-		return &app.Failure{Action: s.action, Reason: "the input exceeds 64 KiB", Hint: "store it elsewhere and send a reference instead", Code: app.ExitRefused}
-	default:
-		return s.send(ctx, c, value)
-	}
-}
-
-func (s *sender) send(ctx context.Context, c *client.Client, v []byte) error {
-	ch := client.NewChan[[]byte](c, s.name, s.capacity, client.WithCodec(newRawCodec(s.codec)), client.WithPriority(s.priority))
-	ok, err := s.selectCase(ctx, s.App, ch.OnSendAfter(v, time.Duration(s.after)), func(ctx context.Context) string { return sendBlockedText(ctx, c, s.name) }, s.action)
-	if ok && err == nil {
-		s.sent++
-	}
-	if f, failed := errors.AsType[*app.Failure](err); failed && f.Code == app.ExitRefused && s.after > 0 {
-		ctx, cancel := s.WithAnswerTimeout(ctx)
-		defer cancel()
-		if d, err := c.Describe(ctx, client.KindChan, s.name); err == nil && d.Limit == 0 && f.Hint == "" {
-			f.Reason = "--after needs a capacity of 1 or more, but the channel has no buffer"
-		}
-	}
-	return app.WithMismatchHint(err, "channel", s.name)
-}
-
-// withSentCount adds to a failure how many values were sent before it.
-func (s *sender) withSentCount(err error) error {
-	if f, ok := errors.AsType[*app.Failure](err); ok && s.sent > 0 {
-		f.Reason += fmt.Sprintf(" (%d already sent)", s.sent)
-	}
-	return err
-}
-
-// sendBlockedText returns why a sender has to wait, or "" if the cluster does not answer.
-func sendBlockedText(ctx context.Context, c *client.Client, name string) string {
-	d, err := c.Describe(ctx, client.KindChan, name)
-	switch {
-	case errors.Is(err, client.ErrNotFound):
-		return "there is no such channel yet; pass --capacity N to create it"
-	case err != nil:
-		return ""
-	case d.Limit == 0:
-		return "the channel is unbuffered and has no receiver; pass --capacity N to create a new channel with a buffer"
-	}
-	s := fmt.Sprintf("the channel has %d of %s", d.Held, humanize.Plural(int(d.Limit), "element"))
-	if d.Unacked > 0 {
-		s += fmt.Sprintf(", %d of them not acknowledged yet", d.Unacked)
-	}
-	return s + humanize.Unready(d.Delayed, d.SetAside)
-}
 
 func closeCommand(a *app.App) *cobra.Command {
 	capacity, codec := client.AnyCapacity, "raw"

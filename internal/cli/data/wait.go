@@ -1,6 +1,7 @@
 package data
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,20 +46,7 @@ func (f *waitFlags) selectCase(ctx context.Context, a *app.App, c client.Case, o
 	case f.wait > 0:
 		cases = append(cases, client.After(time.Duration(f.wait)))
 	}
-	obstacleText := func() string {
-		ctx, cancel := context.WithTimeout(ctx, app.StatusTimeout)
-		defer cancel()
-		if s := obstacle(ctx); s != "" {
-			return s
-		}
-		return "no response from the cluster"
-	}
-	stopNotice := func() {}
-	if !f.nonblock {
-		stopNotice = app.RunAfter(app.QuietPeriod, func() {
-			fmt.Fprintf(a.Log(), "coordctl: %s: waiting: %s%s\n", action, obstacleText(), a.TimeoutHint(f.wait > 0))
-		})
-	}
+	stopNotice := f.startNotice(ctx, a, obstacle, action)
 	selectCtx := ctx
 	if f.nonblock {
 		var cancel context.CancelFunc
@@ -77,7 +65,28 @@ func (f *waitFlags) selectCase(ctx context.Context, a *app.App, c client.Case, o
 	case selected == c:
 		return true, nil
 	case f.nonblock:
-		return false, &app.Failure{Action: action, Reason: "would have to wait: " + obstacleText(), Code: app.ExitHeld}
+		return false, &app.Failure{Action: action, Reason: "would have to wait: " + obstacleText(ctx, obstacle), Code: app.ExitHeld}
 	}
-	return false, &app.Failure{Action: action, Reason: "gave up after " + humanize.Duration(time.Duration(f.wait)) + ": " + obstacleText(), Code: app.ExitTimeout}
+	return false, f.gaveUp(ctx, obstacle, action)
+}
+
+// gaveUp returns the failure of a wait that -w has ended.
+func (f *waitFlags) gaveUp(ctx context.Context, obstacle func(context.Context) string, action string) error {
+	return &app.Failure{Action: action, Reason: "gave up after " + humanize.Duration(time.Duration(f.wait)) + ": " + obstacleText(ctx, obstacle), Code: app.ExitTimeout}
+}
+
+// startNotice reports the obstacle after the quiet period, unless stop is called first.
+func (f *waitFlags) startNotice(ctx context.Context, a *app.App, obstacle func(context.Context) string, action string) (stop func()) {
+	if f.nonblock {
+		return func() {}
+	}
+	return app.RunAfter(app.QuietPeriod, func() {
+		fmt.Fprintf(a.Log(), "coordctl: %s: waiting: %s%s\n", action, obstacleText(ctx, obstacle), a.TimeoutHint(f.wait > 0))
+	})
+}
+
+func obstacleText(ctx context.Context, obstacle func(context.Context) string) string {
+	ctx, cancel := context.WithTimeout(ctx, app.StatusTimeout)
+	defer cancel()
+	return cmp.Or(obstacle(ctx), "no response from the cluster")
 }

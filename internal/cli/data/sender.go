@@ -1,0 +1,203 @@
+package data
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"coordd.dev/client"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/humanize"
+)
+
+const (
+	// maxChunk is the largest number of values for one call of SendAll.
+	maxChunk = 8 * core.MaxBatch
+
+	// chunkTime is how long a chunk may take before the sender assumes that the channel is full.
+	chunkTime = app.QuietPeriod / 2
+)
+
+// A sender carries out send.
+//
+// SendAll does not reveal which value it is waiting for, but -w and the waiting notice apply to each
+// value. The sender therefore interrupts a chunk that takes longer than chunkTime, and sends the next
+// value on its own. It then doubles the chunk size for as long as the chunks finish in time.
+type sender struct {
+	*app.App
+	*sendFlags
+	name   string
+	action string
+
+	client        *client.Client
+	channel       *client.Chan[[]byte]
+	progress      *app.Progress
+	chunkSize     int
+	sent, unknown int // as in client.SendError
+}
+
+// run sends args, or standard input if the flags say so.
+func (s *sender) run(ctx context.Context, c *client.Client, args []string) error {
+	s.client, s.chunkSize = c, maxChunk
+	s.channel = client.NewChan[[]byte](c, s.name, s.capacity, client.WithCodec(newRawCodec(s.codec)), client.WithPriority(s.priority))
+	s.progress = s.NewProgress(s.action, 0, func(n int64) string { return humanize.Plural(int(n), s.unit()) + " sent" })
+	defer s.progress.End()
+	switch {
+	case s.raw:
+		return s.sendRaw(ctx)
+	case s.lines:
+		return s.sendLines(ctx)
+	}
+	values := make([][]byte, len(args))
+	for i, arg := range args {
+		values[i] = []byte(arg)
+	}
+	return s.sendValues(ctx, values)
+}
+
+func (s *sender) unit() string {
+	if s.lines {
+		return "line"
+	}
+	return "value"
+}
+
+// withPosition adds to a failure or a signal what was sent, what is in doubt, and where to resume.
+func (s *sender) withPosition(err error) error {
+	if s.sent+s.unknown == 0 {
+		return err
+	}
+	if code, ok := errors.AsType[app.ExitCode](err); ok {
+		s.Log() // makes the message non-blocking, so that a full pipe cannot delay the exit
+		signal := app.SignalError{Sig: syscall.Signal(code - app.ExitSignal)}
+		err = &app.Failure{Action: s.action, Reason: signal.Error(), Code: int(code)}
+	}
+	f, ok := errors.AsType[*app.Failure](err)
+	if !ok {
+		return err
+	}
+	if s.sent > 0 {
+		f.Reason += fmt.Sprintf(" (%d already sent)", s.sent)
+	}
+	var hint string
+	switch unit, next := s.unit(), s.sent+1; {
+	case s.unknown > 1:
+		hint = fmt.Sprintf("%[1]ss %[2]d to %[3]d may have been sent; if duplicates are acceptable, resume at %[1]s %[2]d", unit, next, s.sent+s.unknown)
+	case s.unknown == 1:
+		hint = fmt.Sprintf("%[1]s %[2]d may have been sent; if a duplicate is acceptable, resume at %[1]s %[2]d", unit, next)
+	default:
+		hint = fmt.Sprintf("resume at %s %d", unit, next)
+	}
+	if s.lines {
+		hint += fmt.Sprintf(" (tail -n +%d)", s.sent+1)
+	}
+	f.Hint = strings.TrimPrefix(f.Hint+"; "+hint, "; ")
+	return err
+}
+
+func (s *sender) sendValues(ctx context.Context, values [][]byte) error {
+	terminal, _ := s.Stdin.(io.Writer)
+	typed := s.lines && app.IsTerminal(terminal) // progress would overwrite what the user types
+	for len(values) > 0 {
+		size, before, began := min(s.chunkSize, len(values)), s.sent, time.Now()
+		var err error
+		if size == 1 || s.nonblock || s.after > 0 || s.priority != 0 { // SendAll has no such options
+			size, err = 1, s.sendOne(ctx, values[0])
+		} else {
+			err = s.sendChunk(ctx, values[:size])
+		}
+		if err != nil {
+			return err
+		}
+		n := s.sent - before
+		values = values[n:]
+		s.chunkSize = min(2*s.chunkSize, maxChunk)
+		if n < size || time.Since(began) >= chunkTime {
+			s.chunkSize = 1
+		}
+		if !typed {
+			s.progress.Add(int64(n))
+		}
+	}
+	return nil
+}
+
+// sendChunk sends a prefix of values. It leaves a blocked or rejected value to sendOne, which waits or
+// reports the reason.
+func (s *sender) sendChunk(ctx context.Context, values [][]byte) error {
+	chunkCtx, interrupt := context.WithCancel(ctx)
+	began := time.Now()
+	if s.wait > 0 {
+		defer app.RunAfter(time.Duration(s.wait), interrupt)()
+	}
+	stopNotice := s.startNotice(ctx, s.App, s.obstacle, s.action)
+	stopLimit := app.RunAfter(chunkTime, func() {
+		// Wait for an outage to end. Interrupting now would leave the values in flight in doubt.
+		for s.client.Ping(chunkCtx) != nil {
+			if app.Sleep(chunkCtx, chunkTime) != nil {
+				return
+			}
+		}
+		interrupt()
+	})
+	n, err := s.channel.SendAll(chunkCtx, slices.Values(values))
+	interrupt()
+	stopLimit()
+	stopNotice()
+	s.sent += n
+	if e, ok := errors.AsType[*client.SendError](err); ok && e.Unknown > 0 {
+		s.unknown = e.Unknown
+		return app.SessionError(s.action, client.ErrUnknown)
+	}
+	if n == 0 && errors.Is(err, context.Canceled) && s.wait > 0 && time.Since(began) >= time.Duration(s.wait) {
+		return s.gaveUp(ctx, s.obstacle, s.action)
+	}
+	return nil
+}
+
+func (s *sender) sendOne(ctx context.Context, v []byte) error {
+	_, err := s.selectCase(ctx, s.App, s.channel.OnSendAfter(v, time.Duration(s.after)), s.obstacle, s.action)
+	switch f, failed := errors.AsType[*app.Failure](err); {
+	case err == nil:
+		s.sent++
+	case failed && errors.Is(f.Err, client.ErrUnknown):
+		s.unknown = 1
+	case failed && f.Code == app.ExitRefused && s.after > 0:
+		ctx, cancel := s.WithAnswerTimeout(ctx)
+		defer cancel()
+		if d, err := s.client.Describe(ctx, client.KindChan, s.name); err == nil && d.Limit == 0 && f.Hint == "" {
+			f.Reason = "--after needs a capacity of 1 or more, but the channel has no buffer"
+		}
+	}
+	return app.WithMismatchHint(err, "channel", s.name)
+}
+
+// obstacle returns the reason for a message about waiting, and clears the progress line for that message.
+func (s *sender) obstacle(ctx context.Context) string {
+	s.progress.End()
+	return sendBlockedText(ctx, s.client, s.name)
+}
+
+// sendBlockedText returns why a sender has to wait, or "" if the cluster does not answer.
+func sendBlockedText(ctx context.Context, c *client.Client, name string) string {
+	d, err := c.Describe(ctx, client.KindChan, name)
+	switch {
+	case errors.Is(err, client.ErrNotFound):
+		return "there is no such channel yet; pass --capacity N to create it"
+	case err != nil:
+		return ""
+	case d.Limit == 0:
+		return "the channel is unbuffered and has no receiver; pass --capacity N to create a new channel with a buffer"
+	}
+	s := fmt.Sprintf("the channel has %d of %s", d.Held, humanize.Plural(int(d.Limit), "element"))
+	if d.Unacked > 0 {
+		s += fmt.Sprintf(", %d of them not acknowledged yet", d.Unacked)
+	}
+	return s + humanize.Unready(d.Delayed, d.SetAside)
+}
