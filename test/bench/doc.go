@@ -34,6 +34,9 @@
 //     client. It also measures the JSON API over raw sockets, with one session per socket. For
 //     comparison, it runs redis-py and ioredis against redis-server.
 //   - failover: measures how long locks are unavailable after the leader fails, broken down by phase.
+//   - send: pipes lines into "coordctl send --lines" while "coordctl recv" or concurrent Go receivers
+//     drain the channel, and checks that each line arrives once and in order. It also kills the leader
+//     halfway, and sends ten times the input. With -release, it measures that release on a sample.
 //   - shards: measures how many shards move when workers join and leave, and how long each handoff takes. The workers
 //     are in-process clients with separate connections.
 //   - shards-start: starts 100 shard workers at once while another client acquires a lock every 5 ms.

@@ -24,6 +24,7 @@ type options struct {
 	warmJVM       time.Duration
 	warmNode      int
 	kills         int
+	sendSample    int
 	dir, out      string
 	programs      string
 	onlyPrepare   bool
@@ -51,6 +52,7 @@ func parse(args []string) (options, error) {
 	f.IntVar(&s.warmNode, "warm-node", 6000, "number of pairs before a client in Node is measured")
 	f.DurationVar(&s.measure, "measure", 800*time.Millisecond, "time for which a row is measured in each round")
 	f.IntVar(&s.kills, "kills", 16, "number of leaders to kill")
+	f.IntVar(&s.sendSample, "send-sample", 2000, "number of lines for the runs of the part send that need a commit per line")
 	f.StringVar(&s.dir, "dir", ".", "directory for the data of the nodes; the local setting measures its disk")
 	f.StringVar(&s.out, "out", "", "add the results to those in this directory, and draw "+plotFile)
 	f.StringVar(&s.programs, "programs", "", "keep the programs in this directory; those that are there are not built again")
@@ -69,8 +71,8 @@ func parse(args []string) (options, error) {
 	if f.NArg() > 0 {
 		return s, fmt.Errorf("unexpected argument %q", f.Arg(0))
 	}
-	if s.rounds < 1 || s.kills < 1 || s.measure <= 0 {
-		return s, errors.New("-rounds, -kills and -measure have to be positive")
+	if s.rounds < 1 || s.kills < 1 || s.sendSample < 1 || s.measure <= 0 {
+		return s, errors.New("-rounds, -kills, -send-sample and -measure have to be positive")
 	}
 	if s.teams != "" || s.backupMiB > 0 || s.scale.enabled {
 		s.parts = nil

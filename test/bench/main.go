@@ -46,6 +46,7 @@ func parts() []part {
 		{"failover", (*bench).measureFailover, true},
 		{"queue", (*bench).measureQueue, false},
 		{"worker", (*bench).measureWorker, false},
+		{"send", (*bench).measureSend, true},
 		{"shards", (*bench).measureShards, true},
 		{"shards-start", (*bench).measureShardStart, true},
 		{"flight", (*bench).measureFlight, true},

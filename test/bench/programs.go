@@ -22,9 +22,9 @@ const (
 
 // A build is a version of the nodes and their clients.
 type build struct {
-	name           string
-	coordd, driver string // paths of the programs
-	source         string // tree with the clients for Python and TypeScript
+	name                     string
+	coordd, coordctl, driver string // paths of the programs
+	source                   string // tree with the clients for Python and TypeScript
 }
 
 // prepare builds the programs that the parts need, unless they are in the directory b.programs. It comes before all
@@ -55,10 +55,15 @@ func (b *bench) prepare(ctx context.Context) (err error) {
 			b.builds[i].driver, b.builds[i].source = program("driver", driverPackage), b.root
 		}
 	}
+	if b.hasPart("send") {
+		for i := range b.builds {
+			b.builds[i].coordctl = program("coordctl", daemons.CoordctlPackage)
+		}
+	}
 	if b.release != "" {
 		dir := filepath.Join(b.programs, "release-"+b.release)
-		r := build{name: b.release, coordd: filepath.Join(dir, "coordd"), driver: filepath.Join(dir, "driver"), source: dir}
-		if !exists(r.coordd) || !exists(r.driver) {
+		r := build{name: b.release, coordd: filepath.Join(dir, "coordd"), coordctl: filepath.Join(dir, "coordctl"), driver: filepath.Join(dir, "driver"), source: dir}
+		if !exists(r.coordd) || !exists(r.coordctl) || !exists(r.driver) {
 			b.progress("building release %s", b.release)
 			errs = append(errs, buildRelease(ctx, b.root, b.release, dir))
 		}
@@ -74,7 +79,7 @@ func (b *bench) hasPart(names ...string) bool {
 	return slices.ContainsFunc(b.parts, func(p part) bool { return slices.Contains(names, p.name) })
 }
 
-// buildRelease extracts a commit into dir. It then builds coordd and the current benchmark driver
+// buildRelease extracts a commit into dir. It then builds coordd, coordctl and the current benchmark driver
 // against that source tree.
 func buildRelease(ctx context.Context, root, commit, dir string) error {
 	if err := os.MkdirAll(dir, 0o750); err != nil {
@@ -90,7 +95,7 @@ func buildRelease(ctx context.Context, root, commit, dir string) error {
 	if err != nil {
 		return fmt.Errorf("copy the driver: %w", err)
 	}
-	return runIn(ctx, dir, "env", "GOWORK=off", "go", "build", "-ldflags=-s", "-o", ".", daemons.CoorddPackage, driverPackage)
+	return runIn(ctx, dir, "env", "GOWORK=off", "go", "build", "-ldflags=-s", "-o", ".", daemons.CoorddPackage, daemons.CoordctlPackage, driverPackage)
 }
 
 // buildTypeScript builds the client of a release with the tools of the checkout, if those are installed.

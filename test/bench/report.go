@@ -29,6 +29,7 @@ type report struct {
 	Failover   *failoverReport   `json:"failover,omitempty"`
 	Queue      *queueReport      `json:"queue,omitempty"`
 	Worker     *workerReport     `json:"worker,omitempty"`
+	Send       []sendResult      `json:"send,omitempty"`
 	Shards     []shardStep       `json:"shards,omitempty"`
 	ShardStart []shardPhase      `json:"shard_start,omitempty"`
 	Flight     []flightResult    `json:"flight,omitempty"`
