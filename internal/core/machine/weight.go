@@ -16,9 +16,6 @@ const (
 
 	// maxWeight keeps two such commands out of one entry, but leaves room for renewals, which go first.
 	maxWeight = 257 << 10
-
-	// maxFrameWeight is the weight at which Split ends a frame.
-	maxFrameWeight = 128 << 10
 )
 
 // Weight estimates the work of a command in the state that is worst for it. It leaves out the work for what
@@ -49,20 +46,6 @@ func Weight(c Command) int {
 		return maxWeight
 	}
 	return int(min(ops*OpWeight, maxWeight))
-}
-
-// Split shortens a heavy frame, and returns the rest as another frame, or nil if the frame is light enough.
-// The two frames have the effect of the one if they are applied in this order.
-func (f *Frame) Split() (rest *Frame) {
-	weight := int64(0)
-	for i := range f.Ops {
-		if weight += f.Ops[i].cost() * OpWeight; weight > maxFrameWeight && i > 0 {
-			rest = &Frame{Session: f.Session, Epoch: f.Epoch, Ops: f.Ops[i:]}
-			f.Ops = f.Ops[:i]
-			break
-		}
-	}
-	return rest
 }
 
 // Costs of ops, in simple ops.

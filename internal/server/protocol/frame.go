@@ -28,6 +28,11 @@ const (
 	traceSize  = 25 // trace id, span id, flags
 )
 
+// maxUnsplit limits the encoded size of a select or an Attach, which cannot be split and so may need a
+// log entry to itself. The limit keeps that entry below the 1.5 MiB that etcd accepts, and admits
+// everything that the clients and the JSON API can send.
+const maxUnsplit = 1_300 << 10
+
 // Placeholders for enum values that this version does not recognize. The state machine rejects them.
 const (
 	UnknownKind   core.Kind   = 0
@@ -62,6 +67,9 @@ func ParseAttach(a *coordv1.Attach) (*machine.Attach, error) {
 	}
 	var err error
 	if out.Wanted, err = parseRanges("wanted", a.GetWanted()); err != nil {
+		return nil, err
+	}
+	if err := CheckSize("attach", "wanted", len(machine.AppendCommand(nil, out)), maxUnsplit); err != nil {
 		return nil, err
 	}
 	if out.Session == 0 {
@@ -284,6 +292,9 @@ func CommandSize(c machine.Command) int {
 		for i := range c.Ops {
 			n += len(c.Ops[i].On.Name) + len(c.Ops[i].Wait.Note) + len(c.Ops[i].Wait.Group) +
 				len(c.Ops[i].Value) + len(c.Ops[i].Slots)*slot
+			if c.Ops[i].Batch != nil {
+				n += c.Ops[i].SizeBound()
+			}
 			if k := c.Ops[i].KeyOp; k != nil {
 				n += head + len(k.Names)*head + len(k.Compare) + len(k.Value) + len(k.Metadata)
 			}

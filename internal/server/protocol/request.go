@@ -162,7 +162,8 @@ func ParseWait(ctx context.Context, action string, req WaitRequest, delay *durat
 		}
 		w.Lineage = parseLineage(r.GetLineage(), r.GetSite())
 	}
-	return machine.Op{Type: machine.OpWait, Wait: w}, nil
+	op := machine.Op{Type: machine.OpWait, Wait: w}
+	return op, CheckSize(action, "the call", op.SizeBound(), maxUnsplit)
 }
 
 // parseHoldOptions converts the group and the minimum hold, which only some requests have.
