@@ -36,12 +36,43 @@ func BenchmarkCostliest(b *testing.B) {
 // This reports the processor time of an entry that frees or wakes many things.
 func BenchmarkMass(b *testing.B) {
 	for _, c := range massCases() {
-		for _, n := range []int{10_000, 100_000, 1_000_000} {
-			if n <= machine.MaxWaiters || c.name == "holds expire" {
-				b.Run(fmt.Sprintf("%s/%d", c.name, n), func(b *testing.B) { benchmarkCase(b, c, n) })
-			}
+		for _, n := range []int{10_000, machine.MaxWaiters} {
+			b.Run(fmt.Sprintf("%s/%d", c.name, n), func(b *testing.B) { benchmarkCase(b, c, n) })
 		}
 	}
+}
+
+// BenchmarkMillionHoldsExpire reports the CPU time of the longest entry, with and without the limit of
+// rule A2. A session ends atomically, so the result depends on its size. Use -benchtime 1x.
+func BenchmarkMillionHoldsExpire(b *testing.B) {
+	for _, perSession := range []int{1_000, callsPerSession} {
+		b.Run(fmt.Sprintf("holds-per-session=%d", perSession), func(b *testing.B) {
+			var before, after time.Duration
+			for range b.N {
+				before, after = longestExpiry(b, 9, perSession), longestExpiry(b, 10, perSession)
+			}
+			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(before.Seconds()*1000, "version9-cpu-ms")
+			b.ReportMetric(after.Seconds()*1000, "version10-cpu-ms")
+			b.ReportMetric(before.Seconds()/after.Seconds(), "ratio")
+		})
+	}
+}
+
+func longestExpiry(b *testing.B, version uint64, perSession int) (longest time.Duration) {
+	const holds = 1_000_000
+	r := newBuilder(b, version)
+	for first := 0; first < holds; first += perSession {
+		r.many(min(perSession, holds-first), func(i int) machine.Op { return lockOp(numbered("expires", first+i)) })
+	}
+	runtime.GC()
+	for elapsed, ended := machine.MaxTTL, 0; ended < holds; elapsed = 0 {
+		start := usedCPU(b)
+		r.apply(elapsed)
+		longest = max(longest, usedCPU(b)-start)
+		ended += len(r.machine.Changes())
+	}
+	return longest
 }
 
 func benchmarkCase(b *testing.B, c costlyCase, n int) {

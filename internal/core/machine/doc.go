@@ -71,9 +71,11 @@
 // expirations, and only then grants the objects that have become free. The remaining commands run in
 // order, each followed by any grants that it enables.
 //
-// A session expires when the clock reaches its last renewal time plus its TTL. Up to MaxEndsPerEntry
-// sessions expire per entry, and the rest follow in later entries. This keeps a mass expiry from
-// stalling other commands.
+// A session expires when the clock reaches its last renewal time plus its TTL. An entry stops
+// processing expirations after MaxEndsPerEntry sessions or 8,192 released objects, and the rest follow
+// in later entries, in order. This keeps a mass expiry from stalling other commands. A session always
+// ends atomically. Deferral is safe: it only keeps holds longer, and an overdue session cannot be
+// renewed.
 //
 // A leader change does not reset any timers, so it neither extends nor shortens a lease. To advance
 // the clock, the leader proposes an empty entry when the next timer is due.
@@ -403,8 +405,8 @@
 // has a stored result, or it is finished. The counts and sizes recorded for the session are consistent
 // with its calls.
 //
-// J8. No session's renewal time is in the future. No session has outlived its lease, unless more than
-// MaxEndsPerEntry sessions expired at the same time.
+// J8. No session's renewal time is in the future. No session has outlived its lease, unless its
+// expiry was deferred (rule A2). In that case, a timer is due, so the leader proposes another entry.
 //
 // J9. A lock whose hold is Delegated or Notify has no waiters, and that hold satisfies rule F2 or F13.
 //

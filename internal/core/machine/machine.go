@@ -28,6 +28,10 @@ const (
 	MaxWaiters      = 100_000                     // waiting arms per object
 	MaxEndsPerEntry = 4_096                       // session expirations per entry; the rest are deferred
 
+	// maxExpiryChanges is the number of changes after which an entry defers further expirations. Each
+	// object of an expired hold causes one change.
+	maxExpiryChanges = 8_192
+
 	// MaxTimersPerEntry limits how many object timers fire in one entry. The rest are deferred to the
 	// next entry.
 	MaxTimersPerEntry = 4_096
@@ -270,7 +274,7 @@ func (m *Machine) bootstrap(b *Bootstrap) core.Code {
 // advanced for this log entry (rule A2); the before parameter is its previous value.
 //
 // An expired session cannot be renewed, even if it has not been cleaned up yet. Cleanup can lag behind
-// because each log entry processes a limited number of expired sessions (MaxEndsPerEntry).
+// because each log entry processes a limited number of expirations.
 func (m *Machine) renew(r *Renew, before core.Clock) []Renewal {
 	answers := make([]Renewal, len(r.Sessions))
 	for i, s := range r.Sessions {
@@ -292,12 +296,12 @@ func (m *Machine) renew(r *Renew, before core.Clock) []Renewal {
 }
 
 // expire processes all due expirations, and only then grants the objects that have become free (rule
-// A2). It ends expired sessions and deletes old session records. At most MaxEndsPerEntry sessions are
-// processed per entry; the rest are deferred to the next one.
+// A2). It ends expired sessions and deletes old session records. Once it reaches MaxEndsPerEntry or
+// maxExpiryChanges, it defers the rest to the next entry.
 func (m *Machine) expire() {
 	for n := 0; n < MaxEndsPerEntry; {
 		id, ok := m.sessions.Due(m.clock)
-		if !ok {
+		if !ok || len(m.changes) >= maxExpiryChanges && m.version >= versionOfExpiryBudget {
 			break
 		}
 		if id.Seq != 0 {

@@ -19,7 +19,8 @@ import (
 //	   bounds the work per entry (rule H4); requeues an element without counting the attempt, even without a retry policy;
 //	   denies new holds to an idle revoked session; stores expiring once results for their waiters
 //	10 limits bulk deletions and purges to their previews; protects a shard set's semaphore while a shard is held;
-//	   applies each limit only to calls that use its resource; adds bulk sends and Arm.Notify
+//	   applies each limit only to calls that use its resource; adds bulk sends and Arm.Notify;
+//	   spreads the expiry of many holds over several entries
 const (
 	// Version is the latest version that this build supports.
 	Version = 10
@@ -57,8 +58,9 @@ const (
 	versionOfIdleRevoked = 9 // rejects new waits in an idle, revoked session without a stream
 	versionOfOnceResults = 9 // a waiter receives a once's result even if it expires before the client reattaches
 
-	versionOfShardGuard  = 10 // rule E13
-	versionOfExactLimits = 10 // a limit rejects only calls that use its resource (rules B3 and Q5)
+	versionOfShardGuard   = 10 // rule E13
+	versionOfExpiryBudget = 10 // adds maxExpiryChanges (rule A2)
+	versionOfExactLimits  = 10 // a limit rejects only calls that use its resource (rules B3 and Q5)
 )
 
 // upgrade raises the version that the cluster may use. It never lowers it.
