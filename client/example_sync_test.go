@@ -90,3 +90,32 @@ func ExampleCond() {
 	fmt.Println("length", length)
 	// Output: length 1
 }
+
+// This example keeps a lock until someone else needs it.
+func ExampleHold_Wanted() {
+	c, stop := dial()
+	defer stop()
+	ctx := context.Background()
+
+	h, err := c.Mutex("upload/42", client.WithWanted()).LockContext(ctx)
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	go func() {
+		defer h.Unlock(ctx)
+		select {
+		case <-h.Wanted():
+			fmt.Println("yielding")
+		case <-h.Context().Done():
+		}
+	}()
+
+	other := c.Mutex("upload/42") // in another process
+	other.Lock()
+	defer other.Unlock()
+	fmt.Println("taken over")
+	// Output:
+	// yielding
+	// taken over
+}

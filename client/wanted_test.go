@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"errors"
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -94,5 +95,48 @@ func TestWantedInOldCluster(t *testing.T) {
 		result := begin(func() error { return errOf(c.Mutex("m", client.WithWanted()).LockContext(t.Context())) })
 		n.answer(t, <-n.ops, coordv1.Code_CODE_INVALID)
 		wantErr(t, <-result, errors.ErrUnsupported)
+	})
+}
+
+// The leader normally rejects a Redis client's attempt without a log entry.
+func TestWantedByRedisClient(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		h := must(cluster.Dial().Mutex("m", client.WithWanted()).LockContext(t.Context()))(t)
+		conn := must(cluster.Node(0).DialRedis(t.Context()))(t)
+		defer conn.Close()
+		must(fmt.Fprint(conn, "SET m v NX EX 60\r\n"))(t)
+		wantEqual(t, "wanted", isWanted(h), true)
+		noErr(t, h.Unlock(t.Context()))
+	})
+}
+
+// logIndex returns the index of a new log entry.
+func logIndex(tb testing.TB, c *client.Client) uint64 {
+	r, err := coordv1.NewInspectServiceClient(c.Link()).ListObjects(tb.Context(), &coordv1.ListObjectsRequest{Prefix: "none"})
+	if err != nil {
+		tb.Fatal(err)
+	}
+	return r.GetIndex()
+}
+
+func TestIdleWantedHoldsCauseOnlyRenewals(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		c := cluster.Dial()
+		entries := func() uint64 {
+			before := logIndex(t, c)
+			time.Sleep(10 * time.Second)
+			return logIndex(t, c) - before
+		}
+		without := entries()
+		for i := range 50 {
+			h := must(c.Mutex(fmt.Sprint(i), client.WithWanted()).LockContext(t.Context()))(t)
+			defer h.Unlock(t.Context())
+			h.Wanted()
+		}
+		with := entries()
+		t.Logf("entries in 10 s: %d without holds, %d with 50", without, with)
+		if with > without+4 { // renewals and checkpoints can fall on either side of a boundary
+			t.Error("idle holds cause log entries")
+		}
 	})
 }

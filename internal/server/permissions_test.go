@@ -37,7 +37,7 @@ func methodsByPermission() map[string]string {
 		"acquire": "LockService/Lock SemaphoreService/Acquire ElectionService/Campaign ChannelService/Send ChannelService/Receive " +
 			"ChannelService/CloseChannel WaitGroupService/Add WaitGroupService/Wait OnceService/Begin CondService/AwaitSignal " +
 			"CondService/Signal CondService/Broadcast MapService/Update SelectService/Select SelectService/LockAll " +
-			"ChannelService/SetRetryPolicy ChannelService/Redrive LimiterService/TakeTokens LimiterService/ReserveTokens " +
+			"ChannelService/SetRetryPolicy ChannelService/Redrive ChannelService/SendAll LimiterService/TakeTokens LimiterService/ReserveTokens " +
 			"LimiterService/CancelReservation LimiterService/AdjustTokens UsageService/RedriveDeadLetter",
 		"admin": "SemaphoreService/Resize ChannelService/ResizeChannel ObjectService/DeleteObject ObjectService/RevokeHold LimiterService/SetLimiter " +
 			"UsageService/DeleteObjects UsageService/PurgeChannel",

@@ -12,6 +12,12 @@ func safetyBugs() []bug {
 		{"safety-purge", "a purge exceeds its preview", "internal/core/machine TestPurgeLeavesWhatWasHeldAtItsPreview", []edit{{
 			"internal/core/machine/cleanup.go", "c.Last, c.Keep,", "c.Last, nil,",
 		}}},
+		{"safety-batch-prefix", "a bulk send skips an element that it cannot send", "internal/core/machine TestSendAllSendsOnlyAPrefix", []edit{{
+			"internal/core/machine/sendall.go", "break // even if a later, smaller element would fit", "continue",
+		}}},
+		{"safety-batch-retry", "the retry of a bulk send repeats its elements", "internal/core/machine TestTraces", []edit{{
+			"internal/core/machine/sendall.go", "m.answerAndStore(", "m.answerResult(",
+		}}},
 		{"safety-lost-tasks", "an Add after a lost session begins a clean round", "client TestWaitGroupReportsLostTasks", []edit{{
 			"client/waitgrouploss.go", "if last != nil && last.lease != in {", "if false {",
 		}}},

@@ -107,6 +107,8 @@ const (
 	reachedRestored
 	reachedRestoredUsed
 	reachedOrdered
+	reachedBatchCut
+	reachedBatchReceived
 	reachedDelegated
 	reachedTakenUp
 	reachedTakenUpTooLate
@@ -258,6 +260,8 @@ var situationNames = [numSituations]string{ //nolint:gochecknoglobals // a table
 	reachedRestored:             "restore from a backup",
 	reachedRestoredUsed:         "session after a restore",
 	reachedOrdered:              "SelectOrdered took a later arm",
+	reachedBatchCut:             "part of a batch sent",
+	reachedBatchReceived:        "batch serves a waiting receiver",
 	reachedDelegated:            "lock delegated",
 	reachedTakenUp:              "idle lock taken up again",
 	reachedTakenUpTooLate:       "idle lock taken up too late",

@@ -47,6 +47,9 @@ func (g generator) request() *request {
 		if chance(g.r, 24) {
 			return &request{opType: machine.OpClose, on: o.on, n: o.limit}
 		}
+		if g.w.Batches && g.w.model.version >= core.VersionOfSendAll && chance(g.r, 5) {
+			return g.sendAll(o)
+		}
 		if r := g.retryOp(o); r != nil {
 			return r
 		}

@@ -16,8 +16,9 @@ type logModel struct {
 	replica  *machine.Machine // divides entries into steps
 	step     int              // numbers the steps
 	clock    core.Clock
-	version  uint64 // of the machine
-	numSends int    // numbers the places of elements
+	batch    *openBatch // the bulk send that is being applied, or nil
+	version  uint64     // of the machine
+	numSends int        // numbers the places of elements
 
 	sessions    map[core.SessionID]*sessionState
 	waits       map[core.ID]*waiter

@@ -141,6 +141,8 @@ func (m *logModel) readOp(w *world, id core.ID, op *machine.Op) {
 		m.resized = append(m.resized, on)
 	case machine.OpClose, machine.OpSetPolicy:
 		m.state(op.On).nameCapacity(op.N)
+	case machine.OpSendAll:
+		m.beginBatch(id, op.Batch)
 	case machine.OpTransfer:
 		m.transfer = op
 	case machine.OpNack:

@@ -50,6 +50,8 @@ func (m *logModel) readOpOutcome(w *world, id core.ID, op *machine.Op, e *machin
 		m.checkNack(w, m.holds[core.ID{Session: id.Session, Seq: op.Target}], e)
 	case op.Type == machine.OpSetPolicy:
 		m.checkSetPolicy(w, m.state(op.On), *op.Policy, e)
+	case op.Type == machine.OpSendAll:
+		m.checkBatch(w, e)
 	case op.Type == machine.OpRedrive:
 		m.checkRedrive(w, m.state(op.On), op.N, e)
 	case e.Code == core.Done:
@@ -107,6 +109,7 @@ func (m *logModel) readGrant(w *world, id core.ID, x *waiter, e *machine.Event) 
 		return
 	}
 	m.closeGaps(w)
+	m.advanceBatchFor(w, x.wait.Arms[e.Arm])
 	m.moveDeadLettersFor(w, x.wait.Arms[e.Arm])
 	m.checkGrant(w, x, e)
 }
@@ -119,6 +122,7 @@ func (m *logModel) checkWaitDone(w *world, x *waiter, e *machine.Event) {
 	if m.firstHalf.x == nil {
 		m.closeGaps(w)
 	}
+	m.advanceBatchFor(w, a)
 	m.moveDeadLettersFor(w, a)
 	m.checkFirstReady(w, x, e.Arm)
 	switch a.On.Kind {

@@ -38,7 +38,7 @@ func TestSearchForCostlyEntries(t *testing.T) {
 			s.machine, s.last = state.Copy(), maps.Clone(last)
 		}
 		s.machine, s.last = state.Copy(), maps.Clone(last)
-		for op := machine.OpWait; op <= machine.OpKey && !testing.Short(); op++ {
+		for op := machine.OpWait; op <= machine.OpSendAll && !testing.Short(); op++ {
 			for k := range core.Kinds() { // one op is repeated, so that most of them change nothing
 				call := s.call(k)
 				try(opKind(op), repeat(call.Session, s.op(op, s.busiest(k), call.Seq)))
@@ -182,6 +182,7 @@ func (s *costSearch) subjectOf(t machine.OpType) core.Kind {
 		machine.OpAdd: core.WaitGroup, machine.OpComplete: core.Once, machine.OpAck: core.Channel, machine.OpNack: core.Channel,
 		machine.OpClose: core.Channel, machine.OpSetPolicy: core.Channel, machine.OpRedrive: core.Channel, machine.OpKey: core.Lock,
 		machine.OpCondWait: core.Lock, machine.OpSignal: core.Cond, machine.OpMap: core.Map, machine.OpLimiter: core.Limiter,
+		machine.OpSendAll: core.Channel,
 	}
 	if k, ok := kinds[t]; ok {
 		return k
@@ -216,6 +217,8 @@ func (s *costSearch) op(t machine.OpType, on core.Object, target core.Seq) machi
 			Verb: anyOf(s.r, machine.LimiterReserve, machine.LimiterAdjust, machine.LimiterSet), Burst: core.AnyCapacity,
 			Tokens: anyOf[int64](s.r, 1, -1), NewBurst: new(s.r.Int64N(3)), NewRate: new(core.NewRate(s.r.Float64())),
 		}
+	case machine.OpSendAll:
+		op.Batch = &machine.Batch{Channel: on.Name, Capacity: core.AnyCapacity, Elements: make([]string, min(op.N, core.MaxBatch))}
 	case machine.OpKey:
 		op.KeyOp = &keyop.Op{Verb: keyop.Take, Match: keyop.MatchNothing, Names: []string{on.Name}, Queue: true, Value: fmt.Sprint(s.r.Int())}
 	default:
@@ -232,7 +235,7 @@ func (s *costSearch) opLoad(t machine.OpType, on core.Object) load {
 // load returns a random load, and the name of its kind.
 func (s *costSearch) load() (string, load) {
 	if s.r.IntN(4) > 0 {
-		t := machine.OpWait + machine.OpType(s.r.IntN(int(machine.OpKey)))
+		t := machine.OpWait + machine.OpType(s.r.IntN(int(machine.OpSendAll)))
 		t = anyOf(s.r, t, t, t, machine.OpWait, machine.OpEnd)
 		k := s.subjectOf(t)
 		return opKind(t), s.opLoad(t, anyOf(s.r, s.object(k), s.busiest(k)))

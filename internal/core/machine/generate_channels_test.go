@@ -62,6 +62,9 @@ func (h *history) drawChannelProperties(on core.Object) (capacity int64, codec s
 // drawChannelOp returns an acknowledgement, an end, a close, a resize or a deletion. If the session
 // holds an element, the op is mostly about it.
 func (h *history) drawChannelOp(s core.SessionID, seq, target core.Seq) machine.Op {
+	if h.version10 && h.intn(3) == 0 {
+		return machine.Op{Seq: seq, Type: machine.OpSendAll, Batch: h.drawBatch()}
+	}
 	op := machine.Op{Seq: seq, On: h.drawObject(core.Channel)}
 	switch n := h.intn(20); {
 	case n < 12:

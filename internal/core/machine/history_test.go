@@ -32,6 +32,7 @@ type history struct {
 
 	channelShare int   // one of this number of waits and ops is about channels; 0 is none
 	focus        focus // 0 if no op needs version 6
+	version10    bool  // some ops are bulk sends or set Arm.Notify
 
 	afterEntry func(increment int64, commands []machine.Command) // or nil
 }

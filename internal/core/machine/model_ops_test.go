@@ -1,6 +1,8 @@
 package machine_test
 
 import (
+	"slices"
+
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 )
@@ -8,8 +10,13 @@ import (
 // This is the model of op dispatch.
 
 func (m *model) execute(s *modelSession, op *machine.Op) {
+	if n := len(machine.AppendCommand(nil, &machine.Frame{Ops: []machine.Op{*op}})) - len(machine.AppendCommand(nil, &machine.Frame{})); n > op.SizeBound() {
+		m.record("an op of type %d has %d bytes, more than its bound of %d", op.Type, n, op.SizeBound())
+	}
 	m.caller, m.refusal, m.idleTimeout = s.client, "", op.IdleTimeout
 	switch {
+	case m.version < 10 && (op.Type == machine.OpSendAll || slices.ContainsFunc(op.Wait.Arms, func(a core.Arm) bool { return a.Notify })):
+		m.answer(s, op.Seq, core.Invalid, 0)
 	case m.version < 6 && needsVersion6(op):
 		m.reached["refused before version 6"]++
 		m.answer(s, op.Seq, core.Invalid, 0)
@@ -28,6 +35,8 @@ func (m *model) dispatch(s *modelSession, op *machine.Op) {
 	switch op.Type {
 	case machine.OpWait:
 		m.wait(s, op)
+	case machine.OpSendAll:
+		m.sendAll(s, op.Seq, op.Batch)
 	case machine.OpEnd:
 		m.end(s, op)
 	case machine.OpRelease, machine.OpReleaseSlots:

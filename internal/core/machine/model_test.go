@@ -188,7 +188,7 @@ func (r *modelResult) text(s *modelSession, seq core.Seq) string {
 
 func (m *model) recordGrant(c *modelCall, waited string) {
 	m.record("granted %v/%d %q token %d delegated %v arm %d waited %q%s",
-		c.s.id, c.seq, c.s.requestID(c.seq), c.token, c.arms[0].Delegated, c.arm, waited, m.elementText(c)+slotsText(c.slotRanges(c.arms...)))
+		c.s.id, c.seq, c.s.requestID(c.seq), c.token, c.arms[0].Delegated || c.arms[0].Notify, c.arm, waited, m.elementText(c)+slotsText(c.slotRanges(c.arms...)))
 }
 
 // addChange records a change that concerns an arm of a call.

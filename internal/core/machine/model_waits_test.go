@@ -36,6 +36,13 @@ func (m *model) wait(s *modelSession, op *machine.Op) {
 			return
 		}
 	}
+	for _, a := range op.Wait.Arms {
+		if a.Notify && (s.unary || op.Wait.Commit == core.CommitAll || a.On.Kind != core.Lock || a.Shared || a.Delegated) {
+			m.reached["notification refused"]++
+			m.answer(s, op.Seq, core.Invalid, 0)
+			return
+		}
+	}
 	rejection, overQuota := m.admitWait(&op.Wait)
 	if rejection.code != 0 && overQuota == nil {
 		m.answerResult(s, op.Seq, rejection)
@@ -92,6 +99,11 @@ func isDelegated(a core.Arm) bool { return a.Delegated }
 func (m *model) withdraw(c *modelCall, reached string) {
 	for _, a := range c.arms {
 		for _, h := range m.calls {
+			if h.state == held && h.arms[0].On == a.On && h.arms[0].Notify && h.delayedUntil == 0 {
+				h.arms = []core.Arm{{On: a.On, N: 1}}
+				m.reached["notified"]++
+				m.recordGrant(h, "")
+			}
 			if h.state == held && h.arms[0].On == a.On && h.arms[0].Delegated {
 				h.arms = []core.Arm{{On: a.On, N: 1}}
 				m.reached[reached]++
@@ -189,6 +201,10 @@ func (m *model) grant(c *modelCall, waitedSince int64) {
 	waited := c.waitedFor(m.reached)
 	m.countWoken(c)
 	c.state, c.deadline, c.since, c.releasesSeen = held, 0, m.clock, nil
+	if c.arms[0].Notify && len(m.queue(c.arms[0].On)) > 0 {
+		m.reached["wanted at the grant"]++
+		c.arms = []core.Arm{{On: c.arms[0].On, N: 1}}
+	}
 	if c.arms[0].Delegated {
 		m.reached["delegated"]++
 		if len(m.queue(c.arms[0].On)) > 0 {
@@ -237,8 +253,8 @@ func (c *modelCall) waitedFor(seen map[string]int) string {
 	return ""
 }
 
-// serveWaiters grants something to the first waiter that can proceed, until none can.
-func (m *model) serveWaiters() {
+// grantWaiters grants something to the first waiter that can proceed, until none can.
+func (m *model) grantWaiters() {
 	for {
 		m.moveUp()
 		var waiting []*modelCall
@@ -248,9 +264,16 @@ func (m *model) serveWaiters() {
 			}
 		}
 		slices.SortFunc(waiting, before)
-		if slices.ContainsFunc(waiting, m.tryGrant) {
-			continue
+		if !slices.ContainsFunc(waiting, m.tryGrant) {
+			return
 		}
+	}
+}
+
+// serveWaiters is like grantWaiters, but also moves dead letters and removes unused objects.
+func (m *model) serveWaiters() {
+	for {
+		m.grantWaiters()
 		if m.removeIdleChannels(); !m.moveDeadLetters() {
 			break
 		}

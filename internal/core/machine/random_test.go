@@ -115,6 +115,7 @@ func FuzzApply(f *testing.F) {
 		h := newHistory(t, intn, map[string]int{})
 		h.focus = focus(intn(int(onQuotas) + 1))
 		h.run(0)
+		h.version10 = true
 		for range 150 {
 			if len(choices) == 0 {
 				return

@@ -39,6 +39,7 @@ var update = flag.Bool("update", false, "write the answers and golden files of t
 //	lock X      rlock X      acquire S N[/LIMIT]      lead E [value=V]
 //	wait G      do O         result O (of whoever does it)
 //	send C[/CAPACITY] VALUE  recv C[/CAPACITY]  recvack C[/CAPACITY]      [codec=C] [after=1s]
+//	sendall C[/CAPACITY] VALUE... [prio=N] [after=1s]      lock X notify
 //	take L[/RATE/BURST] N
 //	any|first|all lock X | rlock Y | ...
 //	await CALL cond C X      signal C      broadcast C      delete KIND X

@@ -223,6 +223,11 @@ func (w *parser) chanOp(verb string, target func() core.Seq) (op machine.Op, ok 
 	case "policy":
 		op.Type, op.Codec, op.Policy = machine.OpSetPolicy, w.option("codec", ""), w.policy()
 		op.On, op.N = w.channel()
+	case "sendall":
+		b := &machine.Batch{Priority: int32(w.number(w.option("prio", "0"))), After: w.duration(w.option("after", "0s"))}
+		on, capacity := w.channel()
+		b.Channel, b.Capacity, b.Elements = on.Name, capacity, w.rest
+		op.Type, op.Batch = machine.OpSendAll, b
 	case "redrive":
 		op.On, _ = w.channel()
 		op.Type, op.Value, op.N = machine.OpRedrive, w.next(), w.number(w.next())

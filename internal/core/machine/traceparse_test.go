@@ -396,6 +396,7 @@ func (w *parser) wait(commit core.Commit) machine.Wait {
 		arm := &parser{w.t, strings.Fields(text)}
 		a := core.Arm{On: core.Object{Kind: core.Lock}, N: 1}
 		a.Value = arm.option("value", "")
+		a.Notify = arm.flag("notify")
 		verb := arm.next()
 		if latch, ok := arm.latchArm(verb); ok {
 			wait.Arms = append(wait.Arms, latch)

@@ -59,6 +59,39 @@ func mutexes(ctx context.Context, s *stage) {
 	check(must(theirs.LockContext(ctx)).Unlock(ctx))
 }
 
+func wantedLocks(ctx context.Context, s *stage) {
+	a, b, name := s.client(ctx), s.client(ctx), s.name("x")
+	lock := func() (*client.Hold, error) {
+		return a.Mutex(name, client.WithWanted(), client.WithLockDelay(time.Second)).LockContext(ctx)
+	}
+	isWanted := func(h *client.Hold) bool {
+		sleep(ctx, 500*time.Millisecond) // gives a fault time to break the stream
+
+		// The response follows any notification on the session's stream.
+		for _, holder := range must(a.Describe(ctx, client.KindLock, name)).Holders {
+			equal(holder.Delegated, false)
+		}
+		select {
+		case <-h.Wanted():
+			return true
+		default:
+			return false
+		}
+	}
+	first := must(lock())
+	equal(isWanted(first), false)
+	second, third := start(ctx, s, lock), start(ctx, s, lock)
+	equal(isWanted(first), true)
+	check(first.Unlock(ctx))
+	equal(isWanted(must(second())), true)
+	check(must(second()).Unlock(ctx))
+	last := must(third())
+	equal(isWanted(last), false)
+	failsWith(client.ErrBusy, errOf(b.Mutex(name).TryLockContext(ctx)))
+	equal(isWanted(last), true)
+	check(last.Unlock(ctx))
+}
+
 func readLocks(ctx context.Context, s *stage) {
 	mine, theirs := s.client(ctx).RWMutex(s.name("x")), s.client(ctx).RWMutex(s.name("x"))
 	mine.Lock()

@@ -35,7 +35,7 @@ func clientScenarios() []scenario {
 		{"channels", channels}, {"deliveries", deliveries}, {"maps", syncMaps}, {"codecs", codecs},
 		{"onces", onces}, {"once functions", onceFunctions}, {"wait groups", waitGroups}, {"limiters", limiters},
 		{"invalid arguments", invalidArguments}, {"invalid selects", invalidSelects}, {"misuse", misuse},
-		{"long notes", longNotes}, {"closed client", closedClient},
+		{"long notes", longNotes}, {"closed client", closedClient}, {"bulk sends", bulkSends}, {"wanted locks", wantedLocks},
 	}
 }
 
