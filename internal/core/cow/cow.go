@@ -213,9 +213,10 @@ type RecordKey[K any] interface {
 
 // A Table is an Index of records with a running hash. Create it with NewTable.
 type Table[K RecordKey[K], V Record] struct {
-	index   Index[K, V]
-	sum     uint64
-	scratch []byte // for hash; copies do not share it
+	index    Index[K, V]
+	sum      uint64
+	contents Size   // of all records
+	scratch  []byte // for hash; copies do not share it
 }
 
 // NewTable returns an empty table.
@@ -230,9 +231,9 @@ func (t *Table[K, V]) Get(k K) (V, bool) { return t.index.Get(k) }
 func (t *Table[K, V]) Put(k K, v V) (V, bool) {
 	old, had := t.index.Put(k, v)
 	if had {
-		t.sum -= t.hash(k, old)
+		t.count(k, old, -1)
 	}
-	t.sum += t.hash(k, v)
+	t.count(k, v, 1)
 	return old, had
 }
 
@@ -240,7 +241,7 @@ func (t *Table[K, V]) Put(k K, v V) (V, bool) {
 func (t *Table[K, V]) Delete(k K) (V, bool) {
 	old, had := t.index.Delete(k)
 	if had {
-		t.sum -= t.hash(k, old)
+		t.count(k, old, -1)
 	}
 	return old, had
 }
@@ -251,7 +252,7 @@ func (t *Table[K, V]) Load(k K, v V) bool {
 	if !t.index.load(k, v) {
 		return false
 	}
-	t.sum += t.hash(k, v)
+	t.count(k, v, 1)
 	return true
 }
 
@@ -304,7 +305,15 @@ func (t *Table[K, V]) Check() error {
 
 // Copy returns an independent copy in O(1).
 func (t *Table[K, V]) Copy() Table[K, V] {
-	return Table[K, V]{index: t.index.Copy(), sum: t.sum}
+	return Table[K, V]{index: t.index.Copy(), sum: t.sum, contents: t.contents}
+}
+
+// count adds a record to the running hash and size if sign is 1, and subtracts it if sign is -1.
+func (t *Table[K, V]) count(k K, v V, sign int64) {
+	t.sum += uint64(sign) * t.hash(k, v)
+	n := int64(len(t.scratch)) // hash leaves the encoding there
+	t.contents.Memory += sign * allocated(n)
+	t.contents.Encoded += sign * n
 }
 
 // hash returns the hash of a record. The length of the encoded key is part of it, so that two

@@ -37,6 +37,8 @@ type Handle interface {
 	Restored() bool
 	Lease(s core.SessionID) (secret Secret, ttl int64, ok bool)
 	Counts() Counts
+	Size() Size
+	Forecast(s core.SessionID, request string, op *Op) Forecast
 	NumWaiting(on core.Object) int64
 	Changes() []Change
 	Revision() uint64
