@@ -40,7 +40,8 @@ type devConfig struct {
 	port     int
 	engine   string
 	logLevel slog.Level
-	program  string // path by which coordd was called
+	program  string            // path by which coordd was called
+	memory   node.MemoryBudget // of each node
 }
 
 // A devNode is one node of the cluster, with the settings and ports that it was given.
@@ -74,6 +75,9 @@ is deleted when the command exits, unless you set --data-dir.`,
 			signal.Ignore(syscall.SIGPIPE) // the reader of the log may go away
 			log := new(node.Config).LogQueue(cmd.ErrOrStderr())
 			defer log.Flush()
+			memory, stopManaging := node.ManageMemory()
+			defer stopManaging()
+			cfg.memory = node.MemoryBudget{Bytes: memory.Bytes / int64(cfg.nodes), Source: memory.Source}
 			return dev(cmd.Context(), cfg, cmd.OutOrStdout(), log)
 		},
 	}
@@ -183,7 +187,7 @@ func devNodes(cfg devConfig, dir string, keep bool, stderr io.Writer) (nodes []d
 		c.DataDir = filepath.Join(dir, c.Name)
 		c.Join, c.BootstrapExpect = join, cfg.nodes
 		c.LogFormat, c.LogLevel = "text", cfg.logLevel
-		c.DiskStallLimit, c.Version = devStallLimit, version
+		c.DiskStallLimit, c.Version, c.Memory = devStallLimit, version, cfg.memory
 		c.Engine, c.Etcd.Prefix = cfg.engine, node.DefaultEtcdPrefix
 		n, err := node.New(c, ports[i], c.Logger(stderr).With("node", c.Name))
 		if err != nil {

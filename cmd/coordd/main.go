@@ -33,19 +33,11 @@ const (
 	sameSignalWindow = 200 * time.Millisecond
 )
 
-// gcPercent is the default for GOGC. Go's own default collects garbage more often, and on a machine
-// with few processors a goroutine that allocates during a collection has to help. With a million
-// locks or the streams of 100,000 sessions that can take seconds. The price is as much memory again
-// as the data need.
-const gcPercent = 200
-
 func main() {
 	setVersion()
 	// Go would end a crash with exitUsage, after which a service manager does not restart the node.
 	debug.SetTraceback("crash")
-	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(gcPercent)
-	}
+	node.UseSmallBuffers()
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
 	environ, err := failpoint.Configure(os.Environ())

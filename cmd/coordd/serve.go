@@ -25,8 +25,9 @@ to a cluster ignores these two flags.
 Prometheus metrics are served at /metrics on the admin port. To export traces or metrics,
 set the standard OpenTelemetry variables, such as OTEL_EXPORTER_OTLP_ENDPOINT.
 
-As in any Go program, GOGC and GOMEMLIMIT control memory usage. coordd defaults to
-GOGC=200, which lets the heap grow to three times the size of the live data.`
+A node's memory budget is the lowest of GOMEMLIMIT, its cgroup's limit and the machine's
+memory. The cluster rejects new data before a node would run out of memory or disk space;
+"coordctl usage" shows how much is left.`
 
 const serveExample = `  # Run a single node with its data in ./coordd-data
   coordd

@@ -396,6 +396,25 @@ tests:
               description: 'Once the maps limit is reached, calls that increase usage are rejected. Run "coordctl usage" to see usage per client and a suggested cleanup command.'
               runbook: 'docs/monitoring.md#coorddquotahigh'
 
+  - name: CoorddCapacityLow
+    interval: 1m
+    input_series:
+      - {series: 'coord_quota_used{job="coordd", cluster="prod", instance="n1:7602", client="cluster", resource="memory_bytes"}', values: '80x20'}
+      - {series: 'coord_quota_used{job="coordd", cluster="below", instance="n1:7602", client="cluster", resource="memory_bytes"}', values: '79x20'}
+      - {series: 'coord_quota_limit{job="coordd", cluster="prod", instance="n1:7602", client="cluster", resource="memory_bytes"}', values: '100x20'}
+      - {series: 'coord_quota_limit{job="coordd", cluster="below", instance="n1:7602", client="cluster", resource="memory_bytes"}', values: '100x20'}
+    alert_rule_test:
+      - {alertname: CoorddCapacityLow, eval_time: 0m, exp_alerts: []}
+      - {alertname: CoorddQuotaHigh, eval_time: 10m, exp_alerts: []}
+      - alertname: CoorddCapacityLow
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {cluster: prod, job: coordd, severity: warning, resource: memory_bytes}
+            exp_annotations:
+              summary: 'coordd cluster prod is using 80% of the memory_bytes that its smallest node can hold'
+              description: 'At 100%, new channel elements and map values are rejected. Run "coordctl usage" to see which node is affected and what to clean up.'
+              runbook: 'docs/monitoring.md#coorddcapacitylow'
+
   # "prod" has a leader change during the test.
   - name: CoorddQueueAlmostFull
     interval: 1m

@@ -150,8 +150,17 @@ groups:
           description: '{{ $labels.instance }} has rejected {{ $value | printf "%.0f" }} connections, streams or calls in the last 10 minutes because of the "{{ $labels.coord_limit }}" limit.'
           runbook: docs/monitoring.md#coorddrefusals
 
+      - alert: CoorddCapacityLow
+        expr: max by (job, cluster, resource) (coord_quota_used{resource=~"(memory|disk|etcd)_bytes"} / coord_quota_limit) >= 0.8
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }} is using {{ $value | humanizePercentage }} of the {{ $labels.resource }} that its smallest node can hold'
+          description: 'At 100%, new channel elements and map values are rejected. Run "coordctl usage" to see which node is affected and what to clean up.'
+          runbook: docs/monitoring.md#coorddcapacitylow
+
       - alert: CoorddQuotaHigh
-        expr: max by (job, cluster, client, resource) (coord_quota_used / coord_quota_limit) >= 0.8
+        expr: max by (job, cluster, client, resource) (coord_quota_used{resource!~"(memory|disk|etcd)_bytes"} / coord_quota_limit) >= 0.8
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -12,7 +12,7 @@ import (
 // openClientPort serves the API as JSON on the client port, and returns the listener for the port's
 // gRPC connections. Closing that listener closes the port.
 func (n *Node) openClientPort(api http.Handler, refusals *telemetry.Refusals) (net.Listener, *httpServer) {
-	limited := admission.LimitConnections(n.ports.Client, admission.ConnectionLimits{Logger: n.logger, Refusals: refusals})
+	limited := admission.LimitConnections(n.ports.Client, n.connectionLimits(refusals))
 	port := clientport.Split(limited, n.tls.client)
 	s := n.newHTTPServer(whenServing(n.health, api))
 	clientport.Configure(s.http)

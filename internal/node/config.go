@@ -74,6 +74,8 @@ type Config struct {
 
 	Version string // of the program, for other nodes, clients and telemetry; empty: that of package buildinfo
 
+	Memory MemoryBudget // from ManageMemory; not a flag
+
 	source *settingsSource // from which SIGHUP reads the settings again; nil: they cannot change
 }
 

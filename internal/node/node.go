@@ -21,7 +21,9 @@ import (
 	"coordd.dev/internal/node/peer"
 	"coordd.dev/internal/server"
 	"coordd.dev/internal/server/admission"
+	"coordd.dev/internal/server/capacity"
 	"coordd.dev/internal/server/replica"
+	"coordd.dev/internal/server/stream"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/hraft"
 )
@@ -68,10 +70,13 @@ type Node struct {
 	identity      *peer.Identity
 	backups       *backup.Schedule // nil without --backup-dir
 	replica       *replica.Replica
+	capacity      *capacity.Guard
 	mux           *peer.Mux
-	lastIndex     atomic.Pointer[uint64] // last log index on disk at the start; nil until it is known
-	etcdClusterID string                 // id of the etcd cluster that has the log; empty with --engine raft
+	lastIndex     atomic.Pointer[uint64]  // last log index on disk at the start; nil until it is known
+	etcdClusterID string                  // id of the etcd cluster that has the log; empty with --engine raft
+	storageLimits func() []capacity.Limit // the engine's report of its space
 	engine        atomic.Pointer[raftstore.Engine]
+	limits        atomic.Pointer[[]capacity.Limit] // of this node, as last measured
 	server        atomic.Pointer[server.Server]
 
 	alwaysSingle bool            // the cluster never had another member
@@ -96,6 +101,9 @@ func New(cfg Config, ports *Ports, logger *slog.Logger) (*Node, error) {
 	}
 	if ports.OpenRaft == nil {
 		ports.OpenRaft = hraft.Open
+	}
+	if ports.Limits == nil {
+		ports.Limits = n.measureLimits
 	}
 	n.engineLogger = slog.New(newLimitedHandler(n.logger.Handler(), n.stopping))
 	var errs [3]error
@@ -201,7 +209,8 @@ func (n *Node) runParts(ctx context.Context) (err error) {
 	defer acceptClients()
 	defer acceptRedis()
 
-	n.replica = replica.New()
+	n.replica = replica.NewWithJournal(n.cfg.Memory.share(16, replica.MaxJournalBytes))
+	n.capacity = capacity.NewGuard(n.replica)
 	n.openPeerPort(access.audit)
 	defer closing("peer port", n.mux.Close)
 
@@ -242,6 +251,9 @@ func (n *Node) logStart() {
 	if n.ports.Redis != nil {
 		facts = append(facts, "redis", n.ports.Redis.Addr())
 	}
+	if budget := n.cfg.Memory; budget.Bytes > 0 {
+		facts = append(facts, "memory_budget_mib", budget.Bytes>>20, "memory_budget_from", budget.Source)
+	}
 	n.logger.Info("coordd starts", append(facts, "tls", n.tls.client != nil, "peer_tls", n.tls.peer != nil)...)
 }
 
@@ -249,7 +261,7 @@ func (n *Node) serverConfig(log *raftstore.Log, access *access, telemetry *expor
 	return server.Config{
 		NodeID: n.identity.NodeID(), NodeName: n.cfg.Name, ClusterID: n.identity.ClusterID(), ProcessID: n.processID, Version: n.cfg.Version,
 		EngineClusterID: n.etcdClusterID, ManualUpgrade: n.cfg.ManualUpgrade, Backups: n.backups, CheckRoom: n.checkRoom,
-		Replica: n.replica, Log: log,
+		Replica: n.replica, Log: log, Capacity: n.capacity, BacklogBytes: n.cfg.Memory.share(16, stream.MaxBacklogBytes),
 		Rights: access.rights, Audit: access.audit, TLS: n.tls.client,
 		AwaitRestore: n.cfg.AwaitRestore, Closed: n.blocked.get, MaxTTL: n.cfg.MaxTTL, Keys: n.cfg.Redis,
 		PerClient: admission.Quota{Streams: n.cfg.MaxStreamsPerClient, Calls: n.cfg.MaxCallsPerClient},
@@ -272,6 +284,7 @@ func (n *Node) serve(ctx context.Context, srv *server.Server, redis *redisPort, 
 	running.Go(func() { watched <- n.mux.TrackLastSeen(watching) })
 	running.Go(func() { n.watchConflicts(watching, log.Engine()) })
 	running.Go(func() { n.trackLogIndex(watching) })
+	running.Go(func() { n.trackCapacity(watching) })
 	running.Go(func() { n.backups.Run(watching) })
 	served := make(chan error, len(listeners))
 	for _, l := range listeners {

@@ -35,7 +35,7 @@ func (n *Node) selfInfo() peer.NodeInfo {
 	info := peer.NodeInfo{
 		Name: n.cfg.Name, ProcessID: n.processID, ClientAddress: n.clientAddress,
 		Applied: progress.Applied, MachineVersion: progress.Version, ManualUpgrade: n.cfg.ManualUpgrade,
-		Clock: time.Now().UnixMilli(),
+		Clock: time.Now().UnixMilli(), Limits: n.reportedLimits(),
 	}
 	for _, note := range progress.StateHashes {
 		info.StateHashes = append(info.StateHashes, peer.StateHash(note))

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/node/peer"
+	"coordd.dev/internal/server/capacity"
 	"coordd.dev/raftstore/hraft"
 )
 
@@ -27,6 +28,9 @@ type Ports struct {
 	// are hraft.OpenDisk and hraft.Open.
 	OpenDisk func(dir string, logger *slog.Logger) (*hraft.Disk, error)
 	OpenRaft func(hraft.Config) (*hraft.Engine, error)
+
+	// Limits lets a simulation set the node's capacity. By default, the node measures its memory and storage.
+	Limits func() []capacity.Limit
 }
 
 // Listen opens the ports. That is the first thing that a node does, so that a port in use is

@@ -27,6 +27,8 @@ func (n *Node) openRaft(ctx context.Context) (raftstore.Engine, io.Closer, error
 	if err != nil {
 		return nil, nil, err
 	}
+	space := newRaftSpace(n.cfg.DataDir, disk.Size)
+	n.storageLimits = space.limits
 	engine, err := n.ports.OpenRaft(hraft.Config{
 		LocalID:       n.identity.NodeID(),
 		Machine:       n.replica,
@@ -38,6 +40,10 @@ func (n *Node) openRaft(ctx context.Context) (raftstore.Engine, io.Closer, error
 		Bootstrap:     bootstrap,
 		Logger:        n.engineLogger,
 
+		TrailingBytes:    space.snapshotBytes / 2,
+		CacheBytes:       n.cfg.Memory.share(64, 8<<20),
+		Free:             space.free,
+		SnapshotBytes:    space.snapshotBytes,
 		SnapshotEntries:  n.cfg.SnapshotEntries,
 		SnapshotInterval: n.cfg.SnapshotInterval,
 		StallLimit:       n.cfg.DiskStallLimit,

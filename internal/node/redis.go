@@ -29,7 +29,8 @@ func (n *Node) openRedis(srv *server.Server, telemetry *exporter) *redisPort {
 		Keys: srv.Keys(), Credentials: n.cfg.CredentialsFile != "", TLS: n.tls.redis, Version: n.cfg.Version,
 		Logger: n.logger, MeterProvider: telemetry.meters,
 	})
-	limits := admission.ConnectionLimits{Logger: n.logger.With("port", "redis"), Refusals: telemetry.refusals}
+	limits := n.connectionLimits(telemetry.refusals)
+	limits.Logger = n.logger.With("port", "redis")
 	r.serving.Go(func() { r.port.Serve(admission.LimitConnections(n.ports.Redis, limits)) })
 	return r
 }

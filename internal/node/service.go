@@ -31,8 +31,8 @@ const (
 // Whenever a signal arrives on the hangups channel, the node reopens its audit log and reloads its
 // settings. The channel may be nil.
 //
-// Serve modifies global state, so the process must run no other node. It replaces OpenTelemetry's
-// error handler and, if the node embeds etcd, sets NO_PROXY.
+// Serve modifies global state, so the process must run no other node. It tunes the garbage collector,
+// replaces OpenTelemetry's error handler and, if the node embeds etcd, sets NO_PROXY.
 func Serve(ctx context.Context, cfg Config, hangups <-chan os.Signal, w io.Writer) error {
 	log := cfg.LogQueue(w)
 	defer log.Flush()
@@ -41,6 +41,11 @@ func Serve(ctx context.Context, cfg Config, hangups <-chan os.Signal, w io.Write
 		for _, warning := range cfg.source.warnings {
 			logger.Warn(warning)
 		}
+	}
+	budget, stopManaging := ManageMemory()
+	defer stopManaging()
+	if cfg.Memory = budget; budget.Bytes == 0 {
+		logger.Warn("the available memory is unknown, so this node cannot limit its usage; set GOMEMLIMIT")
 	}
 	if err := cfg.bypassProxy(); err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"syscall"
 
 	"coordd.dev/internal/operror"
+	"coordd.dev/internal/server/capacity"
 )
 
 // logRoom is the space that the log takes between two snapshots, in bytes.
@@ -25,6 +26,54 @@ func diskSpace(dir string) (available, size int64) {
 func sameFileSystem(a, b string) bool {
 	var first, second syscall.Stat_t
 	return syscall.Stat(a, &first) == nil && syscall.Stat(b, &second) == nil && first.Dev == second.Dev
+}
+
+// A raftSpace fits the Raft log and its snapshots to the file system of the data directory.
+type raftSpace struct {
+	dir           string
+	used          func() int64 // size of the log and the snapshots
+	snapshotBytes int64        // log growth that triggers a snapshot
+}
+
+func newRaftSpace(dir string, used func() int64) raftSpace {
+	s := raftSpace{dir: dir, used: used, snapshotBytes: logRoom / 2}
+	if budget, known := s.budget(); known {
+		s.snapshotBytes = min(max(budget/16, 8<<20), s.snapshotBytes)
+	}
+	return s
+}
+
+func (s raftSpace) free() int64 {
+	available, _ := diskSpace(s.dir)
+	return available
+}
+
+// budget returns the space that other files leave to the log and the snapshots.
+func (s raftSpace) budget() (bytes int64, known bool) {
+	available, total := diskSpace(s.dir)
+	return available + s.used(), total > 0
+}
+
+// limits returns how much state fits on the disk. Besides the usual log, a node needs room for two
+// snapshots. It needs as much again for the entries that arrive while they are written, or for a third
+// snapshot and the reserves. See "Disk use" in package hraft.
+func (s raftSpace) limits() []capacity.Limit {
+	budget, known := s.budget()
+	if !known {
+		return nil
+	}
+	const partialSegments = 128 << 20 // the first and the last segment of the log
+	return []capacity.Limit{capacity.NewLimit(capacity.Disk, budget, (budget-partialSegments-2*s.snapshotBytes)/4)}
+}
+
+// etcdLimits returns how much state fits in etcd's quota. The limit is assumed, because it ignores etcd's
+// history and its other users.
+func (n *Node) etcdLimits() []capacity.Limit {
+	const defaultQuota = 2 << 30 // etcd reports its quota only from version 3.6
+	quota := cmp.Or(n.cfg.Etcd.QuotaBytes, (*n.engine.Load()).Stats().EtcdQuota, defaultQuota)
+	l := capacity.NewLimit(capacity.Etcd, quota, max((quota-logRoom)/3, quota/4))
+	l.Assumed = true
+	return []capacity.Limit{l}
 }
 
 // checkRoom returns an error if the restore of a backup of this size would fill the node's disk or etcd,

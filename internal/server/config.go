@@ -21,6 +21,7 @@ import (
 	"coordd.dev/internal/backup"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/audit"
+	"coordd.dev/internal/server/capacity"
 	"coordd.dev/internal/server/keys"
 	"coordd.dev/internal/server/membership"
 	"coordd.dev/internal/server/redact"
@@ -49,6 +50,12 @@ type Config struct {
 
 	// CheckRoom returns an error if the storage of the log cannot take a backup of this size. It may be nil.
 	CheckRoom func(bytes int64) error
+
+	// Capacity rejects growth that the nodes have no room for. By default, there is no limit.
+	Capacity *capacity.Guard
+
+	// BacklogBytes limits the results that are queued for slow clients; default stream.MaxBacklogBytes.
+	BacklogBytes int64
 
 	// Backups is the schedule that Status describes. It may be nil.
 	Backups *backup.Schedule
@@ -125,6 +132,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.ProcessID == "" {
 		c.ProcessID = rand.Text()
+	}
+	if c.Capacity == nil {
+		c.Capacity = capacity.NewGuard(c.Replica)
 	}
 	if c.Contact == nil {
 		c.Contact = func(string) membership.Contact { return membership.Contact{} }

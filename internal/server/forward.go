@@ -39,7 +39,7 @@ type forwarder struct {
 
 	mu     sync.Mutex
 	closed bool
-	conns  map[route]*grpc.ClientConn // up to three for each node that has led
+	conns  map[route]*grpc.ClientConn // one per use for each node that has led
 	calls  map[*forwardedCall]struct{}
 }
 
@@ -56,7 +56,8 @@ type use uint8
 const (
 	useBrief  use = iota + 1 // unary calls that are answered at once
 	useWait                  // unary calls that may wait in the cluster
-	useStream                // streams
+	useStream                // streams other than watches
+	useWatch                 // watches, which have small windows
 )
 
 func useOf(req any) use {
@@ -114,7 +115,11 @@ func (f *forwarder) unary(ctx context.Context, leader, method string, req any) (
 
 // stream forwards a stream. It returns when the leader ends the stream or the client leaves.
 func (f *forwarder) stream(ss grpc.ServerStream, leader string, info *grpc.StreamServerInfo) error {
-	ctx, c, err := f.begin(ss.Context(), route{leader, useStream}, info.FullMethod)
+	to := route{leader, useStream}
+	if info.FullMethod == coordv1.InspectService_Watch_FullMethodName {
+		to.use = useWatch
+	}
+	ctx, c, err := f.begin(ss.Context(), to, info.FullMethod)
 	if err != nil {
 		return err
 	}
@@ -246,7 +251,7 @@ func (f *forwarder) connect(to route) (*grpc.ClientConn, error) {
 	if conn, ok := f.conns[to]; ok {
 		return conn, nil
 	}
-	conn, err := grpc.NewClient("passthrough:///"+to.node, f.dialOptions()...)
+	conn, err := grpc.NewClient("passthrough:///"+to.node, f.dialOptions(to.use)...)
 	if err != nil {
 		return nil, err
 	}
@@ -261,11 +266,15 @@ func (f *forwarder) dial(ctx context.Context, node string) (net.Conn, error) {
 	return f.cfg.Dial(ctx, node)
 }
 
-func (f *forwarder) dialOptions() []grpc.DialOption {
+func (f *forwarder) dialOptions(u use) []grpc.DialOption {
+	window := int32(windowBytes)
+	if u == useWatch {
+		window = 64 << 10 // this node buffers a full window for each client that stops reading
+	}
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(f.dial),
-		grpc.WithInitialWindowSize(windowBytes),
+		grpc.WithInitialWindowSize(window),
 		grpc.WithInitialConnWindowSize(windowBytes),
 		// The leader is trusted, and the machine limits the size of its answers.
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)),

@@ -108,7 +108,7 @@ func (s *Server) follow(ctx context.Context, c *leaderTasks, to raftstore.Leader
 		var leading context.Context
 		leading, c.cancelLeading = context.WithCancel(ctx)
 		s.running.Go(func() { s.keyChecker.EndSilentPlaces(leading) })
-		monitor := usage.Monitor{Log: s.cfg.Log, Replica: s.cfg.Replica, Rights: s.cfg.Rights, Logger: s.cfg.Logger}
+		monitor := usage.Monitor{Log: s.cfg.Log, Replica: s.cfg.Replica, Capacity: s.cfg.Capacity, Rights: s.cfg.Rights, Logger: s.cfg.Logger}
 		s.running.Go(func() { monitor.Run(leading) })
 		if s.cfg.Ask != nil {
 			s.running.Go(func() { s.members.Run(leading) })

@@ -117,8 +117,9 @@ func New(cfg Config) (*Server, error) {
 	s.admission = admission.New(admission.Config{
 		Rights: cfg.Rights, Audit: cfg.Audit, Quota: cfg.PerClient, Logger: s.cfg.Logger, Refusals: telemetry.NewRefusals(s.cfg.MeterProvider),
 		MachineVersion: func() uint64 { return cfg.Replica.State().Version }, Traits: cfg.Replica.Traits, Ledger: cfg.Replica.Ledger,
+		Forecast: cfg.Replica.Forecast, Capacity: s.cfg.Capacity,
 	})
-	s.hub = stream.NewHub()
+	s.hub = stream.NewHub(cfg.BacklogBytes)
 	cfg.Replica.Subscribe(s.hub)
 	s.streams = stream.New(stream.Config{
 		Replica: cfg.Replica,
@@ -354,7 +355,7 @@ func (s *Server) gauges() telemetry.Gauges {
 		Holds:    counts.Holds,
 		Waiters:  counts.Waiters,
 		Streams:  int64(s.hub.NumStreams()),
-		Quotas:   usage.QuotaMetrics(s.cfg.Replica.Ledger()),
+		Quotas:   append(usage.QuotaMetrics(s.cfg.Replica.Ledger()), usage.CapacityMetrics(s.cfg.Capacity)...),
 	}
 	if leadership, _ := s.cfg.Log.Leadership(); leadership.Leading {
 		g.Queues = s.queues.Metrics(func() iter.Seq[channel.Queue] { return s.cfg.Replica.View(false).Queues() })

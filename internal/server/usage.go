@@ -79,6 +79,7 @@ func (s *usageService) GetUsage(ctx context.Context, req *coordv1.GetUsageReques
 		clients = ledger.Clients()
 	}
 	out := usage.Report(ledger, clients, seesAll)
+	usage.AddCapacity(out, s.cfg.Capacity, s.admission.Reader(admission.CallerOf(ctx)))
 	out.Warnings = append(out.Warnings, s.admission.NodeWarnings(shown)...)
 	out.Warnings = out.Warnings[:min(len(out.Warnings), usage.MaxWarnings)]
 	if !req.GetByPrefix() {

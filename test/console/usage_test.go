@@ -47,6 +47,8 @@ func TestUsageAndSingleDeadLetters(t *testing.T) {
 		return path
 	}
 
+	b.visit("/console/")
+	b.want("#warnings code", "coordctl purge")
 	b.follow("nav a", "Usage")
 	b.want("#warnings code", "coordctl purge")
 	b.want("#clients .bad", "channel_bytes", "of 80 KiB")

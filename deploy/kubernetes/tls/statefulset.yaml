@@ -85,7 +85,7 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
-            # Set to 90% of the memory limit below, so that Go collects garbage before reaching the limit.
+            # The node's memory budget. Set it to 90% of the limit below, to leave room for coordctl in this container.
             - name: GOMEMLIMIT
               value: 460MiB
             - name: COORDD_CERT_FILE

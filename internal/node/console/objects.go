@@ -22,6 +22,7 @@ type objectList struct {
 
 	Deadlocks int64 // in the scope of the list
 	GraphURL  string
+	Warnings  [][]textPart // about limits that are nearly reached
 }
 
 // An objectRow is an object in a list. Each list shows some of the fields.
@@ -52,6 +53,9 @@ func (c *Console) loadObjects(ctx context.Context, v *view) error {
 	if err != nil {
 		return err
 	}
+	const maxWarnings = 3 // the usage page shows the rest, and any error
+	usage, _ := coordv1.NewUsageServiceClient(c.cfg.Conn).GetUsage(ctx, &coordv1.GetUsageRequest{Stale: true})
+	list.Warnings = warningsOf(usage)[:min(len(usage.GetWarnings()), maxWarnings)]
 	graph, err := c.overview.GetContention(ctx, &coordv1.GetContentionRequest{Kind: v.scope.kind, Prefix: v.scope.prefix})
 	list.Deadlocks, list.GraphURL = graph.GetCycles(), v.scope.url("graph")
 	deadlocked := map[string]bool{}

@@ -50,9 +50,7 @@ func (c *Console) loadUsage(ctx context.Context, v *view) error {
 		v.Title = "Usage of " + shorten(client)
 	}
 	page := &usagePage{QuotasApply: r.GetQuotasApply(), Cluster: newShares(r.GetCluster()), MoreClients: r.GetMoreClients()}
-	for _, w := range r.GetWarnings() {
-		page.Warnings = append(page.Warnings, splitCommands(humanize.Sanitize(w)))
-	}
+	page.Warnings = warningsOf(r)
 	for _, u := range r.GetClients() {
 		name := link{Text: humanize.Sanitize(u.GetName())}
 		if u.GetPrincipal() != principal || u.GetHost() != host {
@@ -88,6 +86,13 @@ func (p *usagePage) addPrefixes(r *coordv1.GetUsageResponse, chosen string, urlO
 		}
 		p.Prefixes = append(p.Prefixes, usageRow{name, newShares(u.GetResources())})
 	}
+}
+
+func warningsOf(r *coordv1.GetUsageResponse) (warnings [][]textPart) {
+	for _, w := range r.GetWarnings() {
+		warnings = append(warnings, splitCommands(humanize.Sanitize(w)))
+	}
+	return warnings
 }
 
 // splitCommands finds the commands that the server has put between backquotes.

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"time"
 
+	"coordd.dev/internal/server/capacity"
 	"coordd.dev/raftstore"
 )
 
@@ -24,7 +25,8 @@ type Contact struct {
 // A heardContact is the Contact that a member gave to this process.
 type heardContact struct {
 	Contact
-	at time.Time // when the member answered; zero if it did not when it was asked last
+	at     time.Time // when the member answered; zero if it did not when it was asked last
+	limits []capacity.Limit
 }
 
 // Contact returns what a member last said about itself, and when. The time is zero if the member did
@@ -40,6 +42,15 @@ func (m *Mux) Contact(nodeID string) (c Contact, heard time.Time) {
 	return Contact{cmp.Or(now.Name, stored.Name), cmp.Or(now.ClientAddress, stored.ClientAddress)}, now.at
 }
 
+// Limits returns the limits that another member last reported to this process, and whether the member
+// responded to the latest request. The caller must not modify the slice.
+func (m *Mux) Limits(nodeID string) (limits []capacity.Limit, reachable bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	c := m.contacts[nodeID]
+	return c.limits, !c.at.IsZero()
+}
+
 // noteAnswer remembers the answer of a member. It ignores other nodes, whose number has no limit.
 func (m *Mux) noteAnswer(info NodeInfo) {
 	_, isMember := memberByID(m.cfg.Members(), info.NodeID)
@@ -48,7 +59,10 @@ func (m *Mux) noteAnswer(info NodeInfo) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.contacts[info.NodeID] = heardContact{Contact{info.Name, info.ClientAddress}, time.Now()}
+	if info.Limits == nil && info.NotReady != "" { // a node that is starting has not measured them yet
+		info.Limits = m.contacts[info.NodeID].limits
+	}
+	m.contacts[info.NodeID] = heardContact{Contact{info.Name, info.ClientAddress}, time.Now(), info.Limits}
 }
 
 // noteSilence remembers that the member at an address did not answer.

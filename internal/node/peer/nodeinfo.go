@@ -10,6 +10,7 @@ import (
 	"net"
 	"sync"
 
+	"coordd.dev/internal/server/capacity"
 	"coordd.dev/raftstore"
 )
 
@@ -46,6 +47,8 @@ type NodeInfo struct {
 	// StateHashes are the latest hashes of the node's state. The leader compares them between
 	// members.
 	StateHashes []StateHash `json:"notes,omitempty"`
+	// Limits describe how much state the node can hold. Releases up to 0.3.0 omit them.
+	Limits []capacity.Limit `json:"limits,omitempty"`
 	// Join is the node's --join, sorted. Only nodes with the same list form a cluster.
 	Join []string `json:"join,omitempty"`
 	// Members is the configuration as the node's engine knows it.

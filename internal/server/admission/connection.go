@@ -15,6 +15,7 @@ import (
 
 	"coordd.dev/internal/certs"
 	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/server/capacity"
 	"coordd.dev/internal/server/protocol"
 	"coordd.dev/internal/telemetry"
 )
@@ -86,8 +87,11 @@ func (ConnectionTagger) HandleConn(context.Context, stats.ConnStats) {}
 // connection has too many. The node that forwards a call has counted it.
 func (c *Controller) LimitWaitingCall(ctx context.Context, req any) (leave func(), err error) {
 	_, waits := req.(protocol.WaitRequest)
-	if q, ok := req.(protocol.QueuedRequest); !waits || ok && q.GetTry() || IsForwarded(ctx) {
+	if q, ok := req.(protocol.QueuedRequest); !waits || ok && q.GetTry() {
 		return func() {}, nil
+	}
+	if IsForwarded(ctx) {
+		return c.charge(ctx, capacity.StreamCost), nil
 	}
 	l, ok := ctx.Value(connectionKey{}).(*connection)
 	if !ok {
@@ -99,7 +103,18 @@ func (c *Controller) LimitWaitingCall(ctx context.Context, req any) (leave func(
 		return nil, apierror.Limit("call", apierror.LimitConnection,
 			fmt.Sprintf("the connection has reached its limit of %d waiting calls", l.maxWaiting), "use another connection")
 	}
-	return func() { l.waitingCalls.Add(-1) }, nil
+	refund := c.charge(ctx, capacity.StreamCost)
+	return func() {
+		l.waitingCalls.Add(-1)
+		refund()
+	}, nil
+}
+
+// charge counts a cost of serving the caller against the node's memory until refund is called.
+func (c *Controller) charge(ctx context.Context, cost int64) (refund func()) {
+	client := c.clientOf(CallerOf(ctx))
+	c.cfg.Capacity.Charge(client, cost)
+	return func() { c.cfg.Capacity.Charge(client, -cost) }
 }
 
 // IsForwarded reports whether another node forwarded the call.

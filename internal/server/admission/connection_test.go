@@ -19,6 +19,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/certs"
 	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/server/capacity"
 )
 
 // issue returns a certificate of the CA.
@@ -124,7 +125,7 @@ func poolOf(c *x509.Certificate) *x509.CertPool {
 
 // Direct calls have no connection, and share a higher limit.
 func TestWaitLimitOfGateway(t *testing.T) {
-	c := New(Config{})
+	c := New(Config{Capacity: capacity.NewGuard(nil)})
 	for i := range maxGatewayCalls + 1 {
 		_, err := c.LimitWaitingCall(t.Context(), &coordv1.LockRequest{})
 		if refused := apierror.ReasonOf(err) == coordv1.Reason_REASON_LIMIT; refused != (i == maxGatewayCalls) {

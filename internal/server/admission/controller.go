@@ -10,9 +10,11 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/audit"
+	"coordd.dev/internal/server/capacity"
 	"coordd.dev/internal/server/protocol"
 	"coordd.dev/internal/server/rights"
 	"coordd.dev/internal/telemetry"
@@ -27,6 +29,8 @@ type Config struct {
 	MachineVersion func() uint64                     // returns the current cluster version
 	Traits         func(core.Object) core.Properties // looks up an object in this node's state
 	Ledger         func() *quota.Ledger              // returns a copy of this node's ledger
+	Forecast       func(s core.SessionID, request string, op *machine.Op) machine.Forecast
+	Capacity       *capacity.Guard
 	Refusals       *telemetry.Refusals
 }
 

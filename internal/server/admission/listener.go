@@ -10,24 +10,31 @@ import (
 	"coordd.dev/internal/telemetry"
 )
 
+// MaxConnections is the default for ConnectionLimits.Total.
+const MaxConnections = 10_000
+
 // ConnectionLimits are how many connections a listener may have open.
 type ConnectionLimits struct {
-	Total   int // default 10,000
+	Total   int
 	PerHost int // from one host, except the node's own; default 2,000
 	Logger  *slog.Logger
 
 	Refusals *telemetry.Refusals
+	Count    func(n int64) // if not nil, called with 1 when a connection opens and -1 when it closes
 }
 
 func (b ConnectionLimits) withDefaults() ConnectionLimits {
 	if b.Total <= 0 {
-		b.Total = 10_000
+		b.Total = MaxConnections
 	}
 	if b.PerHost <= 0 {
 		b.PerHost = 2_000
 	}
 	if b.Logger == nil {
 		b.Logger = slog.Default()
+	}
+	if b.Count == nil {
+		b.Count = func(int64) {}
 	}
 	return b
 }
@@ -91,6 +98,7 @@ func (l *limitedListener) add(host string) bool {
 		return false
 	}
 	l.open++
+	l.limits.Count(1)
 	if host != "" {
 		l.perHost[host]++
 	}
@@ -101,6 +109,7 @@ func (l *limitedListener) remove(host string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.open--
+	l.limits.Count(-1)
 	if host == "" {
 		return
 	}

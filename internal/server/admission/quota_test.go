@@ -6,10 +6,12 @@ import (
 	"testing"
 
 	coordv1 "coordd.dev/api/coord/v1"
+
+	"coordd.dev/internal/server/capacity"
 )
 
 func TestAwaitLeaderHasItsOwnQuota(t *testing.T) {
-	c := New(Config{Quota: Quota{Streams: 1, Calls: 1}, Logger: slog.New(slog.DiscardHandler)})
+	c := New(Config{Capacity: capacity.NewGuard(nil), Quota: Quota{Streams: 1, Calls: 1}, Logger: slog.New(slog.DiscardHandler)})
 	ctx := context.WithValue(t.Context(), callerKey{}, &Caller{address: "10.0.0.1:1"})
 	want := func(admitted bool, method string) (leave func()) {
 		t.Helper()

@@ -72,15 +72,6 @@ func (c *Controller) ExplainQuota(caller *Caller, u quota.Usage) *operror.Error 
 	return usage.Explain(u, nil)
 }
 
-// ExplainLimit says why the machine has answered with core.Limit.
-func (c *Controller) ExplainLimit(caller *Caller, o *protocol.Outcome) string {
-	if u, ok := quota.DecodeUsage(o.Data); ok {
-		return c.ExplainQuota(caller, u).Error()
-	}
-	_, cause, hint := protocol.LimitText(o.Value)
-	return cause + "; " + hint
-}
-
 // TooManySessions returns the error for machine.RefusedLimit with its data.
 func (c *Controller) TooManySessions(caller *Caller, action, data string) error {
 	u, _ := quota.DecodeUsage(data)

@@ -7,6 +7,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core/quota"
+	"coordd.dev/internal/server/capacity"
 	"coordd.dev/internal/server/protocol"
 	"coordd.dev/internal/telemetry"
 )
@@ -32,6 +33,10 @@ type streamUsage struct {
 // client needs this headroom to reconnect and release its holds. If a stream opens a new session
 // instead, checkFirstMessage applies the normal quota.
 func (c *Controller) AdmitStream(ctx context.Context, ss grpc.ServerStream, method string) (*Stream, error) {
+	return c.admitStream(ctx, ss, method, capacity.StreamCost)
+}
+
+func (c *Controller) admitStream(ctx context.Context, ss grpc.ServerStream, method string, cost int64) (*Stream, error) {
 	u := &streamUsage{controller: c, client: c.countedClient(ctx), method: method, counts: usageWatches}
 	limit, unit := c.quotas.quota.Watches, "watches"
 	switch method {
@@ -43,13 +48,16 @@ func (c *Controller) AdmitStream(ctx context.Context, ss grpc.ServerStream, meth
 	if u.counted() && !c.quotas.acquire(u.client, u.counts, limit) {
 		return nil, errQuota(method, u.client, limit, unit)
 	}
-	return &Stream{ServerStream: ss, ctx: ctx, controller: c, usage: u, method: method}, nil
+	return &Stream{ServerStream: ss, ctx: ctx, controller: c, usage: u, method: method, refund: c.charge(ctx, cost)}, nil
 }
 
 func (u *streamUsage) counted() bool { return u.client != quota.Nobody }
 
 // Leave releases the quota that the stream was using.
-func (s *Stream) Leave() { s.usage.leave() }
+func (s *Stream) Leave() {
+	s.usage.leave()
+	s.refund()
+}
 
 func (u *streamUsage) leave() {
 	if !u.counted() {
@@ -134,6 +142,7 @@ type Stream struct {
 	ctx            context.Context //nolint:containedctx // the type exists to replace the context
 	controller     *Controller
 	usage          *streamUsage
+	refund         func() // releases the stream's charge against the node's memory
 	method         string
 	permissionsFor func(req any) []Permission // applied to the first message; nil if the method needs none or is forwarded
 	permissions    []Permission
@@ -187,7 +196,7 @@ func (s *Stream) revalidate() error {
 // ServeSubstream admits and serves one substream of a multiplexed stream, as if the caller had invoked
 // method directly.
 func (c *Controller) ServeSubstream(ctx context.Context, ss grpc.ServerStream, method string, serve func(grpc.ServerStream) error) error {
-	s, err := c.AdmitStream(ctx, ss, method)
+	s, err := c.admitStream(ctx, ss, method, capacity.SubstreamCost)
 	if err != nil {
 		return err
 	}

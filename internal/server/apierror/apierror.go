@@ -28,7 +28,7 @@ const (
 	metaLeader   = "leader"   // NO_LEADER: client address of the leader
 	metaNodes    = "nodes"    // NO_LEADER and STOPPING that end a stream: client addresses of the members, separated by commas
 	MetaLimit    = "limit"    // LIMIT: name of the limit
-	MetaResource = "resource" // LIMIT by a quota: its name in the credentials file
+	MetaResource = "resource" // LIMIT by a quota or by capacity: the name that usage reports use
 	metaRevoked  = "revoked"  // SESSION_OVER: "true" if an operator revoked the session
 	MetaIndex    = "index"    // NOT_FOUND for a read: log index of the read
 	MetaValue    = "value"    // MISMATCH, INVALID and LIMIT: the limit that the call conflicts with
@@ -46,7 +46,7 @@ func retryAfter(reason coordv1.Reason, limit string) time.Duration {
 		return 200 * time.Millisecond
 	case coordv1.Reason_REASON_LIMIT:
 		switch limit {
-		case LimitSessions, LimitConnection, LimitClient, LimitWatches, LimitCalls, LimitWaiters, LimitWaits, LimitElements, LimitBalances:
+		case LimitSessions, LimitConnection, LimitClient, LimitWatches, LimitCalls, LimitWaiters, LimitWaits, LimitElements, LimitBalances, LimitCapacity:
 			return time.Second // others have to end something first
 		}
 	default:
@@ -65,6 +65,7 @@ const (
 	LimitWaits      = "waits"      // in the cluster, and the elements that they send
 	LimitElements   = "elements"   // of channels, in the cluster
 	LimitBalances   = "balances"   // of sessions in wait groups, in the cluster
+	LimitCapacity   = "capacity"   // memory or storage of the smallest voter
 )
 
 // Limit rejects a call that would exceed the named limit. If the name is one of the Limit constants,

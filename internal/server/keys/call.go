@@ -60,6 +60,9 @@ func (c *call) outcome() (outcome, error) {
 	case clientsession.Ended:
 		return outcome{}, c.session.whyUnavailable()
 	case clientsession.Refused:
+		if answer.GetCode() == coordv1.Code_CODE_LIMIT {
+			return outcome{}, refuse(ErrLimit, "%s", answer.GetData())
+		}
 		return outcome{}, refuse(ErrUnavailable, "the leader refused the command with %v; try again", answer.GetCode())
 	default:
 		return outcome{}, ErrUnknown

@@ -20,11 +20,17 @@ const (
 	pageChanges = 32
 
 	// maxTextBytes limits the texts of all changes. Without it, notes of 4 KiB could take half a GB.
-	maxTextBytes = 64 << 20
+	maxTextBytes = 24 << 20
+
+	// MaxJournalBytes is the size of a journal with maxChanges and maxTextBytes.
+	MaxJournalBytes = 48 << 20
 
 	// maxQueuedChanges is how many changes wait for a slow reader. After that the watch continues with
 	// the changes in the journal, as a new one does.
 	maxQueuedChanges = 1_024
+
+	// minQueuedChanges is the limit instead while there are very many watches; see batchLimit.
+	minQueuedChanges = 16
 
 	// MaxWatches limits the watches of a node, and MaxWideWatches those with a wide filter: each
 	// change has to be compared with all of these while the log waits.
@@ -158,6 +164,12 @@ func (j *Journal) notify(c *machine.Change) {
 	}
 }
 
+// batchLimit returns how many changes a watcher may queue or take at once. It keeps the copies held by
+// all watchers from growing much larger than the journal itself. The caller must hold mu.
+func (j *Journal) batchLimit() int {
+	return min(max(int(j.maxChanges)/max(len(j.watchers), 1), minQueuedChanges), maxQueuedChanges)
+}
+
 // LastRevision returns the revision of the latest change.
 func (j *Journal) LastRevision() uint64 {
 	j.mu.Lock()
@@ -240,7 +252,7 @@ func (w *Watcher) push(c *machine.Change) {
 	switch {
 	case w.behind || c.Revision <= w.seen:
 		return
-	case len(w.queue) == maxQueuedChanges:
+	case len(w.queue) >= w.journal.batchLimit():
 		w.fallBehind()
 		return
 	}
@@ -300,7 +312,9 @@ func (w *Watcher) scan(b *Batch) {
 	end := min(j.last, w.seen+maxScannedChanges)
 	for r := w.seen + 1; r <= end; r++ {
 		if c := j.slotOf(r); w.On.Matches(c.On) {
-			b.Changes = append(b.Changes, c.Change)
+			if b.Changes = append(b.Changes, c.Change); len(b.Changes) == j.batchLimit() {
+				end = r
+			}
 		}
 	}
 	w.seen = max(w.seen, end)

@@ -18,6 +18,7 @@ import (
 	"coordd.dev/internal/multistream"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/server/capacity"
 	"coordd.dev/internal/server/protocol"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/raftstore"
@@ -179,7 +180,7 @@ func (a *attachment) takeOutbox() {
 		case o.Code == core.Forbidden:
 			o.Data = a.reasons.take(o.Seq)
 		case o.Code == core.Limit:
-			o.Data = a.admission.ExplainLimit(a.caller, o)
+			a.admission.ExplainLimit(a.caller, o)
 		case len(o.Cycle) > 0:
 			o.Cycle = a.admission.Redact(a.caller, o.Cycle)
 		}
@@ -271,6 +272,11 @@ func (a *attachment) attach() error {
 		return err
 	}
 	ctx := a.grpc.Context()
+	if attach.Session == 0 && attach.Replaces == 0 {
+		if err := a.admission.AdmitSession(ctx, "attach"); err != nil {
+			return err
+		}
+	}
 	if attach.Session == 0 {
 		attach.Metadata = protocol.WithPrincipal(attach.Metadata, admission.PrincipalOf(ctx))
 		attach.Client = a.admission.SessionClient(ctx)
@@ -285,7 +291,7 @@ func (a *attachment) attach() error {
 	if attach.Session != 0 || attach.Replaces != 0 {
 		urgency = raftstore.Urgent
 	}
-	a.submit(attach, urgency, func(index uint64) { a.recordOpening(attach, index) })
+	a.submit(attach, urgency, capacity.Reservation{}, func(index uint64) { a.recordOpening(attach, index) })
 	select {
 	case <-a.bound:
 		return nil
@@ -340,11 +346,16 @@ func (a *attachment) readFrame() error {
 	return nil
 }
 
-// submitFrame proposes a frame, after replacing any forbidden ops with ops that the state machine
-// rejects.
+// submitFrame proposes a frame, after replacing any ops that are forbidden or do not fit with ops that
+// the state machine rejects.
 func (a *attachment) submitFrame(frame *machine.Frame) {
 	allowed := a.admission.PermitOps(a.caller, frame, a.reasons.add)
 	protocol.RestrictFrame(frame, a.server.cfg.Replica.State().Version) // must follow PermitOps, which would forbid the substituted ops
+	urgency := protocol.FrameUrgency(frame)
+	var room capacity.Reservation
+	for i := range frame.Ops {
+		a.admission.LimitGrowth(&room, frame.Session, "", &frame.Ops[i])
+	}
 	a.server.cfg.Renewals.Flush()
 	applied := func(uint64) {}
 	if len(allowed) > 0 {
@@ -352,7 +363,7 @@ func (a *attachment) submitFrame(frame *machine.Frame) {
 			a.admission.RecordAllowed(a.caller, coordv1.SessionService_Attach_FullMethodName, allowed, "", index)
 		}
 	}
-	a.submit(frame, protocol.FrameUrgency(frame), applied)
+	a.submit(frame, urgency, room, applied)
 }
 
 // source returns the session that proposes the command, or the client instance if it has no session
@@ -377,13 +388,14 @@ func (a *attachment) recordOpening(attach *machine.Attach, index uint64) {
 }
 
 // submit proposes a command. On success, it calls the callback with the log index. On failure, it
-// closes the stream.
+// closes the stream. Either way, it releases the reservation.
 //
 // To save memory, the callback must not keep a reference to the command. Many commands can be queued
 // at once, and the log needs only their encoded form.
-func (a *attachment) submit(c machine.Command, u raftstore.Urgency, applied func(index uint64)) {
+func (a *attachment) submit(c machine.Command, u raftstore.Urgency, room capacity.Reservation, applied func(index uint64)) {
 	data := machine.AppendCommand(make([]byte, 0, protocol.CommandSize(c)), c)
 	if err := a.admission.AdmitProposal(a.caller, "stream", len(data), u == raftstore.Urgent); err != nil {
+		a.admission.ReleaseGrowth(room)
 		a.cut(func() error { return err })
 		return
 	}
@@ -391,6 +403,7 @@ func (a *attachment) submit(c machine.Command, u raftstore.Urgency, applied func
 	a.server.cfg.Log.SubmitWeighted(data, machine.Weight(c), a.source(c), u, func(index uint64, _ any, err error) {
 		a.window.release(len(data))
 		a.admission.ProposalEnded(a.caller, len(data))
+		a.admission.ReleaseGrowth(room)
 		if err != nil {
 			a.cut(func() error {
 				return apierror.StreamFailed(a.server.cfg.Leader.LeaderAddress(), a.server.cfg.Leader.Addresses(), err)

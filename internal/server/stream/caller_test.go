@@ -31,7 +31,7 @@ func (c *Caller) answered() (Answer, bool) {
 
 // Only callers that wait for the same call get its outcome, and each gets one.
 func TestCallersGetOutcome(t *testing.T) {
-	h := NewHub()
+	h := NewHub(0)
 	one, two := newTestCaller(t, h, 1, "a", 5), newTestCaller(t, h, 1, "a", 5)
 	other, stranger := newTestCaller(t, h, 1, "b", 5), newTestCaller(t, h, 2, "a", 5)
 	h.Dispatch([]machine.Event{
@@ -66,7 +66,7 @@ func TestCallersGetOutcome(t *testing.T) {
 }
 
 func TestCallersOfOtherTermsAreReleased(t *testing.T) {
-	h := NewHub()
+	h := NewHub(0)
 	old, present := newTestCaller(t, h, 1, "a", 5), newTestCaller(t, h, 1, "a", 6)
 	h.ReleaseCallers(6, func() error { return apierror.Stopping() })
 	if _, ok := old.answered(); !ok {

@@ -57,8 +57,10 @@ type Hub struct {
 }
 
 // NewHub returns a hub without streams.
-func NewHub() *Hub {
+// The outboxes of its streams may hold backlogBytes in total, or MaxBacklogBytes if that is 0.
+func NewHub(backlogBytes int64) *Hub {
 	return &Hub{
+		backlog: backlog{limit: backlogBytes},
 		streams: make(map[*stream]struct{}),
 		pending: make(map[attachKey]*stream),
 		bound:   make(map[core.SessionID]*stream),

@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"sync"
 	"sync/atomic"
 
@@ -18,21 +19,25 @@ import (
 // elements and the data of its stored results.
 //
 // The slot numbers in semaphore outcomes are exempt from this limit, because one session can hold
-// hundreds of thousands of slot ranges. They still count against maxBacklogBytes.
+// hundreds of thousands of slot ranges. They still count against the backlog's limit.
 const maxOutboxBytes = (machine.MaxWanted+session.MaxCallsForHold)*protocol.OutcomeBytes + session.MaxHeldBytes + session.MaxDataBytes + 1<<20
 
-// maxBacklogBytes limits the total size of a node's outboxes. If the total exceeds the limit, the node
-// closes streams that use more than their fair share. With only a per-stream limit, a large number of
-// stalled clients could exhaust the node's memory.
-const maxBacklogBytes = 256 << 20
+// MaxBacklogBytes is the default limit on the total size of a node's outboxes. If the total exceeds the
+// limit, the node closes streams that use more than their fair share. With only a per-stream limit, a
+// large number of stalled clients could exhaust the node's memory.
+const MaxBacklogBytes = 256 << 20
 
 // A backlog tracks the total size of a node's outboxes.
-type backlog struct{ held atomic.Int64 }
+type backlog struct {
+	held  atomic.Int64
+	limit int64 // 0 means MaxBacklogBytes
+}
 
 // over reports whether an outbox must be dropped to free memory. This is the case if the node's
-// backlog exceeds maxBacklogBytes and the outbox is using more than an equal share of that limit.
+// backlog exceeds its limit and the outbox is using more than an equal share of that limit.
 func (b *backlog) over(bytes, streams int) bool {
-	return b.held.Load() > maxBacklogBytes && bytes > maxBacklogBytes/max(1, streams)
+	limit := max(cmp.Or(b.limit, MaxBacklogBytes), maxOutboxBytes)
+	return b.held.Load() > limit && int64(bytes) > limit/int64(max(1, streams))
 }
 
 // An outbox queues a stream's unsent messages in log order. Apply adds to it without blocking, and the

@@ -10,6 +10,8 @@ import (
 
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/quota"
+	"coordd.dev/internal/operror"
+	"coordd.dev/internal/server/capacity"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/internal/server/rights"
 	"coordd.dev/raftstore"
@@ -25,15 +27,16 @@ const (
 
 // A Monitor does the periodic work of a leader.
 type Monitor struct {
-	Log     *raftstore.Log
-	Replica *replica.Replica
-	Rights  *rights.Rights // or nil
-	Logger  *slog.Logger
+	Log      *raftstore.Log
+	Replica  *replica.Replica
+	Capacity *capacity.Guard
+	Rights   *rights.Rights // or nil
+	Logger   *slog.Logger
 }
 
 type limit struct {
 	client   quota.Client
-	resource quota.Resource
+	resource string
 }
 
 // Run proposes quotas and warns of high usage until ctx ends. Call it when this node begins to lead.
@@ -79,10 +82,18 @@ func (m Monitor) proposeQuotas(ctx context.Context, l *quota.Ledger) {
 
 func (m Monitor) warn(l *quota.Ledger, warned map[limit]time.Time) {
 	maps.DeleteFunc(warned, func(_ limit, at time.Time) bool { return time.Since(at) >= warnInterval })
-	for _, u := range High(l, l.Clients()) {
-		if key := (limit{u.Client, u.Resource}); warned[key].IsZero() {
+	warnOnce := func(key limit, explain func() *operror.Error) {
+		if warned[key].IsZero() {
 			warned[key] = time.Now()
-			m.Logger.Warn("usage has reached 80% of a limit", "client", Name(u.Client), "resource", u.Resource.String(), "detail", Explain(u, l).Error())
+			m.Logger.Warn("usage has reached 80% of a limit", "client", Name(key.client), "resource", key.resource, "detail", explain().Error())
+		}
+	}
+	for _, u := range High(l, l.Clients()) {
+		warnOnce(limit{u.Client, u.Resource.String()}, func() *operror.Error { return Explain(u, l) })
+	}
+	for _, u := range m.Capacity.Usages() {
+		if u.IsHigh() {
+			warnOnce(limit{quota.Cluster, u.Resource.QuotaName()}, func() *operror.Error { return ExplainCapacity(m.Capacity, u, quota.Cluster) })
 		}
 	}
 }

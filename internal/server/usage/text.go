@@ -49,7 +49,7 @@ func subject(c quota.Client) string {
 
 func amount(r quota.Resource, n int64) string {
 	if r.IsBytes() {
-		return humanize.IBytes(uint64(n))
+		return byteSize(n)
 	}
 	return humanize.Comma(n)
 }

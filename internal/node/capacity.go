@@ -1,0 +1,83 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"coordd.dev/internal/server/admission"
+	"coordd.dev/internal/server/capacity"
+	"coordd.dev/internal/telemetry"
+)
+
+// capacityInterval is how often a node measures its free space.
+const capacityInterval = time.Second
+
+// trackCapacity calls updateCapacity periodically until ctx is cancelled.
+func (n *Node) trackCapacity(ctx context.Context) {
+	tick := time.NewTicker(capacityInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			n.updateCapacity()
+		}
+	}
+}
+
+// updateCapacity measures this node's limits, and passes them to the guard together with those that the
+// other voters last reported. The limits of an unreachable voter still apply, because it will have to
+// catch up. The exception is a voter without any room, which rejecting writes cannot help.
+func (n *Node) updateCapacity() {
+	own := n.ports.Limits()
+	for i := range own {
+		own[i].Node = n.cfg.Name
+	}
+	n.limits.Store(&own)
+	all := slices.Clone(own)
+	for _, m := range n.members() {
+		if !m.Voter {
+			continue
+		}
+		limits, reachable := n.mux.Limits(m.ID)
+		for _, l := range limits {
+			if reachable || l.Bytes > 0 {
+				all = append(all, l)
+			}
+		}
+	}
+	n.capacity.SetLimits(all)
+}
+
+// measureLimits returns the limits of the resources whose budget is known.
+func (n *Node) measureLimits() []capacity.Limit {
+	limits := n.storageLimits()
+	if n.cfg.Memory.Bytes > 0 {
+		limits = append(limits, n.cfg.Memory.limit())
+	}
+	return limits
+}
+
+// reportedLimits returns the limits that this node reports to other nodes. It does not access the disk.
+func (n *Node) reportedLimits() (limits []capacity.Limit) {
+	if measured := n.limits.Load(); measured != nil {
+		limits = slices.Clone(*measured)
+	}
+	for i := range limits {
+		if limits[i].Resource == capacity.Memory {
+			limits[i].Serving = n.capacity.Serving()
+		}
+	}
+	return limits
+}
+
+// connectionLimits returns the limits for a port that serves clients. The number of connections does not
+// depend on the current usage, so that clients can reconnect to a full node and release what they hold.
+func (n *Node) connectionLimits(refusals *telemetry.Refusals) admission.ConnectionLimits {
+	return admission.ConnectionLimits{
+		Total:  int(n.cfg.Memory.share(4*capacity.ConnectionCost, admission.MaxConnections)),
+		Logger: n.logger, Refusals: refusals, Count: n.capacity.AddConnections,
+	}
+}

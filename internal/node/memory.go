@@ -1,0 +1,111 @@
+package node
+
+import (
+	"context"
+	"math"
+	"os"
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
+	"google.golang.org/grpc/experimental"
+	"google.golang.org/grpc/mem"
+
+	"coordd.dev/internal/server/capacity"
+)
+
+// A MemoryBudget is the resident memory that a node may use. The zero value means that it is unknown.
+type MemoryBudget struct {
+	Bytes  int64
+	Source string // "GOMEMLIMIT", "cgroup" or "machine"
+}
+
+// ManageMemory returns the memory budget of the process, and adapts the garbage collector to it until
+// stop is called. Call it once per process.
+func ManageMemory() (budget MemoryBudget, stop func()) {
+	fromEnv := debug.SetMemoryLimit(-1)
+	budget = budget.lower("GOMEMLIMIT", memlimit.Limit(uint64(fromEnv))).lower("cgroup", memlimit.FromCgroup).lower("machine", memlimit.FromSystem)
+	if budget.Bytes > 0 {
+		debug.SetMemoryLimit(budget.runtimeLimit())
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		if os.Getenv("GOGC") == "" {
+			paceGC(ctx)
+		}
+	}()
+	return budget, func() {
+		cancel()
+		<-done
+		debug.SetMemoryLimit(fromEnv)
+	}
+}
+
+// UseSmallBuffers replaces gRPC's buffer pool, which rounds every message over 32 KiB up to 1 MiB. With
+// that pool, sending one large value to a thousand watches takes a gigabyte. Call UseSmallBuffers before
+// the process uses gRPC.
+func UseSmallBuffers() {
+	pool, _ := mem.NewBinaryTieredBufferPool(8, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20) // fails only for huge exponents
+	experimental.SetDefaultBufferPool(pool)
+}
+
+// lower returns the lower of b and the limit of a source. It ignores a source that has no limit or is unreadable.
+func (b MemoryBudget) lower(source string, read memlimit.Provider) MemoryBudget {
+	n, err := read()
+	if err != nil || n == 0 || n >= math.MaxInt64 || b.Bytes > 0 && int64(n) >= b.Bytes {
+		return b
+	}
+	return MemoryBudget{int64(n), source}
+}
+
+// runtimeLimit returns the soft limit for the Go runtime. The rest of the budget is for what the runtime
+// does not count, such as the executable, and for allocations during a collection.
+func (b MemoryBudget) runtimeLimit() int64 { return max(b.Bytes-48<<20-b.Bytes/16, b.Bytes/2) }
+
+// limit returns how much state fits in the budget. A node has two copies of the state while it installs
+// a snapshot, or if all data is replaced while it writes one. The remaining third is for the reserves
+// and for garbage.
+func (b MemoryBudget) limit() capacity.Limit {
+	const fixed = 160 << 20 // the executable, caches and buffers
+	return capacity.NewLimit(capacity.Memory, b.Bytes, max((b.Bytes-fixed)/3, b.Bytes/8))
+}
+
+// share returns the size for a cache or buffer: 1/divisor of the budget, but no more than most.
+func (b MemoryBudget) share(divisor, most int64) int64 {
+	if b.Bytes == 0 {
+		return most
+	}
+	return min(max(b.Bytes, 128<<20)/divisor, most)
+}
+
+// paceGC adjusts the garbage collection target after each collection, until ctx is cancelled.
+func paceGC(ctx context.Context) {
+	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}}
+	collected := make(chan struct{}, 1)
+	for current := 0; ; {
+		metrics.Read(samples)
+		if percent := gcPercent(samples[0].Value.Uint64(), samples[1].Value.Uint64()); percent != current {
+			current = percent
+			debug.SetGCPercent(percent)
+		}
+		runtime.AddCleanup(new(*byte), func(c chan struct{}) { c <- struct{}{} }, collected)
+		select {
+		case <-collected:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// gcPercent returns the GOGC value for a heap. The cost of a collection depends on the bytes that
+// contain pointers and must be scanned. With a million locks or 100,000 sessions, collecting at Go's
+// default rate can delay renewals by seconds, so such a heap may triple. Payloads contain no pointers,
+// so a heap of payloads is cheap to collect and may grow only by half.
+func gcPercent(live, scannable uint64) int {
+	const minGarbage, step = 16 << 20, 25 // changing the value stops the world, so small changes are ignored
+	percent := 100 * (3*scannable + minGarbage) / max(live, 1)
+	return int(min(max(percent, 50), 200)) / step * step
+}

@@ -1,0 +1,39 @@
+package node
+
+import (
+	"math"
+	"testing"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
+)
+
+func TestMemoryBudgetIsTheLowestLimit(t *testing.T) {
+	unreadable := func() (uint64, error) { return 1, memlimit.ErrNoLimit }
+	b := MemoryBudget{}.lower("unset", memlimit.Limit(math.MaxInt64)).lower("zero", memlimit.Limit(0)).lower("unreadable", unreadable)
+	if b != (MemoryBudget{}) {
+		t.Errorf("without a limit, the budget is %+v", b)
+	}
+	if b = b.lower("a", memlimit.Limit(200)).lower("b", memlimit.Limit(100)).lower("c", memlimit.Limit(300)); b != (MemoryBudget{100, "b"}) {
+		t.Errorf("the budget is %+v", b)
+	}
+}
+
+func TestTwoFullStatesFitTheBudget(t *testing.T) {
+	for bytes := int64(256 << 20); bytes <= 1<<40; bytes *= 2 {
+		b := MemoryBudget{Bytes: bytes}
+		if l := b.limit(); 2*l.Bytes+5*l.Reserve > b.runtimeLimit()-64<<20 {
+			t.Errorf("%+v leaves too little of %d bytes for caches", l, b.runtimeLimit())
+		}
+	}
+}
+
+func TestGCPercent(t *testing.T) {
+	for name, test := range map[string]struct {
+		liveMiB, scannableMiB uint64
+		want                  int
+	}{"startup": {0, 0, 200}, "locks": {400, 350, 200}, "payloads": {500, 10, 50}, "both": {900, 300, 100}} {
+		if got := gcPercent(test.liveMiB<<20, test.scannableMiB<<20); got != test.want {
+			t.Errorf("%s: got %d, want %d", name, got, test.want)
+		}
+	}
+}

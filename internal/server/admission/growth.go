@@ -1,0 +1,171 @@
+package admission
+
+import (
+	"context"
+	"slices"
+	"strconv"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/quota"
+	"coordd.dev/internal/operror"
+	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/server/capacity"
+	"coordd.dev/internal/server/protocol"
+	"coordd.dev/internal/server/usage"
+	"coordd.dev/internal/telemetry"
+)
+
+// This file rejects growth before it reaches the log, if the nodes have no room for it or if a quota
+// would reject it anyway.
+
+// largePayload is the size from which checking an op's quota in advance is cheaper than replicating the op.
+const largePayload = 4 << 10
+
+// These values take the place of the limit in an OpRefuse, and return in the op's outcome. The log
+// contains them, so they must never be reordered.
+const (
+	overMapQuota int64 = -1 - iota
+	overChannelQuota
+	outOfMemory
+	outOfStorage
+)
+
+// LimitGrowth replaces an op with OpRefuse if there is no room for it. Otherwise it adds the op's demand
+// to r, which the caller must pass to ReleaseGrowth. The request ID is empty if the session has a stream.
+func (c *Controller) LimitGrowth(r *capacity.Reservation, s core.SessionID, request string, op *machine.Op) {
+	d := op.Demand()
+	if d.Records == 0 {
+		return
+	}
+	if d.Bytes < largePayload && c.cfg.Capacity.Fits(d) || c.cfg.MachineVersion() < machine.VersionOfOpRefuse {
+		c.cfg.Capacity.Reserve(r, d)
+		return
+	}
+	f := c.cfg.Forecast(s, request, op)
+	if !f.Grows {
+		return
+	}
+	reason := outOfStorage
+	switch exhausted := c.cfg.Capacity.Exhausted(f.Client, d); {
+	case f.OverQuota && d.Payload == quota.MapBytes:
+		reason = overMapQuota
+	case f.OverQuota:
+		reason = overChannelQuota
+	case exhausted == capacity.Memory:
+		reason = outOfMemory
+	case exhausted == "":
+		c.cfg.Capacity.Reserve(r, d)
+		return
+	}
+	*op = machine.Op{Seq: op.Seq, Type: machine.OpRefuse, N: reason}
+}
+
+// ReleaseGrowth frees the space that LimitGrowth reserved, once the proposal has been applied or has failed.
+func (c *Controller) ReleaseGrowth(r capacity.Reservation) { c.cfg.Capacity.Release(r) }
+
+// AdmitSession returns an error if the caller's quota or the nodes have no room for a new session.
+func (c *Controller) AdmitSession(ctx context.Context, action string) error {
+	caller, client := CallerOf(ctx), c.SessionClient(ctx)
+	if u, exceeds := c.cfg.Ledger().Exceeds(client, quota.Sessions, 1); exceeds {
+		c.cfg.Refusals.Add(telemetry.LimitSessions, 1)
+		return c.TooManySessions(caller, action, u.Encode())
+	}
+	return c.checkRoom(caller, action, telemetry.LimitSessions)
+}
+
+// AdmitWatch returns an error if the nodes have no room for another watch. Otherwise, call leave when
+// the watch ends.
+func (c *Controller) AdmitWatch(ctx context.Context, on machine.Filter) (leave func(), err error) {
+	if err := c.checkRoom(CallerOf(ctx), "watch", telemetry.LimitStreams); err != nil {
+		return nil, err
+	}
+	if on.Kind == core.Map || on.Kind == protocol.UnknownKind {
+		return c.charge(ctx, capacity.MapWatchCost), nil
+	}
+	return func() {}, nil
+}
+
+// checkRoom returns an error if the nodes have no room for another session or watch of the caller.
+func (c *Controller) checkRoom(caller *Caller, action string, counter telemetry.Limit) error {
+	if caller != nil && caller.isNode { // Redis clients release their keys through the nodes' sessions
+		return nil
+	}
+	exhausted := c.cfg.Capacity.Exhausted(c.clientOf(caller), machine.Demand{Records: 1})
+	if exhausted == "" {
+		return nil
+	}
+	c.cfg.Refusals.Add(counter, 1)
+	u, why := c.explainCapacity(caller, exhausted == capacity.Memory)
+	return capacityError(action, why.Cause.Error(), why.Hint, u)
+}
+
+// ExplainLimit stores the explanation of a core.Limit outcome in its Data, and the limit in its Value.
+func (c *Controller) ExplainLimit(caller *Caller, o *protocol.Outcome) {
+	if u, ok := c.exceededQuota(caller, o); ok {
+		o.Value, o.Data = u.Limit, c.ExplainQuota(caller, u).Error()
+	} else if o.Value < 0 {
+		u, why := c.explainCapacity(caller, o.Value == outOfMemory)
+		o.Value, o.Data = u.Bytes, why.Error()
+	} else {
+		_, cause, hint := protocol.LimitText(o.Value)
+		o.Data = cause + "; " + hint
+	}
+}
+
+// LimitError returns the error for a unary call whose outcome is core.Limit. It returns nil for fixed
+// limits, which package protocol explains.
+func (c *Controller) LimitError(caller *Caller, action string, o *protocol.Outcome) error {
+	const retry = "; then retry" + protocol.UnderAnotherID
+	if u, ok := c.exceededQuota(caller, o); ok {
+		why := c.ExplainQuota(caller, u)
+		return protocol.QuotaError(action, why.Cause.Error(), why.Hint+retry, u)
+	}
+	if o.Value >= 0 {
+		return nil
+	}
+	u, why := c.explainCapacity(caller, o.Value == outOfMemory)
+	return capacityError(action, why.Cause.Error(), why.Hint+retry, u)
+}
+
+// exceededQuota returns the quota that caused an outcome, if any.
+func (c *Controller) exceededQuota(caller *Caller, o *protocol.Outcome) (quota.Usage, bool) {
+	resource := quota.MapBytes
+	switch o.Value {
+	case overMapQuota:
+	case overChannelQuota:
+		resource = quota.ChannelBytes
+	default:
+		return quota.DecodeUsage(o.Data)
+	}
+	ledger, client := c.cfg.Ledger(), c.clientOf(caller)
+	if u, exceeds := ledger.Exceeds(client, resource, core.MaxValue); exceeds {
+		return u, true
+	}
+	return ledger.Usage(client, resource), true // space has been freed since
+}
+
+// explainCapacity describes the current usage of memory or of storage.
+func (c *Controller) explainCapacity(caller *Caller, memory bool) (capacity.Usage, *operror.Error) {
+	usages := c.cfg.Capacity.Usages()
+	i := slices.IndexFunc(usages, func(u capacity.Usage) bool { return (u.Resource == capacity.Memory) == memory })
+	if i < 0 { // the voter has been removed since
+		return capacity.Usage{}, operror.New("", "a node was low on memory or disk space", "check `coordctl usage`")
+	}
+	return usages[i], usage.ExplainCapacity(c.cfg.Capacity, usages[i], c.Reader(caller))
+}
+
+// Reader returns the client whose usage the caller may see, or quota.Cluster if it may see all clients.
+func (c *Controller) Reader(caller *Caller) quota.Client {
+	if c.seesAllClients(caller) {
+		return quota.Cluster
+	}
+	return c.clientOf(caller)
+}
+
+func capacityError(action, cause, hint string, u capacity.Usage) error {
+	return apierror.New(coordv1.Reason_REASON_LIMIT, action, cause, hint, map[string]string{
+		apierror.MetaValue: strconv.FormatInt(u.Bytes, 10), apierror.MetaLimit: apierror.LimitCapacity, apierror.MetaResource: u.Resource.QuotaName(),
+	})
+}

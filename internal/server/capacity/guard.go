@@ -1,0 +1,172 @@
+package capacity
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"coordd.dev/internal/core/cow"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/quota"
+)
+
+// A State is a node's copy of the replicated state. Package replica implements it.
+type State interface {
+	Size() machine.Size // must not block
+	Ledger() *quota.Ledger
+}
+
+// A Guard decides whether the cluster has room to grow. It is safe for concurrent use.
+type Guard struct {
+	state  State
+	limits atomic.Pointer[[]Limit]
+
+	pendingPayloads, pendingCoordination atomic.Int64 // sums of the outstanding reservations
+	serving                              atomic.Int64 // cost of all connections, streams and waiting calls
+
+	mu       sync.Mutex
+	byClient map[quota.Client]int64 // cost of each client's streams and waiting calls; never zero
+	streams  int64                  // sum of byClient
+}
+
+// NewGuard returns a Guard that admits everything until SetLimits is called.
+func NewGuard(state State) *Guard {
+	g := &Guard{state: state, byClient: map[quota.Client]int64{}}
+	g.SetLimits(nil)
+	return g
+}
+
+// SetLimits replaces the limits of all voters. The caller must not modify the slice afterwards.
+func (g *Guard) SetLimits(limits []Limit) { g.limits.Store(&limits) }
+
+// AddConnections records that n client connections were opened, or closed if n is negative.
+func (g *Guard) AddConnections(n int64) { g.serving.Add(n * ConnectionCost) }
+
+// Charge records the cost of a client's stream or waiting call. A negative cost releases it.
+func (g *Guard) Charge(c quota.Client, cost int64) {
+	g.serving.Add(cost)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.streams += cost
+	if g.byClient[c] += cost; g.byClient[c] == 0 {
+		delete(g.byClient, c)
+	}
+}
+
+// Serving returns the total cost of this node's connections, streams and waiting calls.
+func (g *Guard) Serving() int64 { return g.serving.Load() }
+
+// A Reservation is the space set aside for admitted ops until they are applied. The zero value is empty.
+type Reservation struct{ payloads, coordination int64 }
+
+func reservationOf(d machine.Demand) Reservation {
+	n := d.Records*machine.RecordSize + d.Bytes
+	if d.Payload != 0 {
+		return Reservation{payloads: n}
+	}
+	return Reservation{coordination: n}
+}
+
+// Reserve adds a demand to r. Call Release once the proposal has been applied or has failed.
+func (g *Guard) Reserve(r *Reservation, d machine.Demand) {
+	add := reservationOf(d)
+	r.payloads += add.payloads
+	r.coordination += add.coordination
+	g.pendingPayloads.Add(add.payloads)
+	g.pendingCoordination.Add(add.coordination)
+}
+
+// Release frees a reservation.
+func (g *Guard) Release(r Reservation) {
+	g.pendingPayloads.Add(-r.payloads)
+	g.pendingCoordination.Add(-r.coordination)
+}
+
+// project returns the usage that would result from admitting d. This node's clients count against the
+// memory of every voter, because they move to the next leader.
+func (g *Guard) project(d machine.Demand) machine.Size {
+	r := reservationOf(d)
+	r.payloads += g.pendingPayloads.Load()
+	r.coordination += g.pendingCoordination.Load()
+	s := g.state.Size() // read last, so that an op that is applied meanwhile is not missed
+	return machine.Size{
+		Payloads:     cow.Total(s.Payloads, cow.Size{Memory: r.payloads, Encoded: r.payloads}),
+		Coordination: cow.Total(s.Coordination, cow.Size{Memory: r.coordination + g.serving.Load(), Encoded: r.coordination}),
+	}
+}
+
+// Fits reports whether there is room for d no matter which client asks. It takes no locks.
+func (g *Guard) Fits(d machine.Demand) bool {
+	return g.exhausted(d, func(Limit) bool { return false }) == ""
+}
+
+// Exhausted returns a resource that has no room for a client's demand, or "" if there is none.
+func (g *Guard) Exhausted(c quota.Client, d machine.Demand) Resource {
+	return g.exhausted(d, func(l Limit) bool {
+		ledger := g.state.Ledger()
+		if d.Payload != 0 {
+			pending := g.pendingPayloads.Load() + reservationOf(d).payloads
+			return d.Finishes || storedBy(ledger, c, d.Payload)+pending <= l.Reserve/8
+		}
+		return 4*g.coordinationOf(ledger, c) <= g.coordinationOf(ledger, quota.Cluster)
+	})
+}
+
+// exhausted implements the stages in the package documentation. It calls mayUseReserve only if the
+// outcome depends on the client.
+func (g *Guard) exhausted(d machine.Demand, mayUseReserve func(Limit) bool) Resource {
+	size := g.project(d)
+	for _, l := range *g.limits.Load() {
+		payloads, coordination := l.Resource.of(size.Payloads), l.Resource.of(size.Coordination)
+		var fits, fitsReserve bool
+		if d.Payload != 0 {
+			excess := payloads + coordination - l.Bytes
+			fits, fitsReserve = excess <= 0, excess <= l.Reserve*3/2 && payloads <= l.Bytes+l.Reserve/2
+		} else {
+			excess := min(payloads, l.Bytes) + coordination - l.Bytes
+			fits, fitsReserve = excess <= l.Reserve, excess <= 2*l.Reserve
+		}
+		if admitted := fits || l.Assumed || fitsReserve && mayUseReserve(l); !admitted {
+			return l.Resource
+		}
+	}
+	return ""
+}
+
+// storedBy estimates the size of a client's payloads of one kind, including the objects that hold them.
+func storedBy(l *quota.Ledger, c quota.Client, payload quota.Resource) (n int64) {
+	for r := range quota.Resources() {
+		if r.Kind() == payload.Kind() || r == quota.WaitingBytes && payload == quota.ChannelBytes {
+			n += sizeOf(l.Usage(c, r))
+		}
+	}
+	return n
+}
+
+// coordinationOf estimates what a client, or quota.Cluster, uses apart from payloads.
+func (g *Guard) coordinationOf(l *quota.Ledger, c quota.Client) int64 {
+	n := g.streamsOf(c)
+	for _, r := range [...]quota.Resource{
+		quota.Sessions, quota.RedisKeys, quota.Holds, quota.Leaderships, quota.Waits,
+		quota.Semaphores, quota.Limiters, quota.Reservations, quota.WaitGroups,
+	} {
+		n += sizeOf(l.Usage(c, r))
+	}
+	return n
+}
+
+// streamsOf returns the cost of the streams and waiting calls of a client, or of quota.Cluster.
+func (g *Guard) streamsOf(c quota.Client) int64 {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if c == quota.Cluster {
+		return g.streams
+	}
+	return g.byClient[c]
+}
+
+func sizeOf(u quota.Usage) int64 {
+	if u.Resource.IsBytes() {
+		return u.Used
+	}
+	return u.Used * machine.RecordSize
+}

@@ -1,0 +1,65 @@
+package usage
+
+import (
+	"fmt"
+
+	"github.com/dustin/go-humanize"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core/quota"
+	"coordd.dev/internal/operror"
+	"coordd.dev/internal/server/capacity"
+	"coordd.dev/internal/telemetry"
+)
+
+// ExplainCapacity describes the usage of a node's resource and the remedy. It names the client that
+// uses the most if the reader is that client, or is quota.Cluster and may therefore see all clients.
+func ExplainCapacity(g *capacity.Guard, u capacity.Usage, reader quota.Client) *operror.Error {
+	noun := string(u.Resource)
+	if u.Resource != capacity.Memory {
+		noun += " space"
+	}
+	text := fmt.Sprintf("the cluster is low on %s: it holds %s, and node %s can hold %s with its budget of %s (limit %s)",
+		noun, byteSize(u.Used), u.Node, byteSize(u.Bytes), byteSize(u.Budget), u.Resource.QuotaName())
+	enlarge := "give the nodes more " + noun
+	switch largest := g.Largest(u.Resource); {
+	case u.Bytes == 0 || largest.Size == 0: // a cleanup would not help
+		return operror.New("", text, enlarge)
+	case reader != quota.Cluster && reader != largest.Client:
+		return operror.New("", text, "ask an administrator to run `coordctl usage`, or to "+enlarge)
+	case largest.Resource == 0:
+		return operror.New("", fmt.Sprintf("%s, and %s %s in session streams, watches and waiting calls", text, subject(largest.Client), byteSize(largest.Used)),
+			enlarge+", or stop some of the processes that `coordctl session ls` lists")
+	default:
+		return operror.New("", fmt.Sprintf("%s, and %s %s %s", text, subject(largest.Client), amount(largest.Resource, largest.Used), largest.Resource.Noun()),
+			advice(largest.Usage)+"; or "+enlarge)
+	}
+}
+
+func byteSize(n int64) string { return humanize.IBytes(uint64(n)) }
+
+// AddCapacity adds the nodes' resources to a report, and puts any warnings about them first.
+func AddCapacity(out *coordv1.GetUsageResponse, g *capacity.Guard, reader quota.Client) {
+	var warnings []string
+	for _, u := range g.Usages() {
+		q := capacityQuota(u)
+		out.Cluster = append(out.Cluster, &coordv1.ResourceUsage{Resource: q.Resource, Used: q.Used, Limit: q.Limit})
+		if u.IsHigh() {
+			warnings = append(warnings, ExplainCapacity(g, u, reader).Error())
+		}
+	}
+	out.Warnings = append(warnings, out.Warnings...)
+}
+
+// CapacityMetrics returns the nodes' resources as limits of the cluster.
+func CapacityMetrics(g *capacity.Guard) (all []telemetry.Quota) {
+	for _, u := range g.Usages() {
+		all = append(all, capacityQuota(u))
+	}
+	return all
+}
+
+// capacityQuota never returns a limit of 0, because readers divide by it.
+func capacityQuota(u capacity.Usage) telemetry.Quota {
+	return telemetry.Quota{Client: Name(quota.Cluster), Resource: u.Resource.QuotaName(), Used: u.Used, Limit: max(u.Bytes, 1)}
+}
