@@ -91,8 +91,8 @@ func (r *backupRun) measureStep(ctx context.Context, name string) (err error) {
 		pids = append(pids, n.PID())
 	}
 	for _, pid := range pids {
-		if err := os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", pid), []byte("5"), 0); err != nil {
-			return fmt.Errorf("reset peak memory: %w", err)
+		if err := resetPeakMemory(pid); err != nil {
+			return err
 		}
 	}
 	step, began := backupStep{Name: name}, time.Now()

@@ -36,6 +36,10 @@ type options struct {
 	backupMiB     int
 	teams         string
 	engine        string
+	fill          string
+	memoryMiB     int
+	diskMiB       int
+	footprint     bool
 }
 
 func parse(args []string) (options, error) {
@@ -64,6 +68,10 @@ func parse(args []string) (options, error) {
 	f.IntVar(&s.backupMiB, "backup", 0, "instead save, restore and compare a cluster with this many MiB of values")
 	f.StringVar(&s.engine, "engine", "raft", "with -backup: the engine of the nodes")
 	f.StringVar(&s.teams, "teams", "", "instead let one team use up its share of these resources: sessions,maps,map_bytes,channels,channel_bytes")
+	f.StringVar(&s.fill, "fill", "", "instead let one team fill small nodes with each of these: payloads,objects,sessions,clients,watches")
+	f.IntVar(&s.memoryMiB, "memory", 512, "with -fill: the memory budget of a node in MiB, or 0 for the default")
+	f.IntVar(&s.diskMiB, "disk", 0, "with -fill: give each node a file system of this many MiB; requires root")
+	f.BoolVar(&s.footprint, "footprint", false, "instead measure the resident memory of a node that stores large values")
 	s.scale.addFlags(f)
 	if err := f.Parse(args); err != nil {
 		return s, err
@@ -74,7 +82,7 @@ func parse(args []string) (options, error) {
 	if s.rounds < 1 || s.kills < 1 || s.sendSample < 1 || s.measure <= 0 {
 		return s, errors.New("-rounds, -kills, -send-sample and -measure have to be positive")
 	}
-	if s.teams != "" || s.backupMiB > 0 || s.scale.enabled {
+	if s.teams != "" || s.fill != "" || s.footprint || s.backupMiB > 0 || s.scale.enabled {
 		s.parts = nil
 	}
 	var err error

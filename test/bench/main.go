@@ -97,6 +97,12 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	if s.teams != "" {
 		return b.measureTeams(ctx)
 	}
+	if s.fill != "" {
+		return b.measureFill(ctx)
+	}
+	if s.footprint {
+		return b.measureFootprint(ctx)
+	}
 	if s.backupMiB > 0 {
 		return errors.Join(b.measureBackup(ctx), b.report.write(s.out))
 	}

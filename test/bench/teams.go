@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -69,7 +70,7 @@ func (b *bench) measureTeams(ctx context.Context) error {
 func (r *teamsRun) run(ctx context.Context, resource string, t *table) (err error) {
 	var s system
 	defer func() { err = errors.Join(err, s.close()) }()
-	if err := r.start(ctx, &s); err != nil {
+	if err := r.start(ctx, &s, func(*daemons.Cluster) error { return nil }); err != nil {
 		return err
 	}
 	idle := func() error {
@@ -100,17 +101,28 @@ func (r *teamsRun) run(ctx context.Context, resource string, t *table) (err erro
 	return r.take(ctx, "a", resource)
 }
 
-// start starts the nodes and connects the teams. s stops them.
-func (r *teamsRun) start(ctx context.Context, s *system) error {
+// start calls prepare, starts the nodes and connects the teams. s stops them.
+func (r *teamsRun) start(ctx context.Context, s *system, prepare func(*daemons.Cluster) error) error {
 	file, principals, err := daemons.WriteTeams(r.dir, "{}")
 	if err != nil {
 		return err
 	}
-	d, _, stop, err := r.startNodes(ctx, "teams", "--credentials-file", file)
+	dir, err := r.newDir("teams")
 	if err != nil {
 		return err
 	}
-	s.onClose(stop)
+	s.onClose(func() error { return os.RemoveAll(dir) })
+	d, err := daemons.New(r.coordd, dir, nodes, "--credentials-file", file, "--disk-stall-limit", "1m") // all nodes share one disk
+	if err == nil {
+		err = prepare(d)
+	}
+	if err == nil {
+		err = d.Start(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	s.onClose(d.Stop)
 	r.cluster, r.principals, r.clients = d, principals, map[string]*client.Client{}
 	for team, p := range principals {
 		c, err := client.Dial(ctx, d.Target(), client.WithInsecure(), client.WithTTL(time.Minute), client.WithCredentialsFile(p.TokenFile))
@@ -144,9 +156,13 @@ func (r *teamsRun) take(ctx context.Context, team, resource string) error {
 	case "channel_bytes":
 		return client.NewChan[[]byte](c, fmt.Sprint(team, "/jobs/", i/1_000), 1_000, raw).SendContext(ctx, make([]byte, largeValue))
 	}
-	ctx = metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+r.principals[team].Token)
-	_, err := coordv1.NewSessionServiceClient(r.conns[i%len(r.conns)]).OpenSession(ctx, &coordv1.OpenSessionRequest{Ttl: durationpb.New(time.Hour)})
+	_, err := coordv1.NewSessionServiceClient(r.conns[i%len(r.conns)]).OpenSession(r.as(ctx, team), &coordv1.OpenSessionRequest{Ttl: durationpb.New(time.Hour)})
 	return err
+}
+
+// as returns a context for gRPC calls of a team.
+func (r *teamsRun) as(ctx context.Context, team string) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+r.principals[team].Token)
 }
 
 // leak has team A take a resource in tight loops until its quota refuses, but at least for the given time.
@@ -174,7 +190,7 @@ func (r *teamsRun) checkOthers(ctx context.Context, resource string) error {
 
 // administer runs coordctl as the administrator. Its output must contain want.
 func (r *teamsRun) administer(ctx context.Context, command, want string) error {
-	args := append(strings.Fields(command), "--endpoints", r.cluster.Target(), "--token-file", r.principals["root"].TokenFile)
+	args := append([]string{"--endpoints", r.cluster.Target(), "--token-file", r.principals["root"].TokenFile}, strings.Fields(command)...)
 	out, err := exec.CommandContext(ctx, r.coordctl, args...).CombinedOutput()
 	if err != nil || !strings.Contains(string(out), want) {
 		return errors.Join(fmt.Errorf("coordctl %s: %s", command, out), err)
