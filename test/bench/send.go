@@ -17,12 +17,12 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"coordd.dev/client"
-	"coordd.dev/internal/core"
 	"coordd.dev/test/daemons"
 )
 
 const (
 	sendLines     = 100_000
+	sendCapacity  = 65_536    // the maximum
 	lineFormat    = "%063d\n" // long enough that coordctl reads only a small part of the input ahead
 	sendReceivers = 512       // goroutines of the Go receiver
 
@@ -85,9 +85,9 @@ func (r *sendResult) measure(ctx context.Context, build build, dir string) (err 
 		return err
 	}
 	defer c.Close()
-	jobs := client.NewChan[[]byte](c, "jobs", core.MaxCapacity, client.WithCodec(client.Raw()))
+	jobs := client.NewChan[[]byte](c, "jobs", sendCapacity, client.WithCodec(client.Raw()))
 	args := func(verb, mode string) []string {
-		return []string{verb, mode, "--endpoints", d.Target(), "--capacity", strconv.Itoa(core.MaxCapacity), "jobs"}
+		return []string{verb, mode, "--endpoints", d.Target(), "--capacity", strconv.Itoa(sendCapacity), "jobs"}
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	began := time.Now()
