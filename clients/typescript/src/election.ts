@@ -118,9 +118,7 @@ export class Election {
 
   /** Returns the current leader, or null if there is no leader. */
   async leader(): Promise<Leader | null> {
-    const path = `elections:leader?name=${encodeURIComponent(this.name)}`;
-    const answer = await this.#calls.ask<{ value: string; term: string; leader: Party }>(path);
-    return answer ? leaderOf({ ...answer.leader, value: answer.value, token: answer.term }) : null;
+    return leaderOrNull(await getLeader(this.#calls, this.name));
   }
 
   #call(value: string, options: CampaignOptions, site: string | undefined): Call {
@@ -137,6 +135,12 @@ export class Election {
       ...waitOf(options),
     };
   }
+}
+
+/** @internal Returns the leader of an election without fetching its candidates. */
+export async function getLeader(calls: Calls, name: string): Promise<Party | undefined> {
+  const answer = await calls.ask<{ value: string; term: string; leader: Party }>(`elections:leader?name=${encodeURIComponent(name)}`);
+  return answer && { ...answer.leader, value: answer.value, token: answer.term };
 }
 
 function leadershipOf({ term }: { term: string }, grant: Grant): Leadership {

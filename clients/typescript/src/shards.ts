@@ -2,7 +2,7 @@
 
 import type { Calls } from "./calls.js";
 import * as check from "./check.js";
-import { type Leader, leaderOrNull, leadersIn, sameLeader } from "./election.js";
+import { getLeader, type Leader, leaderOrNull, leadersIn, sameLeader } from "./election.js";
 import { RefusedError } from "./errors.js";
 import { Loop } from "./loops.js";
 import type { WatchOptions } from "./options.js";
@@ -52,7 +52,7 @@ export class Shards {
    */
   async owner(shard: number): Promise<Leader | null> {
     check.integer("the shard", shard, 0, this.count - 1);
-    const holder = (await this.#calls.describe("election", `${this.#prefix}${shard}`))?.holders[0];
+    const holder = await getLeader(this.#calls, `${this.#prefix}${shard}`);
     const owner = leaderOrNull(holder);
     if (!owner || holder?.note !== this.#note) await this.#checkCount();
     return owner;

@@ -10,7 +10,7 @@ from ..errors import Refused
 from ..holder import Holder
 from .calls import Calls
 from .messages import Json, is_delayed, parse_holder
-from .operations import describe
+from .operations import describe, leader
 from .watch import Watch
 
 MAX_SHARDS = 1_024
@@ -38,8 +38,7 @@ class ShardSet:
 
     async def owner(self, calls: Calls, shard: int) -> Holder | None:
         """Return the owner of a shard, or None."""
-        holders = (await describe(calls, "election", f"{self.name}/{shard}")).get("holders", [])
-        owner = next((parse_holder(party) for party in holders if not is_delayed(party)), None)
+        owner = await leader(calls, f"{self.name}/{shard}")
         if not owner or owner.note != self.note:
             await self.check_limit(calls)
         return owner
