@@ -27,6 +27,7 @@ from .errors import (
     Unavailable,
 )
 from .holder import Holder, Waiter
+from .progress import SendProgress, send_progress
 from .sync.client import Client
 from .sync.elections import Election
 from .sync.flights import Flight
@@ -45,6 +46,6 @@ except _metadata.PackageNotFoundError:  # the package runs from its sources
 __all__ = [
     "AsyncClient", "Barrier", "Change", "Client", "ClientClosed", "Condition", "Deadlock", "Delivery", "Election",
     "Error", "Event", "Flight", "FlightError", "Hold", "HoldLost", "Holder", "Leadership", "Limiter", "Lock", "Map",
-    "NotAcquired", "Once", "OutcomeUnknown", "Queue", "QueueClosed", "ReentrantUse", "Refused", "Semaphore", "Shards",
-    "StaleToken", "Unavailable", "Waiter",
+    "NotAcquired", "Once", "OutcomeUnknown", "Queue", "QueueClosed", "ReentrantUse", "Refused", "Semaphore",
+    "SendProgress", "Shards", "StaleToken", "Unavailable", "Waiter", "send_progress",
 ]

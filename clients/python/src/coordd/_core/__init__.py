@@ -6,6 +6,7 @@
     loops, watch, maps        workers and leaders (K13, K14); watches (K15); maps (K17)
     policy                    which errors end those loops (K24)
     flights, shards           the call that the callers of a key share (K20, K21); the owners of shards (K22, K23)
+    sender                    bulk sends (K27)
     operations, barrier       the calls of the other primitives
     calls, grant              one call and its end (K8 to K10, K16); what a call holds
     sessions                  opens, renews and loses sessions (K4 to K7)

@@ -147,6 +147,12 @@ def element(item: object) -> bytes:
     return data
 
 
+def check_items(items: object) -> None:
+    """Raise TypeError for a string, which would be sent one character or byte at a time."""
+    if isinstance(items, (str, bytes, bytearray, memoryview)):
+        raise TypeError(f"items must be an iterable of items, not {type(items).__name__}; use put to send one item")
+
+
 def retry_policy(max_attempts: int, dead_letter: str, backoff: float, max_backoff: float) -> Json:
     """Describe a retry policy."""
     return {

@@ -45,6 +45,7 @@ class Call:
     fields: Json
     deadline: Deadline | None = None  # None if the call never waits
     queue: Hashable = None  # calls for the same queue take turns, unless this is None
+    can_wait: bool = True  # otherwise the deadline only limits retries
     can_try: bool = True
     can_deadlock: bool = False
     is_new_work: bool = True  # a client that shuts down refuses it outside of blocks
@@ -289,7 +290,7 @@ class Calls:
                 for grant in self._held if int(grant.answer.get("seq", 0)) and not grant.ended][-_MAX_LINEAGE:]
 
     def _request(self, session: Session, request_id: str, call: Call) -> Request:
-        waiting = self._waiting_fields(call, call.deadline.left()) if call.deadline else {}
+        waiting = self._waiting_fields(call, call.deadline.left()) if call.deadline and call.can_wait else {}
         request = session.request(call.path, {"request_id": request_id, **call.fields, **waiting})
         request.traceparent, request.outlasts_outage = self.traceparent, call.outlasts_outage
         if "wait_limit" in waiting:

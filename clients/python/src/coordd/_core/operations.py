@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 import contextlib
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 from typing import Any
 
@@ -215,15 +215,26 @@ class Channel:
         """The object as errors name it."""
         return f"queue {self.name}"
 
-    async def put(self, calls: Calls, element: bytes, delay: float, deadline: Deadline) -> bool:
-        """Send an element. Return False if there is no room by the deadline."""
-        call = self._call("send", deadline, element=encode(element))
+    async def send(
+        self, calls: Calls, elements: list[str], delay: float, deadline: Deadline,
+        on_send: Callable[..., None] | None = None,
+    ) -> int:
+        """Send a prefix of the base64 elements, and return its length. Only a single element waits for room."""
+        if len(elements) == 1:
+            call = self._call("send", deadline, element=elements[0])
+        else:
+            call = self._call("sendall", deadline, elements=elements)
+            call.can_wait, call.queue = False, None
+        call.on_send = on_send
         if delay:
             call.fields["delay"] = format_duration(delay)
         try:
-            return await calls.change(call) is not None
+            answer = await calls.change(call)
         except Refused as refusal:
             raise self._error(refusal) from None
+        if answer is None:
+            return 0
+        return 1 if len(elements) == 1 else int(answer["sent"])
 
     async def get(self, calls: Calls, deadline: Deadline, priority: int = 0, requeue: bool = False) -> Grant | None:
         """Receive an element, or None at the deadline. `requeue` is that of Call."""

@@ -144,6 +144,12 @@ class Runner:
             _fail(calls, job, recorded, error)
             raise
 
+    def start(self, work: Work[T], subject: Subject, stop: Flag) -> tuple[Job[T], Spans | None]:
+        """Start work that acquires nothing in the client's thread. The caller must end the spans."""
+        calls, job, recorded = self._begin(work, subject, (stop,), False)
+        calls.link.keeper.advance(job)
+        return job, recorded
+
     def abandon(self, grant: Grant) -> None:
         """End a hold unless it has ended, without waiting for the cluster."""
         if grant.end() and (link := self._lifetime.started()):

@@ -4,15 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from typing import Any, cast
+from typing import Any, Protocol, cast
 from weakref import WeakKeyDictionary
 
-from .._core.grant import Grant
 from .._core.runner import call_in_loop
+from .._core.waiting import Flag
 from ._scope import Scope
 
 # How many guards have cancelled each task. Task.cancelling would tell, but only from Python 3.11 on.
 _cancellations: WeakKeyDictionary[asyncio.Task[Any], int] = WeakKeyDictionary()
+
+
+class Guarded(Protocol):
+    """A grant, or the input of a bulk send."""
+
+    lost: Flag
 
 
 class Guard:
@@ -21,13 +27,13 @@ class Guard:
     def __init__(self, scope: Scope) -> None:
         """Prepare to guard the block that begins. Only the guard of a thread needs its scope."""
         self._task = cast("asyncio.Task[Any]", asyncio.current_task())
-        self._grant: Grant | None = None
+        self._grant: Guarded | None = None
         self._fired = False
         self._earlier_cancellations = 0
         if sys.version_info >= (3, 11):
             self._earlier_cancellations = self._task.cancelling()
 
-    def arm(self, grant: Grant) -> None:
+    def arm(self, grant: Guarded) -> None:
         """Allow the cancellation."""
         self._grant = grant
         grant.lost.listen(self._fire_soon)

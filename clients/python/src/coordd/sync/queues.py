@@ -12,12 +12,16 @@ from .._core import arguments
 from .._core.calls import Calls
 from .._core.grant import Grant
 from .._core.loops import StopEvent, Worker
+from .._core.messages import encode
 from .._core.policy import Retrier
 from .._core.runner import Runner
+from .._core.sender import Sender
 from .._core.spans import Subject
 from .._core.waiting import Deadline
 from ..errors import HoldLost, QueueClosed
+from ..progress import attach_progress
 from . import _signatures, _style
+from ._input import END, Input, Items
 from ._style import run
 from .hold import Delivery
 
@@ -85,6 +89,30 @@ class Queue(_signatures.Queue):
         """Add an item without waiting for free space. See `put`."""
         self._put(item, 0, Deadline(0))
 
+    def send_all(self, items: Items, *, timeout: float | None = None, delay: float = 0) -> int:
+        """Add the items in order, each exactly once, and return their number.
+
+        This is like calling `put` with `timeout` and `delay` for each item, but much faster, because items are sent
+        in batches. The iterable is read in the calling thread, up to about 2,000 items ahead, and may be endless. An
+        item never waits for the next one.
+
+        Raises the same exceptions as `put`. If the iterable raises an exception or an item is invalid, the earlier
+        items are sent first. Pass any exception to `coordd.send_progress` to learn how many items were sent.
+        """
+        sender = Sender(self._channel, delay, timeout)
+        try:
+            arguments.check_items(items)
+            arguments.check_seconds("delay", delay)
+            input_error = self._feed(sender, items)
+            if not run(self._runner, sender.finish):
+                raise _style.Full(f"queue {self.name} is full")
+            if input_error is not None:
+                raise input_error
+            return sender.stop().sent
+        except BaseException as error:
+            attach_progress(error, sender.stop(error))
+            raise
+
     def qsize(self) -> int:
         """Return the number of items that are ready to be received."""
         return run(self._runner, self._channel.size)
@@ -117,10 +145,30 @@ class Queue(_signatures.Queue):
         run(self._runner, lambda calls: self._channel.set_retry_policy(calls, policy))
 
     def _put(self, item: object, delay: float, deadline: Deadline) -> None:
-        element, subject = arguments.element(item), Subject("chan", self.name, "send")
+        element, subject = encode(arguments.element(item)), Subject("chan", self.name, "send")
         arguments.check_seconds("delay", delay)
-        if not run(self._runner, lambda calls: self._channel.put(calls, element, delay, deadline), subject):
+        if not run(self._runner, lambda calls: self._channel.send(calls, [element], delay, deadline), subject):
             raise _style.Full(f"queue {self.name} is full")
+
+    def _feed(self, sender: Sender, items: Items) -> Exception | None:
+        """Add items to the sender until they end or sending fails. Return the error of the input, if any."""
+        may_block = type(items) not in (list, tuple, range)
+        with Input(items, sender.start(self._runner)) as source:
+            while True:
+                try:
+                    if (item := source.read()) is END:
+                        break
+                    element = arguments.element(item)
+                except HoldLost:
+                    raise  # the buffered items must not be sent without the hold
+                except Exception as error:
+                    return error
+                if sender.must_pause():
+                    source.pause()
+                    if not run(self._runner, sender.await_room):
+                        break
+                sender.add(element, flush=may_block)
+        return None
 
     def _get(self, timeout: float | None) -> Delivery:
         deadline = Deadline(timeout)

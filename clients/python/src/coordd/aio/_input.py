@@ -1,0 +1,51 @@
+"""Reads the input of a bulk send in the caller's task."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterable, AsyncIterator, Iterable, Iterator
+from typing import Union
+
+from .._core.waiting import Flag
+from ._interrupt import Guard
+from ._scope import Scope
+
+Items = Union[Iterable[object], AsyncIterable[object]]
+
+END = object()
+
+
+class Input:
+    """An iterable of the program. If sending fails, its `with` block ends without waiting for the next item."""
+
+    def __init__(self, items: Items, failed: Flag) -> None:
+        """Start the iteration."""
+        self.lost = failed
+        self._guard = Guard(Scope())
+        self._async_iterator: AsyncIterator[object] | None = None
+        if isinstance(items, AsyncIterable):
+            self._async_iterator = items.__aiter__()
+        else:
+            self._iterator: Iterator[object] = iter(items)
+
+    def __enter__(self) -> Input:
+        """Cancel the task if sending fails."""
+        self._guard.arm(self)
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, _: object) -> bool:
+        """Suppress that cancellation."""
+        return self._guard.leave(error)
+
+    async def read(self) -> object:
+        """Return the next item, or END."""
+        if self._async_iterator is None:
+            return next(self._iterator, END)
+        try:
+            return await self._async_iterator.__anext__()
+        except StopAsyncIteration:
+            return END
+
+    async def pause(self) -> None:
+        """Let other tasks run, even if the iterator never awaits anything."""
+        await asyncio.sleep(0)

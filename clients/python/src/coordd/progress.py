@@ -1,0 +1,40 @@
+"""Reports how many items a failed `Queue.send_all` has sent."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import NamedTuple
+
+_ATTRIBUTE = "_coordd_send_progress"
+
+
+class SendProgress(NamedTuple):
+    """The first `sent` items were sent. A prefix of the next `unknown` items may have been sent. The rest were not."""
+
+    sent: int
+    unknown: int
+
+
+def send_progress(error: BaseException) -> SendProgress | None:
+    """Return the progress of the `send_all` call that raised an exception, or None if it did not come from one.
+
+    This also works if the exception was converted, for example to TimeoutError by `asyncio.wait_for`, or to HoldLost
+    by a `with` block.
+    """
+    seen = set()
+    current: BaseException | None = error
+    while current is not None and id(current) not in seen:
+        seen.add(id(current))
+        if isinstance(progress := vars(current).get(_ATTRIBUTE), SendProgress):
+            return progress
+        # Before Python 3.11, awaiting a cancelled task raises a new exception whose context is the original one.
+        replaced = all(isinstance(each, asyncio.CancelledError) for each in (current, current.__context__))
+        current = current.__context__ if replaced else current.__cause__
+    return None
+
+
+def attach_progress(error: BaseException, progress: SendProgress) -> None:
+    """Store the progress for `send_progress` and for tracebacks. This function is internal."""
+    note = f"send_all: {progress.sent:,} sent, {progress.unknown:,} unknown"
+    # The exception may forbid assignments, as a frozen dataclass does.
+    vars(error).update({_ATTRIBUTE: progress, "__notes__": [*getattr(error, "__notes__", ()), note]})
