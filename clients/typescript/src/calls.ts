@@ -39,6 +39,8 @@ export interface Call {
   onAccepted?: () => void;
   /** Set if the call has spans (rule K12). */
   subject?: Subject;
+  /** Set instead of `subject` if the call is part of a longer span. */
+  traceparent?: string | undefined;
   /** The place in the program. Set if the call takes part in the search for deadlocks (rule K16). */
   site?: string | undefined;
   /** The call revokes the holders, so it cannot be part of a deadlock. */
@@ -297,9 +299,9 @@ export class Calls {
   /** Sends the call in one session, with what is left of its timeout (rule K8). */
   async #send({ call, end, signal, outer, trace, queue }: Run<unknown>, session: Session, requestId: string): Promise<never> {
     const { path } = call;
-    const traceparent = trace?.traceparent;
+    const traceparent = trace?.traceparent ?? call.traceparent;
     const body: Record<string, unknown> = Object.assign({ request_id: requestId }, call.body); // much faster than a spread
-    if (!call.queue) return session.send({ path, body, signal });
+    if (!call.queue) return session.send({ path, body, signal, traceparent });
     const left = Math.min(end - monotonic(), LONGEST_WAIT);
     if (left <= 0) return session.send({ path, body: Object.assign(body, { try: true }), signal, traceparent });
     if (this.#waiting >= MAX_WAITING) {

@@ -1,6 +1,6 @@
 // Checks of arguments. Each returns its value, or throws an error that names the argument.
 
-import { inspect } from "node:util";
+import { inspect, types } from "node:util";
 
 export const DAY = 86_400_000;
 
@@ -50,6 +50,14 @@ export function signal(value: unknown): AbortSignal | undefined {
 export function callback<F>(value: F): NonNullable<F> {
   if (typeof value !== "function") throw new TypeError(`the callback must be a function, not ${show(value)}`);
   return value;
+}
+
+/** Checks an iterable. It rejects strings and buffers, which would be sent one character or byte at a time. */
+export function iterable<I>(value: I): I {
+  const object = Object(value) as object;
+  const isText = object instanceof String || types.isUint8Array(object);
+  if (!isText && (Symbol.iterator in object || Symbol.asyncIterator in object)) return value;
+  throw new TypeError(`the values must be an iterable or async iterable of elements, not ${show(value)}; use put to send one element`);
 }
 
 /** Checks an object of options, for which undefined and null mean none. */

@@ -1,7 +1,8 @@
-// The client of coordd for Node. It follows clients/README.md, whose rules K1 to K26 the comments cite.
+// The client of coordd for Node. It follows clients/README.md, whose rules K1 to K27 the comments cite.
 //
 //   locks, semaphore, election, queue, limiter, once, map   the API; each turns its arguments into a call
 //   flight, shared-call, shards                             the API that is composed of onces and elections (K20 to K23)
+//   sender, progress                                        bulk sends (K27)
 //   loops, policy, worker, pacer, watch                     loops that outlast outages (K13 to K15, K24)
 //   calls, hold, scopes                                     waits, order and ends of calls; loss, release and nesting (K8 to K10, K16)
 //   pool, session, deadline, clock                          sessions and their deadlines (K4, K5, K7)
@@ -37,6 +38,7 @@ export { type Lock, type LockAllOptions, LockHold, LockManager, type LockOptions
 export { type MapEvent, type MapSettings, SharedMap } from "./map.js";
 export { Once, type OnceRun, type OnceSettings } from "./once.js";
 export type { AcquireOptions, WaitOptions, WatchOptions } from "./options.js";
+export { type SendProgress, sendProgress } from "./progress.js";
 export type { LockInfo, LockManagerSnapshot, LockMode, QueryOptions } from "./query.js";
 export { type PutOptions, Queue, type QueueOptions, type RetryPolicy, type WorkOptions } from "./queue.js";
 export { Permit, Semaphore, type SemaphoreOptions, type SemaphoreSettings } from "./semaphore.js";

@@ -7,7 +7,10 @@ import { isRefusal, QueueClosedError } from "./errors.js";
 import { decode, encode } from "./json.js";
 import { Loop } from "./loops.js";
 import { type AcquireOptions, durationOf, graceOf, splitArguments, type Waiting, waitOf, type WaitOptions } from "./options.js";
+import { withProgress } from "./progress.js";
 import { duration } from "./protocol.js";
+import { Sender } from "./sender.js";
+import { Trace } from "./tracing.js";
 import { ignore, sleep } from "./waiting.js";
 import { Worker } from "./worker.js";
 
@@ -75,6 +78,39 @@ export class Queue<T = unknown> {
     const delay = durationOf("delay", options.delay ?? 0, 0, LONGEST_DELAY);
     const call = this.#call("put into", "send", { element: encode("the element", value), delay });
     await this.#calls.change({ ...call, queue: [name], subject: { kind: "chan", name, mode: "send" }, ...waitOf(options) }).catch(rethrow);
+  }
+
+  /**
+   * Adds the values in order, each exactly once, and returns their number. This is like calling `put` with the same
+   * options for each value, but much faster, because values are sent in batches. The iterable is read up to about 2,000
+   * values ahead, and may be endless.
+   *
+   * The call rejects with the same errors as `put`. If the iterable throws or a value is invalid, the earlier values are
+   * sent first. Pass any error to `sendProgress` to learn how many values were sent.
+   */
+  async sendAll(values: (Iterable<T> | AsyncIterable<T>) & object, given?: PutOptions): Promise<number> {
+    const sender = new Sender();
+    const trace = Trace.begin({ kind: "chan", name: this.name, mode: "send" });
+    try {
+      const options = check.options(given);
+      const delay = durationOf("delay", options.delay ?? 0, 0, LONGEST_DELAY);
+      const wait = { ...waitOf(options), traceparent: trace?.traceparent };
+      const send = (batch: string[]): Promise<number> => this.#sendBatch(batch, delay, wait).catch(rethrow);
+      await this.#calls.pending(wait.signal, (signal) => sender.run(check.iterable(values), send, signal));
+      trace?.end();
+      return sender.progress.sent;
+    } catch (error) {
+      trace?.end(error);
+      throw withProgress(error, sender.progress);
+    }
+  }
+
+  async #sendBatch(elements: string[], delay: string | undefined, wait: Partial<Call>): Promise<number> {
+    if (elements.length > 1) {
+      return (await this.#calls.change<{ sent: number }>({ ...this.#call("put into", "sendall", { elements, delay }), ...wait })).sent;
+    }
+    await this.#calls.change({ ...this.#call("put into", "send", { element: elements[0], delay }), queue: [this.name], ...wait });
+    return 1;
   }
 
   /** Waits for an element. Rejects with a QueueClosedError once the queue is closed and empty. */

@@ -17,6 +17,7 @@ const expected = {
   "Flights": ["loadRates"],
   "Shards": ["show", "show"],
   "Queues": ["send"],
+  "Bulk sends": [],
   "Maps": ["show"],
   "Readiness probes": [],
   "Shutting down": [],

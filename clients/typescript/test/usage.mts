@@ -1,6 +1,6 @@
 // types.test.mjs compiles this program, and does not run it.
 
-import { Client, HoldLostError, type Lock, locks } from "coordd";
+import { Client, HoldLostError, type Lock, locks, sendProgress } from "coordd";
 
 export async function useLocks(signal: AbortSignal): Promise<bigint[]> {
   const token: bigint = await locks.request("a", async (lock: Lock) => lock.token);
@@ -31,6 +31,9 @@ export async function useClient(): Promise<number> {
   const queue = client.queue<{ id: number }>("q");
   // @ts-expect-error The element has another type.
   await queue.put("text");
+  // @ts-expect-error A string is not a list of elements.
+  await client.queue<string>("q").sendAll("text");
+  await queue.sendAll(new Set([{ id: 1 }])).catch((error: unknown) => sendProgress(error)?.sent);
   for await (const job of queue) await job.nack(job.value.id.toFixed());
   if (leadership.signal.reason instanceof HoldLostError) return queue.process((job) => job.value.id);
   return client.semaphore("s", 2).request((permit) => permit.slot);
