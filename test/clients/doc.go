@@ -1,7 +1,7 @@
 // Package clients is the conformance suite for clients that implement clients/README.md, in any language:
 //
 //   - TestVectors replays the scripts in clients/vectors against mock nodes.
-//   - TestFaults, TestLeaderFails and TestTLS run a client against real coordd processes.
+//   - TestFaults, TestLeaderFails, TestBulkSend and TestTLS run a client against real coordd processes.
 //   - TestOneLock and TestOneQueue run the Go client together with all other clients while leaders are killed.
 //   - TestRestoredCluster replaces a client's cluster with one restored from a backup.
 //   - TestDeadlockOfThreeLanguages, TestSharedValues, TestOneFlight and TestRouting run the testdata/together.*
@@ -29,6 +29,7 @@
 //	campaign  name, value, timeout                          held, with token
 //	get       name, timeout                                 held, with token and value: a queue delivery
 //	put       name, value, timeout                          ok
+//	send_all  name, values, timeout                         ok, with sent; a failure has sent and unknown
 //	count     name, file                                    ok, with token and value: increments the number in the
 //	                                                        file under the lock and returns the new value
 //	check     hold: the id of the command that got it       ok, or lost

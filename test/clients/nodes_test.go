@@ -45,6 +45,7 @@ var messages = map[string]struct{ request, response proto.Message }{
 	"elections:proclaim":   {&coordv1.ProclaimRequest{}, &coordv1.ProclaimResponse{}},
 	"elections:resign":     {&coordv1.ResignRequest{}, &coordv1.ResignResponse{}},
 	"channels:send":        {&coordv1.SendRequest{}, &coordv1.SendResponse{}},
+	"channels:sendall":     {&coordv1.SendAllRequest{}, &coordv1.SendAllResponse{}},
 	"channels:receive":     {&coordv1.ReceiveRequest{}, &coordv1.ReceiveResponse{}},
 	"channels:acknowledge": {&coordv1.AcknowledgeRequest{}, &coordv1.AcknowledgeResponse{}},
 	"channels:nack":        {&coordv1.NackRequest{}, &coordv1.NackResponse{}},

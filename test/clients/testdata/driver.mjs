@@ -64,6 +64,9 @@ const commands = {
   async put(command, options) {
     await client.queue(command.name).put(command.value, options);
   },
+  async send_all(command, options) {
+    return { sent: await client.queue(command.name).sendAll(command.values, options) };
+  },
   count({ name, file }) {
     return client.locks.request(name, async (lock) => {
       const value = Number(await readFile(file, "utf8")) + 1;
@@ -84,7 +87,7 @@ async function run(command) {
     write(command, "ok", await commands[command.do](command, { timeout: milliseconds(command.timeout) }));
   } catch (error) {
     await works.get(command.id)?.ended; // after a loss, request rejects while its callback still runs
-    write(command, FAILURES[error.name] ?? "error", { message: String(error), reason: error.reason });
+    write(command, FAILURES[error.name] ?? "error", { message: String(error), reason: error.reason, ...coordd.sendProgress(error) });
   }
 }
 

@@ -21,7 +21,7 @@ class Driver:
 
     async def serve(self):
         """Run the commands of the input."""
-        lines = asyncio.StreamReader()
+        lines = asyncio.StreamReader(limit=1 << 20)
         await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(lines), sys.stdin)
         async for line in lines:
             command = json.loads(line)
@@ -75,6 +75,10 @@ class Driver:
 
     async def _do_put(self, command):
         await self._client.queue(command["name"]).put(command["value"], timeout=command.get("timeout"))
+
+    async def _do_send_all(self, command):
+        queue = self._client.queue(command["name"])
+        return {"sent": await queue.send_all(command["values"], timeout=command.get("timeout"))}
 
     async def _do_count(self, command):
         async with self._client.lock(command["name"]) as hold:

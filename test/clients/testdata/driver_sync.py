@@ -76,6 +76,10 @@ class Driver:
     def _do_put(self, command):
         self._client.queue(command["name"]).put(command["value"], timeout=command.get("timeout"))
 
+    def _do_send_all(self, command):
+        queue = self._client.queue(command["name"])
+        return {"sent": queue.send_all(command["values"], timeout=command.get("timeout"))}
+
     def _do_count(self, command):
         with self._client.lock(command["name"]) as hold:
             return {"token": str(hold.token), "value": protocol.increment(command["file"])}

@@ -33,7 +33,8 @@ def write_held(command, hold):
 def write_failure(command, error):
     """Write the result that stands for an exception."""
     result = next((name for kind, name in _FAILURES if isinstance(error, kind)), "error")
-    write(command, result, message=f"{type(error).__name__}: {error}", reason=getattr(error, "reason", None))
+    counts = progress._asdict() if (progress := coordd.send_progress(error)) else {}
+    write(command, result, message=f"{type(error).__name__}: {error}", reason=getattr(error, "reason", None), **counts)
 
 
 def settings(command):
