@@ -6,6 +6,7 @@ It leaves its items in the cluster. In the root of the repository, while a dispo
 """
 
 import asyncio
+import contextlib
 import time
 import tracemalloc
 import uuid
@@ -49,6 +50,7 @@ if __name__ == "__main__":
         print(f"{type(client).__name__}: put {slow:,.0f}/s, send_all {fast:,.0f}/s, ratio {fast / slow:.1f}")
     for count in BULK // 10, BULK:
         tracemalloc.start()
-        rate(_bulk, client, count)
+        with contextlib.suppress(asyncio.QueueFull):  # the final wait fills the client's buffer
+            asyncio.run(client.queue(f"bench/{uuid.uuid4()}", count).send_all(items(10**9), timeout=1))
         print(f"peak memory for {count:,} items: {tracemalloc.get_traced_memory()[1] >> 10:,} KiB")
         tracemalloc.stop()
