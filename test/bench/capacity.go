@@ -25,18 +25,19 @@ import (
 type filler struct {
 	add     func(*fillRun, context.Context) error
 	cleanup string // the coordctl command that frees the space; empty if team A has to disconnect
+	workers int
 }
 
 func fillers() map[string]filler {
 	take := func(resource string) filler {
-		return filler{func(r *fillRun, ctx context.Context) error { return r.take(ctx, "a", resource) }, cleanups[resource]}
+		return filler{func(r *fillRun, ctx context.Context) error { return r.take(ctx, "a", resource) }, cleanups[resource], leakWorkers}
 	}
 	return map[string]filler{
 		"payloads": take("channel_bytes"),
 		"objects":  take("channels"),
-		"sessions": {(*fillRun).openSession, cleanups["sessions"]},
-		"clients":  {(*fillRun).dial, ""},
-		"watches":  {(*fillRun).watch, ""},
+		"sessions": {(*fillRun).openSession, cleanups["sessions"], leakWorkers},
+		"clients":  {(*fillRun).dial, "", 8},
+		"watches":  {(*fillRun).watch, "", leakWorkers},
 	}
 }
 
@@ -90,7 +91,7 @@ func (r *fillRun) run(ctx context.Context, name string, t *table) (err error) {
 		{"fill", func() error { return r.fillUp(connected) }},
 		{"snapshot", func() error { return r.writeSnapshots(ctx) }},
 		{"catch-up", func() error { return r.catchUp(ctx) }},
-		{"restart", func() error { return r.restartLeader(r.as(ctx, "root")) }},
+		{"restart", func() error { return r.restartLeader(ctx) }},
 		{"cleanup", func() error { disconnect(); return r.free(ctx) }},
 	} {
 		cells, err := r.measureDuring(ctx, phase.run)
@@ -155,7 +156,7 @@ func (r *fillRun) openSession(ctx context.Context) error {
 
 // dial connects a Go client, which stays connected until ctx is cancelled.
 func (r *fillRun) dial(ctx context.Context) error {
-	dialing, cancel := context.WithTimeout(ctx, 30*time.Second)
+	dialing, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	c, err := client.Dial(dialing, r.cluster.Target(), client.WithInsecure(), client.WithTTL(time.Minute), client.WithCredentialsFile(r.principals["a"].TokenFile))
 	if err == nil {
@@ -175,7 +176,7 @@ func (r *fillRun) watch(ctx context.Context) error {
 
 // fillUp adds until every worker has been rejected for capacity. Others must still be able to connect and lock.
 func (r *fillRun) fillUp(ctx context.Context) error {
-	err := inParallel(leakWorkers, func(int) error {
+	err := inParallel(r.workers, func(int) error {
 		for {
 			switch err := r.add(r, ctx); {
 			case err == nil:
