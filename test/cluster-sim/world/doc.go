@@ -38,6 +38,7 @@
 //     every job must finish, every shard must have an owner, and ownership must become stable. Once the
 //     service has shut down, none of its sessions or temporary objects may remain (liveness.go).
 //   - Drills check that a single disturbance, such as a crash loop, does only limited damage (drills.go).
+//   - The smallest voter must limit growth, and a rejected send must have no effect (capacity.go).
 //   - Nodes must not exit unexpectedly, membership changes must finish, and goroutines must not leak.
 //   - At the end of the run, a lease must expire on time, and the client histories must pass the jepsen-lite
 //     checkers.

@@ -26,6 +26,8 @@ func drills() []drill {
 		{"crash loop", false, (*world).drillCrashLoop},
 		{"outage", false, (*world).drillOutage},
 		{"hung shard", false, (*world).drillHungShard},
+		{"small disk", false, (*world).drillSmallDisk},
+		{"no memory", false, (*world).drillNoMemory},
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/node"
+	"coordd.dev/internal/server/capacity"
 	"coordd.dev/internal/server/keys"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/raftstore/hraft"
@@ -43,6 +44,8 @@ type server struct {
 	restartAt time.Time    // after the process has ended by itself
 	damaged   bool         // the next process finds its data damaged
 	unwanted  bool         // the operator is removing it
+
+	limit atomic.Pointer[capacity.Limit] // nil for none; see capacity.go
 }
 
 // A nodeProcess is a process of coordd.
@@ -118,6 +121,7 @@ func (w *world) startNode(s *server) {
 	ports := &node.Ports{
 		Client: listen(cfg.ListenClient), Peer: listen(cfg.ListenPeer), Admin: listen(cfg.ListenAdmin), Redis: listen(cfg.ListenRedis),
 		DialPeer: w.dialer(&p.process),
+		Limits:   s.limits,
 		OpenDisk: func(dir string, _ *slog.Logger) (*hraft.Disk, error) { return w.openDisk(p, dir) },
 		OpenRaft: func(cfg hraft.Config) (*hraft.Engine, error) { return w.openRaft(p, cfg, older) },
 	}
@@ -162,6 +166,8 @@ func (w *world) openRaft(p *nodeProcess, cfg hraft.Config, older bool) (*hraft.E
 		cfg.Machine = olderMachine{watchedMachine{r, s}}
 	}
 	cfg.TrailingEntries = w.plan.trailingEntries
+	cfg.SnapshotBytes, cfg.TrailingBytes, cfg.CacheBytes = w.plan.logBytes, w.plan.logBytes/2, w.plan.logBytes/4
+	cfg.Free = nil                      // it would measure the host's disk
 	cfg.Logger = w.loggerOf(&p.process) // the node would drop most lines
 	engine, err := hraft.Open(cfg)
 	p.engine.Store(engine)

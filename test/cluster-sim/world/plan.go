@@ -34,6 +34,7 @@ type plan struct {
 
 	snapshotEntries, trailingEntries uint64
 	snapshotInterval                 time.Duration
+	logBytes                         int64 // scales the sizes in hraft.Config; 0 for the defaults
 	redisQueue                       bool
 
 	stalls    seeded.Stalls
@@ -99,6 +100,7 @@ func newPlan(c trial.Case) (*plan, error) {
 		p.delegation = append(p.delegation, r.IntN(2) == 0)
 	}
 	p.crowd = c.Seed%8 == 1
+	p.logBytes = [...]int64{0, 0, 0, 0, 0, 2 << 10, 32 << 10}[c.Seed%7]
 	all := workloads()
 	for _, i := range r.Perm(len(all))[:oneOf(r, 1, 1, 2, 3)] {
 		p.workloads = append(p.workloads, all[i])
@@ -217,9 +219,9 @@ func (m *mix) step(seed uint64, number int) step {
 
 func (p *plan) String() string {
 	return fmt.Sprintf("%d nodes; %d clients, delegation %v; pace %s; network %v; disk %v; snapshots take %v, "+
-		"and come after %d entries and %s, with %d trailing; at most %d faults; yields %d; stalls %+v; conditions %v; added to syncs %s, connects %s, round trips %s",
+		"and come after %d entries and %s, with %d trailing; log bytes %d; at most %d faults; yields %d; stalls %+v; conditions %v; added to syncs %s, connects %s, round trips %s",
 		p.nodes, len(p.delegation), p.delegation,
-		short(p.pace), p.network, p.disk, p.snapshotTime, p.snapshotEntries, short(p.snapshotInterval), p.trailingEntries, p.maxFaults, p.yields, p.stalls,
+		short(p.pace), p.network, p.disk, p.snapshotTime, p.snapshotEntries, short(p.snapshotInterval), p.trailingEntries, p.logBytes, p.maxFaults, p.yields, p.stalls,
 		p.names, short(p.sync), short(p.connect), short(p.roundTrip))
 }
 

@@ -53,6 +53,7 @@ const (
 	failedFast          situation = "a replica exits at startup because it lacks a permission"
 	versionSwitched     situation = "the operator switches to the latest state machine version"
 	backupRestored      situation = "a backup is restored"
+	rejectedForCapacity situation = "a bulk send is rejected for capacity"
 )
 
 func situations() []situation {
@@ -62,7 +63,7 @@ func situations() []situation {
 		memberPromoted, memberRemoved, memberReplaced, memberMoved, progressOfMajority, progressAfterMinute, expiryTimed,
 		holdLost, outcomeUnknown, lateWriteRefused, updateLost, lockedLocally, requestRepeated, lateRedisRelease,
 		shardsJoined, shardsLeft, shardsRecovered, flightErrorShared, flightResultLate, flightTakenOver,
-		failedFast, versionSwitched, backupRestored,
+		failedFast, versionSwitched, backupRestored, rejectedForCapacity,
 	}
 }
 

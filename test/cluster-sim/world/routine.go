@@ -26,6 +26,7 @@ func serviceFaults() []fault {
 		{"rotate CA", 1, false, (*world).rotateCA},
 		{"deny", 1, false, (*world).deny},
 		{"quota", 2, false, (*world).lowerQuota},
+		{"fill disk", 1, false, (*world).fillDisk},
 		{"revoke hold", 2, false, (*world).revokeHold},
 		{"revoke session", 1, false, (*world).revokeSession},
 		{"redrive", 1, false, (*world).redrive},
