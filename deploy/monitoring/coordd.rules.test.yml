@@ -222,6 +222,9 @@ tests:
       - {series: 'coord_raft_snapshot_timestamp_seconds{job="coordd", cluster="prod", instance="below:7602"}', values: '0x60 3600x60'}
       - {series: 'coord_raft_log_entries{job="coordd", cluster="prod", instance="short:7602"}', values: '100000x120'}
       - {series: 'coord_raft_snapshot_timestamp_seconds{job="coordd", cluster="prod", instance="short:7602"}', values: '0x120'}
+      - {series: 'coord_raft_log_entries{job="coordd", cluster="prod", instance="large:7602"}', values: '250000x120'}
+      - {series: 'coord_raft_snapshot_timestamp_seconds{job="coordd", cluster="prod", instance="large:7602"}', values: '0x120'}
+      - {series: 'coord_raft_snapshot_size_bytes{job="coordd", cluster="prod", instance="large:7602"}', values: '1e9x120'}
     alert_rule_test:
       - {alertname: CoorddLogGrows, eval_time: 1h10m, exp_alerts: []}
       - alertname: CoorddLogGrows

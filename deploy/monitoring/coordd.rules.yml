@@ -78,8 +78,11 @@ groups:
           description: 'The 99th percentile commit latency on leader {{ $labels.instance }} is {{ $value | humanizeDuration }}. Acquiring a lock requires a commit, which waits for disk writes on a quorum of nodes.'
           runbook: docs/monitoring.md#coorddslowcommits
 
+      # A node with a large state postpones its snapshot for up to one entry per 4 KiB of state.
       - alert: CoorddLogGrows
-        expr: coord_raft_log_entries > 100000 and time() - coord_raft_snapshot_timestamp_seconds > 3600
+        expr: >-
+          coord_raft_log_entries > 100000 and time() - coord_raft_snapshot_timestamp_seconds > 3600
+          unless coord_raft_log_entries < coord_raft_snapshot_size_bytes / 2048
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -31,7 +31,7 @@ func (c *Config) AddFlags(f *pflag.FlagSet) {
 	f.StringVar(&c.AdvertisePeer, "advertise-peer", "", "`address` to advertise to other nodes, as listed in --join (default: same as --listen-peer)")
 	f.Var((*input.ListFlag)(&c.Join), "join", "peer `addresses` of all initial cluster members, including this node. To add a node to a running cluster, start it with the existing members' addresses, then run coordctl member add")
 	f.IntVar(&c.BootstrapExpect, "bootstrap-expect", 0, "`number` of nodes in the initial cluster. If 0, a node with --join can only join an existing cluster")
-	f.Uint64Var(&c.SnapshotEntries, "snapshot-entries", 16<<10, "`number` of new log entries that triggers a snapshot")
+	f.Uint64Var(&c.SnapshotEntries, "snapshot-entries", 16<<10, "`number` of new log entries that triggers a snapshot; scaled up if the state exceeds 64 MiB and the disk has room")
 	f.Var((*input.DurationFlag)(&c.SnapshotInterval), "snapshot-interval", "minimum `time` between checks for whether a snapshot is due; the actual interval can be up to twice as long")
 	f.Var((*input.DurationFlag)(&c.DiskStallLimit), "disk-stall-limit", "maximum `time` for a disk write (--engine raft only). If a write takes longer, this node exits so that another can become leader. In a cluster of one or two nodes, the stall is only logged. On a consistently slow disk, the limit is up to three times as long. A higher value tolerates slow disks, but lets a leader with a hung disk block the cluster for longer")
 	c.ElectionTimeout = 300 * time.Millisecond

@@ -23,6 +23,12 @@ func diskSpace(dir string) (available, size int64) {
 	return int64(disk.Bavail) * block, int64(disk.Blocks) * block
 }
 
+// freeSpace returns the free bytes on the file system of the data directory, or 0 if they are unknown.
+func (n *Node) freeSpace() int64 {
+	available, _ := diskSpace(n.cfg.DataDir)
+	return available
+}
+
 func sameFileSystem(a, b string) bool {
 	var first, second syscall.Stat_t
 	return syscall.Stat(a, &first) == nil && syscall.Stat(b, &second) == nil && first.Dev == second.Dev
@@ -41,11 +47,6 @@ func newRaftSpace(dir string, used func() int64) raftSpace {
 		s.snapshotBytes = min(max(budget/16, 8<<20), s.snapshotBytes)
 	}
 	return s
-}
-
-func (s raftSpace) free() int64 {
-	available, _ := diskSpace(s.dir)
-	return available
 }
 
 // budget returns the space that other files leave to the log and the snapshots.
