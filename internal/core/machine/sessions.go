@@ -251,7 +251,9 @@ func (m *Machine) endSession(s core.SessionID, why Ending) {
 		m.cancelWait(id)
 	}
 	m.returnBalances(s)
-	for _, id := range unlisted(m.sessions.HoldsOf(s), nil) {
+	holds := unlisted(m.sessions.HoldsOf(s), nil)
+	m.changes = slices.Grow(m.changes, len(holds)) // changes are large, so repeated growth is expensive
+	for _, id := range holds {
 		switch h, active := m.activeHold(id); {
 		case !active && why != EndRevoked: // already retained for its minimum hold time
 		case m.keptUntil(&h, why) > m.clock:
