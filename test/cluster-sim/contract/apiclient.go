@@ -140,7 +140,7 @@ func route(method string) string {
 	}
 	return cmp.Or(map[string]string{
 		"CancelCall": "calls:cancel", "GiveBack": "channels:giveback", "SetRetryPolicy": "channels:setretrypolicy",
-		"Select": "objects:select", "LockAll": "objects:lockall",
+		"Select": "objects:select", "LockAll": "objects:lockall", "SendAll": "channels:sendall",
 	}[path.Base(method)], strings.ToLower(service+"s:"+name))
 }
 
