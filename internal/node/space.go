@@ -39,10 +39,11 @@ type raftSpace struct {
 	dir           string
 	used          func() int64 // size of the log and the snapshots
 	snapshotBytes int64        // log growth that triggers a snapshot
+	lastBudget    int64        // measured by the previous call of limits
 }
 
-func newRaftSpace(dir string, used func() int64) raftSpace {
-	s := raftSpace{dir: dir, used: used, snapshotBytes: logRoom / 2}
+func newRaftSpace(dir string, used func() int64) *raftSpace {
+	s := &raftSpace{dir: dir, used: used, snapshotBytes: logRoom / 2}
 	if budget, known := s.budget(); known {
 		s.snapshotBytes = min(max(budget/16, 8<<20), s.snapshotBytes)
 	}
@@ -50,7 +51,7 @@ func newRaftSpace(dir string, used func() int64) raftSpace {
 }
 
 // budget returns the space that other files leave to the log and the snapshots.
-func (s raftSpace) budget() (bytes int64, known bool) {
+func (s *raftSpace) budget() (bytes int64, known bool) {
 	available, total := diskSpace(s.dir)
 	return available + s.used(), total > 0
 }
@@ -58,11 +59,13 @@ func (s raftSpace) budget() (bytes int64, known bool) {
 // limits returns how much state fits on the disk. Besides the usual log, a node needs room for two
 // snapshots. It needs as much again for the entries that arrive while they are written, or for a third
 // snapshot and the reserves. See "Disk use" in package hraft.
-func (s raftSpace) limits() []capacity.Limit {
+func (s *raftSpace) limits() []capacity.Limit {
 	budget, known := s.budget()
 	if !known {
 		return nil
 	}
+	// A file that is being allocated or deleted is neither free nor used, so one low reading is ignored.
+	budget, s.lastBudget = max(budget, s.lastBudget), budget
 	const partialSegments = 128 << 20 // the first and the last segment of the log
 	return []capacity.Limit{capacity.NewLimit(capacity.Disk, budget, (budget-partialSegments-2*s.snapshotBytes)/4)}
 }

@@ -8,6 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/server/capacity"
@@ -104,6 +106,19 @@ func TestLargestClientLosesLocksFirst(t *testing.T) {
 		b.wantMap("b/map", coordv1.Code_CODE_DONE)
 		n.newStreamClientAs("root", 4)
 		wantParts(t, b.fill(func(name string) *coordv1.Op { return lockOp("b" + name) }), "low on memory")
+	})
+}
+
+func TestEndedSessionsDoNotBlockOtherClients(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startTeams(t, "")
+		n.setCapacity(capacity.Memory, 0, 256<<10)
+		b, sessions := n.newStreamClientAs("b", 1), coordv1.NewSessionServiceClient(n.as("a"))
+		for err := error(nil); err == nil; {
+			_, err = sessions.OpenSession(t.Context(), &coordv1.OpenSessionRequest{Ttl: durationpb.New(time.Second)})
+		}
+		time.Sleep(2 * time.Second)
+		b.mustLock("b/lock")
 	})
 }
 

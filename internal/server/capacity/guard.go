@@ -107,7 +107,8 @@ func (g *Guard) Exhausted(c quota.Client, d machine.Demand) Resource {
 			pending := g.pendingPayloads.Load() + reservationOf(d).payloads
 			return d.Finishes || storedBy(ledger, c, d.Payload)+pending <= l.Reserve/8
 		}
-		return 4*g.coordinationOf(ledger, c) <= g.coordinationOf(ledger, quota.Cluster)
+		// The fixed amount matters after a cleanup, while ended sessions take space but belong to nobody.
+		return g.coordinationOf(ledger, c) <= max(l.Reserve/8, g.coordinationOf(ledger, quota.Cluster)/4)
 	})
 }
 

@@ -167,8 +167,8 @@ func (w *world) openRaft(p *nodeProcess, cfg hraft.Config, older bool) (*hraft.E
 	}
 	cfg.TrailingEntries = w.plan.trailingEntries
 	cfg.SnapshotBytes, cfg.TrailingBytes, cfg.CacheBytes = w.plan.logBytes, w.plan.logBytes/2, w.plan.logBytes/4
-	cfg.Free = nil                      // it would measure the host's disk
-	cfg.Logger = w.loggerOf(&p.process) // the node would drop most lines
+	cfg.Free = func() int64 { return int64(w.seed%2) << 40 } // a tight disk, or one on which snapshots are postponed
+	cfg.Logger = w.loggerOf(&p.process)                      // the node would drop most lines
 	engine, err := hraft.Open(cfg)
 	p.engine.Store(engine)
 	return engine, err
