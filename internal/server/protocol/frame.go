@@ -33,6 +33,23 @@ const (
 // everything that the clients and the JSON API can send.
 const maxUnsplit = 1_300 << 10
 
+// CheckSelectSize rejects a select that is too large for the named engine. Only etcd has a limit.
+func CheckSelectSize(action, engine string, op *machine.Op) error {
+	if len(op.Wait.Arms) <= 1 || engine != "etcd" {
+		return nil
+	}
+	return CheckSize(action, "the call", op.SizeBound(), maxUnsplit)
+}
+
+// RestrictSelects replaces the ops that CheckSelectSize rejects with invalid ones.
+func RestrictSelects(f *machine.Frame, engine string) {
+	for i := range f.Ops {
+		if op := &f.Ops[i]; CheckSelectSize("", engine, op) != nil {
+			*op = invalidOp(op.Seq)
+		}
+	}
+}
+
 // Placeholders for enum values that this version does not recognize. The state machine rejects them.
 const (
 	UnknownKind   core.Kind   = 0

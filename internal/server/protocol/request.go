@@ -162,8 +162,7 @@ func ParseWait(ctx context.Context, action string, req WaitRequest, delay *durat
 		}
 		w.Lineage = parseLineage(r.GetLineage(), r.GetSite())
 	}
-	op := machine.Op{Type: machine.OpWait, Wait: w}
-	return op, CheckSize(action, "the call", op.SizeBound(), maxUnsplit)
+	return machine.Op{Type: machine.OpWait, Wait: w}, nil
 }
 
 // parseHoldOptions converts the group and the minimum hold, which only some requests have.

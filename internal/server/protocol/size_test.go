@@ -46,7 +46,7 @@ func TestLargeMessagesFitInLogEntries(t *testing.T) {
 		ops, acks := 0, 0
 		for f != nil {
 			rest := f.Split()
-			RestrictFrame(f, machine.Version)
+			RestrictSelects(f, "etcd")
 			if n := len(machine.AppendCommand(nil, f)); n > 512<<10 {
 				t.Errorf("%s: a command has %d bytes", name, n)
 			}
@@ -60,9 +60,13 @@ func TestLargeMessagesFitInLogEntries(t *testing.T) {
 
 func TestLimitOnCallsThatCannotBeSplit(t *testing.T) {
 	for n, fits := range map[int]bool{20: true, 21: false} {
-		op, err := ParseWait(t.Context(), "select", &coordv1.SelectRequest{}, nil, appendArms(nil, largeSends(n))...)
+		op, _ := ParseWait(t.Context(), "select", &coordv1.SelectRequest{}, nil, appendArms(nil, largeSends(n))...)
 		f := &machine.Frame{Ops: []machine.Op{op}}
-		if RestrictFrame(f, machine.Version); (err == nil) != fits || (f.Ops[0].Type == machine.OpWait) != fits {
+		if err := CheckSelectSize("select", "raft", &op); err != nil {
+			t.Error(err)
+		}
+		err := CheckSelectSize("select", "etcd", &op)
+		if RestrictSelects(f, "etcd"); (err == nil) != fits || (f.Ops[0].Type == machine.OpWait) != fits {
 			t.Errorf("a select of %d large sends: error %v, op type %d", n, err, f.Ops[0].Type)
 		}
 	}

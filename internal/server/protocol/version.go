@@ -13,7 +13,6 @@ import (
 // RestrictFrame removes from a frame what the cluster's version of the machine does not have, because an
 // older node would stop at it (rule H2). It drops delegation (rule F12) and End.unused, without which a
 // call is still correct, and replaces other new ops by one that every version answers with INVALID.
-// It does the same to a select that is too large for the log.
 func RestrictFrame(f *machine.Frame, version uint64) {
 	for i := range f.Ops {
 		op := &f.Ops[i]
@@ -25,7 +24,7 @@ func RestrictFrame(f *machine.Frame, version uint64) {
 		if version < core.VersionOfRetries {
 			op.Unused = false
 		}
-		if NeededVersion(op) > version || len(op.Wait.Arms) > 1 && op.SizeBound() > maxUnsplit {
+		if NeededVersion(op) > version {
 			*op = invalidOp(op.Seq)
 		}
 	}

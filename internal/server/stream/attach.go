@@ -351,6 +351,7 @@ func (a *attachment) readFrame() error {
 func (a *attachment) submitFrame(frame *machine.Frame) {
 	allowed := a.admission.PermitOps(a.caller, frame, a.reasons.add)
 	protocol.RestrictFrame(frame, a.server.cfg.Replica.State().Version) // must follow PermitOps, which would forbid the substituted ops
+	protocol.RestrictSelects(frame, a.server.cfg.Log.Engine().Name())
 	urgency := protocol.FrameUrgency(frame)
 	var room capacity.Reservation
 	for i := range frame.Ops {
