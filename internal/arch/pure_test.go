@@ -139,8 +139,13 @@ func (r purePackage) impurities() []finding {
 			switch n := n.(type) {
 			case *ast.ImportSpec:
 				path := strings.Trim(n.Path.Value, `"`)
-				if !strings.HasPrefix(path, module) && !slices.Contains(pureImports, path) {
+				estimatesSize := path == "unsafe" && n.Name == nil && filepath.Base(r.fset.Position(n.Pos()).Filename) == "size.go"
+				if !estimatesSize && !strings.HasPrefix(path, module) && !slices.Contains(pureImports, path) {
 					report(n, "imports %s", path)
+				}
+			case *ast.SelectorExpr: // no result of the state machine depends on the estimates in size.go
+				if types.ExprString(n.X) == "unsafe" && n.Sel.Name != "Sizeof" {
+					report(n, "uses unsafe.%s", n.Sel.Name)
 				}
 			case *ast.GoStmt:
 				report(n, "starts a goroutine")
