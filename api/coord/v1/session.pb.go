@@ -4079,9 +4079,11 @@ func (x *Delete) GetName() string {
 
 // Describe returns an object's holders and waiters.
 type Describe struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
+	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// If true, the node may leave Description.waiters empty to save bandwidth.
+	OmitWaiters   bool `protobuf:"varint,3,opt,name=omit_waiters,json=omitWaiters,proto3" json:"omit_waiters,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4128,6 +4130,13 @@ func (x *Describe) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *Describe) GetOmitWaiters() bool {
+	if x != nil {
+		return x.OmitWaiters
+	}
+	return false
 }
 
 // Noop takes the place of an abandoned call, so that no sequence number is skipped.
@@ -6325,10 +6334,11 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\fidle_timeout\x18\a \x01(\v2\x19.google.protobuf.DurationR\vidleTimeout\"@\n" +
 	"\x06Delete\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"B\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"e\n" +
 	"\bDescribe\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"\x06\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12!\n" +
+	"\fomit_waiters\x18\x03 \x01(\bR\vomitWaiters\"\x06\n" +
 	"\x04Noop\"\a\n" +
 	"\x05Leave\"}\n" +
 	"\x0eAttachResponse\x120\n" +

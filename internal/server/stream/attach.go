@@ -96,6 +96,7 @@ type attachment struct {
 	part    *multistream.Stream // nil unless the stream is multiplexed
 	window  byteWindow          // bytes proposed but not yet applied
 	reasons reasons
+	filter  waiterFilter
 
 	// Owned by the writing goroutine.
 	unsent contents           // taken from the outbox but not yet sent
@@ -175,6 +176,7 @@ func (a *attachment) sendNext() (more bool, end func() error) {
 func (a *attachment) takeOutbox() {
 	a.unsent = a.drain(a.taken[:0])
 	a.taken = a.unsent.outcomes
+	a.filter.apply(a.taken)
 	for i := range a.taken {
 		switch o := &a.taken[i]; {
 		case o.Code == core.Forbidden:
@@ -332,6 +334,7 @@ func (a *attachment) readFrame() error {
 	if ops == nil {
 		return apierror.Invalid("stream", "a frame has no ops", "send ops after the first frame")
 	}
+	a.filter.register(ops.GetOps())
 	parser := a.server.parsers.Get().(*protocol.FrameParser)
 	defer a.server.parsers.Put(parser)
 	frame, err := parser.Parse(a.session, a.key.epoch, ops)
