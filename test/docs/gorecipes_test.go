@@ -70,14 +70,14 @@ func workOnBatches(ctx context.Context, c *client.Client, handle func(context.Co
 
 func TestGoRecipesAreThoseOfThePage(t *testing.T) {
 	_, functions := goSamples(t)
-	tested, found := read(t, "test/docs/gorecipes_test.go"), 0
+	tested, found := read(t, "test/docs/gorecipes_test.go")+read(t, "test/docs/tusd_test.go"), 0
 	for name, text := range functions {
-		if strings.HasPrefix(name, "docs/recipes.md") && strings.HasPrefix(text, "func ") && strings.Contains(tested, text) {
+		if strings.HasPrefix(name, "docs/recipes.md") && (strings.HasPrefix(text, "func ") || strings.HasPrefix(text, "type ")) && strings.Contains(tested, text) {
 			found++
 		}
 	}
-	if found != 3 {
-		t.Errorf("%d blocks of docs/recipes.md equal the functions in this file, want 3", found)
+	if found != 4 {
+		t.Errorf("%d blocks of docs/recipes.md equal the tested code, want 4", found)
 	}
 }
 
