@@ -94,4 +94,12 @@
 // the resource. Next, it keeps sending requests in a tight loop, although they are rejected. Finally,
 // its resources are cleaned up. For each phase, the report shows team B's lock latency and the nodes'
 // memory use.
+//
+// With -fill, team A fills three small nodes until it is rejected for capacity; -memory and -disk set their
+// size. The nodes then take snapshots and a backup, a follower installs a snapshot, the leader is killed and
+// restarted, and the space is freed. The report shows the nodes' peak usage in each phase. The run fails if
+// team B loses a lock or cannot acquire one.
+//
+// With -footprint, bench measures the peak memory use of one node that stores large values. Add -build to
+// compare it with another binary.
 package main
