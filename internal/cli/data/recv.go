@@ -225,7 +225,7 @@ func (r *receiver) mayRetry(ctx context.Context, capacity *run.Capacity, began t
 // printNext receives an element and prints it. It returns false if the channel is closed and empty.
 func (r *receiver) printNext(ctx context.Context, ch *client.Chan[[]byte], obstacle func(context.Context) string) (bool, error) {
 	element := ch.OnRecv()
-	if _, err := r.selectCase(ctx, r.App, element, obstacle, r.action); err != nil || !element.OK {
+	if err := r.selectCase(ctx, r.App, element, obstacle, r.action); err != nil || !element.OK {
 		return false, err
 	}
 	return true, r.print(element.Value)
@@ -234,7 +234,7 @@ func (r *receiver) printNext(ctx context.Context, ch *client.Chan[[]byte], obsta
 // printNextWithReason is printNext for --reasons. Only a receiver that acknowledges gets the reason.
 func (r *receiver) printNextWithReason(ctx context.Context, ch *client.Chan[[]byte], obstacle func(context.Context) string) (bool, error) {
 	element := ch.OnRecvAck()
-	if _, err := r.selectCase(ctx, r.App, element, obstacle, r.action); err != nil || element.Delivery == nil {
+	if err := r.selectCase(ctx, r.App, element, obstacle, r.action); err != nil || element.Delivery == nil {
 		return false, err
 	}
 	if err := r.printDeadLetter(element.Delivery.Value, element.Delivery.DeadLetter); err != nil {

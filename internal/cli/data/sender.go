@@ -162,7 +162,7 @@ func (s *sender) sendChunk(ctx context.Context, values [][]byte) error {
 }
 
 func (s *sender) sendOne(ctx context.Context, v []byte) error {
-	_, err := s.selectCase(ctx, s.App, s.channel.OnSendAfter(v, time.Duration(s.after)), s.obstacle, s.action)
+	err := s.selectCase(ctx, s.App, s.channel.OnSendAfter(v, time.Duration(s.after)), s.obstacle, s.action)
 	switch f, failed := errors.AsType[*app.Failure](err); {
 	case err == nil:
 		s.sent++

@@ -124,7 +124,7 @@ func TestSendOutlastsOutage(t *testing.T) {
 		s := startSend(t, r, 9, 0)
 		s.cluster.Pause(s.sending)
 		fmt.Fprint(w, "a\nb\nc\nd")
-		w.Close()
+		_ = w.Close()
 		time.Sleep(20 * time.Second)
 		s.cluster.Resume(s.sending)
 		s.wantExit(0, "", "a", "b", "c", "d")

@@ -35,10 +35,9 @@ func (f *waitFlags) validate(cmd *cobra.Command) error {
 	return nil
 }
 
-// selectCase waits until c is ready, as long as the flags allow, and returns whether it was. If the
-// wait takes long, it tells the user what obstacle returns: why c is not ready, or "" if the cluster
-// does not answer.
-func (f *waitFlags) selectCase(ctx context.Context, a *app.App, c client.Case, obstacle func(context.Context) string, action string) (bool, error) {
+// selectCase waits until c is ready, as long as the flags allow. If the wait takes long, it tells the
+// user what obstacle returns: why c is not ready, or "" if the cluster does not answer.
+func (f *waitFlags) selectCase(ctx context.Context, a *app.App, c client.Case, obstacle func(context.Context) string, action string) error {
 	cases := []client.Case{c}
 	switch {
 	case f.nonblock:
@@ -57,17 +56,17 @@ func (f *waitFlags) selectCase(ctx context.Context, a *app.App, c client.Case, o
 	stopNotice()
 	switch done, ok := selected.(*client.DoneCase); {
 	case err != nil && ctx.Err() != nil && !errors.Is(err, client.ErrUnknown):
-		return false, context.Cause(ctx) // a signal, which has its own exit code
+		return context.Cause(ctx) // a signal, which has its own exit code
 	case err != nil:
-		return false, app.SessionError(action, err)
+		return app.SessionError(action, err)
 	case selected == c && ok:
-		return true, app.SessionError(action, done.Err)
+		return app.SessionError(action, done.Err)
 	case selected == c:
-		return true, nil
+		return nil
 	case f.nonblock:
-		return false, &app.Failure{Action: action, Reason: "would have to wait: " + obstacleText(ctx, obstacle), Code: app.ExitHeld}
+		return &app.Failure{Action: action, Reason: "would have to wait: " + obstacleText(ctx, obstacle), Code: app.ExitHeld}
 	}
-	return false, f.gaveUp(ctx, obstacle, action)
+	return f.gaveUp(ctx, obstacle, action)
 }
 
 // gaveUp returns the failure of a wait that -w has ended.

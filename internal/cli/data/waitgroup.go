@@ -195,7 +195,7 @@ func (g *groupRun) add(ctx context.Context, c *client.Client, n int) error {
 }
 
 func (g *groupRun) wait(ctx context.Context, c *client.Client, f *waitFlags) error {
-	_, err := f.selectCase(ctx, g.App, c.WaitGroup(g.name).OnDone(), func(ctx context.Context) string {
+	err := f.selectCase(ctx, g.App, c.WaitGroup(g.name).OnDone(), func(ctx context.Context) string {
 		d, err := c.Describe(ctx, client.KindWaitGroup, g.name)
 		if err != nil {
 			return ""
