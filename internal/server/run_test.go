@@ -172,7 +172,6 @@ func TestRestoreCutsStreams(t *testing.T) {
 		if err := n.replica.Restore(&snapshot); err != nil {
 			t.Fatal(err)
 		}
-		before.Size = n.replica.Size() // the estimate depends on which records are cached
 		if after := n.replica.State(); after != before {
 			t.Errorf("the restored state is %+v, want %+v", after, before)
 		}

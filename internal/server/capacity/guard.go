@@ -11,14 +11,19 @@ import (
 
 // A State is a node's copy of the replicated state. Package replica implements it.
 type State interface {
-	Size() machine.Size // must not block
+	Size() machine.Size
 	Ledger() *quota.Ledger
 }
+
+// maxCredit is how much a Guard admits before it reads the size of the state again. Reading it for every
+// log entry would make locks measurably slower.
+const maxCredit = 1 << 20
 
 // A Guard decides whether the cluster has room to grow. It is safe for concurrent use.
 type Guard struct {
 	state  State
 	limits atomic.Pointer[[]Limit]
+	credit atomic.Int64 // bytes that Fits may still admit
 
 	pendingPayloads, pendingCoordination atomic.Int64 // sums of the outstanding reservations
 	serving                              atomic.Int64 // cost of all connections, streams and waiting calls
@@ -36,7 +41,10 @@ func NewGuard(state State) *Guard {
 }
 
 // SetLimits replaces the limits of all voters. The caller must not modify the slice afterwards.
-func (g *Guard) SetLimits(limits []Limit) { g.limits.Store(&limits) }
+func (g *Guard) SetLimits(limits []Limit) {
+	g.limits.Store(&limits)
+	g.credit.Store(0)
+}
 
 // AddConnections records that n client connections were opened, or closed if n is negative.
 func (g *Guard) AddConnections(n int64) { g.serving.Add(n * ConnectionCost) }
@@ -58,12 +66,13 @@ func (g *Guard) Serving() int64 { return g.serving.Load() }
 // A Reservation is the space set aside for admitted ops until they are applied. The zero value is empty.
 type Reservation struct{ payloads, coordination int64 }
 
+func bytesOf(d machine.Demand) int64 { return d.Records*machine.RecordSize + d.Bytes }
+
 func reservationOf(d machine.Demand) Reservation {
-	n := d.Records*machine.RecordSize + d.Bytes
 	if d.Payload != 0 {
-		return Reservation{payloads: n}
+		return Reservation{payloads: bytesOf(d)}
 	}
-	return Reservation{coordination: n}
+	return Reservation{coordination: bytesOf(d)}
 }
 
 // Reserve adds a demand to r. Call Release once the proposal has been applied or has failed.
@@ -94,43 +103,43 @@ func (g *Guard) project(d machine.Demand) machine.Size {
 	}
 }
 
-// Fits reports whether there is room for d no matter which client asks. It takes no locks.
-func (g *Guard) Fits(d machine.Demand) bool {
-	return g.exhausted(d, func(Limit) bool { return false }) == ""
-}
+// Fits reports whether an earlier call of Exhausted has found room for d. It takes no locks. If it
+// returns false, call Exhausted.
+func (g *Guard) Fits(d machine.Demand) bool { return g.credit.Add(-bytesOf(d)) >= 0 }
 
-// Exhausted returns a resource that has no room for a client's demand, or "" if there is none.
-func (g *Guard) Exhausted(c quota.Client, d machine.Demand) Resource {
-	return g.exhausted(d, func(l Limit) bool {
-		ledger := g.state.Ledger()
-		if d.Payload != 0 {
-			pending := g.pendingPayloads.Load() + reservationOf(d).payloads
-			return d.Finishes || storedBy(ledger, c, d.Payload)+pending <= l.Reserve/8
-		}
-		// The fixed amount matters after a cleanup, while ended sessions take space but belong to nobody.
-		return g.coordinationOf(ledger, c) <= max(l.Reserve/8, g.coordinationOf(ledger, quota.Cluster)/4)
-	})
-}
-
-// exhausted implements the stages in the package documentation. It calls mayUseReserve only if the
-// outcome depends on the client.
-func (g *Guard) exhausted(d machine.Demand, mayUseReserve func(Limit) bool) Resource {
-	size := g.project(d)
+// Exhausted returns a resource that has no room for a client's demand, or "" if there is none. It
+// implements the stages in the package documentation.
+func (g *Guard) Exhausted(c quota.Client, d machine.Demand) (exhausted Resource) {
+	size, credit := g.project(d), int64(maxCredit)
 	for _, l := range *g.limits.Load() {
+		if l.Assumed {
+			continue
+		}
 		payloads, coordination := l.Resource.of(size.Payloads), l.Resource.of(size.Coordination)
-		var fits, fitsReserve bool
-		if d.Payload != 0 {
-			excess := payloads + coordination - l.Bytes
-			fits, fitsReserve = excess <= 0, excess <= l.Reserve*3/2 && payloads <= l.Bytes+l.Reserve/2
-		} else {
-			excess := min(payloads, l.Bytes) + coordination - l.Bytes
+		excess := payloads + coordination - l.Bytes
+		credit = min(credit, -excess/2) // an op can use more than its demand
+		fits, fitsReserve := excess <= 0, excess <= l.Reserve*3/2 && payloads <= l.Bytes+l.Reserve/2
+		if d.Payload == 0 {
+			excess = min(payloads, l.Bytes) + coordination - l.Bytes
 			fits, fitsReserve = excess <= l.Reserve, excess <= 2*l.Reserve
 		}
-		if admitted := fits || l.Assumed || fitsReserve && mayUseReserve(l); !admitted {
-			return l.Resource
+		if admitted := fits || fitsReserve && g.mayUseReserve(c, d, l.Reserve); !admitted {
+			exhausted = l.Resource
+			break
 		}
 	}
-	return ""
+	g.credit.Store(credit)
+	return exhausted
+}
+
+// mayUseReserve reports whether the client uses little, or the op only finishes work in progress.
+func (g *Guard) mayUseReserve(c quota.Client, d machine.Demand, reserve int64) bool {
+	ledger, little := g.state.Ledger(), reserve/8
+	if d.Payload != 0 {
+		return d.Finishes || storedBy(ledger, c, d.Payload)+g.pendingPayloads.Load()+bytesOf(d) <= little
+	}
+	// The fixed amount matters after a cleanup, while ended sessions take space but belong to nobody.
+	return g.coordinationOf(ledger, c) <= max(little, g.coordinationOf(ledger, quota.Cluster)/4)
 }
 
 // storedBy estimates the size of a client's payloads of one kind, including the objects that hold them.

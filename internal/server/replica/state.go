@@ -18,7 +18,6 @@ type State struct {
 	Cluster string // "" before the cluster is founded
 	Version uint64 // of the machine, as the cluster uses it
 	Counts  machine.Counts
-	Size    machine.Size
 
 	Restoring bool // a part of a backup has arrived
 	Restored  bool // a backup was restored into the cluster
@@ -130,8 +129,12 @@ func (r *Replica) Ledger() *quota.Ledger {
 	return r.machine.Ledger()
 }
 
-// Size returns the size of the state after the last entry. It does not block.
-func (r *Replica) Size() machine.Size { return r.state.Load().Size }
+// Size returns the size of the state after the last entry.
+func (r *Replica) Size() machine.Size {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.machine.Size()
+}
 
 // Forecast predicts the effect of an op on this node's state.
 func (r *Replica) Forecast(s core.SessionID, request string, op *machine.Op) machine.Forecast {
