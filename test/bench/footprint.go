@@ -47,7 +47,7 @@ func (b *bench) footprintOf(ctx context.Context, coordd string) (peaks []string,
 	for _, stored := range []int64{0, 500 << 20} {
 		err := errors.Join(
 			storeValues(ctx, c, stored/rewrittenBytes, func(i int64) (string, int64) { return fmt.Sprint("values/", i/8), i }),
-			rewrite(ctx, c, "rewritten", 1<<30/rewrittenBytes), // long enough for collections and a snapshot
+			rewrite(ctx, c, "rewritten", 2<<30/rewrittenBytes), // long enough for collections and a snapshot
 		)
 		usage, failed := d.Nodes()[0].Usage()
 		if err = errors.Join(err, failed); err != nil {

@@ -108,8 +108,12 @@ func (j *Journal) keep(c KeptChange) {
 	if j.numKept == j.maxChanges {
 		j.dropOldest()
 	}
-	if j.slot(c.Revision)/pageChanges == uint64(len(j.ring)) {
-		j.ring = append(j.ring, make([]KeptChange, pageChanges))
+	page := j.slot(c.Revision) / pageChanges
+	if page == uint64(len(j.ring)) {
+		j.ring = append(j.ring, nil)
+	}
+	if j.ring[page] == nil {
+		j.ring[page] = make([]KeptChange, pageChanges)
 	}
 	*j.slotOf(c.Revision) = c
 	j.last = c.Revision
@@ -122,10 +126,13 @@ func (j *Journal) keep(c KeptChange) {
 
 // dropOldest removes the oldest change.
 func (j *Journal) dropOldest() {
-	oldest := j.slotOf(j.first())
+	slot, oldest := j.slot(j.first()), j.slotOf(j.first())
 	j.textBytes -= oldest.TextBytes()
 	j.numKept--
 	*oldest = KeptChange{} // to free its texts
+	if (slot+1)%pageChanges == 0 && j.numKept+pageChanges <= j.maxChanges {
+		j.ring[slot/pageChanges] = nil // the page is empty, because the newest changes have not wrapped around into it
+	}
 }
 
 // slotOf returns the place of the change with this revision.

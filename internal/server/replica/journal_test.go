@@ -235,3 +235,18 @@ func TestWatchLimits(t *testing.T) {
 		t.Error("after a watch of one object was closed, the journal accepts one of many objects, or refuses one of one object")
 	}
 }
+
+func TestJournalFreesEmptyPages(t *testing.T) {
+	for kept := 1; kept <= 100; kept++ {
+		j := newJournal(100, kept)
+		for r := uint64(1); r <= 400; r++ {
+			j.append([]machine.Change{{Revision: r, Value: "x"}}, time.Time{}, 1)
+			if oldest := j.slotOf(j.first()); oldest.Revision != j.first() {
+				t.Fatalf("with %d changes, revision %d was lost", kept, j.first())
+			}
+		}
+		if kept == 1 && j.ring[1] != nil {
+			t.Error("an empty page is still allocated")
+		}
+	}
+}
