@@ -44,7 +44,8 @@ func (t *checkedTransport) AppendEntries(id raft.ServerID, address raft.ServerAd
 		*r = raft.AppendEntriesResponse{Term: a.Term, Success: true}
 		return nil
 	}
-	if !t.state.isVoter(id) && !t.awaitFirstCommit(a.Term) {
+	committedInTerm := a.PrevLogTerm == a.Term && a.PrevLogEntry <= a.LeaderCommitIndex // saves reading the configuration
+	if !committedInTerm && !t.state.isVoter(id) && !t.awaitFirstCommit(a.Term) {
 		return errDeposed
 	}
 	t.extend(a)

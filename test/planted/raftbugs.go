@@ -212,7 +212,7 @@ func sendBugs() []bug {
 			file, " && l.Term == a.Term {", " {",
 		}}},
 		{"raft-25-nonvoter", "a node without a vote gets entries of a leader that has committed none", tests + "TestLeadersFailWhileTheyPromoteANode", []edit{{
-			file, "	if !t.state.isVoter(id) && !t.awaitFirstCommit(a.Term) {", "	if false {",
+			file, " && !t.state.isVoter(id) && !t.awaitFirstCommit(a.Term) {", " && false {",
 		}}},
 	}
 }
