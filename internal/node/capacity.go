@@ -73,11 +73,12 @@ func (n *Node) reportedLimits() (limits []capacity.Limit) {
 	return limits
 }
 
-// connectionLimits returns the limits for a port that serves clients. The number of connections does not
-// depend on the current usage, so that clients can reconnect to a full node and release what they hold.
-func (n *Node) connectionLimits(refusals *telemetry.Refusals) admission.ConnectionLimits {
+// connectionLimits returns the limits for a port whose connections cost up to maxCost. Their number does
+// not depend on the current usage, so that clients can reconnect to a full node and release what they hold.
+func (n *Node) connectionLimits(maxCost int64, refusals *telemetry.Refusals) admission.ConnectionLimits {
 	return admission.ConnectionLimits{
-		Total:  int(n.cfg.Memory.share(4*capacity.ConnectionCost, admission.MaxConnections)),
-		Logger: n.logger, Refusals: refusals, Count: n.capacity.AddConnections,
+		Total:  int(n.cfg.Memory.share(4*maxCost, admission.MaxConnections)),
+		Logger: n.logger, Refusals: refusals,
+		Count: func(opened int64) { n.capacity.ChargeNode(opened * capacity.ConnectionCost) },
 	}
 }

@@ -6,13 +6,14 @@ import (
 
 	"coordd.dev/internal/node/clientport"
 	"coordd.dev/internal/server/admission"
+	"coordd.dev/internal/server/capacity"
 	"coordd.dev/internal/telemetry"
 )
 
 // openClientPort serves the API as JSON on the client port, and returns the listener for the port's
 // gRPC connections. Closing that listener closes the port.
 func (n *Node) openClientPort(api http.Handler, refusals *telemetry.Refusals) (net.Listener, *httpServer) {
-	limited := admission.LimitConnections(n.ports.Client, n.connectionLimits(refusals))
+	limited := admission.LimitConnections(n.ports.Client, n.connectionLimits(capacity.ConnectionCost+capacity.TransportCost, refusals))
 	port := clientport.Split(limited, n.tls.client)
 	s := n.newHTTPServer(whenServing(n.health, api))
 	clientport.Configure(s.http)

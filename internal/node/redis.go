@@ -8,6 +8,7 @@ import (
 	"coordd.dev/internal/node/redis"
 	"coordd.dev/internal/server"
 	"coordd.dev/internal/server/admission"
+	"coordd.dev/internal/server/capacity"
 )
 
 // redisStopTimeout is the part of drainTimeout that commands of Redis clients may take.
@@ -29,7 +30,7 @@ func (n *Node) openRedis(srv *server.Server, telemetry *exporter) *redisPort {
 		Keys: srv.Keys(), Credentials: n.cfg.CredentialsFile != "", TLS: n.tls.redis, Version: n.cfg.Version,
 		Logger: n.logger, MeterProvider: telemetry.meters,
 	})
-	limits := n.connectionLimits(telemetry.refusals)
+	limits := n.connectionLimits(capacity.ConnectionCost, telemetry.refusals)
 	limits.Logger = n.logger.With("port", "redis")
 	r.serving.Go(func() { r.port.Serve(admission.LimitConnections(n.ports.Redis, limits)) })
 	return r

@@ -179,8 +179,9 @@ func TestClusterWithoutAnyRoom(t *testing.T) {
 		stream.wantOutcome(stream.send(endOp(held), leaveOp()), coordv1.Code_CODE_DONE)
 		synctest.Wait()
 		n.wantCounts(0, 0)
-		if n.guard.Serving() != 0 {
-			t.Errorf("streams and calls that have ended are still charged %d bytes", n.guard.Serving())
+		_ = n.conn.Close()
+		if synctest.Wait(); n.guard.Serving() != 0 {
+			t.Errorf("connections, streams and calls that have ended are still charged %d bytes", n.guard.Serving())
 		}
 	})
 }

@@ -137,7 +137,7 @@ func New(cfg Config) (*Server, error) {
 		Options: cfg.Keys, NodeID: cfg.NodeID, NodeName: s.cfg.NodeName, Leader: leaderLink{s}, Checker: s.keyChecker,
 		Log: cfg.Log, Replica: cfg.Replica, Admission: s.admission, Refusals: s.telemetry.Refusals, Logger: s.cfg.Logger,
 	})
-	s.stats = []stats.Handler{otelgrpc.NewServerHandler(s.cfg.rpcTelemetry()...), admission.ConnectionTagger{Refusals: s.telemetry.Refusals}}
+	s.stats = []stats.Handler{otelgrpc.NewServerHandler(s.cfg.rpcTelemetry()...), admission.ConnectionTagger{Refusals: s.telemetry.Refusals, Capacity: s.cfg.Capacity}}
 	s.grpc = grpc.NewServer(s.options()...)
 	s.registerServices()
 

@@ -61,7 +61,10 @@ type nodeAddr struct{ net.Addr }
 
 // ConnectionTagger is a stats.Handler that gives each connection its state. gRPC has no other hook
 // for new connections. It also counts messages that are refused because of their size.
-type ConnectionTagger struct{ Refusals *telemetry.Refusals }
+type ConnectionTagger struct {
+	Refusals *telemetry.Refusals
+	Capacity *capacity.Guard
+}
 
 // TagConn implements stats.Handler.
 func (ConnectionTagger) TagConn(ctx context.Context, info *stats.ConnTagInfo) context.Context {
@@ -81,7 +84,14 @@ func (t ConnectionTagger) HandleRPC(ctx context.Context, s stats.RPCStats) {
 }
 
 // HandleConn implements stats.Handler.
-func (ConnectionTagger) HandleConn(context.Context, stats.ConnStats) {}
+func (t ConnectionTagger) HandleConn(_ context.Context, s stats.ConnStats) {
+	switch s.(type) {
+	case *stats.ConnBegin:
+		t.Capacity.ChargeNode(capacity.TransportCost)
+	case *stats.ConnEnd:
+		t.Capacity.ChargeNode(-capacity.TransportCost)
+	}
+}
 
 // LimitWaitingCall counts a call that may wait until leave is called, or refuses it because the
 // connection has too many. The node that forwards a call has counted it.

@@ -46,8 +46,8 @@ func (g *Guard) SetLimits(limits []Limit) {
 	g.credit.Store(0)
 }
 
-// AddConnections records that n client connections were opened, or closed if n is negative.
-func (g *Guard) AddConnections(n int64) { g.serving.Add(n * ConnectionCost) }
+// ChargeNode records a cost whose client is unknown, such as a connection. A negative cost releases it.
+func (g *Guard) ChargeNode(cost int64) { g.serving.Add(cost) }
 
 // Charge records the cost of a client's stream or waiting call. A negative cost releases it.
 func (g *Guard) Charge(c quota.Client, cost int64) {
