@@ -80,9 +80,7 @@ groups:
 
       # A node with a large state postpones its snapshot for up to one entry per 4 KiB of state.
       - alert: CoorddLogGrows
-        expr: >-
-          coord_raft_log_entries > 100000 and time() - coord_raft_snapshot_timestamp_seconds > 3600
-          unless coord_raft_log_entries < coord_raft_snapshot_size_bytes / 2048
+        expr: coord_raft_log_entries > 100000 and time() - coord_raft_snapshot_timestamp_seconds > 3600 unless coord_raft_log_entries < coord_raft_snapshot_size_bytes / 2048
         for: 10m
         labels: {severity: warning}
         annotations:

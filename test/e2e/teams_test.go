@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
@@ -47,7 +48,7 @@ func TestOneTeamCannotTakeAll(t *testing.T) {
 		}
 	}
 	for _, r := range c.usage(ctx, "a").GetCluster() {
-		if !tried[r.GetResource()] {
+		if _, isQuota := quota.ParseResource(r.GetResource()); isQuota && !tried[r.GetResource()] { // the others are the nodes' capacity
 			t.Errorf("no port has run into the limit of %s", r.GetResource())
 		}
 	}

@@ -20,7 +20,7 @@ func teamBugs() []bug {
 			"channel/operator.go", "|| aside && onlyDelayed", "|| !aside",
 		}}},
 		{"team-limit-unnamed", "a refusal on a stream is a bare number", "internal/server TestRefusalsNameTheLimit", []edit{{
-			"internal/server/stream/attach.go", "a.admission.ExplainLimit(a.caller, o)", `""`,
+			"internal/server/stream/attach.go", "a.admission.ExplainLimit(a.caller, o)", `o.Data = ""`,
 		}}},
 		{"team-foreign-token", "a page token deletes outside the prefix whose rights were checked", "internal/server TestCleanupCalls", []edit{{
 			"internal/server/cleanup.go", " && step.Prefix == prefix", "",
