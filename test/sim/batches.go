@@ -32,13 +32,22 @@ func (m *logModel) beginBatch(id core.ID, b *machine.Batch) {
 	m.addWait(m.batch.sender)
 }
 
-// advanceBatchFor sends the next element of the open batch if a receive that succeeds needs it.
-func (m *logModel) advanceBatchFor(w *world, a core.Arm) {
-	if b := m.batch; b != nil && b.sent < len(b.Elements) && a.On == b.Arm("").On && a.Side == core.SideRecv &&
-		m.firstHalf.x == nil && len(m.state(a.On).buffer()) == 0 {
+// advanceBatchFor sends the next element of the open batch if the success of another call implies it.
+func (m *logModel) advanceBatchFor(w *world, a core.Arm, e *machine.Event) {
+	switch b := m.batch; {
+	case b == nil || b.sent == len(b.Elements) || a.On != b.Arm("").On || m.firstHalf.x != nil:
+	case a.Side == core.SideRecv && e.Data == b.Elements[b.sent]:
 		w.coverage.hit(reachedBatchReceived)
 		m.advanceBatch(w)
+	case a.Side == core.SideSend && b.sent == 0: // the first element has created the channel that this sender waited for
+		m.advanceBatch(w)
 	}
+}
+
+// isBetweenElements reports whether x is a batch in progress. Like a loop of sends, it has no place in the
+// queue between two of its elements.
+func (m *logModel) isBetweenElements(x *waiter) bool {
+	return m.batch != nil && m.batch.sender == x && m.batch.sent > 0
 }
 
 func (m *logModel) advanceBatch(w *world) {

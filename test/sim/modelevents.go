@@ -109,7 +109,7 @@ func (m *logModel) readGrant(w *world, id core.ID, x *waiter, e *machine.Event) 
 		return
 	}
 	m.closeGaps(w)
-	m.advanceBatchFor(w, x.wait.Arms[e.Arm])
+	m.advanceBatchFor(w, x.wait.Arms[e.Arm], e)
 	m.moveDeadLettersFor(w, x.wait.Arms[e.Arm])
 	m.checkGrant(w, x, e)
 }
@@ -122,7 +122,7 @@ func (m *logModel) checkWaitDone(w *world, x *waiter, e *machine.Event) {
 	if m.firstHalf.x == nil {
 		m.closeGaps(w)
 	}
-	m.advanceBatchFor(w, a)
+	m.advanceBatchFor(w, a, e)
 	m.moveDeadLettersFor(w, a)
 	m.checkFirstReady(w, x, e.Arm)
 	switch a.On.Kind {

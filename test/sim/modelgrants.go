@@ -74,7 +74,7 @@ func (m *logModel) checkQueueOrder(w *world, x *waiter, a core.Arm, peer *waiter
 	at := slices.Index(q, x)
 	for i, other := range q {
 		switch {
-		case other == x || other == peer:
+		case other == x || other == peer || m.isBetweenElements(other):
 		case m.state(a.On).isAhead(other, x, i < at):
 			w.failf("order: call %v is granted %s, but call %v is ahead of it", x.id, a.On.Name, other.id)
 		case i < at && other.wait.Priority == x.wait.Priority:
