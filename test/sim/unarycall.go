@@ -317,6 +317,7 @@ func (c *caller) reuseForgottenID() {
 				then(r.token)
 			case first != 0 && (r.code == core.Over || r.code == core.Done):
 				// A late message of the forgotten call arrived first, and took the request id.
+			case r.code == core.Revoked && c.w.model.isTakenAway(call): // rule A9
 			default:
 				c.w.failf("request: %v should get the lock, and gets %v", call, r)
 			}
@@ -343,10 +344,11 @@ func (c *caller) reuseForgottenID() {
 func (c *caller) endAndRepeat(name string, then func()) {
 	repeated := &unaryCall{requestID: name, request: &request{opType: machine.OpNoop}}
 	repeated.onAnswer = func(r unaryReply) {
-		switch repeated.close(); r.code {
-		case core.Over:
+		switch repeated.close(); {
+		case r.code == core.Over:
 			then()
-		case core.Granted:
+		case r.code == core.Revoked && c.w.model.isTakenAway(repeated): // rule A9
+		case r.code == core.Granted:
 			// A replaced leader that lags behind answers with the grant, which it applies only now. The
 			// model checks that the log has this grant.
 		default:
