@@ -7,7 +7,7 @@
 //	go run ./test/bench -settings local -parts pairs -only 'coordd,|etcd'
 //	go run ./test/bench -parts builds -release ca6b221
 //	go run ./test/bench -scale                     # about six minutes, 6 GB of memory and 1 GB of disk
-//	GOMEMLIMIT=3GiB go run ./test/bench -backup 2048   # 10 GB of memory and 30 GB of disk
+//	go run ./test/bench -backup 2048               # 10 GB of memory and 30 GB of disk
 //
 // # Settings
 //
