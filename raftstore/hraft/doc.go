@@ -166,7 +166,7 @@
 //   - L is the log growth that triggers a snapshot. On a tight disk, it is Config.SnapshotBytes.
 //   - W is the log growth while a snapshot is written. It is negligible for locks, but approaches S if
 //     clients write as fast as the disk allows. Appends never wait for a snapshot. Instead, the snapshot
-//     is no longer throttled once W reaches L/2, or L/16 on a tight disk.
+//     is written at full speed once W reaches L/2, or L/16 on a tight disk.
 //   - The log consists of preallocated 64 MiB segments, of which the first and last are partly unused.
 //
 // A disk is tight unless Config.Free reports at least 3*(S + log growth) + 256 MiB. With that much
