@@ -14,7 +14,7 @@ import (
 // A SignalError indicates that a context was cancelled by a signal. It is set as the context's cause.
 type SignalError struct{ Sig syscall.Signal }
 
-func (e *SignalError) Error() string { return "interrupted by " + e.Sig.String() }
+func (e *SignalError) Error() string { return "interrupted by " + unix.SignalName(e.Sig) }
 
 // Interruptible runs f with a context that is cancelled on SIGINT, SIGTERM, SIGHUP, or any additional
 // signal passed as an argument. If a signal interrupts f, the exit code is 128 plus the signal number.
