@@ -295,9 +295,8 @@ func (f *forwarder) dialOptions(u use) []grpc.DialOption {
 func (f *forwarder) cutOthers(leader string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, use := range []use{useBrief, useWait, useStream} {
-		to := route{leader, use}
-		if conn, ok := f.conns[to]; ok && conn.GetState() == connectivity.TransientFailure {
+	for to, conn := range f.conns {
+		if to.node == leader && conn.GetState() == connectivity.TransientFailure {
 			_ = conn.Close() // fails only if it is closed already
 			delete(f.conns, to)
 		}
@@ -322,7 +321,7 @@ func (f *forwarder) cutWaits(why error) {
 
 // moved is the error of a call that ends because another node leads.
 func (c *forwardedCall) moved() error {
-	if c.to.use == useStream {
+	if c.to.use == useStream || c.to.use == useWatch {
 		return apierror.NoLeader("forwarded stream", "")
 	}
 	return apierror.SafeToRetry("forwarded call", "the leader changed")
