@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
@@ -46,6 +47,7 @@ type fillRun struct {
 	teamsRun
 	filler
 	added atomic.Int64
+	relay *grpc.ClientConn // to the last follower; see watch
 
 	peakMemory int64 // of any node during the current phase
 	peakDisk   atomic.Int64
@@ -58,7 +60,7 @@ func (b *bench) measureFill(ctx context.Context) error {
 		return err
 	}
 	t := table{texts: 2}
-	t.add("team A adds", "phase", "count", "seconds", "B p99 ms", "peak resident MiB", "peak disk MiB")
+	t.add("team A adds", "phase", "added", "seconds", "B p99 ms", "peak resident MiB", "peak disk MiB")
 	for name := range strings.SplitSeq(b.fill, ",") {
 		f, ok := fillers()[name]
 		if !ok {
@@ -79,7 +81,7 @@ func (r *fillRun) run(ctx context.Context, name string, t *table) (err error) {
 		return err
 	}
 	hold, err := r.clients["b"].Mutex("b/held").LockContext(ctx)
-	if err = errors.Join(err, rewrite(ctx, r.clients["a"], "a/churn", 1), rewrite(ctx, r.clients["a"], "a/watched", 1)); err != nil {
+	if err = errors.Join(err, rewrite(ctx, r.clients["a"], "a/churn", 1), r.changeWatched(ctx)); err != nil {
 		return err
 	}
 	connected, disconnect := context.WithCancel(ctx)
@@ -90,15 +92,15 @@ func (r *fillRun) run(ctx context.Context, name string, t *table) (err error) {
 	}{
 		{"fill", func() error { return r.fillUp(connected) }},
 		{"snapshot", func() error { return r.writeSnapshots(ctx) }},
-		{"catch-up", func() error { return r.catchUp(ctx) }},
-		{"restart", func() error { return r.restartLeader(ctx) }},
+		{"catch-up", func() error { return r.catchUp(connected) }},
+		{"restart", func() error { return r.restartLeader(connected) }},
 		{"cleanup", func() error { disconnect(); return r.free(ctx) }},
 	} {
 		cells, err := r.measureDuring(ctx, phase.run)
 		if err = errors.Join(err, r.notePeaks()); err != nil {
 			return fmt.Errorf("%s: %w", phase.name, err)
 		}
-		row := []string{name, phase.name, formatCount(float64(r.added.Load())), cells[0], cells[2], fmt.Sprint(r.peakMemory >> 20), fmt.Sprint(r.peakDisk.Swap(0) >> 20)}
+		row := []string{name, phase.name, formatCount(float64(r.added.Swap(0))), cells[0], cells[2], fmt.Sprint(r.peakMemory >> 20), fmt.Sprint(r.peakDisk.Swap(0) >> 20)}
 		r.progress("%v", row)
 		t.add(row...)
 		r.peakMemory = 0
@@ -166,17 +168,33 @@ func (r *fillRun) dial(ctx context.Context) error {
 }
 
 // watch starts a watch on a map and then stops reading it, so that the node has to buffer the changes.
+// In the worst case, which is measured here, a single follower forwards all watches.
 func (r *fillRun) watch(ctx context.Context) error {
-	w, err := coordv1.NewInspectServiceClient(r.conns[r.names.Add(1)%nodes]).Watch(r.as(ctx, "a"), &coordv1.WatchRequest{Kind: coordv1.Kind_KIND_MAP, Name: "a/watched"})
+	w, err := coordv1.NewInspectServiceClient(r.relay).Watch(r.as(ctx, "a"), &coordv1.WatchRequest{Kind: coordv1.Kind_KIND_MAP, Name: "a/watched"})
 	if err == nil {
 		_, err = w.Recv()
 	}
 	return err
 }
 
-// fillUp adds until every worker has been rejected for capacity. Others must still be able to connect and lock.
+// fillUp fills the cluster. Others must still be able to connect and lock.
 func (r *fillRun) fillUp(ctx context.Context) error {
-	err := inParallel(r.workers, func(int) error {
+	return errors.Join(r.topUp(ctx), r.administer(ctx, "status", "the cluster is low on"), r.administer(ctx, "lock root/check -- true", ""))
+}
+
+// topUp adds until every worker has been rejected for capacity, and then fills the buffers of all watches.
+// It must be repeated after a node is killed, which ends watches.
+func (r *fillRun) topUp(ctx context.Context) error {
+	leader, err := r.cluster.Leader(r.as(ctx, "root"))
+	if err != nil {
+		return err
+	}
+	for i, n := range r.cluster.Nodes() {
+		if n != leader {
+			r.relay = r.conns[i]
+		}
+	}
+	err = inParallel(r.workers, func(int) error {
 		for {
 			switch err := r.add(r, ctx); {
 			case err == nil:
@@ -188,7 +206,15 @@ func (r *fillRun) fillUp(ctx context.Context) error {
 			}
 		}
 	})
-	return errors.Join(err, r.administer(ctx, "status", "the cluster is low on"), r.administer(ctx, "lock root/check -- true", ""))
+	for i := 0; i < 32 && err == nil; i++ {
+		err = r.changeWatched(ctx)
+	}
+	return err
+}
+
+// changeWatched stores a value just below gRPC's 64 KiB write quota, the size at which a watch buffers the most.
+func (r *fillRun) changeWatched(ctx context.Context) error {
+	return client.NewMap[int, []byte](r.clients["a"], "a/watched", client.WithCodec(client.Raw())).StoreContext(ctx, 1, make([]byte, largeValue))
 }
 
 // churnValues is the number of rewrites after which every node has taken a snapshot.
@@ -196,8 +222,7 @@ const churnValues = 200 << 20 / rewrittenBytes
 
 func (r *fillRun) writeSnapshots(ctx context.Context) error {
 	backup := filepath.Join(r.dir, "backup")
-	return errors.Join(rewrite(ctx, r.clients["a"], "a/watched", 64), rewrite(ctx, r.clients["a"], "a/churn", churnValues),
-		r.administer(ctx, "snapshot save "+backup, ""), os.Remove(backup))
+	return errors.Join(rewrite(ctx, r.clients["a"], "a/churn", churnValues), r.administer(ctx, "snapshot save "+backup, ""), os.Remove(backup))
 }
 
 // catchUp has a follower load its own snapshot and then install the leader's. The follower stays down
@@ -211,7 +236,7 @@ func (r *fillRun) catchUp(ctx context.Context) error {
 	if follower == leader {
 		follower = r.cluster.Nodes()[1]
 	}
-	if err := errors.Join(r.notePeaks(), follower.Kill()); err != nil {
+	if err := errors.Join(r.notePeaks(), follower.Kill(), r.topUp(ctx)); err != nil {
 		return err
 	}
 	atKill, err := leader.Status(r.as(ctx, "root"))
@@ -228,7 +253,7 @@ func (r *fillRun) restartLeader(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(r.notePeaks(), leader.Kill(), leader.Start(), leader.AwaitReady(ctx))
+	return errors.Join(r.notePeaks(), leader.Kill(), leader.Start(), leader.AwaitReady(ctx), r.topUp(ctx))
 }
 
 // free runs the cleanup, and waits until the cluster is healthy and accepts team A's payloads again.

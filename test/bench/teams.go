@@ -133,7 +133,8 @@ func (r *teamsRun) start(ctx context.Context, s *system, prepare func(*daemons.C
 		s.onClose(c.Close)
 	}
 	for _, n := range d.Nodes() {
-		conn, err := grpc.NewClient(n.Client, grpc.WithTransportCredentials(insecure.NewCredentials()))
+		window := grpc.WithStaticStreamWindowSize(64 << 10) // a growing window would drain the node's buffers
+		conn, err := grpc.NewClient(n.Client, grpc.WithTransportCredentials(insecure.NewCredentials()), window)
 		if err != nil {
 			return err
 		}

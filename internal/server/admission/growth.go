@@ -75,16 +75,14 @@ func (c *Controller) AdmitSession(ctx context.Context, action string) error {
 	return c.checkRoom(caller, action, telemetry.LimitSessions)
 }
 
-// AdmitWatch returns an error if the nodes have no room for another watch. Otherwise, call leave when
-// the watch ends.
-func (c *Controller) AdmitWatch(ctx context.Context, on machine.Filter) (leave func(), err error) {
-	if err := c.checkRoom(CallerOf(ctx), "watch", telemetry.LimitStreams); err != nil {
-		return nil, err
+// admitWatch returns an error if the nodes have no room for another watch. A follower checks too, because
+// it retains the buffers of a watch that nobody reads, even after the leader has changed.
+func (s *Stream) admitWatch(on machine.Filter) error {
+	err := s.controller.checkRoom(CallerOf(s.ctx), "watch", telemetry.LimitStreams)
+	if err == nil && (on.Kind == core.Map || on.Kind == protocol.UnknownKind) {
+		s.charge(capacity.MapWatchCost)
 	}
-	if on.Kind == core.Map || on.Kind == protocol.UnknownKind {
-		return c.charge(ctx, capacity.MapWatchCost), nil
-	}
-	return func() {}, nil
+	return err
 }
 
 // checkRoom returns an error if the nodes have no room for another session or watch of the caller.

@@ -2,6 +2,7 @@ package admission
 
 import (
 	"context"
+	"sync"
 
 	"google.golang.org/grpc"
 
@@ -48,15 +49,31 @@ func (c *Controller) admitStream(ctx context.Context, ss grpc.ServerStream, meth
 	if u.counted() && !c.quotas.acquire(u.client, u.counts, limit) {
 		return nil, errQuota(method, u.client, limit, unit)
 	}
-	return &Stream{ServerStream: ss, ctx: ctx, controller: c, usage: u, method: method, refund: c.charge(ctx, cost)}, nil
+	s := &Stream{ServerStream: ss, ctx: ctx, controller: c, usage: u, method: method}
+	s.charge(cost)
+	return s, nil
+}
+
+// charge counts a cost against the node's memory until Leave is called.
+func (s *Stream) charge(cost int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.left {
+		s.refunds = append(s.refunds, s.controller.charge(s.ctx, cost))
+	}
 }
 
 func (u *streamUsage) counted() bool { return u.client != quota.Nobody }
 
-// Leave releases the quota that the stream was using.
+// Leave releases the quota and the memory that the stream was using.
 func (s *Stream) Leave() {
 	s.usage.leave()
-	s.refund()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.left = true
+	for _, refund := range s.refunds {
+		refund()
+	}
 }
 
 func (u *streamUsage) leave() {
@@ -142,10 +159,13 @@ type Stream struct {
 	ctx            context.Context //nolint:containedctx // the type exists to replace the context
 	controller     *Controller
 	usage          *streamUsage
-	refund         func() // releases the stream's charge against the node's memory
 	method         string
 	permissionsFor func(req any) []Permission // applied to the first message; nil if the method needs none or is forwarded
 	permissions    []Permission
+
+	mu      sync.Mutex // the reader of a forwarded stream can outlive the handler
+	refunds []func()
+	left    bool
 }
 
 // Context implements grpc.ServerStream.
@@ -166,6 +186,11 @@ func (s *Stream) RecvMsg(m any) error {
 		}
 		s.permissions = permissions
 		s.controller.RecordAllowed(CallerOf(s.ctx), s.method, s.controller.audited(permissions), "", 0)
+	}
+	if req, ok := m.(*coordv1.WatchRequest); ok {
+		if err := s.admitWatch(protocol.ParseFilter(req)); err != nil {
+			return err
+		}
 	}
 	return s.revalidate()
 }
