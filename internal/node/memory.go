@@ -48,8 +48,11 @@ func ManageMemory() (budget MemoryBudget, stop func()) {
 // that pool, sending one large value to a thousand watches takes a gigabyte. Call UseSmallBuffers before
 // the process uses gRPC.
 func UseSmallBuffers() {
-	pool, _ := mem.NewBinaryTieredBufferPool(8, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20) // fails only for huge exponents
-	experimental.SetDefaultBufferPool(pool)
+	sizes := []int{256}
+	for _, kib := range []int{2, 4, 8, 16, 24, 32, 40, 48, 56, 64, 72, 128, 256, 512, 1024} { // small steps up to core.MaxValue
+		sizes = append(sizes, kib<<10)
+	}
+	experimental.SetDefaultBufferPool(mem.NewTieredBufferPool(sizes...))
 }
 
 // lower returns the lower of b and the limit of a source. It ignores a source that has no limit or is unreadable.
