@@ -61,7 +61,7 @@ func (n *Node) openEmbeddedEtcd(ctx context.Context) (raftstore.Engine, io.Close
 	engine, err := etcdlog.Open(etcdlog.Config{
 		Client: member.Client(), Embedded: member, Prefix: n.cfg.Etcd.Prefix, Compact: true,
 		Self:    raftstore.Member{ID: n.identity.NodeID(), Address: n.peerAddress, Voter: true},
-		Machine: n.replica, Logger: n.engineLogger, SnapshotEntries: n.cfg.SnapshotEntries, Free: n.freeSpace,
+		Machine: n.replica, Logger: n.engineLogger, SnapshotEntries: n.cfg.SnapshotEntries, Disk: diskOf(n.cfg.DataDir),
 	})
 	if err != nil {
 		return nil, nil, errors.Join(err, member.Close())

@@ -42,7 +42,7 @@ func (n *Node) openRaft(ctx context.Context) (raftstore.Engine, io.Closer, error
 
 		TrailingBytes:    space.snapshotBytes / 2,
 		CacheBytes:       n.cfg.Memory.share(64, 8<<20),
-		Free:             n.freeSpace,
+		Free:             diskOf(n.cfg.DataDir).Free,
 		SnapshotBytes:    space.snapshotBytes,
 		SnapshotEntries:  n.cfg.SnapshotEntries,
 		SnapshotInterval: n.cfg.SnapshotInterval,

@@ -23,9 +23,12 @@ func diskSpace(dir string) (available, size int64) {
 	return int64(disk.Bavail) * block, int64(disk.Blocks) * block
 }
 
-// freeSpace returns the free bytes on the file system of the data directory, or 0 if they are unknown.
-func (n *Node) freeSpace() int64 {
-	available, _ := diskSpace(n.cfg.DataDir)
+// A diskOf is the file system that holds a directory.
+type diskOf string
+
+// Free returns the free bytes, or 0 if they are unknown.
+func (dir diskOf) Free() int64 {
+	available, _ := diskSpace(string(dir))
 	return available
 }
 

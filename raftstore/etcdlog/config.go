@@ -28,9 +28,9 @@ type Config struct {
 	// Embedded is the etcd server embedded in coordd, or nil when using an external etcd cluster.
 	Embedded Embedded
 
-	// Free, if not nil, returns the free space on the embedded server's disk in bytes, or 0 if it is
-	// unknown. With Embedded, the snapshot thresholds grow only while Free reports ample space.
-	Free func() int64
+	// Disk, if not nil, reports the free space on the embedded server's disk in bytes, or 0 if it is
+	// unknown. With Embedded, the snapshot thresholds grow only while Disk reports ample space.
+	Disk interface{ Free() int64 } // not a func, because Config must remain comparable
 
 	Logger *slog.Logger // nil disables logging
 

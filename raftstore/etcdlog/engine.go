@@ -39,7 +39,7 @@ type Engine struct {
 	trouble atomic.Pointer[string] // the last error of etcd; nil while requests succeed
 	stats   atomic.Pointer[raftstore.Stats]
 	reached atomic.Uint64 // applied, for Stats
-	free    atomic.Int64  // the latest result of Config.Free
+	free    atomic.Int64  // the latest reading of Config.Disk
 
 	jobs      chan job // for the goroutine of run, while it leads
 	freshness *freshness

@@ -127,8 +127,8 @@ func (e *Engine) updateStats(ctx context.Context) {
 	defer tick.Stop()
 	var history historyMonitor
 	for {
-		if e.cfg.Free != nil {
-			e.free.Store(e.cfg.Free())
+		if e.cfg.Disk != nil {
+			e.free.Store(e.cfg.Disk.Free())
 		}
 		if s, err := e.readStats(ctx, &history); err == nil { // after an error the old ones stay; Trouble returns the reason
 			e.stats.Store(&s)
