@@ -128,9 +128,11 @@ func (w *world) drillSmallDisk() {
 		}
 		return nil
 	})
-	w.insist("a cleanup frees the space", func(ctx context.Context, conn grpc.ClientConnInterface) error {
-		return deleteObjects(ctx, conn, coordv1.Kind_KIND_CHAN, "flood/", func() {})
-	})
+	for _, prefix := range []string{"flood/", "backlog/"} { // an interrupted deleteBacklog leaves its channel behind
+		w.insist("a cleanup frees the space", func(ctx context.Context, conn grpc.ClientConnInterface) error {
+			return deleteObjects(ctx, conn, coordv1.Kind_KIND_CHAN, prefix, func() {})
+		})
+	}
 	w.insistWithClient("a cleanup frees the space", func(ctx context.Context, c *client.Client) error {
 		return floodChan(c, "flood/drill").SendContext(ctx, make([]byte, 3*floodBytes))
 	})
