@@ -64,11 +64,7 @@ func (n *Node) openExternalEtcd(ctx context.Context) (raftstore.Engine, io.Close
 		return nil, nil, err
 	}
 	n.etcdClusterID = client.clusterID()
-	engine, err := etcdlog.Open(etcdlog.Config{
-		Client: client.Client, Prefix: n.cfg.Etcd.Prefix, Compact: n.cfg.Etcd.Compact, MinIndex: n.identity.LogIndex(),
-		Self:    raftstore.Member{ID: n.identity.NodeID(), Address: n.peerAddress, Voter: true},
-		Machine: n.replica, Logger: n.engineLogger, SnapshotEntries: n.cfg.SnapshotEntries,
-	})
+	engine, err := n.openEtcdLog(etcdlog.Config{Client: client.Client, Compact: n.cfg.Etcd.Compact, MinIndex: n.identity.LogIndex()})
 	if err != nil {
 		return nil, nil, errors.Join(err, client.Close())
 	}

@@ -58,11 +58,7 @@ func (n *Node) openEmbeddedEtcd(ctx context.Context) (raftstore.Engine, io.Close
 			return nil, nil, member.Close()
 		}
 	}
-	engine, err := etcdlog.Open(etcdlog.Config{
-		Client: member.Client(), Embedded: member, Prefix: n.cfg.Etcd.Prefix, Compact: true,
-		Self:    raftstore.Member{ID: n.identity.NodeID(), Address: n.peerAddress, Voter: true},
-		Machine: n.replica, Logger: n.engineLogger, SnapshotEntries: n.cfg.SnapshotEntries, Disk: diskOf(n.cfg.DataDir),
-	})
+	engine, err := n.openEtcdLog(etcdlog.Config{Client: member.Client(), Embedded: member, Compact: true, Disk: diskOf(n.cfg.DataDir)})
 	if err != nil {
 		return nil, nil, errors.Join(err, member.Close())
 	}

@@ -14,6 +14,8 @@ import (
 
 var errNoEtcd = errors.New("--engine etcd: this coordd was built without etcd (build tag noetcd); use another build")
 
+type etcdPorts struct{}
+
 func (*Node) openEtcd(context.Context) (raftstore.Engine, io.Closer, error) {
 	return nil, nil, errNoEtcd
 }

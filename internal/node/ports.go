@@ -21,13 +21,15 @@ type Ports struct {
 	Client, Peer, Admin net.Listener
 	Redis               net.Listener // nil without --listen-redis
 
-	// DialPeer connects to the peer port of another node, on the network of these ports. The default is TCP.
+	// DialPeer connects to another node's peer port or to an external etcd, on the network of these ports. The
+	// default is TCP.
 	DialPeer func(ctx context.Context, address string) (net.Conn, error)
 
 	// OpenDisk and OpenRaft let a simulation give the node a disk in memory, and watch its engine. The defaults
 	// are hraft.OpenDisk and hraft.Open.
 	OpenDisk func(dir string, logger *slog.Logger) (*hraft.Disk, error)
 	OpenRaft func(hraft.Config) (*hraft.Engine, error)
+	etcdPorts
 
 	// Limits lets a simulation set the node's capacity. By default, the node measures its memory and storage.
 	Limits func() []capacity.Limit
