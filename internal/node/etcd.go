@@ -99,11 +99,11 @@ func (n *Node) connectEtcd(ctx context.Context) (*etcdClient, error) {
 // tryEtcd returns a client of the etcd to which all endpoints belong, after this node has joined
 // the cluster below the prefix, or founded it.
 func (n *Node) tryEtcd(ctx context.Context) (*etcdClient, error) {
-	client, err := n.cfg.Etcd.client(n.cfg.Etcd.Endpoints, 0, n.logger)
+	client, err := n.cfg.Etcd.client(n.cfg.Etcd.Endpoints, 0, n.logger, n.ports.DialPeer)
 	if err != nil {
 		return nil, err
 	}
-	etcdCluster, err := n.cfg.Etcd.commonCluster(ctx)
+	etcdCluster, err := n.cfg.Etcd.commonCluster(ctx, n.ports.DialPeer)
 	if err == nil {
 		client.cluster.Store(etcdCluster)
 		joining, cancel := context.WithTimeout(ctx, loginTimeout)
@@ -135,7 +135,7 @@ func (n *Node) joinEtcdCluster(ctx context.Context, client *etcdClient) error {
 		}
 		// Only now can commonCluster tell two etcds apart that have the same id: just one of them
 		// has the new log.
-		if _, err := n.cfg.Etcd.commonCluster(ctx); err != nil {
+		if _, err := n.cfg.Etcd.commonCluster(ctx, n.ports.DialPeer); err != nil {
 			return err
 		}
 		return n.identity.Adopt(cluster)
@@ -207,23 +207,23 @@ func (s endpointState) String() string {
 // commonCluster returns the id of the etcd cluster to which all endpoints belong. It returns an
 // error if none answers or if they belong to different clusters. It asks twice before it reports
 // that, because another node may have founded the log between two answers.
-func (c *EtcdConfig) commonCluster(ctx context.Context) (cluster uint64, err error) {
+func (c *EtcdConfig) commonCluster(ctx context.Context, dial dialFunc) (cluster uint64, err error) {
 	for range 2 {
-		if cluster, err = c.askEndpoints(ctx); !errors.Is(err, errDifferentEtcds) {
+		if cluster, err = c.askEndpoints(ctx, dial); !errors.Is(err, errDifferentEtcds) {
 			break
 		}
 	}
 	return cluster, err
 }
 
-func (c *EtcdConfig) askEndpoints(ctx context.Context) (cluster uint64, err error) {
+func (c *EtcdConfig) askEndpoints(ctx context.Context, dial dialFunc) (cluster uint64, err error) {
 	states, errs := make([]endpointState, len(c.Endpoints)), make([]error, len(c.Endpoints))
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
 	var asking sync.WaitGroup
 	for i := range c.Endpoints {
 		asking.Go(func() {
-			if states[i], errs[i] = c.askEndpoint(ctx, c.Endpoints[i]); errs[i] == nil {
+			if states[i], errs[i] = c.askEndpoint(ctx, dial, c.Endpoints[i]); errs[i] == nil {
 				time.AfterFunc(endpointGrace, cancel)
 			}
 		})
@@ -253,8 +253,8 @@ func (c *EtcdConfig) askEndpoints(ctx context.Context) (cluster uint64, err erro
 	return first.cluster, nil
 }
 
-func (c *EtcdConfig) askEndpoint(ctx context.Context, endpoint string) (s endpointState, err error) {
-	client, err := c.client([]string{endpoint}, 0, nil)
+func (c *EtcdConfig) askEndpoint(ctx context.Context, dial dialFunc, endpoint string) (s endpointState, err error) {
+	client, err := c.client([]string{endpoint}, 0, nil, dial)
 	if err != nil {
 		return s, err
 	}

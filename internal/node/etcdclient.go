@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"strconv"
 	"strings"
 	"sync"
@@ -41,9 +42,11 @@ type etcdClient struct {
 	otherClusters sync.Map      // addresses that answered as another cluster; each is logged once
 }
 
+type dialFunc = func(ctx context.Context, address string) (net.Conn, error)
+
 // client returns a client of the etcd cluster with the given id, or of the one that answers first
 // if the id is 0. It need not have reached etcd yet.
-func (c *EtcdConfig) client(endpoints []string, cluster uint64, logger *slog.Logger) (*etcdClient, error) {
+func (c *EtcdConfig) client(endpoints []string, cluster uint64, logger *slog.Logger, dial dialFunc) (*etcdClient, error) {
 	e := &etcdClient{logger: cmp.Or(logger, slog.New(slog.DiscardHandler))}
 	e.cluster.Store(cluster)
 	cfg := clientv3.Config{
@@ -52,6 +55,9 @@ func (c *EtcdConfig) client(endpoints []string, cluster uint64, logger *slog.Log
 		DialOptions: []grpc.DialOption{
 			grpc.WithChainUnaryInterceptor(e.interceptCall), grpc.WithChainStreamInterceptor(e.interceptStream), grpc.WithNoProxy(),
 		},
+	}
+	if dial != nil {
+		cfg.DialOptions = append(cfg.DialOptions, grpc.WithContextDialer(dial))
 	}
 	if c.CertFile != "" || c.TrustedCAFile != "" {
 		var err error

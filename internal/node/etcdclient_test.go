@@ -157,7 +157,7 @@ func passwordFile(t *testing.T, password string) string {
 
 func newEtcdClient(t *testing.T, c EtcdConfig, cluster uint64) *etcdClient {
 	t.Helper()
-	client, err := c.client(c.Endpoints, cluster, nil)
+	client, err := c.client(c.Endpoints, cluster, nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -197,7 +197,7 @@ func TestEtcdLogin(t *testing.T) {
 func TestEtcdWrongPassword(t *testing.T) {
 	server := newFakeEtcd(t, 7)
 	c := EtcdConfig{Endpoints: []string{server.address}, Username: "coordd", PasswordFile: passwordFile(t, "wrong")}
-	if _, err := c.commonCluster(t.Context()); !errors.Is(err, rpctypes.ErrAuthFailed) || !isPermanent(err) {
+	if _, err := c.commonCluster(t.Context(), nil); !errors.Is(err, rpctypes.ErrAuthFailed) || !isPermanent(err) {
 		t.Errorf("with a wrong password: %v", err)
 	}
 }
@@ -235,13 +235,13 @@ func TestEndpointsOfTwoEtcdClusters(t *testing.T) {
 	testenv.System(t)
 	a, b := etcdtest.Start(t), etcdtest.Start(t)
 	c := EtcdConfig{Endpoints: []string{a.Endpoint(), b.Endpoint()}, Prefix: DefaultEtcdPrefix}
-	if _, err := c.commonCluster(t.Context()); err != nil {
+	if _, err := c.commonCluster(t.Context(), nil); err != nil {
 		t.Errorf("without a log: %v", err)
 	}
 	if _, err := etcdlog.Found(t.Context(), a.Client(etcdtest.NewLink()), DefaultEtcdPrefix, "c1"); err != nil {
 		t.Fatal(err)
 	}
-	_, err := c.commonCluster(t.Context())
+	_, err := c.commonCluster(t.Context(), nil)
 	if !errors.Is(err, errDifferentEtcds) || !isPermanent(err) {
 		t.Fatalf("with a log in one of them: %v", err)
 	}
@@ -251,7 +251,7 @@ func TestEndpointsOfTwoEtcdClusters(t *testing.T) {
 		}
 	}
 	c.Endpoints = []string{a.Endpoint(), "127.0.0.1:1"}
-	if id, err := c.commonCluster(t.Context()); err != nil || id == 0 {
+	if id, err := c.commonCluster(t.Context(), nil); err != nil || id == 0 {
 		t.Errorf("with an endpoint that is down: %x, %v", id, err)
 	}
 }
