@@ -56,7 +56,8 @@ type loaded struct {
 	cert *tls.Certificate // nil if there is none
 	cas  *x509.CertPool   // nil if there is none
 
-	expires time.Time // see Source.Expires
+	keyPairPEM, casPEM []byte    // see Source.PEM
+	expires            time.Time // see Source.Expires
 }
 
 // Open reads the files and returns an error if they cannot be used. logger receives a message each
@@ -108,6 +109,13 @@ func (s *Source) ClientConfig(serverName string) *tls.Config {
 		}
 	}
 	return conf
+}
+
+// PEM returns the last usable content of the files, for libraries that do not accept a tls.Config. keyPair
+// contains both the certificate and its private key. The caller must not modify the results.
+func (s *Source) PEM() (keyPair, cas []byte) {
+	l := s.load()
+	return l.keyPairPEM, l.casPEM
 }
 
 // Check returns an error if others would refuse the certificate of this port. It checks what the
@@ -232,10 +240,10 @@ func (f Files) load() (loaded, error) {
 	var l loaded
 	var certErr, caErr error
 	if f.Cert != "" || f.Key != "" {
-		l.cert, certErr = loadCert(f.Cert, f.Key)
+		l.cert, l.keyPairPEM, certErr = loadCert(f.Cert, f.Key)
 	}
 	if f.CA != "" {
-		l.cas, caErr = loadCAs(f.CA)
+		l.cas, l.casPEM, caErr = loadCAs(f.CA)
 	}
 	if err := errors.Join(certErr, caErr); err != nil {
 		return loaded{}, err
@@ -244,40 +252,52 @@ func (f Files) load() (loaded, error) {
 	return l, nil
 }
 
-func loadCert(certFile, keyFile string) (*tls.Certificate, error) {
-	cert, err := readKeyPair(certFile, keyFile)
+func loadCert(certFile, keyFile string) (*tls.Certificate, []byte, error) {
+	cert, encoded, err := readKeyPair(certFile, keyFile)
 	if err != nil {
-		return nil, fmt.Errorf("read certificate %s and its key %s: %w; to create both files, run: coordctl cert init", certFile, keyFile, err)
+		return nil, nil, fmt.Errorf("read certificate %s and its key %s: %w; to create both files, run: coordctl cert init", certFile, keyFile, err)
 	}
 	if err := checkValidity(cert.Leaf); err != nil {
 		command := "coordctl cert client"
 		if slices.Contains(cert.Leaf.ExtKeyUsage, x509.ExtKeyUsageServerAuth) {
 			command = "coordctl cert node"
 		}
-		return nil, fmt.Errorf("read certificate %s: %w; issue a new certificate, for example with: %s", certFile, err, command)
+		return nil, nil, fmt.Errorf("read certificate %s: %w; issue a new certificate, for example with: %s", certFile, err, command)
 	}
-	return &cert, nil
+	return &cert, encoded, nil
 }
 
-func readKeyPair(certFile, keyFile string) (tls.Certificate, error) {
+func readKeyPair(certFile, keyFile string) (tls.Certificate, []byte, error) {
 	cert, err := input.ReadFile(certFile)
 	if err != nil {
-		return tls.Certificate{}, err
+		return tls.Certificate{}, nil, err
 	}
 	key, err := input.ReadFile(keyFile)
 	if err != nil {
-		return tls.Certificate{}, err
+		return tls.Certificate{}, nil, err
 	}
-	return tls.X509KeyPair(cert, key)
+	pair, err := tls.X509KeyPair(cert, key)
+	if err != nil {
+		return pair, nil, err
+	}
+	// Either file may contain further blocks, so encode only what is in use.
+	der, err := x509.MarshalPKCS8PrivateKey(pair.PrivateKey)
+	encoded := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})
+	for _, der := range pair.Certificate {
+		encoded = append(encoded, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})...)
+	}
+	return pair, encoded, err
 }
 
-// loadCAs reads a file of CA certificates. At least one of them must be valid now.
-func loadCAs(file string) (*x509.CertPool, error) {
+// loadCAs reads a file of CA certificates. At least one of them must be valid now. It also returns
+// them as PEM, without the blocks that it skipped.
+func loadCAs(file string) (*x509.CertPool, []byte, error) {
 	data, err := input.ReadFile(file)
 	if err != nil {
-		return nil, fmt.Errorf("read CA certificates: %w; to create a CA, run: coordctl cert init", err)
+		return nil, nil, fmt.Errorf("read CA certificates: %w; to create a CA, run: coordctl cert init", err)
 	}
 	pool, valid := x509.NewCertPool(), 0
+	var encoded []byte
 	var errs []error
 	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != "CERTIFICATE" {
@@ -286,6 +306,7 @@ func loadCAs(file string) (*x509.CertPool, error) {
 		ca, err := x509.ParseCertificate(block.Bytes)
 		if err == nil {
 			pool.AddCert(ca)
+			encoded = append(encoded, pem.EncodeToMemory(block)...)
 			err = checkValidity(ca)
 		}
 		if err != nil {
@@ -296,11 +317,11 @@ func loadCAs(file string) (*x509.CertPool, error) {
 	}
 	switch {
 	case valid > 0:
-		return pool, nil
+		return pool, encoded, nil
 	case len(errs) > 0:
-		return nil, fmt.Errorf("read CA certificates from %s: %w", file, errors.Join(errs...))
+		return nil, nil, fmt.Errorf("read CA certificates from %s: %w", file, errors.Join(errs...))
 	}
-	return nil, fmt.Errorf("read CA certificates from %s: the file contains no PEM certificate; to create a CA, run: coordctl cert init", file)
+	return nil, nil, fmt.Errorf("read CA certificates from %s: the file contains no PEM certificate; to create a CA, run: coordctl cert init", file)
 }
 
 // checkValidity returns an error if the certificate has expired or is not valid yet.

@@ -16,6 +16,7 @@ import (
 	"coordd.dev/internal/node/peer"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/internal/shell"
+	"coordd.dev/internal/telemetry"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/etcdlog"
 )
@@ -72,9 +73,11 @@ func (n *Node) startEtcdMember(ctx context.Context, initial []raftstore.Member) 
 	cfg := etcd.Config{
 		Dir: n.identity.EtcdDir(), NodeID: n.identity.NodeID(), ClusterID: n.identity.ClusterID(), Members: initial,
 		Quota: n.cfg.Etcd.QuotaBytes, Logger: n.engineLogger,
-	}
-	if n.cfg.PeerCertFile != "" {
-		cfg.TLS = &etcd.TLS{CertFile: n.cfg.PeerCertFile, KeyFile: n.cfg.PeerKeyFile, TrustedCAFile: n.cfg.PeerTrustedCAFile}
+		TLS: n.tls.certificates[telemetry.PeerPort],
+		Probe: func(ctx context.Context, m raftstore.Member) error {
+			_, err := n.mux.NodeInfo(ctx, m.Address, m.ID)
+			return err
+		},
 	}
 	switch {
 	case etcd.HasData(cfg.Dir):

@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -9,12 +10,12 @@ import (
 	"slices"
 	"strings"
 
-	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.etcd.io/etcd/server/v3/storage/datadir"
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.uber.org/zap"
 
+	"coordd.dev/internal/certs"
 	"coordd.dev/raftstore"
 )
 
@@ -52,7 +53,10 @@ type Config struct {
 	// PeerListener accepts the connections of other members. Member.Close closes it.
 	PeerListener net.Listener
 	// TLS secures the connections to other members; nil is plain text.
-	TLS *TLS
+	TLS *certs.Source
+	// Probe connects to a node's peer port. If it fails with ECONNREFUSED for the leader, an election starts
+	// immediately. If Probe is nil, the member always waits for the election timeout.
+	Probe func(context.Context, raftstore.Member) error
 
 	// Quota is the maximal size of the database in bytes. At this size the cluster accepts no
 	// writes. The default is DefaultQuota.
@@ -62,10 +66,6 @@ type Config struct {
 
 	newCluster bool // see StartNewCluster
 }
-
-// A TLS names the files for connections to other members. etcd reads the certificate and the key
-// again for each connection, but the CAs only once.
-type TLS struct{ CertFile, KeyFile, TrustedCAFile string }
 
 func (c Config) validate() error {
 	var errs []error
@@ -131,9 +131,6 @@ func (c Config) embedConfig(logger *zap.Logger) (*embed.Config, error) {
 	e.InitialCluster = strings.Join(initial, ",")
 	e.ListenPeerUrls, e.ListenClientUrls, e.AdvertiseClientUrls = nil, nil, nil // no ports
 	e.EnableGRPCGateway, e.AuthToken = false, ""
-	if c.TLS != nil {
-		e.PeerTLSInfo = transport.TLSInfo{CertFile: c.TLS.CertFile, KeyFile: c.TLS.KeyFile, TrustedCAFile: c.TLS.TrustedCAFile}
-	}
 	e.TickMs, e.ElectionMs = heartbeatMS, electionMS
 	e.SnapshotCount, e.SnapshotCatchUpEntries = snapshotCount, snapshotCatchUp
 	e.QuotaBackendBytes, e.MaxLearners = c.Quota, maxLearners

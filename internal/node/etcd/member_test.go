@@ -4,14 +4,13 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"log/slog"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -28,32 +27,14 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // A testCluster has the members of one cluster, which run on reserved ports of this machine.
 type testCluster struct {
-	t             *testing.T
+	t             testing.TB
 	dir           string
 	members       []raftstore.Member
 	running       map[string]*Member
-	freeAddresses []string // reserved addresses that no node has yet
-	tls           *TLS     // of all members; nil is plain text
-	quota         int64    // of each member; 0 is the default
-}
-
-// useTLS gives all members one certificate.
-func (w *testCluster) useTLS() {
-	w.t.Helper()
-	now := time.Now()
-	ca, err := certs.NewAuthority("ca", now.Add(-time.Hour), now.Add(time.Hour))
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	pair, err := ca.Issue(certs.Subject{Name: "node", Hosts: []string{"127.0.0.1"}, NotBefore: now.Add(-time.Minute), NotAfter: now.Add(time.Hour)})
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	at := func(name string) string { return filepath.Join(w.dir, name) }
-	w.tls = &TLS{CertFile: at("cert"), KeyFile: at("key"), TrustedCAFile: at("ca")}
-	if err := errors.Join(pair.Write(at("cert"), at("key")), os.WriteFile(at("ca"), ca.Cert, 0o600)); err != nil {
-		w.t.Fatal(err)
-	}
+	freeAddresses []string      // reserved addresses that no node has yet
+	tls           *certs.Source // of all members; nil is plain text
+	quota         int64         // of each member; 0 is the default
+	probe         func(context.Context, raftstore.Member) error
 }
 
 // listen opens a node's peer port.
@@ -66,14 +47,10 @@ func (w *testCluster) listen(address string) net.Listener {
 	if w.tls == nil {
 		return l
 	}
-	source, err := certs.Open(certs.Files{Cert: w.tls.CertFile, Key: w.tls.KeyFile, CA: w.tls.TrustedCAFile}, slog.New(slog.DiscardHandler))
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	return tls.NewListener(l, source.ServerConfig(tls.RequireAndVerifyClientCert))
+	return tls.NewListener(l, w.tls.ServerConfig(tls.RequireAndVerifyClientCert))
 }
 
-func newTestCluster(t *testing.T, ids ...string) *testCluster {
+func newTestCluster(t testing.TB, ids ...string) *testCluster {
 	t.Helper()
 	testenv.System(t)
 	block, err := ports.Reserve(ports.MaxPorts)
@@ -115,12 +92,23 @@ func (w *testCluster) start(id string, join bool) {
 	w.running[id] = m
 }
 
+// startAll starts all members, and waits until each of them can write.
+func (w *testCluster) startAll() {
+	w.t.Helper()
+	for _, m := range w.members {
+		w.start(m.ID, false)
+	}
+	for _, m := range w.members {
+		w.put(m.ID, "")
+	}
+}
+
 func (w *testCluster) tryStart(id string, join bool) (*Member, error) {
 	w.t.Helper()
 	at := slices.IndexFunc(w.members, func(m raftstore.Member) bool { return m.ID == id })
 	return Start(Config{
 		Dir: filepath.Join(w.dir, id), NodeID: id, ClusterID: "test", Members: w.members, Join: join,
-		PeerListener: w.listen(w.members[at].Address), TLS: w.tls, Quota: w.quota,
+		PeerListener: w.listen(w.members[at].Address), TLS: w.tls, Quota: w.quota, Probe: w.probe,
 	})
 }
 
@@ -134,10 +122,15 @@ func (w *testCluster) stop(id string) {
 
 // put writes a value. It repeats the write while etcd elects a leader, because one has stopped or stalled.
 func put(ctx context.Context, m *Member, key, value string) error {
-	return retry(ctx, func() error {
+	var full error
+	err := retry(ctx, func(ctx context.Context) error {
 		_, err := m.Client().Put(ctx, key, value)
+		if errors.Is(err, rpctypes.ErrNoSpace) {
+			full, err = err, nil
+		}
 		return err
 	})
+	return errors.Join(err, full)
 }
 
 func (w *testCluster) put(id, value string) {
@@ -154,7 +147,7 @@ func (w *testCluster) get(id, want string) {
 	ctx, cancel := context.WithTimeout(w.t.Context(), testenv.Patience)
 	defer cancel()
 	var res *clientv3.GetResponse
-	err := retry(ctx, func() (err error) { // unlike a client with a connection, this one does not retry by itself
+	err := retry(ctx, func(ctx context.Context) (err error) { // unlike a client with a connection, this one does not retry by itself
 		res, err = w.running[id].Client().Get(ctx, "key")
 		return err
 	})
@@ -190,7 +183,7 @@ func TestThreeMembers(t *testing.T) {
 		t.Run(map[bool]string{false: "plain text", true: "TLS"}[secure], func(t *testing.T) {
 			w := newTestCluster(t, "a", "b", "c")
 			if secure {
-				w.useTLS()
+				w.useTLS(newCredentials(t, "ca"))
 			}
 			testThreeMembers(t, w)
 		})
@@ -293,12 +286,30 @@ func TestChangeMembers(t *testing.T) {
 	}
 }
 
+func TestRetryAfterDroppedProposal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		attempts := 0
+		err := retry(ctx, func(ctx context.Context) error {
+			if attempts++; attempts == 1 {
+				<-ctx.Done()
+			}
+			sleep(ctx, 3*attemptTimeout) // a slow cluster
+			return ctx.Err()
+		})
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // A fatal message ends neither the process nor the goroutine that started the member.
 func TestFatalMessage(t *testing.T) {
 	w := newTestCluster(t, "a")
 	w.start("a", false)
 	m := w.running["a"]
-	logger := m.etcd.GetLogger()
+	logger := m.etcd().Logger()
 	var logging sync.WaitGroup
 	logging.Go(func() {
 		logger.Fatal("the disk is gone")

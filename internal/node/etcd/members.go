@@ -12,18 +12,20 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/server/v3/storage/schema"
 	"go.uber.org/zap"
-	"google.golang.org/grpc/codes"
 
+	"coordd.dev/internal/etcderr"
 	"coordd.dev/raftstore"
 )
 
-// retryInterval is the time between two attempts of a change that etcd did not answer.
-const retryInterval = 50 * time.Millisecond
+const (
+	attemptTimeout = time.Second // of the first attempt of a membership change
+	retryInterval  = 50 * time.Millisecond
+)
 
 // Members returns the configuration as this member knows it, sorted by id.
 func (m *Member) Members() []raftstore.Member {
 	var members []raftstore.Member
-	for _, member := range m.etcd.Server.Cluster().Members() {
+	for _, member := range m.etcd().Cluster().Members() {
 		if len(member.PeerURLs) == 0 {
 			continue // not a node of coordd
 		}
@@ -40,7 +42,7 @@ func (m *Member) Members() []raftstore.Member {
 // harmless, and necessary if a node was not ready for its vote.
 func (m *Member) SetMember(ctx context.Context, want raftstore.Member) error {
 	urls := []string{m.cfg.peerURL(want)}
-	err := retry(ctx, func() error {
+	err := retry(ctx, func(ctx context.Context) error {
 		id, present, err := m.findMember(ctx, want.ID)
 		switch {
 		case err != nil:
@@ -66,7 +68,7 @@ func (m *Member) SetMember(ctx context.Context, want raftstore.Member) error {
 
 // RemoveMember removes a node. It succeeds if the node is no member.
 func (m *Member) RemoveMember(ctx context.Context, nodeID string) error {
-	err := retry(ctx, func() error {
+	err := retry(ctx, func(ctx context.Context) error {
 		id, _, err := m.findMember(ctx, nodeID)
 		if err == nil && id != 0 {
 			_, err = m.client.MemberRemove(ctx, id)
@@ -79,18 +81,24 @@ func (m *Member) RemoveMember(ctx context.Context, nodeID string) error {
 	return nil
 }
 
-// retry calls f until it succeeds or etcd returns a definite error. While etcd elects a leader, the
-// outcome of a change is unknown, so f must look first whether the change has happened.
-func retry(ctx context.Context, f func() error) error {
-	for {
-		err := f()
-		var etcdErr rpctypes.EtcdError
-		if err == nil || errors.As(err, &etcdErr) && etcdErr.Code() != codes.Unavailable {
+// retry calls f until it succeeds or fails permanently. The outcome of a failed attempt may be unknown,
+// so f must first check whether the change has happened. A learner may need minutes to catch up, so the
+// caller decides whether to wait for that.
+//
+// Raft silently drops a membership change if another one is pending or the leader changes, and etcd then
+// waits forever. Each attempt therefore has a timeout, which doubles whenever it expires.
+func retry(ctx context.Context, f func(context.Context) error) error {
+	for timeout := attemptTimeout; ; {
+		try, cancel := context.WithTimeout(ctx, timeout)
+		err := f(try)
+		if try.Err() != nil {
+			timeout *= 2
+		}
+		cancel()
+		if err == nil || etcderr.Classify(err) == etcderr.Permanent || errors.Is(err, rpctypes.ErrMemberLearnerNotReady) {
 			return err
 		}
-		select {
-		case <-time.After(retryInterval):
-		case <-ctx.Done():
+		if !sleep(ctx, retryInterval) {
 			return fmt.Errorf("%w: %w: %w", raftstore.ErrUnknown, context.Cause(ctx), err)
 		}
 	}
@@ -116,9 +124,9 @@ func (m *Member) findMember(ctx context.Context, nodeID string) (id uint64, memb
 
 // Leads reports whether this member leads etcd. The channel is closed when that may have changed.
 func (m *Member) Leads() (bool, <-chan struct{}) {
-	s := m.etcd.Server
-	changed := s.LeaderChangedNotify() // before the question, so that no change is missed
-	return s.Leader() == s.MemberID(), changed
+	changed := m.leaderChanged.Receive() // before the question, so that no change is missed
+	s := m.etcd()
+	return s.Leader() == s.MemberID() && !m.stopped(), changed
 }
 
 // Transfer makes the member of another node the leader of etcd, if this one leads. An empty nodeID
@@ -127,7 +135,7 @@ func (m *Member) Leads() (bool, <-chan struct{}) {
 func (m *Member) Transfer(ctx context.Context, nodeID string) error {
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
-	s := m.etcd.Server
+	s := m.etcd()
 	move := s.TryTransferLeadershipOnShutdown // chooses the best member, but may wait longer than ctx
 	if nodeID != "" {
 		id, _, err := m.findMember(ctx, nodeID)
@@ -137,7 +145,7 @@ func (m *Member) Transfer(ctx context.Context, nodeID string) error {
 		move = func() error { return s.MoveLeader(ctx, uint64(s.MemberID()), id) }
 	}
 	moved := make(chan error, 1)
-	m.transfers.Go(func() { moved <- move() })
+	s.GoAttach(func() { moved <- move() })
 	for {
 		leads, changed := m.Leads()
 		if !leads {
@@ -156,6 +164,6 @@ func (m *Member) Transfer(ctx context.Context, nodeID string) error {
 // AlwaysAlone reports whether the cluster never had another member. etcd remembers the members that
 // were removed.
 func (m *Member) AlwaysAlone() bool {
-	members, removed := schema.NewMembershipBackend(zap.NewNop(), m.etcd.Server.Backend()).MustReadMembersFromBackend()
+	members, removed := schema.NewMembershipBackend(zap.NewNop(), m.etcd().Backend()).MustReadMembersFromBackend()
 	return len(members) == 1 && len(removed) == 0
 }

@@ -102,7 +102,7 @@ func TestStartNewCluster(t *testing.T) {
 	w.put("a", "confirmed")
 	leader := w.leader()
 	// A stop of the other member could take so long that the leader steps down before it gets the entry.
-	w.running[leader].etcd.Server.PauseSending()
+	w.running[leader].etcd().PauseSending()
 
 	ctx, cancel := context.WithCancel(t.Context())
 	put := make(chan error, 1)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -22,10 +21,8 @@ import (
 // operator can reach this etcd, so each member defragments its own file, and the leader disarms the
 // alarm.
 
+// Thresholds, as percentages of the quota.
 const (
-	spaceInterval = time.Second // between two checks
-
-	// All following numbers are percentages of the quota.
 	warnAbove           = 60 // in use: log a warning
 	warnAgainBelow      = 50 // in use: the next warning is possible again
 	followerDefragAbove = 50 // file size: a follower defragments its database
@@ -40,43 +37,26 @@ func (s dbSize) fileAtLeast(percent int64) bool { return s.file >= s.quota/100*p
 func (s dbSize) usedAtLeast(percent int64) bool { return s.used >= s.quota/100*percent }
 
 func (m *Member) dbSize() dbSize {
-	b := m.etcd.Server.Backend()
+	b := m.etcd().Backend()
 	return dbSize{file: b.Size(), used: b.SizeInUse(), quota: m.cfg.Quota}
 }
 
-// manageSpace checks the size of the database regularly until ctx ends.
-func (m *Member) manageSpace(ctx context.Context) {
-	tick := time.NewTicker(spaceInterval)
-	defer tick.Stop()
-	warned, lastError := false, ""
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
-		if err := m.freeSpace(ctx); err == nil {
-			lastError = ""
-		} else if ctx.Err() == nil && err.Error() != lastError {
-			lastError = err.Error()
-			m.cfg.Logger.Warn("cannot free space in etcd's database; retrying", "err", err)
-		}
-		switch s := m.dbSize(); {
-		case !warned && s.usedAtLeast(warnAbove):
-			m.cfg.Logger.Warn("etcd's database is filling up and will reject writes when it reaches its quota: "+
-				"store less data, or restart every node with a larger --etcd-quota-bytes", "in_use", s.used, "quota", s.quota)
-			warned = true
-		case warned && !s.usedAtLeast(warnAgainBelow):
-			warned = false
-		}
+// warnIfFilling logs a warning when the database is filling up, and reports whether that warning still applies.
+func (m *Member) warnIfFilling(warned bool) bool {
+	s := m.dbSize()
+	if !warned && s.usedAtLeast(warnAbove) {
+		m.cfg.Logger.Warn("etcd's database is filling up and will reject writes when it reaches its quota: "+
+			"store less data, or restart every node with a larger --etcd-quota-bytes", "in_use", s.used, "quota", s.quota)
+		return true
 	}
+	return warned && s.usedAtLeast(warnAgainBelow)
 }
 
 // freeSpace makes the file smaller if that is necessary and possible. The order of the steps
 // against an alarm matters: only compaction frees pages, only defragmentation makes the file
 // smaller, and while the file is large, etcd raises the alarm again at once.
 func (m *Member) freeSpace(ctx context.Context) error {
-	full := slices.ContainsFunc(m.etcd.Server.Alarms(), func(a *etcdserverpb.AlarmMember) bool {
+	full := slices.ContainsFunc(m.etcd().Alarms(), func(a *etcdserverpb.AlarmMember) bool {
 		return a.GetAlarm() == etcdserverpb.AlarmType_NOSPACE
 	})
 	leads, _ := m.Leads()
@@ -110,7 +90,7 @@ func (m *Member) hasOtherVoter() bool {
 // compact deletes etcd's whole history, which coordd's log does not need, and waits until the pages
 // are free.
 func (m *Member) compact(ctx context.Context) error {
-	_, err := m.client.Compact(ctx, m.etcd.Server.KV().Rev(), clientv3.WithCompactPhysical())
+	_, err := m.client.Compact(ctx, m.etcd().KV().Rev(), clientv3.WithCompactPhysical())
 	if err != nil && !errors.Is(err, rpctypes.ErrCompacted) {
 		return fmt.Errorf("compact history: %w", err)
 	}
@@ -120,7 +100,7 @@ func (m *Member) compact(ctx context.Context) error {
 // defragment rewrites the database without its free pages. Meanwhile this member applies nothing.
 func (m *Member) defragment() error {
 	before := m.dbSize()
-	if err := m.etcd.Server.Backend().Defrag(); err != nil {
+	if err := m.etcd().Backend().Defrag(); err != nil {
 		return fmt.Errorf("defragment database: %w", err)
 	}
 	// etcd renames the new file over the old one without syncing the directory.
@@ -133,7 +113,7 @@ func (m *Member) defragment() error {
 
 // disarm ends the alarms of all members. A member that still has no room raises its alarm again.
 func (m *Member) disarm(ctx context.Context) error {
-	for _, a := range m.etcd.Server.Alarms() {
+	for _, a := range m.etcd().Alarms() {
 		if a.GetAlarm() != etcdserverpb.AlarmType_NOSPACE {
 			continue
 		}

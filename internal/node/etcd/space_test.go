@@ -48,7 +48,7 @@ func awaitRoom(ctx context.Context, t *testing.T, m *Member) {
 func wantNumber(ctx context.Context, t *testing.T, m *Member, key string, numbers ...int) {
 	t.Helper()
 	var res *clientv3.GetResponse
-	err := retry(ctx, func() (err error) {
+	err := retry(ctx, func(ctx context.Context) (err error) {
 		res, err = m.Client().Get(ctx, key)
 		return err
 	})

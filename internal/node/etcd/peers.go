@@ -1,0 +1,102 @@
+package etcd
+
+import (
+	"context"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.etcd.io/etcd/server/v3/etcdserver"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/etcdhttp"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/rafthttp"
+	"go.uber.org/zap"
+)
+
+const (
+	// readTimeout bounds a request of another member. It is etcd's own, because a request may
+	// contain a whole database.
+	readTimeout = 5 * time.Minute
+
+	// shutdownTimeout is how long Close lets requests of other members finish.
+	shutdownTimeout = time.Second
+)
+
+// A peerServer answers the requests of other members. It runs before the member does, and refuses
+// requests until then: members that start at the same time first ask each other, and would wait.
+type peerServer struct {
+	http    http.Server
+	handler atomic.Pointer[http.Handler] // nil unless the member runs
+	serving sync.WaitGroup
+
+	streamClosed chan struct{} // signalled when another member's Raft stream is closed
+}
+
+func servePeers(l net.Listener) *peerServer {
+	p := &peerServer{streamClosed: make(chan struct{}, 1)}
+	p.http = http.Server{Handler: p, ReadTimeout: readTimeout, ErrorLog: log.New(io.Discard, "", 0)}
+	p.serving.Go(func() { _ = p.http.Serve(l) }) // until close
+	return p
+}
+
+// setMember lets the member answer requests from now on.
+func (p *peerServer) setMember(logger *zap.Logger, s *etcdserver.EtcdServer) {
+	handler := etcdhttp.NewPeerHandler(logger, s)
+	p.handler.Store(&handler)
+}
+
+// unsetMember refuses all further requests.
+func (p *peerServer) unsetMember() { p.handler.Store(nil) }
+
+// ServeHTTP implements http.Handler.
+func (p *peerServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if handler := p.handler.Load(); handler != nil {
+		if strings.HasPrefix(r.URL.Path, rafthttp.RaftStreamPrefix) {
+			context.AfterFunc(r.Context(), p.signalStreamClosed) // etcd's handler would notice only at its next write
+		}
+		(*handler).ServeHTTP(w, r)
+		return
+	}
+	http.Error(w, "this member is starting or stopping", http.StatusServiceUnavailable)
+}
+
+func (p *peerServer) signalStreamClosed() {
+	select {
+	case p.streamClosed <- struct{}{}:
+	default:
+	}
+}
+
+func (p *peerServer) close() {
+	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
+	defer cancel()
+	if p.http.Shutdown(ctx) != nil {
+		_ = p.http.Close() // ends the requests that did not finish in time
+	}
+	p.serving.Wait()
+}
+
+// noConnections is the listener of a member without a peer port.
+type noConnections struct {
+	once   sync.Once
+	closed chan struct{}
+}
+
+// Accept implements net.Listener. It waits until Close.
+func (n *noConnections) Accept() (net.Conn, error) {
+	<-n.closed
+	return nil, net.ErrClosed
+}
+
+// Close implements net.Listener.
+func (n *noConnections) Close() error {
+	n.once.Do(func() { close(n.closed) })
+	return nil
+}
+
+// Addr implements net.Listener.
+func (n *noConnections) Addr() net.Addr { return &net.UnixAddr{Name: "none", Net: "unix"} }

@@ -1,0 +1,127 @@
+package etcd
+
+import (
+	"context"
+	"fmt"
+	"sync"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/server/v3/embed"
+	"go.etcd.io/etcd/server/v3/etcdserver"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3rpc"
+)
+
+// A server is one run of etcd. A Member replaces its server when the trusted CAs change.
+type server struct {
+	etcd *embed.Etcd
+
+	pb.KVServer
+	pb.LeaseServer
+	pb.WatchServer
+	pb.ClusterServer
+	pb.MaintenanceServer
+
+	running  context.Context    //nolint:containedctx // cancels the calls in progress
+	cancel   context.CancelFunc // cancels running; requires Member.mu
+	calls    sync.WaitGroup     // of the client, which must return before the database is closed
+	replaced chan struct{}      // closed when the next server is running
+}
+
+// etcd returns the current server. During a restart, it returns the stopped one, whose database is closed.
+func (m *Member) etcd() *etcdserver.EtcdServer { return m.server.Load().etcd.Server }
+
+// startServer starts etcd, and connects it to the client and the peer port.
+func (m *Member) startServer() error {
+	c, err := m.cfg.embedConfig(m.logger)
+	if err != nil {
+		return err
+	}
+	if m.tls != nil {
+		if c.PeerTLSInfo, err = m.tls.prepare(); err != nil {
+			return err
+		}
+	}
+	e, err := m.startEtcd(c)
+	if err != nil {
+		return err
+	}
+	s := &server{
+		etcd: e, replaced: make(chan struct{}),
+		KVServer: v3rpc.NewQuotaKVServer(e.Server), LeaseServer: v3rpc.NewQuotaLeaseServer(e.Server),
+		WatchServer: v3rpc.NewWatchServer(e.Server), ClusterServer: v3rpc.NewClusterServer(e.Server),
+		MaintenanceServer: v3rpc.NewMaintenanceServer(e.Server, nil),
+	}
+	s.running, s.cancel = context.WithCancel(context.Background())
+	if old := m.server.Swap(s); old != nil {
+		close(old.replaced)
+	}
+	e.Server.GoAttach(func() { m.relayLeaderChanges(e.Server) })
+	if err := syncDirs(m.cfg.Dir); err != nil {
+		return err
+	}
+	m.peers.setMember(m.logger, e.Server)
+	return nil
+}
+
+// startEtcd prepares the data on disk and starts etcd. It does so in a goroutine of its own,
+// because a fatal error of etcd ends the goroutine.
+func (m *Member) startEtcd(c *embed.Config) (e *embed.Etcd, err error) {
+	var starting sync.WaitGroup
+	starting.Go(func() {
+		if err = installDatabase(c.Dir, m.logger); err != nil {
+			return
+		}
+		if err = rewriteUnsynced(c.Dir); err != nil {
+			return
+		}
+		if m.cfg.newCluster {
+			if err = commitLog(c.Dir, m.logger); err != nil {
+				return
+			}
+		}
+		e, err = embed.StartEtcd(c)
+	})
+	starting.Wait()
+	if e == nil && err == nil {
+		err = m.Err()
+	}
+	return e, err
+}
+
+// relayLeaderChanges notifies the callers of Leads until s stops.
+func (m *Member) relayLeaderChanges(s *etcdserver.EtcdServer) {
+	defer m.leaderChanged.Notify()
+	for {
+		changed := s.LeaderChangedNotify()
+		m.leaderChanged.Notify()
+		select {
+		case <-changed:
+		case <-s.StoppingNotify():
+			return
+		}
+	}
+}
+
+// stopServer transfers etcd's leadership and stops the server, if one is running.
+func (m *Member) stopServer() {
+	s := m.server.Load()
+	if s == nil || s.running.Err() != nil {
+		return
+	}
+	_ = m.Transfer(context.Background(), "") // if it fails, the others elect a leader
+	m.peers.unsetMember()                    // a request that reads the closed database would block forever
+	m.mu.Lock()
+	s.cancel()
+	m.mu.Unlock()
+	s.calls.Wait()
+	s.etcd.Server.HardStop() // also ends a transfer that is under way
+	s.etcd.Close()
+}
+
+// restartServer replaces the server. If the new one cannot start, the member fails.
+func (m *Member) restartServer() {
+	m.stopServer()
+	if err := m.startServer(); err != nil {
+		m.fail(fmt.Sprintf("restart: %v", err))
+	}
+}
