@@ -27,9 +27,11 @@
 //     that the "leader" key still belongs to the leader's term and that "tail" is i-1. The second
 //     condition rejects a delayed duplicate of the transaction, even if entry i has since been
 //     truncated.
-//  3. If an append gets no response, the leader retries until etcd responds. The response settles the
-//     outcome: either the entry has been written, or it can no longer be written. Checking whether the
-//     entry exists is not enough, because a delayed request could still write it after the read.
+//  3. If an append gets no response, the leader retries it. A response settles the outcome: either the
+//     entry has been written, or it can no longer be written. Checking whether the entry exists is not
+//     enough, because a delayed request could still write it after the read. After a permanent error or
+//     10 s of retries, the leader gives up its term. It reports the outcome as unknown if any attempt
+//     may have been applied.
 //  4. The leader's other writes (snapshot chunks, the manifest and log truncation) are also
 //     conditional on its term. Truncation advances "first" and deletes the preceding entries in one
 //     transaction. The previous snapshot is retained for nodes that are still reading it.

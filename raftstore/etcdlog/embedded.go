@@ -7,8 +7,6 @@ import (
 	"slices"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-
 	"coordd.dev/raftstore"
 )
 
@@ -73,19 +71,6 @@ func (v *leadershipView) embeddedCampaignDelay(now time.Time) time.Duration {
 		return -1
 	}
 	return max(0, v.vacantSince.Add(successorGrace).Sub(now))
-}
-
-// deposeLeader ends the term of another leader, if there is one.
-func (v *leadershipView) deposeLeader(ctx context.Context) error {
-	if v.leader.NodeID == "" || v.leader.Lease == v.lease {
-		return nil
-	}
-	v.engine.cfg.Logger.Info("taking over leadership because this node is the etcd leader", "from", v.leader.NodeID)
-	_, err := v.engine.commit(ctx, txn{
-		when: []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(keyLeader), "=", int64(v.term))},
-		then: []clientv3.Op{clientv3.OpDelete(keyLeader)},
-	})
-	return err
 }
 
 // changeEtcdMembers calls do if this node leads.

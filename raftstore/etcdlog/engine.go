@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/namespace"
@@ -47,10 +46,11 @@ type Engine struct {
 	done      chan struct{} // closed when all goroutines have ended
 
 	// The following fields belong to the goroutine of run.
-	applied  uint64          // the last entry that was applied
-	grown    trigger.Growth  // of the log since the last snapshot
-	trailing trailingEntries // the entries that stay in the log when it is truncated
-	removed  bool            // the leader removed this node from the members while it was running
+	applied    uint64           // the last entry that was applied
+	grown      trigger.Growth   // of the log since the last snapshot
+	trailing   trailingEntries  // the entries that stay in the log when it is truncated
+	campaigned clientv3.LeaseID // the lease of this node's latest campaign
+	removed    bool             // the leader removed this node from the members while it was running
 }
 
 var _ raftstore.Engine = (*Engine)(nil)
@@ -154,18 +154,6 @@ func (e *Engine) run(ctx context.Context) {
 			e.reportTrouble(err)
 		}
 		waitToRetry(ctx)
-	}
-}
-
-// retryDelay is the time between two attempts of a request to etcd.
-const retryDelay = 100 * time.Millisecond
-
-func waitToRetry(ctx context.Context) {
-	t := time.NewTimer(retryDelay)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
 	}
 }
 

@@ -1,18 +1,13 @@
 package etcdlog
 
 import (
-	"context"
 	"encoding/binary"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"strconv"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-
-	"coordd.dev/raftstore"
 )
 
 // The keys without the prefix. A leader and its followers always watch the keys from heir to member/,
@@ -81,85 +76,6 @@ func encode(v any) string {
 func decode(kv *mvccpb.KeyValue, v any) error {
 	if err := json.Unmarshal(kv.Value, v); err != nil {
 		return fmt.Errorf("%w: read %s: %w", errNotOurs, kv.Key, err)
-	}
-	return nil
-}
-
-// A txn is a transaction that commit may send several times. Its responses must show whether an earlier
-// attempt was committed.
-type txn struct {
-	when         []clientv3.Cmp
-	then, orelse []clientv3.Op
-}
-
-// commit sends a transaction until it gets a response. If ctx ends first, the error is ErrUnknown.
-func (e *Engine) commit(ctx context.Context, t txn) (*clientv3.TxnResponse, error) {
-	for {
-		try, cancel := context.WithTimeout(ctx, requestTimeout)
-		res, err := e.kv.Txn(try).If(t.when...).Then(t.then...).Else(t.orelse...).Commit()
-		cancel()
-		switch {
-		case err == nil:
-			e.clearTrouble()
-			return res, nil
-		case ctx.Err() != nil:
-			return nil, fmt.Errorf("%w: %w: %w", raftstore.ErrUnknown, context.Cause(ctx), err)
-		case errors.Is(err, rpctypes.ErrLeaseNotFound):
-			return nil, fmt.Errorf("%w: %w", errLease, err)
-		}
-		e.reportTrouble(err)
-		waitToRetry(ctx)
-	}
-}
-
-// read repeats a read until it gets a response. Each attempt may take twice as long as the one before,
-// because the member of etcd may hang, or the response may be large.
-func (e *Engine) read(ctx context.Context, key string, opts ...clientv3.OpOption) (*clientv3.GetResponse, error) {
-	for limit := requestTimeout; ; limit *= 2 {
-		try, cancel := context.WithTimeout(ctx, limit)
-		res, err := e.kv.Get(try, key, opts...)
-		late := try.Err() != nil
-		cancel()
-		switch {
-		case err == nil:
-			e.clearTrouble()
-			return res, nil
-		case !late || ctx.Err() != nil:
-			return nil, err
-		}
-		e.reportTrouble(err)
-	}
-}
-
-var errWatchEnded = errors.New("etcd ended the watch")
-
-// A watch receives the changes of some keys in order, until it is closed.
-type watch struct {
-	responses clientv3.WatchChan
-	close     func()
-}
-
-// watch starts a watch at a revision. It ends if the member of etcd that serves it loses contact with
-// the other members.
-func (e *Engine) watch(ctx context.Context, revision int64, key string, opts ...clientv3.OpOption) watch {
-	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
-	responses := e.watcher.Watch(ctx, key, append(opts, clientv3.WithRev(revision), clientv3.WithFragment())...)
-	return watch{responses, func() {
-		cancel()
-		for range responses { // until etcd's client closes the channel
-		}
-	}}
-}
-
-// watchError returns an error if a response of a watch has no events.
-func watchError(res clientv3.WatchResponse, ok bool) error {
-	switch err := res.Err(); {
-	case !ok:
-		return errWatchEnded
-	case errors.Is(err, rpctypes.ErrCompacted):
-		return errReadAgain
-	case err != nil:
-		return fmt.Errorf("watch: %w", err)
 	}
 	return nil
 }

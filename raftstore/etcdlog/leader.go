@@ -8,6 +8,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"coordd.dev/internal/etcderr"
 	"coordd.dev/raftstore"
 )
 
@@ -35,6 +36,7 @@ type leader struct {
 // campaign tries to win a term. It returns nil if another node is the leader.
 func (e *Engine) campaign(ctx context.Context, lease clientv3.LeaseID) (*leader, error) {
 	me := leaderRecord{NodeID: e.cfg.Self.ID, Lease: lease}
+	e.campaigned = lease
 	res, err := e.commit(ctx, txn{
 		when: []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(keyLeader), "=", 0)},
 		then: append([]clientv3.Op{
@@ -140,7 +142,9 @@ type appendResult struct {
 	err     error
 }
 
-// append writes the next entry to the log and applies it. If the write fails, the term ends.
+// append writes the next entry to the log and applies it. If the write fails, the node gives up its
+// term, so that a delayed attempt cannot take the place of a later entry. An entry that is too large is an
+// exception, because it would fail on the next leader too.
 func (l *leader) append(ctx context.Context, data []byte) appendResult {
 	next := l.tail + 1
 	res, err := l.engine.commit(ctx, txn{
@@ -153,6 +157,10 @@ func (l *leader) append(ctx context.Context, data []byte) appendResult {
 	})
 	if err == nil && !res.Succeeded {
 		err = l.resolveAppend(next, res)
+	}
+	if errors.Is(err, raftstore.ErrNotLeader) && etcderr.TooLarge(err) {
+		l.engine.cfg.Logger.Error("etcd rejected a log entry", "bytes", len(data), "err", err)
+		return appendResult{err: err}
 	}
 	if err != nil {
 		l.ended = err

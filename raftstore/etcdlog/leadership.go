@@ -2,6 +2,8 @@ package etcdlog
 
 import (
 	"cmp"
+	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -106,10 +108,38 @@ func (v *leadershipView) campaignDelay(now time.Time) time.Duration {
 		return 0 // this node is the leader already, and only has to read the log again
 	case v.engine.cfg.Embedded != nil:
 		return v.embeddedCampaignDelay(now)
-	case v.leader != leaderRecord{} || !v.members[self].Voter:
+	case !v.members[self].Voter:
+		return -1
+	case v.leader == leaderRecord{self, v.engine.campaigned}:
+		return 0 // this node gave up that lease, but could not revoke it
+	case v.leader != leaderRecord{}:
 		return -1
 	case v.successor == "" || v.successor == self:
 		return 0
 	}
 	return max(0, v.vacantSince.Add(successorGrace).Sub(now))
+}
+
+// deposeLeader ends the term of another leader, if there is one.
+func (v *leadershipView) deposeLeader(ctx context.Context) error {
+	if v.leader.NodeID == "" || v.leader.Lease == v.lease {
+		return nil
+	}
+	v.engine.cfg.Logger.Info("taking over leadership", "from", v.leader.NodeID, "term", v.term)
+	return v.engine.Depose(ctx, v.term)
+}
+
+// Depose ends the given term without waiting for its leader's lease to expire, and makes this node the
+// preferred successor. It does nothing if the term has already ended. Use it when the leader is known to be
+// dead or unreachable. It is safe even if the leader is healthy, because etcd rejects all later writes of
+// that term.
+func (e *Engine) Depose(ctx context.Context, term uint64) error {
+	_, err := e.commit(ctx, txn{
+		when: []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(keyLeader), "=", int64(term))},
+		then: []clientv3.Op{clientv3.OpDelete(keyLeader), clientv3.OpPut(keySuccessor, e.cfg.Self.ID)},
+	})
+	if err != nil {
+		return fmt.Errorf("depose the leader of term %d: %w", term, err)
+	}
+	return nil
 }

@@ -14,13 +14,8 @@ import (
 	"coordd.dev/raftstore"
 )
 
-const (
-	// requestTimeout limits one attempt of a request. After it, the request is sent again.
-	requestTimeout = time.Second
-
-	// revokeTimeout limits the attempt to end the lease early, which lets another node lead sooner.
-	revokeTimeout = time.Second
-)
+// revokeTimeout limits the attempt to revoke the lease, which lets another node lead sooner.
+const revokeTimeout = time.Second
 
 // errLease is returned if the lease of this node may have ended.
 var errLease = errors.New("the lease could not be renewed in time")
@@ -28,10 +23,13 @@ var errLease = errors.New("the lease could not be renewed in time")
 // runWithLease takes a lease, and follows or leads until the lease is lost, a request fails, or ctx
 // ends.
 func (e *Engine) runWithLease(ctx context.Context) error {
-	grant, cancelGrant := context.WithTimeout(ctx, e.cfg.TTL+requestTimeout)
-	defer cancelGrant()
-	asked := time.Now()
-	lease, err := e.cfg.Client.Grant(grant, int64(e.cfg.TTL/time.Second))
+	var asked time.Time
+	var lease *clientv3.LeaseGrantResponse
+	err := e.retry(ctx, func(ctx context.Context) (err error) {
+		asked = time.Now()
+		lease, err = e.cfg.Client.Grant(ctx, int64(e.cfg.TTL/time.Second))
+		return err
+	})
 	if err != nil {
 		return fmt.Errorf("request lease: %w", err)
 	}
@@ -82,7 +80,7 @@ func (e *Engine) renew(ctx context.Context, id clientv3.LeaseID, end time.Time) 
 		}
 		asked := time.Now()
 		try, cancel := context.WithTimeout(ctx, min(e.cfg.TTL/3, end.Sub(asked)))
-		r, err := e.cfg.Client.KeepAliveOnce(try, id)
+		r, err := e.cfg.Client.KeepAliveOnce(clientv3.WithRequireLeader(try), id)
 		cancel()
 		switch {
 		case err == nil:
@@ -97,7 +95,7 @@ func (e *Engine) renew(ctx context.Context, id clientv3.LeaseID, end time.Time) 
 func (e *Engine) revokeLease(id clientv3.LeaseID) {
 	ctx, cancel := context.WithTimeout(context.Background(), revokeTimeout)
 	defer cancel()
-	if _, err := e.cfg.Client.Revoke(ctx, id); err != nil && !errors.Is(err, rpctypes.ErrLeaseNotFound) {
+	if _, err := e.cfg.Client.Revoke(clientv3.WithRequireLeader(ctx), id); err != nil && !errors.Is(err, rpctypes.ErrLeaseNotFound) {
 		e.cfg.Logger.Debug("could not revoke the lease, which will expire on its own", "err", err)
 	}
 }

@@ -5,10 +5,10 @@ func etcdBugs() []bug {
 	const dir, tests = "raftstore/etcdlog/", "raftstore/etcdlog "
 	return []bug{
 		{"etcd-read", "after a lost response, the leader reads the log instead of repeating the append", tests + "TestLateAppend", []edit{{
-			dir + "keys.go", "		e.reportTrouble(err)\n		waitToRetry(ctx)\n",
-			"		if len(t.orelse) == 3 {\n			now, err := e.kv.Txn(ctx).Then(t.orelse...).Commit()\n" +
+			dir + "requests.go", "Else(t.orelse...).Commit()\n",
+			"Else(t.orelse...).Commit()\n		if err != nil && len(t.orelse) == 3 {\n			now, err := e.kv.Txn(ctx).Then(t.orelse...).Commit()\n" +
 				"			if err == nil && len(now.Responses[2].GetResponseRange().Kvs) == 0 {\n" +
-				"				return nil, raftstore.ErrNotLeader\n			}\n		}\n		e.reportTrouble(err)\n		waitToRetry(ctx)\n",
+				"				return rpctypes.ErrKeyNotFound\n			}\n		}\n",
 		}}},
 		{"etcd-tail", "an append does not check where the log ends", tests + "TestLateAppend", []edit{{
 			dir + "leader.go", "clientv3.Compare(clientv3.Value(keyTail), \"=\", number(l.tail))},", "},",

@@ -1,0 +1,129 @@
+package etcdlog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"coordd.dev/internal/etcderr"
+	"coordd.dev/raftstore"
+)
+
+const (
+	// requestTimeout limits the first attempts of a request. Later attempts get more time, because etcd
+	// may be slow rather than unavailable.
+	requestTimeout = time.Second
+
+	// retryDelay is the time between two attempts, and retryLimit is the time after which none is started.
+	retryDelay = 100 * time.Millisecond
+	retryLimit = 10 * time.Second
+)
+
+// retry calls attempt until it succeeds or fails permanently, ctx is cancelled, or retryLimit has passed.
+// The error wraps ErrUnknown if any attempt may have taken effect.
+func (e *Engine) retry(ctx context.Context, attempt func(context.Context) error) error {
+	ctx = clientv3.WithRequireLeader(ctx) // a partitioned member then fails at once
+	for began, unknown := time.Now(), false; ; {
+		try, cancel := context.WithTimeout(ctx, max(requestTimeout, time.Since(began)/2))
+		err := attempt(try)
+		cancel()
+		if err == nil {
+			e.clearTrouble()
+			return nil
+		}
+		class := etcderr.Classify(err)
+		unknown = unknown || class == etcderr.Unknown
+		if ctx.Err() != nil {
+			err = fmt.Errorf("%w: %w", context.Cause(ctx), err)
+		} else if class != etcderr.Permanent && time.Since(began) < retryLimit {
+			e.reportTrouble(err)
+			waitToRetry(ctx)
+			continue
+		}
+		if unknown {
+			return fmt.Errorf("%w: %w", raftstore.ErrUnknown, err)
+		}
+		return err
+	}
+}
+
+func waitToRetry(ctx context.Context) { sleep(ctx, retryDelay) }
+
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+}
+
+// A txn is a transaction that commit may send several times. Its responses must show whether an earlier
+// attempt was committed.
+type txn struct {
+	when         []clientv3.Cmp
+	then, orelse []clientv3.Op
+}
+
+// commit sends a transaction, with retries. Like the errors of Append, its error wraps ErrNotLeader if the
+// transaction will never be applied, and otherwise ErrUnknown.
+func (e *Engine) commit(ctx context.Context, t txn) (res *clientv3.TxnResponse, err error) {
+	err = e.retry(ctx, func(ctx context.Context) (err error) {
+		res, err = e.kv.Txn(ctx).If(t.when...).Then(t.then...).Else(t.orelse...).Commit()
+		return err
+	})
+	if err == nil {
+		return res, nil
+	}
+	if etcderr.TooLarge(err) {
+		err = fmt.Errorf("%w (etcd's --max-request-bytes must be at least its default of 1572864)", err)
+	}
+	if !errors.Is(err, raftstore.ErrUnknown) {
+		err = fmt.Errorf("%w: %w", raftstore.ErrNotLeader, err)
+	}
+	return nil, err
+}
+
+// read reads keys, with retries.
+func (e *Engine) read(ctx context.Context, key string, opts ...clientv3.OpOption) (res *clientv3.GetResponse, err error) {
+	err = e.retry(ctx, func(ctx context.Context) (err error) {
+		res, err = e.kv.Get(ctx, key, opts...)
+		return err
+	})
+	return res, err
+}
+
+var errWatchEnded = errors.New("etcd ended the watch")
+
+// A watch receives the changes of some keys in order, until it is closed.
+type watch struct {
+	responses clientv3.WatchChan
+	close     func()
+}
+
+// watch starts a watch at a revision. It ends if the member of etcd that serves it loses contact with
+// the other members.
+func (e *Engine) watch(ctx context.Context, revision int64, key string, opts ...clientv3.OpOption) watch {
+	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
+	responses := e.watcher.Watch(ctx, key, append(opts, clientv3.WithRev(revision), clientv3.WithFragment())...)
+	return watch{responses, func() {
+		cancel()
+		for range responses { // until etcd's client closes the channel
+		}
+	}}
+}
+
+// watchError returns an error if a response of a watch has no events.
+func watchError(res clientv3.WatchResponse, ok bool) error {
+	switch err := res.Err(); {
+	case !ok:
+		return errWatchEnded
+	case errors.Is(err, rpctypes.ErrCompacted):
+		return errReadAgain
+	case err != nil:
+		return fmt.Errorf("watch: %w", err)
+	}
+	return nil
+}
