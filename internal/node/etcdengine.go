@@ -3,6 +3,8 @@
 package node
 
 import (
+	"context"
+
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/etcdlog"
 )
@@ -22,4 +24,12 @@ func (n *Node) openEtcdLog(cfg etcdlog.Config) (*etcdlog.Engine, error) {
 		return n.ports.OpenEtcdLog(cfg)
 	}
 	return etcdlog.Open(cfg)
+}
+
+// replaceLostLeaders runs peer.Mux.ReplaceLostLeaders if the log is in an external etcd. The other engines
+// elect their leader over the peer port, so they notice when it is unreachable.
+func (n *Node) replaceLostLeaders(ctx context.Context, engine raftstore.Engine) {
+	if e, ok := engine.(*etcdlog.Engine); ok && n.cfg.usesExternalEtcd() {
+		n.mux.ReplaceLostLeaders(ctx, e)
+	}
 }

@@ -284,6 +284,7 @@ func (n *Node) serve(ctx context.Context, srv *server.Server, redis *redisPort, 
 	running.Go(func() { watched <- n.mux.TrackLastSeen(watching) })
 	running.Go(func() { n.watchConflicts(watching, log.Engine()) })
 	running.Go(func() { n.trackLogIndex(watching) })
+	running.Go(func() { n.replaceLostLeaders(watching, log.Engine()) })
 	running.Go(func() { n.trackCapacity(watching) })
 	running.Go(func() { n.backups.Run(watching) })
 	served := make(chan error, len(listeners))

@@ -27,3 +27,5 @@ func (*EtcdConfig) checkFiles() error { return errNoEtcd }
 func replayEtcd(context.Context, *peer.StoppedNode, string, string) (*replica.Replica, uint64, error) {
 	return nil, 0, errNoEtcd
 }
+
+func (*Node) replaceLostLeaders(context.Context, raftstore.Engine) {}

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"coordd.dev/raftstore"
@@ -97,6 +98,8 @@ type Mux struct {
 	stop  chan struct{}  // closed by Close
 
 	failed chan struct{} // closed when err is set
+
+	unreachableTerm atomic.Uint64 // see NodeInfo.UnreachableTerm
 
 	mu                sync.Mutex
 	closed            bool
@@ -216,9 +219,10 @@ func (m *Mux) handleConn(conn net.Conn) {
 	deadline := time.Now().Add(handshakeTimeout + m.SetupAllowance()) // findMember may have to connect to other nodes
 	_ = conn.SetDeadline(deadline)                                    // if this fails, so does the first read
 	var to *connListener
+	var req handshakeRequest
 	conn, cert, err := m.acceptTLS(conn)
 	if err == nil {
-		conn, to, err = m.route(conn, cert)
+		conn, to, req, err = m.route(conn, cert)
 	}
 	m.mu.Lock()
 	m.pending--
@@ -226,7 +230,9 @@ func (m *Mux) handleConn(conn net.Conn) {
 	switch {
 	case err != nil:
 	case to == nil:
-		err = m.sendInfo(conn)
+		if err = m.sendInfo(conn); err == nil && req.Cluster != "" && req.Target != "" {
+			_, _ = conn.Read(make([]byte, 1)) // the other node closes first, because it may be probing this one
+		}
 	default:
 		_ = conn.SetDeadline(time.Time{})
 		if to.deliver(conn, min(to.acceptTimeout, time.Until(deadline))) {
@@ -242,32 +248,32 @@ func (m *Mux) handleConn(conn net.Conn) {
 
 // route returns the listener that is to get the connection, or nil if the Mux itself answers with
 // its NodeInfo.
-func (m *Mux) route(conn net.Conn, cert *peerCert) (net.Conn, *connListener, error) {
+func (m *Mux) route(conn net.Conn, cert *peerCert) (_ net.Conn, _ *connListener, req handshakeRequest, err error) {
 	if m.cfg.Etcd {
 		peeked, isEtcd, err := peekEtcd(conn)
 		if err != nil {
-			return peeked, nil, err
+			return peeked, nil, req, err
 		}
 		if isEtcd {
 			m.mu.Lock()
 			etcd := m.etcd
 			m.mu.Unlock()
-			return peeked, etcd, m.checkEtcdCert(peeked, cert)
+			return peeked, etcd, req, m.checkEtcdCert(peeked, cert)
 		}
 		conn = peeked
 	}
-	req, err := m.answerHandshake(conn, cert)
+	req, err = m.answerHandshake(conn, cert)
 	if err != nil {
-		return conn, nil, err
+		return conn, nil, req, err
 	}
 	m.storeReportedAddress(req, cert)
 	switch req.Purpose {
 	case purposeRaft:
-		return conn, m.raft.connListener, nil
+		return conn, m.raft.connListener, req, nil
 	case purposeCalls:
-		return conn, m.calls, nil
+		return conn, m.calls, req, nil
 	default:
-		return conn, nil, nil
+		return conn, nil, req, nil
 	}
 }
 

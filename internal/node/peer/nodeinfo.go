@@ -32,6 +32,9 @@ type NodeInfo struct {
 	ClientAddress string `json:"client_address,omitempty"`
 	// LeaderID is the leader as far as the node knows, or empty.
 	LeaderID string `json:"leader_id,omitempty"`
+	// UnreachableTerm is the term whose leader this node currently cannot reach, or 0. It is set only with
+	// an external etcd. Releases up to 0.3.0 omit it.
+	UnreachableTerm uint64 `json:"unreachable_term,omitempty"`
 	// NotReady says why clients cannot use the node. It is empty if they can.
 	NotReady string `json:"not_ready,omitempty"`
 	// Replaces is the member that this node replaces after a reset.
@@ -121,7 +124,7 @@ func (m *Mux) sendInfo(conn net.Conn) error {
 	info := m.cfg.SelfInfo()
 	info.NodeID, info.Replaces = id.NodeID(), id.Replaces()
 	info.ClusterID, info.Phase = id.clusterAndPhase()
-	info.PeerAddress, info.Join = m.cfg.Address, m.cfg.Join
+	info.PeerAddress, info.Join, info.UnreachableTerm = m.cfg.Address, m.cfg.Join, m.unreachableTerm.Load()
 	info.Members, info.InitialMembers = m.cfg.Members(), id.InitialMembers()
 	data, err := json.Marshal(info)
 	if err != nil {

@@ -1,0 +1,130 @@
+package peer
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"sync"
+	"syscall"
+	"time"
+
+	"coordd.dev/raftstore"
+)
+
+// With an external etcd, a node leads as long as it renews its etcd lease. The lease outlives a killed
+// process, and says nothing about whether other nodes can reach the leader. Each follower therefore probes
+// the leader's peer port, and deposes the leader in two cases:
+//
+//   - The port refuses a connection right after it has accepted one, so the process has exited. A port that
+//     has refused all along may be behind a firewall.
+//   - A majority of the members can reach this follower, but not the leader. With fewer, the two sides of a
+//     broken link would depose each other forever.
+
+const (
+	// probeInterval is how long a follower keeps a probe's connection open, so that the operating system
+	// reports the leader's exit at once. It is also the timeout for connecting.
+	probeInterval = time.Second
+
+	// If probes end early, the backoff between them doubles from minProbeBackoff to maxProbeBackoff. The port
+	// of an exiting process can still accept a few, and releases up to 0.3.0 close each at once.
+	minProbeBackoff = 2 * time.Millisecond
+	maxProbeBackoff = 250 * time.Millisecond
+
+	// unreachableAfter is how long probes must fail before the leader counts as unreachable.
+	unreachableAfter = 2 * time.Second
+)
+
+// A Leadership is an engine whose leader any node can depose. Package etcdlog implements it.
+type Leadership interface {
+	State() (raftstore.State, <-chan struct{})
+	Depose(ctx context.Context, term uint64) error
+}
+
+// ReplaceLostLeaders deposes each leader that has exited or is unreachable, until ctx is cancelled.
+func (m *Mux) ReplaceLostLeaders(ctx context.Context, engine Leadership) {
+	for ctx.Err() == nil {
+		state, changed := engine.State()
+		term, cancel := context.WithCancel(ctx)
+		var probing sync.WaitGroup
+		if state.CaughtUp && state.LeaderID != "" && state.LeaderID != m.cfg.Identity.NodeID() {
+			probing.Go(func() { m.probeLeader(term, engine, state) })
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+		cancel()
+		probing.Wait()
+		m.unreachableTerm.Store(0)
+	}
+}
+
+// probeLeader probes the leader of one term until ctx is cancelled.
+func (m *Mux) probeLeader(ctx context.Context, engine Leadership, state raftstore.State) {
+	lastContact, everReached := time.Now(), false
+	for backoff := minProbeBackoff; ; backoff = min(2*backoff, maxProbeBackoff) {
+		began, why := time.Now(), ""
+		switch err := m.probe(ctx, state.LeaderID); {
+		case ctx.Err() != nil:
+			return
+		case err == nil:
+			lastContact, everReached = time.Now(), true
+			m.unreachableTerm.Store(0)
+		case errors.Is(err, syscall.ECONNREFUSED) && everReached && time.Since(lastContact) < probeInterval:
+			why = "its process has exited"
+		case time.Since(lastContact) >= unreachableAfter:
+			if m.unreachableTerm.Swap(state.Term) == 0 {
+				m.cfg.Logger.Warn("cannot reach the leader's peer port", "leader", state.LeaderID, "err", err)
+			}
+			if m.majorityCannotReach(ctx, state.Term) {
+				why = "a majority of the nodes cannot reach it"
+			}
+		}
+		if why != "" {
+			m.cfg.Logger.Info("deposing the leader", "leader", state.LeaderID, "term", state.Term, "why", why)
+			_ = engine.Depose(ctx, state.Term) // the engine logs etcd's errors, and the next probe retries
+			backoff = maxProbeBackoff
+		} else if time.Since(began) >= maxProbeBackoff {
+			backoff = minProbeBackoff
+		}
+		select {
+		case <-time.After(backoff):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// probe connects to a member, and waits until the member closes the connection or probeInterval has passed.
+// It returns an error only if it cannot connect.
+func (m *Mux) probe(ctx context.Context, nodeID string) error {
+	member, ok := memberByID(m.cfg.Members(), nodeID)
+	if !ok {
+		return ErrNotMember
+	}
+	ctx, cancel := m.withTimeout(ctx, probeInterval)
+	defer cancel()
+	conn, err := m.connect(ctx, m.newRequest(purposeInfo, nodeID), member.Address)
+	if err != nil {
+		return err
+	}
+	context.AfterFunc(ctx, func() { _ = conn.Close() })
+	_, _ = io.Copy(io.Discard, conn) // the next probe finds out why the connection ended
+	return nil
+}
+
+// majorityCannotReach reports whether this node and enough others cannot reach the leader of a term.
+func (m *Mux) majorityCannotReach(ctx context.Context, term uint64) bool {
+	ctx, cancel := m.withTimeout(ctx, probeInterval)
+	defer cancel()
+	members, agreeing := m.cfg.Members(), 1
+	m.askAll(ctx, members, func(info NodeInfo) {
+		if info.UnreachableTerm == term {
+			agreeing++
+		}
+		if agreeing > len(members)/2 {
+			cancel()
+		}
+	})
+	return agreeing > len(members)/2
+}
