@@ -3,24 +3,20 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"math"
+	"net"
 	"strings"
 	"sync"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
-	"coordd.dev/internal/certs"
+	"coordd.dev/internal/node/etcdclient"
 	"coordd.dev/internal/node/peer"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/etcdlog"
@@ -29,6 +25,10 @@ import (
 const (
 	etcdTimeout       = 3 * time.Second // for one attempt to reach an etcd at the start
 	etcdRetryInterval = time.Second
+
+	// externalEtcdTimeout limits each step of joining an external etcd. It includes a login, which is slow
+	// when etcd has many passwords to check after a restart.
+	externalEtcdTimeout = 10 * time.Second
 
 	// endpointGrace is how long the other endpoints may take to answer once one has. An endpoint
 	// that is down cannot be checked, and delays the start by no more than this.
@@ -63,7 +63,7 @@ func (n *Node) openExternalEtcd(ctx context.Context) (raftstore.Engine, io.Close
 	if err != nil || client == nil {
 		return nil, nil, err
 	}
-	n.etcdClusterID = client.clusterID()
+	n.etcdClusterID = etcdclient.FormatID(client.ClusterID())
 	engine, err := n.openEtcdLog(etcdlog.Config{Client: client.Client, Compact: n.cfg.Etcd.Compact, MinIndex: n.identity.LogIndex()})
 	if err != nil {
 		return nil, nil, errors.Join(err, client.Close())
@@ -73,7 +73,7 @@ func (n *Node) openExternalEtcd(ctx context.Context) (raftstore.Engine, io.Close
 
 // connectEtcd returns once etcd has answered and this node belongs to the cluster there. It returns
 // nil if ctx has ended.
-func (n *Node) connectEtcd(ctx context.Context) (*etcdClient, error) {
+func (n *Node) connectEtcd(ctx context.Context) (*etcdclient.Client, error) {
 	endpoints := strings.Join(n.cfg.Etcd.Endpoints, ", ")
 	for warned := false; ctx.Err() == nil; warned = true {
 		client, err := n.tryEtcd(ctx)
@@ -98,34 +98,35 @@ func (n *Node) connectEtcd(ctx context.Context) (*etcdClient, error) {
 
 // tryEtcd returns a client of the etcd to which all endpoints belong, after this node has joined
 // the cluster below the prefix, or founded it.
-func (n *Node) tryEtcd(ctx context.Context) (*etcdClient, error) {
-	client, err := n.cfg.Etcd.client(n.cfg.Etcd.Endpoints, 0, n.logger, n.ports.DialPeer)
+func (n *Node) tryEtcd(ctx context.Context) (*etcdclient.Client, error) {
+	if err := n.cfg.Etcd.checkFiles(); err != nil {
+		return nil, err
+	}
+	cfg := n.cfg.Etcd.clientConfig(n.ports.DialPeer)
+	cfg.Logger = n.logger
+	var err error
+	if cfg.Cluster, err = n.cfg.Etcd.commonCluster(ctx, cfg.Dial); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, externalEtcdTimeout)
+	defer cancel()
+	client, err := etcdclient.Connect(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}
-	etcdCluster, err := n.cfg.Etcd.commonCluster(ctx, n.ports.DialPeer)
-	if err == nil {
-		client.cluster.Store(etcdCluster)
-		joining, cancel := context.WithTimeout(ctx, loginTimeout)
-		defer cancel()
-		err = n.joinEtcdCluster(joining, client)
+	if err := n.joinEtcdCluster(ctx, client); err != nil {
+		return nil, errors.Join(err, client.Close())
 	}
-	if err == nil {
-		return client, nil
-	}
-	if errors.Is(err, context.DeadlineExceeded) || status.Code(err) == codes.Unavailable {
-		err = explainSilence(ctx, client.Client)
-	}
-	return nil, errors.Join(err, client.Close())
+	return client, nil
 }
 
-func (n *Node) joinEtcdCluster(ctx context.Context, client *etcdClient) error {
+func (n *Node) joinEtcdCluster(ctx context.Context, client *etcdclient.Client) error {
 	prefix := n.cfg.Etcd.Prefix
-	check := etcdlog.CheckCompaction
-	if n.cfg.Etcd.Compact {
-		check = etcdlog.CheckMayCompact
+	cluster, err := etcdlog.Cluster(ctx, client.Client, prefix)
+	if err != nil {
+		return err
 	}
-	if err := check(ctx, client.Client, prefix); err != nil {
+	if err := n.checkEtcdCompaction(ctx, client.Client, cluster != ""); err != nil {
 		return err
 	}
 	if n.identity.ClusterID() == "" {
@@ -140,43 +141,64 @@ func (n *Node) joinEtcdCluster(ctx context.Context, client *etcdClient) error {
 		}
 		return n.identity.Adopt(cluster)
 	}
-	cluster, err := etcdlog.Cluster(ctx, client.Client, prefix)
-	if err == nil && cluster == "" {
-		err = fmt.Errorf("%w: directory %s belongs to cluster %s, and there are no keys under %s. Check "+
+	if cluster == "" {
+		return fmt.Errorf("%w: directory %s belongs to cluster %s, and there are no keys under %s. Check "+
 			"--etcd-endpoints and --etcd-prefix. If etcd has lost its data, do not restore etcd: stop all nodes, then %s",
 			errNoLogInEtcd, n.cfg.DataDir, n.identity.ClusterID(), prefix, peer.AdviceRestore)
-	}
-	if err != nil {
-		return err
 	}
 	return n.identity.Adopt(cluster)
 }
 
-// explainSilence returns why etcd does not answer. clientv3 tries until ctx ends, and then returns
-// only that.
-func explainSilence(ctx context.Context, client *clientv3.Client) error {
-	ctx, cancel := context.WithTimeout(ctx, etcdRetryInterval)
-	defer cancel()
-	_, err := etcdserverpb.NewMaintenanceClient(client.ActiveConnection()).
-		Status(ctx, &etcdserverpb.StatusRequest{}, grpc.WaitForReady(false))
-	if err == nil {
-		return errors.New("etcd is responding but cannot commit, which happens when a majority of its members are down")
+// checkEtcdCompaction checks that etcd's history will be compacted. An existing member only warns, so that it
+// can always restart. So does a new node of an existing cluster if etcd's first compaction may not be due yet.
+func (n *Node) checkEtcdCompaction(ctx context.Context, client *clientv3.Client, logExists bool) error {
+	check := etcdlog.CheckCompaction
+	if n.cfg.Etcd.Compact {
+		check = etcdlog.CheckMayCompact
 	}
-	text := status.Convert(err).Message()
-	return errors.New(cmp.Or(string(certs.ParseFault(text)), text))
+	member := n.identity.ClusterID() != ""
+	switch err := check(ctx, client, n.cfg.Etcd.Prefix); {
+	case errors.Is(err, etcdlog.ErrNeverCompacted) && (member || logExists):
+		n.logger.Warn("etcd has not compacted its history yet; check that its members run with " +
+			"--auto-compaction-mode=periodic --auto-compaction-retention=5m")
+	case errors.Is(err, etcdlog.ErrMayNotCompact) && member:
+		n.logger.Warn("--etcd-compact has no effect", "err", err)
+	default:
+		return err
+	}
+	return nil
+}
+
+type dialFunc = func(ctx context.Context, address string) (net.Conn, error)
+
+func (c *EtcdConfig) clientConfig(dial dialFunc) etcdclient.Config {
+	return etcdclient.Config{
+		Endpoints: c.Endpoints, Dial: dial,
+		ProbeKey: c.Prefix + "cluster", // where etcdlog stores the cluster ID
+		Username: c.Username, PasswordFile: c.PasswordFile,
+		CertFile: c.CertFile, KeyFile: c.KeyFile, TrustedCAFile: c.TrustedCAFile,
+	}
+}
+
+// checkFiles reads the files that a client needs.
+func (c *EtcdConfig) checkFiles() error {
+	cfg := c.clientConfig(nil)
+	if err := cfg.CheckFiles(); err != nil {
+		return fmt.Errorf("%w: %w", errInvalidSetting, err)
+	}
+	return nil
 }
 
 // isPermanent reports whether an error stays until somebody changes something.
 func isPermanent(err error) bool {
 	for _, e := range []error{
-		rpctypes.ErrAuthFailed, rpctypes.ErrPermissionDenied, rpctypes.ErrUserEmpty,
 		peer.ErrWrongCluster, etcdlog.ErrNeverCompacted, etcdlog.ErrMayNotCompact, errNoLogInEtcd, errDifferentEtcds, errInvalidSetting,
 	} {
 		if errors.Is(err, e) {
 			return true
 		}
 	}
-	return false
+	return etcdclient.IsPermanent(err)
 }
 
 // hint says what to do about an error of etcd, whose own text does not.
@@ -199,9 +221,9 @@ type endpointState struct {
 
 func (s endpointState) String() string {
 	if s.log.Cluster == "" {
-		return fmt.Sprintf("etcd cluster %s without a coordd log", formatEtcdID(s.cluster))
+		return fmt.Sprintf("etcd cluster %s without a coordd log", etcdclient.FormatID(s.cluster))
 	}
-	return fmt.Sprintf("etcd cluster %s with the log of coordd cluster %s", formatEtcdID(s.cluster), s.log.Cluster)
+	return fmt.Sprintf("etcd cluster %s with the log of coordd cluster %s", etcdclient.FormatID(s.cluster), s.log.Cluster)
 }
 
 // commonCluster returns the id of the etcd cluster to which all endpoints belong. It returns an
@@ -218,12 +240,12 @@ func (c *EtcdConfig) commonCluster(ctx context.Context, dial dialFunc) (cluster 
 
 func (c *EtcdConfig) askEndpoints(ctx context.Context, dial dialFunc) (cluster uint64, err error) {
 	states, errs := make([]endpointState, len(c.Endpoints)), make([]error, len(c.Endpoints))
-	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
+	ctx, cancel := context.WithTimeout(ctx, externalEtcdTimeout)
 	defer cancel()
 	var asking sync.WaitGroup
 	for i := range c.Endpoints {
 		asking.Go(func() {
-			if states[i], errs[i] = c.askEndpoint(ctx, dial, c.Endpoints[i]); errs[i] == nil {
+			if states[i], errs[i] = c.askEndpoint(ctx, dial, c.Endpoints[i]); errs[i] == nil || isPermanent(errs[i]) {
 				time.AfterFunc(endpointGrace, cancel)
 			}
 		})
@@ -254,12 +276,14 @@ func (c *EtcdConfig) askEndpoints(ctx context.Context, dial dialFunc) (cluster u
 }
 
 func (c *EtcdConfig) askEndpoint(ctx context.Context, dial dialFunc, endpoint string) (s endpointState, err error) {
-	client, err := c.client([]string{endpoint}, 0, nil, dial)
+	cfg := c.clientConfig(dial)
+	cfg.Endpoints = []string{endpoint}
+	client, err := etcdclient.Connect(ctx, cfg)
 	if err != nil {
 		return s, err
 	}
 	defer func() { err = errors.Join(err, client.Close()) }()
 	s.log, err = etcdlog.FindFounding(ctx, client.Client, c.Prefix)
-	s.cluster = client.cluster.Load()
+	s.cluster = client.ClusterID()
 	return s, err
 }

@@ -1,0 +1,209 @@
+package etcdclient
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// Leaving an unresponsive member takes at most probeInterval + minPatience + retryInterval, plus the time to
+// connect. That must be well below the 1.5 s that remain of the node's lease when a renewal is due.
+const (
+	probeInterval = 250 * time.Millisecond
+	retryInterval = 100 * time.Millisecond
+
+	// Patience is how long a probe may take before the client searches for another member. It doubles
+	// whenever a late probe causes a failover, because the client's own load would delay the probes on any
+	// connection. It is reset once no probe has been late for calmPeriod.
+	minPatience, maxPatience = 250 * time.Millisecond, 4 * time.Second
+	calmPeriod               = 5 * time.Second
+
+	// A search opens a connection to each endpoint at these intervals.
+	minSearchInterval, maxSearchInterval = 200 * time.Millisecond, time.Second
+
+	// attemptTimeout limits a connection attempt, a probe or a login. It can be generous, because a search
+	// does not wait for one attempt before it starts the next.
+	attemptTimeout = 10 * time.Second
+
+	// A client that is on a follower looks for the leader at these intervals.
+	minLeaderInterval, maxLeaderInterval = 500 * time.Millisecond, 30 * time.Second
+	leaderTimeout                        = 2 * time.Second
+
+	// drainTime is how long calls may continue on a healthy follower after the switch to the leader.
+	drainTime = time.Second
+)
+
+var errLate = errors.New("the member did not respond in time")
+
+// monitor replaces the current connection whenever it is unhealthy, until ctx is cancelled.
+func (c *Client) monitor(ctx context.Context) {
+	var patience time.Duration
+	var lastLate time.Time
+	for sleep(ctx, probeInterval) {
+		if time.Since(lastLate) > calmPeriod {
+			patience = minPatience
+		}
+		old, began := c.current.Load(), time.Now()
+		next, reason := c.findReplacement(ctx, old, patience)
+		if time.Since(began) > minPatience {
+			lastLate = time.Now()
+		}
+		if next == nil || !c.replace(old, next) {
+			continue
+		}
+		old.close()
+		c.cfg.Logger.Warn("replaced an unhealthy connection to etcd", "from", old.endpoint.name, "to", next.endpoint.name,
+			"member", FormatID(next.header.Load().GetMemberId()), "reason", reason)
+		if errors.Is(reason, errLate) {
+			patience = min(2*patience, maxPatience)
+		}
+	}
+}
+
+// findReplacement probes old until it succeeds, and then returns nil. If a new connection proves healthy
+// first, findReplacement returns it, along with what was wrong with old.
+func (c *Client) findReplacement(ctx context.Context, old *conn, patience time.Duration) (next *conn, reason error) {
+	var probing sync.WaitGroup
+	defer probing.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	failed := make(chan error, 1)
+	probing.Go(func() {
+		defer cancel()
+		err := old.probe(ctx)
+		failed <- err
+		for err != nil && c.current.Load() == old && sleep(ctx, retryInterval) {
+			err = old.probe(ctx)
+		}
+	})
+	select {
+	case reason = <-failed:
+	case <-time.After(patience):
+		reason = errLate
+	}
+	if reason == nil {
+		return nil, nil
+	}
+	next, err := c.search(ctx, (*conn).admitReplacement)
+	if err != nil { // the callers of old report their own errors
+		sleep(ctx, maxSearchInterval)
+	}
+	return next, reason
+}
+
+// replace switches from old to next. If old is no longer current, it closes next and returns false.
+func (c *Client) replace(old, next *conn) bool {
+	replaced := c.current.CompareAndSwap(old, next)
+	if !replaced {
+		next.close()
+	}
+	return replaced
+}
+
+// followLeader moves the client to etcd's leader until ctx is cancelled. Within one Raft term it backs off,
+// because the leader may be unreachable, or so unreliable that monitor keeps leaving it.
+func (c *Client) followLeader(ctx context.Context) {
+	var term, leader uint64
+	var interval time.Duration
+	var lastTry time.Time
+	for sleep(ctx, minLeaderInterval) {
+		old := c.current.Load()
+		header := old.header.Load()
+		if header.GetRaftTerm() != term || time.Since(lastTry) > 2*maxLeaderInterval {
+			term, leader, interval = header.GetRaftTerm(), 0, 0
+		}
+		if header.GetMemberId() == leader || time.Since(lastTry) < interval {
+			continue
+		}
+		switch next := c.findLeader(ctx, old); {
+		case next == old:
+			leader = header.GetMemberId()
+		case next != nil && c.replace(old, next):
+			leader = next.header.Load().GetMemberId()
+			c.cfg.Logger.Info("switched to etcd's leader", "endpoint", next.endpoint.name, "member", FormatID(leader))
+			sleep(ctx, drainTime)
+			old.close()
+		}
+		lastTry, interval = time.Now(), min(2*interval+minLeaderInterval, maxLeaderInterval)
+	}
+}
+
+// findLeader returns a connection to the leader, which may be current, or nil if it finds none. That
+// includes the case that etcd does not let this user ask who leads.
+func (c *Client) findLeader(ctx context.Context, current *conn) *conn {
+	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
+	defer cancel()
+	switch err := current.checkLeader(ctx); {
+	case err == nil:
+		return current
+	case !errors.Is(err, errFollower):
+		return nil
+	}
+	leader, _ := c.search(ctx, (*conn).admitLeader) // a follower works too
+	return leader
+}
+
+// An admitFunc decides whether a search accepts a new connection.
+type admitFunc func(*conn, context.Context) error
+
+// search keeps opening connections to all endpoints, and returns the first that admit accepts. It fails
+// when ctx is done or all endpoints have returned permanent errors.
+func (c *Client) search(ctx context.Context, admit admitFunc) (*conn, error) {
+	var attempts sync.WaitGroup
+	defer attempts.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	results, errs := make(chan attemptResult), make([]error, len(c.endpoints))
+	began, round := time.Now(), time.After(0)
+	for {
+		select {
+		case <-round:
+			for i := range c.endpoints {
+				attempts.Go(func() { c.attempt(ctx, i, admit, results) })
+			}
+			round = time.After(min(max(time.Since(began)/8, minSearchInterval), maxSearchInterval))
+		case r := <-results:
+			if r.err == nil {
+				return r.conn, nil
+			}
+			if errs[r.endpoint] == nil || status.Code(r.err) != codes.DeadlineExceeded { // a timeout explains the least
+				errs[r.endpoint] = r.err
+			}
+			if !slices.ContainsFunc(errs, func(err error) bool { return !IsPermanent(err) }) {
+				return nil, r.err
+			}
+		case <-ctx.Done():
+			return nil, cmp.Or(cmp.Or(errs...), errLate)
+		}
+	}
+}
+
+type attemptResult struct {
+	endpoint int
+	conn     *conn // usable only if err is nil
+	err      error
+}
+
+// attempt tries one new connection to an endpoint, and closes it unless the search takes it.
+func (c *Client) attempt(ctx context.Context, endpoint int, admit admitFunc, results chan<- attemptResult) {
+	conn, err := c.open(c.endpoints[endpoint])
+	if err == nil {
+		err = admit(conn, ctx)
+	}
+	select {
+	case results <- attemptResult{endpoint, conn, err}:
+		if err == nil {
+			return
+		}
+	case <-ctx.Done():
+	}
+	if conn != nil {
+		conn.close()
+	}
+}

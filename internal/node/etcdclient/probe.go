@@ -1,0 +1,91 @@
+package etcdclient
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+)
+
+var errFollower = errors.New("the member is not etcd's leader")
+
+// probe returns nil if the member can serve this client.
+func (c *conn) probe(ctx context.Context) error {
+	want := c.client.probeValue.Load() // before the read, because the key may be created at any time
+	res, err := c.readProbeKey(ctx, c)
+	if err != nil {
+		return err
+	}
+	var value string
+	for _, kv := range res.GetKvs() {
+		value = string(kv.GetValue())
+		c.client.probeValue.CompareAndSwap(nil, &value)
+	}
+	if want != nil && value != *want {
+		return c.rejectForeign("does not have this node's log")
+	}
+	c.header.Store(res.GetHeader())
+	return nil
+}
+
+func (c *conn) readProbeKey(ctx context.Context, via grpc.ClientConnInterface) (*etcdserverpb.RangeResponse, error) {
+	ctx, cancel := context.WithTimeout(clientv3.WithRequireLeader(ctx), attemptTimeout)
+	defer cancel()
+	return etcdserverpb.NewKVClient(via).Range(ctx, &etcdserverpb.RangeRequest{Key: []byte(c.client.cfg.ProbeKey)})
+}
+
+// admit probes a new connection. Other connections to the endpoint may have to wait for its login, so it
+// logs in only after the member has responded to a read without a token.
+func (c *conn) admit(ctx context.Context) error {
+	if c.client.cfg.Username != "" {
+		if _, err := c.readProbeKey(ctx, c.grpc); err != nil && !IsPermanent(err) && !rejectsToken(err.Error()) {
+			return err
+		}
+	}
+	return c.probe(ctx)
+}
+
+// admitReplacement probes a new connection twice. When all of etcd resumes after a stall, the delay lets
+// the current member respond first.
+func (c *conn) admitReplacement(ctx context.Context) error {
+	if err := c.admit(ctx); err != nil {
+		return err
+	}
+	sleep(ctx, retryInterval)
+	return c.probe(ctx)
+}
+
+// admitLeader accepts a new connection only if it leads to a leader that responds promptly.
+func (c *conn) admitLeader(ctx context.Context) error {
+	if err := c.admit(ctx); err != nil {
+		return err
+	}
+	if err := c.checkLeader(ctx); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, minPatience)
+	defer cancel()
+	return c.probe(ctx)
+}
+
+// checkLeader returns nil if the member considers itself the leader, and errFollower if it does not.
+func (c *conn) checkLeader(ctx context.Context) error {
+	res, err := etcdserverpb.NewMaintenanceClient(c).Status(ctx, &etcdserverpb.StatusRequest{})
+	if err == nil && res.GetLeader() != res.GetHeader().GetMemberId() {
+		return errFollower
+	}
+	return err
+}
+
+// sleep reports whether d elapsed before ctx was cancelled.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
