@@ -201,7 +201,7 @@ compat: clients/typescript/node_modules ## check that the data, API, commands, n
 # The first seed of sim, cluster-sim and jepsen. The default is random.
 SEED ?=
 
-# The engine of jepsen: raft, etcd (embedded in the nodes) or etcd-external.
+# The engine of cluster-sim and jepsen: raft, etcd (embedded in the nodes) or etcd-external.
 ENGINE ?= raft
 
 # A case for cluster-sim to repeat, such as CASE='seed=7 steps=0-3'.
@@ -223,7 +223,7 @@ sim: ## simulate the core under faults, for at least SEEDS=10000 runs and SIMTIM
 	$(GO) run ./test/sim -seeds $(SEEDS) -duration $(SIMTIME)s $(SEEDFLAG)
 
 cluster-sim: ## run real nodes and clients under faults in virtual time for a minute; CASE repeats a failure
-	$(GO) run ./test/cluster-sim $(SEEDFLAG) $(if $(CASE),-case '$(CASE)') $(CLUSTERFLAGS)
+	$(GO) run ./test/cluster-sim -engine $(ENGINE) $(SEEDFLAG) $(if $(CASE),-case '$(CASE)') $(CLUSTERFLAGS)
 
 jepsen: ## run a cluster under faults for two minutes and check the history; ENGINE=raft, etcd or etcd-external
 	$(GO) run ./test/jepsen-lite -engine $(ENGINE) $(SEEDFLAG) $(JEPSENFLAGS)

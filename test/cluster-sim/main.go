@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -28,6 +29,7 @@ const (
 )
 
 type settings struct {
+	engine           trial.Engine
 	seed             uint64
 	duration, shrink time.Duration
 	steps, repeat    int
@@ -38,6 +40,10 @@ type settings struct {
 
 func main() {
 	var s settings
+	flag.Func("engine", "the `engine`: raft (the default), etcd or etcd-external", func(name string) (err error) {
+		s.engine, err = trial.ParseEngine(name)
+		return err
+	})
 	flag.Uint64Var(&s.seed, "seed", 0, "the first seed (default: a random one)")
 	flag.DurationVar(&s.duration, "duration", time.Minute, "search at least this long")
 	flag.IntVar(&s.steps, "steps", 0, "search for at least this many fault steps")
@@ -67,6 +73,7 @@ func run(ctx context.Context, s settings, out io.Writer) error {
 	if err != nil && s.only != "" {
 		return err
 	}
+	only.Engine = cmp.Or(only.Engine, s.engine)
 	root, err := overlay.Root(ctx)
 	if err != nil {
 		return err
@@ -77,7 +84,7 @@ func run(ctx context.Context, s settings, out io.Writer) error {
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
 	fmt.Fprintln(out, "Building the simulation, which takes minutes the first time.")
-	program, err := build(ctx, root, dir, s)
+	program, err := search.Build(ctx, root, dir, search.BuildOptions{Etcd: only.Engine != trial.Raft, Plain: s.plain, Cover: s.cover != ""})
 	if err != nil {
 		return err
 	}
@@ -93,15 +100,6 @@ func run(ctx context.Context, s settings, out io.Writer) error {
 	return err
 }
 
-func build(ctx context.Context, root, dir string, s settings) (search.Program, error) {
-	if s.cover == "" {
-		return search.Build(ctx, root, dir, nil, s.plain)
-	}
-	program, err := search.Build(ctx, root, dir, nil, s.plain, search.CoverFlag())
-	program.Coverage = new(search.Coverage)
-	return program, err
-}
-
 func searchSeeds(ctx context.Context, root string, program search.Program, s settings, out io.Writer) error {
 	features, err := search.FindFeatures(root)
 	if err != nil {
@@ -114,7 +112,7 @@ func searchSeeds(ctx context.Context, root string, program search.Program, s set
 	var totals search.Totals
 	began, reported := time.Now(), time.Now()
 	first := trial.New(s.seed, trial.DefaultSteps)
-	first.Only = s.workload
+	first.Engine, first.Only = s.engine, s.workload
 	if s.with != "" {
 		first.With = strings.Split(s.with, ",")
 	}

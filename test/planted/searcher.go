@@ -61,7 +61,7 @@ func (r *runner) buildWorld(ctx context.Context) (search.Program, error) {
 	if err != nil {
 		return search.Program{}, fmt.Errorf("make directory: %w", err)
 	}
-	world, err := search.Build(ctx, r.root, dir, r.edits, false)
+	world, err := search.Build(ctx, r.root, dir, search.BuildOptions{Edits: r.edits})
 	if err == nil {
 		r.programs[clusterSimulation] = world.Path
 	}

@@ -21,8 +21,8 @@ func coveredPatterns() []string {
 	return []string{"client", "internal/server/...", "internal/core/..."}
 }
 
-// CoverFlag returns the flag for [Build] that a program needs in order to measure coverage.
-func CoverFlag() string { return "-coverpkg=" + module + strings.Join(coveredPatterns(), ","+module) }
+// coverFlag returns the build flag that a program needs in order to measure coverage.
+func coverFlag() string { return "-coverpkg=" + module + strings.Join(coveredPatterns(), ","+module) }
 
 // Coverage is the combined statement coverage of several runs. The zero value is ready to use, and the methods are
 // safe for concurrent use.

@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"coordd.dev/test/cluster-sim/etcdhook/patch"
 	"coordd.dev/test/cluster-sim/seeded"
 	"coordd.dev/test/cluster-sim/trial"
 	"coordd.dev/test/overlay"
@@ -28,15 +29,37 @@ type Program struct {
 	Path string
 	Env  []string // added to the environment of each run
 
-	// Coverage, if not nil, collects the coverage of the runs that pass. The program must be built with CoverFlag.
+	// Coverage, if not nil, collects the coverage of the runs that pass.
 	Coverage *Coverage
 }
 
-// Build builds the world of the checkout at root into dir, with edits to the checkout. With plain, Go's runtime
-// has no overlay, and runs cannot be repeated. The flags are passed to the go command.
-func Build(ctx context.Context, root, dir string, edits []overlay.Edit, plain bool, flags ...string) (Program, error) {
-	tags, args := "noetcd", append([]string{"test", "-c", "-vet=off", "-ldflags=-w"}, flags...)
-	if !plain {
+// BuildOptions select a variant of the program.
+type BuildOptions struct {
+	Edits []overlay.Edit // to the checkout
+	Etcd  bool           // include the etcd engines
+	Plain bool           // omit the overlay of Go's runtime, so that runs cannot be repeated
+	Cover bool           // measure statement coverage
+}
+
+// Build builds the world of the checkout at root into dir.
+func Build(ctx context.Context, root, dir string, o BuildOptions) (Program, error) {
+	p := Program{Path: filepath.Join(dir, "world")}
+	tags, edits, env := "noetcd", o.Edits, os.Environ()
+	args := []string{"test", "-c", "-trimpath", "-vet=off", "-ldflags=-w"}
+	if o.Cover {
+		p.Coverage, args = new(Coverage), append(args, coverFlag())
+	}
+	if o.Etcd {
+		if o.Plain {
+			return p, errors.New("the etcd engines need the overlay of Go's runtime; omit -plain")
+		}
+		work, err := patch.Workspace(ctx, root, dir)
+		if err != nil {
+			return p, err
+		}
+		tags, env = patch.Tag, append(env, "GOWORK="+work)
+	}
+	if !o.Plain {
 		runtime, err := runtimeEdits(ctx, root)
 		if err != nil {
 			return Program{}, err
@@ -49,9 +72,8 @@ func Build(ctx context.Context, root, dir string, edits []overlay.Edit, plain bo
 	if err != nil {
 		return Program{}, fmt.Errorf("%w; update test/cluster-sim/seeded/edits.go for this version of Go, or use -plain", err)
 	}
-	p := Program{Path: filepath.Join(dir, "world")}
 	build := exec.CommandContext(ctx, "go", append(args, "-tags", tags, "-overlay", list, "-o", p.Path, "./test/cluster-sim/world")...)
-	build.Dir = root
+	build.Dir, build.Env = root, env
 	out, err := build.CombinedOutput()
 	switch {
 	case err != nil && bytes.Contains(out, []byte("GOMODCACHE")):

@@ -130,7 +130,9 @@ func (p Program) firstFailure(ctx context.Context, cases iter.Seq[trial.Case], c
 func variants(r *Run, schedules uint64) iter.Seq[trial.Case] {
 	var cases []trial.Case
 	add := func(steps []int, without ...string) {
-		cases = append(cases, trial.Case{Seed: r.Case.Seed, Steps: steps, Only: r.Case.Only, With: r.Case.With, Without: slices.Concat(r.Case.Without, without)})
+		c := r.Case
+		c.Steps, c.Without = steps, slices.Concat(c.Without, without)
+		cases = append(cases, c)
 	}
 	steps := r.Taken
 	for n := 0; n < len(steps); n = max(n+1, n*3/2) {

@@ -24,3 +24,6 @@ func (*Process) Pause() {}
 
 // Resume ends a pause.
 func (*Process) Resume() {}
+
+// Current returns the process of the calling goroutine, or nil.
+func Current() *Process { return nil }

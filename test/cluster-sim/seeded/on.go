@@ -15,3 +15,6 @@ func SetStalls(s Stalls) { runtime.SeededStalls(int64(s.Interval), int64(s.Longe
 
 // A Process is a group of goroutines; see off.go.
 type Process = runtime.SeededProcess
+
+// Current returns the process of the calling goroutine; see off.go.
+func Current() *Process { return runtime.SeededCurrentProcess() }

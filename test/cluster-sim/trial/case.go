@@ -11,8 +11,31 @@ import (
 // DefaultSteps is the number of steps in a case that names none.
 const DefaultSteps = 300
 
+// An Engine stores the cluster's log. The zero value is Raft.
+type Engine string
+
+// The engines.
+const (
+	Raft         Engine = ""
+	EmbeddedEtcd Engine = "etcd"
+	ExternalEtcd Engine = "etcd-external"
+)
+
+// ParseEngine returns the engine with the given name.
+func ParseEngine(name string) (Engine, error) {
+	switch e := Engine(name); e {
+	case "raft":
+		return Raft, nil
+	case EmbeddedEtcd, ExternalEtcd:
+		return e, nil
+	default:
+		return Raft, errors.New("the engines are raft, etcd and etcd-external")
+	}
+}
+
 // A Case describes one run. Its text, such as "seed=7 steps=0-3,17 without=mutex schedule=2", repeats the run.
 type Case struct {
+	Engine   Engine
 	Seed     uint64   // chooses the settings, the workloads and the steps
 	Steps    []int    // the numbers of the steps that are taken, in rising order
 	Only     string   // a workload that runs in place of those of the seed
@@ -33,6 +56,9 @@ func New(seed uint64, n int) Case {
 // String returns the text that Parse reads.
 func (c Case) String() string {
 	text := fmt.Sprintf("seed=%d", c.Seed)
+	if c.Engine != Raft {
+		text += " engine=" + string(c.Engine)
+	}
 	if !slices.Equal(c.Steps, New(0, DefaultSteps).Steps) {
 		text += " steps=" + formatRanges(c.Steps)
 	}
@@ -61,6 +87,8 @@ func Parse(text string) (c Case, err error) {
 		switch name, value, _ := strings.Cut(field, "="); name {
 		case "seed":
 			c.Seed, err = strconv.ParseUint(value, 10, 64)
+		case "engine":
+			c.Engine, err = ParseEngine(value)
 		case "schedule":
 			c.Schedule, err = strconv.ParseUint(value, 10, 64)
 		case "steps":
@@ -72,7 +100,7 @@ func Parse(text string) (c Case, err error) {
 		case "with":
 			c.With = strings.Split(value, ",")
 		default:
-			err = errors.New("the fields of a case are seed, steps, only, without, with and schedule")
+			err = errors.New("the fields of a case are seed, engine, steps, only, without, with and schedule")
 		}
 		if err != nil {
 			return c, fmt.Errorf("case %q: %s: %w", text, field, err)

@@ -35,8 +35,7 @@ type clientProcess struct {
 
 // serveRegister starts the store that the workloads with fencing tokens use. No fault affects it.
 func (w *world) serveRegister() (stop func()) {
-	l, err := w.network.Listen(registerAddress)
-	w.must(err)
+	l := w.listen(registerAddress)
 	s := &http.Server{Handler: load.NewRegister()}
 	w.running.Go(func() { _ = s.Serve(l) }) // until Close
 	return func() { _ = s.Close() }

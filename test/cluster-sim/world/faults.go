@@ -4,10 +4,12 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"testing/synctest"
 	"time"
 
 	"coordd.dev/test/cluster-sim/seeded"
+	"coordd.dev/test/cluster-sim/trial"
 )
 
 // A fault is something that a step can do.
@@ -26,8 +28,9 @@ type effect struct {
 	undo func() // nil if the fault does not last
 }
 
-func faults() []fault {
-	return []fault{
+// faults returns the faults of an engine. etcd uses real files, so its disk faults are left to jepsen-lite.
+func faults(e trial.Engine) []fault {
+	all := []fault{
 		{"isolate", 3, false, (*world).isolate},
 		{"depose", 2, false, (*world).depose},
 		{"split", 2, false, (*world).split},
@@ -53,6 +56,10 @@ func faults() []fault {
 		{"pause client", 1, false, (*world).pauseClient},
 		{"kill client", 1, false, (*world).replaceClient},
 	}
+	if e == trial.Raft {
+		return all
+	}
+	return append(slices.DeleteFunc(all, func(f fault) bool { return strings.HasSuffix(f.name, " disk") }), etcdFaults(e)...)
 }
 
 // A link is the way of data from one host to another.
@@ -89,9 +96,9 @@ func (w *world) markBroken(links []link) (undo func()) {
 	}
 }
 
-// everybody returns all hosts that run a node or a current client.
+// everybody returns all hosts that run a node, an etcd member or a current client.
 func (w *world) everybody() []string {
-	hosts := append(slices.Clone(w.hosts), w.operator.host)
+	hosts := append(slices.Concat(w.hosts, w.etcdHosts), w.operator.host)
 	for _, c := range w.clients {
 		hosts = append(hosts, c.host)
 	}
@@ -105,7 +112,7 @@ func (w *world) isolate(s *step, at *server) effect {
 	if s.rand.IntN(2) == 0 {
 		return effect{at.host + " is cut off from the other nodes", w.cut(between(at.host, w.hosts))}
 	}
-	return effect{at.host + " is cut off from nodes and clients", w.cut(between(at.host, w.everybody()))}
+	return effect{at.host + " is cut off from all hosts", w.cut(between(at.host, w.everybody()))}
 }
 
 // depose cuts off the next node that writes entries, which is mostly the leader. No other step follows until the
@@ -118,7 +125,7 @@ func (w *world) depose(s *step, _ *server) effect {
 	if !s.alone {
 		s.alone, s.lasts = true, logUniform(s.rand, 500*time.Millisecond, time.Second)
 	}
-	return effect{at.host + " is cut off from the other nodes while it writes", w.cut(between(at.host, w.hosts))}
+	return effect{at.host + " is cut off from the other nodes while it writes", w.cut(between(at.host, slices.Concat(w.hosts, w.etcdHosts)))}
 }
 
 func (w *world) split(s *step, at *server) effect {

@@ -233,18 +233,21 @@ func (l *ledger) applied(d *disk, index uint64, content raftstore.Entry, state u
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.note(index)
-	e := l.commit(d, position{index, content.Term})
-	if e == nil {
-		return
+	if e := l.commit(d, position{index, content.Term}); e != nil {
+		l.checkState(d, e, content, state)
 	}
+}
+
+// checkState compares a node's state after a committed entry with that of the shadow.
+func (l *ledger) checkState(d *disk, e *entry, content raftstore.Entry, state uint64) {
 	if l.shadow == nil {
 		l.shadow = &shadow{l.record, machine.New()}
 	}
 	if e.state == 0 {
-		e.state = l.shadow.apply(index, content)
+		e.state = l.shadow.apply(e.index, content)
 	}
 	if e.state != state {
-		l.failf(equalStates, "The state of %s after entry %d differs from the state that the log produces.", d.host, index)
+		l.failf(equalStates, "The state of %s after entry %d differs from the state that the log produces.", d.host, e.index)
 	}
 }
 
@@ -337,9 +340,9 @@ func isMajority(members []raft.Server, counts func(raft.Server) bool) bool {
 	return lead > 0
 }
 
-// configurations returns the committed members, and then all later configurations that may still be committed.
+// storedConfigurations returns the committed members, and then all later configurations that may still be committed.
 // It returns none before the first commit.
-func (l *ledger) configurations() (all [][]raft.Server) {
+func (l *ledger) storedConfigurations() (all [][]raft.Server) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.committed) == 0 {

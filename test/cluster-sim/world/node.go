@@ -5,10 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"math/rand/v2"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -20,6 +18,7 @@ import (
 	"coordd.dev/internal/server/capacity"
 	"coordd.dev/internal/server/keys"
 	"coordd.dev/internal/server/replica"
+	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/hraft"
 )
 
@@ -52,9 +51,11 @@ type server struct {
 type nodeProcess struct {
 	process
 	server *server // only for the driver
+	older  bool    // see olderMachine
 
-	stores  atomic.Pointer[stores]
-	engine  atomic.Pointer[hraft.Engine]
+	disk    atomic.Pointer[disk]   // identifies the node in the ledger
+	stores  atomic.Pointer[stores] // nil with etcd
+	engine  atomic.Pointer[openEngine]
 	replica atomic.Pointer[replica.Replica]
 
 	diskDelay atomic.Int64 // added to each write, on average, in nanoseconds
@@ -67,6 +68,8 @@ type nodeProcess struct {
 	badData    bool
 	exitStatus error // set before the process is sent to world.exits
 }
+
+type openEngine struct{ raftstore.Engine }
 
 // An identity has the fields of node.json that the simulation reads.
 type identity struct {
@@ -82,49 +85,27 @@ func readIdentity(dir string) (id identity) {
 	return id
 }
 
-// moveData gives a server a new directory with a copy of its data, or with none. A killed process still locks the
-// old directory, and may write to it.
-func (w *world) moveData(s *server, keep bool) {
-	old := s.dir
-	w.directories++
-	s.dir = filepath.Join(w.dir, fmt.Sprint(w.directories))
-	err := os.Mkdir(s.dir, 0o700)
-	if data, missing := os.ReadFile(filepath.Join(old, identityFile)); keep && !errors.Is(missing, fs.ErrNotExist) {
-		err = errors.Join(err, missing, os.WriteFile(filepath.Join(s.dir, identityFile), data, 0o600))
-	}
-	if _, missing := os.Stat(filepath.Join(old, "raft")); keep && missing == nil {
-		err = errors.Join(err, os.Mkdir(filepath.Join(s.dir, "raft"), 0o700))
-	}
-	w.must(err)
-}
-
 // startNode starts a process on a server.
 func (w *world) startNode(s *server) {
 	p := &nodeProcess{process: process{host: s.host}, server: s, badData: s.damaged}
 	s.process, s.damaged = p, false
 	restored := w.operator.restores.Load() > 0
-	older := w.plan.oldVersion && !restored
+	p.older = w.plan.oldVersion && !restored
 	cfg := node.Config{
-		Name: s.host, DataDir: s.dir, Engine: node.EngineRaft, Version: "simulated", Join: s.join, BootstrapExpect: s.expect,
+		Name: s.host, DataDir: s.dir, Version: "simulated", Join: s.join, BootstrapExpect: s.expect,
 		ListenClient: s.host + clientPort, ListenPeer: s.host + peerPort, ListenAdmin: s.host + adminPort, ListenRedis: s.host + redisPort,
 		SnapshotEntries: w.plan.snapshotEntries, SnapshotInterval: w.plan.snapshotInterval,
-		Redis: keys.Options{Queue: w.plan.redisQueue}, NoConsole: true, AwaitRestore: restored, ManualUpgrade: older,
+		Redis: keys.Options{Queue: w.plan.redisQueue}, NoConsole: true, AwaitRestore: restored, ManualUpgrade: p.older,
 	}
 	if w.plan.secure {
 		w.secureNode(&cfg)
 	}
-	listen := func(address string) net.Listener {
-		l, err := w.network.Listen(address)
-		w.must(err)
-		return l
-	}
 	ports := &node.Ports{
-		Client: listen(cfg.ListenClient), Peer: listen(cfg.ListenPeer), Admin: listen(cfg.ListenAdmin), Redis: listen(cfg.ListenRedis),
+		Client: w.listen(cfg.ListenClient), Peer: w.listen(cfg.ListenPeer), Admin: w.listen(cfg.ListenAdmin), Redis: w.listen(cfg.ListenRedis),
 		DialPeer: w.dialer(&p.process),
 		Limits:   s.limits,
-		OpenDisk: func(dir string, _ *slog.Logger) (*hraft.Disk, error) { return w.openDisk(p, dir) },
-		OpenRaft: func(cfg hraft.Config) (*hraft.Engine, error) { return w.openRaft(p, cfg, older) },
 	}
+	w.engine.configure(p, &cfg, ports)
 	w.notef(s.host, "starts")
 	w.spawn(&p.process, func(ctx context.Context, logger *slog.Logger) {
 		n, err := node.New(cfg, ports, logger)
@@ -138,41 +119,8 @@ func (w *world) startNode(s *server) {
 	})
 }
 
-func (w *world) openDisk(p *nodeProcess, dir string) (*hraft.Disk, error) {
-	if p.badData {
-		return nil, fmt.Errorf("simulated: %w", hraft.ErrDamaged)
-	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("open disk: %w", err)
-	}
-	s := &stores{w: w, node: p, disk: w.diskOf(readIdentity(filepath.Dir(dir)).ID, p.host)}
-	w.opening.Lock()
-	if !p.alive() {
-		w.opening.Unlock()
-		return nil, syscall.EIO // the disk belongs to the next process
-	}
-	s.Stores = s.disk.Open()
-	p.stores.Store(s)
-	w.opening.Unlock()
-	return hraft.NewDisk(s, s, s)
-}
-
-func (w *world) openRaft(p *nodeProcess, cfg hraft.Config, older bool) (*hraft.Engine, error) {
-	s := p.stores.Load()
-	r, _ := cfg.Machine.(*replica.Replica)
-	p.replica.Store(r)
-	cfg.Machine, cfg.StableStore = watchedMachine{r, s}, watchedStable{cfg.StableStore, w.ledger, s.disk}
-	if older {
-		cfg.Machine = olderMachine{watchedMachine{r, s}}
-	}
-	cfg.TrailingEntries = w.plan.trailingEntries
-	cfg.SnapshotBytes, cfg.TrailingBytes, cfg.CacheBytes = w.plan.logBytes, w.plan.logBytes/2, w.plan.logBytes/4
-	cfg.Free = func() int64 { return int64(w.seed%2) << 40 } // a tight disk, or one on which snapshots are postponed
-	cfg.Logger = w.loggerOf(&p.process)                      // the node would drop most lines
-	engine, err := hraft.Open(cfg)
-	p.engine.Store(engine)
-	return engine, err
-}
+// freeSpace returns the free space of a tight disk, or of one on which snapshots are postponed.
+func (w *world) freeSpace() int64 { return int64(w.seed%2) << 40 }
 
 // killNode ends the process of a server at once, if one runs. Without power, it cannot close its connections.
 func (w *world) killNode(s *server, power bool, r *rand.Rand) {
@@ -188,11 +136,7 @@ func (w *world) killNode(s *server, power bool, r *rand.Rand) {
 	if stores := p.stores.Load(); stores != nil {
 		stores.crash(r)
 	}
-	if power {
-		w.network.Kill(s.host)
-	} else {
-		w.network.PowerOff(s.host)
-	}
+	w.disconnect(s.host, power)
 	if !w.isFormed() {
 		w.reach(crashInFormation)
 	}

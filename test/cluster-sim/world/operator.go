@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/test/cluster-sim/trial"
 )
 
 const (
@@ -137,9 +138,8 @@ func (w *world) addMember(*step, *server) effect {
 // membership change, because the simulated operator removes only one server at a time.
 func (w *world) canSpare(s *server) bool {
 	id := raft.ServerID(readIdentity(s.dir).ID)
-	return !w.operator.changing && w.isFormed() && !slices.ContainsFunc(w.configurations(), func(members []raft.Server) bool {
-		return !isMajority(members, func(m raft.Server) bool { return m.ID != id })
-	})
+	return !w.operator.changing && w.isFormed() &&
+		(w.plan.engine == trial.ExternalEtcd || isMajorityOfAll(w.configurations(), func(m raft.Server) bool { return m.ID != id }))
 }
 
 func (w *world) removeMember(_ *step, at *server) effect {
@@ -158,7 +158,7 @@ func (w *world) loseData(s *step, at *server) effect {
 	}
 	w.killNode(at, true, s.rand)
 	w.operator.changing = true
-	if s.rand.IntN(2) == 0 {
+	if s.rand.IntN(2) == 0 && w.plan.engine == trial.Raft {
 		at.damaged = true
 		return effect{at.host + " is killed, and its data are damaged", keepDown(at)}
 	}
@@ -220,6 +220,8 @@ func (w *world) nextChange(configs [][]raft.Server) (add *coordv1.AddMemberReque
 			w.killNode(s, true, w.choices)
 			w.servers = slices.DeleteFunc(w.servers, func(other *server) bool { return other == s })
 		case s.unwanted, id.ID == "", id.Replaces != "", s.damaged, s.process != nil && s.process.badData:
+			waits = true
+		case i < 0 && w.plan.engine == trial.ExternalEtcd: // the node registers itself
 			waits = true
 		case i < 0:
 			add = &coordv1.AddMemberRequest{PeerAddress: s.host + peerPort, NodeId: id.ID}

@@ -17,6 +17,7 @@ import (
 // altogether, so that a path that is rare on average is common in some runs (Groce et al., "Swarm Testing", 2012).
 type plan struct {
 	conditions
+	engine trial.Engine
 
 	nodes      int
 	spareHosts int    // for nodes that are added or moved
@@ -48,16 +49,17 @@ type plan struct {
 
 // A step causes a fault.
 type step struct {
-	number    int
-	fault     *fault
-	ofService bool          // the fault needs the service
-	after     time.Duration // since the last step
-	trigger   event         // if it happens earlier, the step is taken then, and at the node of the event
-	leader    bool          // the step prefers the leader to other nodes
-	lasts     time.Duration
-	alone     bool       // the next step waits until the fault has ended
-	check     bool       // progress is checked after the step
-	rand      *rand.Rand // for all other choices
+	number     int
+	fault      *fault
+	ofService  bool          // the fault needs the service
+	after      time.Duration // since the last step
+	trigger    event         // if it happens earlier, the step is taken then, and at the node of the event
+	leader     bool          // the step prefers the leader to other nodes
+	lasts      time.Duration
+	alone      bool          // the next step waits until the fault has ended
+	check      bool          // progress is checked after the step
+	checkAfter time.Duration // delays that check
+	rand       *rand.Rand    // for all other choices
 }
 
 // A latency is a distribution of times with a long tail.
@@ -85,7 +87,8 @@ func newPlan(c trial.Case) (*plan, error) {
 	const ms = time.Millisecond
 	r := rand.New(rand.NewPCG(c.Seed, 0))
 	p := &plan{
-		nodes: oneOf(r, 1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5), pace: logUniform(r, 25*ms, 800*ms), keepProbe: r.IntN(4) == 0,
+		engine: c.Engine,
+		nodes:  oneOf(r, 1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5), pace: logUniform(r, 25*ms, 800*ms), keepProbe: r.IntN(4) == 0,
 		network:         latency{logUniform(r, ms/20, 3*ms), oneOf(r, 20*ms, 300*ms), oneOf(r, 0, 0, 1000, 100)},
 		disk:            latency{logUniform(r, ms/10, 10*ms), oneOf(r, 100*ms, 900*ms), oneOf(r, 0, 100, 20, 5)},
 		snapshotTime:    latency{logUniform(r, ms, 200*ms), 1500 * ms, oneOf(r, 0, 10, 3)},
@@ -108,7 +111,7 @@ func newPlan(c trial.Case) (*plan, error) {
 	if c.Only != "" {
 		p.workloads = slices.DeleteFunc(all, func(l load.Workload) bool { return l.Name != c.Only })
 	}
-	m := newMix(r)
+	m := newMix(r, faults(c.Engine))
 	if err := p.chooseEnvironment(c, &m); err != nil {
 		return nil, err
 	}
@@ -168,14 +171,14 @@ type mix struct {
 	serviceShare  float64 // share of steps that use them
 }
 
-func newMix(r *rand.Rand) mix {
+func newMix(r *rand.Rand, faults []fault) mix {
 	m := mix{
 		gap:      logUniform(r, 20*time.Millisecond, 300*time.Millisecond),
 		long:     oneOf(r, 0, 0, 0, 0.01),
 		checked:  oneOf(r, 0.02, 0.05, 0.05, 0.2),
 		triggers: make([]event, 4),
 	}
-	m.faults = someFaults(r, faults(), oneOf(r, 0.1, 0.25, 0.5))
+	m.faults = someFaults(r, faults, oneOf(r, 0.1, 0.25, 0.5))
 	for e := eventWrite; e <= eventLast; e++ {
 		m.triggers = append(m.triggers, slices.Repeat([]event{e}, oneOf(r, 0, 0, 1, 3))...)
 	}

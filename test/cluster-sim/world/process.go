@@ -66,15 +66,35 @@ func (w *world) dialer(p *process) dialFunc {
 				return nil, &net.OpError{Op: "dial", Net: "mem", Err: ctx.Err()}
 			}
 		}
-		if !p.alive() {
-			return nil, net.ErrClosed
-		}
-		conn, err := w.network.Dial(ctx, p.host+":0", address)
-		if err == nil && !p.alive() {
-			_ = conn.Close()
-			return nil, net.ErrClosed
-		}
-		return conn, err
+		return w.connect(ctx, p, address)
+	}
+}
+
+// connect connects without the delay of the condition slow-connect.
+func (w *world) connect(ctx context.Context, p *process, address string) (net.Conn, error) {
+	if !p.alive() {
+		return nil, net.ErrClosed
+	}
+	conn, err := w.network.Dial(ctx, p.host+":0", address)
+	if err == nil && !p.alive() {
+		_ = conn.Close()
+		return nil, net.ErrClosed
+	}
+	return conn, err
+}
+
+func (w *world) listen(address string) net.Listener {
+	l, err := w.network.Listen(address)
+	w.must(err)
+	return l
+}
+
+// disconnect closes the ports and connections of a killed process. Without power, its peers are not notified.
+func (w *world) disconnect(host string, power bool) {
+	if power {
+		w.network.Kill(host)
+	} else {
+		w.network.PowerOff(host)
 	}
 }
 

@@ -14,12 +14,14 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
+	"coordd.dev/test/cluster-sim/trial"
 )
 
 // The promises of docs/reliability.md about time.
 const (
 	// recoveryLimit is how long calls may fail, and a member may lag, while a majority can talk.
-	recoveryLimit = 5 * time.Second
+	recoveryLimit         = 5 * time.Second
+	externalRecoveryLimit = 10 * time.Second // with an external etcd
 
 	// expiryLimit is how long a lock may stay held after its lease.
 	expiryLimit = 250 * time.Millisecond
@@ -37,7 +39,11 @@ func (w *world) canTalk(a, b *server) bool {
 		p := s.process
 		return p != nil && p.pauses == 0 && !p.stopping && !p.badData && w.broken[link{s.host, w.operator.host}] == 0
 	}
-	return runs(a) && runs(b) && w.broken[link{a.host, b.host}] == 0 && w.broken[link{b.host, a.host}] == 0
+	return runs(a) && runs(b) && w.linked(a.host, b.host)
+}
+
+func (w *world) linked(a, b string) bool {
+	return w.broken[link{a, b}] == 0 && w.broken[link{b, a}] == 0
 }
 
 // members returns the servers by their node ids, as far as the committed configuration has their addresses.
@@ -52,29 +58,33 @@ func (w *world) members(committed []raft.Server) map[raft.ServerID]*server {
 	return servers
 }
 
-// workingMajority returns the largest group of servers that all reach each other and are a majority, whichever
-// changes of members are still committed. Before the cluster has formed, that takes all servers.
-func (w *world) workingMajority() (best []*server) {
-	configs := w.configurations()
-	var members map[raft.ServerID]*server
-	if len(configs) > 0 {
-		members = w.members(configs[0])
-	}
-	for set := 1; set < 1<<len(w.servers); set++ {
-		var group []*server
-		for i, s := range w.servers {
-			if set>>i&1 == 1 && w.canTalk(s, s) && !slices.ContainsFunc(group, func(other *server) bool { return !w.canTalk(s, other) }) {
+// workingMajority returns the largest group of servers that all reach each other and must make progress, or nil.
+func (w *world) workingMajority() []*server {
+	return largestClique(w.servers, w.canTalk, w.engine.quorum())
+}
+
+// largestClique returns the largest sufficient group whose members all can talk to themselves and each other, or nil.
+func largestClique[T any](all []T, canTalk func(a, b T) bool, suffices func([]T) bool) (best []T) {
+	for set := 1; set < 1<<len(all); set++ {
+		var group []T
+		for i, s := range all {
+			if set>>i&1 == 1 && canTalk(s, s) && !slices.ContainsFunc(group, func(other T) bool { return !canTalk(s, other) }) {
 				group = append(group, s)
 			}
 		}
-		isShort := func(config []raft.Server) bool {
-			return !isMajority(config, func(m raft.Server) bool { return slices.Contains(group, members[m.ID]) })
-		}
-		if len(group) > len(best) && !slices.ContainsFunc(configs, isShort) && (len(configs) > 0 || len(group) == len(w.servers)) {
+		if len(group) > len(best) && suffices(group) {
 			best = group
 		}
 	}
 	return best
+}
+
+// recoveryTime returns the recovery limit for the engine and conditions of the run.
+func (w *world) recoveryTime() time.Duration {
+	if w.plan.engine == trial.ExternalEtcd {
+		return w.allow(externalRecoveryLimit)
+	}
+	return w.allow(recoveryLimit)
 }
 
 // checkProgress checks that calls succeed if a majority can talk, and that the members that reach the leader
@@ -106,7 +116,7 @@ func (w *world) checkProgress() bool {
 	ok := w.awaitRecovery(succeeded.Load)
 	cancel()
 	if err := <-ended; !ok {
-		w.failf("progress", "%s have been able to talk for %v, but calls fail: %v", hostsOf(group), w.allow(recoveryLimit), err)
+		w.failf("progress", "%s have been able to talk for %v, but calls fail: %v", hostsOf(group), w.recoveryTime(), err)
 	}
 	if c := w.probe.client; c != nil && !w.plan.keepProbe {
 		w.probe.client = nil
@@ -114,7 +124,7 @@ func (w *world) checkProgress() bool {
 	}
 	index := w.appliedByAny()
 	if !w.awaitRecovery(func() bool { return len(w.lagging(index)) == 0 }) {
-		w.failf("catching up", "%s has reached the leader for %v, but has not applied entry %d.", hostsOf(w.lagging(index)), w.allow(recoveryLimit), index)
+		w.failf("catching up", "%s has reached the leader for %v, but has not applied entry %d.", hostsOf(w.lagging(index)), w.recoveryTime(), index)
 	}
 	return true
 }
@@ -124,10 +134,11 @@ func (w *world) checkProgress() bool {
 func (w *world) awaitRecovery(done func() bool) bool {
 	for {
 		ends, configs := w.nodeEnds, w.configurations()
-		if w.await(w.remainingStall()+w.allow(recoveryLimit), done) || w.workingMajority() == nil {
+		if w.await(w.remainingStall()+w.recoveryTime(), done) || w.workingMajority() == nil {
 			return true
 		}
-		if w.nodeEnds == ends && (len(configs) == 0 || slices.Equal(configs[0], w.configurations()[0])) {
+		// With an external etcd, the members change whenever a lease expires, which is no excuse.
+		if w.nodeEnds == ends && (len(configs) == 0 || w.plan.engine == trial.ExternalEtcd || slices.Equal(configs[0], w.configurations()[0])) {
 			return false
 		}
 	}
@@ -176,7 +187,7 @@ func (w *world) lagging(index uint64) (servers []*server) {
 	committed := w.configurations()[0]
 	members := w.members(committed)
 	for _, m := range committed {
-		if s, leader := members[m.ID], members[raft.ServerID(id)]; s != nil && leader != nil && w.canTalk(s, leader) && s.applied() < index {
+		if s, leader := members[m.ID], members[raft.ServerID(id)]; s != nil && leader != nil && w.canTalk(s, leader) && w.engine.reachesLog(s) && s.applied() < index {
 			servers = append(servers, s)
 		}
 	}

@@ -54,17 +54,28 @@ const (
 	versionSwitched     situation = "the operator switches to the latest state machine version"
 	backupRestored      situation = "a backup is restored"
 	rejectedForCapacity situation = "a bulk send is rejected for capacity"
+
+	etcdSnapshotInstalled situation = "an etcd member installs a snapshot"
+	largeMessageAnswered  situation = "a message above etcd's request limit is answered"
 )
 
-func situations() []situation {
-	return []situation{
-		conflictDeleted, membersUndone, olderTermCommitted, snapshotInstalled, installRacesOwn, crashInWrite, crashInVote,
-		crashInInstall, crashInFormation, stalledDisk, fastFailover, transferDone, transferFailed,
-		memberPromoted, memberRemoved, memberReplaced, memberMoved, progressOfMajority, progressAfterMinute, expiryTimed,
+// situations returns those that can occur with an engine. With an external etcd, the promoted and removed members are etcd's.
+func situations(e trial.Engine) []situation {
+	own := map[trial.Engine][]situation{
+		trial.Raft: {
+			conflictDeleted, membersUndone, olderTermCommitted, installRacesOwn, crashInWrite, crashInVote,
+			crashInInstall, stalledDisk, fastFailover, memberReplaced, memberMoved,
+		},
+		trial.EmbeddedEtcd: {etcdSnapshotInstalled, largeMessageAnswered, memberMoved},
+		trial.ExternalEtcd: {etcdSnapshotInstalled, largeMessageAnswered},
+	}
+	return append(own[e],
+		snapshotInstalled, crashInFormation, transferDone, transferFailed,
+		memberPromoted, memberRemoved, progressOfMajority, progressAfterMinute, expiryTimed,
 		holdLost, outcomeUnknown, lateWriteRefused, updateLost, lockedLocally, requestRepeated, lateRedisRelease,
 		shardsJoined, shardsLeft, shardsRecovered, flightErrorShared, flightResultLate, flightTakenOver,
 		failedFast, versionSwitched, backupRestored, rejectedForCapacity,
-	}
+	)
 }
 
 // A record collects the trace, the situations and the first violation of a run. All goroutines use it.
@@ -84,15 +95,15 @@ type line struct {
 	attrs []slog.Attr
 }
 
-func newRecord() *record {
+func newRecord(e trial.Engine) *record {
 	r := &record{began: time.Now(), failed: make(chan struct{}), reached: map[string]int{}}
-	for _, s := range situations() {
+	for _, s := range situations(e) {
 		r.reached[string(s)] = 0
 	}
 	for _, d := range drills() {
 		r.reached["drill: "+d.name] = 0
 	}
-	for _, f := range slices.Concat(faults(), serviceFaults()) {
+	for _, f := range slices.Concat(faults(e), serviceFaults()) {
 		r.reached["fault: "+f.name] = 0
 	}
 	for _, l := range contract.Workloads() {

@@ -68,7 +68,7 @@ func Run(t *testing.T, c trial.Case, dir string, report func(trial.Result)) {
 
 func newWorld(p *plan, seed uint64, schedule *rand.Rand, dir string) *world {
 	w := &world{
-		ledger: &ledger{record: newRecord(), entries: map[position]*entry{}, leaders: map[uint64]*disk{}},
+		ledger: &ledger{record: newRecord(p.engine), entries: map[position]*entry{}, leaders: map[uint64]*disk{}},
 		plan:   p, seed: seed, dir: dir, network: hrafttest.NewNetwork(),
 		exits: make(chan *nodeProcess, 100), events: make(chan announcement),
 		timeRand: rand.New(rand.NewPCG(schedule.Uint64(), 0)), choices: rand.New(rand.NewPCG(schedule.Uint64(), 0)),
@@ -80,6 +80,12 @@ func newWorld(p *plan, seed uint64, schedule *rand.Rand, dir string) *world {
 	}
 	if p.secure {
 		w.createCredentials()
+	}
+	w.engine = raftEngine{replicated{w}}
+	if p.engine != trial.Raft {
+		var err error
+		w.engine, err = w.newEtcdEngine()
+		w.must(err)
 	}
 	// Many events have the same virtual time. The checkers need their order.
 	var last atomic.Int64
@@ -97,6 +103,7 @@ func newWorld(p *plan, seed uint64, schedule *rand.Rand, dir string) *world {
 // run forms the cluster, takes the steps, and lets the cluster recover.
 func (w *world) run() {
 	w.setCalm(false)
+	w.engine.supervise()
 	w.formCluster()
 	if len(w.plan.workloads) > 0 {
 		for _, delegation := range w.plan.delegation {
@@ -118,7 +125,9 @@ func (w *world) run() {
 	w.pass(time.Second, 0)
 	w.endFaults(func(*activeFault) bool { return true })
 	w.setCalm(true)
-	if !w.await(w.allow(changeLimit), func() bool { return len(w.workingMajority()) == len(w.servers) && !w.operator.changing }) {
+	if !w.await(w.allow(changeLimit), func() bool {
+		return len(w.workingMajority()) == len(w.servers) && !w.operator.changing && w.engine.supervise()
+	}) {
 		w.failf("changes of members end", "%v after the last fault, the servers are %s, and the members %v.", w.allow(changeLimit), hostsOf(w.servers), w.configurations())
 	}
 	if w.plan.service {
@@ -158,6 +167,7 @@ func (w *world) stop() {
 	for _, s := range w.servers {
 		w.killNode(s, true, w.choices)
 	}
+	w.engine.stop()
 	time.Sleep(5 * time.Minute)
 	stacks := make([]byte, 1<<20)
 	goroutines := strings.Split(string(stacks[:runtime.Stack(stacks, true)]), "\n\n")[1:] // without this one

@@ -1,7 +1,6 @@
 package world
 
 import (
-	"fmt"
 	"io"
 	"math/rand/v2"
 	"sync"
@@ -11,8 +10,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"coordd.dev/internal/server/replica"
-	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/hraft/hrafttest"
 )
 
@@ -209,32 +206,4 @@ func (s watchedStable) SetUint64(key []byte, value uint64) error {
 		s.setTerm(s.disk, value)
 	}
 	return s.StableStore.SetUint64(key, value)
-}
-
-// A watchedMachine tells the ledger what a node applies.
-type watchedMachine struct {
-	*replica.Replica
-	stores *stores
-}
-
-// Apply implements raftstore.Machine.
-func (m watchedMachine) Apply(index uint64, e raftstore.Entry) ([]any, error) {
-	results, err := m.Replica.Apply(index, e)
-	if s := m.stores; err == nil && s.node.alive() {
-		s.w.applied(s.disk, index, e, m.Hash().Hash)
-	}
-	return results, err
-}
-
-// Restore implements raftstore.Machine.
-func (m watchedMachine) Restore(r io.Reader) error {
-	before := m.Index()
-	if err := m.Replica.Restore(r); err != nil {
-		return fmt.Errorf("restore: %w", err)
-	}
-	if s := m.stores; s.node.alive() {
-		s.restored.Store(m.Index())
-		s.w.restored(s.disk, before, m.Index(), m.Hash().Hash)
-	}
-	return nil
 }

@@ -19,12 +19,14 @@ const pollInterval = 20 * time.Millisecond
 // ends the faults, and starts processes.
 type world struct {
 	*ledger
-	plan    *plan
-	seed    uint64
-	dir     string
-	hosts   []string // on which nodes may run
-	network *hrafttest.Network
-	running sync.WaitGroup // all goroutines that the simulation starts
+	plan      *plan
+	seed      uint64
+	dir       string
+	hosts     []string // on which nodes may run
+	etcdHosts []string // of an external etcd
+	engine    engine
+	network   *hrafttest.Network
+	running   sync.WaitGroup // all goroutines that the simulation starts
 
 	exits   chan *nodeProcess // processes that have ended by themselves
 	events  chan announcement // unbuffered, so that only a driver that waits for one gets it
@@ -166,6 +168,7 @@ func (w *world) pass(d time.Duration, until event) *server {
 		w.endFaults(func(f *activeFault) bool { return !w.frozen && !time.Now().Before(f.ends) })
 		w.changeMembers()
 		w.continueRestore()
+		w.engine.supervise()
 		w.superviseNodes()
 		w.superviseReplicas()
 		if !time.Now().Before(end) {
@@ -249,6 +252,8 @@ func (w *world) take(s *step) {
 	long := s.alone && e.undo != nil
 	if long {
 		w.pass(s.lasts, 0)
+	} else if s.checkAfter > 0 {
+		w.pass(s.checkAfter, 0)
 	}
 	if s.check && w.checkProgress() && long && s.lasts >= time.Minute {
 		w.reach(progressAfterMinute)
@@ -257,12 +262,19 @@ func (w *world) take(s *step) {
 
 func (w *world) chooseServer(s *step) *server {
 	at := oneOf(s.rand, w.servers...)
-	if _, leader, _ := w.state(); s.leader {
-		for _, server := range w.servers {
-			if p := server.process; p != nil && p.stores.Load() != nil && p.stores.Load().disk.id == leader {
-				return server
-			}
-		}
+	if leader := w.leader(); s.leader && leader != nil {
+		return leader
 	}
 	return at
+}
+
+// leader returns the server of the latest leader, or nil if its node is not running.
+func (w *world) leader() *server {
+	_, id, _ := w.state()
+	for _, s := range w.servers {
+		if p := s.process; p != nil && p.disk.Load() != nil && p.disk.Load().id == id {
+			return s
+		}
+	}
+	return nil
 }
