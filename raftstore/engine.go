@@ -165,8 +165,12 @@ type Stats struct {
 	SnapshotBytes int64     // size of the latest snapshot
 	SnapshotTime  time.Time // when the snapshot was taken or, with etcd, first seen by this process
 
-	EtcdLeader string // name of the etcd leader (etcd engine only)
-	EtcdQuota  int64  // etcd's storage quota in bytes (reported by etcd 3.6 and later)
+	// The remaining fields are set only by the etcd engine. Sizes are in bytes.
+	EtcdLeader string // name of the etcd leader
+	EtcdQuota  int64  // etcd's storage quota, as configured or as reported by etcd 3.6 and later
+	EtcdMember string // name of the etcd member that this node uses
+	EtcdUsed   int64  // space used by all etcd clients, including history and room for the next snapshot
+	EtcdLimit  int64  // value of EtcdUsed at which to stop appending payloads; a guess if EtcdQuota is 0
 }
 
 // A Member is a node in the cluster configuration.

@@ -118,6 +118,7 @@ func NewLog(engine Engine, cfg Config) *Log {
 	}
 	l.pendingProposes.New = func() any { return newPendingPropose() }
 	p := &proposer{log: l, engine: engine, cfg: l.cfg}
+	p.throttle.pacer, _ = engine.(Pacer)
 	go func() {
 		defer close(l.done)
 		p.run(ctx)

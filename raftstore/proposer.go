@@ -29,6 +29,7 @@ type proposer struct {
 	calls    int       // batch size, excluding Ahead and background commands
 
 	entryWaiter chan<- error // Log.entryWaiter for the entry in flight
+	throttle    throttle
 }
 
 // run proposes entries whenever this node is the leader. It returns when ctx is cancelled.
@@ -88,6 +89,8 @@ func (p *proposer) lead(ctx context.Context, state State, changed <-chan struct{
 			case <-p.log.wake:
 			case <-gather.C:
 				expected = 0
+			case <-p.throttle.ready:
+				p.throttle.ready = nil
 			case <-changed:
 			case <-ctx.Done():
 				return nil
@@ -126,6 +129,9 @@ func (p *proposer) fillBatch(atLeast int) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	waiting := l.queue.len()
+	if p.throttle.delays() {
+		waiting, atLeast = 0, 0
+	}
 	if l.phase == phaseClosed || waiting < atLeast || waiting+l.ahead.len() == 0 && !l.tickRequested {
 		l.asleep, l.wakeAt = true, atLeast
 		return false
@@ -133,10 +139,11 @@ func (p *proposer) fillBatch(atLeast int) bool {
 	l.tickRequested, l.asleep = false, false
 	p.entryWaiter, l.entryWaiter = l.entryWaiter, nil
 	p.batch = l.ahead.take(p.batch, 0, p.cfg.MaxEntryBytes)
-	if l.ahead.len() == 0 {
-		p.batch = l.queue.take(p.batch, p.cfg.MaxEntryBytes)
+	ahead := len(p.batch)
+	if l.ahead.len() == 0 && waiting > 0 {
+		p.batch = p.throttle.take(&l.queue, p.batch, p.cfg.MaxEntryBytes)
 	}
-	p.calls = waiting - l.queue.len()
+	p.calls = len(p.batch) - ahead
 	p.batch = append(p.batch, l.background.take(nil, 0, 0)...) // at most one
 	return true
 }

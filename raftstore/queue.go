@@ -150,6 +150,12 @@ func (f *fairQueue) addTurn(q *sourceQueue) {
 	f.rotation = append(f.rotation, q)
 }
 
+// nextLoad returns the load of the command whose turn it is. The queue must not be empty.
+func (f *fairQueue) nextLoad() int {
+	q := f.rotation[f.head]
+	return q.commands[q.head].load()
+}
+
 // take fills the batch round-robin, moving one quantum of commands from each source per turn. It stops
 // before the batch would exceed the byte limit. An empty batch always accepts one command, regardless
 // of its size.
@@ -160,7 +166,7 @@ func (f *fairQueue) take(batch []command, limit int) []command {
 	}
 	for f.count > 0 {
 		q := f.rotation[f.head]
-		first := q.commands[q.queue.head].load() // may be larger than a quantum
+		first := f.nextLoad() // may be larger than a quantum
 		before := len(batch)
 		if before > 0 && size+first > limit {
 			break

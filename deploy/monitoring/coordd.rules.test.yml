@@ -399,6 +399,36 @@ tests:
               description: 'Once the maps limit is reached, calls that increase usage are rejected. Run "coordctl usage" to see usage per client and a suggested cleanup command.'
               runbook: 'docs/monitoring.md#coorddquotahigh'
 
+  - name: CoorddEtcdSpaceLow
+    interval: 1m
+    input_series:
+      - {series: 'coord_quota_used{job="coordd", cluster="prod", instance="n1:7602", client="cluster", resource="etcd_database_bytes"}', values: '80x20'}
+      - {series: 'coord_quota_limit{job="coordd", cluster="prod", instance="n1:7602", client="cluster", resource="etcd_database_bytes"}', values: '100x20'}
+      - {series: 'up{job="coordd", cluster="prod", instance="n1:7602"}', values: '1x20'}
+      - {series: 'coord_quota_used{job="coordd", cluster="unnamed", instance="n1:7602", client="cluster", resource="etcd_database_bytes"}', values: '80x20'}
+      - {series: 'coord_quota_limit{job="coordd", cluster="unnamed", instance="n1:7602", client="cluster", resource="etcd_database_bytes"}', values: '100x20'}
+      - {series: 'up{job="coordd", cluster="unnamed", instance="n1:7602"}', values: '1x20'}
+      - {series: 'coord_quota_used{job="coordd", cluster="below", instance="n1:7602", client="cluster", resource="etcd_database_bytes"}', values: '79x20'}
+      - {series: 'coord_quota_limit{job="coordd", cluster="below", instance="n1:7602", client="cluster", resource="etcd_database_bytes"}', values: '100x20'}
+      - {series: 'up{job="coordd", cluster="below", instance="n1:7602"}', values: '1x20'}
+      - {series: 'coord_etcd_member{job="coordd", cluster="prod", instance="n1:7602", member="e2"}', values: '1x20'}
+    alert_rule_test:
+      - {alertname: CoorddEtcdSpaceLow, eval_time: 0m, exp_alerts: []}
+      - {alertname: CoorddQuotaHigh, eval_time: 10m, exp_alerts: []}
+      - alertname: CoorddEtcdSpaceLow
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {cluster: prod, member: e2, job: coordd, severity: warning}
+            exp_annotations:
+              summary: 'coordd cluster prod: etcd member e2 is at 80% of the size that coordd allows'
+              description: 'At 100%, channel elements and map values are rejected until etcd compacts its history. Run "coordctl status" to see the sizes.'
+              runbook: 'docs/monitoring.md#coorddetcdspacelow'
+          - exp_labels: {cluster: unnamed, job: coordd, severity: warning}
+            exp_annotations:
+              summary: 'coordd cluster unnamed: etcd is at 80% of the size that coordd allows'
+              description: 'At 100%, channel elements and map values are rejected until etcd compacts its history. Run "coordctl status" to see the sizes.'
+              runbook: 'docs/monitoring.md#coorddetcdspacelow'
+
   - name: CoorddCapacityLow
     interval: 1m
     input_series:

@@ -160,8 +160,18 @@ groups:
           description: 'At 100%, new channel elements and map values are rejected. Run "coordctl usage" to see which node is affected and what to clean up.'
           runbook: docs/monitoring.md#coorddcapacitylow
 
+      # A node reports no member if etcd does not let it list the members.
+      - alert: CoorddEtcdSpaceLow
+        expr: max by (job, cluster, member) (coord_quota_used{resource="etcd_database_bytes"} / coord_quota_limit * on (job, cluster, instance) group_left (member) (coord_etcd_member or on (job, cluster, instance) up)) >= 0.8
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }}: etcd{{ with $labels.member }} member {{ . }}{{ end }} is at {{ $value | humanizePercentage }} of the size that coordd allows'
+          description: 'At 100%, channel elements and map values are rejected until etcd compacts its history. Run "coordctl status" to see the sizes.'
+          runbook: docs/monitoring.md#coorddetcdspacelow
+
       - alert: CoorddQuotaHigh
-        expr: max by (job, cluster, client, resource) (coord_quota_used{resource!~"(memory|disk|etcd)_bytes"} / coord_quota_limit) >= 0.8
+        expr: max by (job, cluster, client, resource) (coord_quota_used{resource!~"(memory|disk|etcd|etcd_database)_bytes"} / coord_quota_limit) >= 0.8
         for: 5m
         labels: {severity: warning}
         annotations:

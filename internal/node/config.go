@@ -84,7 +84,7 @@ type EtcdConfig struct {
 	Endpoints  []string // of an external etcd; empty: each node runs a member of the cluster's own etcd
 	Prefix     string
 	Compact    bool
-	QuotaBytes int64 // of the cluster's own etcd; 0: its default
+	QuotaBytes int64 // sets an embedded etcd's quota, or declares an external one's; 0: the default
 
 	Username, PasswordFile           string
 	CertFile, KeyFile, TrustedCAFile string

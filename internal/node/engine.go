@@ -22,7 +22,6 @@ const logIndexInterval = 10 * time.Second
 // close it after the engine. Both are nil after an error, and if ctx ends first.
 func (n *Node) openEngine(ctx context.Context) (engine raftstore.Engine, storage io.Closer, err error) {
 	if n.cfg.Engine == EngineEtcd {
-		n.storageLimits = n.etcdLimits
 		engine, storage, err = n.openEtcd(ctx)
 	} else {
 		engine, storage, err = n.openRaft(ctx)

@@ -3,8 +3,10 @@
 package node
 
 import (
+	"cmp"
 	"context"
 
+	"coordd.dev/internal/server/capacity"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/etcdlog"
 )
@@ -15,15 +17,40 @@ type etcdPorts struct {
 	OpenEtcdLog func(etcdlog.Config) (*etcdlog.Engine, error)
 }
 
-// openEtcdLog adds the settings that embedded and external etcd share to cfg, and opens the engine.
+// openEtcdLog adds the settings that embedded and external etcd share to cfg, opens the engine, and reports
+// its space to the capacity guard.
 func (n *Node) openEtcdLog(cfg etcdlog.Config) (*etcdlog.Engine, error) {
 	cfg.Self = raftstore.Member{ID: n.identity.NodeID(), Address: n.peerAddress, Voter: true}
-	cfg.Prefix, cfg.SnapshotEntries = n.cfg.Etcd.Prefix, n.cfg.SnapshotEntries
+	cfg.Prefix, cfg.Quota, cfg.SnapshotEntries = n.cfg.Etcd.Prefix, n.cfg.Etcd.QuotaBytes, n.cfg.SnapshotEntries
 	cfg.Machine, cfg.Logger = n.replica, n.engineLogger
-	if n.ports.OpenEtcdLog != nil {
-		return n.ports.OpenEtcdLog(cfg)
+	open := n.ports.OpenEtcdLog
+	if open == nil {
+		open = etcdlog.Open
 	}
-	return etcdlog.Open(cfg)
+	engine, err := open(cfg)
+	if err != nil {
+		return nil, err
+	}
+	n.storageLimits = func() []capacity.Limit { return []capacity.Limit{etcdStateLimit(engine.Stats())} }
+	n.capacity.TrackDatabase(func() capacity.Usage { return etcdDatabaseUsage(engine.Stats()) })
+	return engine, nil
+}
+
+// etcdStateLimit returns how much state fits in etcd's quota. etcd needs room for two snapshots, and as much
+// again for the log and the reserves.
+func etcdStateLimit(s raftstore.Stats) capacity.Limit {
+	quota := cmp.Or(s.EtcdQuota, etcdlog.DefaultQuota)
+	l := capacity.NewLimit(capacity.Etcd, quota, max((quota-logRoom)/3, quota/4))
+	l.Assumed = s.EtcdQuota == 0
+	return l
+}
+
+// etcdDatabaseUsage returns the usage of etcd's database. Its reserve ends before the engine paces the log.
+func etcdDatabaseUsage(s raftstore.Stats) capacity.Usage {
+	quota := cmp.Or(s.EtcdQuota, etcdlog.DefaultQuota)
+	return capacity.Usage{Used: s.EtcdUsed, Limit: capacity.Limit{
+		Resource: capacity.EtcdDatabase, Budget: quota, Bytes: s.EtcdLimit, Reserve: quota / 25, Assumed: s.EtcdQuota == 0,
+	}}
 }
 
 // replaceLostLeaders runs peer.Mux.ReplaceLostLeaders if the log is in an external etcd. The other engines

@@ -79,7 +79,7 @@ func (c *Config) etcdFlags(f *pflag.FlagSet) {
 	f.Var((*input.ListFlag)(&e.Endpoints), "etcd-endpoints", "`addresses` of an external etcd cluster that stores the log (--engine etcd only). Nodes then discover each other through etcd and do not need --join. If unset, each node runs an embedded etcd member")
 	f.StringVar(&e.Prefix, "etcd-prefix", DefaultEtcdPrefix, "etcd key `prefix`; must be unique to this cluster")
 	f.BoolVar(&e.Compact, "etcd-compact", false, "compact the history of all keys in the external etcd whenever coordd truncates its log. Enable this if nothing else compacts that etcd. With authentication enabled, etcd 3.7 requires the root role for compaction")
-	f.Int64Var(&e.QuotaBytes, "etcd-quota-bytes", 0, "maximum size of the embedded etcd database in `bytes`. The cluster rejects writes when the database is full. Use the same value on every node (default 8 GiB)")
+	f.Int64Var(&e.QuotaBytes, "etcd-quota-bytes", 0, "maximum size of etcd's database in `bytes`; use the same value on every node. For embedded etcd, the default is 8 GiB. For an external etcd before 3.6, which does not report its quota, set this to its --quota-backend-bytes. Otherwise coordd assumes 2 GiB and only warns when etcd fills up")
 	f.StringVar(&e.Username, "etcd-username", "", "`name` of an etcd user with read and write access to --etcd-prefix")
 	f.StringVar(&e.PasswordFile, "etcd-password-file", "", "`file` containing the password for --etcd-username")
 	f.StringVar(&e.CertFile, "etcd-cert-file", "", "PEM `file` containing the client certificate for the external etcd")

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"syscall"
@@ -73,28 +72,23 @@ func (s *raftSpace) limits() []capacity.Limit {
 	return []capacity.Limit{capacity.NewLimit(capacity.Disk, budget, (budget-partialSegments-2*s.snapshotBytes)/4)}
 }
 
-// etcdLimits returns how much state fits in etcd's quota. The limit is assumed, because it ignores etcd's
-// history and its other users.
-func (n *Node) etcdLimits() []capacity.Limit {
-	const defaultQuota = 2 << 30 // etcd reports its quota only from version 3.6
-	quota := cmp.Or(n.cfg.Etcd.QuotaBytes, (*n.engine.Load()).Stats().EtcdQuota, defaultQuota)
-	l := capacity.NewLimit(capacity.Etcd, quota, max((quota-logRoom)/3, quota/4))
-	l.Assumed = true
-	return []capacity.Limit{l}
-}
-
 // checkRoom returns an error if the restore of a backup of this size would fill the node's disk or etcd,
 // which would stop the cluster.
 func (n *Node) checkRoom(size int64) error {
 	mib := size >> 20 // so that no product overflows
 	if n.cfg.Engine == EngineEtcd {
-		quota, flag := (*n.engine.Load()).Stats().EtcdQuota, "etcd's members with a larger --quota-backend-bytes"
+		stats, flag := (*n.engine.Load()).Stats(), "etcd's members with a larger --quota-backend-bytes"
+		quota := stats.EtcdQuota
 		if n.cfg.Etcd.embedded() {
-			quota, flag = cmp.Or(n.cfg.Etcd.QuotaBytes, quota), "all nodes with a larger --etcd-quota-bytes"
+			flag = "all nodes with a larger --etcd-quota-bytes"
 		}
 		if need := 3*mib + min(mib, logRoom>>20); quota > 0 && need > quota>>20 {
 			return operror.New("", fmt.Sprintf("etcd holds up to three copies of the state, so a backup of %d MiB needs a quota of %d MiB, but the current quota is %d MiB", mib, need, quota>>20),
 				fmt.Sprintf("start %s, or restore into a cluster with --engine raft", flag))
+		}
+		if left := max(0, stats.EtcdLimit-stats.EtcdUsed) >> 20; quota > 0 && 2*mib > left {
+			return operror.New("", fmt.Sprintf("a backup of %d MiB needs %d MiB in etcd, for the log and a snapshot, but only %d MiB are available to coordd", mib, 2*mib, left),
+				"delete the keys of any previous cluster and wait for etcd to compact its history, or start "+flag)
 		}
 	}
 	if available, total := diskSpace(n.cfg.DataDir); total > 0 && !n.cfg.usesExternalEtcd() && 2*mib > available>>20 {

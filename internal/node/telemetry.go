@@ -189,7 +189,7 @@ func (n *Node) metricState() telemetry.NodeState {
 	if log.Last > 0 && log.First > 0 {
 		s.LogEntries = int64(log.Last + 1 - log.First)
 	}
-	s.EntriesBehind = int64(log.Behind)
+	s.EntriesBehind, s.EtcdMember = int64(log.Behind), log.EtcdMember
 	s.StorageBytes, s.SnapshotBytes, s.SnapshotTime = log.Bytes, log.SnapshotBytes, log.SnapshotTime
 	return s
 }

@@ -19,7 +19,7 @@ const (
 
 	minElectionTimeout = 100 * time.Millisecond
 	maxElectionTimeout = 10 * time.Second
-	minEtcdQuota       = 1 << 30 // the log alone may take a fifth of it
+	minEtcdQuota       = 128 << 20 // below this, the reserves would not fit
 )
 
 // Validate returns all errors in the settings that can be found before anything is opened.

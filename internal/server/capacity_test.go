@@ -97,6 +97,39 @@ func TestUncommittedOpsCountAgainstCapacity(t *testing.T) {
 	})
 }
 
+// History can fill etcd while the state stays small, so even an overwrite counts.
+func TestFullEtcdDatabaseRejectsPayloads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startTeams(t, "")
+		setRoom := func(room int64, assumed bool) {
+			limit := capacity.Limit{Resource: capacity.EtcdDatabase, Budget: 4 << 20, Bytes: 3 << 20, Reserve: 100_000, Assumed: assumed}
+			n.guard.TrackDatabase(func() capacity.Usage { return capacity.Usage{Limit: limit, Used: limit.Bytes - room} })
+			n.guard.SetLimits(nil)
+			synctest.Wait()
+		}
+		a := n.newStreamClientAs("a", 1)
+		setRoom(-200_000, true)
+		a.wantOutcome(a.send(storeBytesOp("a/large", "k", 60_000)), coordv1.Code_CODE_DONE)
+		usage, _ := n.usageAs("root").GetUsage(t.Context(), &coordv1.GetUsageRequest{})
+		wantParts(t, fmt.Sprint(usage.GetWarnings()), "etcd_database_bytes", "set --etcd-quota-bytes")
+
+		setRoom(100_000, false)
+		unblock := n.engine.block()
+		first, second := a.send(storeBytesOp("a/large", "k", 60_000)), a.send(storeBytesOp("a/large", "k", 60_000))
+		synctest.Wait()
+		unblock()
+		a.wantOutcome(first, coordv1.Code_CODE_DONE)
+		wantParts(t, string(a.wantOutcome(second, coordv1.Code_CODE_LIMIT).GetData()), "etcd is low on space", "3.0 MiB of its 4.0 MiB quota")
+
+		setRoom(0, false)
+		a.wantOutcome(a.send(storeBytesOp("a/small", "k", 100)), coordv1.Code_CODE_DONE)
+		setRoom(-200_000, false)
+		a.wantOutcome(a.send(storeBytesOp("a/small", "other", 100)), coordv1.Code_CODE_LIMIT)
+		a.wantOutcome(a.send(storeBytesOp("a/small", "k", 100)), coordv1.Code_CODE_DONE)
+		n.newStreamClientAs("b", 2).mustLock("b/lock")
+	})
+}
+
 func TestLargestClientLosesLocksFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startTeams(t, "")

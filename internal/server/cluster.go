@@ -66,7 +66,8 @@ func (c *cluster) Status(ctx context.Context, _ *coordv1.StatusRequest) (*coordv
 	stats := engine.Stats()
 	out.Log = &coordv1.Log{
 		FirstIndex: stats.First, LastIndex: max(stats.Last, out.AppliedIndex), SnapshotIndex: stats.Snapshot,
-		Bytes: stats.Bytes, EtcdLeader: stats.EtcdLeader,
+		Bytes: stats.Bytes, EtcdLeader: stats.EtcdLeader, EtcdMember: stats.EtcdMember,
+		EtcdUsedBytes: stats.EtcdUsed, EtcdQuotaBytes: stats.EtcdQuota,
 	}
 	if leadership.LeaderID != "" {
 		out.LeaderAddress = c.clientAddress(ctx, leadership.LeaderID)

@@ -53,7 +53,9 @@ func recordAll(t *testing.T) metricdata.ResourceMetrics {
 	s.RecordHold(core.Lock, Exclusive, Released, 0)
 	s.RecordApply(0)
 	NewRedis(mp).RecordCommand(RedisCommandNamed("set"), RedisOK, 0)
-	NewNode(mp, func() NodeState { return NodeState{Expiry: map[Port]time.Time{ClientPort: time.Now()}} })
+	NewNode(mp, func() NodeState {
+		return NodeState{EtcdMember: "e1", Expiry: map[Port]time.Time{ClientPort: time.Now()}}
+	})
 	var all metricdata.ResourceMetrics
 	if err := reader.Collect(t.Context(), &all); err != nil {
 		t.Fatal(err)

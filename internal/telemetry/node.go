@@ -24,6 +24,8 @@ type NodeState struct {
 	SnapshotBytes int64     // of the newest snapshot
 	SnapshotTime  time.Time // when it was taken; zero if there is none
 
+	EtcdMember string // name of the etcd member in use; empty with Raft
+
 	DiskAvailable, DiskSize int64 // of the file system with the data directory, in bytes
 
 	BackupInterval time.Duration // between scheduled backups; 0 if the node writes none
@@ -48,7 +50,10 @@ const (
 
 func (p Port) String() string { return nameOf(uint8(p), "client", "peer", "admin") }
 
-const keyPort = attribute.Key("coord.port")
+const (
+	keyPort   = attribute.Key("coord.port")
+	keyMember = attribute.Key("member")
+)
 
 // A Node reports the state of a node.
 type Node struct{ gauges metric.Registration }
@@ -98,17 +103,22 @@ func NewNode(mp metric.MeterProvider, read func() NodeState) *Node {
 		metric.WithDescription("Number of log lines dropped because the log destination was blocked or unavailable.")))
 	expiry := instrument(m.Int64ObservableGauge("coord.certificate.expiry.timestamp", metric.WithUnit("s"),
 		metric.WithDescription("Unix time at which a port's certificate or its CA expires, whichever comes first.")))
+	member := instrument(m.Int64ObservableGauge("coord.etcd.member", metric.WithUnit("{member}"),
+		metric.WithDescription("1 for the etcd member that this node uses.")))
 	return &Node{gauges: instrument(m.RegisterCallback(func(_ context.Context, o metric.Observer) error {
 		s := read()
 		for _, f := range observe {
 			f(o, &s)
 		}
 		o.ObserveInt64(dropped, s.DroppedLogLines)
+		if s.EtcdMember != "" {
+			o.ObserveInt64(member, 1, metric.WithAttributes(keyMember.String(s.EtcdMember)))
+		}
 		for port, at := range s.Expiry {
 			o.ObserveInt64(expiry, unixTime(at), metric.WithAttributes(keyPort.String(port.String())))
 		}
 		return nil
-	}, append(all, dropped, expiry)...))}
+	}, append(all, dropped, expiry, member)...))}
 }
 
 // Close unregisters the gauges. Afterwards the function passed to NewNode is not called any more.

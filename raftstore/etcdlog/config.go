@@ -40,12 +40,12 @@ type Config struct {
 	TTL time.Duration
 
 	// The leader takes a snapshot when the log has grown by SnapshotEntries (default 16,384) or
-	// SnapshotBytes (default 128 MiB). Both thresholds grow with the state, as long as etcd reports a
-	// quota and the next snapshot would leave half of it free.
+	// SnapshotBytes (default 128 MiB). Both thresholds grow with the state. Snapshots are taken earlier
+	// if etcd has a small quota or is half full, and later while it has not compacted the previous one.
 	//
 	// TrailingEntries (default 4,096) is the number of entries to retain after a snapshot. These
 	// entries let slightly lagging followers catch up from the log. The total size of the retained
-	// entries is capped at half of SnapshotBytes.
+	// entries is capped at half of SnapshotBytes, and at 2% of etcd's quota.
 	SnapshotEntries uint64
 	SnapshotBytes   int64
 	TrailingEntries uint64
@@ -57,6 +57,10 @@ type Config struct {
 
 	// MinIndex is an index that the log is known to have reached. The engine fails if the log is shorter.
 	MinIndex uint64
+
+	// Quota is etcd's --quota-backend-bytes. It is used only if etcd does not report a quota, as is the
+	// case before version 3.6. If the quota is unknown, the engine does not limit its writes.
+	Quota int64
 }
 
 // withDefaults returns c with zero values replaced.
@@ -95,6 +99,9 @@ func (c Config) validate() error {
 	}
 	if !strings.HasSuffix(c.Prefix, "/") {
 		errs = append(errs, fmt.Errorf("Prefix %q does not end in a slash, so it could match unrelated keys", c.Prefix))
+	}
+	if c.Quota < 0 {
+		errs = append(errs, fmt.Errorf("Quota must not be negative, got %d", c.Quota))
 	}
 	if c.TTL < time.Second {
 		errs = append(errs, fmt.Errorf("TTL must be at least one second, got %v", c.TTL))

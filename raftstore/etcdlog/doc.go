@@ -34,7 +34,7 @@
 //     may have been applied.
 //  4. The leader's other writes (snapshot chunks, the manifest and log truncation) are also
 //     conditional on its term. Truncation advances "first" and deletes the preceding entries in one
-//     transaction. The previous snapshot is retained for nodes that are still reading it.
+//     transaction. Unless it is large, the previous snapshot is retained for nodes that are still reading it.
 //  5. A follower reads the log at a single revision and then watches for later changes. The follower
 //     starts over if it sees a gap in the entry indexes. It also starts over if etcd has compacted the
 //     required revisions.
@@ -48,6 +48,13 @@
 //     steps down before etcd deletes its key. Even if its clock is wrong, step 2 ensures that etcd
 //     rejects its appends once the key is gone.
 //  3. If a node cannot apply an entry, it permanently stops writing and applying entries.
+//
+// # Space
+//
+// The engine measures etcd's database, including its history and the data of other clients. As the database
+// fills, the engine takes snapshots earlier, asks the caller to stop appending payloads ([raftstore.Stats]),
+// and finally paces the log ([Engine.Pace]). It compacts etcd only if Config.Compact is set, and never
+// defragments it.
 //
 // # Embedded etcd
 //

@@ -36,9 +36,11 @@ type Engine struct {
 	failure error                  // why this node cannot continue; set before failed is closed
 	failed  chan struct{}          // closed once
 	trouble atomic.Pointer[string] // the last error of etcd; nil while requests succeed
-	stats   atomic.Pointer[raftstore.Stats]
-	reached atomic.Uint64 // applied, for Stats
-	free    atomic.Int64  // the latest reading of Config.Disk
+	reached atomic.Uint64          // applied, for Stats
+	free    atomic.Int64           // the latest reading of Config.Disk
+
+	measurement atomic.Pointer[measurement] // the latest; never nil
+	tracker     spaceTracker
 
 	jobs      chan job // for the goroutine of run, while it leads
 	freshness *freshness
@@ -49,6 +51,7 @@ type Engine struct {
 	applied    uint64           // the last entry that was applied
 	grown      trigger.Growth   // of the log since the last snapshot
 	trailing   trailingEntries  // the entries that stay in the log when it is truncated
+	termStart  position         // where the log ended when this node won its latest term
 	campaigned clientv3.LeaseID // the lease of this node's latest campaign
 	removed    bool             // the leader removed this node from the members while it was running
 }
@@ -74,12 +77,14 @@ func Open(cfg Config) (*Engine, error) {
 		state:     latest.New(raftstore.State{}),
 		failed:    make(chan struct{}),
 		trailing:  trailingEntries{maxEntries: cfg.TrailingEntries, maxBytes: cfg.SnapshotBytes / 2},
+		tracker:   spaceTracker{request: make(chan struct{}, 1), measured: make(chan struct{}, 1)},
 		jobs:      make(chan job),
 		freshness: newFreshness(),
 		stop:      stop,
 		done:      make(chan struct{}),
 	}
 	e.members.Store(new([]raftstore.Member))
+	e.measurement.Store(&measurement{space: space{quota: cfg.Quota}})
 	var running sync.WaitGroup
 	running.Go(func() { e.run(ctx) })
 	running.Go(func() { e.updateStats(ctx) })

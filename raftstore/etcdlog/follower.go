@@ -106,6 +106,7 @@ func (e *Engine) waitForChange(ctx context.Context, view *leadershipView, leader
 // snapshots.
 type logState struct {
 	revision       int64
+	truncatedAt    int64 // the revision of the latest truncation, or 0 if there was none
 	first, tail    uint64
 	manifest       manifest
 	leadershipKeys []*mvccpb.KeyValue
@@ -222,6 +223,7 @@ func (e *Engine) recordApplied(r record) {
 	e.grown.Entries++
 	e.grown.Bytes += int64(len(r.data))
 	e.trailing.add(len(r.data))
+	e.recordWrite(len(r.data) + entryOverhead)
 }
 
 // parseLogState turns the responses to logStateReads into a logState.
@@ -231,6 +233,9 @@ func parseLogState(revision int64, responses []*pb.ResponseOp) (s logState, err 
 		return s, fmt.Errorf("%w: the log's keys are missing; another etcd client must have deleted them", errNotOurs)
 	}
 	s.revision = revision
+	if first[0].Version > 1 {
+		s.truncatedAt = first[0].ModRevision
+	}
 	if s.first, err = parseNumber(first[0]); err != nil {
 		return s, err
 	}

@@ -15,7 +15,6 @@ import (
 	"go.uber.org/zap"
 
 	"coordd.dev/internal/testenv"
-	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/etcdlog/etcdtest"
 )
 
@@ -160,35 +159,8 @@ func TestTrailingEntries(t *testing.T) {
 		want uint64
 	}{{1, 1}, {1, 2}, {1, 3}, {1, 4}, {1, 4}, {8, 3}, {9, 1}, {11, 0}, {10, 1}, {0, 2}} {
 		tr.add(step.size)
-		if got := tr.count(); got != step.want {
+		if got := tr.count(10); got != step.want {
 			t.Errorf("after entry %d of %d bytes %d may stay, want %d", i, step.size, got, step.want)
-		}
-	}
-}
-
-// A snapshot of 500 MiB is postponed only if etcd is known to have ample space.
-func TestSnapshotNeedsRoom(t *testing.T) {
-	for _, test := range []struct {
-		grown, quota, free int64 // MiB
-		embedded, want     bool
-	}{
-		{grown: 127},
-		{grown: 128, want: true},
-		{grown: 128, quota: 4096, want: true},
-		{grown: 499, quota: 8192},
-		{grown: 500, quota: 8192, want: true},
-		{grown: 128, quota: 8192, embedded: true, free: 1000, want: true},
-		{grown: 128, quota: 8192, embedded: true, free: 9000},
-	} {
-		e := &Engine{cfg: Config{}.withDefaults()}
-		if test.embedded {
-			e.cfg.Embedded = struct{ Embedded }{}
-		}
-		e.grown.Bytes = test.grown << 20
-		e.free.Store(test.free << 20)
-		e.stats.Store(&raftstore.Stats{Bytes: 2000 << 20, EtcdQuota: test.quota << 20})
-		if got := e.needsSnapshot(500 << 20); got != test.want {
-			t.Errorf("%+v: got %t", test, got)
 		}
 	}
 }

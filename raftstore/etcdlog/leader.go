@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -30,7 +31,9 @@ type leader struct {
 	writing         *snapshotJob // the snapshot that is being written, or nil
 	snapshotWaiters []chan error // callers that wait for the next snapshot
 
-	snapshotsBegun uint64 // in this term, for unique names
+	snapshotsBegun uint64    // in this term, for unique names
+	tidied         bool      // a job has already tried to make room for a snapshot
+	spaceChanged   time.Time // measurements from before this time may have missed a snapshot
 }
 
 // campaign tries to win a term. It returns nil if another node is the leader.
@@ -62,6 +65,9 @@ func (e *Engine) campaign(ctx context.Context, lease clientv3.LeaseID) (*leader,
 	// the tail is final, because no other node can append, and this node waits for the result of each
 	// append.
 	l := &leader{engine: e, view: v, term: v.term, tail: s.tail, first: s.first, manifest: s.manifest, leadershipRevision: s.revision}
+	if e.termStart.term != l.term {
+		e.termStart = position{l.tail, l.term}
+	}
 	return l, e.catchUp(ctx, s)
 }
 
@@ -77,6 +83,7 @@ func (l *leader) lead(ctx context.Context) error {
 		l.abandonSnapshots()
 	}()
 	e.cfg.Logger.Info("became the leader", "term", l.term, "entry", l.tail)
+	l.remeasure()
 	for l.ended == nil && e.Err() == nil {
 		l.view.publish(true)
 		if err := l.handleNext(ctx); err != nil {
@@ -96,6 +103,7 @@ func (l *leader) handleNext(ctx context.Context) error {
 		return l.applyLeadershipChange(res, ok)
 	case <-l.engine.freshness.resumed:
 		return l.confirmLeadership(ctx)
+	case <-l.engine.tracker.measured: // a snapshot may be due or possible now
 	case <-l.writing.finished():
 		l.finishSnapshot()
 	case <-ctx.Done():

@@ -4,18 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
-	"io"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/internal/trigger"
 )
-
-// chunkSize is how much of a snapshot is stored in one key. An append waits at most until one chunk is
-// written.
-const chunkSize = 256 << 10
 
 // A manifest describes the snapshots that exist. The zero value means that there is none.
 type manifest struct {
@@ -24,15 +19,22 @@ type manifest struct {
 	Chunks   int    `json:"chunks"`
 	Bytes    int64  `json:"bytes"`
 	CRC32C   uint32 `json:"crc32c"`             // of the whole snapshot
-	Previous string `json:"previous,omitempty"` // the name of the previous snapshot, which still exists
+	Previous string `json:"previous,omitempty"` // the name of the previous snapshot, if it was retained
 }
 
-func chunkKey(name string, i int) string { return keyChunks + name + "/" + number(uint64(i)) }
+// A position identifies a snapshot by its last entry and by the term in which it was taken.
+type position struct{ index, term uint64 }
 
-// A snapshotJob writes one snapshot to etcd.
+// name returns the start of the snapshot's name. Later snapshots have greater names.
+func (p position) name() string { return number(p.index) + "-" + number(p.term) }
+
+var errNoRoom = errors.New("etcd has no room for a snapshot: delete data, compact etcd's history, or raise its quota")
+
+// A snapshotJob writes one snapshot to etcd, or makes room for one.
 type snapshotJob struct {
 	leader  *leader
-	waiters []chan error // callers that wait for the snapshot
+	waiters []chan error   // callers that wait for the snapshot
+	grown   trigger.Growth // what the snapshot replaces
 	done    chan struct{}
 
 	// The following fields belong to the writing goroutine until done is closed.
@@ -52,63 +54,82 @@ func (j *snapshotJob) finished() <-chan struct{} {
 	return j.done
 }
 
-// needsSnapshot reports whether to replace the latest snapshot, which has the given size.
-func (e *Engine) needsSnapshot(size int64) bool {
-	limits := trigger.Thresholds{Entries: e.cfg.SnapshotEntries, Bytes: e.cfg.SnapshotBytes}
-	if !limits.Reached(e.grown) || raftstore.IsLoading(e.cfg.Machine) {
-		return false
-	}
-	// The new entries count twice: they may enlarge the snapshot, and Stats may not include them yet.
-	return !limits.Premature(e.grown, size) || !e.hasRoom(size+2*e.grown.Bytes)
-}
-
-// hasRoom reports whether etcd can grow by size bytes and still leave half of its quota free, as well
-// as half of the free space on an embedded server's disk.
-func (e *Engine) hasRoom(size int64) bool {
-	s := e.Stats()
-	return s.Bytes+size <= s.EtcdQuota/2 && (e.cfg.Embedded == nil || size <= e.free.Load()/2)
-}
-
 // startSnapshot begins to write a snapshot if one is due or requested, unless one is being written
 // already.
 func (l *leader) startSnapshot(ctx context.Context) {
 	e := l.engine
-	if l.writing != nil || !e.needsSnapshot(l.manifest.Bytes) && len(l.snapshotWaiters) == 0 {
+	if l.writing != nil {
 		return
 	}
-	if e.applied == l.manifest.Index {
+	fresh := !e.measurement.Load().at.Before(l.spaceChanged)
+	s := e.space()
+	if !fresh && max(s.state, l.manifest.Bytes, e.grown.Bytes) >= negligibleSnapshot {
+		return
+	}
+	if len(l.snapshotWaiters) == 0 && !e.needsSnapshot(s, l.manifest.Bytes) {
+		return
+	}
+	switch {
+	case e.applied == l.manifest.Index:
 		answerAll(l.snapshotWaiters, nil) // the snapshot that exists has all entries
-		l.snapshotWaiters = nil
-		return
+	case s.fitsSnapshot():
+		next := manifest{Index: e.applied, Name: position{e.applied, l.term}.name() + "-" + number(l.snapshotsBegun)}
+		if l.manifest.Bytes <= s.percent(maxPreviousPercent) {
+			next.Previous = l.manifest.Name
+		}
+		l.snapshotsBegun++
+		j := &snapshotJob{manifest: next, waiters: l.snapshotWaiters, grown: e.grown, trailing: e.trailing.count(s.percent(maxTrailingPercent))}
+		e.grown = trigger.Growth{}
+		e.tracker.saved.Store(0)
+		state := e.cfg.Machine.Snapshot()
+		l.startJob(j, func() error { return j.write(ctx, state) })
+	default:
+		answerAll(l.snapshotWaiters, errNoRoom)
+		if !l.tidied {
+			l.tidied = true
+			e.cfg.Logger.Warn("postponing a snapshot", "bytes", s.state, "in_use", s.inUse, "quota", s.quota, "err", errNoRoom)
+			j, before := new(snapshotJob), e.termStart.name()
+			l.startJob(j, func() error { return j.truncate(ctx, "", before) })
+		}
 	}
-	e.grown = trigger.Growth{}
-	name := number(e.applied) + "-" + number(l.term) + "-" + number(l.snapshotsBegun)
-	l.snapshotsBegun++
-	j := &snapshotJob{
-		leader: l, waiters: l.snapshotWaiters, done: make(chan struct{}), published: l.manifest, first: l.first, trailing: e.trailing.count(),
-		manifest: manifest{Index: e.applied, Name: name, Previous: l.manifest.Name},
-	}
-	l.writing, l.snapshotWaiters = j, nil
-	state := e.cfg.Machine.Snapshot()
+	l.snapshotWaiters = nil
+}
+
+func (l *leader) startJob(j *snapshotJob, do func() error) {
+	j.leader, j.done, j.published, j.first = l, make(chan struct{}), l.manifest, l.first
+	l.writing = j
 	go func() {
 		defer close(j.done)
-		j.err = j.write(ctx, state)
+		j.err = do()
 	}()
+}
+
+// remeasure postpones large snapshots until etcd's usage has been measured again.
+func (l *leader) remeasure() {
+	l.spaceChanged = time.Now()
+	l.engine.tracker.saved.Store(l.manifest.Bytes)
+	signal(l.engine.tracker.request)
 }
 
 // finishSnapshot handles the result of the snapshot that was written.
 func (l *leader) finishSnapshot() {
 	j := l.writing
 	l.writing = nil
-	if j.err != nil {
-		l.engine.cfg.Logger.Warn("snapshot failed; will retry later", "err", j.err)
-		if errors.Is(j.err, errDeposed) {
-			l.ended = j.err // or the manifest is not the one that this leader knows, and must be read again
-		}
-	} else {
-		l.engine.cfg.Logger.Info("snapshot taken", "entry", j.manifest.Index, "bytes", j.manifest.Bytes, "log_begins", j.first)
+	e := l.engine
+	switch {
+	case errors.Is(j.err, errDeposed), errors.Is(j.err, raftstore.ErrUnknown):
+		l.ended = j.err // this leader no longer knows the manifest
+		e.grown.Entries += j.grown.Entries
+		e.grown.Bytes += j.grown.Bytes
+		fallthrough
+	case j.err != nil:
+		e.cfg.Logger.Warn("snapshot failed; will retry later", "err", j.err)
+	case j.published != l.manifest:
+		l.tidied = false
+		e.cfg.Logger.Info("snapshot taken", "entry", j.manifest.Index, "bytes", j.manifest.Bytes, "log_begins", j.first)
 	}
 	l.manifest, l.first = j.published, j.first
+	l.remeasure()
 	answerAll(j.waiters, j.err)
 }
 
@@ -141,17 +162,21 @@ func (j *snapshotJob) write(ctx context.Context, state raftstore.Snapshot) error
 	if err := j.publishManifest(ctx); err != nil {
 		return fmt.Errorf("write manifest: %w", err)
 	}
-	return j.truncate(ctx)
+	return j.truncate(ctx, j.manifest.Previous, j.manifest.Name)
 }
 
-// publishManifest replaces the manifest that this leader read or wrote last.
-func (j *snapshotJob) publishManifest(ctx context.Context) error {
-	same := clientv3.Compare(clientv3.Value(keyManifest), "=", encode(j.published))
+// sameManifest returns the condition that the manifest is the one that this leader read or wrote last.
+func (j *snapshotJob) sameManifest() clientv3.Cmp {
 	if j.published == (manifest{}) {
-		same = clientv3.Compare(clientv3.CreateRevision(keyManifest), "=", 0)
+		return clientv3.Compare(clientv3.CreateRevision(keyManifest), "=", 0)
 	}
+	return clientv3.Compare(clientv3.Value(keyManifest), "=", encode(j.published))
+}
+
+// publishManifest makes the job's snapshot the current one.
+func (j *snapshotJob) publishManifest(ctx context.Context) error {
 	res, err := j.leader.engine.commit(ctx, txn{
-		when:   []clientv3.Cmp{j.leader.stillLeads(), same},
+		when:   []clientv3.Cmp{j.leader.stillLeads(), j.sameManifest()},
 		then:   []clientv3.Op{clientv3.OpPut(keyManifest, encode(j.manifest))},
 		orelse: []clientv3.Op{clientv3.OpGet(keyManifest)},
 	})
@@ -168,29 +193,32 @@ func (j *snapshotJob) publishManifest(ctx context.Context) error {
 	return nil
 }
 
-// truncate truncates the log behind the snapshot, and deletes all chunks except those of the two newest
-// snapshots.
+// truncate truncates the log behind the published snapshot. It also deletes the snapshots, complete or
+// abandoned, whose names are less than before or than the published one's. It keeps the published snapshot,
+// and the one named previous.
 //
-// A duplicate of the transaction may arrive late. It therefore requires the manifest of this snapshot,
-// because otherwise it could set first back to an earlier entry. It also deletes no chunks with later
-// names, which belong to the next snapshot. The chunks of an abandoned snapshot have earlier names and
-// are deleted.
-func (j *snapshotJob) truncate(ctx context.Context) error {
+// A duplicate of the transaction may arrive late. It therefore requires that the manifest is unchanged and
+// that first would not move backwards. It also deletes no chunks with later names, which may belong to a
+// snapshot in progress.
+func (j *snapshotJob) truncate(ctx context.Context, previous, before string) error {
 	e := j.leader.engine
 	first := j.first
-	if j.manifest.Index > j.trailing {
-		first = max(first, j.manifest.Index-j.trailing+1)
+	if j.published.Index > j.trailing {
+		first = max(first, j.published.Index-j.trailing+1)
 	}
-	after := func(name string) string { return clientv3.GetPrefixRangeEnd(keyChunks + name + "/") }
 	var stale []clientv3.Op
 	from := keyChunks
-	if j.manifest.Previous != "" {
-		stale = append(stale, clientv3.OpDelete(from, clientv3.WithRange(keyChunks+j.manifest.Previous+"/")))
-		from = after(j.manifest.Previous)
+	for _, kept := range []string{previous, j.published.Name} {
+		if kept != "" {
+			stale = append(stale, clientv3.OpDelete(from, clientv3.WithRange(keyChunks+kept+"/")))
+			from = clientv3.GetPrefixRangeEnd(keyChunks + kept + "/")
+		}
 	}
-	stale = append(stale, clientv3.OpDelete(from, clientv3.WithRange(keyChunks+j.manifest.Name+"/")))
+	if from < keyChunks+before {
+		stale = append(stale, clientv3.OpDelete(from, clientv3.WithRange(keyChunks+before)))
+	}
 	res, err := j.leader.write(ctx, txn{
-		when: []clientv3.Cmp{clientv3.Compare(clientv3.Value(keyManifest), "=", encode(j.manifest))},
+		when: []clientv3.Cmp{j.sameManifest(), clientv3.Compare(clientv3.Value(keyFirst), "<", number(first+1))},
 		then: append(stale,
 			clientv3.OpPut(keyFirst, number(first)),
 			clientv3.OpDelete(entryKey(0), clientv3.WithRange(entryKey(first))),
@@ -201,111 +229,6 @@ func (j *snapshotJob) truncate(ctx context.Context) error {
 	}
 	j.first = first
 	e.compact(ctx, res.Header.Revision)
-	return nil
-}
-
-// A chunkWriter splits a snapshot into chunks and writes them.
-type chunkWriter struct {
-	ctx context.Context //nolint:containedctx // io.Writer has none
-	job *snapshotJob
-	buf []byte
-}
-
-// Write implements [io.Writer].
-func (w *chunkWriter) Write(b []byte) (int, error) {
-	n := len(b)
-	for len(b) > 0 {
-		if w.buf == nil {
-			w.buf = make([]byte, 0, chunkSize)
-		}
-		room := min(len(b), chunkSize-len(w.buf))
-		w.buf, b = append(w.buf, b[:room]...), b[room:]
-		if len(w.buf) == chunkSize {
-			if err := w.flush(); err != nil {
-				return 0, err
-			}
-		}
-	}
-	return n, nil
-}
-
-func (w *chunkWriter) flush() error {
-	if len(w.buf) == 0 {
-		return nil
-	}
-	m := &w.job.manifest
-	put := clientv3.OpPut(chunkKey(m.Name, m.Chunks), string(w.buf))
-	if _, err := w.job.leader.write(w.ctx, txn{then: []clientv3.Op{put}}); err != nil {
-		return err
-	}
-	m.Chunks++
-	m.Bytes += int64(len(w.buf))
-	m.CRC32C = crc32.Update(m.CRC32C, crc32.MakeTable(crc32.Castagnoli), w.buf)
-	w.buf = w.buf[:0]
-	return nil
-}
-
-// restore restores the Machine from a snapshot.
-func (e *Engine) restore(ctx context.Context, m manifest) error {
-	r := &chunkReader{ctx: ctx, engine: e, manifest: m}
-	if err := e.cfg.Machine.Restore(r); err != nil {
-		if r.err != nil && !errors.Is(r.err, io.EOF) {
-			return r.err // an error of etcd, after which the node reads everything again
-		}
-		err = fmt.Errorf("restore snapshot %s: %w", m.Name, err)
-		e.fail(err)
-		return err
-	}
-	e.applied, e.grown = m.Index, trigger.Growth{}
-	e.reached.Store(m.Index)
-	e.trailing.clear() // there is a gap between the last entry and the next
-	return nil
-}
-
-// A chunkReader reads the chunks of a snapshot. It returns io.EOF only after it has verified the
-// checksum.
-type chunkReader struct {
-	ctx      context.Context //nolint:containedctx // io.Reader has none
-	engine   *Engine
-	manifest manifest
-	next     int
-	sum      uint32
-	chunk    []byte
-	err      error // why there are no more chunks; io.EOF at the end
-}
-
-// Read implements [io.Reader].
-func (r *chunkReader) Read(b []byte) (int, error) {
-	for len(r.chunk) == 0 && r.err == nil {
-		r.err = r.fill()
-	}
-	if len(r.chunk) == 0 {
-		return 0, r.err
-	}
-	n := copy(b, r.chunk)
-	r.chunk = r.chunk[n:]
-	return n, nil
-}
-
-func (r *chunkReader) fill() error {
-	if r.next == r.manifest.Chunks {
-		if r.sum != r.manifest.CRC32C {
-			err := fmt.Errorf("%w: checksum mismatch in snapshot %s", errNotOurs, r.manifest.Name)
-			r.engine.fail(err)
-			return err
-		}
-		return io.EOF
-	}
-	res, err := r.engine.read(r.ctx, chunkKey(r.manifest.Name, r.next))
-	if err != nil {
-		return fmt.Errorf("read snapshot: %w", err)
-	}
-	if len(res.Kvs) == 0 {
-		return errReadAgain // two newer snapshots were taken meanwhile, and this one was deleted
-	}
-	r.next++
-	r.chunk = res.Kvs[0].Value
-	r.sum = crc32.Update(r.sum, crc32.MakeTable(crc32.Castagnoli), r.chunk)
 	return nil
 }
 
@@ -330,7 +253,13 @@ func (t *trailingEntries) add(size int) {
 	t.sizes = t.sizes[drop:]
 }
 
-// count returns how many entries may stay.
-func (t *trailingEntries) count() uint64 { return uint64(len(t.sizes)) }
+// count returns how many entries may stay, if their total size must also be at most limit.
+func (t *trailingEntries) count(limit int64) uint64 {
+	drop := 0
+	for sum := t.sum; sum > limit; drop++ {
+		sum -= int64(t.sizes[drop])
+	}
+	return uint64(len(t.sizes) - drop)
+}
 
 func (t *trailingEntries) clear() { t.sizes, t.sum = nil, 0 }

@@ -3,179 +3,146 @@ package etcdlog
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"coordd.dev/internal/etcderr"
 	"coordd.dev/raftstore"
 )
 
-// etcd keeps all revisions of all keys until its history is compacted: by etcd itself, by this package,
-// or by hand. Without compaction etcd grows until it is full.
 const (
-	// maxYoungRevisions is how many revisions an etcd may have without a compaction before
-	// CheckCompaction fails. etcd's own compactor waits until there is something to compact.
-	maxYoungRevisions = 10_000
+	// statsEvery is the longest interval between two measurements. Heavy writing triggers more.
+	statsEvery = 5 * time.Second
 
-	// maxHistory is how many revisions without a compaction a running node accepts before it logs a
-	// warning. With small entries they take some 250 MB, and etcd's default quota is 2 GB.
-	maxHistory = 500_000
+	// sizeDelay is how long a write may take to appear in the size that etcd reports. etcd commits to its
+	// database every 100 ms.
+	sizeDelay = 120 * time.Millisecond
 )
 
-// ErrNeverCompacted means that etcd has accumulated many revisions without ever compacting its
-// history.
-var ErrNeverCompacted = errors.New("this etcd has never compacted its history, and would grow until it is full: start its members " +
-	"with --auto-compaction-mode=periodic --auto-compaction-retention=5m, and compact it once by hand (etcdctl compaction), " +
-	"or have coordd do it (--etcd-compact)")
-
-// CheckCompaction returns [ErrNeverCompacted] if etcd has more than 10,000 revisions and still retains
-// the first one. This is a heuristic, because clients cannot read etcd's compaction settings.
-func CheckCompaction(ctx context.Context, client *clientv3.Client, prefix string) error {
-	res, err := client.Get(ctx, prefix+keyCluster, clientv3.WithRev(1))
-	switch {
-	case errors.Is(err, rpctypes.ErrCompacted):
-		return nil
-	case err != nil:
-		return fmt.Errorf("check whether etcd is compacted: %w", err)
-	case res.Header.Revision <= maxYoungRevisions:
-		return nil
-	}
-	return ErrNeverCompacted
+// A measurement holds what this node has read about the log and about etcd.
+type measurement struct {
+	at       time.Time // when it began
+	written  int64     // spaceTracker.written at that time
+	revision int64
+	stats    raftstore.Stats
+	space    space
+	denied   bool // etcd refuses to report its status
 }
-
-// ErrMayNotCompact means that the etcd user lacks permission to compact etcd's history.
-var ErrMayNotCompact = errors.New("this etcd lets only users with the role root compact its history: omit --etcd-compact and start " +
-	"etcd's members with --auto-compaction-mode=periodic --auto-compaction-retention=5m, or give the user that role " +
-	"(etcdctl user grant-role USER root)")
-
-// CheckMayCompact returns [ErrMayNotCompact] if the client lacks permission to compact etcd's history.
-// It checks by requesting a compaction at revision 1, which deletes nothing.
-func CheckMayCompact(ctx context.Context, client *clientv3.Client, _ string) error {
-	_, err := client.Compact(ctx, 1)
-	switch {
-	case errors.Is(err, rpctypes.ErrPermissionDenied):
-		return ErrMayNotCompact
-	case err != nil && !errors.Is(err, rpctypes.ErrCompacted):
-		return fmt.Errorf("check whether etcd may be compacted: %w", err)
-	}
-	return nil
-}
-
-// compact compacts etcd's history before a revision, if Config.Compact is true. The log works without
-// it, so that an error is only logged. The next snapshot tries again.
-func (e *Engine) compact(ctx context.Context, revision int64) {
-	if !e.cfg.Compact {
-		return
-	}
-	_, err := e.cfg.Client.Compact(ctx, revision)
-	switch {
-	case err == nil, errors.Is(err, rpctypes.ErrCompacted), ctx.Err() != nil:
-		return
-	case errors.Is(err, rpctypes.ErrPermissionDenied):
-		err = ErrMayNotCompact
-	}
-	e.cfg.Logger.Error("could not compact etcd's history; its database will keep growing", "err", err)
-}
-
-// A historyMonitor notices that etcd's history is not compacted. It belongs to the goroutine of
-// updateStats.
-type historyMonitor struct {
-	since  int64 // the revision at which the history was last found compacted, or the first revision seen
-	warned bool
-}
-
-// check logs a warning, once, if the history is long. revision is etcd's present one.
-func (h *historyMonitor) check(ctx context.Context, e *Engine, revision int64) {
-	if h.since == 0 {
-		h.since = revision
-	}
-	if e.cfg.Compact || revision-h.since < maxHistory {
-		return
-	}
-	_, err := e.kv.Get(ctx, keyCluster, clientv3.WithRev(h.since))
-	switch {
-	case errors.Is(err, rpctypes.ErrCompacted):
-		*h = historyMonitor{since: revision}
-	case err == nil && !h.warned:
-		h.warned = true
-		e.cfg.Logger.Warn("etcd is not compacting its history and will reject writes once it is full; start etcd's members with "+
-			"--auto-compaction-mode=periodic --auto-compaction-retention=5m", "revisions", revision-h.since)
-	}
-}
-
-// statsEvery is the interval between two updates of Stats.
-const statsEvery = 5 * time.Second
 
 // Stats implements [raftstore.Engine].
 func (e *Engine) Stats() raftstore.Stats {
-	latest := e.stats.Load()
-	if latest == nil {
-		return raftstore.Stats{}
-	}
-	s := *latest
+	s, space := e.measurement.Load().stats, e.space()
+	s.EtcdQuota, s.EtcdUsed, s.EtcdLimit = space.quota, e.used(space), space.percent(payloadPercent)
 	if applied := e.reached.Load(); s.Last > applied {
 		s.Behind = s.Last - applied
 	}
 	return s
 }
 
-// updateStats updates Stats regularly until ctx ends.
+// updateStats takes measurements until ctx is cancelled.
 func (e *Engine) updateStats(ctx context.Context) {
-	tick := time.NewTicker(statsEvery)
-	defer tick.Stop()
 	var history historyMonitor
-	for {
+	for delay := time.Duration(0); ctx.Err() == nil; delay = sizeDelay {
 		if e.cfg.Disk != nil {
 			e.free.Store(e.cfg.Disk.Free())
 		}
-		if s, err := e.readStats(ctx, &history); err == nil { // after an error the old ones stay; Trouble returns the reason
-			e.stats.Store(&s)
+		m, interval := *e.measurement.Load(), requestTimeout
+		m.at, m.written = time.Now(), e.tracker.written.Load()
+		sleep(ctx, delay)
+		if e.measure(ctx, &m, &history) == nil { // after an error, Trouble returns the reason
+			interval = statsEvery
+			e.measurement.Store(&m)
+			signal(e.tracker.measured)
 		}
 		select {
-		case <-tick.C:
+		case <-time.After(interval):
+		case <-e.tracker.request:
 		case <-ctx.Done():
-			return
 		}
 	}
 }
 
-func (e *Engine) readStats(ctx context.Context, history *historyMonitor) (s raftstore.Stats, err error) {
-	ctx, cancel := context.WithTimeout(ctx, statsEvery)
+// measure updates a copy of the previous measurement.
+func (e *Engine) measure(ctx context.Context, m *measurement, history *historyMonitor) error {
+	ctx, cancel := context.WithTimeout(clientv3.WithRequireLeader(ctx), statsEvery)
 	defer cancel()
 	res, err := e.kv.Txn(ctx).Then(logStateReads()...).Commit()
 	if err != nil {
-		return s, err
+		return err
 	}
-	state, err := parseLogState(res.Header.Revision, res.Responses)
+	log, err := parseLogState(res.Header.Revision, res.Responses)
 	if err != nil {
-		return s, err
+		return err
 	}
-	s.First, s.Last, s.Snapshot, s.SnapshotBytes = state.first, state.tail, state.manifest.Index, state.manifest.Bytes
-	if before := e.stats.Load(); before != nil && before.Snapshot == s.Snapshot {
-		s.SnapshotTime = before.SnapshotTime
-	} else if s.Snapshot > 0 {
-		s.SnapshotTime = time.Now()
+	if m.stats.Snapshot != log.manifest.Index {
+		m.stats.SnapshotTime = time.Now()
 	}
-	history.check(ctx, e, state.revision)
-	members, err := e.cfg.Client.MemberList(ctx)
-	if err != nil {
-		return s, nil // the user of etcd may lack the right to read this
+	m.stats.First, m.stats.Last, m.stats.Snapshot, m.stats.SnapshotBytes = log.first, log.tail, log.manifest.Index, log.manifest.Bytes
+	history.check(ctx, e, log.revision)
+	if err := e.measureEtcd(ctx, m); err != nil {
+		return err
 	}
-	endpoint := ""
-	if at := e.cfg.Client.Endpoints(); len(at) > 0 {
-		endpoint = at[0]
+	m.space.state = log.manifest.Bytes
+	if sizer, ok := e.cfg.Machine.(Sizer); ok {
+		m.space.state = sizer.SnapshotSize()
 	}
-	status, err := e.cfg.Client.Status(ctx, endpoint)
-	if err != nil {
-		return s, nil
+	if state, _ := e.state.Get(); state.Leader {
+		e.reclaim(ctx, m, log)
+	} else {
+		e.tracker.saved.Store(log.manifest.Bytes)
 	}
-	s.Bytes, s.EtcdQuota = status.DbSize, status.DbSizeQuota
-	for _, m := range members.Members {
-		if m.ID == status.Leader {
-			s.EtcdLeader = m.Name
+	m.revision = log.revision
+	return nil
+}
+
+// measureEtcd reads the status of the etcd member in use.
+func (e *Engine) measureEtcd(ctx context.Context, m *measurement) error {
+	maintenance := e.cfg.Client.Maintenance
+	if conn := e.cfg.Client.ActiveConnection(); conn != nil { // Client.Status would open another connection
+		maintenance = clientv3.NewMaintenanceFromMaintenanceClient(pb.NewMaintenanceClient(conn), e.cfg.Client)
+	}
+	status, err := maintenance.Status(ctx, "")
+	if err != nil && etcderr.Classify(err) == etcderr.Permanent {
+		if !m.denied {
+			e.cfg.Logger.Warn("cannot read etcd's status, so coordd cannot keep etcd from filling up: "+
+				"upgrade etcd, or give coordd's user the role root", "err", err)
 		}
+		m.denied, m.space.inUse = true, 0
+		return nil
 	}
-	return s, nil
+	if err != nil {
+		return err
+	}
+	m.denied, m.stats.Bytes, m.space.inUse, m.space.quota = false, status.DbSize, status.DbSizeInUse, e.cfg.Quota
+	if status.DbSizeQuota > 0 {
+		m.space.quota = status.DbSizeQuota
+	}
+	if list, err := e.cfg.Client.MemberList(ctx, clientv3.WithSerializable()); err == nil { // the user may lack permission
+		names := make(map[uint64]string)
+		for _, member := range list.Members {
+			names[member.ID] = member.Name
+		}
+		m.stats.EtcdLeader, m.stats.EtcdMember = names[status.Leader], names[status.Header.GetMemberId()]
+	}
+	return nil
+}
+
+// reclaim finds out whether etcd has compacted the latest truncation, and helps etcd to free that space.
+func (e *Engine) reclaim(ctx context.Context, m *measurement, log logState) {
+	m.space.reclaimed = log.truncatedAt == 0
+	if !m.space.reclaimed {
+		_, err := e.kv.Get(ctx, keyCluster, clientv3.WithRev(log.truncatedAt-1), clientv3.WithSerializable())
+		m.space.reclaimed = errors.Is(err, rpctypes.ErrCompacted)
+	}
+	if !m.space.reclaimed && log.truncatedAt <= m.revision {
+		e.compact(ctx, log.truncatedAt) // the attempt after the truncation has failed
+	}
+	if log.revision == m.revision && m.space.inUse > m.space.percent(earlySnapshotPercent) {
+		// etcd counts freed pages as used until it writes again, so rewrite a key without changing it.
+		tail := number(log.tail)
+		_, _ = e.kv.Txn(ctx).If(clientv3.Compare(clientv3.Value(keyTail), "=", tail)).Then(clientv3.OpPut(keyTail, tail)).Commit()
+	}
 }

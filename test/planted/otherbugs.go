@@ -20,7 +20,7 @@ func etcdBugs() []bug {
 			dir + "leader.go", "if err != nil || stored.term == l.term {", "if err != nil || stored.term == 0 {",
 		}}},
 		{"etcd-truncate", "a late truncation does not check whether its snapshot is still the newest", tests + "TestLateSnapshot", []edit{{
-			dir + "snapshot.go", "		when: []clientv3.Cmp{clientv3.Compare(clientv3.Value(keyManifest), \"=\", encode(j.manifest))},\n", "",
+			dir + "snapshot.go", "j.sameManifest(), clientv3.Compare(clientv3.Value(keyFirst), \"<\", number(first+1))", "",
 		}}},
 	}
 }

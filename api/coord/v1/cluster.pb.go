@@ -389,9 +389,15 @@ type Log struct {
 	// all data in etcd.
 	Bytes int64 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// The name of the etcd leader. Set only with the etcd engine.
-	EtcdLeader    string `protobuf:"bytes,5,opt,name=etcd_leader,json=etcdLeader,proto3" json:"etcd_leader,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	EtcdLeader string `protobuf:"bytes,5,opt,name=etcd_leader,json=etcdLeader,proto3" json:"etcd_leader,omitempty"`
+	// The name of the etcd member that the node uses. Set only with the etcd engine.
+	EtcdMember string `protobuf:"bytes,6,opt,name=etcd_member,json=etcdMember,proto3" json:"etcd_member,omitempty"`
+	// The space used in etcd by all its clients, including history and room for the next snapshot.
+	EtcdUsedBytes int64 `protobuf:"varint,7,opt,name=etcd_used_bytes,json=etcdUsedBytes,proto3" json:"etcd_used_bytes,omitempty"`
+	// etcd's storage quota, or 0 if it is unknown.
+	EtcdQuotaBytes int64 `protobuf:"varint,8,opt,name=etcd_quota_bytes,json=etcdQuotaBytes,proto3" json:"etcd_quota_bytes,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Log) Reset() {
@@ -457,6 +463,27 @@ func (x *Log) GetEtcdLeader() string {
 		return x.EtcdLeader
 	}
 	return ""
+}
+
+func (x *Log) GetEtcdMember() string {
+	if x != nil {
+		return x.EtcdMember
+	}
+	return ""
+}
+
+func (x *Log) GetEtcdUsedBytes() int64 {
+	if x != nil {
+		return x.EtcdUsedBytes
+	}
+	return 0
+}
+
+func (x *Log) GetEtcdQuotaBytes() int64 {
+	if x != nil {
+		return x.EtcdQuotaBytes
+	}
+	return 0
 }
 
 // Member is a node in the cluster configuration.
@@ -1521,7 +1548,7 @@ const file_coord_v1_cluster_proto_rawDesc = "" +
 	"\x10ScheduledBackups\x125\n" +
 	"\binterval\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\binterval\x12+\n" +
 	"\x03age\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"\xa3\x01\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\x96\x02\n" +
 	"\x03Log\x12\x1f\n" +
 	"\vfirst_index\x18\x01 \x01(\x04R\n" +
 	"firstIndex\x12\x1d\n" +
@@ -1530,7 +1557,11 @@ const file_coord_v1_cluster_proto_rawDesc = "" +
 	"\x0esnapshot_index\x18\x03 \x01(\x04R\rsnapshotIndex\x12\x14\n" +
 	"\x05bytes\x18\x04 \x01(\x03R\x05bytes\x12\x1f\n" +
 	"\vetcd_leader\x18\x05 \x01(\tR\n" +
-	"etcdLeader\"\xdc\x01\n" +
+	"etcdLeader\x12\x1f\n" +
+	"\vetcd_member\x18\x06 \x01(\tR\n" +
+	"etcdMember\x12&\n" +
+	"\x0fetcd_used_bytes\x18\a \x01(\x03R\retcdUsedBytes\x12(\n" +
+	"\x10etcd_quota_bytes\x18\b \x01(\x03R\x0eetcdQuotaBytes\"\xdc\x01\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fpeer_address\x18\x02 \x01(\tR\vpeerAddress\x12\x14\n" +

@@ -35,6 +35,9 @@ The second table describes each node's log, and might be a few seconds out of da
   SNAPSHOT   the last entry in the latest snapshot
   SIZE       disk usage of the log and snapshot (with the etcd engine, of all etcd data)
 
+With the etcd engine, ETCD MEMBER is the member that the node uses, and ETCD SPACE is how
+much of etcd's quota is in use, including history. New data is rejected at 75%.
+
 If a client or the cluster reaches 80% of a limit, the status is DEGRADED and a warning
 suggests a command to run. See "coordctl usage" for details.
 

@@ -187,10 +187,10 @@ func (v *nodeJSON) readyText() string {
 // logTable writes the table about the logs. It has the ids and peer addresses too, by which other
 // commands name a member.
 func logTable(t *app.Table, nodes []nodeJSON) {
-	onEtcd := slices.ContainsFunc(nodes, func(v nodeJSON) bool { return v.Log != nil && v.Log.EtcdLeader != "" })
+	onEtcd := slices.ContainsFunc(nodes, func(v nodeJSON) bool { return v.Log != nil && (v.Log.EtcdLeader != "" || v.Log.EtcdUsed > 0) })
 	heads := []string{"NAME", "MEMBER", "PEER", "VOTER", "ENGINE", "TERM", "APPLIED", "BEHIND", "LOG", "SNAPSHOT", "SIZE"}
 	if onEtcd {
-		heads = append(heads, "ETCD LEADER")
+		heads = append(heads, "ETCD LEADER", "ETCD MEMBER", "ETCD SPACE")
 	}
 	t.Row()
 	t.Row(heads...)
@@ -205,7 +205,7 @@ func logTable(t *app.Table, nodes []nodeJSON) {
 			cells = append(cells, v.Engine, v.Term, v.Applied, v.Log.Behind, v.Log.First+"-"+v.Log.Last, v.Log.Snapshot, humanize.Size(v.Log.Bytes))
 		}
 		if onEtcd && v.Log != nil {
-			cells = append(cells, humanize.QuoteOrDash(v.Log.EtcdLeader))
+			cells = append(cells, humanize.QuoteOrDash(v.Log.EtcdLeader), humanize.QuoteOrDash(v.Log.EtcdMember), v.Log.etcdSpace())
 		}
 		t.Row(cells...)
 	}
@@ -222,4 +222,14 @@ func memberCells(id string, m *coordv1.Member) []string {
 func firstEndpoint(endpoints string) string {
 	first, _, _ := strings.Cut(endpoints, ",")
 	return first
+}
+
+func (l *logJSON) etcdSpace() string {
+	switch {
+	case l.EtcdUsed == 0:
+		return "-"
+	case l.EtcdQuota == 0:
+		return humanize.Size(l.EtcdUsed) + " (quota unknown)"
+	}
+	return humanize.Size(l.EtcdUsed) + " of " + humanize.Size(l.EtcdQuota)
 }

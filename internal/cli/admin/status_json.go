@@ -77,6 +77,9 @@ type logJSON struct {
 	Behind     string `json:"behind"`         // entries that the node has not applied yet, as far as any endpoint knows
 	Bytes      int64  `json:"bytes"`
 	EtcdLeader string `json:"etcd_leader,omitempty"`
+	EtcdMember string `json:"etcd_member,omitempty"`
+	EtcdUsed   int64  `json:"etcd_used_bytes,omitempty"`
+	EtcdQuota  int64  `json:"etcd_quota_bytes,omitempty"`
 
 	applied, last uint64
 }
@@ -121,7 +124,8 @@ func (v *nodeJSON) fill(s *coordv1.StatusResponse) {
 		index := func(i uint64) string { return strconv.FormatUint(i, 10) }
 		v.Log = &logJSON{
 			First: index(l.GetFirstIndex()), Last: index(l.GetLastIndex()), Snapshot: index(l.GetSnapshotIndex()),
-			Bytes: l.GetBytes(), EtcdLeader: l.GetEtcdLeader(),
+			Bytes: l.GetBytes(), EtcdLeader: l.GetEtcdLeader(), EtcdMember: l.GetEtcdMember(),
+			EtcdUsed: l.GetEtcdUsedBytes(), EtcdQuota: l.GetEtcdQuotaBytes(),
 			applied: s.GetAppliedIndex(), last: l.GetLastIndex(),
 		}
 	}

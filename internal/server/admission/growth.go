@@ -30,7 +30,19 @@ const (
 	overChannelQuota
 	outOfMemory
 	outOfStorage
+	outOfEtcdDatabase
 )
+
+func reasonOf(r capacity.Resource) int64 {
+	switch r {
+	case capacity.Memory:
+		return outOfMemory
+	case capacity.EtcdDatabase:
+		return outOfEtcdDatabase
+	default:
+		return outOfStorage
+	}
+}
 
 // LimitGrowth replaces an op with OpRefuse if there is no room for it. Otherwise it adds the op's demand
 // to r, which the caller must pass to ReleaseGrowth. The request ID is empty if the session has a stream.
@@ -44,17 +56,22 @@ func (c *Controller) LimitGrowth(r *capacity.Reservation, s core.SessionID, requ
 		return
 	}
 	f := c.cfg.Forecast(s, request, op)
-	if !f.Grows {
-		return
+	var exhausted capacity.Resource
+	if f.Grows {
+		exhausted = c.cfg.Capacity.Exhausted(f.Client, d)
 	}
-	reason := outOfStorage
-	switch exhausted := c.cfg.Capacity.Exhausted(f.Client, d); {
+	if exhausted == "" && c.cfg.Capacity.DatabaseRejects(d, f.Grows) {
+		exhausted = capacity.EtcdDatabase
+	}
+	reason := reasonOf(exhausted)
+	switch {
 	case f.OverQuota && d.Payload == quota.MapBytes:
 		reason = overMapQuota
 	case f.OverQuota:
 		reason = overChannelQuota
-	case exhausted == capacity.Memory:
-		reason = outOfMemory
+	case exhausted == "" && !f.Grows:
+		c.cfg.Capacity.ReserveHistory(r, d)
+		return
 	case exhausted == "":
 		c.cfg.Capacity.Reserve(r, d)
 		return
@@ -95,7 +112,7 @@ func (c *Controller) checkRoom(caller *Caller, action string, counter telemetry.
 		return nil
 	}
 	c.cfg.Refusals.Add(counter, 1)
-	u, why := c.explainCapacity(caller, exhausted == capacity.Memory)
+	u, why := c.explainCapacity(caller, reasonOf(exhausted))
 	return capacityError(action, why.Cause.Error(), why.Hint, u)
 }
 
@@ -104,7 +121,7 @@ func (c *Controller) ExplainLimit(caller *Caller, o *protocol.Outcome) {
 	if u, ok := c.exceededQuota(caller, o); ok {
 		o.Value, o.Data = u.Limit, c.ExplainQuota(caller, u).Error()
 	} else if o.Value < 0 {
-		u, why := c.explainCapacity(caller, o.Value == outOfMemory)
+		u, why := c.explainCapacity(caller, o.Value)
 		o.Value, o.Data = u.Bytes, why.Error()
 	} else {
 		_, cause, hint := protocol.LimitText(o.Value)
@@ -123,7 +140,7 @@ func (c *Controller) LimitError(caller *Caller, action string, o *protocol.Outco
 	if o.Value >= 0 {
 		return nil
 	}
-	u, why := c.explainCapacity(caller, o.Value == outOfMemory)
+	u, why := c.explainCapacity(caller, o.Value)
 	return capacityError(action, why.Cause.Error(), why.Hint+retry, u)
 }
 
@@ -144,10 +161,10 @@ func (c *Controller) exceededQuota(caller *Caller, o *protocol.Outcome) (quota.U
 	return ledger.Usage(client, resource), true // space has been freed since
 }
 
-// explainCapacity describes the current usage of memory or of storage.
-func (c *Controller) explainCapacity(caller *Caller, memory bool) (capacity.Usage, *operror.Error) {
+// explainCapacity describes the current usage of the resource that caused a rejection.
+func (c *Controller) explainCapacity(caller *Caller, reason int64) (capacity.Usage, *operror.Error) {
 	usages := c.cfg.Capacity.Usages()
-	i := slices.IndexFunc(usages, func(u capacity.Usage) bool { return (u.Resource == capacity.Memory) == memory })
+	i := slices.IndexFunc(usages, func(u capacity.Usage) bool { return reasonOf(u.Resource) == reason })
 	if i < 0 { // the voter has been removed since
 		return capacity.Usage{}, operror.New("", "a node was low on memory or disk space", "check `coordctl usage`")
 	}

@@ -14,8 +14,8 @@
 //	limit + 2R     they are rejected for all clients
 //
 // In the last two stages, payloads count only up to the limit. Locks therefore keep working on a node
-// that has loaded more data than it would have accepted. An op that does not grow the state is never
-// rejected.
+// that has loaded more data than it would have accepted. An op that does not grow the state is not
+// rejected, unless it carries a payload that etcd's history has no room for (see [Guard.TrackDatabase]).
 //
 // Limits are not replicated, and the state machine never sees them. Package admission replaces a
 // rejected op with machine.OpRefuse, which consumes the op's sequence number or request ID. If the op

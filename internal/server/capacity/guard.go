@@ -21,12 +21,13 @@ const maxCredit = 1 << 20
 
 // A Guard decides whether the cluster has room to grow. It is safe for concurrent use.
 type Guard struct {
-	state  State
-	limits atomic.Pointer[[]Limit]
-	credit atomic.Int64 // bytes that Fits may still admit
+	state    State
+	limits   atomic.Pointer[[]Limit]
+	database atomic.Pointer[func() Usage] // nil unless the log is in etcd
+	credit   atomic.Int64                 // bytes that Fits may still admit
 
-	pendingPayloads, pendingCoordination atomic.Int64 // sums of the outstanding reservations
-	serving                              atomic.Int64 // cost of all connections, streams and waiting calls
+	pendingPayloads, pendingCoordination, pendingHistory atomic.Int64 // sums of the outstanding reservations
+	serving                                              atomic.Int64 // cost of all connections, streams and waiting calls
 
 	mu       sync.Mutex
 	byClient map[quota.Client]int64 // cost of each client's streams and waiting calls; never zero
@@ -64,7 +65,7 @@ func (g *Guard) Charge(c quota.Client, cost int64) {
 func (g *Guard) Serving() int64 { return g.serving.Load() }
 
 // A Reservation is the space set aside for admitted ops until they are applied. The zero value is empty.
-type Reservation struct{ payloads, coordination int64 }
+type Reservation struct{ payloads, coordination, history int64 }
 
 func bytesOf(d machine.Demand) int64 { return d.Records*machine.RecordSize + d.Bytes }
 
@@ -88,6 +89,9 @@ func (g *Guard) Reserve(r *Reservation, d machine.Demand) {
 func (g *Guard) Release(r Reservation) {
 	g.pendingPayloads.Add(-r.payloads)
 	g.pendingCoordination.Add(-r.coordination)
+	if r.history != 0 {
+		g.pendingHistory.Add(-r.history)
+	}
 }
 
 // project returns the usage that would result from admitting d. This node's clients count against the
@@ -110,7 +114,8 @@ func (g *Guard) Fits(d machine.Demand) bool { return g.credit.Add(-bytesOf(d)) >
 // Exhausted returns a resource that has no room for a client's demand, or "" if there is none. It
 // implements the stages in the package documentation.
 func (g *Guard) Exhausted(c quota.Client, d machine.Demand) (exhausted Resource) {
-	size, credit := g.project(d), int64(maxCredit)
+	room, _ := g.databaseRoom()
+	size, credit := g.project(d), min(maxCredit, room/2)
 	for _, l := range *g.limits.Load() {
 		if l.Assumed {
 			continue

@@ -12,6 +12,9 @@ const (
 	Etcd   Resource = "etcd"
 )
 
+// EtcdDatabase limits everything that is stored in etcd, rather than the state. See [Guard.TrackDatabase].
+const EtcdDatabase Resource = "etcd_database"
+
 // QuotaName returns the name of the resource in usage reports, metrics and error details.
 func (r Resource) QuotaName() string { return string(r) + "_bytes" }
 

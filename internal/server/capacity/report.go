@@ -18,7 +18,7 @@ type Usage struct {
 // IsHigh reports whether operators should be warned.
 func (u Usage) IsHigh() bool { return quota.Usage{Used: u.Used, Limit: u.Bytes}.IsHigh() }
 
-// Usages returns the lowest limit on each resource and its usage, ordered by resource. Memory usage
+// Usages returns the lowest limit on each resource and its usage, in a fixed order. Memory usage
 // includes the clients of the busiest node, so that a follower reports about the same as the leader.
 func (g *Guard) Usages() (usages []Usage) {
 	limits, serving, state := slices.Clone(*g.limits.Load()), g.Serving(), g.state.Size()
@@ -31,6 +31,9 @@ func (g *Guard) Usages() (usages []Usage) {
 	})
 	for _, l := range slices.CompactFunc(limits, func(a, b Limit) bool { return a.Resource == b.Resource }) {
 		usages = append(usages, Usage{l, l.Resource.of(size)})
+	}
+	if u, known := g.databaseUsage(); known {
+		usages = append(usages, u)
 	}
 	return usages
 }

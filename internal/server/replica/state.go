@@ -136,6 +136,12 @@ func (r *Replica) Size() machine.Size {
 	return r.machine.Size()
 }
 
+// SnapshotSize estimates the size of a snapshot in bytes. It implements etcdlog.Sizer.
+func (r *Replica) SnapshotSize() int64 {
+	s := r.Size()
+	return s.Payloads.Encoded + s.Coordination.Encoded
+}
+
 // Forecast predicts the effect of an op on this node's state.
 func (r *Replica) Forecast(s core.SessionID, request string, op *machine.Op) machine.Forecast {
 	r.mu.Lock()

@@ -15,6 +15,11 @@ import (
 // ExplainCapacity describes the usage of a node's resource and the remedy. It names the client that
 // uses the most if the reader is that client, or is quota.Cluster and may therefore see all clients.
 func ExplainCapacity(g *capacity.Guard, u capacity.Usage, reader quota.Client) *operror.Error {
+	if u.Resource == capacity.EtcdDatabase {
+		return operror.New("", fmt.Sprintf("etcd is low on space: it holds %s, including history and other programs' data, and coordd's limit is %s of its %s quota (limit %s)",
+			byteSize(u.Used), byteSize(u.Bytes), byteSize(u.Budget), u.Resource.QuotaName()),
+			"write less until etcd compacts its history, delete data, or "+enlargeEtcd(u))
+	}
 	noun := string(u.Resource)
 	if u.Resource != capacity.Memory {
 		noun += " space"
@@ -22,6 +27,9 @@ func ExplainCapacity(g *capacity.Guard, u capacity.Usage, reader quota.Client) *
 	text := fmt.Sprintf("the cluster is low on %s: it holds %s, and node %s can hold %s with its budget of %s (limit %s)",
 		noun, byteSize(u.Used), u.Node, byteSize(u.Bytes), byteSize(u.Budget), u.Resource.QuotaName())
 	enlarge := "give the nodes more " + noun
+	if u.Resource == capacity.Etcd {
+		enlarge = enlargeEtcd(u)
+	}
 	switch largest := g.Largest(u.Resource); {
 	case u.Bytes == 0 || largest.Size == 0: // a cleanup would not help
 		return operror.New("", text, enlarge)
@@ -34,6 +42,13 @@ func ExplainCapacity(g *capacity.Guard, u capacity.Usage, reader quota.Client) *
 		return operror.New("", fmt.Sprintf("%s, and %s %s %s", text, subject(largest.Client), amount(largest.Resource, largest.Used), largest.Resource.Noun()),
 			advice(largest.Usage)+"; or "+enlarge)
 	}
+}
+
+func enlargeEtcd(u capacity.Usage) string {
+	if u.Assumed {
+		return "set --etcd-quota-bytes, because etcd does not report its quota and coordd only warns without it"
+	}
+	return "raise etcd's quota"
 }
 
 func byteSize(n int64) string { return humanize.IBytes(uint64(n)) }

@@ -1,0 +1,57 @@
+package raftstore
+
+import "time"
+
+// A Pacer is an [Engine] whose storage can fill faster than it is reclaimed. The [Log] then delays queued
+// commands. It never delays ticks, background commands or those with urgency [Ahead], so leases can still be
+// renewed and data can still be deleted.
+type Pacer interface {
+	// Pace returns how many bytes per second the engine can store, or 0 if there is no limit, and the
+	// number of bytes that each entry takes in addition to its commands. It does not block.
+	Pace() (bytesPerSecond, entryOverhead int64)
+}
+
+const (
+	// pacedEntriesPerSecond determines the size limit of a paced entry. Small entries keep the delays short.
+	pacedEntriesPerSecond = 20
+
+	// maxPaceDelay limits the delay after a single large command, which stalls all other sources.
+	maxPaceDelay = 5 * time.Second
+)
+
+// A throttle holds the proposer to its engine's pace. The zero value imposes no limit.
+type throttle struct {
+	pacer Pacer            // nil if the engine is not a Pacer
+	ready <-chan time.Time // receives when queued commands may proceed; nil if they already may
+}
+
+// take is like fairQueue.take, but takes only as much as the pace allows, and starts the delay that follows.
+func (t *throttle) take(q *fairQueue, batch []command, limit int) []command {
+	var rate, size int64
+	if t.pacer != nil {
+		rate, size = t.pacer.Pace()
+	}
+	if rate <= 0 {
+		return q.take(batch, limit)
+	}
+	before, allowed := len(batch), max(int(rate/pacedEntriesPerSecond), q.nextLoad())
+	for i := range batch {
+		allowed += batch[i].load()
+	}
+	batch = q.take(batch, min(limit, allowed))
+	for _, c := range batch[before:] {
+		size += int64(len(c.data))
+	}
+	t.ready = time.After(min(time.Duration(size)*time.Second/time.Duration(rate), maxPaceDelay))
+	return batch
+}
+
+// delays reports whether queued commands have to wait.
+func (t *throttle) delays() bool {
+	select {
+	case <-t.ready:
+		t.ready = nil
+	default:
+	}
+	return t.ready != nil
+}
