@@ -151,7 +151,6 @@ func (e *Engine) Close() error {
 func (e *Engine) run(ctx context.Context) {
 	for ctx.Err() == nil && e.Err() == nil {
 		err := e.runWithLease(ctx)
-		e.markBehind()
 		if ctx.Err() != nil || errors.Is(err, errReadAgain) {
 			continue
 		}

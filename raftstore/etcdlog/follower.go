@@ -39,7 +39,7 @@ func (e *Engine) follow(ctx context.Context, lease clientv3.LeaseID) (*leader, e
 	if err != nil {
 		return nil, err
 	}
-	leadership := e.watch(ctx, s.revision+1, keySuccessor, clientv3.WithRange(clientv3.GetPrefixRangeEnd(keyMembers)))
+	leadership := e.watchLeadership(ctx, s.revision)
 	defer leadership.close()
 	entries := e.watch(ctx, s.revision+1, keyEntries, clientv3.WithPrefix(), clientv3.WithFilterDelete())
 	defer entries.close()

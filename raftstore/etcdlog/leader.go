@@ -75,7 +75,7 @@ func (e *Engine) campaign(ctx context.Context, lease clientv3.LeaseID) (*leader,
 func (l *leader) lead(ctx context.Context) error {
 	e := l.engine
 	ctx, end := context.WithCancel(ctx)
-	l.leadership = e.watch(ctx, l.leadershipRevision+1, keySuccessor, clientv3.WithRange(clientv3.GetPrefixRangeEnd(keyMembers)))
+	l.leadership = e.watchLeadership(ctx, l.leadershipRevision)
 	defer func() {
 		l.view.publish(false)
 		end()
@@ -100,7 +100,7 @@ func (l *leader) handleNext(ctx context.Context) error {
 	case do := <-l.engine.jobs:
 		do(ctx, l)
 	case res, ok := <-l.leadership.responses:
-		return l.applyLeadershipChange(res, ok)
+		return l.applyLeadershipChange(ctx, res, ok)
 	case <-l.engine.freshness.resumed:
 		return l.confirmLeadership(ctx)
 	case <-l.engine.tracker.measured: // a snapshot may be due or possible now
@@ -113,17 +113,32 @@ func (l *leader) handleNext(ctx context.Context) error {
 }
 
 // applyLeadershipChange updates the view after a change of the leader, the successor or the members.
-func (l *leader) applyLeadershipChange(res clientv3.WatchResponse, ok bool) error {
-	if err := watchError(res, ok); err != nil {
-		return err
+func (l *leader) applyLeadershipChange(ctx context.Context, res clientv3.WatchResponse, ok bool) error {
+	err := watchError(res, ok)
+	if errors.Is(err, errReadAgain) {
+		err = l.reloadView(ctx)
+	} else if err == nil {
+		l.leadershipRevision, err = res.Header.Revision, l.view.applyEvents(res.Events)
 	}
-	if err := l.view.applyEvents(res.Events); err != nil {
-		return err
-	}
-	l.leadershipRevision = res.Header.Revision
-	if l.view.leader == (leaderRecord{}) || l.view.term != l.term {
+	if err == nil && (l.view.leader == (leaderRecord{}) || l.view.term != l.term) {
 		return errDeposed
 	}
+	return err
+}
+
+// reloadView replaces a watch whose revision etcd has compacted, without interrupting the term. The watched
+// keys rarely change, so that is common when a watch resumes on another connection.
+func (l *leader) reloadView(ctx context.Context) error {
+	s, err := l.engine.readLogState(ctx)
+	if err != nil {
+		return err
+	}
+	view, err := newLeadershipView(l.engine, l.view.lease, s)
+	if err != nil {
+		return err
+	}
+	l.leadership.close()
+	l.view, l.leadership, l.leadershipRevision = view, l.engine.watchLeadership(ctx, s.revision), s.revision
 	return nil
 }
 

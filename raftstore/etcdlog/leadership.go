@@ -41,6 +41,11 @@ func newLeadershipView(e *Engine, lease clientv3.LeaseID, s logState) (*leadersh
 	return v, nil
 }
 
+// watchLeadership watches the keys of a leadershipView for changes after a revision.
+func (e *Engine) watchLeadership(ctx context.Context, revision int64) watch {
+	return e.watch(ctx, revision+1, keySuccessor, clientv3.WithRange(clientv3.GetPrefixRangeEnd(keyMembers)))
+}
+
 func (v *leadershipView) applyEvents(events []*clientv3.Event) error {
 	for _, ev := range events {
 		if ev.Type == mvccpb.Event_DELETE {

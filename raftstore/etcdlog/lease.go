@@ -40,6 +40,7 @@ func (e *Engine) runWithLease(ctx context.Context) error {
 		lost(e.renew(ctx, lease.ID, asked.Add(time.Duration(lease.TTL)*time.Second)))
 	}()
 	defer func() {
+		e.forgetLeader()
 		lost(nil)
 		<-renewed
 		e.revokeLease(lease.ID)
@@ -67,15 +68,11 @@ func (e *Engine) runWithLease(ctx context.Context) error {
 
 // renew renews a lease until ctx ends or the lease may have ended, and returns the reason. It measures
 // the time of the lease from before each request, so that this node gives up before etcd does. Each
-// attempt is a separate request, which etcd's client can send to another member. Client.KeepAlive uses
-// one stream instead, and a member that hangs would cost the lease.
+// attempt is a separate request with a timeout. Client.KeepAlive has none, so a request that hangs would
+// cost the lease.
 func (e *Engine) renew(ctx context.Context, id clientv3.LeaseID, end time.Time) error {
-	pause := time.NewTicker(e.cfg.TTL / 4)
-	defer pause.Stop()
-	for {
-		select {
-		case <-pause.C:
-		case <-ctx.Done():
+	for next := time.Now().Add(e.cfg.TTL / 4); ; {
+		if sleep(ctx, time.Until(next)); ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		asked := time.Now()
@@ -84,11 +81,20 @@ func (e *Engine) renew(ctx context.Context, id clientv3.LeaseID, end time.Time) 
 		cancel()
 		switch {
 		case err == nil:
-			end = asked.Add(time.Duration(r.TTL) * time.Second)
+			end, next = asked.Add(time.Duration(r.TTL)*time.Second), asked.Add(e.cfg.TTL/4)
 		case errors.Is(err, rpctypes.ErrLeaseNotFound) || !time.Now().Before(end):
 			return errLease
+		default:
+			next = asked.Add(retryDelay)
 		}
 	}
+}
+
+// forgetLeader publishes that this node knows no leader. Without contact to etcd, it would otherwise keep
+// directing clients to a former leader.
+func (e *Engine) forgetLeader() {
+	e.freshness.caughtUpSince = 0
+	e.state.Update(func(s raftstore.State) raftstore.State { return raftstore.State{Term: s.Term} })
 }
 
 // revokeLease ends a lease. etcd then deletes this node's keys leader and member/ID.

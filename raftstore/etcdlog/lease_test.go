@@ -9,6 +9,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"coordd.dev/internal/testenv"
+	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/etcdlog"
 	"coordd.dev/raftstore/etcdlog/etcdtest"
 )
@@ -68,4 +69,14 @@ func TestHangingRead(t *testing.T) {
 	client := startEtcd(t).Client(etcdtest.NewLink())
 	client.KV = &hangingKV{KV: client.KV}
 	startLeader(t, client, etcdlog.Config{})
+}
+
+// Clients would keep choosing a node that names itself as the leader.
+func TestPartitionedNodeKnowsNoLeader(t *testing.T) {
+	link := etcdtest.NewLink()
+	e, _ := startLeader(t, startEtcd(t).Client(link), etcdlog.Config{TTL: time.Second})
+	link.Cut()
+	awaitState(t, e, func(s raftstore.State) bool { return s.LeaderID == "" && !s.Leader && !s.CaughtUp })
+	link.Mend()
+	awaitState(t, e, func(s raftstore.State) bool { return s.Leader })
 }

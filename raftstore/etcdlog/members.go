@@ -148,7 +148,7 @@ func (l *leader) awaitRevision(ctx context.Context, revision int64) {
 	for l.leadershipRevision < revision && l.ended == nil {
 		select {
 		case news, ok := <-l.leadership.responses:
-			l.ended = l.applyLeadershipChange(news, ok)
+			l.ended = l.applyLeadershipChange(ctx, news, ok)
 		case <-ctx.Done():
 			l.ended = context.Cause(ctx)
 		}

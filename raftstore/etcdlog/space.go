@@ -32,7 +32,7 @@ const (
 
 	// These limit the parts of the log, also as percentages of the quota.
 	maxLogPercent      = 7 // growth that counts as reaching Config.SnapshotBytes
-	minLogPercent      = 2 // growth that justifies an early snapshot
+	minLogPercent      = 2 // gain that justifies an early snapshot
 	maxTrailingPercent = 2
 	maxPreviousPercent = 5 // the previous snapshot, which followers may still be reading
 
@@ -129,13 +129,15 @@ func (e *Engine) needsSnapshot(s space, size int64) bool {
 	limits := trigger.Thresholds{Entries: e.cfg.SnapshotEntries, Bytes: min(e.cfg.SnapshotBytes, s.percent(maxLogPercent))}
 	grown := e.grown.Bytes + int64(e.grown.Entries)*entryOverhead
 	early := s.inUse+s.state > s.percent(earlySnapshotPercent)
+	shrunk := s.state < size/2 && size-s.state >= s.percent(minLogPercent)
+	due := limits.Reached(e.grown) || shrunk || early && grown >= s.percent(minLogPercent)
 	switch {
-	case !limits.Reached(e.grown) && (!early || max(grown, size-s.state) < s.percent(minLogPercent)), raftstore.IsLoading(e.cfg.Machine):
+	case !due || raftstore.IsLoading(e.cfg.Machine):
 		return false
 	case s.state >= negligibleSnapshot && !s.reclaimed && grown < 4*s.state:
 		return false // snapshots would make up much of the history
 	}
 	// The new entries count twice, because they may also enlarge the snapshot.
 	lowDisk := e.cfg.Embedded != nil && size+2*e.grown.Bytes > e.free.Load()/2
-	return early || lowDisk || s.inUse == 0 || !limits.Premature(e.grown, size)
+	return early || shrunk || lowDisk || s.inUse == 0 || !limits.Premature(e.grown, size)
 }

@@ -22,7 +22,7 @@ func TestNeedsSnapshot(t *testing.T) {
 		"large disk":                  {grown: 128, inUse: 1000, state: 500, free: 9000},
 		"half full, little to gain":   {grown: 79, inUse: 1600, state: 500},
 		"half full":                   {grown: 80, inUse: 1600, state: 500, want: true},
-		"half full, after a purge":    {inUse: 2100, want: true},
+		"after a purge":               {inUse: 600, want: true},
 		"uncompacted":                 {grown: 600, inUse: 1600, state: 500, uncompacted: true},
 		"uncompacted, small state":    {grown: 600, inUse: 1600, state: 100, uncompacted: true, want: true},
 	} {
