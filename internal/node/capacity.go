@@ -55,7 +55,7 @@ func (n *Node) updateCapacity() {
 func (n *Node) measureLimits() []capacity.Limit {
 	limits := n.storageLimits()
 	if n.cfg.Memory.Bytes > 0 {
-		limits = append(limits, n.cfg.Memory.limit())
+		limits = append(limits, n.cfg.memoryLimit())
 	}
 	return limits
 }

@@ -72,7 +72,7 @@ func (n *Node) openEmbeddedEtcd(ctx context.Context) (raftstore.Engine, io.Close
 func (n *Node) startEtcdMember(ctx context.Context, initial []raftstore.Member) (*etcd.Member, error) {
 	cfg := etcd.Config{
 		Dir: n.identity.EtcdDir(), NodeID: n.identity.NodeID(), ClusterID: n.identity.ClusterID(), Members: initial,
-		Quota: n.cfg.Etcd.QuotaBytes, Logger: n.engineLogger,
+		Quota: n.cfg.Etcd.QuotaBytes, LogMemory: n.cfg.Memory.etcdLog(), Logger: n.engineLogger,
 		TLS: n.tls.certificates[telemetry.PeerPort],
 		Probe: func(ctx context.Context, m raftstore.Member) error {
 			_, err := n.mux.NodeInfo(ctx, m.Address, m.ID)

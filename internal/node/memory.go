@@ -70,10 +70,24 @@ func (b MemoryBudget) runtimeLimit() int64 { return max(b.Bytes-48<<20-b.Bytes/1
 
 // limit returns how much state fits in the budget. A node has two copies of the state while it installs
 // a snapshot, or if all data is replaced while it writes one. The remaining third is for the reserves
-// and for garbage.
-func (b MemoryBudget) limit() capacity.Limit {
+// and for garbage. engine is the memory that the engine needs in addition.
+func (b MemoryBudget) limit(engine int64) capacity.Limit {
 	const fixed = 160 << 20 // the executable, caches and buffers
-	return capacity.NewLimit(capacity.Memory, b.Bytes, max((b.Bytes-fixed)/3, b.Bytes/8))
+	return capacity.NewLimit(capacity.Memory, b.Bytes, max((b.Bytes-fixed-engine)/3, b.Bytes/8))
+}
+
+// etcdLog returns the memory for embedded etcd's latest entries. Fewer entries make it more likely that
+// a slow member needs a copy of the database, but a node with a small budget also has a small database.
+func (b MemoryBudget) etcdLog() int64 { return max(b.share(8, 550<<20), 150<<20) }
+
+// memoryLimit returns how much state fits in this node's memory. Embedded etcd's database does not count,
+// because it is a mapped file whose pages the kernel can evict.
+func (c *Config) memoryLimit() capacity.Limit {
+	if c.Engine != EngineEtcd || c.usesExternalEtcd() {
+		return c.Memory.limit(0)
+	}
+	const etcdBuffers = 128 << 20 // uncommitted database pages, watch events and peer streams
+	return c.Memory.limit(c.Memory.etcdLog() + etcdBuffers)
 }
 
 // share returns the size for a cache or buffer: 1/divisor of the budget, but no more than most.

@@ -21,8 +21,17 @@ func TestMemoryBudgetIsTheLowestLimit(t *testing.T) {
 func TestTwoFullStatesFitTheBudget(t *testing.T) {
 	for bytes := int64(256 << 20); bytes <= 1<<40; bytes *= 2 {
 		b := MemoryBudget{Bytes: bytes}
-		if l := b.limit(); 2*l.Bytes+5*l.Reserve > b.runtimeLimit()-64<<20 {
+		if l := b.limit(0); 2*l.Bytes+5*l.Reserve > b.runtimeLimit()-64<<20 {
 			t.Errorf("%+v leaves too little of %d bytes for caches", l, b.runtimeLimit())
+		}
+	}
+}
+
+func TestEmbeddedEtcdFitsTheBudget(t *testing.T) {
+	for bytes := int64(1 << 30); bytes <= 1<<40; bytes *= 2 {
+		c := Config{Engine: EngineEtcd, Memory: MemoryBudget{Bytes: bytes}}
+		if l := c.memoryLimit(); 2*l.Bytes+5*l.Reserve+c.Memory.etcdLog() > c.Memory.runtimeLimit()-192<<20 {
+			t.Errorf("%+v leaves too little of %d bytes for etcd", l, bytes)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.etcd.io/etcd/server/v3/storage/datadir"
@@ -28,11 +29,21 @@ const (
 	// DefaultQuota is the largest quota that etcd recommends, in bytes.
 	DefaultQuota = 8 << 30
 
-	// etcd takes a snapshot after snapshotCount entries, and keeps snapshotCatchUp older ones in
-	// memory for members that are a little behind. An entry may have 1 MiB, so etcd's defaults
-	// could take 10 GB.
-	snapshotCount   = 2_000
-	snapshotCatchUp = 1_000
+	// snapshotCount is the number of entries after which etcd can delete old WAL files. Its default would
+	// keep several gigabytes.
+	snapshotCount = 2_000
+
+	// etcd keeps its latest entries in memory, and must send its whole database to a member that is further
+	// behind. It limits only their number, and exceeds that limit by up to trimInterval.
+	trimInterval  = 100
+	minLogEntries = 200
+	largeEntry    = 512 << 10 // a full batch of commands, in bytes
+
+	// etcd blocks writes while it compacts a batch of revisions, and its default batch of 1,000 can contain
+	// hundreds of megabytes. Smaller batches need a shorter pause between them, or compaction falls behind a
+	// stream of small entries. See BenchmarkCompaction.
+	compactionBatch = 64
+	compactionPause = 3 * time.Millisecond
 
 	// maxLearners is high enough never to be reached: coordd limits the number of members itself.
 	maxLearners = 64
@@ -61,6 +72,9 @@ type Config struct {
 	// Quota is the maximal size of the database in bytes. At this size the cluster accepts no
 	// writes. The default is DefaultQuota.
 	Quota int64
+	// LogMemory is the memory that etcd's latest entries may use if all of them are large, in bytes. The
+	// default and minimum is 150 MiB.
+	LogMemory int64
 
 	Logger *slog.Logger // default: none
 
@@ -132,7 +146,8 @@ func (c Config) embedConfig(logger *zap.Logger) (*embed.Config, error) {
 	e.ListenPeerUrls, e.ListenClientUrls, e.AdvertiseClientUrls = nil, nil, nil // no ports
 	e.EnableGRPCGateway, e.AuthToken = false, ""
 	e.TickMs, e.ElectionMs = heartbeatMS, electionMS
-	e.SnapshotCount, e.SnapshotCatchUpEntries = snapshotCount, snapshotCatchUp
+	e.SnapshotCount, e.SnapshotCatchUpEntries = snapshotCount, uint64(max(c.LogMemory/largeEntry-trimInterval, minLogEntries))
+	e.CompactionBatchLimit, e.CompactionSleepInterval = compactionBatch, compactionPause
 	e.QuotaBackendBytes, e.MaxLearners = c.Quota, maxLearners
 	// The engine compacts etcd's history when it truncates its log. This covers the time in
 	// between.

@@ -18,6 +18,11 @@
 // The URL scheme specifies whether the peer ports use TLS. Because the URLs are part of the configuration, a
 // cluster cannot switch between plaintext and TLS.
 //
+// # Restarts
+//
+// A Member restarts its etcd server to load new CAs (tls.go). Its client and peer listener outlive the
+// server. Members take turns to restart or defragment, so that a quorum remains (maintenance.go).
+//
 // # Invariants
 //
 //  1. A member may start with an empty log only if its node has never stored one. The caller verifies

@@ -30,7 +30,7 @@ const (
 func (m *Member) maintain(ctx context.Context) {
 	tick := time.NewTicker(maintenanceInterval)
 	defer tick.Stop()
-	warned, lastError := false, ""
+	lastError := ""
 	for {
 		select {
 		case <-tick.C:
@@ -39,7 +39,6 @@ func (m *Member) maintain(ctx context.Context) {
 		if ctx.Err() != nil || m.stopped() {
 			return
 		}
-		warned = m.warnIfFilling(warned)
 		if err := errors.Join(m.freeSpace(ctx), m.reloadTLS(ctx)); err == nil {
 			lastError = ""
 		} else if ctx.Err() == nil && err.Error() != lastError {

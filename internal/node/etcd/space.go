@@ -20,64 +20,75 @@ import (
 // etcd raises an alarm, and the cluster accepts no writes until somebody disarms the alarm. No
 // operator can reach this etcd, so each member defragments its own file, and the leader disarms the
 // alarm.
+//
+// Defragmenting copies the data in use, in transactions of 10,000 keys that are built in memory. With a
+// large state, it takes gigabytes of memory and stops the member for many seconds, and the next snapshot
+// enlarges the file again. Such a database is therefore left alone until the file is close to the quota.
 
-// Thresholds, as percentages of the quota.
+// Thresholds for the file size, as percentages of the quota.
 const (
-	warnAbove           = 60 // in use: log a warning
-	warnAgainBelow      = 50 // in use: the next warning is possible again
-	followerDefragAbove = 50 // file size: a follower defragments its database
-	leaderDefragAbove   = 75 // file size: a leader transfers its leadership, or defragments if there is no other voter
-	disarmBelow         = 90 // file size: there is room for writes again
+	followerDefragAbove = 50 // a follower defragments its database
+	leaderDefragAbove   = 75 // a leader transfers its leadership, or defragments if there is no other voter
+	largeDefragAbove    = 95 // replaces both thresholds if more than largeDatabase is in use
+	disarmBelow         = 90 // there is room for writes again
 )
+
+const largeDatabase = 128 << 20 // bytes
 
 // A dbSize is how much of the quota a member's database takes, in bytes.
 type dbSize struct{ file, used, quota int64 }
 
 func (s dbSize) fileAtLeast(percent int64) bool { return s.file >= s.quota/100*percent }
-func (s dbSize) usedAtLeast(percent int64) bool { return s.used >= s.quota/100*percent }
+
+// worthDefragmenting reports whether to defragment a database that still accepts writes.
+func (s dbSize) worthDefragmenting(leads bool) bool {
+	switch {
+	case s.used >= s.file/2:
+		return false
+	case s.used > largeDatabase:
+		return s.fileAtLeast(largeDefragAbove)
+	case leads:
+		return s.fileAtLeast(leaderDefragAbove)
+	}
+	return s.fileAtLeast(followerDefragAbove)
+}
 
 func (m *Member) dbSize() dbSize {
 	b := m.etcd().Backend()
 	return dbSize{file: b.Size(), used: b.SizeInUse(), quota: m.cfg.Quota}
 }
 
-// warnIfFilling logs a warning when the database is filling up, and reports whether that warning still applies.
-func (m *Member) warnIfFilling(warned bool) bool {
-	s := m.dbSize()
-	if !warned && s.usedAtLeast(warnAbove) {
-		m.cfg.Logger.Warn("etcd's database is filling up and will reject writes when it reaches its quota: "+
-			"store less data, or restart every node with a larger --etcd-quota-bytes", "in_use", s.used, "quota", s.quota)
-		return true
-	}
-	return warned && s.usedAtLeast(warnAgainBelow)
-}
-
-// freeSpace makes the file smaller if that is necessary and possible. The order of the steps
-// against an alarm matters: only compaction frees pages, only defragmentation makes the file
-// smaller, and while the file is large, etcd raises the alarm again at once.
+// freeSpace makes the file smaller if that is necessary and possible.
 func (m *Member) freeSpace(ctx context.Context) error {
 	full := slices.ContainsFunc(m.etcd().Alarms(), func(a *etcdserverpb.AlarmMember) bool {
 		return a.GetAlarm() == etcdserverpb.AlarmType_NOSPACE
 	})
 	leads, _ := m.Leads()
-	if full && leads {
+	switch {
+	case full:
+		return m.recoverFromAlarm(ctx, leads)
+	case !m.dbSize().worthDefragmenting(leads):
+		return nil
+	case leads && m.hasOtherVoter():
+		return m.Transfer(ctx, "") // this member then defragments its database as a follower
+	}
+	return m.takeTurn(ctx, m.defragment)
+}
+
+// recoverFromAlarm makes a full database accept writes again. The order matters: only compaction frees
+// pages, only defragmentation shrinks the file, and while the file is large, etcd raises the alarm again.
+func (m *Member) recoverFromAlarm(ctx context.Context, leads bool) error {
+	if leads {
 		if err := m.compact(ctx); err != nil {
 			return err
 		}
 	}
-	s := m.dbSize()
-	halfEmpty := s.used < s.file/2
-	switch {
-	case leads && !full && halfEmpty && s.fileAtLeast(leaderDefragAbove) && m.hasOtherVoter():
-		return m.Transfer(ctx, "") // this member then defragments its database as a follower
-	case full && s.used < s.file/10*9,
-		halfEmpty && !leads && s.fileAtLeast(followerDefragAbove),
-		halfEmpty && s.fileAtLeast(leaderDefragAbove):
+	if s := m.dbSize(); s.used < s.file/10*9 {
 		if err := m.defragment(); err != nil {
 			return err
 		}
 	}
-	if full && leads && !m.dbSize().fileAtLeast(disarmBelow) {
+	if leads && !m.dbSize().fileAtLeast(disarmBelow) {
 		return m.disarm(ctx)
 	}
 	return nil
@@ -100,7 +111,7 @@ func (m *Member) compact(ctx context.Context) error {
 // defragment rewrites the database without its free pages. Meanwhile this member applies nothing.
 func (m *Member) defragment() error {
 	before := m.dbSize()
-	if err := m.etcd().Backend().Defrag(); err != nil {
+	if err := m.etcd().Defragment(); err != nil {
 		return fmt.Errorf("defragment database: %w", err)
 	}
 	// etcd renames the new file over the old one without syncing the directory.

@@ -101,3 +101,22 @@ func TestDatabaseFullOfData(t *testing.T) {
 		wantNumber(ctx, t, w.running["a"], key(i), i)
 	}
 }
+
+func TestWorthDefragmenting(t *testing.T) {
+	for name, test := range map[string]struct {
+		fileMiB, usedMiB int64
+		follower, leader bool
+	}{
+		"small file":                    {3000, 10, false, false},
+		"purged":                        {5000, 10, true, false},
+		"purged, larger file":           {7000, 10, true, true},
+		"large state between snapshots": {7000, 2500, false, false},
+		"large state near the quota":    {8000, 2500, true, true},
+		"mostly in use":                 {8000, 5000, false, false},
+	} {
+		s := dbSize{test.fileMiB << 20, test.usedMiB << 20, DefaultQuota}
+		if follower, leader := s.worthDefragmenting(false), s.worthDefragmenting(true); follower != test.follower || leader != test.leader {
+			t.Errorf("%s: got %t for a follower and %t for the leader", name, follower, leader)
+		}
+	}
+}
