@@ -201,7 +201,7 @@ compat: clients/typescript/node_modules ## check that the data, API, commands, n
 # The first seed of sim, cluster-sim and jepsen. The default is random.
 SEED ?=
 
-# The engine of cluster-sim and jepsen: raft, etcd (embedded in the nodes) or etcd-external.
+# The engine of cluster-sim and jepsen: raft, etcd (embedded in the nodes) or etcd-external. drill accepts the first two.
 ENGINE ?= raft
 
 # A case for cluster-sim to repeat, such as CASE='seed=7 steps=0-3'.
@@ -238,7 +238,7 @@ abuse: ## flood a cluster with connections, streams and waiting calls while othe
 	$(GOTEST) -v ./test/e2e -run TestAttack -args -full
 
 drill: test-binaries typescript ## check that real nodes and clients keep working unattended; RUN=TestSlow selects drills
-	$(GOTEST) -v ./test/drill -parallel 4 -run '$(value RUN)' -args -full -python '$(PYTHON)'
+	$(GOTEST) -v ./test/drill -parallel 4 -run '$(value RUN)' -args -full -engine $(ENGINE) -python '$(PYTHON)'
 
 fuzz: ## run all fuzz targets for a total of FUZZTIME=60 seconds
 	.ci/fuzz $(FUZZTIME)

@@ -3,6 +3,7 @@
 //
 //	make drill
 //	make drill RUN=TestSlow/dns
+//	make drill RUN=TestOperations ENGINE=etcd
 //
 // TestSlow forms a three-node cluster with TLS and default timeouts where syncs, round trips or DNS
 // lookups are slow. Every client must acquire a lock, both before and after the leader is killed. Each

@@ -9,6 +9,7 @@ import (
 
 var (
 	full   = flag.Bool("full", false, "run the drills")
+	engine = flag.String("engine", "raft", "the `engine` of TestOperations: raft or etcd")
 	python = flag.String("python", "python3", "the Python `interpreter`")
 )
 

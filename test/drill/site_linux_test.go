@@ -44,7 +44,7 @@ func newSite(t *testing.T) *site {
 		coordd: buildWithUsage(t, daemons.CoorddPackage), coordctl: buildWithUsage(t, daemons.CoordctlPackage),
 	}
 	cert, key := s.path("node.pem"), s.path("node-key.pem")
-	s.Cluster, err = daemons.New(s.coordd, s.dir, 3, "--engine", "raft",
+	s.Cluster, err = daemons.New(s.coordd, s.dir, 3, "--engine", *engine,
 		"--credentials-file", s.path("credentials.json"), "--cert-file", cert, "--key-file", key,
 		"--peer-cert-file", cert, "--peer-key-file", key, "--peer-trusted-ca-file", s.path("ca.pem"))
 	must(t, err)

@@ -65,11 +65,10 @@ func (c *etcdCluster) configureMember(cfg *config.ServerConfig) {
 	cfg.Logger = cfg.Logger.WithOptions(zap.WrapCore(func(zapcore.Core) zapcore.Core { return etcdLog{zapcore.InfoLevel, c, c.caller()} }))
 }
 
+// dial ignores the condition slow-connect. etcd abandons a connection attempt after its election timeout plus one second, so
+// its members could not form a cluster.
 func (c *etcdCluster) dial(ctx context.Context, address string) (net.Conn, error) {
-	if c.w.plan.engine == trial.ExternalEtcd {
-		return c.w.connect(ctx, c.caller(), address) // with its default timeouts, etcd cannot run under slow-connect
-	}
-	return c.w.dialer(c.caller())(ctx, address)
+	return c.w.connect(ctx, c.caller(), address)
 }
 
 func (c *etcdCluster) sync() {
