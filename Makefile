@@ -103,7 +103,7 @@ STRESSFLAGS ?=
 
 # The quick tier; package internal/testenv has its rules. It omits the commands and the packages that import
 # etcd, which are slow to link.
-HEAVY  := $(addprefix coordd.dev/,cmd/% coordtest/onetcd internal/node internal/node/etcd raftstore/etcdlog)
+HEAVY  := $(addprefix coordd.dev/,cmd/% coordtest/onetcd internal/node internal/node/etcd internal/node/etcdclient raftstore/etcdlog)
 TESTED  = $(shell $(GO) list -e -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...)
 QUICK   = ./test/cluster-sim/world ./test/sim ./test/differential $(filter-out $(HEAVY),$(TESTED))
 

@@ -46,7 +46,7 @@ type result struct {
 func (r *runner) try(ctx context.Context, number int, b *bug) (result, error) {
 	pkg, args, _ := strings.Cut(b.catcher, " ")
 	if pkg == clusterSimulation {
-		return r.searchWorkload(ctx, number, args)
+		return r.searchFixedSeeds(ctx, number, b)
 	}
 	program, err := r.build(ctx, pkg)
 	if err != nil {

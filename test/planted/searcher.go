@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+"slices"
+"strings"
 	"time"
 
 	"coordd.dev/test/cluster-sim/search"
@@ -14,23 +16,43 @@ import (
 // workloadSeeds is the number of seeds within which a workload of the simulated cluster must catch its bugs.
 const workloadSeeds = 100
 
-// searchWorkload looks for a bug with one workload and the same seeds each time.
-func (r *runner) searchWorkload(ctx context.Context, number int, workload string) (result, error) {
-	first := trial.New(1, trial.DefaultSteps)
-	first.Only = workload
+// reruns is how often a failing case is repeated, to show whether it is reproducible.
+const reruns = 5
+
+// firstCase returns the case with which the search for a bug begins. Its catcher may name a workload or an engine.
+func (b *bug) firstCase() (c trial.Case, err error) {
+	c = trial.New(1, trial.DefaultSteps)
+	_, arg, _ := strings.Cut(b.catcher, " ")
+	if engine, ok := strings.CutPrefix(arg, "engine="); ok {
+		c.Engine, err = trial.ParseEngine(engine)
+	} else {
+		c.Only = arg
+	}
+	return c, err
+}
+
+// searchFixedSeeds looks for a bug with the same seeds each time.
+func (r *runner) searchFixedSeeds(ctx context.Context, number int, b *bug) (result, error) {
+	first, err := b.firstCase()
+	if err != nil {
+		return result{}, err
+	}
 	return r.search(ctx, number, first, func(seeds int, _ time.Duration) bool { return seeds >= workloadSeeds })
 }
 
 // searchAtRandom looks for a bug as make cluster-sim would, whatever its catcher is.
 func (r *runner) searchAtRandom(ctx context.Context, number int, b *bug) (result, error) {
-	b.catcher = clusterSimulation
-	first := trial.New(1+rand.Uint64N(1e9), trial.DefaultSteps)
+	first, err := b.firstCase()
+	if err != nil {
+		return result{}, err
+	}
+	b.catcher, first.Seed, first.Only = clusterSimulation, 1+rand.Uint64N(1e9), ""
 	return r.search(ctx, number, first, func(_ int, took time.Duration) bool { return took > r.searchTime })
 }
 
 // search runs the simulation of the whole cluster with a bug. A case that fails without the bug as well does not count.
 func (r *runner) search(ctx context.Context, number int, first trial.Case, enough func(seeds int, took time.Duration) bool) (result, error) {
-	world, err := r.buildWorld(ctx)
+	world, err := r.buildWorld(ctx, first.Engine != trial.Raft)
 	if err != nil {
 		return result{}, err
 	}
@@ -48,22 +70,33 @@ func (r *runner) search(ctx context.Context, number int, first trial.Case, enoug
 		res.message = fmt.Sprintf("NOT CAUGHT: the case '%s' fails without the bug too", failed.Case)
 		return res, err
 	}
-	res.caught, res.message = true, fmt.Sprintf("seed=%d: %s: %s", failed.Case.Seed, failed.Violation.Check, failed.Violation.Text)
+	repeated := 0
+	for again, err := range planted.RunAll(ctx, slices.Values(slices.Repeat([]trial.Case{failed.Case}, reruns))) {
+		if err != nil {
+			return res, err
+		}
+		if again.Violation != nil && again.Violation.Check == failed.Violation.Check {
+			repeated++
+		}
+	}
+	res.caught = true
+	res.message = fmt.Sprintf("seed=%d (%d/%d reruns): %s: %s", failed.Case.Seed, repeated, reruns, failed.Violation.Check, failed.Violation.Text)
 	return res, err
 }
 
 // buildWorld is build for the simulation of the whole cluster, which has an overlay of its own.
-func (r *runner) buildWorld(ctx context.Context) (search.Program, error) {
-	if path := r.programs[clusterSimulation]; path != "" {
+func (r *runner) buildWorld(ctx context.Context, etcd bool) (search.Program, error) {
+	key := fmt.Sprint(clusterSimulation, etcd)
+	if path := r.programs[key]; path != "" {
 		return search.Program{Path: path}, nil
 	}
 	dir, err := os.MkdirTemp(r.dir, "world")
 	if err != nil {
 		return search.Program{}, fmt.Errorf("make directory: %w", err)
 	}
-	world, err := search.Build(ctx, r.root, dir, search.BuildOptions{Edits: r.edits})
+	world, err := search.Build(ctx, r.root, dir, search.BuildOptions{Edits: r.edits, Etcd: etcd})
 	if err == nil {
-		r.programs[clusterSimulation] = world.Path
+		r.programs[key] = world.Path
 	}
 	return world, err
 }

@@ -150,6 +150,9 @@ func (e *embeddedEtcd) configurations() [][]raft.Server {
 	return e.cluster.membership.configurations()
 }
 
+// removedMemberPanic is how a member responds to a status request just after its removal.
+const removedMemberPanic = "failed to find local ID in cluster members"
+
 // An etcdLog adds a member's log to the trace, and derives events from it. To save CPU time, it omits all fields but errors.
 type etcdLog struct {
 	zapcore.LevelEnabler
@@ -181,6 +184,7 @@ func (l etcdLog) Write(e zapcore.Entry, fields []zapcore.Field) error {
 	}
 	c.w.add(line{Line: trial.Line{Who: l.process.host, Text: text, Log: !strings.Contains(text, "became leader")}})
 	switch {
+	case e.Message == removedMemberPanic && c.w.plan.engine == trial.ExternalEtcd: // the member is about to exit anyway
 	case e.Level >= zapcore.PanicLevel:
 		c.w.failf("etcd keeps running", "%s: %s", l.process.host, text)
 	case strings.Contains(text, "cast MsgVote"), strings.Contains(text, "became candidate"):

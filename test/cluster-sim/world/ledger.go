@@ -119,7 +119,7 @@ func (l *ledger) last(d *disk) *entry {
 	return l.at(d, max(index, d.snapshot().index))
 }
 
-// note adds an event to the digest. The content of entries is left out, because it has the id of the process.
+// note adds an event to the digest.
 func (l *ledger) note(values ...uint64) {
 	for _, v := range append(values, uint64(time.Now().UnixNano())) {
 		l.digest = (l.digest ^ v) * 0x100000001b3

@@ -48,7 +48,11 @@ func patches() map[string][]overlay.Edit {
 			after(server, "shouldStop = shouldStop || removedSelf", "; ReconfiguredHook(s, e.GetIndex())"),
 			after(server, `lg.Info("restored cluster configuration")`, "; ReconfiguredHook(s, toApply.snapshot.Metadata.GetIndex())"),
 
-			// Each connection allocates these buffers. A message that does not fit gets its own.
+			// Prefaulting would fill the holes of the database file, which is copied whenever a member is killed.
+			{File: "storage/backend/config_linux.go", Old: "syscall.MAP_POPULATE,", New: "0 * syscall.MAP_POPULATE,"},
+
+			// Each log segment and connection allocates one of these buffers. A message that does not fit gets its own.
+			{File: "storage/wal/encoder.go", Old: "1024*1024", New: "4096"},
 			{File: "etcdserver/api/rafthttp/msgappv2_codec.go", Old: "msgAppV2BufSize = 1024 * 1024", New: "msgAppV2BufSize = 4096"},
 		},
 	}
