@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/namespace"
 	"go.uber.org/zap"
@@ -81,6 +83,9 @@ func TestCheckMayCompact(t *testing.T) {
 		client, err := clientv3.New(clientv3.Config{Endpoints: []string{server.Endpoint()}, Username: user, Password: "secret", Logger: zap.NewNop()})
 		if err != nil {
 			t.Fatal(err)
+		}
+		if _, err := client.Compact(ctx, math.MaxInt64); errors.Is(err, rpctypes.ErrFutureRev) {
+			want = nil // older versions of etcd let any user compact
 		}
 		for range 2 { // the second check must have the same result, although revision 1 is compacted by then
 			if err := CheckMayCompact(ctx, client, ""); !errors.Is(err, want) {

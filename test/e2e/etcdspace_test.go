@@ -21,7 +21,7 @@ func TestHistoryCannotFillEtcd(t *testing.T) {
 	t.Parallel()
 	const quota = 128 << 20
 	ctx := testContext(t)
-	e := startEtcd(ctx, t, 1, nil, "--quota-backend-bytes", fmt.Sprint(quota))
+	e := startEtcd(ctx, t, 1, nil, "--quota-backend-bytes", fmt.Sprint(quota), "--auto-compaction-retention", "5m")
 	other, err := clientv3.New(clientv3.Config{Endpoints: e.Endpoints()})
 	must(t, err)
 	defer other.Close()
