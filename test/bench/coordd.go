@@ -41,6 +41,26 @@ func (s *system) openCoordd(ctx context.Context, target string, wrap func(*clien
 	return nil
 }
 
+// externalEtcd is the value of -engine that starts an etcd cluster next to the nodes.
+const externalEtcd = "etcd-external"
+
+// onEtcd returns the flags of a node that keeps its log in e.
+func onEtcd(e *daemons.Etcd) []string {
+	return []string{"--engine", "etcd", "--etcd-endpoints", strings.Join(e.Endpoints(), ","), "--etcd-compact"}
+}
+
+// startEngine returns the node flags for -engine, and a function that stops the external etcd, if any.
+func (b *bench) startEngine(ctx context.Context, dir string) (flags []string, stop func() error, err error) {
+	if b.engine != externalEtcd {
+		return []string{"--engine", b.engine}, func() error { return nil }, nil
+	}
+	e, err := startEtcd(ctx, b, dir)
+	if err != nil {
+		return nil, nil, err
+	}
+	return onEtcd(e), e.Stop, nil
+}
+
 // startCoorddOnEtcd starts a cluster that keeps its log in an etcd.
 func startCoorddOnEtcd(ctx context.Context, b *bench, dir string) (*system, error) {
 	members := filepath.Join(dir, "members")
@@ -51,7 +71,7 @@ func startCoorddOnEtcd(ctx context.Context, b *bench, dir string) (*system, erro
 	if err != nil {
 		return nil, err
 	}
-	s, err := startCoordd(ctx, b.coordd, dir, loop.Awaited, "--engine", "etcd", "--etcd-endpoints", strings.Join(e.Endpoints(), ","), "--etcd-compact")
+	s, err := startCoordd(ctx, b.coordd, dir, loop.Awaited, onEtcd(e)...)
 	if err != nil {
 		return nil, errors.Join(err, e.Stop())
 	}

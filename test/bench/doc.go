@@ -6,6 +6,9 @@
 //	make bench                                     # everything, in about half an hour
 //	go run ./test/bench -settings local -parts pairs -only 'coordd,|etcd'
 //	go run ./test/bench -parts builds -release ca6b221
+//	go run ./test/bench -settings production -parts pairs -only 'etcd, uncontended, \d+ callers?$'
+//	go run ./test/bench -settings local -parts failover -only 'coordd.*killed' -engine etcd-external
+//	go run ./test/bench -settings local -parts etcd-faults -fault-time 5m
 //	go run ./test/bench -scale                     # about six minutes, 6 GB of memory and 1 GB of disk
 //	go run ./test/bench -backup 2048               # 10 GB of memory and 30 GB of disk
 //
@@ -34,6 +37,7 @@
 //     client. It also measures the JSON API over raw sockets, with one session per socket. For
 //     comparison, it runs redis-py and ioredis against redis-server.
 //   - failover: measures how long locks are unavailable after the leader fails, broken down by phase.
+//     Use -engine to measure coordd on embedded or external etcd.
 //   - send: pipes lines into "coordctl send --lines" while "coordctl recv" or concurrent Go receivers
 //     drain the channel, and checks that each line arrives once and in order. It also kills the leader
 //     halfway, and sends ten times the input. With -release, it measures that release on a sample.
@@ -47,6 +51,8 @@
 // instead, pass -settings production:
 //
 //   - delegation: measures the speedup from client.WithDelegation and its cost to other clients.
+//   - etcd-faults: partitions, pauses or kills the leader or a follower of an external etcd cluster. It fails
+//     if a held lock is lost, or if throughput does not return to 80% within 10 s and stay there on average.
 //   - hot: runs eight processes that continuously contend for one lock.
 //   - queue: measures how much a permanently failing job delays the other jobs in a work queue.
 //   - worker: compares the throughput of Chan.Work with that of hand-written loops that use

@@ -44,6 +44,7 @@ var errLeaderChanged = errors.New("the leader changed before the trial; the mach
 
 // A failoverReport has the outages after the loss of leaders. Its nodes and clients are under load.
 type failoverReport struct {
+	Engine   string   `json:"engine"`
 	Killed   []outage `json:"killed"`   // the leader's process was killed
 	Vanished []outage `json:"vanished"` // the leader was stopped: its connections stay open, and nobody answers
 	Etcd     []outage `json:"etcd"`     // as Killed, with etcd and clientv3/concurrency
@@ -62,7 +63,7 @@ type outage struct {
 
 // measureFailover loses leaders of coordd in both ways, and kills some of etcd.
 func (b *bench) measureFailover(ctx context.Context) error {
-	r := &failoverReport{}
+	r := &failoverReport{Engine: b.engine}
 	b.report.Failover = r
 	if err := r.measureCoordd(ctx, b); err != nil {
 		return err
@@ -82,11 +83,16 @@ func (r *failoverReport) measureCoordd(ctx context.Context, b *bench) (err error
 	if err != nil {
 		return err
 	}
-	d, err := daemons.StartWithRedis(ctx, b.coordd, dir, nodes, "--log-format", "json", "--log-level", "debug") // for readLog
+	flags, stopEngine, err := b.startEngine(ctx, dir)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, d.Stop(), os.RemoveAll(dir)) }()
+	defer func() { err = errors.Join(err, stopEngine(), os.RemoveAll(dir)) }()
+	d, err := daemons.StartWithRedis(ctx, b.coordd, dir, nodes, append(flags, "--log-format", "json", "--log-level", "debug")...) // for readLog
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, d.Stop()) }()
 	found := &timeLog{}
 	c, err := client.Dial(ctx, d.Target(), client.WithName("bench"), client.WithTTL(sessionTTL), client.WithLogger(slog.New(found)))
 	if err != nil {

@@ -24,6 +24,7 @@ type options struct {
 	warmJVM       time.Duration
 	warmNode      int
 	kills         int
+	faultTime     time.Duration
 	sendSample    int
 	dir, out      string
 	programs      string
@@ -56,6 +57,7 @@ func parse(args []string) (options, error) {
 	f.IntVar(&s.warmNode, "warm-node", 6000, "number of pairs before a client in Node is measured")
 	f.DurationVar(&s.measure, "measure", 800*time.Millisecond, "time for which a row is measured in each round")
 	f.IntVar(&s.kills, "kills", 16, "number of leaders to kill")
+	f.DurationVar(&s.faultTime, "fault-time", 15*time.Second, "duration of each fault in the part etcd-faults")
 	f.IntVar(&s.sendSample, "send-sample", 2000, "number of lines for the runs of the part send that need a commit per line")
 	f.StringVar(&s.dir, "dir", ".", "directory for the data of the nodes; the local setting measures its disk")
 	f.StringVar(&s.out, "out", "", "add the results to those in this directory, and draw "+plotFile)
@@ -66,7 +68,7 @@ func parse(args []string) (options, error) {
 	f.StringVar(&s.release, "release", "", "compare with the nodes and clients of this `commit`")
 	f.StringVar(&s.python, "python", "python3", "the Python for the part clients")
 	f.IntVar(&s.backupMiB, "backup", 0, "instead save, restore and compare a cluster with this many MiB of values")
-	f.StringVar(&s.engine, "engine", "raft", "with -backup: the engine of the nodes")
+	f.StringVar(&s.engine, "engine", "raft", "with -backup or the part failover: raft or etcd (embedded); failover also accepts "+externalEtcd)
 	f.StringVar(&s.teams, "teams", "", "instead let one team use up its share of these resources: sessions,maps,map_bytes,channels,channel_bytes")
 	f.StringVar(&s.fill, "fill", "", "instead let one team fill small nodes with each of these: payloads,objects,sessions,clients,watches")
 	f.IntVar(&s.memoryMiB, "memory", 512, "with -fill: the memory budget of a node in MiB, or 0 for the default")
@@ -81,6 +83,9 @@ func parse(args []string) (options, error) {
 	}
 	if s.rounds < 1 || s.kills < 1 || s.sendSample < 1 || s.measure <= 0 {
 		return s, errors.New("-rounds, -kills, -send-sample and -measure have to be positive")
+	}
+	if s.faultTime <= recoveryLimit {
+		return s, fmt.Errorf("-fault-time must exceed %v", recoveryLimit)
 	}
 	if s.teams != "" || s.fill != "" || s.footprint || s.backupMiB > 0 || s.scale.enabled {
 		s.parts = nil

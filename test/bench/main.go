@@ -44,6 +44,7 @@ func parts() []part {
 		{"delegation", (*bench).measureDelegation, false},
 		{"hot", (*bench).measureHotLock, false},
 		{"failover", (*bench).measureFailover, true},
+		{"etcd-faults", (*bench).measureEtcdFaults, false},
 		{"queue", (*bench).measureQueue, false},
 		{"worker", (*bench).measureWorker, false},
 		{"send", (*bench).measureSend, true},

@@ -136,7 +136,7 @@ func (b *bench) printPairs(all []contender) {
 			}
 			ratio := ""
 			if etcd > 0 {
-				ratio = fmt.Sprintf("%.1f", r.PerSecond/etcd)
+				ratio = fmt.Sprintf("%.2f", r.PerSecond/etcd)
 			}
 			t.add(append(key, r.System, formatCount(r.PerSecond), ratio,
 				formatMilliseconds(r.P50), formatMilliseconds(r.P99), formatMilliseconds(r.P999))...)

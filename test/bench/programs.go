@@ -38,15 +38,15 @@ func (b *bench) prepare(ctx context.Context) (err error) {
 		path := filepath.Join(b.programs, name)
 		if !exists(path) {
 			b.progress("building %s", name)
-			_, err := daemons.Build(ctx, pkg, b.programs)
-			errs = append(errs, err)
+			built, err := daemons.Build(ctx, pkg, b.programs)
+			path, errs = built, append(errs, err)
 		}
 		return path
 	}
 	if b.coordd == "" {
 		b.coordd = program("coordd", daemons.CoorddPackage)
 	}
-	if b.hasPart("pairs", "failover") {
+	if b.hasPart("pairs", "failover", "etcd-faults") {
 		b.etcd = program("etcd", daemons.EtcdPackage)
 	}
 	b.builds = append([]build{{name: presentBuild, coordd: b.coordd}}, b.otherNodes...)

@@ -27,6 +27,7 @@ type report struct {
 	Delegation *delegationReport `json:"delegation,omitempty"`
 	HotLock    []hotLockResult   `json:"hot_lock,omitempty"`
 	Failover   *failoverReport   `json:"failover,omitempty"`
+	EtcdFaults []etcdFaultResult `json:"etcd_faults,omitempty"`
 	Queue      *queueReport      `json:"queue,omitempty"`
 	Worker     *workerReport     `json:"worker,omitempty"`
 	Send       []sendResult      `json:"send,omitempty"`

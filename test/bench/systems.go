@@ -105,12 +105,16 @@ func (s *system) close() error {
 // startEtcd starts three members of etcd with its default settings: they sync their data to disk, and do
 // not compact it.
 func startEtcd(ctx context.Context, b *bench, dir string) (*daemons.Etcd, error) {
-	e, err := daemons.NewEtcd(b.etcd, dir, nodes,
-		"--heartbeat-interval", "100", "--election-timeout", "1000", "--auto-compaction-retention", "0")
+	e, err := daemons.NewEtcd(b.etcd, dir, nodes, etcdDefaults()...)
 	if err != nil {
 		return nil, err
 	}
 	return e, e.Start(ctx)
+}
+
+// etcdDefaults returns the flags that restore the defaults that package daemons overrides.
+func etcdDefaults() []string {
+	return []string{"--heartbeat-interval", "100", "--election-timeout", "1000", "--auto-compaction-retention", "0"}
 }
 
 // mkdir makes a directory below dir.
