@@ -95,6 +95,8 @@
 //     cached lock at least once without a Raft commit. If it is not set, no client may do so.
 //   - The cluster does not recover from a fault. Either no operation succeeds within the engine's
 //     recovery limit, or a node never becomes ready again.
+//   - With etcd, throughput does not recover during a prolonged fault of one member. Such a fault lasts 5 s
+//     longer than the recovery limit, and those 5 s must reach a fifth of the throughput before the first fault.
 //   - Node states differ at the same log index, a process panics, or a node leaks files or memory
 //     after the clients disconnect.
 //

@@ -214,6 +214,7 @@ type engine struct {
 	recoveryReason string
 
 	first       []string // kinds of faults that come early, so that short runs have them too
+	prolonged   []string // kinds of faults that also have a long variant, during which progress is checked
 	unsupported []unsupportedFaults
 }
 
@@ -231,6 +232,8 @@ func engines() []engine {
 		{
 			name: "etcd", flags: []string{"--engine", "etcd"}, waitsForDisk: true, recoveryLimit: 5 * time.Second,
 			recoveryReason: "an election of etcd takes up to a second, and clients pause before they try again",
+			first:          []string{"network: leader alone (prolonged)"},
+			prolonged:      []string{"network: leader alone", "process: leader killed", "process: leader paused"},
 			unsupported: []unsupportedFaults{
 				{"disk: a bit of a snapshot flips", "the snapshots are in etcd's database, which has no checksums"},
 				{"disk: log cut off", "etcd takes this for a torn write and continues without entries that it had acknowledged"},
@@ -241,7 +244,11 @@ func engines() []engine {
 			name: "etcd-external", flags: []string{"--engine", "etcd", "--etcd-compact"}, external: true, recoveryLimit: 10 * time.Second,
 			recoveryReason: "a new leader has to wait until the lease of the old one ends, which takes 2 s, " +
 				"and starts again if etcd has just elected its own leader",
-			first: []string{"etcd: leader killed", "etcd: leader paused", "etcd: member paused"},
+			first: []string{"etcd: leader killed", "etcd: leader paused", "etcd: member paused", "etcd: leader cut from the others (prolonged)"},
+			prolonged: []string{
+				"etcd: leader killed", "etcd: leader paused", "etcd: leader cut off", "etcd: leader cut from the others",
+				"etcd: member cut from the others", "etcd: coordd's leader cut from it",
+			},
 			unsupported: []unsupportedFaults{
 				{"disk: *", "the nodes store only their names; the disks of etcd have their own faults"},
 			},

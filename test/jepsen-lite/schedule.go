@@ -27,6 +27,8 @@ type fault struct {
 	// "process", so does each fault that restarts a node, because two faults cannot restart the same one.
 	alone bool
 
+	tolerated bool // throughput must recover while the fault lasts; see prolong
+
 	once bool // the fault makes sense only once a run
 
 	// unavailable returns why this run cannot have the fault, or "". nil means that every run can.
@@ -62,7 +64,21 @@ func allFaults(e engine) []fault {
 	if e.external {
 		all = append(all, etcdFaults()...)
 	}
+	for _, f := range all {
+		if slices.Contains(e.prolonged, f.kind) {
+			all = append(all, prolong(f, e))
+		}
+	}
 	return all
+}
+
+// prolong returns a variant of f that lasts long enough to check progress during it. It runs alone, because a
+// second fault could leave no quorum.
+func prolong(f fault, e engine) fault {
+	d := e.recoveryLimit + report.ProgressWindow
+	f.kind += " (prolonged)"
+	f.lasts, f.alone, f.tolerated = [2]time.Duration{d, d}, true, true
+	return f
 }
 
 func family(f fault) string {
@@ -229,6 +245,9 @@ func (h *harness) makeTogether(ctx context.Context, faults []fault) {
 			h.failf("%s: %v", f.kind, err)
 		default:
 			h.logf("%s (%s)", f.kind, target)
+			if f.tolerated {
+				record.ProgressFrom = history.Now() + int64(h.engine.recoveryLimit)
+			}
 		}
 		h.faults = append(h.faults, record)
 		ends = append(ends, end)

@@ -86,4 +86,7 @@ type Fault struct {
 	Begin  int64  `json:"begin"`
 	End    int64  `json:"end"`             // when the test repaired it
 	Error  string `json:"error,omitempty"` // why the test could not cause it; such a fault is not counted
+
+	// ProgressFrom is when throughput must have recovered although the fault continues, or 0 if it need not.
+	ProgressFrom int64 `json:"progressFrom,omitempty"`
 }

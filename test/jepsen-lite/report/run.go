@@ -86,7 +86,7 @@ func (r *Run) Problems() []string {
 	for _, f := range r.withoutRecovery() {
 		problems = append(problems, fmt.Sprintf("recovery: no operation succeeded within %v after the end of %q (%s)", r.recoveryLimit(), f.Kind, f.Target))
 	}
-	return problems
+	return append(problems, r.withoutProgress()...)
 }
 
 // WriteJSON writes the run with its [Figures] and problems, but without the operations.

@@ -42,6 +42,13 @@ func TestProblems(t *testing.T) {
 		"violation": {func(r *Run) {
 			r.Verdicts[0].Violations = []string{"a and b"}
 		}, []string{"exclusion of mutex/a: a and b"}},
+		"progress during a fault": {func(r *Run) {
+			r.Faults = []history.Fault{{Kind: "cut", Target: "etcd1", Begin: 3000 * ms, ProgressFrom: 8000 * ms}}
+		}, nil},
+		"too little progress during a fault": {func(r *Run) {
+			r.Operations = r.Operations[:41]
+			r.Faults = []history.Fault{{Kind: "cut", Target: "etcd1", Begin: 3000 * ms, ProgressFrom: 3600 * ms}}
+		}, []string{`progress: 1 operations per second succeeded during "cut" (etcd1), and 10 before the first fault`}},
 		"no recovery": {noRecovery, []string{`recovery: no operation succeeded within 5s after the end of "kill" (all)`}},
 		"no recovery within a shorter limit": {func(r *Run) {
 			noRecovery(r)
