@@ -15,7 +15,7 @@ import (
 const (
 	CoorddPackage   = "coordd.dev/cmd/coordd"
 	CoordctlPackage = "coordd.dev/cmd/coordctl"
-	EtcdPackage     = "go.etcd.io/etcd/server/v3" // in the version that go.mod names
+	EtcdPackage     = "go.etcd.io/etcd/server/v3" // in the version that go.mod names, unless TEST_ETCD names a binary
 )
 
 // Build builds a command with the flags of go build and returns the path of the binary, which is in
@@ -24,6 +24,9 @@ const (
 // If the environment variable TEST_BINARIES names a directory that has the command, Build begins with a copy
 // of it. go build then links the command only if the copy is out of date.
 func Build(ctx context.Context, pkg, dir string, flags ...string) (string, error) {
+	if binary := givenBinary(pkg); binary != "" {
+		return binary, nil
+	}
 	name := commandName(pkg)
 	out := filepath.Join(dir, name)
 	if shared := os.Getenv("TEST_BINARIES"); shared != "" && len(flags) == 0 {
@@ -33,6 +36,14 @@ func Build(ctx context.Context, pkg, dir string, flags ...string) (string, error
 		}
 	}
 	return out, buildTo(ctx, pkg, out, flags...)
+}
+
+// givenBinary returns the binary to use instead of building pkg, or "".
+func givenBinary(pkg string) string {
+	if pkg != EtcdPackage {
+		return ""
+	}
+	return os.Getenv("TEST_ETCD")
 }
 
 func commandName(pkg string) string {

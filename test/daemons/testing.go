@@ -77,6 +77,9 @@ var builds sync.Map //nolint:gochecknoglobals // all tests of a package share it
 func BuildForTest(t testing.TB, pkg string, edits ...overlay.Edit) string {
 	t.Helper()
 	testenv.System(t)
+	if binary := givenBinary(pkg); binary != "" {
+		return binary
+	}
 	build, _ := builds.LoadOrStore(fmt.Sprint(pkg, edits), sync.OnceValues(func() (string, error) {
 		return buildShared(context.Background(), pkg, edits) // other tests may wait for it
 	}))

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"coordd.dev/client"
@@ -117,10 +118,21 @@ func TestEtcdWithPassword(t *testing.T) {
 		return onEtcd(e, "--etcd-username", "coordd", "--etcd-password-file", file, "--etcd-trusted-ca-file", certs.file("ca"),
 			"--etcd-cert-file", certs.file("client-alice"), "--etcd-key-file", certs.file("client-alice-key"))
 	}
-	dial(ctx, t, daemons.StartForTest(t, 1, flags("right")...))
+	cluster := daemons.StartForTest(t, 1, flags("right")...)
+	dial(ctx, t, cluster)
 	expectExit(ctx, t, "check --etcd-username and --etcd-password-file", flags("wrong")...)
 	expectExit(ctx, t, "grant the user read and write access to the prefix", append(flags("right"), "--etcd-prefix", "/other/")...)
-	expectExit(ctx, t, "only users with the role root", append(flags("right"), "--etcd-compact")...)
+
+	c, err := clientv3.New(clientv3.Config{Endpoints: e.Endpoints(), TLS: conf, Username: "coordd", Password: "right"})
+	must(t, err)
+	defer c.Close()
+	if _, err := c.Compact(ctx, 1); errors.Is(err, rpctypes.ErrPermissionDenied) { // older versions let any user compact
+		expectExit(ctx, t, "only users with the role root", append(flags("right"), "--etcd-compact")...)
+	}
+	member := cluster.Nodes()[0] // can restart even without that permission
+	must(t, member.Terminate())
+	member.Args = append(member.Args, "--etcd-compact")
+	must(t, member.Start(), member.AwaitReady(ctx))
 }
 
 // requirePassword makes etcd ask for passwords. The user coordd may read and write below /coordd/.

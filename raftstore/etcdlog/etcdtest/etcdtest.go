@@ -24,7 +24,6 @@ import (
 // A Server is a single-member etcd cluster.
 type Server struct {
 	t      testing.TB
-	etcd   *embed.Etcd
 	socket string
 }
 
@@ -33,8 +32,14 @@ type Server struct {
 //
 // The server uses one tenth of the default election timeout, which allows it to grant short leases. It
 // also disables fsync, because its data does not need to outlive the test.
+//
+// The server runs in this process, unless the environment variable TEST_ETCD names an etcd binary, either
+// by its absolute path or as a command in PATH.
 func Start(t testing.TB) *Server {
 	t.Helper()
+	if binary := os.Getenv("TEST_ETCD"); binary != "" {
+		return startProcess(t, binary)
+	}
 	dir := t.TempDir()
 	nowhere := []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
 	socket := filepath.Join(shortDir(t), "etcd")
@@ -57,7 +62,7 @@ func Start(t testing.TB) *Server {
 	case <-time.After(time.Minute):
 		t.Fatal("etcdtest: etcd is not ready after a minute")
 	}
-	return &Server{t: t, etcd: e, socket: socket}
+	return &Server{t: t, socket: socket}
 }
 
 // Endpoint returns the server's address in the format accepted by --etcd-endpoints.
