@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -133,6 +134,30 @@ func TestEtcdWithPassword(t *testing.T) {
 	must(t, member.Terminate())
 	member.Args = append(member.Args, "--etcd-compact")
 	must(t, member.Start(), member.AwaitReady(ctx))
+}
+
+// A node whose user has rights only on the prefix keeps serving while etcd's leader is paused. Another node
+// can start in that time.
+func TestEtcdMemberPaused(t *testing.T) {
+	needEtcd(t)
+	t.Parallel()
+	ctx := testContext(t)
+	e := startEtcd(ctx, t, 3, nil, "--bcrypt-cost", "4")
+	leader, err := e.Leader(ctx)
+	must(t, err)
+	requirePassword(ctx, t, e, nil)
+	password := filepath.Join(t.TempDir(), "password")
+	must(t, os.WriteFile(password, []byte("right"), 0o600))
+	flags := onEtcd(e, "--etcd-username", "coordd", "--etcd-password-file", password)
+	c := dial(ctx, t, daemons.StartForTest(t, 1, flags...), client.WithTTL(time.Hour))
+	held := lock(ctx, t, c, "held")
+
+	must(t, leader.Signal(syscall.SIGSTOP))
+	for range 20 {
+		must(t, lock(ctx, t, c, "other").Unlock(ctx))
+	}
+	dial(ctx, t, daemons.StartForTest(t, 1, append(flags, "--etcd-prefix", "/coordd/other/")...))
+	must(t, held.Err(), held.Unlock(ctx))
 }
 
 // requirePassword makes etcd ask for passwords. The user coordd may read and write below /coordd/.

@@ -78,6 +78,21 @@ func TestCallsShareOneLogin(t *testing.T) {
 	})
 }
 
+// A slow login makes the probe late. The search that follows must not discard the new token.
+func TestSlowLogin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := newFakeEtcd(t)
+		e.auth, e.loginTime = true, 5*time.Second
+		c, err := Connect(within(t, time.Minute), e.config("m1:2379"))
+		must(t, err)
+		defer c.Close()
+		memberInUse(t, c)
+		e.revoked.Store(e.logins.Load())
+		time.Sleep(6 * time.Second)
+		memberInUse(t, c)
+	})
+}
+
 func TestWrongPasswordIsPermanent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := newFakeEtcd(t)

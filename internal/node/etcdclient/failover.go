@@ -112,7 +112,7 @@ func (c *Client) followLeader(ctx context.Context) {
 	var term, leader uint64
 	var interval time.Duration
 	var lastTry time.Time
-	for sleep(ctx, minLeaderInterval) {
+	for ; ctx.Err() == nil; sleep(ctx, minLeaderInterval) {
 		old := c.current.Load()
 		header := old.header.Load()
 		if header.GetRaftTerm() != term || time.Since(lastTry) > 2*maxLeaderInterval {

@@ -47,6 +47,7 @@ type fakeEtcd struct {
 
 	// Set these before connecting.
 	auth, statusNeedsRoot bool
+	loginTime             time.Duration
 	latency               func(member uint64) time.Duration
 }
 
@@ -180,6 +181,7 @@ func (m *fakeMember) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 	if err := m.serve(ctx); err != nil && !errors.Is(err, rpctypes.ErrGRPCUserEmpty) {
 		return nil, err
 	}
+	sleep(ctx, m.etcd.loginTime)
 	if r.GetPassword() != "secret" {
 		return nil, rpctypes.ErrGRPCAuthFailed
 	}

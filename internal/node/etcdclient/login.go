@@ -13,8 +13,13 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// loginRetryInterval is the backoff after etcd has rejected the password, which is expensive to check.
-const loginRetryInterval = time.Second
+const (
+	// loginRetryInterval is the backoff after etcd has rejected the password, which is expensive to check.
+	loginRetryInterval = time.Second
+
+	// slowLogin is how long a login may take before another connection starts its own.
+	slowLogin = 3 * time.Second
+)
 
 // A login holds the auth token that all calls to an endpoint share until etcd rejects it. clientv3 would
 // log in for each stream, and each lease renewal is a stream.
@@ -41,8 +46,20 @@ func (a *loginAttempt) usableBy(c *conn) bool {
 	case <-a.done:
 		return a.err == nil || time.Now().Before(a.retryAt)
 	default:
-		return a.conn == c || time.Since(a.started) < loginRetryInterval
+		return a.conn == c || time.Since(a.started) < slowLogin
 	}
+}
+
+// finish publishes the result of a. A token supersedes any attempt that has started in the meantime.
+func (l *login) finish(a *loginAttempt) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if a.err == nil {
+		l.last = a
+	} else if IsPermanent(a.err) {
+		a.retryAt = time.Now().Add(loginRetryInterval)
+	}
+	close(a.done)
 }
 
 // forget makes the next call log in again, unless there is already a newer attempt than a.
@@ -87,10 +104,8 @@ func (c *conn) startLogin() (*loginAttempt, error) {
 		a := &loginAttempt{conn: c, started: time.Now(), done: make(chan struct{})}
 		l.last = a
 		c.logins.Go(func() {
-			defer close(a.done)
-			if a.token, a.err = c.authenticate(); IsPermanent(a.err) {
-				a.retryAt = time.Now().Add(loginRetryInterval)
-			}
+			a.token, a.err = c.authenticate()
+			l.finish(a)
 		})
 	}
 	return l.last, nil
