@@ -52,6 +52,8 @@ func singleEdits() []overlay.Edit {
 		after(proc, "func runqput(pp *p, gp *g, next bool) {", "if seededEnqueue(gp) { return }"),
 		after(proc, "func schedule() {", "seededSchedule(getg().m.p.ptr())"),
 		{File: proc, Old: "\tif preempted && sched.gcwaiting.Load() {", New: "if !preempted && seededGiveWay(gp) {\n} else if preempted && sched.gcwaiting.Load() {"},
+		// Clearing a large allocation yields if real time has run out, which is a preemption too.
+		after(proc, "func goschedguarded_m(gp *g) {", "if canPreemptM(gp.m) { goschedImpl(gp, true) }"),
 
 		// Yields and stalls.
 		{File: "sync/seeded.go", New: syncFile},

@@ -58,7 +58,7 @@ func (w *world) dialCluster(ctx context.Context, p *process, logger *slog.Logger
 		return conn, err
 	}
 	own := []client.Option{
-w.asAdmin(), client.WithName(p.host), client.WithLogger(logger), client.WithDialer(dial),
+		w.asAdmin(), client.WithName(p.host), client.WithLogger(logger), client.WithDialer(dial),
 		// The real values would change the checksums in etcd's log, whose encoded length varies.
 		client.WithMetadata("host", p.host), client.WithMetadata("pid", "1"),
 	}

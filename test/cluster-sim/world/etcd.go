@@ -37,7 +37,7 @@ func (w *world) newEtcdEngine() (engine, error) {
 	if !etcdhook.Install(etcdhook.Hooks{Configure: c.configureMember, Dial: c.dial, Sync: c.sync, Reconfigured: c.reconfigured}) {
 		return nil, errNoEtcd
 	}
-	wal.SegmentSizeBytes = 128 << 10
+	wal.SegmentSizeBytes = 256 << 10
 	// No DNS query may leave the simulation.
 	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }}
 	if w.plan.engine == trial.ExternalEtcd {
@@ -61,6 +61,9 @@ func (c *etcdCluster) announce(e event, p *process) {
 func (c *etcdCluster) configureMember(cfg *config.ServerConfig) {
 	if n := c.w.plan.snapshotEntries; n > 0 {
 		cfg.SnapshotCount, cfg.SnapshotCatchUpEntries = 4*n, 2*n
+	}
+	if c.w.plan.spaceDrill != "" {
+		cfg.QuotaBackendBytes, cfg.SnapshotCount, cfg.SnapshotCatchUpEntries = sharedQuota, 200, 100 // a short log saves memory
 	}
 	cfg.Logger = cfg.Logger.WithOptions(zap.WrapCore(func(zapcore.Core) zapcore.Core { return etcdLog{zapcore.InfoLevel, c, c.caller()} }))
 }

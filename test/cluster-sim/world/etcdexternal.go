@@ -53,7 +53,7 @@ func newExternalEtcd(c *etcdCluster) *externalEtcd {
 
 func (e *externalEtcd) configure(p *nodeProcess, cfg *node.Config, ports *node.Ports) {
 	cfg.Engine, cfg.Join, cfg.BootstrapExpect = node.EngineEtcd, nil, 0
-	cfg.Etcd = node.EtcdConfig{Prefix: fmt.Sprintf("/coordd-%d/", e.w.operator.restores.Load()), Compact: e.w.seed%3 != 0}
+	cfg.Etcd = node.EtcdConfig{Prefix: fmt.Sprintf("/coordd-%d/", e.w.operator.restores.Load()), Compact: e.w.seed%3 != 0 && e.w.plan.spaceDrill == ""}
 	for _, m := range e.members {
 		cfg.Etcd.Endpoints = append(cfg.Etcd.Endpoints, m.host+etcdClientPort)
 	}

@@ -29,6 +29,7 @@ type plan struct {
 	service    bool // package shop runs, and the operator performs routine operations
 	serviceTTL time.Duration
 	drills     []drill
+	spaceDrill string // trafficDrill, backlogDrill or empty
 
 	network, disk latency
 	snapshotTime  latency // to create, close or open a snapshot
@@ -102,6 +103,10 @@ func newPlan(c trial.Case) (*plan, error) {
 	for range oneOf(r, 1, 2, 2, 2, 3) {
 		p.delegation = append(p.delegation, r.IntN(2) == 0)
 	}
+	if c.Engine == trial.ExternalEtcd && (c.Only == trafficDrill || c.Only == backlogDrill) {
+		p.spaceDrill, p.snapshotEntries, p.trailingEntries = c.Only, 0, 0
+		return p, nil
+	}
 	p.crowd = c.Seed%8 == 1
 	p.logBytes = [...]int64{0, 0, 0, 0, 0, 2 << 10, 32 << 10}[c.Seed%7]
 	all := workloads()
@@ -126,6 +131,9 @@ func newPlan(c trial.Case) (*plan, error) {
 	}
 	return p, nil
 }
+
+// These workloads of a case stand for the drills in etcdspace.go, which have no steps.
+const trafficDrill, backlogDrill = "etcd-traffic", "etcd-backlog"
 
 // serviceName stands for package shop among the workloads of a case.
 const serviceName = "shop"

@@ -118,6 +118,9 @@ func (w *world) run() {
 		w.checkService(0)
 		w.setCalm(false)
 	}
+	if w.plan.spaceDrill != "" {
+		w.drillEtcdSpace()
+	}
 	for i := 0; i < len(w.plan.steps) && !w.hasFailed(); i++ {
 		w.take(&w.plan.steps[i])
 	}
