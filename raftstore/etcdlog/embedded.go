@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"coordd.dev/raftstore"
@@ -54,6 +55,38 @@ func (e *Engine) leadsEtcd() (leads bool, changed <-chan struct{}) {
 		return false, nil
 	}
 	return e.cfg.Embedded.Leads()
+}
+
+// demotionInterval is how often a leader checks that its member still leads etcd. It must poll, because etcd
+// announces only new leaders. The term also gets this long to end gracefully after a transfer.
+const demotionInterval = 200 * time.Millisecond
+
+var errDemoted = errors.New("this node's etcd member is no longer the leader")
+
+// whenDemoted calls resign if the local member loses etcd's leadership, until stop is called. A partitioned
+// leader would otherwise keep its clients waiting until its lease expired, long after another node has taken
+// over.
+func (e *Engine) whenDemoted(ctx context.Context, resign func(error)) (stop func()) {
+	if e.cfg.Embedded == nil {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	led, _ := e.leadsEtcd()
+	var polling sync.WaitGroup
+	polling.Go(func() {
+		for demoted := false; ctx.Err() == nil; sleep(ctx, demotionInterval) {
+			leads, _ := e.leadsEtcd()
+			if demoted && !leads {
+				resign(errDemoted)
+			}
+			led = led || leads
+			demoted = led && !leads
+		}
+	})
+	return func() {
+		cancel()
+		polling.Wait()
+	}
 }
 
 // embeddedCampaignDelay is campaignDelay with an Embedded. The node that leads etcd campaigns at once,

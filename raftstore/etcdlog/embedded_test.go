@@ -180,3 +180,12 @@ func TestEmbeddedMembers(t *testing.T) {
 		t.Errorf("the members are %v, %v", engines["a"].Members(), err)
 	}
 }
+
+// A partitioned etcd leader steps down without learning of a successor. Its node must not wait for its lease.
+func TestLeaderResignsWithItsMember(t *testing.T) {
+	own, engines := startEmbedded(t, "a", "b")
+	awaitLeader(t, engines, "a")
+	before, _ := engines["a"].State()
+	own.elect("")
+	awaitState(t, engines["a"], func(s raftstore.State) bool { return !s.Leader || s.Term > before.Term })
+}

@@ -34,15 +34,12 @@ func (e *Engine) runWithLease(ctx context.Context) error {
 		return fmt.Errorf("request lease: %w", err)
 	}
 	ctx, lost := context.WithCancelCause(ctx)
-	renewed := make(chan struct{})
-	go func() {
-		defer close(renewed)
-		lost(e.renew(ctx, lease.ID, asked.Add(time.Duration(lease.TTL)*time.Second)))
-	}()
+	var renewing sync.WaitGroup
+	renewing.Go(func() { lost(e.renew(ctx, &renewing, lease.ID, asked, time.Duration(lease.TTL)*time.Second)) })
 	defer func() {
 		e.forgetLeader()
 		lost(nil)
-		<-renewed
+		renewing.Wait()
 		e.revokeLease(lease.ID)
 	}()
 	if err := e.register(ctx, lease.ID); err != nil {
@@ -51,7 +48,9 @@ func (e *Engine) runWithLease(ctx context.Context) error {
 	for {
 		l, err := e.follow(ctx, lease.ID)
 		if err == nil {
+			stop := e.whenDemoted(ctx, lost)
 			err = l.lead(ctx)
+			stop()
 		}
 		switch {
 		case ctx.Err() != nil:
@@ -66,26 +65,47 @@ func (e *Engine) runWithLease(ctx context.Context) error {
 	}
 }
 
-// renew renews a lease until ctx ends or the lease may have ended, and returns the reason. It measures
-// the time of the lease from before each request, so that this node gives up before etcd does. Each
-// attempt is a separate request with a timeout. Client.KeepAlive has none, so a request that hangs would
-// cost the lease.
-func (e *Engine) renew(ctx context.Context, id clientv3.LeaseID, end time.Time) error {
-	for next := time.Now().Add(e.cfg.TTL / 4); ; {
-		if sleep(ctx, time.Until(next)); ctx.Err() != nil {
-			return context.Cause(ctx)
+// renew renews a lease until ctx is cancelled or the lease may have expired, and returns the reason. It measures
+// the time of the lease from before each request, so that this node gives up before etcd does. Renewals
+// overlap, so neither a slow etcd nor a request that hangs costs the lease. The caller cancels ctx and waits
+// for the remaining attempts.
+func (e *Engine) renew(ctx context.Context, attempts *sync.WaitGroup, id clientv3.LeaseID, asked time.Time, ttl time.Duration) error {
+	type renewal struct {
+		asked time.Time
+		err   error
+	}
+	results := make(chan renewal)
+	attempt := func() {
+		try, cancel := context.WithTimeout(clientv3.WithRequireLeader(ctx), ttl)
+		defer cancel()
+		r := renewal{asked: time.Now()}
+		_, r.err = e.cfg.Client.KeepAliveOnce(try, id)
+		select {
+		case results <- r:
+		case <-ctx.Done():
 		}
-		asked := time.Now()
-		try, cancel := context.WithTimeout(ctx, min(e.cfg.TTL/3, end.Sub(asked)))
-		r, err := e.cfg.Client.KeepAliveOnce(clientv3.WithRequireLeader(try), id)
-		cancel()
-		switch {
-		case err == nil:
-			end, next = asked.Add(time.Duration(r.TTL)*time.Second), asked.Add(e.cfg.TTL/4)
-		case errors.Is(err, rpctypes.ErrLeaseNotFound) || !time.Now().Before(end):
+	}
+	next, expiry := time.NewTimer(e.cfg.TTL/4-time.Since(asked)), time.NewTimer(ttl-time.Since(asked))
+	for {
+		select {
+		case <-next.C:
+			attempts.Go(attempt)
+			next.Reset(e.cfg.TTL / 4)
+		case r := <-results:
+			switch {
+			case errors.Is(r.err, rpctypes.ErrLeaseNotFound):
+				return errLease
+			case r.asked.Before(asked): // a later renewal has already succeeded
+			case r.err != nil:
+				next.Reset(retryDelay - time.Since(r.asked))
+			default:
+				asked = r.asked
+				expiry.Reset(ttl - time.Since(asked))
+			}
+		case <-expiry.C:
 			return errLease
-		default:
-			next = asked.Add(retryDelay)
+		case <-ctx.Done():
+			return context.Cause(ctx)
 		}
 	}
 }
