@@ -31,7 +31,7 @@ test-system test-etcd test-packages race-concurrent race-other lint: export GOGC
 
 .PHONY: help
 help:
-	@awk -F ':.*## ' '/^### / { print "\n" substr($$0, 5) } /^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^### / { print "\n" substr($$0, 5) } /^[a-z-]+:.*## / { printf "  make %-19s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 ### Build, run and install
 
@@ -94,7 +94,7 @@ clean: ## remove the output of build, packages and run
 
 ### Test the Go code
 
-.PHONY: test stress test-system test-etcd race race-concurrent race-other
+.PHONY: test stress test-system test-etcd test-etcd-installed race race-concurrent race-other
 
 # The packages, tests and flags of `make stress`; test/stress/doc.go has examples.
 PKG         ?= $(QUICK)
@@ -125,6 +125,11 @@ test-system: test-binaries ## run all Go tests at full size, including those wit
 test-etcd: test-binaries ## run the tests with real processes or real time on the etcd engine
 	COORDD_ENGINE=etcd $(GOTEST) $(OVERLAP) -tags onetcd,$(TESTTAGS) ./test/e2e ./test/docs ./cmd/coordctl ./test/jepsen-lite/load \
 		./test/fence ./client ./internal/cli/bench ./internal/cli/inspect ./coordtest ./examples/...
+
+test-etcd-installed: export TEST_ETCD ?= etcd
+test-etcd-installed: test-binaries ## run the etcd engine's tests against the etcd in PATH, or the binary in TEST_ETCD
+	COORDD_ENGINE=etcd $(GOTEST) -tags onetcd,$(TESTTAGS) ./test/e2e -run 'EtcdWithPassword|EtcdDownAndBack|EtcdMemberPaused|NewEtcd|TwoEtcds'
+	$(GOTEST) ./raftstore/etcdlog
 
 # The packages whose goroutines interact on the path of a call.
 CONCURRENT := ./client ./internal/multistream ./internal/node/redis ./internal/server ./internal/server/keys \
@@ -302,7 +307,7 @@ bench-console: ## measure how fast the console's pages load, and what an open pa
 .PHONY: test-binaries typescript opentelemetry bench-libraries precompile
 
 # All tests share these programs; see daemons.Build.
-test-system test-etcd test-clients test-hosts drill: export TEST_BINARIES = $(CURDIR)/bin/test
+test-system test-etcd test-etcd-installed test-clients test-hosts drill: export TEST_BINARIES = $(CURDIR)/bin/test
 test-clients test-hosts: export COORDD_BINARY = $(CURDIR)/bin/test/coordd
 test-binaries:
 	$(GO) build -ldflags=-s -o bin/test/ ./cmd/coordd ./cmd/coordctl

@@ -2,6 +2,7 @@
 // violates a guarantee. Package world describes the simulation and its checks.
 //
 //	make cluster-sim                                  search for a minute, starting at a random seed
+//	make cluster-sim ENGINE=etcd                      search on embedded etcd; or ENGINE=etcd-external
 //	make cluster-sim CLUSTERFLAGS='-steps 1000000'    search until this many faults have been injected
 //	make cluster-sim CLUSTERFLAGS='-workload shards'  search with one workload
 //	make cluster-sim CLUSTERFLAGS='-with slow-disk'   search under one condition (see world/conditions.go)
@@ -10,9 +11,14 @@
 //	make cluster-sim CASE=seed=7 CLUSTERFLAGS=-logs   include node and client logs
 //	make planted PLANTED="-search 5m raft-16-commit"  see how soon the search finds a known bug
 //
+// Two drills check that coordd cannot fill a shared etcd. They are too long to be part of a search:
+//
+//	make cluster-sim CASE='seed=1 engine=etcd-external only=etcd-traffic'
+//	make cluster-sim CASE='seed=1 engine=etcd-external only=etcd-backlog'
+//
 // A search that injects at least 200,000 faults must be complete. It fails unless it has exercised every state
 // machine command, op and result code, received a successful response to every RPC, passed every scenario of package
-// contract, and reached every rare situation that package world counts. The commands, ops, codes and RPCs are derived
+// contract, and reached every rare situation that package world counts for the engine. The commands, ops, codes and RPCs are derived
 // from the code, so a new one needs a workload or an exemption in search/completeness.go. A stale exemption also fails
 // the search.
 //
@@ -23,5 +29,5 @@
 //
 // The first build takes several minutes, because patching the Go runtime (see package seeded) forces
 // every package to be recompiled. If the go command downloaded your toolchain automatically, the
-// runtime cannot be patched. You can use -plain instead, but the runs will not be reproducible.
+// runtime cannot be patched. On Raft, you can use -plain instead, but the runs will not be reproducible.
 package main

@@ -7,8 +7,19 @@
 // through the Go client (with and without delegation), the non-streaming JSON API and the Redis
 // protocol. In one run out of five, three replicas of package shop run as a long-lived service (service.go).
 //
-// Package hrafttest simulates the network and Raft storage. The simulation therefore does not cover raft-wal,
-// snapshot files or the etcd engine, and it has no clock drift. Those are left to jepsen-lite.
+// Package hrafttest simulates the network and Raft storage. The simulation therefore does not cover raft-wal
+// or snapshot files, and it has no clock drift. Those are left to jepsen-lite.
+//
+// # etcd
+//
+// With the etcd engines, real etcd servers run in the bubble (etcd.go): one in each node, or three on
+// their own hosts with etcd's default timeouts (etcdexternal.go). They use real files with simulated
+// sync latency. A killed member keeps everything that it has written, so there are no disk faults.
+// All other faults apply, along with those in etcdfaults.go.
+//
+// The ledger does not see etcd's storage. It checks that all nodes apply the same entries, that terms
+// never decrease, and that each term has one leader (etcdledger.go). With an external etcd, calls must
+// succeed if a majority of the running nodes can reach each other and a quorum of etcd.
 //
 // # What a seed chooses
 //

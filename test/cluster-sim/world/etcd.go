@@ -5,6 +5,7 @@ package world
 import (
 	"context"
 	"net"
+	"path/filepath"
 	"strings"
 	"sync"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"go.uber.org/zap/zapcore" //nolint:depguard // etcd logs through zap
 
 	"coordd.dev/internal/node"
+	"coordd.dev/internal/node/etcd"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/etcdlog"
 	"coordd.dev/test/cluster-sim/etcdhook"
@@ -139,6 +141,7 @@ func (e *embeddedEtcd) configure(p *nodeProcess, cfg *node.Config, ports *node.P
 	}
 	e.cluster.processes.Store(&p.goroutines, &p.process)
 	e.cluster.nodes.Store(&p.process, p)
+	p.newMember = !etcd.HasData(filepath.Join(cfg.DataDir, "etcd"))
 	cfg.Engine, cfg.Etcd.Prefix = node.EngineEtcd, "/coordd/"
 	ports.OpenEtcdLog = func(cfg etcdlog.Config) (*etcdlog.Engine, error) {
 		e.configs.Store(p, cfg)

@@ -63,6 +63,7 @@ type nodeProcess struct {
 
 	// These are for the driver.
 	stopping   bool // it has got SIGTERM
+	newMember  bool // its embedded etcd starts without data
 	wasPaused  bool
 	badDisk    bool // a fault has given it a reason to end
 	badData    bool

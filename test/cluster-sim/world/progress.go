@@ -23,6 +23,10 @@ const (
 	recoveryLimit         = 5 * time.Second
 	externalRecoveryLimit = 10 * time.Second // with an external etcd
 
+	// joinLimit is how much longer an embedded etcd member may take at its first start. etcd contacts the other
+	// members one after another, and waits for each one that is unreachable.
+	joinLimit = 30 * time.Second
+
 	// expiryLimit is how long a lock may stay held after its lease.
 	expiryLimit = 250 * time.Millisecond
 )
@@ -123,6 +127,10 @@ func (w *world) checkProgress() bool {
 		w.running.Go(func() { _ = c.Close() })
 	}
 	index := w.appliedByAny()
+	if w.plan.engine == trial.EmbeddedEtcd {
+		joining := func(s *server) bool { return s.process.newMember && s.process.engine.Load() == nil }
+		w.await(joinLimit, func() bool { return !slices.ContainsFunc(w.lagging(index), joining) })
+	}
 	if !w.awaitRecovery(func() bool { return len(w.lagging(index)) == 0 }) {
 		w.failf("catching up", "%s has reached the leader for %v, but has not applied entry %d.", hostsOf(w.lagging(index)), w.recoveryTime(), index)
 	}
