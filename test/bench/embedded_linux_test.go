@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"io/fs"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -19,10 +18,7 @@ import (
 	"coordd.dev/test/daemons"
 )
 
-var (
-	embeddedMiB    = flag.Int("embedded-mib", 1024, "size of the values in BenchmarkEmbeddedLargeState")
-	embeddedCoordd = flag.String("embedded-coordd", "", "coordd binary for BenchmarkEmbedded*, instead of the current source")
-)
+var embeddedMiB = flag.Int("embedded-mib", 1024, "size of the values in BenchmarkEmbeddedLargeState")
 
 func mustSucceed(b *testing.B, errs ...error) {
 	b.Helper()
@@ -31,64 +27,26 @@ func mustSucceed(b *testing.B, errs ...error) {
 	}
 }
 
-// startEmbedded starts three nodes with embedded etcd and default settings.
-func startEmbedded(b *testing.B) *daemons.Cluster {
-	binary := *embeddedCoordd
-	if binary == "" {
-		binary = daemons.BuildForTest(b, daemons.CoorddPackage)
-	}
-	cluster := daemons.NewForTest(b, binary, nodes, "--engine", "etcd")
-	mustSucceed(b, cluster.Start(b.Context()))
-	return cluster
-}
-
-// timeLock returns how long it takes to acquire a new lock.
-func timeLock(ctx context.Context, c *client.Client) (time.Duration, error) {
-	began := time.Now()
-	hold, err := c.Mutex(fmt.Sprint("probe/", began.UnixNano())).LockContext(ctx)
+// lockAndUnlock uses a new lock each time, so that it cannot be delegated to the client.
+func lockAndUnlock(ctx context.Context, c *client.Client) error {
+	hold, err := c.Mutex(fmt.Sprint("probe/", time.Now().UnixNano())).LockContext(ctx)
 	if err != nil {
-		return 0, err
+		return err
 	}
-	return time.Since(began), hold.Unlock(ctx)
-}
-
-// BenchmarkEmbeddedFailover measures the time from killing the leader to the next grant:
-//
-//	go test ./test/bench -run '^$' -bench EmbeddedFailover -benchtime 20x
-func BenchmarkEmbeddedFailover(b *testing.B) {
-	ctx, cluster := b.Context(), startEmbedded(b)
-	c, err := client.Dial(ctx, cluster.Target())
-	mustSucceed(b, err)
-	defer c.Close()
-	var outages []time.Duration
-	for b.Loop() {
-		time.Sleep(time.Second + rand.N(500*time.Millisecond)) // varies the phase of heartbeats and renewals
-		leader, err := cluster.Leader(ctx)
-		mustSucceed(b, err)
-		began := time.Now()
-		mustSucceed(b, leader.Kill())
-		exit := time.Since(began)
-		wait, err := timeLock(ctx, c)
-		outages = append(outages, exit+wait)
-		mustSucceed(b, err, leader.Start(), leader.AwaitReady(ctx))
-	}
-	slices.Sort(outages)
-	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(outages[len(outages)/2].Seconds(), "median-s")
-	b.ReportMetric(slices.Max(outages).Seconds(), "max-s")
+	return hold.Unlock(ctx)
 }
 
 // BenchmarkEmbeddedLargeState stores, saves and restores 1 GiB of values. It also stops a follower until
 // that follower needs etcd's snapshot. It fails if a client with the default TTL loses its lock. A restore
 // starts without sessions, so the client acquires a new lock after it. The run needs 12 GB of memory and
-// 20 GB of disk:
+// 12 GB of disk:
 //
 //	go test ./test/bench -run '^$' -bench EmbeddedLargeState -benchtime 1x -timeout 30m -v
 func BenchmarkEmbeddedLargeState(b *testing.B) {
 	ctx := b.Context()
 	r := &backupRun{
 		coordctl: daemons.BuildForTest(b, daemons.CoordctlPackage), file: filepath.Join(b.TempDir(), "backup"),
-		values: *embeddedMiB<<20/backupValueBytes + 1, cluster: startEmbedded(b),
+		values: *embeddedMiB<<20/backupValueBytes + 1, cluster: daemons.StartForTest(b, nodes, "--engine", "etcd"),
 	}
 	snapshot := func(args ...string) func() error {
 		return func() error {
@@ -104,8 +62,7 @@ func BenchmarkEmbeddedLargeState(b *testing.B) {
 	follower := r.cluster.Nodes()[(slices.Index(r.cluster.Nodes(), leader)+1)%nodes]
 	mustSucceed(b, follower.Kill())
 	for range 1500 { // more entries than etcd keeps in memory
-		_, err := timeLock(ctx, holder)
-		mustSucceed(b, err)
+		mustSucceed(b, lockAndUnlock(ctx, holder))
 	}
 	measureNodes(b, r.cluster, holder, "catch up", func() error { return errors.Join(follower.Start(), follower.AwaitReady(ctx)) })
 	mustSucceed(b, hold.Err(), hold.Unlock(ctx), holder.Close(), r.cluster.Stop())
@@ -113,7 +70,7 @@ func BenchmarkEmbeddedLargeState(b *testing.B) {
 		mustSucceed(b, os.RemoveAll(n.Data))
 	}
 
-	r.cluster = startEmbedded(b)
+	r.cluster = daemons.StartForTest(b, nodes, "--engine", "etcd")
 	measureNodes(b, r.cluster, nil, "restore", snapshot("restore", "--old-cluster-gone"))
 	holder, hold = holdLock(b, r.cluster, "after")
 	measureNodes(b, r.cluster, holder, "compare", func() error { return r.eachValue(ctx, false) })
@@ -147,7 +104,7 @@ func measureNodes(b *testing.B, cluster *daemons.Cluster, c *client.Client, name
 	sampling.Go(func() {
 		for ; c != nil && ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
 			began := time.Now()
-			if _, err := timeLock(b.Context(), c); err != nil {
+			if err := lockAndUnlock(b.Context(), c); err != nil {
 				b.Errorf("%s: %v", name, err)
 			}
 			longest = max(longest, time.Since(began))

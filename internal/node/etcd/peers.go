@@ -22,6 +22,10 @@ const (
 	// contain a whole database.
 	readTimeout = 5 * time.Minute
 
+	// idleTimeout closes unused connections. etcd's HTTP clients never do, and one of them keeps its
+	// connections even after its server has stopped. etcd's periodic requests are more frequent than this.
+	idleTimeout = 12 * time.Second
+
 	// shutdownTimeout is how long Close lets requests of other members finish.
 	shutdownTimeout = time.Second
 )
@@ -38,7 +42,7 @@ type peerServer struct {
 
 func servePeers(l net.Listener) *peerServer {
 	p := &peerServer{streamClosed: make(chan struct{}, 1)}
-	p.http = http.Server{Handler: p, ReadTimeout: readTimeout, ErrorLog: log.New(io.Discard, "", 0)}
+	p.http = http.Server{Handler: p, ReadTimeout: readTimeout, IdleTimeout: idleTimeout, ErrorLog: log.New(io.Discard, "", 0)}
 	p.serving.Go(func() { _ = p.http.Serve(l) }) // until close
 	return p
 }
