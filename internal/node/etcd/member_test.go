@@ -281,6 +281,9 @@ func TestChangeMembers(t *testing.T) {
 		}
 	}
 	w.put("b", "3")
+	if res, err := a.Client().Status(ctx, ""); err != nil || res.DbSizeQuota != DefaultQuota || res.DbSizeInUse == 0 {
+		t.Errorf("status of the removed member: %v, %v", res, err)
+	}
 	if got := w.running["b"].Members(); !slices.Equal(got, []raftstore.Member{b}) {
 		t.Errorf("members %v", got)
 	}

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/version"
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.etcd.io/etcd/server/v3/etcdserver"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3rpc"
@@ -25,6 +26,21 @@ type server struct {
 	cancel   context.CancelFunc // cancels running; requires Member.mu
 	calls    sync.WaitGroup     // of the client, which must return before the database is closed
 	replaced chan struct{}      // closed when the next server is running
+}
+
+// Status replaces etcd's method, which panics once the member has applied its own removal. It omits IsLearner.
+func (s *server) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse, error) {
+	e := s.etcd.Server
+	db := e.Backend()
+	res := &pb.StatusResponse{
+		Header:  &pb.ResponseHeader{ClusterId: uint64(e.Cluster().ID()), MemberId: uint64(e.MemberID()), Revision: e.KV().Rev(), RaftTerm: e.Term()},
+		Version: version.Version, Leader: e.Lead(), RaftTerm: e.Term(), RaftIndex: e.CommittedIndex(), RaftAppliedIndex: e.AppliedIndex(),
+		DbSize: db.Size(), DbSizeInUse: db.SizeInUse(), DbSizeQuota: e.Cfg.QuotaBackendBytes,
+	}
+	for _, alarm := range e.Alarms() {
+		res.Errors = append(res.Errors, alarm.String())
+	}
+	return res, nil
 }
 
 // etcd returns the current server. During a restart, it returns the stopped one, whose database is closed.
