@@ -22,7 +22,7 @@ func etcdSimulationBugs() []bug {
 		}},
 		{"external-back-late", "the backoff between connection attempts grows to two minutes", external, []edit{
 			{client + "failover.go", "min(max(time.Since(began)/8, minSearchInterval), maxSearchInterval)", "min(max(time.Since(began)*3/5, minSearchInterval), 2*time.Minute)"},
-			{client + "conn.go", "maxSearchInterval", "2 * time.Minute"},
+			{client + "conn.go", "maxSearchInterval", "120 * maxSearchInterval"},
 		}},
 	}
 }
