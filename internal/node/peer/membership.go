@@ -59,6 +59,9 @@ func (m *Mux) findMembership(ctx context.Context) (found Membership, ok bool) {
 			cancel()
 		case slices.ContainsFunc(info.Members, isSelf) && !ok:
 			found, ok = Membership{Members: info.Members}, true
+			if self, _ := memberByID(info.Members, m.cfg.Identity.NodeID()); !self.Voter {
+				cancel() // the first configuration has only voters, so no better answer can follow
+			}
 		case len(info.Members) > 0 && !ok:
 			found = Membership{Members: info.Members}
 		}

@@ -3,6 +3,7 @@ package peer
 import (
 	"context"
 	"errors"
+	"net"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -156,6 +157,30 @@ func TestAwaitMembership(t *testing.T) {
 		members <- []raftstore.Member{{ID: c.id(), Address: "c:1"}}
 		if got, err := c.AwaitMembership(t.Context(), func(string) {}); err != nil || got.Initial || len(got.Members) != 1 {
 			t.Errorf("a new member: %+v, %v", got, err)
+		}
+	})
+}
+
+func TestAddedMemberDoesNotWaitForSilentNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNetwork()
+		added := startNode(t, n, "c:1", "c1", func(c *MuxConfig) {
+			c.Join = []string{"a:1", "silent:1"}
+			dial := c.Dial
+			c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+				if address == "silent:1" {
+					<-ctx.Done()
+					return nil, ctx.Err()
+				}
+				return dial(ctx, address)
+			}
+		})
+		startNode(t, n, "a:1", "c1", func(c *MuxConfig) {
+			c.Members = func() []raftstore.Member { return []raftstore.Member{{ID: added.id(), Address: "c:1"}} }
+		})
+		began := time.Now()
+		if _, err := added.AwaitMembership(t.Context(), func(string) {}); err != nil || time.Since(began) >= roundTimeout {
+			t.Errorf("returned %v after %v", err, time.Since(began))
 		}
 	})
 }
