@@ -78,6 +78,9 @@ func (s *site) recordColdUsage() (check func()) {
 	s.startNodes(s.coordd)
 	defer s.killNodes()
 	s.awaitNodes(isReady)
+	if *engine == "etcd" {
+		time.Sleep(5 * time.Second) // etcd's members open further connections for their first health probes, after 4 s
+	}
 	return s.recordNodeUsage(tolerance{tasks: 54, files: 30, tasksPerFile: 3, heap: 15 << 20})
 }
 
