@@ -15,7 +15,8 @@ import (
 
 var errNoEtcd = errors.New("this program was built without the hooks in etcd; use make cluster-sim")
 
-// An engine is the part of the simulation that depends on where the log is stored. Only the driver calls its methods.
+// An engine is the part of the simulation that depends on where the log is stored. Unless noted, only the driver
+// calls its methods.
 type engine interface {
 	// configure prepares a node that is about to start.
 	configure(*nodeProcess, *node.Config, *node.Ports)
@@ -33,6 +34,9 @@ type engine interface {
 	// supervise runs the engine's own processes, and reports whether they are all running and voting.
 	supervise() (settled bool)
 
+	// trusts reports whether the engine has loaded the given peer CAs. Any goroutine may call it.
+	trusts(cas []byte) bool
+
 	// stop kills those processes.
 	stop()
 }
@@ -42,6 +46,7 @@ type replicated struct{ w *world }
 
 func (replicated) reachesLog(*server) bool { return true }
 func (replicated) supervise() bool         { return true }
+func (replicated) trusts([]byte) bool      { return true }
 func (replicated) stop()                   {}
 
 // quorum requires a majority of every configuration. Before the cluster has formed, it requires all servers.

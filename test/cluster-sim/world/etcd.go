@@ -3,8 +3,10 @@
 package world
 
 import (
+	"bytes"
 	"context"
 	"net"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -31,6 +33,7 @@ type etcdCluster struct {
 	w          *world
 	membership etcdMembership
 	processes  sync.Map // *process by *seeded.Process, for those that run a member
+	cas        sync.Map // []byte by *process: the peer CAs with which its member last started
 	nodes      sync.Map // *nodeProcess by *process
 }
 
@@ -66,6 +69,11 @@ func (c *etcdCluster) configureMember(cfg *config.ServerConfig) {
 	}
 	if c.w.plan.spaceDrill != "" {
 		cfg.QuotaBackendBytes, cfg.SnapshotCount, cfg.SnapshotCatchUpEntries = sharedQuota, 200, 100 // a short log saves memory
+	}
+	if file := cfg.PeerTLSInfo.TrustedCAFile; file != "" {
+		cas, err := os.ReadFile(file)
+		c.w.must(err)
+		c.cas.Store(c.caller(), cas)
 	}
 	cfg.Logger = cfg.Logger.WithOptions(zap.WrapCore(func(zapcore.Core) zapcore.Core { return etcdLog{zapcore.InfoLevel, c, c.caller()} }))
 }
@@ -154,6 +162,15 @@ func (e *embeddedEtcd) configurations() [][]raft.Server {
 		return nil
 	}
 	return e.cluster.membership.configurations()
+}
+
+func (e *embeddedEtcd) trusts(cas []byte) bool {
+	for p, loaded := range e.cluster.cas.Range {
+		if p.(*process).alive() && !bytes.Equal(loaded.([]byte), cas) {
+			return false
+		}
+	}
+	return true
 }
 
 // removedMemberPanic is how a member responds to a status request just after its removal.

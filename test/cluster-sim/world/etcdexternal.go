@@ -123,6 +123,8 @@ func (e *externalEtcd) supervise() (settled bool) {
 	return settled
 }
 
+func (*externalEtcd) trusts([]byte) bool { return true }
+
 func (e *externalEtcd) stop() {
 	for _, m := range e.members {
 		e.kill(m, true)

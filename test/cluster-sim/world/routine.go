@@ -92,10 +92,17 @@ func (w *world) rotateCA(*step, *server) effect {
 		func() {
 			old := c.ca
 			c.ca = w.newCA()
-			w.deploy(caFile, old.Cert, c.ca.Cert)
+			w.deployCAs(slices.Concat(old.Cert, c.ca.Cert))
 		},
 		func() { w.issueCertificates(c.ca) },
-		func() { w.deploy(caFile, c.ca.Cert) })
+		func() { w.deployCAs(c.ca.Cert) })
+}
+
+// deployCAs replaces the CA file. As docs/security.md requires, it then waits until each embedded etcd member has restarted.
+func (w *world) deployCAs(cas []byte) {
+	for w.deploy(caFile, cas); !w.engine.trusts(cas); {
+		time.Sleep(operatorInterval)
+	}
 }
 
 func (w *world) deny(s *step, _ *server) effect {
