@@ -118,6 +118,7 @@ func (c Config) peerURL(m raftstore.Member) string {
 func parsePeerURL(peerURL string) (m raftstore.Member) {
 	_, rest, _ := strings.Cut(peerURL, "://")
 	m.ID, m.Address, _ = strings.Cut(rest, "@")
+	m.ID, _, _ = strings.Cut(m.ID, ":") // see initialURL
 	return m
 }
 
@@ -132,7 +133,7 @@ func (c Config) embedConfig(logger *zap.Logger) (*embed.Config, error) {
 	}
 	var initial []string
 	for _, m := range c.Members {
-		initial = append(initial, m.ID+"="+c.peerURL(m))
+		initial = append(initial, m.ID+"="+c.initialURL(m))
 		if m.ID != c.NodeID {
 			continue
 		}

@@ -13,7 +13,8 @@
 //   - The node id of every member can be read from etcd's configuration, even before that node first
 //     starts.
 //   - etcd derives an initial member's id from its URL. If a node's directory is wiped, the node gets
-//     a new node id. It therefore becomes a different member and cannot vote as the old one.
+//     a new node id. It therefore becomes a different member and cannot vote as the old one. For members
+//     that join later, see join.go.
 //
 // The URL scheme specifies whether the peer ports use TLS. Because the URLs are part of the configuration, a
 // cluster cannot switch between plaintext and TLS.

@@ -336,3 +336,29 @@ func TestInvalidConfig(t *testing.T) {
 		}
 	}
 }
+
+// A wiped node has a new node id at its old address. It must not join through a member that has missed the
+// replacement, because it would get the old member's id.
+func TestJoinThroughStaleMember(t *testing.T) {
+	t.Parallel()
+	w := newTestCluster(t, "a", "b", "old")
+	w.startAll()
+	w.stop("old")
+	w.members = slices.Clone(w.members)
+	w.members[2].ID, w.members[2].Voter = "new", false
+	if m, err := w.tryStart("new", true); err == nil {
+		_ = m.Close()
+		t.Fatal("the new node started as the old member")
+	}
+	a := w.running["a"]
+	if err := errors.Join(a.RemoveMember(t.Context(), "old"), a.SetMember(t.Context(), w.members[2])); err != nil {
+		t.Fatal(err)
+	}
+	w.start("new", true)
+	w.put("new", "1")
+	for _, member := range w.running["new"].etcd().Cluster().Members() {
+		if want := a.etcd().Cluster().Member(member.ID).PeerURLs; !slices.Equal(member.PeerURLs, want) {
+			t.Errorf("the new member keeps the URLs %v, want %v", member.PeerURLs, want)
+		}
+	}
+}

@@ -11,10 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"go.etcd.io/etcd/server/v3/etcdserver"
-	"go.etcd.io/etcd/server/v3/etcdserver/api/etcdhttp"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/rafthttp"
-	"go.uber.org/zap"
 )
 
 const (
@@ -48,10 +45,7 @@ func servePeers(l net.Listener) *peerServer {
 }
 
 // setMember lets the member answer requests from now on.
-func (p *peerServer) setMember(logger *zap.Logger, s *etcdserver.EtcdServer) {
-	handler := etcdhttp.NewPeerHandler(logger, s)
-	p.handler.Store(&handler)
-}
+func (p *peerServer) setMember(handler http.Handler) { p.handler.Store(&handler) }
 
 // unsetMember refuses all further requests.
 func (p *peerServer) unsetMember() { p.handler.Store(nil) }

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/version"
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.etcd.io/etcd/server/v3/etcdserver"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/etcdhttp"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3rpc"
 )
 
@@ -75,7 +76,7 @@ func (m *Member) startServer() error {
 	if err := syncDirs(m.cfg.Dir); err != nil {
 		return err
 	}
-	m.peers.setMember(m.logger, e.Server)
+	m.peers.setMember(m.checkJoins(etcdhttp.NewPeerHandler(m.logger, e.Server)))
 	return nil
 }
 

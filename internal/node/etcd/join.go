@@ -1,0 +1,46 @@
+package etcd
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+
+	"coordd.dev/raftstore"
+)
+
+// To join a cluster, etcd fetches the member list from the first peer that responds, and adopts the id of
+// the member that has its own address. It ignores the node ids in the URLs. If that peer has missed the
+// replacement of a wiped node, the node would become its former self without that member's log or vote.
+//
+// A joining member therefore tells its peers which nodes it expects, and a peer with a different list
+// declines. The only part of the request that we control is the URL's password, which net/http sends as
+// basic authentication. etcd replaces these URLs with the real ones as it catches up. Releases up to 0.3.0
+// neither send nor check the list.
+
+// initialURL returns the URL at which this member first contacts m.
+func (c Config) initialURL(m raftstore.Member) string {
+	if c.Join && m.ID != c.NodeID {
+		m.ID += ":" + nodeList(c.Members)
+	}
+	return c.peerURL(m)
+}
+
+// checkJoins wraps etcd's peer handler, and withholds the member list from a node that expects another one.
+func (m *Member) checkJoins(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, expected, _ := r.BasicAuth(); r.URL.Path == "/members" && expected != "" && expected != nodeList(m.Members()) {
+			http.Error(w, "this member has a different member list", http.StatusConflict)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+func nodeList(members []raftstore.Member) string {
+	ids := make([]string, len(members))
+	for i, m := range members {
+		ids[i] = m.ID
+	}
+	slices.Sort(ids)
+	return strings.Join(ids, ".")
+}
