@@ -93,6 +93,9 @@ func (c *etcdCluster) reconfigured(s *etcdserver.EtcdServer, index uint64) {
 	self, members := membersOf(s)
 	if p := c.caller(); p.alive() {
 		c.membership.update(c.w.ledger, self, index, members)
+		if n, ok := c.nodes.Load(p); ok {
+			n.(*nodeProcess).joining.Store(false)
+		}
 		c.announce(eventMembers, p)
 	}
 }
@@ -149,7 +152,7 @@ func (e *embeddedEtcd) configure(p *nodeProcess, cfg *node.Config, ports *node.P
 	}
 	e.cluster.processes.Store(&p.goroutines, &p.process)
 	e.cluster.nodes.Store(&p.process, p)
-	p.newMember = !etcd.HasData(filepath.Join(cfg.DataDir, "etcd"))
+	p.joining.Store(!etcd.HasData(filepath.Join(cfg.DataDir, "etcd")))
 	cfg.Engine, cfg.Etcd.Prefix = node.EngineEtcd, "/coordd/"
 	ports.OpenEtcdLog = func(cfg etcdlog.Config) (*etcdlog.Engine, error) {
 		e.configs.Store(p, cfg)

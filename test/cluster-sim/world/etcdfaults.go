@@ -120,7 +120,7 @@ func (e *externalEtcd) killMember(s *step, m *etcdMember) effect {
 
 // takeDown kills members, with or without notice to their peers.
 func (e *externalEtcd) takeDown(s *step, name string, members ...*etcdMember) effect {
-	power, text := s.rand.IntN(2) == 0, " is killed"
+	power, text := s.rand.IntN(4) != 0, " is killed"
 	var links []link
 	for _, m := range members {
 		m.down++
@@ -169,7 +169,7 @@ func (e *externalEtcd) outage(s *step, _ *etcdMember) effect {
 	if !e.w.isDue(s) {
 		return effect{}
 	}
-	s.lasts, s.alone, s.check = logUniform(s.rand, 20*time.Second, 200*time.Second), true, true
+	s.lasts, s.alone, s.check = logUniform(s.rand, 40*time.Second, 200*time.Second), true, true
 	return e.takeDown(s, "all of etcd", e.members...)
 }
 

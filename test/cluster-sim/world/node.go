@@ -58,12 +58,12 @@ type nodeProcess struct {
 	engine  atomic.Pointer[openEngine]
 	replica atomic.Pointer[replica.Replica]
 
+	joining   atomic.Bool  // see server.joining
 	diskDelay atomic.Int64 // added to each write, on average, in nanoseconds
 	diskFails atomic.Bool
 
 	// These are for the driver.
 	stopping   bool // it has got SIGTERM
-	newMember  bool // its embedded etcd starts without data
 	wasPaused  bool
 	badDisk    bool // a fault has given it a reason to end
 	badData    bool

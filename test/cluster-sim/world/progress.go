@@ -117,6 +117,9 @@ func (w *world) checkProgress() bool {
 		succeeded.Store(err == nil)
 		ended <- err
 	}()
+	w.await(joinLimit, func() bool { // only while the majority depends on a member's first start
+		return succeeded.Load() || !slices.ContainsFunc(group, (*server).joining) || w.engine.quorum()(slices.DeleteFunc(slices.Clone(group), (*server).joining))
+	})
 	ok := w.awaitRecovery(succeeded.Load)
 	cancel()
 	if err := <-ended; !ok {
@@ -127,10 +130,7 @@ func (w *world) checkProgress() bool {
 		w.running.Go(func() { _ = c.Close() })
 	}
 	index := w.appliedByAny()
-	if w.plan.engine == trial.EmbeddedEtcd {
-		joining := func(s *server) bool { return s.process.newMember && s.process.engine.Load() == nil }
-		w.await(joinLimit, func() bool { return !slices.ContainsFunc(w.lagging(index), joining) })
-	}
+	w.await(joinLimit, func() bool { return !slices.ContainsFunc(w.lagging(index), (*server).joining) })
 	if !w.awaitRecovery(func() bool { return len(w.lagging(index)) == 0 }) {
 		w.failf("catching up", "%s has reached the leader for %v, but has not applied entry %d.", hostsOf(w.lagging(index)), w.recoveryTime(), index)
 	}
@@ -179,6 +179,9 @@ func (w *world) appliedByAny() (index uint64) {
 	return index
 }
 
+// joining reports whether the server's embedded etcd member has yet to complete its first start.
+func (s *server) joining() bool { return s.process != nil && s.process.joining.Load() }
+
 func (s *server) applied() uint64 {
 	if s.process == nil || s.process.replica.Load() == nil {
 		return 0
@@ -192,10 +195,12 @@ func (w *world) lagging(index uint64) (servers []*server) {
 		return nil
 	}
 	_, id, _ := w.state()
-	committed := w.configurations()[0]
-	members := w.members(committed)
-	for _, m := range committed {
-		if s, leader := members[m.ID], members[raft.ServerID(id)]; s != nil && leader != nil && w.canTalk(s, leader) && w.engine.reachesLog(s) && s.applied() < index {
+	members := w.members(w.configurations()[0])
+	leader := members[raft.ServerID(id)]
+	for _, s := range w.servers {
+		// With an external etcd, a node that fails to reconnect drops out of the members.
+		isMember := members[raft.ServerID(readIdentity(s.dir).ID)] == s || w.plan.engine == trial.ExternalEtcd
+		if isMember && leader != nil && w.canTalk(s, leader) && w.engine.reachesLog(s) && s.applied() < index {
 			servers = append(servers, s)
 		}
 	}
