@@ -30,9 +30,10 @@ func BenchmarkCompaction(b *testing.B) {
 				}
 				return time.Since(began)
 			}
-			var appending, longest time.Duration
+			var appending, longestBefore, longest time.Duration
 			for i := range load.entries {
-				appending += write(i)
+				took := write(i)
+				appending, longestBefore = appending+took, max(longestBefore, took)
 			}
 			began, compacted := time.Now(), make(chan error, 1)
 			go func() {
@@ -47,6 +48,7 @@ func BenchmarkCompaction(b *testing.B) {
 				b.Fatal(err)
 			}
 			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(longestBefore.Seconds(), "longest-before-s")
 			b.ReportMetric(longest.Seconds(), "longest-write-s")
 			b.ReportMetric(float64(writes)/float64(removed), "appended/removed")
 			b.ReportMetric(float64(writes)/time.Since(began).Seconds()/(float64(load.entries)/appending.Seconds()), "throughput")

@@ -99,7 +99,7 @@ func (c Config) validate() error {
 	if !slices.ContainsFunc(c.Members, func(m raftstore.Member) bool { return m.ID == c.NodeID }) {
 		errs = append(errs, fmt.Errorf("node %s is not among the members", c.NodeID))
 	}
-	return errors.Join(errs...)
+	return errors.Join(append(errs, checkAddresses(c.Members))...)
 }
 
 // HasData reports whether a member has ever run in the directory.

@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -34,6 +35,20 @@ func (m *Member) checkJoins(next http.Handler) http.Handler {
 		}
 		next.ServeHTTP(w, r)
 	})
+}
+
+// checkAddresses returns an error while a replaced member and its successor are both listed. Their addresses
+// differ only in a URL fragment, which etcd ignores, so a joining member would mix up their ids.
+func checkAddresses(members []raftstore.Member) error {
+	seen := make(map[string]bool)
+	for _, m := range members {
+		address, _, _ := strings.Cut(m.Address, "#")
+		if seen[address] {
+			return fmt.Errorf("the member at %s is still being replaced", address)
+		}
+		seen[address] = true
+	}
+	return nil
 }
 
 func nodeList(members []raftstore.Member) string {

@@ -326,11 +326,11 @@ func TestFatalMessage(t *testing.T) {
 }
 
 func TestInvalidConfig(t *testing.T) {
-	_, err := Start(Config{})
+	_, err := Start(Config{Members: []raftstore.Member{{ID: "old", Address: "a:1#replaced"}, {ID: "new", Address: "a:1"}}})
 	if err == nil {
 		t.Fatal("started without a configuration")
 	}
-	for _, want := range []string{"Dir", "NodeID", "ClusterID", "PeerListener", "not among the members"} {
+	for _, want := range []string{"Dir", "NodeID", "ClusterID", "PeerListener", "not among the members", "a:1 is still being replaced"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("the error %v does not mention %q", err, want)
 		}
