@@ -170,6 +170,9 @@ func TestSingleMember(t *testing.T) {
 	if got := w.running["a"].Members(); !slices.Equal(got, w.members) {
 		t.Errorf("members %v, want %v", got, w.members)
 	}
+	if !w.running["a"].AlwaysAlone() {
+		t.Error("AlwaysAlone is false for the only member")
+	}
 	if leads, _ := w.running["a"].Leads(); !leads {
 		t.Error("the only member does not lead")
 	}
@@ -305,6 +308,15 @@ func TestRetryAfterDroppedProposal(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+func TestAlwaysAloneDoesNotReadAClosedDatabase(t *testing.T) {
+	w := newTestCluster(t, "a", "b")
+	w.start("a", false)
+	w.running["a"].etcd().HardStop()
+	if w.running["a"].AlwaysAlone() {
+		t.Error("a has another member")
+	}
 }
 
 // A fatal message ends neither the process nor the goroutine that started the member.

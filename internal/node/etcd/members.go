@@ -164,6 +164,14 @@ func (m *Member) Transfer(ctx context.Context, nodeID string) error {
 // AlwaysAlone reports whether the cluster never had another member. etcd remembers the members that
 // were removed.
 func (m *Member) AlwaysAlone() bool {
-	members, removed := schema.NewMembershipBackend(zap.NewNop(), m.etcd().Backend()).MustReadMembersFromBackend()
+	s, err := m.beginCall(context.Background()) // a restart would close the database
+	if err != nil {
+		return false
+	}
+	defer s.calls.Done()
+	if len(m.Members()) != 1 || m.stopped() {
+		return false // a snapshot from another member could replace and close the database during the read
+	}
+	members, removed := schema.NewMembershipBackend(zap.NewNop(), s.etcd.Server.Backend()).MustReadMembersFromBackend()
 	return len(members) == 1 && len(removed) == 0
 }
