@@ -78,6 +78,14 @@ func (n *Node) startEtcdMember(ctx context.Context, initial []raftstore.Member) 
 			_, err := n.mux.NodeInfo(ctx, m.Address, m.ID)
 			return err
 		},
+		CaughtUp: func() bool {
+			e := n.engine.Load()
+			if e == nil {
+				return false
+			}
+			state, _ := (*e).State()
+			return state.CaughtUp
+		},
 	}
 	switch {
 	case etcd.HasData(cfg.Dir):

@@ -68,6 +68,9 @@ type Config struct {
 	// Probe connects to a node's peer port. If it fails with ECONNREFUSED for the leader, an election starts
 	// immediately. If Probe is nil, the member always waits for the election timeout.
 	Probe func(context.Context, raftstore.Member) error
+	// CaughtUp, if not nil, reports whether this node could serve as the leader without delay. Such nodes
+	// campaign first after a failed Probe.
+	CaughtUp func() bool
 
 	// Quota is the maximal size of the database in bytes. At this size the cluster accepts no
 	// writes. The default is DefaultQuota.

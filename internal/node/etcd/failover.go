@@ -82,7 +82,10 @@ func (m *Member) campaignAgainst(ctx context.Context, dead types.ID, stagger tim
 	if place < 0 {
 		return
 	}
-	m.cfg.Logger.Info("the etcd leader's process has exited", "leader", dead.String())
+	if m.cfg.CaughtUp != nil && !m.cfg.CaughtUp() {
+		place += len(voters)
+	}
+	m.cfg.Logger.Info("the leader's process has ended", "leader", dead.String())
 	m.stepRaft(ctx, raftpb.MsgForgetLeader)
 	// Even the first voter waits, so that the others can finish their probes.
 	if sleep(ctx, stagger/2+time.Duration(place)*stagger) && (s.Lead() == raft.None || s.Leader() == dead) {
