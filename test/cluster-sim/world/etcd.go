@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -94,7 +95,7 @@ func (c *etcdCluster) reconfigured(s *etcdserver.EtcdServer, index uint64) {
 	if p := c.caller(); p.alive() {
 		c.membership.update(c.w.ledger, self, index, members)
 		if n, ok := c.nodes.Load(p); ok {
-			n.(*nodeProcess).joining.Store(false)
+			n.(*nodeProcess).server.newMember.Store(false)
 		}
 		c.announce(eventMembers, p)
 	}
@@ -152,7 +153,7 @@ func (e *embeddedEtcd) configure(p *nodeProcess, cfg *node.Config, ports *node.P
 	}
 	e.cluster.processes.Store(&p.goroutines, &p.process)
 	e.cluster.nodes.Store(&p.process, p)
-	p.joining.Store(!etcd.HasData(filepath.Join(cfg.DataDir, "etcd")))
+	p.server.newMember.Store(!etcd.HasData(filepath.Join(cfg.DataDir, "etcd")))
 	cfg.Engine, cfg.Etcd.Prefix = node.EngineEtcd, "/coordd/"
 	ports.OpenEtcdLog = func(cfg etcdlog.Config) (*etcdlog.Engine, error) {
 		e.configs.Store(p, cfg)
@@ -165,6 +166,16 @@ func (e *embeddedEtcd) configurations() [][]raft.Server {
 		return nil
 	}
 	return e.cluster.membership.configurations()
+}
+
+// quorum does not count a founding member that has missed the cluster's formation, because etcd may not let it join
+// until the others have a leader.
+func (e *embeddedEtcd) quorum() func([]*server) bool {
+	suffices := e.replicated.quorum()
+	if !e.w.isFormed() {
+		return suffices
+	}
+	return func(group []*server) bool { return suffices(slices.DeleteFunc(slices.Clone(group), (*server).joining)) }
 }
 
 func (e *embeddedEtcd) trusts(cas []byte) bool {

@@ -32,7 +32,7 @@ const (
 	restartDelay = 100 * time.Millisecond // of a node that has ended by itself, as systemd's default
 )
 
-// A server is a machine on which an operator runs a node. Only the driver uses its fields.
+// A server is a machine on which an operator runs a node. Only the driver uses the fields that are not atomic.
 type server struct {
 	host      string
 	join      []string
@@ -44,21 +44,21 @@ type server struct {
 	damaged   bool         // the next process finds its data damaged
 	unwanted  bool         // the operator is removing it
 
-	limit atomic.Pointer[capacity.Limit] // nil for none; see capacity.go
+	newMember atomic.Bool                    // see joining
+	limit     atomic.Pointer[capacity.Limit] // nil for none; see capacity.go
 }
 
 // A nodeProcess is a process of coordd.
 type nodeProcess struct {
 	process
-	server *server // only for the driver
-	older  bool    // see olderMachine
+	server *server
+	older  bool // see olderMachine
 
 	disk    atomic.Pointer[disk]   // identifies the node in the ledger
 	stores  atomic.Pointer[stores] // nil with etcd
 	engine  atomic.Pointer[openEngine]
 	replica atomic.Pointer[replica.Replica]
 
-	joining   atomic.Bool  // see server.joining
 	diskDelay atomic.Int64 // added to each write, on average, in nanoseconds
 	diskFails atomic.Bool
 

@@ -134,16 +134,21 @@ func (w *world) addMember(*step, *server) effect {
 	return effect{text: host + " is to be added"}
 }
 
+// isSettled reports whether the cluster has formed, and no member is being added or removed.
+func (w *world) isSettled() bool {
+	return !w.operator.changing && w.isFormed() && !slices.ContainsFunc(w.servers, (*server).joining)
+}
+
 // canSpare reports whether the cluster can survive the permanent loss of s. It returns false during a
 // membership change, because the simulated operator removes only one server at a time.
 func (w *world) canSpare(s *server) bool {
 	id := raft.ServerID(readIdentity(s.dir).ID)
-	return !w.operator.changing && w.isFormed() &&
+	return w.isSettled() &&
 		(w.plan.engine == trial.ExternalEtcd || isMajorityOfAll(w.configurations(), func(m raft.Server) bool { return m.ID != id }))
 }
 
 func (w *world) removeMember(_ *step, at *server) effect {
-	if w.operator.changing || !w.isFormed() || len(w.servers) == 1 {
+	if !w.isSettled() || len(w.servers) == 1 {
 		return effect{}
 	}
 	at.unwanted, w.operator.changing = true, true

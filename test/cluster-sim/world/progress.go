@@ -117,9 +117,6 @@ func (w *world) checkProgress() bool {
 		succeeded.Store(err == nil)
 		ended <- err
 	}()
-	w.await(joinLimit, func() bool { // only while the majority depends on a member's first start
-		return succeeded.Load() || !slices.ContainsFunc(group, (*server).joining) || w.engine.quorum()(slices.DeleteFunc(slices.Clone(group), (*server).joining))
-	})
 	ok := w.awaitRecovery(succeeded.Load)
 	cancel()
 	if err := <-ended; !ok {
@@ -180,7 +177,7 @@ func (w *world) appliedByAny() (index uint64) {
 }
 
 // joining reports whether the server's embedded etcd member has yet to complete its first start.
-func (s *server) joining() bool { return s.process != nil && s.process.joining.Load() }
+func (s *server) joining() bool { return s.newMember.Load() }
 
 func (s *server) applied() uint64 {
 	if s.process == nil || s.process.replica.Load() == nil {
