@@ -21,7 +21,7 @@ func etcdSimulationBugs() []bug {
 			{client + "client.go", "c.followLeader(ctx)", ""},
 		}},
 		{"external-back-late", "the backoff between connection attempts grows to two minutes", external, []edit{
-			{client + "failover.go", "min(max(time.Since(began)/8, minSearchInterval), maxSearchInterval)", "min(max(time.Since(began)*3/5, minSearchInterval), 2*time.Minute)"},
+			{client + "failover.go", "min(max(time.Since(began)/8, minSearchInterval), maxSearchInterval)", "min(max(time.Since(began), minSearchInterval), 2*time.Minute)"},
 			{client + "conn.go", "maxSearchInterval", "120 * maxSearchInterval"},
 		}},
 	}

@@ -197,7 +197,7 @@ func (s *step) maybeSustain() {
 func (w *world) isDue(s *step) bool {
 	w.record.mu.Lock()
 	defer w.record.mu.Unlock()
-	return w.reached["fault: "+s.fault.name] == 0 && s.rand.IntN(16) == 0
+	return w.reached["fault: "+s.fault.name] == 0 && s.rand.IntN(4) == 0
 }
 
 // sendLargeMessage sends a stream message that is within coordd's limit of 2 MiB, but exceeds etcd's request limit of
