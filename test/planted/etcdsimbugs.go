@@ -9,7 +9,7 @@ func etcdSimulationBugs() []bug {
 	}}
 	largeFrame := []edit{
 		{"internal/core/machine/split.go", " || size > maxFrameBytes", ""},
-		{"raftstore/etcdlog/requests.go", "class != etcderr.Permanent && time.Since(began) < retryLimit", "true"},
+		{"raftstore/etcdlog/requests.go", "time.Since(began) < retryLimit", "time.Since(began) < retryLimit || etcderr.TooLarge(err)"},
 	}
 	return []bug{
 		{"embedded-unconditional", "an append has no conditions", embedded, unconditional},

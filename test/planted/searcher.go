@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-"slices"
-"strings"
+	"slices"
+	"strings"
 	"time"
 
 	"coordd.dev/test/cluster-sim/search"
