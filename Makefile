@@ -128,7 +128,7 @@ test-etcd: test-binaries ## run the tests with real processes or real time on th
 
 test-etcd-installed: export TEST_ETCD ?= etcd
 test-etcd-installed: test-binaries ## run the etcd engine's tests against the etcd in PATH, or the binary in TEST_ETCD
-	COORDD_ENGINE=etcd $(GOTEST) -tags onetcd,$(TESTTAGS) ./test/e2e -run 'EtcdWithPassword|EtcdDownAndBack|EtcdMemberPaused|NewEtcd|TwoEtcds'
+	COORDD_ENGINE=etcd $(GOTEST) -tags onetcd,$(TESTTAGS) ./test/e2e -run 'EtcdWithPassword|EtcdDownAndBack|EtcdMemberPaused|NewEtcd|TwoEtcds|HistoryCannotFillEtcd'
 	$(GOTEST) ./raftstore/etcdlog
 
 # The packages whose goroutines interact on the path of a call.
