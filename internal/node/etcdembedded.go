@@ -87,6 +87,11 @@ func (n *Node) startEtcdMember(ctx context.Context, initial []raftstore.Member) 
 			return state.CaughtUp
 		},
 	}
+	if n.identity.Phase() != peer.PhaseMember {
+		if err := etcd.DiscardUnstarted(cfg.Dir); err != nil {
+			return nil, err
+		}
+	}
 	switch {
 	case etcd.HasData(cfg.Dir):
 		cfg.Members = []raftstore.Member{{ID: cfg.NodeID, Address: n.peerAddress}}

@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/schema"
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
+	"go.etcd.io/raft/v3"
 	"go.uber.org/zap"
 
 	"coordd.dev/internal/durable"
@@ -184,6 +185,23 @@ func commitLogFrom(walDir string, from *walpb.Snapshot, logger *zap.Logger) (err
 	state.Commit = &last
 	if err := w.Save(state, nil); err != nil {
 		return fmt.Errorf("commit log: %w", err)
+	}
+	return nil
+}
+
+// DiscardUnstarted deletes the data of a member that crashed during its first start, before it stored any
+// Raft state. etcd creates its log before it writes the first configuration, and would restart with no
+// members. Such a member has neither voted nor acknowledged an entry, so it can safely start over.
+func DiscardUnstarted(dir string) error {
+	walDir := datadir.ToWALDir(dir)
+	state, err := wal.Verify(zap.NewNop(), walDir, new(walpb.Snapshot))
+	if unstarted := err == nil && raft.IsEmptyHardState(state); !unstarted {
+		return nil // Start reports a damaged log
+	}
+	for _, part := range []string{datadir.ToSnapDir(dir), walDir} { // the log last, in case of another crash
+		if err := os.RemoveAll(part); err != nil {
+			return fmt.Errorf("discard an incomplete etcd member: %w", err)
+		}
 	}
 	return nil
 }

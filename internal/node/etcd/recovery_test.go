@@ -143,3 +143,23 @@ func awaitLog(t *testing.T, dir, text string) {
 		return fmt.Errorf("%q is not in the log", text)
 	})
 }
+
+func TestCrashDuringFirstStart(t *testing.T) {
+	w := newTestCluster(t, "a")
+	dir := filepath.Join(w.dir, "a")
+	empty, err := wal.Create(zap.NewNop(), datadir.ToWALDir(dir), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(empty.Close(), DiscardUnstarted(dir)); err != nil || HasData(dir) {
+		t.Fatalf("the empty log was not discarded: %v", err)
+	}
+	w.start("a", false)
+	w.put("a", "kept")
+	w.stop("a")
+	if err := DiscardUnstarted(dir); err != nil {
+		t.Fatal(err)
+	}
+	w.start("a", false)
+	w.get("a", "kept")
+}
