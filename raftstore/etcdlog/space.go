@@ -79,6 +79,7 @@ type spaceTracker struct {
 	saved    atomic.Int64  // size of the latest snapshot, or of the written part of one in progress
 	request  chan struct{} // asks for a measurement; capacity 1
 	measured chan struct{} // wakes the leader after a measurement; capacity 1
+	failures int           // consecutive failed status requests; owned by updateStats
 }
 
 func signal(c chan<- struct{}) {

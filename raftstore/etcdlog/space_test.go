@@ -1,6 +1,7 @@
 package etcdlog
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"testing"
@@ -98,5 +99,22 @@ func TestLeaderMakesRoomForSnapshot(t *testing.T) {
 	}
 	if _, err := client.Get(t.Context(), keyLeader, clientv3.WithRev(int64(term))); err != nil {
 		t.Errorf("without Config.Compact, reading etcd's history returned %v", err)
+	}
+}
+
+type noStatus struct{ clientv3.Maintenance }
+
+func (noStatus) Status(context.Context, string) (*clientv3.StatusResponse, error) {
+	return nil, errors.New("blocked by a proxy")
+}
+
+func TestUsageBecomesUnknownWithoutStatus(t *testing.T) {
+	e := &Engine{cfg: Config{Client: &clientv3.Client{Maintenance: noStatus{}}}.withDefaults()}
+	for attempt := 1; attempt <= maxStatusFailures+1; attempt++ {
+		m := measurement{space: space{inUse: 1}}
+		err := e.measureEtcd(t.Context(), &m)
+		if unknown := attempt >= maxStatusFailures; (err == nil) != unknown || (m.space.inUse == 0) != unknown {
+			t.Errorf("attempt %d: %d bytes in use, %v", attempt, m.space.inUse, err)
+		}
 	}
 }

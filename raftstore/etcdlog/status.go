@@ -9,7 +9,6 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"coordd.dev/internal/etcderr"
 	"coordd.dev/raftstore"
 )
 
@@ -20,6 +19,10 @@ const (
 	// sizeDelay is how long a write may take to appear in the size that etcd reports. etcd commits to its
 	// database every 100 ms.
 	sizeDelay = 120 * time.Millisecond
+
+	// maxStatusFailures is how often in a row etcd may serve reads but not its status before its usage counts
+	// as unknown. Snapshots wait for a measurement, so they would otherwise stop.
+	maxStatusFailures = 3
 )
 
 // A measurement holds what this node has read about the log and about etcd.
@@ -29,7 +32,6 @@ type measurement struct {
 	revision int64
 	stats    raftstore.Stats
 	space    space
-	denied   bool // etcd refuses to report its status
 }
 
 // Stats implements [raftstore.Engine].
@@ -105,18 +107,18 @@ func (e *Engine) measureEtcd(ctx context.Context, m *measurement) error {
 		maintenance = clientv3.NewMaintenanceFromMaintenanceClient(pb.NewMaintenanceClient(conn), e.cfg.Client)
 	}
 	status, err := maintenance.Status(ctx, "")
-	if err != nil && etcderr.Classify(err) == etcderr.Permanent {
-		if !m.denied {
-			e.cfg.Logger.Warn("cannot read etcd's status, so coordd cannot keep etcd from filling up: "+
-				"upgrade etcd, or give coordd's user the role root", "err", err)
+	if err != nil {
+		if e.tracker.failures++; e.tracker.failures < maxStatusFailures {
+			return err
 		}
-		m.denied, m.space.inUse = true, 0
+		if e.tracker.failures == maxStatusFailures {
+			e.cfg.Logger.Warn("cannot read etcd's status, so coordd cannot keep etcd from filling up: "+
+				"check that etcdctl endpoint status works for coordd's user", "err", err)
+		}
+		m.space.inUse = 0
 		return nil
 	}
-	if err != nil {
-		return err
-	}
-	m.denied, m.stats.Bytes, m.space.inUse, m.space.quota = false, status.DbSize, status.DbSizeInUse, e.cfg.Quota
+	e.tracker.failures, m.stats.Bytes, m.space.inUse, m.space.quota = 0, status.DbSize, status.DbSizeInUse, e.cfg.Quota
 	if status.DbSizeQuota > 0 {
 		m.space.quota = status.DbSizeQuota
 	}
