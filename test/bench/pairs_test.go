@@ -28,12 +28,12 @@ func TestPrintPairs(t *testing.T) {
 	b.printPairs([]contender{{name: "coordd", note: "three nodes"}})
 	want := `Pairs of Lock and Unlock. A machine. Median of 3 rounds; x is the ratio to etcd; the times are of Lock.
 
-| lock | goroutines | sessions | system | pairs/s |   x | p50 ms | p99 ms | p99.9 ms |
-| ---- | ---------- | -------- | ------ | ------: | --: | -----: | -----: | -------: |
-| own  | 1          | 1        | coordd |     300 |     |    1.5 |    3.0 |      0.0 |
-| own  | 256        | 8        | coordd |  12,345 | 6.2 |    1.3 |     10 |    1,234 |
-|      |            |          | etcd   |   2,000 | 1.0 |    1.0 |    0.0 |      0.0 |
-| one  | 8          | 8        | coordd |     400 |     |    0.0 |    0.0 |      0.0 |
+| lock | goroutines | sessions | system | pairs/s |    x | p50 ms | p99 ms | p99.9 ms |
+| ---- | ---------- | -------- | ------ | ------: | ---: | -----: | -----: | -------: |
+| own  | 1          | 1        | coordd |     300 |      |    1.5 |    3.0 |      0.0 |
+| own  | 256        | 8        | coordd |  12,345 | 6.17 |    1.3 |     10 |    1,234 |
+|      |            |          | etcd   |   2,000 | 1.00 |    1.0 |    0.0 |      0.0 |
+| one  | 8          | 8        | coordd |     400 |      |    0.0 |    0.0 |      0.0 |
 
 - coordd: three nodes
 
