@@ -36,8 +36,12 @@ func (f *tokenFloor) Command(ctx context.Context) []byte {
 	offset, agreed := f.askClocks(ctx)
 	now := time.Now().Add(offset).UnixMilli()
 	if !agreed || now <= 0 || now > int64(machine.MaxTokenFloor>>replica.TokensPerMilli) {
-		f.node.logger.Warn("cannot find a majority of members whose clocks agree, so fencing tokens are not " +
-			"protected against a storage rollback; synchronize the clocks, and upgrade all members")
+		select {
+		case <-f.node.stopping: // the shutdown has interrupted the requests, and the next leader asks again
+		default:
+			f.node.logger.Warn("cannot find a majority of members whose clocks agree, so fencing tokens are not " +
+				"protected against a storage rollback; synchronize the clocks, and upgrade all members")
+		}
 		return nil
 	}
 	return machine.AppendCommand(nil, &machine.Bootstrap{Cluster: f.node.identity.ClusterID(), Floor: core.Token(now) << replica.TokensPerMilli})
