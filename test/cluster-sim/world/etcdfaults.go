@@ -128,9 +128,9 @@ func (e *externalEtcd) takeDown(s *step, name string, members ...*etcdMember) ef
 			links, text = append(links, between(m.host, e.w.everybody())...), " loses its power"
 		}
 	}
-	mend := e.w.cut(links)
+	heal := e.w.cut(links)
 	return effect{name + text, func() {
-		mend()
+		heal()
 		for _, m := range members {
 			m.down--
 		}
