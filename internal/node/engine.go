@@ -69,11 +69,9 @@ func explainEtcdPanic(err error) error {
 	return fmt.Errorf("%w\nthe data directory is an old copy, or its disk lost acknowledged writes: %s", err, peer.AdviceReplace)
 }
 
-func (c *Config) onExternalEtcd() bool { return c.Engine == EngineEtcd && !c.Etcd.embedded() }
-
 // trackLogIndex calls storeLogIndex periodically, until ctx is cancelled.
 func (n *Node) trackLogIndex(ctx context.Context) {
-	for n.cfg.onExternalEtcd() {
+	for n.cfg.usesExternalEtcd() {
 		select {
 		case <-ctx.Done():
 			return
@@ -85,7 +83,7 @@ func (n *Node) trackLogIndex(ctx context.Context) {
 
 // storeLogIndex lets the next start detect that an external etcd was rolled back.
 func (n *Node) storeLogIndex() {
-	if !n.cfg.onExternalEtcd() {
+	if !n.cfg.usesExternalEtcd() {
 		return
 	}
 	if err := n.identity.SetLogIndex(n.replica.State().Index); err != nil {

@@ -67,7 +67,7 @@ func (f *tokenFloor) askClocks(ctx context.Context) (offset time.Duration, agree
 	for range others {
 		if clock := <-clocks; clock != 0 {
 			offsets = append(offsets, time.Until(time.UnixMilli(clock)))
-		} else if n.cfg.onExternalEtcd() {
+		} else if n.cfg.usesExternalEtcd() {
 			voters-- // only running nodes are members, but a restored etcd lists others for a while
 		}
 		if _, agreed := agreedOffset(offsets, voters); agreed {

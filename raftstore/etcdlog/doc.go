@@ -31,7 +31,7 @@
 //     entry has been written, or it can no longer be written. Checking whether the entry exists is not
 //     enough, because a delayed request could still write it after the read. After a permanent error or
 //     10 s of retries, the leader gives up its term. It reports the outcome as unknown if any attempt
-//     may have been applied.
+//     may have been applied. It keeps its term if etcd has only rejected the entry as too large.
 //  4. The leader's other writes (snapshot chunks, the manifest and log truncation) are also
 //     conditional on its term. Truncation advances "first" and deletes the preceding entries in one
 //     transaction. Unless it is large, the previous snapshot is retained for nodes that are still reading it.
