@@ -20,6 +20,9 @@ func etcdSimulationBugs() []bug {
 			{client + "client.go", "c.monitor(ctx)", ""},
 			{client + "client.go", "c.followLeader(ctx)", ""},
 		}},
+		{"external-unthrottled", "small writes are not throttled as etcd fills up", external + " only=etcd-traffic", []edit{
+			{"raftstore/etcdlog/space.go", "s.quota > 0 && used > s.percent(pacePercent)", "used < 0"},
+		}},
 		{"external-back-late", "the backoff between connection attempts grows to two minutes", external, []edit{
 			{client + "failover.go", "min(max(time.Since(began)/8, minSearchInterval), maxSearchInterval)", "min(max(time.Since(began), minSearchInterval), 2*time.Minute)"},
 			{client + "conn.go", "maxSearchInterval", "120 * maxSearchInterval"},

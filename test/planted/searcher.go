@@ -19,16 +19,15 @@ const workloadSeeds = 100
 // reruns is how often a failing case is repeated, to show whether it is reproducible.
 const reruns = 5
 
-// firstCase returns the case with which the search for a bug begins. Its catcher may name a workload or an engine.
-func (b *bug) firstCase() (c trial.Case, err error) {
-	c = trial.New(1, trial.DefaultSteps)
+// firstCase returns the case with which the search for a bug begins. Its catcher may name a workload, or set fields of the case.
+func (b *bug) firstCase() (trial.Case, error) {
 	_, arg, _ := strings.Cut(b.catcher, " ")
-	if engine, ok := strings.CutPrefix(arg, "engine="); ok {
-		c.Engine, err = trial.ParseEngine(engine)
-	} else {
-		c.Only = arg
+	if strings.Contains(arg, "=") {
+		return trial.Parse("seed=1 " + arg)
 	}
-	return c, err
+	c := trial.New(1, trial.DefaultSteps)
+	c.Only = arg
+	return c, nil
 }
 
 // searchFixedSeeds looks for a bug with the same seeds each time.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -51,6 +52,9 @@ func (w *world) drillEtcdSpace() {
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
 	w.running.Go(func() { d.produce(ctx, w.probe.client) })
+	if w.plan.spaceDrill == trafficDrill {
+		w.running.Go(func() { d.overwrite(ctx, w.probe.client) })
+	}
 	d.observe(spaceDrillTime, func() bool { return false })
 	if d.rejected.Load() == 0 {
 		w.failf("the drill fills etcd", "No payload was rejected.")
@@ -102,6 +106,24 @@ func (d *spaceDrill) produce(ctx context.Context, c *client.Client) {
 			d.w.failf("payloads fail only with ErrLimit", "%v", err)
 			return
 		}
+	}
+}
+
+// overwrite keeps replacing a small value until the first compaction that frees space. Like locks, such writes are never
+// rejected, so without throttling they would fill the rest of the quota.
+func (d *spaceDrill) overwrite(ctx context.Context, c *client.Client) {
+	const duration, interval, burst, valueBytes = 10 * time.Minute, 200 * time.Millisecond, 32, 900
+	values := client.NewMap[string, []byte](c, "space/small", client.WithCodec(client.Raw()))
+	for began := time.Now(); time.Since(began) < duration && ctx.Err() == nil; time.Sleep(interval) {
+		var writes sync.WaitGroup
+		for range burst {
+			writes.Go(func() {
+				if err := values.StoreContext(ctx, "key", make([]byte, valueBytes)); err != nil {
+					d.w.failf("small values can be replaced", "%v", err)
+				}
+			})
+		}
+		writes.Wait()
 	}
 }
 
