@@ -161,6 +161,7 @@ func (s *Server) bootstrapCluster() {
 	if s.cfg.Replica.ClusterID() != "" || !s.founding.CompareAndSwap(false, true) {
 		return
 	}
+	s.founder.Store(true)
 	floor := core.Token(time.Now().UnixMilli()) << replica.TokensPerMilli
 	data := machine.AppendCommand(nil, &machine.Bootstrap{Cluster: s.cfg.ClusterID, Floor: floor})
 	s.cfg.Log.Submit(data, 0, raftstore.Urgent, func(_ uint64, result any, err error) {

@@ -82,6 +82,7 @@ type Server struct {
 	keys       *keys.Service
 	keyChecker *keys.Checker
 	founding   atomic.Bool   // a Bootstrap was proposed and has no result yet
+	founder    atomic.Bool   // this node has proposed a Bootstrap
 	saves      chan struct{} // has a token for each backup in progress
 	debugs     chan struct{} // has a token for each CollectDebug in progress
 
@@ -112,7 +113,7 @@ func New(cfg Config) (*Server, error) {
 		stopping: make(chan struct{}),
 		draining: make(chan struct{}),
 	}
-	s.upgradeDeadline = sync.OnceValue(func() time.Time { return time.Now().Add(firstUpgradeWait + s.cfg.SetupAllowance()) })
+	s.upgradeDeadline = sync.OnceValue(func() time.Time { return time.Now().Add(s.firstUpgradeWait()) })
 	s.leadership = replica.NewLeadership(cfg.Log, cfg.Replica, cfg.NodeID, cfg.Locate, s.cfg.SetupAllowance)
 	s.admission = admission.New(admission.Config{
 		Rights: cfg.Rights, Audit: cfg.Audit, Quota: cfg.PerClient, Logger: s.cfg.Logger, Refusals: telemetry.NewRefusals(s.cfg.MeterProvider),

@@ -10,9 +10,14 @@ import (
 	"coordd.dev/internal/server/apierror"
 )
 
-// firstUpgradeWait is how long the first calls wait for the first Upgrade. It is enough for two checks of
-// the members, even if the first one gets no answer.
-const firstUpgradeWait = 3 * time.Second
+// firstUpgradeWait returns how long the first calls wait for the first Upgrade.
+func (s *Server) firstUpgradeWait() time.Duration {
+	wait := 3 * time.Second // enough for two checks of the members, even if the first one times out
+	if !s.founder.Load() && len(s.cfg.Log.Engine().Members()) > 1 {
+		wait = time.Second // the callers may already have waited for the previous leader, and for an election
+	}
+	return wait + s.cfg.SetupAllowance()
+}
 
 // awaitFirstUpgrade delays a call on the leader while the cluster is about to use a newer version of the
 // machine, so that even the first call can use all that the members know. This concerns a new cluster,

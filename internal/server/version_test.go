@@ -130,3 +130,19 @@ func TestFirstCallOfNewCluster(t *testing.T) {
 		}
 	})
 }
+
+// A failover and the wait for the first upgrade must together stay within the promised recovery time.
+func TestFirstCallAfterFounderFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newManagedCluster(t, func(r *replica.Replica) raftstore.Machine { return r })
+		clear(c.peers)
+		c.start()
+		c.crash(c.leader())
+		successor := c.leader()
+		began := time.Now()
+		newScript(t, c.conns[successor]).do(`CloseSession`)
+		if took := time.Since(began); took > 2*time.Second {
+			t.Errorf("the first calls took %v, want at most 2s", took)
+		}
+	})
+}
