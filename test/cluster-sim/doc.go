@@ -25,7 +25,8 @@
 // On failure, the command prints the failing case, shrinks it to fewer faults and workloads, and
 // prints the trace of the smallest failing run. A case is reproducible as long as the source and Go
 // version are unchanged. If either changes, the same faults are injected but their timing differs. To
-// try other interleavings, add schedule=1, schedule=2 and so on.
+// try other interleavings, add schedule=1, schedule=2 and so on. On etcd, repeated runs
+// occasionally diverge. If a failure does not recur, add -repeat 10 to get the trace of a run that fails.
 //
 // The first build takes several minutes, because patching the Go runtime (see package seeded) forces
 // every package to be recompiled. If the go command downloaded your toolchain automatically, the

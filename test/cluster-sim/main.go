@@ -150,35 +150,38 @@ func shrink(ctx context.Context, program search.Program, failed search.Run, limi
 	return errors.Join(err, fmt.Errorf("a promise is broken; to see it again with all logs: make cluster-sim CASE='%s' CLUSTERFLAGS=-logs", small.Case))
 }
 
-// replay runs one case, and prints its trace.
+// replay runs one case s.repeat times, and prints the trace of the first run that fails, or else of the first run.
 func replay(ctx context.Context, program search.Program, c trial.Case, s settings, out io.Writer) error {
-	first, err := program.Run(ctx, c, true)
+	shown, err := program.Run(ctx, c, true)
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "%s; workloads %v\n", first.Settings, first.Workloads)
-	for i := range first.Trace {
-		first.Trace[i].Log = first.Trace[i].Log && !s.logs
-	}
-	var totals search.Totals
-	totals.Add(&first)
-	fmt.Fprintf(out, "%s%v; digest %016x\n", first.Story(len(first.Trace)), &totals, first.Digest)
-	same, failed := 0, 0
+	digest, same, failed := shown.Digest, 0, 0
 	for r, err := range program.RunAll(ctx, slices.Values(slices.Repeat([]trial.Case{c}, max(0, s.repeat-1)))) {
 		if err != nil {
 			return err
 		}
-		if r.Digest == first.Digest {
+		if r.Digest == digest {
 			same++
 		}
 		if r.Violation != nil {
 			failed++
+			if shown.Violation == nil {
+				shown = r
+			}
 		}
 	}
-	if s.repeat > 1 {
-		fmt.Fprintf(out, "Of %d further runs, %d have the same digest and %d fail.\n", s.repeat-1, same, failed)
+	fmt.Fprintf(out, "%s; workloads %v\n", shown.Settings, shown.Workloads)
+	for i := range shown.Trace {
+		shown.Trace[i].Log = shown.Trace[i].Log && !s.logs
 	}
-	if first.Violation != nil || failed > 0 {
+	var totals search.Totals
+	totals.Add(&shown)
+	fmt.Fprintf(out, "%s%v; digest %016x\n", shown.Story(len(shown.Trace)), &totals, shown.Digest)
+	if s.repeat > 1 {
+		fmt.Fprintf(out, "Of %d further runs, %d have the first run's digest and %d fail.\n", s.repeat-1, same, failed)
+	}
+	if shown.Violation != nil {
 		return errors.New("a promise is broken")
 	}
 	return nil
