@@ -259,11 +259,19 @@ func (f *forwarder) connect(to route) (*grpc.ClientConn, error) {
 	return conn, nil
 }
 
-// dial connects to a node. Its timeout is short, because forwarded calls wait for the result.
+// dial connects to a node, and limits gRPC's subsequent handshake. The timeouts are short, because forwarded calls
+// wait for the result.
 func (f *forwarder) dial(ctx context.Context, node string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Second+f.cfg.SetupAllowance())
+	timeout := time.Second + f.cfg.SetupAllowance()
+	dialing, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return f.cfg.Dial(ctx, node)
+	conn, err := f.cfg.Dial(dialing, node)
+	if err != nil {
+		return nil, err
+	}
+	handshake := time.AfterFunc(2*timeout, func() { _ = conn.Close() })
+	context.AfterFunc(ctx, func() { handshake.Stop() }) // gRPC cancels ctx after the handshake
+	return conn, nil
 }
 
 func (f *forwarder) dialOptions(u use) []grpc.DialOption {
@@ -282,7 +290,7 @@ func (f *forwarder) dialOptions(u use) []grpc.DialOption {
 			Backoff: backoff.Config{
 				BaseDelay: 50 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: time.Second,
 			},
-			MinConnectTimeout: time.Minute, // dial has its own timeout
+			MinConnectTimeout: time.Minute, // dial has its own timeouts
 		}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: pingInterval, Timeout: pingTimeout}),
 		grpc.WithDisableServiceConfig(),

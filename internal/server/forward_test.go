@@ -2,8 +2,10 @@ package server_test
 
 import (
 	"context"
+	"io"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -320,6 +322,41 @@ func TestForwardedCallThatIsCutIsUnknown(t *testing.T) {
 		wantReason(t, err, test.reason)
 		if message := status.Convert(err).Message(); test.reason == coordv1.Reason_REASON_NO_LEADER && !strings.Contains(message, "outcome unknown") {
 			t.Errorf("the message is %q, want one that says \"outcome unknown\"", message)
+		}
+	})
+}
+
+// A leader that loses power after it has accepted a connection never completes gRPC's handshake.
+func TestForwarderAbandonsSilentConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var dials atomic.Int32
+		silent, remote := net.Pipe()
+		go func() { _, _ = io.Copy(io.Discard, remote) }()
+		c := startClusterWith(t, func(cfg *server.Config, _ *raftstore.Config) {
+			dial := cfg.Dial
+			cfg.Dial = func(ctx context.Context, node string) (net.Conn, error) {
+				if dials.Add(1) == 1 {
+					return silent, nil
+				}
+				return dial(ctx, node)
+			}
+		})
+		follower := c.sessions((c.leader() + 1) % 3)
+		open := func() error {
+			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+			defer cancel()
+			_, err := follower.OpenSession(ctx, &coordv1.OpenSessionRequest{})
+			return err
+		}
+		wantReason(t, open(), coordv1.Reason_REASON_UNKNOWN_OUTCOME)
+		for range 10 {
+			time.Sleep(time.Second)
+			if err := open(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if n := dials.Load(); n != 2 {
+			t.Errorf("got %d connections, want 2: a healthy one must stay open", n)
 		}
 	})
 }
