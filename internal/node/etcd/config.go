@@ -56,8 +56,8 @@ type Config struct {
 	ClusterID string
 
 	// Members lists the cluster's members, including this node. If Join is false, the listed members
-	// form a new cluster. If Join is true, they are the current members of an existing cluster. The
-	// field is ignored if Dir already contains data.
+	// form a new cluster. If Join is true, they are the current members of an existing cluster. If
+	// Dir already contains data, only this node's address is used.
 	Members []raftstore.Member
 	Join    bool
 
@@ -66,7 +66,8 @@ type Config struct {
 	// TLS secures the connections to other members; nil is plain text.
 	TLS *certs.Source
 	// Probe connects to a node's peer port. If it fails with ECONNREFUSED for the leader, an election starts
-	// immediately. If Probe is nil, the member always waits for the election timeout.
+	// immediately. If Probe is nil, the member always waits for the election timeout, and never updates its
+	// own address.
 	Probe func(context.Context, raftstore.Member) error
 	// CaughtUp, if not nil, reports whether this node could serve as the leader without delay. Such nodes
 	// campaign first after a failed Probe.

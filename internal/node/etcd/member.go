@@ -40,7 +40,7 @@ type Member struct {
 
 	leaderChanged *notify.Notifier
 
-	background     sync.WaitGroup // maintain and replaceDeadLeaders
+	background     sync.WaitGroup // maintain, replaceDeadLeaders and updateAddressAsLeader
 	stopBackground context.CancelFunc
 
 	mu     sync.Mutex
@@ -72,6 +72,7 @@ func Start(cfg Config) (*Member, error) {
 	m.background.Go(func() { m.maintain(ctx) })
 	if cfg.Probe != nil {
 		m.background.Go(func() { m.replaceDeadLeaders(ctx) })
+		m.background.Go(func() { m.updateAddressAsLeader(ctx) })
 	}
 	return m, nil
 }

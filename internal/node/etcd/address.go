@@ -1,0 +1,45 @@
+package etcd
+
+import (
+	"context"
+	"slices"
+
+	"coordd.dev/raftstore"
+)
+
+// updateAddressAsLeader corrects this member's address in the configuration whenever it becomes etcd's leader,
+// until ctx is cancelled.
+//
+// Usually coordd's leader updates the address of a node that has moved, but the node may win etcd's election first.
+// Its followers then cannot open streams to it, so it needs one HTTP request for each message. On a slow network,
+// those requests cannot even keep up with the heartbeats, and coordd would never elect a leader.
+func (m *Member) updateAddressAsLeader(ctx context.Context) {
+	self := m.cfg.Members[slices.IndexFunc(m.cfg.Members, func(n raftstore.Member) bool { return n.ID == m.cfg.NodeID })]
+	for {
+		_, changed := m.Leads()
+		if err := retry(ctx, func(ctx context.Context) error { return m.updateAddress(ctx, self) }); err != nil && ctx.Err() == nil {
+			m.cfg.Logger.Warn("failed to update this node's address in etcd", "address", self.Address, "err", err)
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// updateAddress does nothing unless this member leads others, and no member has its address. Unlike SetMember, it
+// needs no linearizable read.
+func (m *Member) updateAddress(ctx context.Context, self raftstore.Member) error {
+	leads, _ := m.Leads()
+	members := m.Members()
+	if !leads || len(members) < 2 || slices.ContainsFunc(members, func(n raftstore.Member) bool { return n.Address == self.Address }) {
+		return nil
+	}
+	if err := m.cfg.Probe(ctx, self); err != nil {
+		sleep(ctx, attemptTimeout/2) // the address may be wrong, so do not retry too often
+		return err
+	}
+	_, err := m.client.MemberUpdate(ctx, uint64(m.etcd().MemberID()), []string{m.cfg.peerURL(self)})
+	return err
+}
