@@ -30,7 +30,7 @@ type Engine struct {
 	kv      clientv3.KV // adds the prefix to all keys, like watcher
 	watcher clientv3.Watcher
 
-	state   *latest.Value[raftstore.State]
+	state   *latest.Value[nodeState]
 	members atomic.Pointer[[]raftstore.Member]
 	failing sync.Once
 	failure error                  // why this node cannot continue; set before failed is closed
@@ -74,7 +74,7 @@ func Open(cfg Config) (*Engine, error) {
 		cfg:       cfg,
 		kv:        namespace.NewKV(cfg.Client.KV, cfg.Prefix),
 		watcher:   namespace.NewWatcher(cfg.Client.Watcher, cfg.Prefix),
-		state:     latest.New(raftstore.State{}),
+		state:     latest.New(nodeState{}),
 		failed:    make(chan struct{}),
 		trailing:  trailingEntries{maxEntries: cfg.TrailingEntries, maxBytes: cfg.SnapshotBytes / 2},
 		tracker:   spaceTracker{request: make(chan struct{}, 1), measured: make(chan struct{}, 1)},
@@ -105,7 +105,11 @@ func (e *Engine) Name() string { return "etcd" }
 // State implements [raftstore.Engine].
 func (e *Engine) State() (raftstore.State, <-chan struct{}) {
 	e.noticePause() // right after a pause, watchForPauses may not have noticed it yet
-	return e.state.Get()
+	s, changed := e.state.Get()
+	if s.Term == s.unreachableTerm {
+		s.LeaderID = ""
+	}
+	return s.State, changed
 }
 
 // Failed implements [raftstore.Engine].

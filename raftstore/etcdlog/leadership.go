@@ -18,6 +18,12 @@ import (
 // successorGrace is how long other nodes wait for the chosen successor before they campaign themselves.
 const successorGrace = time.Second
 
+// A nodeState determines the result of Engine.State.
+type nodeState struct {
+	raftstore.State        // according to etcd
+	unreachableTerm uint64 // see SetUnreachable
+}
+
 // A leadershipView is what this node knows about the leader, the chosen successor and the members. It
 // belongs to the goroutine of run.
 type leadershipView struct {
@@ -89,13 +95,13 @@ func (v *leadershipView) dropKey(key string) {
 // publish updates State and Members of the engine.
 func (v *leadershipView) publish(leading bool) {
 	changed := false
-	v.engine.state.Update(func(old raftstore.State) raftstore.State {
+	v.engine.state.Update(func(old nodeState) nodeState {
 		state := raftstore.State{
 			Term: v.term, Leader: leading, LeaderID: v.leader.NodeID,
 			CaughtUp: v.engine.freshness.caughtUpSince == v.engine.freshness.pauses.Load(),
 		}
-		changed = old != state
-		return state
+		changed = old.State != state
+		return nodeState{state, old.unreachableTerm}
 	})
 	if changed {
 		v.engine.cfg.Logger.Debug("leadership", "term", v.term, "leader", v.leader.NodeID, "successor", v.successor, "members", len(v.members))
@@ -132,6 +138,12 @@ func (v *leadershipView) deposeLeader(ctx context.Context) error {
 	}
 	v.engine.cfg.Logger.Info("taking over leadership", "from", v.leader.NodeID, "term", v.term)
 	return v.engine.Depose(ctx, v.term)
+}
+
+// SetUnreachable records that this node cannot reach the leader of the given term, even though both may reach
+// etcd. During that term, State reports no leader. A term of 0 clears the record.
+func (e *Engine) SetUnreachable(term uint64) {
+	e.state.Update(func(s nodeState) nodeState { return nodeState{s.State, term} })
 }
 
 // Depose ends the given term without waiting for its leader's lease to expire, and makes this node the

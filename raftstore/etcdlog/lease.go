@@ -114,7 +114,10 @@ func (e *Engine) renew(ctx context.Context, attempts *sync.WaitGroup, id clientv
 // directing clients to a former leader.
 func (e *Engine) forgetLeader() {
 	e.freshness.caughtUpSince = 0
-	e.state.Update(func(s raftstore.State) raftstore.State { return raftstore.State{Term: s.Term} })
+	e.state.Update(func(s nodeState) nodeState {
+		s.State = raftstore.State{Term: s.Term}
+		return s
+	})
 }
 
 // revokeLease ends a lease. etcd then deletes this node's keys leader and member/ID.
@@ -189,7 +192,7 @@ func (e *Engine) watchForPauses(ctx context.Context) {
 }
 
 func (e *Engine) publishBehind() {
-	e.state.Update(func(s raftstore.State) raftstore.State {
+	e.state.Update(func(s nodeState) nodeState {
 		s.CaughtUp = false
 		return s
 	})

@@ -80,3 +80,16 @@ func TestPartitionedNodeKnowsNoLeader(t *testing.T) {
 	link.Mend()
 	awaitState(t, e, func(s raftstore.State) bool { return s.Leader })
 }
+
+func TestUnreachableLeaderIsHidden(t *testing.T) {
+	e, _ := startLeader(t, startEtcd(t).Client(etcdtest.NewLink()), etcdlog.Config{})
+	before, changed := e.State()
+	for _, term := range []uint64{before.Term, 0, before.Term - 1} {
+		e.SetUnreachable(term)
+		<-changed
+		var s raftstore.State
+		if s, changed = e.State(); (s.LeaderID == "") != (term == s.Term) {
+			t.Errorf("with term %d unreachable, the state is %+v", term, s)
+		}
+	}
+}

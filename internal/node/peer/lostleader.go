@@ -19,6 +19,8 @@ import (
 //     has refused all along may be behind a firewall.
 //   - A majority of the members can reach this follower, but not the leader. With fewer, the two sides of a
 //     broken link would depose each other forever.
+//
+// A follower that cannot reach the leader reports that it knows none, so that its clients move to other nodes.
 
 const (
 	// probeInterval is how long a follower keeps a probe's connection open, so that the operating system
@@ -37,6 +39,7 @@ const (
 // A Leadership is an engine whose leader any node can depose. Package etcdlog implements it.
 type Leadership interface {
 	State() (raftstore.State, <-chan struct{})
+	SetUnreachable(term uint64)
 	Depose(ctx context.Context, term uint64) error
 }
 
@@ -49,14 +52,25 @@ func (m *Mux) ReplaceLostLeaders(ctx context.Context, engine Leadership) {
 		if state.CaughtUp && state.LeaderID != "" && state.LeaderID != m.cfg.Identity.NodeID() {
 			probing.Go(func() { m.probeLeader(term, engine, state) })
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
+		// SetUnreachable hides the leader, which must not end the probes.
+		hidden := state
+		hidden.LeaderID = ""
+		for now := state; ctx.Err() == nil && (now == state || now == hidden); now, changed = engine.State() {
+			select {
+			case <-changed:
+			case <-ctx.Done():
+			}
 		}
 		cancel()
 		probing.Wait()
-		m.unreachableTerm.Store(0)
+		m.setUnreachable(engine, 0)
 	}
+}
+
+// setUnreachable publishes the term whose leader is unreachable, or 0, and reports whether that is a change.
+func (m *Mux) setUnreachable(engine Leadership, term uint64) bool {
+	engine.SetUnreachable(term)
+	return m.unreachableTerm.Swap(term) != term
 }
 
 // probeLeader probes the leader of one term until ctx is cancelled.
@@ -69,11 +83,11 @@ func (m *Mux) probeLeader(ctx context.Context, engine Leadership, state raftstor
 			return
 		case err == nil:
 			lastContact, everReached = time.Now(), true
-			m.unreachableTerm.Store(0)
+			m.setUnreachable(engine, 0)
 		case errors.Is(err, syscall.ECONNREFUSED) && everReached && time.Since(lastContact) < probeInterval:
 			why = "its process has exited"
 		case time.Since(lastContact) >= unreachableAfter:
-			if m.unreachableTerm.Swap(state.Term) == 0 {
+			if m.setUnreachable(engine, state.Term) {
 				m.cfg.Logger.Warn("cannot reach the leader's peer port", "leader", state.LeaderID, "err", err)
 			}
 			if m.majorityCannotReach(ctx, state.Term) {

@@ -14,14 +14,34 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// A fixedLeadership records attempts to depose its leader.
+// A fixedLeadership is one node's view of a leader that never changes. It records attempts to depose the leader.
 type fixedLeadership struct {
 	leader  string
-	deposed atomic.Bool
+	deposed *atomic.Bool
+
+	mu      sync.Mutex
+	hidden  bool
+	changes int
+	changed chan struct{}
 }
 
 func (l *fixedLeadership) State() (raftstore.State, <-chan struct{}) {
-	return raftstore.State{Term: 7, LeaderID: l.leader, CaughtUp: true}, nil
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	state := raftstore.State{Term: 7, LeaderID: l.leader, CaughtUp: true}
+	if l.hidden {
+		state.LeaderID = ""
+	}
+	return state, l.changed
+}
+
+func (l *fixedLeadership) SetUnreachable(term uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.hidden != (term == 7) {
+		close(l.changed)
+		l.hidden, l.changes, l.changed = term == 7, l.changes+1, make(chan struct{})
+	}
 }
 
 func (l *fixedLeadership) Depose(_ context.Context, term uint64) error {
@@ -47,7 +67,7 @@ func TestReplaceLostLeaders(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var members []raftstore.Member
 			var muxes []*Mux
-			var killed atomic.Bool
+			var killed, healed, deposed atomic.Bool
 			network, cluster := newNetwork(), NewClusterID()
 			for _, from := range threeAddresses() {
 				id := openIdentity(t, t.TempDir())
@@ -60,7 +80,7 @@ func TestReplaceLostLeaders(t *testing.T) {
 					Listener: network.listen(t, from), Identity: id, Address: from,
 					SelfInfo: func() NodeInfo { return NodeInfo{} }, Members: func() []raftstore.Member { return members },
 					Dial: func(ctx context.Context, to string) (net.Conn, error) {
-						switch broken := slices.Contains(test.broken, min(from, to)[:1]+max(from, to)[:1]); {
+						switch broken := !healed.Load() && slices.Contains(test.broken, min(from, to)[:1]+max(from, to)[:1]); {
 						case broken && test.refuse, killed.Load() && to == "a:1":
 							return nil, syscall.ECONNREFUSED
 						case broken:
@@ -77,8 +97,10 @@ func TestReplaceLostLeaders(t *testing.T) {
 			defer running.Wait()
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			engine := &fixedLeadership{leader: members[0].ID}
+			var engines []*fixedLeadership
 			for _, m := range muxes {
+				engine := &fixedLeadership{leader: members[0].ID, deposed: &deposed, changed: make(chan struct{})}
+				engines = append(engines, engine)
 				running.Go(func() { m.ReplaceLostLeaders(ctx, engine) })
 			}
 			if test.kill {
@@ -89,8 +111,22 @@ func TestReplaceLostLeaders(t *testing.T) {
 			if time.Sleep(test.within); test.within == 0 {
 				time.Sleep(20 * time.Second)
 			}
-			if got := engine.deposed.Load(); got != (test.within > 0) {
+			if got := deposed.Load(); got != (test.within > 0) {
 				t.Errorf("%s: deposed is %t", name, got)
+			}
+			if test.kill {
+				return
+			}
+			healed.Store(true)
+			time.Sleep(4 * time.Second)
+			b, want := engines[1], 0
+			if slices.Contains(test.broken, "ab") {
+				want = 2 // hidden once, and shown again
+			}
+			b.mu.Lock()
+			defer b.mu.Unlock()
+			if b.changes != want {
+				t.Errorf("%s: b's view of the leader changed %d times, want %d", name, b.changes, want)
 			}
 		})
 	}
