@@ -5,6 +5,8 @@ import (
 	"crypto/tls"
 	"errors"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -286,6 +288,14 @@ func TestChangeMembers(t *testing.T) {
 	w.put("b", "3")
 	if res, err := a.Client().Status(ctx, ""); err != nil || res.DbSizeQuota != DefaultQuota || res.DbSizeInUse == 0 {
 		t.Errorf("status of the removed member: %v, %v", res, err)
+	}
+	a.etcd().HardStop() // as it would do itself shortly; this closes its database
+	if _, err := a.Client().Get(ctx, "key", clientv3.WithSerializable()); !errors.Is(err, rpctypes.ErrStopped) {
+		t.Errorf("local read on the removed member: %v", err)
+	}
+	response := httptest.NewRecorder()
+	if a.peers.ServeHTTP(response, httptest.NewRequestWithContext(ctx, http.MethodGet, "/version", nil)); response.Code != http.StatusServiceUnavailable {
+		t.Errorf("the removed member answers its peers with status %d", response.Code)
 	}
 	if got := w.running["b"].Members(); !slices.Equal(got, []raftstore.Member{b}) {
 		t.Errorf("members %v", got)

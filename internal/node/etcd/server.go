@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/api/v3/version"
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.etcd.io/etcd/server/v3/etcdserver"
@@ -44,6 +45,16 @@ func (s *server) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse,
 	return res, nil
 }
 
+// Range guards etcd's method, which would serve a serializable read from a removed member's closed database.
+func (s *server) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+	select {
+	case <-s.etcd.Server.StoppingNotify():
+		return nil, rpctypes.ErrGRPCStopped
+	default:
+		return s.KVServer.Range(ctx, r)
+	}
+}
+
 // etcd returns the current server. During a restart, it returns the stopped one, whose database is closed.
 func (m *Member) etcd() *etcdserver.EtcdServer { return m.server.Load().etcd.Server }
 
@@ -72,11 +83,14 @@ func (m *Member) startServer() error {
 	if old := m.server.Swap(s); old != nil {
 		close(old.replaced)
 	}
-	e.Server.GoAttach(func() { m.relayLeaderChanges(e.Server) })
 	if err := syncDirs(m.cfg.Dir); err != nil {
 		return err
 	}
 	m.peers.setMember(m.checkJoins(etcdhttp.NewPeerHandler(m.logger, e.Server)))
+	e.Server.GoAttach(func() {
+		m.relayLeaderChanges(e.Server)
+		m.peers.unsetMember() // a removed member stops by itself, and closes its database once this goroutine returns
+	})
 	return nil
 }
 
