@@ -110,10 +110,15 @@ func (e *externalEtcd) serve(ctx context.Context, p *etcdProcess, cfg *embed.Con
 	s := etcd.Server
 	defer etcd.Close()
 	defer s.HardStop()
+	// Requests would die with a real process. Here, the database must stay open until they have returned.
+	drained := make(chan struct{})
+	defer close(drained)
+	s.GoAttach(func() { <-drained })
 	peerServer := &http.Server{Handler: etcdhttp.NewPeerHandler(s.Logger(), s), ErrorLog: log.New(io.Discard, "", 0)}
 	defer peerServer.Close()
 	e.w.running.Go(func() { _ = peerServer.Serve(peers) }) // until Close
-	clientServer := v3rpc.Server(s, e.tls, nil, grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: cfg.GRPCKeepAliveMinTime}))
+	clientServer := v3rpc.Server(s, e.tls, nil, grpc.WaitForHandlers(true),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: cfg.GRPCKeepAliveMinTime}))
 	defer clientServer.Stop()
 	for ready := s.ReadyNotify(); ; ready = nil {
 		select {
