@@ -14,6 +14,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
+	"coordd.dev/raftstore"
 	"coordd.dev/test/cluster-sim/trial"
 )
 
@@ -26,6 +27,10 @@ const (
 	// joinLimit is how much longer an embedded etcd member may take at its first start. etcd contacts the other
 	// members one after another, and waits for each one that is unreachable.
 	joinLimit = 30 * time.Second
+
+	// streamTimeout is how much longer an embedded etcd member may lag if it has missed a change of the leader's address.
+	// It cannot answer until the leader replaces its dead streams, which etcd does after this long.
+	streamTimeout = 5 * time.Second
 
 	// expiryLimit is how long a lock may stay held after its lease.
 	expiryLimit = 250 * time.Millisecond
@@ -128,6 +133,9 @@ func (w *world) checkProgress() bool {
 	}
 	index := w.appliedByAny()
 	w.await(joinLimit, func() bool { return !slices.ContainsFunc(w.lagging(index), (*server).joining) })
+	if w.plan.engine == trial.EmbeddedEtcd {
+		w.await(streamTimeout, func() bool { return !slices.ContainsFunc(w.lagging(index), w.hasOldLeaderAddress) })
+	}
 	if !w.awaitRecovery(func() bool { return len(w.lagging(index)) == 0 }) {
 		w.failf("catching up", "%s has reached the leader for %v, but has not applied entry %d.", hostsOf(w.lagging(index)), w.recoveryTime(), index)
 	}
@@ -178,6 +186,16 @@ func (w *world) appliedByAny() (index uint64) {
 
 // joining reports whether the server's embedded etcd member has yet to complete its first start.
 func (s *server) joining() bool { return s.newMember.Load() }
+
+// hasOldLeaderAddress reports whether a running server knows the leader by a previous address.
+func (w *world) hasOldLeaderAddress(s *server) bool {
+	leader, engine := w.leader(), s.process.engine.Load()
+	if leader == nil || engine == nil {
+		return false
+	}
+	id := readIdentity(leader.dir).ID
+	return slices.ContainsFunc(engine.Members(), func(m raftstore.Member) bool { return m.ID == id && hostOf(m.Address) != leader.host })
+}
 
 func (s *server) applied() uint64 {
 	if s.process == nil || s.process.replica.Load() == nil {
