@@ -102,13 +102,17 @@ func (s *Shop) SendOrder(ctx context.Context, c *client.Client) error {
 	return s.send(ctx, orders(c), 0)
 }
 
-// SendUploads sends a burst of large jobs.
-func (s *Shop) SendUploads(ctx context.Context, c *client.Client) (err error) {
+// SendUploads fills the channel Uploads with a burst of large jobs. A retry sends only those that are missing.
+func (s *Shop) SendUploads(ctx context.Context, c *client.Client) error {
+	queued, err := uploads(c).LenContext(ctx)
+	if err != nil {
+		return err
+	}
 	errs := make(chan error)
-	for range concurrentUploads {
+	for range concurrentUploads - queued {
 		go func() { errs <- s.send(ctx, uploads(c), uploadSize) }()
 	}
-	for range concurrentUploads {
+	for range concurrentUploads - queued {
 		if failed := <-errs; failed != nil {
 			err = failed
 		}
