@@ -37,6 +37,7 @@ type Engine struct {
 	failed  chan struct{}          // closed once
 	trouble atomic.Pointer[string] // the last error of etcd; nil while requests succeed
 	reached atomic.Uint64          // applied, for Stats
+	latency atomic.Int64           // moving average of successful attempts, in nanoseconds
 	free    atomic.Int64           // the latest reading of Config.Disk
 
 	measurement atomic.Pointer[measurement] // the latest; never nil

@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	// requestTimeout limits the first attempts of a request. Later attempts get more time, because etcd
-	// may be slow rather than unavailable.
+	// requestTimeout is the shortest timeout of an attempt. Later attempts get more time, because etcd may be
+	// slow rather than unavailable. If recent requests were slow, so does the first: resending a large entry
+	// would only add to etcd's load.
 	requestTimeout = time.Second
 
 	// retryDelay is the time between two attempts, and retryLimit is the time after which none is started.
@@ -28,10 +29,12 @@ const (
 func (e *Engine) retry(ctx context.Context, attempt func(context.Context) error) error {
 	ctx = clientv3.WithRequireLeader(ctx) // a partitioned member then fails at once
 	for began, unknown := time.Now(), false; ; {
-		try, cancel := context.WithTimeout(ctx, max(requestTimeout, time.Since(began)/2))
+		sent, usual := time.Now(), time.Duration(e.latency.Load())
+		try, cancel := context.WithTimeout(ctx, max(requestTimeout, min(4*usual, retryLimit/2), sent.Sub(began)/2))
 		err := attempt(try)
 		cancel()
 		if err == nil {
+			e.latency.Store(int64(3*usual+time.Since(sent)) / 4)
 			e.clearTrouble()
 			return nil
 		}
