@@ -53,12 +53,26 @@ func TestOutcomeOfFailedAppend(t *testing.T) {
 func TestRetryOutlastsSlowEtcd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := &Engine{cfg: Config{}.withDefaults()}
-		err := e.retry(t.Context(), func(ctx context.Context) error {
-			sleep(ctx, 3*time.Second)
-			return ctx.Err()
-		})
-		if err != nil {
-			t.Errorf("a request that takes 3 s failed: %v", err)
+		attempts := func(latency time.Duration) (n int) {
+			err := e.retry(t.Context(), func(ctx context.Context) error {
+				n++
+				sleep(ctx, latency)
+				return ctx.Err()
+			})
+			if err != nil {
+				t.Errorf("a request that takes %v failed: %v", latency, err)
+			}
+			return n
+		}
+		attempts(3 * time.Second)
+		if n := attempts(2 * time.Second); n != 1 {
+			t.Errorf("the second slow request took %d attempts, want 1", n)
+		}
+		for range 5 {
+			attempts(time.Millisecond)
+		}
+		if attempts(2*time.Second) == 1 {
+			t.Error("the timeout stayed long after etcd had recovered")
 		}
 	})
 }
