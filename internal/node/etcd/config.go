@@ -83,6 +83,7 @@ type Config struct {
 	Logger *slog.Logger // default: none
 
 	newCluster bool // see StartNewCluster
+	offline    bool // see StartOffline
 }
 
 func (c Config) validate() error {

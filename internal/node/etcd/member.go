@@ -88,10 +88,11 @@ func StartNewCluster(cfg Config) (*Member, error) {
 	return StartOffline(cfg)
 }
 
-// StartOffline starts the only member of a cluster without a peer port, to read its data.
+// StartOffline starts the only member of a cluster without a peer port, to read its data. It fails if the
+// database shows that the cluster has had other members, because etcd would connect to them.
 func StartOffline(cfg Config) (*Member, error) {
 	cfg.Members = []raftstore.Member{{ID: cfg.NodeID, Address: "127.0.0.1:1"}}
-	cfg.PeerListener = &noConnections{closed: make(chan struct{})}
+	cfg.PeerListener, cfg.offline = &noConnections{closed: make(chan struct{})}, true
 	return Start(cfg)
 }
 

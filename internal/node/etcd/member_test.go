@@ -329,6 +329,21 @@ func TestAlwaysAloneDoesNotReadAClosedDatabase(t *testing.T) {
 	}
 }
 
+func TestStartOfflineRefusesClusterWithOtherMembers(t *testing.T) {
+	for want, ids := range map[error][]string{nil: {"a"}, errNotAlone: {"a", "b"}} {
+		w := newTestCluster(t, ids...)
+		w.startAll()
+		w.stop("a")
+		m, err := StartOffline(Config{Dir: filepath.Join(w.dir, "a"), NodeID: "a", ClusterID: "test"})
+		if err == nil {
+			w.running["a"] = m
+		}
+		if !errors.Is(err, want) {
+			t.Errorf("members %v: %v, want %v", ids, err, want)
+		}
+	}
+}
+
 // A fatal message ends neither the process nor the goroutine that started the member.
 func TestFatalMessage(t *testing.T) {
 	w := newTestCluster(t, "a")

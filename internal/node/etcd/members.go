@@ -5,11 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"go.etcd.io/etcd/server/v3/storage/backend"
+	"go.etcd.io/etcd/server/v3/storage/datadir"
 	"go.etcd.io/etcd/server/v3/storage/schema"
 	"go.uber.org/zap"
 
@@ -174,4 +177,20 @@ func (m *Member) AlwaysAlone() bool {
 	}
 	members, removed := schema.NewMembershipBackend(zap.NewNop(), s.etcd.Server.Backend()).MustReadMembersFromBackend()
 	return len(members) == 1 && len(removed) == 0
+}
+
+var errNotAlone = errors.New("the cluster has had other members")
+
+// checkAlone returns errNotAlone if a stopped member's database lists any other current or former member.
+func checkAlone(dir string, logger *zap.Logger) error {
+	database := datadir.ToBackendFileName(dir)
+	if _, err := os.Stat(database); err != nil {
+		return nil // opening the database would create it; etcd decides whether it may be missing
+	}
+	b := backend.NewDefaultBackend(logger, database)
+	defer b.Close()
+	if members, removed := schema.NewMembershipBackend(logger, b).MustReadMembersFromBackend(); len(members)+len(removed) > 1 {
+		return errNotAlone
+	}
+	return nil
 }

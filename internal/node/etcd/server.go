@@ -106,11 +106,13 @@ func (m *Member) startEtcd(c *embed.Config) (e *embed.Etcd, err error) {
 			return
 		}
 		if m.cfg.newCluster {
-			if err = commitLog(c.Dir, m.logger); err != nil {
-				return
-			}
+			err = commitLog(c.Dir, m.logger)
+		} else if m.cfg.offline {
+			err = checkAlone(c.Dir, m.logger)
 		}
-		e, err = embed.StartEtcd(c)
+		if err == nil {
+			e, err = embed.StartEtcd(c)
+		}
 	})
 	starting.Wait()
 	if e == nil && err == nil {
