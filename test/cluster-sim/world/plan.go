@@ -161,6 +161,9 @@ func (p *plan) chooseEnvironment(c trial.Case, m *mix) (err error) {
 	if r.IntN(3) != 0 && p.slowness == (slowness{}) {
 		p.serviceTTL = 3 * time.Second
 	}
+	if p.engine == trial.EmbeddedEtcd {
+		p.serviceTTL += 2 * p.connect.Round(time.Second) // a CA rotation changes the leader repeatedly, so clients reconnect
+	}
 	if r.IntN(3) != 0 {
 		p.workloads = nil // see backUpOrRestore
 	}
