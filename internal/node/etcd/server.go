@@ -27,6 +27,7 @@ type server struct {
 	running  context.Context    //nolint:containedctx // cancels the calls in progress
 	cancel   context.CancelFunc // cancels running; requires Member.mu
 	calls    sync.WaitGroup     // of the client, which must return before the database is closed
+	database sync.RWMutex       // locked forever when etcd stops, because reading its closed database panics
 	replaced chan struct{}      // closed when the next server is running
 }
 
@@ -45,14 +46,22 @@ func (s *server) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse,
 	return res, nil
 }
 
-// Range guards etcd's method, which would serve a serializable read from a removed member's closed database.
+// Range keeps the database open during etcd's method.
 func (s *server) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-	select {
-	case <-s.etcd.Server.StoppingNotify():
+	if !s.database.TryRLock() {
 		return nil, rpctypes.ErrGRPCStopped
-	default:
-		return s.KVServer.Range(ctx, r)
 	}
+	defer s.database.RUnlock()
+	return s.KVServer.Range(ctx, r)
+}
+
+// Txn keeps the database open during etcd's method.
+func (s *server) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
+	if !s.database.TryRLock() {
+		return nil, rpctypes.ErrGRPCStopped
+	}
+	defer s.database.RUnlock()
+	return s.KVServer.Txn(ctx, r)
 }
 
 // etcd returns the current server. During a restart, it returns the stopped one, whose database is closed.
@@ -87,10 +96,19 @@ func (m *Member) startServer() error {
 		return err
 	}
 	m.peers.setMember(m.checkJoins(etcdhttp.NewPeerHandler(m.logger, e.Server)))
+
+	// A removed member stops by itself, and closes its database once the attached goroutines have returned.
+	disconnect := sync.OnceFunc(func() {
+		m.peers.unsetMember()
+		s.database.Lock()
+	})
 	e.Server.GoAttach(func() {
 		m.relayLeaderChanges(e.Server)
-		m.peers.unsetMember() // a removed member stops by itself, and closes its database once this goroutine returns
+		disconnect()
 	})
+	if m.stopped() { // GoAttach may have done nothing
+		disconnect()
+	}
 	return nil
 }
 
