@@ -14,9 +14,8 @@ import (
 )
 
 const (
-	// requestTimeout is the shortest timeout of an attempt. Later attempts get more time, because etcd may be
-	// slow rather than unavailable. If recent requests were slow, so does the first: resending a large entry
-	// would only add to etcd's load.
+	// requestTimeout is the shortest timeout of an attempt. The timeout grows with each retry and with the
+	// latency of recent requests, because resending an entry to a slow etcd only adds to its load.
 	requestTimeout = time.Second
 
 	// retryDelay is the time between two attempts, and retryLimit is the time after which none is started.

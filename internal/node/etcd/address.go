@@ -28,8 +28,8 @@ func (m *Member) updateAddressAsLeader(ctx context.Context) {
 	}
 }
 
-// updateAddress does nothing unless this member leads others, and no member has its address. Unlike SetMember, it
-// needs no linearizable read.
+// updateAddress proposes this member's address if the member is the leader and the configuration lacks that
+// address. It leaves a single-member cluster unchanged. Unlike SetMember, it needs no linearizable read.
 func (m *Member) updateAddress(ctx context.Context, self raftstore.Member) error {
 	leads, _ := m.Leads()
 	members := m.Members()

@@ -46,7 +46,7 @@ func (s *server) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse,
 	return res, nil
 }
 
-// Range keeps the database open during etcd's method.
+// Range wraps etcd's method so that the database cannot be closed during the call.
 func (s *server) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	if !s.database.TryRLock() {
 		return nil, rpctypes.ErrGRPCStopped
@@ -55,7 +55,7 @@ func (s *server) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRespon
 	return s.KVServer.Range(ctx, r)
 }
 
-// Txn keeps the database open during etcd's method.
+// Txn wraps etcd's method so that the database cannot be closed during the call.
 func (s *server) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
 	if !s.database.TryRLock() {
 		return nil, rpctypes.ErrGRPCStopped
