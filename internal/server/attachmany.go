@@ -2,6 +2,8 @@ package server
 
 import (
 	"context"
+	"errors"
+	"io"
 	"sync"
 
 	"google.golang.org/grpc"
@@ -20,10 +22,14 @@ func (s *sessions) AttachMany(ss grpc.BidiStreamingServer[coordv1.AttachManyRequ
 	defer cancel()
 	link := multistream.New()
 	var streams sync.WaitGroup
+	recvErr := make(chan error, 1)
 	s.running.Go(func() { // exits after the handler returns, when gRPC unblocks Recv
 		for {
 			request, err := ss.Recv()
 			if err != nil {
+				if !errors.Is(err, io.EOF) {
+					recvErr <- err
+				}
 				link.Close(err)
 				return
 			}
@@ -45,6 +51,10 @@ func (s *sessions) AttachMany(ss grpc.BidiStreamingServer[coordv1.AttachManyRequ
 	link.Close(err)
 	cancel()
 	streams.Wait()
+	select {
+	case err = <-recvErr: // for example, the token is no longer valid
+	default:
+	}
 	return err
 }
 

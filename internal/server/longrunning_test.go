@@ -76,6 +76,7 @@ type deployment struct {
 	app, root *client.Client
 	tokenPath string // the application's
 	appLog    lockedBuffer
+	dials     atomic.Int32
 }
 
 func newDeployment(t *testing.T) *deployment {
@@ -97,7 +98,10 @@ func (d *deployment) dialAs(token string, log slog.Handler) (c *client.Client, t
 	tokenPath = filepath.Join(d.t.TempDir(), "token")
 	d.check(os.WriteFile(tokenPath, []byte(token), 0o600))
 	c, err := client.Dial(d.t.Context(), "127.0.0.1:1", client.WithCredentialsFile(tokenPath), client.WithLogger(slog.New(log)),
-		client.WithDialer(func(ctx context.Context, _ string) (net.Conn, error) { return d.listener.DialContext(ctx) }))
+		client.WithDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+			d.dials.Add(1)
+			return d.listener.DialContext(ctx)
+		}))
 	d.check(err)
 	d.t.Cleanup(func() { _ = c.Close() })
 	return c, tokenPath
@@ -107,6 +111,11 @@ func (d *deployment) dialAs(token string, log slog.Handler) (c *client.Client, t
 func (d *deployment) setApp(principal string) {
 	d.writeCredentials(principalJSON("root", allRights()), principal)
 	awaitReload()
+}
+
+func (d *deployment) rotateToken() {
+	d.check(os.WriteFile(d.tokenPath, []byte("next"), 0o600))
+	d.setApp(strings.Replace(principalJSON("next", allRights()), `"next"`, `"app" `, 1))
 }
 
 // restrict replaces the application's entry for a while. It revokes the session, so that parked
@@ -160,13 +169,24 @@ func TestLongCallsSurviveTokenRotation(t *testing.T) {
 		d := newDeployment(t)
 		hold, err := d.app.Mutex("held").LockContext(t.Context())
 		d.check(err)
-		d.wantSurvival(func() {
-			d.check(os.WriteFile(d.tokenPath, []byte("next"), 0o600))
-			d.setApp(strings.Replace(principalJSON("next", allRights()), `"next"`, `"app" `, 1))
-		})
+		d.wantSurvival(d.rotateToken)
 		d.check(hold.Unlock(t.Context()))
 		if log := d.appLog.String(); strings.Contains(log, `call="watch`) {
 			t.Errorf("a watch logged a routine rotation:\n%s", log)
+		}
+	})
+}
+
+// On a slow network, reconnecting could take longer than the session's lease.
+func TestTokenRotationKeepsTheConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDeployment(t)
+		before := d.dials.Load()
+		d.rotateToken()
+		_, err := d.app.Mutex("m").LockContext(t.Context())
+		d.check(err)
+		if n := d.dials.Load() - before; n != 0 {
+			t.Errorf("the client opened %d new connections", n)
 		}
 	})
 }
