@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"time"
 
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 
@@ -17,6 +18,10 @@ import (
 // for each connection, and the CAs once at startup. The operator's files may be invalid in the middle of a
 // rotation, so etcd reads private copies of their last valid content. When the CAs change, the member
 // restarts its server.
+
+// leaderRestartDelay is how long the leader waits before it restarts. The followers then usually go first, so the leader changes only
+// once. If it does change again, clients have had time to renew their sessions.
+const leaderRestartDelay = 5 * time.Second
 
 // tlsFiles are the copies that etcd reads.
 type tlsFiles struct {
@@ -40,7 +45,20 @@ func (m *Member) reloadTLS(ctx context.Context) error {
 	if err := m.tls.keyPair.set(keyPair); err != nil || bytes.Equal(cas, m.tls.cas.content) {
 		return err
 	}
+	wasLeader, changed := m.Leads()
+	if wasLeader {
+		select {
+		case <-time.After(leaderRestartDelay):
+		case <-changed:
+			return nil // maintain retries
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
 	return m.takeTurn(ctx, func() error {
+		if leader, _ := m.Leads(); leader && !wasLeader {
+			return nil // elected while waiting for the turn; maintain retries
+		}
 		m.cfg.Logger.Warn("the trusted peer CAs have changed; restarting the embedded etcd member to load them")
 		m.restartServer()
 		return nil

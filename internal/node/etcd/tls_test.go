@@ -123,6 +123,19 @@ func TestReplaceCA(t *testing.T) {
 	})
 }
 
+func TestLeaderDelaysItsRestart(t *testing.T) {
+	t.Parallel()
+	w := newTestCluster(t, "a") // the only member cannot lose its leadership
+	w.useTLS(newCredentials(t, "old"))
+	w.startAll()
+	w.put("a", "1")
+	began := time.Now()
+	w.changeCAs(newCredentials(t, "next"))
+	if took := time.Since(began); took < leaderRestartDelay {
+		t.Errorf("the leader restarted after %v, want at least %v", took, leaderRestartDelay)
+	}
+}
+
 // Without a quorum no turn is granted, but the new CAs may be what restores the quorum.
 func TestLoadCAsWithoutQuorum(t *testing.T) {
 	t.Parallel()
