@@ -108,9 +108,9 @@ func (n *Node) tryEtcd(ctx context.Context) (*etcdclient.Client, error) {
 	if cfg.Cluster, err = n.cfg.Etcd.commonCluster(ctx, cfg.Dial); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, externalEtcdTimeout)
+	connectCtx, cancel := context.WithTimeout(ctx, externalEtcdTimeout)
 	defer cancel()
-	client, err := etcdclient.Connect(ctx, cfg)
+	client, err := etcdclient.Connect(connectCtx, cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -122,15 +122,17 @@ func (n *Node) tryEtcd(ctx context.Context) (*etcdclient.Client, error) {
 
 func (n *Node) joinEtcdCluster(ctx context.Context, client *etcdclient.Client) error {
 	prefix := n.cfg.Etcd.Prefix
-	cluster, err := etcdlog.Cluster(ctx, client.Client, prefix)
+	requestCtx, cancel := context.WithTimeout(ctx, externalEtcdTimeout)
+	defer cancel()
+	cluster, err := etcdlog.Cluster(requestCtx, client.Client, prefix)
 	if err != nil {
 		return err
 	}
-	if err := n.checkEtcdCompaction(ctx, client.Client, cluster != ""); err != nil {
+	if err := n.checkEtcdCompaction(requestCtx, client.Client, cluster != ""); err != nil {
 		return err
 	}
 	if n.identity.ClusterID() == "" {
-		cluster, err := etcdlog.Found(ctx, client.Client, prefix, peer.NewClusterID())
+		cluster, err := etcdlog.Found(requestCtx, client.Client, prefix, peer.NewClusterID())
 		if err != nil {
 			return err
 		}
