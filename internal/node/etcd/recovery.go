@@ -189,16 +189,21 @@ func commitLogFrom(walDir string, from *walpb.Snapshot, logger *zap.Logger) (err
 	return nil
 }
 
-// DiscardUnstarted deletes the data of a member that crashed during its first start, before it stored any
-// Raft state. etcd creates its log before it writes the first configuration, and would restart with no
-// members. Such a member has neither voted nor acknowledged an entry, so it can safely start over.
+// Unstarted reports whether dir belongs to a member that crashed during its first start, before it stored any
+// Raft state. It returns false for a damaged log, which Start reports.
+func Unstarted(dir string) bool {
+	state, err := wal.Verify(zap.NewNop(), datadir.ToWALDir(dir), new(walpb.Snapshot))
+	return err == nil && raft.IsEmptyHardState(state)
+}
+
+// DiscardUnstarted deletes the data of an [Unstarted] member. etcd creates its log before it writes the first
+// configuration, and would restart with no members. Such a member has neither voted nor acknowledged an entry,
+// so it can safely start over.
 func DiscardUnstarted(dir string) error {
-	walDir := datadir.ToWALDir(dir)
-	state, err := wal.Verify(zap.NewNop(), walDir, new(walpb.Snapshot))
-	if unstarted := err == nil && raft.IsEmptyHardState(state); !unstarted {
-		return nil // Start reports a damaged log
+	if !Unstarted(dir) {
+		return nil
 	}
-	for _, part := range []string{datadir.ToSnapDir(dir), walDir} { // the log last, in case of another crash
+	for _, part := range []string{datadir.ToSnapDir(dir), datadir.ToWALDir(dir)} { // the log last, in case of another crash
 		if err := os.RemoveAll(part); err != nil {
 			return fmt.Errorf("discard an incomplete etcd member: %w", err)
 		}

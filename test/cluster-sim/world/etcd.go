@@ -153,7 +153,8 @@ func (e *embeddedEtcd) configure(p *nodeProcess, cfg *node.Config, ports *node.P
 	}
 	e.cluster.processes.Store(&p.goroutines, &p.process)
 	e.cluster.nodes.Store(&p.process, p)
-	p.server.newMember.Store(!etcd.HasData(filepath.Join(cfg.DataDir, "etcd")))
+	dir := filepath.Join(cfg.DataDir, "etcd")
+	p.server.newMember.Store(!etcd.HasData(dir) || p.server.joining() && etcd.Unstarted(dir))
 	cfg.Engine, cfg.Etcd.Prefix = node.EngineEtcd, "/coordd/"
 	ports.OpenEtcdLog = func(cfg etcdlog.Config) (*etcdlog.Engine, error) {
 		e.configs.Store(p, cfg)
