@@ -46,9 +46,12 @@ func (w *world) inBackground(operation func()) {
 	})
 }
 
-// call runs calls of the operator in the background, at any node that runs.
+// call runs calls of the operator in the background, at any running node. While time limits apply, it avoids nodes
+// whose etcd member is joining, because they do not respond yet. coordctl would try another endpoint.
 func (w *world) call(calls func(context.Context, grpc.ClientConnInterface)) bool {
-	running := slices.DeleteFunc(slices.Clone(w.servers), func(s *server) bool { return s.process == nil || s.unwanted })
+	running := slices.DeleteFunc(slices.Clone(w.servers), func(s *server) bool {
+		return s.process == nil || s.unwanted || s.joining() && w.calm.Load()
+	})
 	if len(running) == 0 {
 		return false
 	}
