@@ -131,6 +131,9 @@ func searchSeeds(ctx context.Context, root string, program search.Program, s set
 		return shrink(ctx, program, *failed, s.shrink, out)
 	}
 	census := totals.Census(features)
+	if s.engine == trial.ExternalEtcd {
+		delete(census, "rpc: ClusterService.AddMember") // the nodes register themselves in etcd
+	}
 	fmt.Fprint(out, census)
 	minutes := totals.CPU.Minutes()
 	fmt.Fprintf(out, "No violation in %v.\nIn each processor minute: %.0f seeds, %.0f fault steps, %.0f minutes of virtual time.\n",
