@@ -104,8 +104,12 @@ type StatusResponse struct {
 	ManualUpgrade bool `protobuf:"varint,24,opt,name=manual_upgrade,json=manualUpgrade,proto3" json:"manual_upgrade,omitempty"`
 	// Unset if scheduled backups are disabled on this node.
 	ScheduledBackups *ScheduledBackups `protobuf:"bytes,25,opt,name=scheduled_backups,json=scheduledBackups,proto3" json:"scheduled_backups,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The node's own certificates. Empty without TLS, or if the node is too old to report them.
+	Certificates []*CertificateStatus `protobuf:"bytes,26,rep,name=certificates,proto3" json:"certificates,omitempty"`
+	// The token issuers in the node's credentials file.
+	Issuers       []*IssuerStatus `protobuf:"bytes,27,rep,name=issuers,proto3" json:"issuers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -313,6 +317,148 @@ func (x *StatusResponse) GetScheduledBackups() *ScheduledBackups {
 	return nil
 }
 
+func (x *StatusResponse) GetCertificates() []*CertificateStatus {
+	if x != nil {
+		return x.Certificates
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetIssuers() []*IssuerStatus {
+	if x != nil {
+		return x.Issuers
+	}
+	return nil
+}
+
+// CertificateStatus describes a certificate that a node presents.
+type CertificateStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// "client", "peer", or "etcd" for connections to an external etcd. The admin and Redis ports use the
+	// client port's certificate.
+	Port string `protobuf:"bytes,1,opt,name=port,proto3" json:"port,omitempty"`
+	// The time until the certificate or one of its CAs expires. Negative if that has already happened.
+	ExpiresIn *durationpb.Duration `protobuf:"bytes,2,opt,name=expires_in,json=expiresIn,proto3" json:"expires_in,omitempty"`
+	// True if the certificate has expired, or is so close to expiry that it should have been renewed.
+	RenewalOverdue bool `protobuf:"varint,3,opt,name=renewal_overdue,json=renewalOverdue,proto3" json:"renewal_overdue,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *CertificateStatus) Reset() {
+	*x = CertificateStatus{}
+	mi := &file_coord_v1_cluster_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CertificateStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CertificateStatus) ProtoMessage() {}
+
+func (x *CertificateStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_cluster_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CertificateStatus.ProtoReflect.Descriptor instead.
+func (*CertificateStatus) Descriptor() ([]byte, []int) {
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *CertificateStatus) GetPort() string {
+	if x != nil {
+		return x.Port
+	}
+	return ""
+}
+
+func (x *CertificateStatus) GetExpiresIn() *durationpb.Duration {
+	if x != nil {
+		return x.ExpiresIn
+	}
+	return nil
+}
+
+func (x *CertificateStatus) GetRenewalOverdue() bool {
+	if x != nil {
+		return x.RenewalOverdue
+	}
+	return false
+}
+
+// IssuerStatus describes a node's copy of a token issuer's signing keys.
+type IssuerStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The time since the keys were last fetched. Unset if the node has no keys.
+	KeysAge *durationpb.Duration `protobuf:"bytes,2,opt,name=keys_age,json=keysAge,proto3" json:"keys_age,omitempty"`
+	// The error from the last fetch, if it failed.
+	Error         string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *IssuerStatus) Reset() {
+	*x = IssuerStatus{}
+	mi := &file_coord_v1_cluster_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *IssuerStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*IssuerStatus) ProtoMessage() {}
+
+func (x *IssuerStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_cluster_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use IssuerStatus.ProtoReflect.Descriptor instead.
+func (*IssuerStatus) Descriptor() ([]byte, []int) {
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *IssuerStatus) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *IssuerStatus) GetKeysAge() *durationpb.Duration {
+	if x != nil {
+		return x.KeysAge
+	}
+	return nil
+}
+
+func (x *IssuerStatus) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 // ScheduledBackups describes the backups that a node writes to its --backup-dir.
 type ScheduledBackups struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -327,7 +473,7 @@ type ScheduledBackups struct {
 
 func (x *ScheduledBackups) Reset() {
 	*x = ScheduledBackups{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[2]
+	mi := &file_coord_v1_cluster_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -339,7 +485,7 @@ func (x *ScheduledBackups) String() string {
 func (*ScheduledBackups) ProtoMessage() {}
 
 func (x *ScheduledBackups) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[2]
+	mi := &file_coord_v1_cluster_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -352,7 +498,7 @@ func (x *ScheduledBackups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduledBackups.ProtoReflect.Descriptor instead.
 func (*ScheduledBackups) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{2}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ScheduledBackups) GetInterval() *durationpb.Duration {
@@ -402,7 +548,7 @@ type Log struct {
 
 func (x *Log) Reset() {
 	*x = Log{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[3]
+	mi := &file_coord_v1_cluster_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -414,7 +560,7 @@ func (x *Log) String() string {
 func (*Log) ProtoMessage() {}
 
 func (x *Log) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[3]
+	mi := &file_coord_v1_cluster_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -427,7 +573,7 @@ func (x *Log) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Log.ProtoReflect.Descriptor instead.
 func (*Log) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{3}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Log) GetFirstIndex() uint64 {
@@ -508,7 +654,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[4]
+	mi := &file_coord_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -520,7 +666,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[4]
+	mi := &file_coord_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -533,7 +679,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{4}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Member) GetId() string {
@@ -597,7 +743,7 @@ type Counts struct {
 
 func (x *Counts) Reset() {
 	*x = Counts{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[5]
+	mi := &file_coord_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -609,7 +755,7 @@ func (x *Counts) String() string {
 func (*Counts) ProtoMessage() {}
 
 func (x *Counts) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[5]
+	mi := &file_coord_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -622,7 +768,7 @@ func (x *Counts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counts.ProtoReflect.Descriptor instead.
 func (*Counts) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Counts) GetSessions() int64 {
@@ -656,7 +802,7 @@ type AwaitLeaderRequest struct {
 
 func (x *AwaitLeaderRequest) Reset() {
 	*x = AwaitLeaderRequest{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[6]
+	mi := &file_coord_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -668,7 +814,7 @@ func (x *AwaitLeaderRequest) String() string {
 func (*AwaitLeaderRequest) ProtoMessage() {}
 
 func (x *AwaitLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[6]
+	mi := &file_coord_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -681,7 +827,7 @@ func (x *AwaitLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitLeaderRequest.ProtoReflect.Descriptor instead.
 func (*AwaitLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AwaitLeaderRequest) GetAfterTerm() uint64 {
@@ -705,7 +851,7 @@ type AwaitLeaderResponse struct {
 
 func (x *AwaitLeaderResponse) Reset() {
 	*x = AwaitLeaderResponse{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[7]
+	mi := &file_coord_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -717,7 +863,7 @@ func (x *AwaitLeaderResponse) String() string {
 func (*AwaitLeaderResponse) ProtoMessage() {}
 
 func (x *AwaitLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[7]
+	mi := &file_coord_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -730,7 +876,7 @@ func (x *AwaitLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitLeaderResponse.ProtoReflect.Descriptor instead.
 func (*AwaitLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AwaitLeaderResponse) GetTerm() uint64 {
@@ -766,7 +912,7 @@ type AddMemberRequest struct {
 
 func (x *AddMemberRequest) Reset() {
 	*x = AddMemberRequest{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[8]
+	mi := &file_coord_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -778,7 +924,7 @@ func (x *AddMemberRequest) String() string {
 func (*AddMemberRequest) ProtoMessage() {}
 
 func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[8]
+	mi := &file_coord_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -791,7 +937,7 @@ func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberRequest.ProtoReflect.Descriptor instead.
 func (*AddMemberRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AddMemberRequest) GetPeerAddress() string {
@@ -817,7 +963,7 @@ type AddMemberResponse struct {
 
 func (x *AddMemberResponse) Reset() {
 	*x = AddMemberResponse{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[9]
+	mi := &file_coord_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -829,7 +975,7 @@ func (x *AddMemberResponse) String() string {
 func (*AddMemberResponse) ProtoMessage() {}
 
 func (x *AddMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[9]
+	mi := &file_coord_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -842,7 +988,7 @@ func (x *AddMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberResponse.ProtoReflect.Descriptor instead.
 func (*AddMemberResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AddMemberResponse) GetMember() *Member {
@@ -861,7 +1007,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[10]
+	mi := &file_coord_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -873,7 +1019,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[10]
+	mi := &file_coord_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -886,7 +1032,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RemoveMemberRequest) GetNodeId() string {
@@ -904,7 +1050,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[11]
+	mi := &file_coord_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -916,7 +1062,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[11]
+	mi := &file_coord_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -929,7 +1075,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 type TransferLeaderRequest struct {
@@ -942,7 +1088,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[12]
+	mi := &file_coord_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -954,7 +1100,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[12]
+	mi := &file_coord_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -967,7 +1113,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TransferLeaderRequest) GetNodeId() string {
@@ -987,7 +1133,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[13]
+	mi := &file_coord_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -999,7 +1145,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[13]
+	mi := &file_coord_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1012,7 +1158,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TransferLeaderResponse) GetLeaderId() string {
@@ -1030,7 +1176,7 @@ type FinishUpgradeRequest struct {
 
 func (x *FinishUpgradeRequest) Reset() {
 	*x = FinishUpgradeRequest{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[14]
+	mi := &file_coord_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1042,7 +1188,7 @@ func (x *FinishUpgradeRequest) String() string {
 func (*FinishUpgradeRequest) ProtoMessage() {}
 
 func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[14]
+	mi := &file_coord_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1055,7 +1201,7 @@ func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 type FinishUpgradeResponse struct {
@@ -1069,7 +1215,7 @@ type FinishUpgradeResponse struct {
 
 func (x *FinishUpgradeResponse) Reset() {
 	*x = FinishUpgradeResponse{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[15]
+	mi := &file_coord_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1081,7 +1227,7 @@ func (x *FinishUpgradeResponse) String() string {
 func (*FinishUpgradeResponse) ProtoMessage() {}
 
 func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[15]
+	mi := &file_coord_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1094,7 +1240,7 @@ func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *FinishUpgradeResponse) GetPreviousMachineVersion() uint64 {
@@ -1119,7 +1265,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[16]
+	mi := &file_coord_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1131,7 +1277,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[16]
+	mi := &file_coord_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1144,7 +1290,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 type SaveSnapshotResponse struct {
@@ -1156,7 +1302,7 @@ type SaveSnapshotResponse struct {
 
 func (x *SaveSnapshotResponse) Reset() {
 	*x = SaveSnapshotResponse{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[17]
+	mi := &file_coord_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1168,7 +1314,7 @@ func (x *SaveSnapshotResponse) String() string {
 func (*SaveSnapshotResponse) ProtoMessage() {}
 
 func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[17]
+	mi := &file_coord_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1181,7 +1327,7 @@ func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SaveSnapshotResponse) GetData() []byte {
@@ -1204,7 +1350,7 @@ type RestoreSnapshotRequest struct {
 
 func (x *RestoreSnapshotRequest) Reset() {
 	*x = RestoreSnapshotRequest{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[18]
+	mi := &file_coord_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1216,7 +1362,7 @@ func (x *RestoreSnapshotRequest) String() string {
 func (*RestoreSnapshotRequest) ProtoMessage() {}
 
 func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[18]
+	mi := &file_coord_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1229,7 +1375,7 @@ func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RestoreSnapshotRequest) GetData() []byte {
@@ -1262,7 +1408,7 @@ type RestoreSnapshotResponse struct {
 
 func (x *RestoreSnapshotResponse) Reset() {
 	*x = RestoreSnapshotResponse{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[19]
+	mi := &file_coord_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1274,7 +1420,7 @@ func (x *RestoreSnapshotResponse) String() string {
 func (*RestoreSnapshotResponse) ProtoMessage() {}
 
 func (x *RestoreSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[19]
+	mi := &file_coord_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1287,7 +1433,7 @@ func (x *RestoreSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RestoreSnapshotResponse) GetFromClusterId() string {
@@ -1326,7 +1472,7 @@ type SkipRestoreWaitRequest struct {
 
 func (x *SkipRestoreWaitRequest) Reset() {
 	*x = SkipRestoreWaitRequest{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[20]
+	mi := &file_coord_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1338,7 +1484,7 @@ func (x *SkipRestoreWaitRequest) String() string {
 func (*SkipRestoreWaitRequest) ProtoMessage() {}
 
 func (x *SkipRestoreWaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[20]
+	mi := &file_coord_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1351,7 +1497,7 @@ func (x *SkipRestoreWaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SkipRestoreWaitRequest.ProtoReflect.Descriptor instead.
 func (*SkipRestoreWaitRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 type SkipRestoreWaitResponse struct {
@@ -1364,7 +1510,7 @@ type SkipRestoreWaitResponse struct {
 
 func (x *SkipRestoreWaitResponse) Reset() {
 	*x = SkipRestoreWaitResponse{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[21]
+	mi := &file_coord_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1376,7 +1522,7 @@ func (x *SkipRestoreWaitResponse) String() string {
 func (*SkipRestoreWaitResponse) ProtoMessage() {}
 
 func (x *SkipRestoreWaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[21]
+	mi := &file_coord_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1389,7 +1535,7 @@ func (x *SkipRestoreWaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SkipRestoreWaitResponse.ProtoReflect.Descriptor instead.
 func (*SkipRestoreWaitResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SkipRestoreWaitResponse) GetSkipped() *durationpb.Duration {
@@ -1412,7 +1558,7 @@ type CollectDebugRequest struct {
 
 func (x *CollectDebugRequest) Reset() {
 	*x = CollectDebugRequest{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[22]
+	mi := &file_coord_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1424,7 +1570,7 @@ func (x *CollectDebugRequest) String() string {
 func (*CollectDebugRequest) ProtoMessage() {}
 
 func (x *CollectDebugRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[22]
+	mi := &file_coord_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1437,7 +1583,7 @@ func (x *CollectDebugRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectDebugRequest.ProtoReflect.Descriptor instead.
 func (*CollectDebugRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CollectDebugRequest) GetIncludeNames() bool {
@@ -1467,7 +1613,7 @@ type CollectDebugResponse struct {
 
 func (x *CollectDebugResponse) Reset() {
 	*x = CollectDebugResponse{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[23]
+	mi := &file_coord_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1479,7 +1625,7 @@ func (x *CollectDebugResponse) String() string {
 func (*CollectDebugResponse) ProtoMessage() {}
 
 func (x *CollectDebugResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[23]
+	mi := &file_coord_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1492,7 +1638,7 @@ func (x *CollectDebugResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectDebugResponse.ProtoReflect.Descriptor instead.
 func (*CollectDebugResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CollectDebugResponse) GetFile() string {
@@ -1514,7 +1660,7 @@ var File_coord_v1_cluster_proto protoreflect.FileDescriptor
 const file_coord_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x16coord/v1/cluster.proto\x12\bcoord.v1\x1a\x1egoogle/protobuf/duration.proto\"\x0f\n" +
-	"\rStatusRequest\"\xb9\a\n" +
+	"\rStatusRequest\"\xac\b\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -1544,7 +1690,18 @@ const file_coord_v1_cluster_proto_rawDesc = "" +
 	"\x0fmachine_version\x18\x16 \x01(\x04R\x0emachineVersion\x124\n" +
 	"\x16latest_machine_version\x18\x17 \x01(\x04R\x14latestMachineVersion\x12%\n" +
 	"\x0emanual_upgrade\x18\x18 \x01(\bR\rmanualUpgrade\x12G\n" +
-	"\x11scheduled_backups\x18\x19 \x01(\v2\x1a.coord.v1.ScheduledBackupsR\x10scheduledBackups\"\x8c\x01\n" +
+	"\x11scheduled_backups\x18\x19 \x01(\v2\x1a.coord.v1.ScheduledBackupsR\x10scheduledBackups\x12?\n" +
+	"\fcertificates\x18\x1a \x03(\v2\x1b.coord.v1.CertificateStatusR\fcertificates\x120\n" +
+	"\aissuers\x18\x1b \x03(\v2\x16.coord.v1.IssuerStatusR\aissuers\"\x8a\x01\n" +
+	"\x11CertificateStatus\x12\x12\n" +
+	"\x04port\x18\x01 \x01(\tR\x04port\x128\n" +
+	"\n" +
+	"expires_in\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\texpiresIn\x12'\n" +
+	"\x0frenewal_overdue\x18\x03 \x01(\bR\x0erenewalOverdue\"n\n" +
+	"\fIssuerStatus\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x124\n" +
+	"\bkeys_age\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\akeysAge\x12\x14\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\x8c\x01\n" +
 	"\x10ScheduledBackups\x125\n" +
 	"\binterval\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\binterval\x12+\n" +
 	"\x03age\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12\x14\n" +
@@ -1642,72 +1799,78 @@ func file_coord_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_coord_v1_cluster_proto_rawDescData
 }
 
-var file_coord_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_coord_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_coord_v1_cluster_proto_goTypes = []any{
 	(*StatusRequest)(nil),           // 0: coord.v1.StatusRequest
 	(*StatusResponse)(nil),          // 1: coord.v1.StatusResponse
-	(*ScheduledBackups)(nil),        // 2: coord.v1.ScheduledBackups
-	(*Log)(nil),                     // 3: coord.v1.Log
-	(*Member)(nil),                  // 4: coord.v1.Member
-	(*Counts)(nil),                  // 5: coord.v1.Counts
-	(*AwaitLeaderRequest)(nil),      // 6: coord.v1.AwaitLeaderRequest
-	(*AwaitLeaderResponse)(nil),     // 7: coord.v1.AwaitLeaderResponse
-	(*AddMemberRequest)(nil),        // 8: coord.v1.AddMemberRequest
-	(*AddMemberResponse)(nil),       // 9: coord.v1.AddMemberResponse
-	(*RemoveMemberRequest)(nil),     // 10: coord.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),    // 11: coord.v1.RemoveMemberResponse
-	(*TransferLeaderRequest)(nil),   // 12: coord.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),  // 13: coord.v1.TransferLeaderResponse
-	(*FinishUpgradeRequest)(nil),    // 14: coord.v1.FinishUpgradeRequest
-	(*FinishUpgradeResponse)(nil),   // 15: coord.v1.FinishUpgradeResponse
-	(*SaveSnapshotRequest)(nil),     // 16: coord.v1.SaveSnapshotRequest
-	(*SaveSnapshotResponse)(nil),    // 17: coord.v1.SaveSnapshotResponse
-	(*RestoreSnapshotRequest)(nil),  // 18: coord.v1.RestoreSnapshotRequest
-	(*RestoreSnapshotResponse)(nil), // 19: coord.v1.RestoreSnapshotResponse
-	(*SkipRestoreWaitRequest)(nil),  // 20: coord.v1.SkipRestoreWaitRequest
-	(*SkipRestoreWaitResponse)(nil), // 21: coord.v1.SkipRestoreWaitResponse
-	(*CollectDebugRequest)(nil),     // 22: coord.v1.CollectDebugRequest
-	(*CollectDebugResponse)(nil),    // 23: coord.v1.CollectDebugResponse
-	(*durationpb.Duration)(nil),     // 24: google.protobuf.Duration
+	(*CertificateStatus)(nil),       // 2: coord.v1.CertificateStatus
+	(*IssuerStatus)(nil),            // 3: coord.v1.IssuerStatus
+	(*ScheduledBackups)(nil),        // 4: coord.v1.ScheduledBackups
+	(*Log)(nil),                     // 5: coord.v1.Log
+	(*Member)(nil),                  // 6: coord.v1.Member
+	(*Counts)(nil),                  // 7: coord.v1.Counts
+	(*AwaitLeaderRequest)(nil),      // 8: coord.v1.AwaitLeaderRequest
+	(*AwaitLeaderResponse)(nil),     // 9: coord.v1.AwaitLeaderResponse
+	(*AddMemberRequest)(nil),        // 10: coord.v1.AddMemberRequest
+	(*AddMemberResponse)(nil),       // 11: coord.v1.AddMemberResponse
+	(*RemoveMemberRequest)(nil),     // 12: coord.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),    // 13: coord.v1.RemoveMemberResponse
+	(*TransferLeaderRequest)(nil),   // 14: coord.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),  // 15: coord.v1.TransferLeaderResponse
+	(*FinishUpgradeRequest)(nil),    // 16: coord.v1.FinishUpgradeRequest
+	(*FinishUpgradeResponse)(nil),   // 17: coord.v1.FinishUpgradeResponse
+	(*SaveSnapshotRequest)(nil),     // 18: coord.v1.SaveSnapshotRequest
+	(*SaveSnapshotResponse)(nil),    // 19: coord.v1.SaveSnapshotResponse
+	(*RestoreSnapshotRequest)(nil),  // 20: coord.v1.RestoreSnapshotRequest
+	(*RestoreSnapshotResponse)(nil), // 21: coord.v1.RestoreSnapshotResponse
+	(*SkipRestoreWaitRequest)(nil),  // 22: coord.v1.SkipRestoreWaitRequest
+	(*SkipRestoreWaitResponse)(nil), // 23: coord.v1.SkipRestoreWaitResponse
+	(*CollectDebugRequest)(nil),     // 24: coord.v1.CollectDebugRequest
+	(*CollectDebugResponse)(nil),    // 25: coord.v1.CollectDebugResponse
+	(*durationpb.Duration)(nil),     // 26: google.protobuf.Duration
 }
 var file_coord_v1_cluster_proto_depIdxs = []int32{
-	24, // 0: coord.v1.StatusResponse.clock:type_name -> google.protobuf.Duration
-	4,  // 1: coord.v1.StatusResponse.members:type_name -> coord.v1.Member
-	5,  // 2: coord.v1.StatusResponse.counts:type_name -> coord.v1.Counts
-	3,  // 3: coord.v1.StatusResponse.log:type_name -> coord.v1.Log
-	24, // 4: coord.v1.StatusResponse.sessions_open_in:type_name -> google.protobuf.Duration
-	2,  // 5: coord.v1.StatusResponse.scheduled_backups:type_name -> coord.v1.ScheduledBackups
-	24, // 6: coord.v1.ScheduledBackups.interval:type_name -> google.protobuf.Duration
-	24, // 7: coord.v1.ScheduledBackups.age:type_name -> google.protobuf.Duration
-	24, // 8: coord.v1.Member.heard_ago:type_name -> google.protobuf.Duration
-	4,  // 9: coord.v1.AddMemberResponse.member:type_name -> coord.v1.Member
-	24, // 10: coord.v1.RestoreSnapshotResponse.opens_in:type_name -> google.protobuf.Duration
-	24, // 11: coord.v1.SkipRestoreWaitResponse.skipped:type_name -> google.protobuf.Duration
-	0,  // 12: coord.v1.ClusterService.Status:input_type -> coord.v1.StatusRequest
-	6,  // 13: coord.v1.ClusterService.AwaitLeader:input_type -> coord.v1.AwaitLeaderRequest
-	8,  // 14: coord.v1.ClusterService.AddMember:input_type -> coord.v1.AddMemberRequest
-	10, // 15: coord.v1.ClusterService.RemoveMember:input_type -> coord.v1.RemoveMemberRequest
-	12, // 16: coord.v1.ClusterService.TransferLeader:input_type -> coord.v1.TransferLeaderRequest
-	14, // 17: coord.v1.ClusterService.FinishUpgrade:input_type -> coord.v1.FinishUpgradeRequest
-	16, // 18: coord.v1.ClusterService.SaveSnapshot:input_type -> coord.v1.SaveSnapshotRequest
-	18, // 19: coord.v1.ClusterService.RestoreSnapshot:input_type -> coord.v1.RestoreSnapshotRequest
-	20, // 20: coord.v1.ClusterService.SkipRestoreWait:input_type -> coord.v1.SkipRestoreWaitRequest
-	22, // 21: coord.v1.ClusterService.CollectDebug:input_type -> coord.v1.CollectDebugRequest
-	1,  // 22: coord.v1.ClusterService.Status:output_type -> coord.v1.StatusResponse
-	7,  // 23: coord.v1.ClusterService.AwaitLeader:output_type -> coord.v1.AwaitLeaderResponse
-	9,  // 24: coord.v1.ClusterService.AddMember:output_type -> coord.v1.AddMemberResponse
-	11, // 25: coord.v1.ClusterService.RemoveMember:output_type -> coord.v1.RemoveMemberResponse
-	13, // 26: coord.v1.ClusterService.TransferLeader:output_type -> coord.v1.TransferLeaderResponse
-	15, // 27: coord.v1.ClusterService.FinishUpgrade:output_type -> coord.v1.FinishUpgradeResponse
-	17, // 28: coord.v1.ClusterService.SaveSnapshot:output_type -> coord.v1.SaveSnapshotResponse
-	19, // 29: coord.v1.ClusterService.RestoreSnapshot:output_type -> coord.v1.RestoreSnapshotResponse
-	21, // 30: coord.v1.ClusterService.SkipRestoreWait:output_type -> coord.v1.SkipRestoreWaitResponse
-	23, // 31: coord.v1.ClusterService.CollectDebug:output_type -> coord.v1.CollectDebugResponse
-	22, // [22:32] is the sub-list for method output_type
-	12, // [12:22] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	26, // 0: coord.v1.StatusResponse.clock:type_name -> google.protobuf.Duration
+	6,  // 1: coord.v1.StatusResponse.members:type_name -> coord.v1.Member
+	7,  // 2: coord.v1.StatusResponse.counts:type_name -> coord.v1.Counts
+	5,  // 3: coord.v1.StatusResponse.log:type_name -> coord.v1.Log
+	26, // 4: coord.v1.StatusResponse.sessions_open_in:type_name -> google.protobuf.Duration
+	4,  // 5: coord.v1.StatusResponse.scheduled_backups:type_name -> coord.v1.ScheduledBackups
+	2,  // 6: coord.v1.StatusResponse.certificates:type_name -> coord.v1.CertificateStatus
+	3,  // 7: coord.v1.StatusResponse.issuers:type_name -> coord.v1.IssuerStatus
+	26, // 8: coord.v1.CertificateStatus.expires_in:type_name -> google.protobuf.Duration
+	26, // 9: coord.v1.IssuerStatus.keys_age:type_name -> google.protobuf.Duration
+	26, // 10: coord.v1.ScheduledBackups.interval:type_name -> google.protobuf.Duration
+	26, // 11: coord.v1.ScheduledBackups.age:type_name -> google.protobuf.Duration
+	26, // 12: coord.v1.Member.heard_ago:type_name -> google.protobuf.Duration
+	6,  // 13: coord.v1.AddMemberResponse.member:type_name -> coord.v1.Member
+	26, // 14: coord.v1.RestoreSnapshotResponse.opens_in:type_name -> google.protobuf.Duration
+	26, // 15: coord.v1.SkipRestoreWaitResponse.skipped:type_name -> google.protobuf.Duration
+	0,  // 16: coord.v1.ClusterService.Status:input_type -> coord.v1.StatusRequest
+	8,  // 17: coord.v1.ClusterService.AwaitLeader:input_type -> coord.v1.AwaitLeaderRequest
+	10, // 18: coord.v1.ClusterService.AddMember:input_type -> coord.v1.AddMemberRequest
+	12, // 19: coord.v1.ClusterService.RemoveMember:input_type -> coord.v1.RemoveMemberRequest
+	14, // 20: coord.v1.ClusterService.TransferLeader:input_type -> coord.v1.TransferLeaderRequest
+	16, // 21: coord.v1.ClusterService.FinishUpgrade:input_type -> coord.v1.FinishUpgradeRequest
+	18, // 22: coord.v1.ClusterService.SaveSnapshot:input_type -> coord.v1.SaveSnapshotRequest
+	20, // 23: coord.v1.ClusterService.RestoreSnapshot:input_type -> coord.v1.RestoreSnapshotRequest
+	22, // 24: coord.v1.ClusterService.SkipRestoreWait:input_type -> coord.v1.SkipRestoreWaitRequest
+	24, // 25: coord.v1.ClusterService.CollectDebug:input_type -> coord.v1.CollectDebugRequest
+	1,  // 26: coord.v1.ClusterService.Status:output_type -> coord.v1.StatusResponse
+	9,  // 27: coord.v1.ClusterService.AwaitLeader:output_type -> coord.v1.AwaitLeaderResponse
+	11, // 28: coord.v1.ClusterService.AddMember:output_type -> coord.v1.AddMemberResponse
+	13, // 29: coord.v1.ClusterService.RemoveMember:output_type -> coord.v1.RemoveMemberResponse
+	15, // 30: coord.v1.ClusterService.TransferLeader:output_type -> coord.v1.TransferLeaderResponse
+	17, // 31: coord.v1.ClusterService.FinishUpgrade:output_type -> coord.v1.FinishUpgradeResponse
+	19, // 32: coord.v1.ClusterService.SaveSnapshot:output_type -> coord.v1.SaveSnapshotResponse
+	21, // 33: coord.v1.ClusterService.RestoreSnapshot:output_type -> coord.v1.RestoreSnapshotResponse
+	23, // 34: coord.v1.ClusterService.SkipRestoreWait:output_type -> coord.v1.SkipRestoreWaitResponse
+	25, // 35: coord.v1.ClusterService.CollectDebug:output_type -> coord.v1.CollectDebugResponse
+	26, // [26:36] is the sub-list for method output_type
+	16, // [16:26] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_coord_v1_cluster_proto_init() }
@@ -1721,7 +1884,7 @@ func file_coord_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coord_v1_cluster_proto_rawDesc), len(file_coord_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

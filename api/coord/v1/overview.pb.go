@@ -1513,8 +1513,10 @@ type MemberHealth struct {
 	Problem string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
 	// The member's applied log index. The `lag` field is the number of entries by which this member
 	// trails the most up-to-date member. Both fields are set only if the member responded.
-	AppliedIndex  uint64 `protobuf:"varint,4,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
-	Lag           uint64 `protobuf:"varint,5,opt,name=lag,proto3" json:"lag,omitempty"`
+	AppliedIndex uint64 `protobuf:"varint,4,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
+	Lag          uint64 `protobuf:"varint,5,opt,name=lag,proto3" json:"lag,omitempty"`
+	// Unset if the member did not respond, or runs an older release.
+	Details       *MemberDetails `protobuf:"bytes,6,opt,name=details,proto3" json:"details,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1580,6 +1582,155 @@ func (x *MemberHealth) GetAppliedIndex() uint64 {
 func (x *MemberHealth) GetLag() uint64 {
 	if x != nil {
 		return x.Lag
+	}
+	return 0
+}
+
+func (x *MemberHealth) GetDetails() *MemberDetails {
+	if x != nil {
+		return x.Details
+	}
+	return nil
+}
+
+// MemberDetails is what a member reports about itself. The first three fields are the same as in
+// StatusResponse.
+type MemberDetails struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Certificates     []*CertificateStatus   `protobuf:"bytes,1,rep,name=certificates,proto3" json:"certificates,omitempty"`
+	Issuers          []*IssuerStatus        `protobuf:"bytes,2,rep,name=issuers,proto3" json:"issuers,omitempty"`
+	ScheduledBackups *ScheduledBackups      `protobuf:"bytes,3,opt,name=scheduled_backups,json=scheduledBackups,proto3" json:"scheduled_backups,omitempty"`
+	// Unset if the member does not know its memory budget.
+	Memory        *MemoryUsage `protobuf:"bytes,4,opt,name=memory,proto3" json:"memory,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MemberDetails) Reset() {
+	*x = MemberDetails{}
+	mi := &file_coord_v1_overview_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemberDetails) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemberDetails) ProtoMessage() {}
+
+func (x *MemberDetails) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_overview_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemberDetails.ProtoReflect.Descriptor instead.
+func (*MemberDetails) Descriptor() ([]byte, []int) {
+	return file_coord_v1_overview_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *MemberDetails) GetCertificates() []*CertificateStatus {
+	if x != nil {
+		return x.Certificates
+	}
+	return nil
+}
+
+func (x *MemberDetails) GetIssuers() []*IssuerStatus {
+	if x != nil {
+		return x.Issuers
+	}
+	return nil
+}
+
+func (x *MemberDetails) GetScheduledBackups() *ScheduledBackups {
+	if x != nil {
+		return x.ScheduledBackups
+	}
+	return nil
+}
+
+func (x *MemberDetails) GetMemory() *MemoryUsage {
+	if x != nil {
+		return x.Memory
+	}
+	return nil
+}
+
+// MemoryUsage describes a node's memory.
+type MemoryUsage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The memory that the Go runtime holds, including garbage, and the budget of the process.
+	UsedBytes   int64 `protobuf:"varint,1,opt,name=used_bytes,json=usedBytes,proto3" json:"used_bytes,omitempty"`
+	BudgetBytes int64 `protobuf:"varint,2,opt,name=budget_bytes,json=budgetBytes,proto3" json:"budget_bytes,omitempty"`
+	// The estimated size of the state and the node's clients, and the size at which payloads are rejected.
+	DataBytes      int64 `protobuf:"varint,3,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"`
+	DataLimitBytes int64 `protobuf:"varint,4,opt,name=data_limit_bytes,json=dataLimitBytes,proto3" json:"data_limit_bytes,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *MemoryUsage) Reset() {
+	*x = MemoryUsage{}
+	mi := &file_coord_v1_overview_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemoryUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemoryUsage) ProtoMessage() {}
+
+func (x *MemoryUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_overview_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemoryUsage.ProtoReflect.Descriptor instead.
+func (*MemoryUsage) Descriptor() ([]byte, []int) {
+	return file_coord_v1_overview_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *MemoryUsage) GetUsedBytes() int64 {
+	if x != nil {
+		return x.UsedBytes
+	}
+	return 0
+}
+
+func (x *MemoryUsage) GetBudgetBytes() int64 {
+	if x != nil {
+		return x.BudgetBytes
+	}
+	return 0
+}
+
+func (x *MemoryUsage) GetDataBytes() int64 {
+	if x != nil {
+		return x.DataBytes
+	}
+	return 0
+}
+
+func (x *MemoryUsage) GetDataLimitBytes() int64 {
+	if x != nil {
+		return x.DataLimitBytes
 	}
 	return 0
 }
@@ -1695,13 +1846,26 @@ const file_coord_v1_overview_proto_rawDesc = "" +
 	"\flongest_wait\x18\a \x01(\v2\x19.google.protobuf.DurationR\vlongestWait\"\x16\n" +
 	"\x14SurveyMembersRequest\"I\n" +
 	"\x15SurveyMembersResponse\x120\n" +
-	"\amembers\x18\x01 \x03(\v2\x16.coord.v1.MemberHealthR\amembers\"\xa3\x01\n" +
+	"\amembers\x18\x01 \x03(\v2\x16.coord.v1.MemberHealthR\amembers\"\xd6\x01\n" +
 	"\fMemberHealth\x12(\n" +
 	"\x06member\x18\x01 \x01(\v2\x10.coord.v1.MemberR\x06member\x12\x18\n" +
 	"\aanswers\x18\x02 \x01(\bR\aanswers\x12\x18\n" +
 	"\aproblem\x18\x03 \x01(\tR\aproblem\x12#\n" +
 	"\rapplied_index\x18\x04 \x01(\x04R\fappliedIndex\x12\x10\n" +
-	"\x03lag\x18\x05 \x01(\x04R\x03lag2\x8c\x04\n" +
+	"\x03lag\x18\x05 \x01(\x04R\x03lag\x121\n" +
+	"\adetails\x18\x06 \x01(\v2\x17.coord.v1.MemberDetailsR\adetails\"\xfa\x01\n" +
+	"\rMemberDetails\x12?\n" +
+	"\fcertificates\x18\x01 \x03(\v2\x1b.coord.v1.CertificateStatusR\fcertificates\x120\n" +
+	"\aissuers\x18\x02 \x03(\v2\x16.coord.v1.IssuerStatusR\aissuers\x12G\n" +
+	"\x11scheduled_backups\x18\x03 \x01(\v2\x1a.coord.v1.ScheduledBackupsR\x10scheduledBackups\x12-\n" +
+	"\x06memory\x18\x04 \x01(\v2\x15.coord.v1.MemoryUsageR\x06memory\"\x98\x01\n" +
+	"\vMemoryUsage\x12\x1d\n" +
+	"\n" +
+	"used_bytes\x18\x01 \x01(\x03R\tusedBytes\x12!\n" +
+	"\fbudget_bytes\x18\x02 \x01(\x03R\vbudgetBytes\x12\x1d\n" +
+	"\n" +
+	"data_bytes\x18\x03 \x01(\x03R\tdataBytes\x12(\n" +
+	"\x10data_limit_bytes\x18\x04 \x01(\x03R\x0edataLimitBytes2\x8c\x04\n" +
 	"\x0fOverviewService\x12U\n" +
 	"\rSearchObjects\x12\x1e.coord.v1.SearchObjectsRequest\x1a\x1f.coord.v1.SearchObjectsResponse\"\x03\x90\x02\x01\x12I\n" +
 	"\tGetObject\x12\x1a.coord.v1.GetObjectRequest\x1a\x1b.coord.v1.GetObjectResponse\"\x03\x90\x02\x01\x12X\n" +
@@ -1722,7 +1886,7 @@ func file_coord_v1_overview_proto_rawDescGZIP() []byte {
 	return file_coord_v1_overview_proto_rawDescData
 }
 
-var file_coord_v1_overview_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_coord_v1_overview_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_coord_v1_overview_proto_goTypes = []any{
 	(*SearchObjectsRequest)(nil),   // 0: coord.v1.SearchObjectsRequest
 	(*SearchObjectsResponse)(nil),  // 1: coord.v1.SearchObjectsResponse
@@ -1745,68 +1909,78 @@ var file_coord_v1_overview_proto_goTypes = []any{
 	(*SurveyMembersRequest)(nil),   // 18: coord.v1.SurveyMembersRequest
 	(*SurveyMembersResponse)(nil),  // 19: coord.v1.SurveyMembersResponse
 	(*MemberHealth)(nil),           // 20: coord.v1.MemberHealth
-	(Kind)(0),                      // 21: coord.v1.Kind
-	(*ObjectSummary)(nil),          // 22: coord.v1.ObjectSummary
-	(*durationpb.Duration)(nil),    // 23: google.protobuf.Duration
-	(*ExplainObjectResponse)(nil),  // 24: coord.v1.ExplainObjectResponse
-	(*PastHold)(nil),               // 25: coord.v1.PastHold
-	(*timestamppb.Timestamp)(nil),  // 26: google.protobuf.Timestamp
-	(*DeadLetter)(nil),             // 27: coord.v1.DeadLetter
-	(*Session)(nil),                // 28: coord.v1.Session
-	(*Who)(nil),                    // 29: coord.v1.Who
-	(*CycleWait)(nil),              // 30: coord.v1.CycleWait
-	(*Member)(nil),                 // 31: coord.v1.Member
+	(*MemberDetails)(nil),          // 21: coord.v1.MemberDetails
+	(*MemoryUsage)(nil),            // 22: coord.v1.MemoryUsage
+	(Kind)(0),                      // 23: coord.v1.Kind
+	(*ObjectSummary)(nil),          // 24: coord.v1.ObjectSummary
+	(*durationpb.Duration)(nil),    // 25: google.protobuf.Duration
+	(*ExplainObjectResponse)(nil),  // 26: coord.v1.ExplainObjectResponse
+	(*PastHold)(nil),               // 27: coord.v1.PastHold
+	(*timestamppb.Timestamp)(nil),  // 28: google.protobuf.Timestamp
+	(*DeadLetter)(nil),             // 29: coord.v1.DeadLetter
+	(*Session)(nil),                // 30: coord.v1.Session
+	(*Who)(nil),                    // 31: coord.v1.Who
+	(*CycleWait)(nil),              // 32: coord.v1.CycleWait
+	(*Member)(nil),                 // 33: coord.v1.Member
+	(*CertificateStatus)(nil),      // 34: coord.v1.CertificateStatus
+	(*IssuerStatus)(nil),           // 35: coord.v1.IssuerStatus
+	(*ScheduledBackups)(nil),       // 36: coord.v1.ScheduledBackups
 }
 var file_coord_v1_overview_proto_depIdxs = []int32{
-	21, // 0: coord.v1.SearchObjectsRequest.kind:type_name -> coord.v1.Kind
+	23, // 0: coord.v1.SearchObjectsRequest.kind:type_name -> coord.v1.Kind
 	2,  // 1: coord.v1.SearchObjectsResponse.objects:type_name -> coord.v1.FoundObject
-	22, // 2: coord.v1.FoundObject.summary:type_name -> coord.v1.ObjectSummary
-	23, // 3: coord.v1.FoundObject.longest_wait:type_name -> google.protobuf.Duration
+	24, // 2: coord.v1.FoundObject.summary:type_name -> coord.v1.ObjectSummary
+	25, // 3: coord.v1.FoundObject.longest_wait:type_name -> google.protobuf.Duration
 	3,  // 4: coord.v1.FoundObject.shards:type_name -> coord.v1.ShardCounts
-	21, // 5: coord.v1.GetObjectRequest.kind:type_name -> coord.v1.Kind
-	24, // 6: coord.v1.GetObjectResponse.explanation:type_name -> coord.v1.ExplainObjectResponse
-	25, // 7: coord.v1.GetObjectResponse.history:type_name -> coord.v1.PastHold
-	26, // 8: coord.v1.GetObjectResponse.now:type_name -> google.protobuf.Timestamp
-	27, // 9: coord.v1.GetObjectResponse.first_dead_letters:type_name -> coord.v1.DeadLetter
+	23, // 5: coord.v1.GetObjectRequest.kind:type_name -> coord.v1.Kind
+	26, // 6: coord.v1.GetObjectResponse.explanation:type_name -> coord.v1.ExplainObjectResponse
+	27, // 7: coord.v1.GetObjectResponse.history:type_name -> coord.v1.PastHold
+	28, // 8: coord.v1.GetObjectResponse.now:type_name -> google.protobuf.Timestamp
+	29, // 9: coord.v1.GetObjectResponse.first_dead_letters:type_name -> coord.v1.DeadLetter
 	6,  // 10: coord.v1.GetObjectResponse.shards:type_name -> coord.v1.ShardOwners
-	22, // 11: coord.v1.ShardOwners.elections:type_name -> coord.v1.ObjectSummary
-	28, // 12: coord.v1.SearchSessionsResponse.sessions:type_name -> coord.v1.Session
-	21, // 13: coord.v1.GetContentionRequest.kind:type_name -> coord.v1.Kind
+	24, // 11: coord.v1.ShardOwners.elections:type_name -> coord.v1.ObjectSummary
+	30, // 12: coord.v1.SearchSessionsResponse.sessions:type_name -> coord.v1.Session
+	23, // 13: coord.v1.GetContentionRequest.kind:type_name -> coord.v1.Kind
 	11, // 14: coord.v1.GetContentionResponse.clients:type_name -> coord.v1.ContendingClient
 	12, // 15: coord.v1.GetContentionResponse.objects:type_name -> coord.v1.ContendedObject
 	13, // 16: coord.v1.GetContentionResponse.edges:type_name -> coord.v1.ContentionEdge
 	14, // 17: coord.v1.GetContentionResponse.refused:type_name -> coord.v1.RefusedDeadlock
-	29, // 18: coord.v1.ContendingClient.who:type_name -> coord.v1.Who
-	21, // 19: coord.v1.ContendedObject.kind:type_name -> coord.v1.Kind
-	23, // 20: coord.v1.ContendedObject.longest_wait:type_name -> google.protobuf.Duration
-	23, // 21: coord.v1.ContentionEdge.for:type_name -> google.protobuf.Duration
-	23, // 22: coord.v1.RefusedDeadlock.ago:type_name -> google.protobuf.Duration
-	30, // 23: coord.v1.RefusedDeadlock.waits:type_name -> coord.v1.CycleWait
-	23, // 24: coord.v1.GetActivityResponse.interval:type_name -> google.protobuf.Duration
+	31, // 18: coord.v1.ContendingClient.who:type_name -> coord.v1.Who
+	23, // 19: coord.v1.ContendedObject.kind:type_name -> coord.v1.Kind
+	25, // 20: coord.v1.ContendedObject.longest_wait:type_name -> google.protobuf.Duration
+	25, // 21: coord.v1.ContentionEdge.for:type_name -> google.protobuf.Duration
+	25, // 22: coord.v1.RefusedDeadlock.ago:type_name -> google.protobuf.Duration
+	32, // 23: coord.v1.RefusedDeadlock.waits:type_name -> coord.v1.CycleWait
+	25, // 24: coord.v1.GetActivityResponse.interval:type_name -> google.protobuf.Duration
 	17, // 25: coord.v1.GetActivityResponse.intervals:type_name -> coord.v1.Activity
-	26, // 26: coord.v1.Activity.start:type_name -> google.protobuf.Timestamp
-	23, // 27: coord.v1.Activity.covered:type_name -> google.protobuf.Duration
-	23, // 28: coord.v1.Activity.mean_wait:type_name -> google.protobuf.Duration
-	23, // 29: coord.v1.Activity.longest_wait:type_name -> google.protobuf.Duration
+	28, // 26: coord.v1.Activity.start:type_name -> google.protobuf.Timestamp
+	25, // 27: coord.v1.Activity.covered:type_name -> google.protobuf.Duration
+	25, // 28: coord.v1.Activity.mean_wait:type_name -> google.protobuf.Duration
+	25, // 29: coord.v1.Activity.longest_wait:type_name -> google.protobuf.Duration
 	20, // 30: coord.v1.SurveyMembersResponse.members:type_name -> coord.v1.MemberHealth
-	31, // 31: coord.v1.MemberHealth.member:type_name -> coord.v1.Member
-	0,  // 32: coord.v1.OverviewService.SearchObjects:input_type -> coord.v1.SearchObjectsRequest
-	4,  // 33: coord.v1.OverviewService.GetObject:input_type -> coord.v1.GetObjectRequest
-	7,  // 34: coord.v1.OverviewService.SearchSessions:input_type -> coord.v1.SearchSessionsRequest
-	9,  // 35: coord.v1.OverviewService.GetContention:input_type -> coord.v1.GetContentionRequest
-	15, // 36: coord.v1.OverviewService.GetActivity:input_type -> coord.v1.GetActivityRequest
-	18, // 37: coord.v1.OverviewService.SurveyMembers:input_type -> coord.v1.SurveyMembersRequest
-	1,  // 38: coord.v1.OverviewService.SearchObjects:output_type -> coord.v1.SearchObjectsResponse
-	5,  // 39: coord.v1.OverviewService.GetObject:output_type -> coord.v1.GetObjectResponse
-	8,  // 40: coord.v1.OverviewService.SearchSessions:output_type -> coord.v1.SearchSessionsResponse
-	10, // 41: coord.v1.OverviewService.GetContention:output_type -> coord.v1.GetContentionResponse
-	16, // 42: coord.v1.OverviewService.GetActivity:output_type -> coord.v1.GetActivityResponse
-	19, // 43: coord.v1.OverviewService.SurveyMembers:output_type -> coord.v1.SurveyMembersResponse
-	38, // [38:44] is the sub-list for method output_type
-	32, // [32:38] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	33, // 31: coord.v1.MemberHealth.member:type_name -> coord.v1.Member
+	21, // 32: coord.v1.MemberHealth.details:type_name -> coord.v1.MemberDetails
+	34, // 33: coord.v1.MemberDetails.certificates:type_name -> coord.v1.CertificateStatus
+	35, // 34: coord.v1.MemberDetails.issuers:type_name -> coord.v1.IssuerStatus
+	36, // 35: coord.v1.MemberDetails.scheduled_backups:type_name -> coord.v1.ScheduledBackups
+	22, // 36: coord.v1.MemberDetails.memory:type_name -> coord.v1.MemoryUsage
+	0,  // 37: coord.v1.OverviewService.SearchObjects:input_type -> coord.v1.SearchObjectsRequest
+	4,  // 38: coord.v1.OverviewService.GetObject:input_type -> coord.v1.GetObjectRequest
+	7,  // 39: coord.v1.OverviewService.SearchSessions:input_type -> coord.v1.SearchSessionsRequest
+	9,  // 40: coord.v1.OverviewService.GetContention:input_type -> coord.v1.GetContentionRequest
+	15, // 41: coord.v1.OverviewService.GetActivity:input_type -> coord.v1.GetActivityRequest
+	18, // 42: coord.v1.OverviewService.SurveyMembers:input_type -> coord.v1.SurveyMembersRequest
+	1,  // 43: coord.v1.OverviewService.SearchObjects:output_type -> coord.v1.SearchObjectsResponse
+	5,  // 44: coord.v1.OverviewService.GetObject:output_type -> coord.v1.GetObjectResponse
+	8,  // 45: coord.v1.OverviewService.SearchSessions:output_type -> coord.v1.SearchSessionsResponse
+	10, // 46: coord.v1.OverviewService.GetContention:output_type -> coord.v1.GetContentionResponse
+	16, // 47: coord.v1.OverviewService.GetActivity:output_type -> coord.v1.GetActivityResponse
+	19, // 48: coord.v1.OverviewService.SurveyMembers:output_type -> coord.v1.SurveyMembersResponse
+	43, // [43:49] is the sub-list for method output_type
+	37, // [37:43] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_coord_v1_overview_proto_init() }
@@ -1823,7 +1997,7 @@ func file_coord_v1_overview_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coord_v1_overview_proto_rawDesc), len(file_coord_v1_overview_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   21,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
