@@ -4,19 +4,14 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"log/slog"
 	"os"
-	"slices"
-	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
-	"coordd.dev/internal/input"
 	"coordd.dev/internal/shell"
 )
 
@@ -40,13 +35,20 @@ type Files struct {
 // A Source provides TLS configurations from files, and reads the files again when they change.
 // Several goroutines may use it at once. Create it with Open.
 type Source struct {
-	files  Files
+	files  Files // as the user named them
+	paths  Files // the same files, with absolute paths
 	logger *slog.Logger
+
+	validity atomic.Pointer[Validity] // of current; readable while a slow disk blocks mu
 
 	mu      sync.Mutex
 	infos   fileInfos // of the files that were read last, even if they could not be used
 	current loaded    // the last content that could be used
+	retryAt time.Time // when to reread unchanged files that could not be used; zero if they are in use
 }
+
+// retryInterval is the minimum time between attempts to load the same unusable files.
+const retryInterval = time.Second
 
 // fileInfos are those of the certificate, the key and the CA. An element is nil if there is no file.
 type fileInfos [3]os.FileInfo
@@ -56,17 +58,18 @@ type loaded struct {
 	cert *tls.Certificate // nil if there is none
 	cas  *x509.CertPool   // nil if there is none
 
-	keyPairPEM, casPEM []byte    // see Source.PEM
-	expires            time.Time // see Source.Expires
+	keyPairPEM, casPEM []byte // see Source.PEM
 }
 
 // Open reads the files and returns an error if they cannot be used. logger receives a message each
-// time they change.
+// time they change. Relative paths keep referring to the same files if the working directory changes.
 func Open(files Files, logger *slog.Logger) (*Source, error) {
-	s := &Source{files: files, logger: logger}
+	s := &Source{files: files, paths: files, logger: logger}
+	s.paths.Cert, s.paths.Key, s.paths.CA = absolute(files.Cert), absolute(files.Key), absolute(files.CA)
 	s.infos = files.stat()
 	var err error
 	s.current, err = files.load()
+	s.validity.Store(new(s.current.findValidity()))
 	return s, err
 }
 
@@ -81,7 +84,7 @@ func (s *Source) ServerConfig(auth tls.ClientAuthType, protocols ...string) *tls
 		SessionTicketsDisabled: true, // a resumed session would ignore that a CA was removed
 	}
 	conf := base.Clone()
-	conf.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
+	conf.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		l := s.load()
 		if l.cert == nil {
 			return nil, errors.New("no certificate")
@@ -91,6 +94,9 @@ func (s *Source) ServerConfig(auth tls.ClientAuthType, protocols ...string) *tls
 		conf.ClientCAs = l.cas
 		if l.cas == nil {
 			conf.ClientCAs = x509.NewCertPool() // nil would mean the CAs of the operating system
+		}
+		if conn, ok := hello.Conn.(*expiringConn); ok {
+			conf.VerifyConnection = conn.verified
 		}
 		return conf, nil
 	}
@@ -122,9 +128,12 @@ func (s *Source) PEM() (keyPair, cas []byte) {
 // fields Host and ForPeers of [Files] ask for.
 func (s *Source) Check() error { return s.files.check(s.load()) }
 
-// Expires returns when the certificate expires, or one of the CAs above it if that is earlier. It is
-// zero if there is no certificate.
-func (s *Source) Expires() time.Time { return s.load().expires }
+// Validity returns the validity of the certificate in use, or of one of its CAs if that expires earlier. It
+// is zero if there is no certificate. Validity does not access the files; see [Source.Reload].
+func (s *Source) Validity() Validity { return *s.validity.Load() }
+
+// Reload picks up changed files without waiting for the next handshake.
+func (s *Source) Reload() { s.load() }
 
 func (f Files) check(l loaded) error {
 	if f.Host == "" {
@@ -160,30 +169,32 @@ func (l loaded) chains(usage x509.ExtKeyUsage) ([][]*x509.Certificate, error) {
 	return l.cert.Leaf.Verify(x509.VerifyOptions{Roots: l.cas, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{usage}})
 }
 
-// findExpiry returns when the last chain from the certificate to a CA expires. If the files do not
-// have the CA that signed the certificate, only the certificate counts.
-func (l loaded) findExpiry() (last time.Time) {
+// findValidity returns the validity of the certificate's chain. If the CA file does not verify the
+// certificate, only the certificate and a bundled issuer count. Clients might ignore the rest of the
+// bundle, such as an expired cross-signature.
+func (l loaded) findValidity() Validity {
 	if l.cert == nil {
-		return last
+		return Validity{}
 	}
-	chains := [][]*x509.Certificate{{l.cert.Leaf}}
-	if l.cas != nil {
-		if verified, err := l.chains(x509.ExtKeyUsageAny); err == nil {
-			chains = verified
+	if v, ok := l.verifiedValidity(); ok {
+		return v
+	}
+	chain := []*x509.Certificate{l.cert.Leaf}
+	if len(l.cert.Certificate) > 1 {
+		if issuer, err := x509.ParseCertificate(l.cert.Certificate[1]); err == nil && l.cert.Leaf.CheckSignatureFrom(issuer) == nil {
+			chain = append(chain, issuer)
 		}
 	}
-	for _, chain := range chains {
-		first := chain[0].NotAfter
-		for _, c := range chain {
-			if c.NotAfter.Before(first) {
-				first = c.NotAfter
-			}
-		}
-		if first.After(last) {
-			last = first
-		}
+	return validityOf([][]*x509.Certificate{chain})
+}
+
+// verifiedValidity returns the validity of the chains to the CA file, if there currently are any.
+func (l loaded) verifiedValidity() (_ Validity, ok bool) {
+	if l.cert == nil || l.cas == nil {
+		return Validity{}, false
 	}
-	return last
+	chains, err := l.chains(x509.ExtKeyUsageAny)
+	return validityOf(chains), err == nil
 }
 
 // load returns the content of the files. If they have changed and cannot be used, it returns their
@@ -192,184 +203,35 @@ func (s *Source) load() loaded {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// Files that are written while they are read have other infos the next time, and are read again.
-	infos := s.files.stat()
-	if infos.equal(s.infos) {
-		return s.current
+	infos := s.paths.stat()
+	// Unchanged files can become usable, for example when their validity begins or their permissions are fixed.
+	if changed := !infos.equal(s.infos); changed || !s.retryAt.IsZero() && !time.Now().Before(s.retryAt) {
+		s.infos = infos
+		s.read(changed)
 	}
-	s.infos = infos
+	if s.Validity().Expired() {
+		if v, ok := s.current.verifiedValidity(); ok { // a renewed CA was not valid yet when it was read
+			s.validity.Store(&v)
+		}
+	}
+	return s.current
+}
+
+// read replaces the current content if the files are usable. The caller holds mu.
+func (s *Source) read(logFailure bool) {
 	level := slog.LevelWarn // perhaps not all files have been replaced yet
-	l, err := s.files.load()
+	l, err := s.paths.load()
 	if err == nil && s.files.check(s.current) == nil {
 		level, err = slog.LevelError, s.files.check(l)
 	}
 	if err != nil {
-		s.logger.Log(context.Background(), level, "cannot reload certificates; continuing to use the previous certificates", "err", err)
-		return s.current
+		s.retryAt = time.Now().Add(retryInterval)
+		if logFailure {
+			s.logger.Log(context.Background(), level, "cannot reload certificates; continuing to use the previous certificates", "err", err)
+		}
+		return
 	}
 	s.logger.Info("certificates have changed; new connections will use the updated certificates", "cert", s.files.Cert, "ca", s.files.CA)
-	s.current = l
-	return l
-}
-
-func (f Files) stat() (infos fileInfos) {
-	for i, path := range []string{f.Cert, f.Key, f.CA} {
-		if path == "" {
-			continue
-		}
-		if info, err := os.Stat(path); err == nil { // load reports the error
-			infos[i] = info
-		}
-	}
-	return infos
-}
-
-func (a fileInfos) equal(b fileInfos) bool {
-	for i := range a {
-		switch {
-		case a[i] == nil && b[i] == nil:
-		case a[i] == nil || b[i] == nil,
-			!os.SameFile(a[i], b[i]), !a[i].ModTime().Equal(b[i].ModTime()), a[i].Size() != b[i].Size():
-			return false
-		}
-	}
-	return true
-}
-
-// load reads the files. The error has the faults of all of them.
-func (f Files) load() (loaded, error) {
-	var l loaded
-	var certErr, caErr error
-	if f.Cert != "" || f.Key != "" {
-		l.cert, l.keyPairPEM, certErr = loadCert(f.Cert, f.Key)
-	}
-	if f.CA != "" {
-		l.cas, l.casPEM, caErr = loadCAs(f.CA)
-	}
-	if err := errors.Join(certErr, caErr); err != nil {
-		return loaded{}, err
-	}
-	l.expires = l.findExpiry() // now, because a CA that has expired is in no chain
-	return l, nil
-}
-
-func loadCert(certFile, keyFile string) (*tls.Certificate, []byte, error) {
-	cert, encoded, err := readKeyPair(certFile, keyFile)
-	if err != nil {
-		return nil, nil, fmt.Errorf("read certificate %s and its key %s: %w; to create both files, run: coordctl cert init", certFile, keyFile, err)
-	}
-	if err := checkValidity(cert.Leaf); err != nil {
-		command := "coordctl cert client"
-		if slices.Contains(cert.Leaf.ExtKeyUsage, x509.ExtKeyUsageServerAuth) {
-			command = "coordctl cert node"
-		}
-		return nil, nil, fmt.Errorf("read certificate %s: %w; issue a new certificate, for example with: %s", certFile, err, command)
-	}
-	return &cert, encoded, nil
-}
-
-func readKeyPair(certFile, keyFile string) (tls.Certificate, []byte, error) {
-	cert, err := input.ReadFile(certFile)
-	if err != nil {
-		return tls.Certificate{}, nil, err
-	}
-	key, err := input.ReadFile(keyFile)
-	if err != nil {
-		return tls.Certificate{}, nil, err
-	}
-	pair, err := tls.X509KeyPair(cert, key)
-	if err != nil {
-		return pair, nil, err
-	}
-	// Either file may contain further blocks, so encode only what is in use.
-	der, err := x509.MarshalPKCS8PrivateKey(pair.PrivateKey)
-	encoded := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})
-	for _, der := range pair.Certificate {
-		encoded = append(encoded, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})...)
-	}
-	return pair, encoded, err
-}
-
-// loadCAs reads a file of CA certificates. At least one of them must be valid now. It also returns
-// them as PEM, without the blocks that it skipped.
-func loadCAs(file string) (*x509.CertPool, []byte, error) {
-	data, err := input.ReadFile(file)
-	if err != nil {
-		return nil, nil, fmt.Errorf("read CA certificates: %w; to create a CA, run: coordctl cert init", err)
-	}
-	pool, valid := x509.NewCertPool(), 0
-	var encoded []byte
-	var errs []error
-	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type != "CERTIFICATE" {
-			continue
-		}
-		ca, err := x509.ParseCertificate(block.Bytes)
-		if err == nil {
-			pool.AddCert(ca)
-			encoded = append(encoded, pem.EncodeToMemory(block)...)
-			err = checkValidity(ca)
-		}
-		if err != nil {
-			errs = append(errs, err)
-			continue
-		}
-		valid++
-	}
-	switch {
-	case valid > 0:
-		return pool, encoded, nil
-	case len(errs) > 0:
-		return nil, nil, fmt.Errorf("read CA certificates from %s: %w", file, errors.Join(errs...))
-	}
-	return nil, nil, fmt.Errorf("read CA certificates from %s: the file contains no PEM certificate; to create a CA, run: coordctl cert init", file)
-}
-
-// checkValidity returns an error if the certificate has expired or is not valid yet.
-func checkValidity(c *x509.Certificate) error {
-	switch now := time.Now(); {
-	case now.After(c.NotAfter):
-		return fmt.Errorf("the certificate expired on %s", c.NotAfter.Format(time.RFC3339))
-	case now.Before(c.NotBefore):
-		return fmt.Errorf("the certificate is not valid before %s", c.NotBefore.Format(time.RFC3339))
-	}
-	return nil
-}
-
-// maxPrincipalLength bounds the name of a principal, in bytes.
-const maxPrincipalLength = 256
-
-// ErrNoPrincipal is returned by Principal if the other side cannot be authenticated.
-var ErrNoPrincipal = errors.New("no principal")
-
-// Principal returns the principal at the other side of a connection, according to its certificate
-// (see invariant 4 of the package). state is nil if the connection has no TLS.
-func Principal(state *tls.ConnectionState) (name string, err error) {
-	if state == nil || len(state.PeerCertificates) == 0 || len(state.VerifiedChains) == 0 {
-		return "", fmt.Errorf("%w: there is no verified certificate", ErrNoPrincipal)
-	}
-	leaf := state.PeerCertificates[0]
-	switch len(leaf.URIs) {
-	case 0:
-		name = leaf.Subject.CommonName
-	case 1:
-		name = leaf.URIs[0].String()
-	default:
-		return "", fmt.Errorf("%w: the certificate has %d URIs, but only one is allowed", ErrNoPrincipal, len(leaf.URIs))
-	}
-	if err := checkPrincipal(name); err != nil {
-		return "", fmt.Errorf("%w: %w", ErrNoPrincipal, err)
-	}
-	return name, nil
-}
-
-func checkPrincipal(name string) error {
-	switch {
-	case name == "":
-		return errors.New("the certificate has neither a URI nor a common name")
-	case len(name) > maxPrincipalLength:
-		return fmt.Errorf("the name in the certificate is too long (%d bytes; the limit is %d)", len(name), maxPrincipalLength)
-	case !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl):
-		return errors.New("the name in the certificate contains control characters or is not valid UTF-8")
-	}
-	return nil
+	s.current, s.retryAt = l, time.Time{}
+	s.validity.Store(new(l.findValidity())) // now, because an expired CA is in no chain
 }

@@ -334,7 +334,7 @@ func TestServerWithoutCA(t *testing.T) {
 	files := s.issue("n1", s.ca, Subject{Hosts: nodeHosts})
 	files.CA = ""
 	server := s.open(files).ServerConfig(tls.VerifyClientCertIfGiven)
-	if conf, err := server.GetConfigForClient(nil); err != nil || conf.ClientCAs == nil {
+	if conf, err := server.GetConfigForClient(&tls.ClientHelloInfo{}); err != nil || conf.ClientCAs == nil {
 		t.Errorf("the configuration has no ClientCAs, which stands for those of the system: %v", err)
 	}
 	_, _, err := connect(t, server, s.open(s.issue("alice", s.ca, Subject{})).ClientConfig("n1.example"))
@@ -396,6 +396,9 @@ func TestPrincipal(t *testing.T) {
 		"common name":          {named("alice"), "alice"},
 		"URI and common name":  {named("alice", uri("spiffe://x/y")), "spiffe://x/y"},
 		"URI only":             {named("", uri("spiffe://x/y")), "spiffe://x/y"},
+		"DNS names only":       {&x509.Certificate{DNSNames: []string{"shop.prod.svc", "shop"}}, "shop.prod.svc"},
+		"common and DNS name":  {&x509.Certificate{Subject: pkix.Name{CommonName: "alice"}, DNSNames: []string{"shop"}}, "alice"},
+		"URI and DNS name":     {&x509.Certificate{URIs: []*url.URL{uri("spiffe://x/y")}, DNSNames: []string{"shop"}}, "spiffe://x/y"},
 		"two URIs":             {named("alice", uri("spiffe://x/y"), uri("spiffe://x/z")), ""},
 		"neither URI nor name": {named(""), ""},
 		"control character":    {named("al\x00ice"), ""},
@@ -425,18 +428,19 @@ func TestExpires(t *testing.T) {
 	soon, later := time.Now().Add(time.Hour).Truncate(time.Second), time.Now().Add(2000*time.Hour).Truncate(time.Second)
 	s.issue("n1", s.ca, Subject{Hosts: nodeHosts, NotBefore: time.Now(), NotAfter: soon})
 	source := s.open(Files{Cert: s.path("n1.pem"), Key: s.path("n1-key.pem")})
-	if got := source.Expires(); !got.Equal(soon) {
+	if got := source.Validity().NotAfter; !got.Equal(soon) {
 		t.Errorf("the certificate expires %v, want %v", got, soon)
 	}
 	s.issue("n1", s.ca, Subject{Hosts: nodeHosts, NotBefore: time.Now(), NotAfter: later})
-	if got := source.Expires(); !got.Equal(later) {
+	source.Reload()
+	if got := source.Validity().NotAfter; !got.Equal(later) {
 		t.Errorf("the new certificate expires %v, want %v", got, later)
 	}
 	withCA := s.open(Files{Cert: s.path("n1.pem"), Key: s.path("n1-key.pem"), CA: s.path("ca.pem")})
-	if got := withCA.Expires(); !got.Before(later) || !got.After(soon) {
+	if got := withCA.Validity().NotAfter; !got.Before(later) || !got.After(soon) {
 		t.Errorf("a certificate whose CA expires in 1000 hours expires %v", got)
 	}
-	if got := s.open(Files{CA: s.path("ca.pem")}).Expires(); !got.IsZero() {
+	if got := s.open(Files{CA: s.path("ca.pem")}).Validity().NotAfter; !got.IsZero() {
 		t.Errorf("without a certificate the expiry is %v", got)
 	}
 }

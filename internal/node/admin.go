@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"coordd.dev/internal/certs"
 	"coordd.dev/internal/node/console"
 	"coordd.dev/internal/node/gateway"
 )
@@ -29,7 +30,7 @@ func (n *Node) openAdmin(handler http.Handler, pages *console.Console) *httpServ
 	handler = withConsole(pages, handler)
 	l := n.ports.Admin
 	if n.tls.admin != nil {
-		l = tls.NewListener(l, n.tls.admin)
+		l = tls.NewListener(certs.CloseOnExpiry(l), n.tls.admin)
 	}
 	if n.cfg.ClientCertAuth {
 		handler = requireCertificate(handler)
@@ -72,22 +73,28 @@ func (a *httpServer) close() error {
 }
 
 // adminHandler serves /livez, /readyz, /metrics, the API as JSON below /v1/, and Go's profiles if
-// withPprof is true.
+// --pprof is set. access is used only with --metrics-auth.
 //
 // /livez and /readyz follow the conventions of Kubernetes. A process is alive if it answers at all:
 // anything else would make a supervisor restart a node that a restart does not help.
-func adminHandler(h *health, metrics, api http.Handler, withPprof bool) http.Handler {
+func (c *Config) adminHandler(h *health, access *access, metrics, api http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/v1/", whenServing(h, api))
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { reply(w, http.StatusOK, "ok\n") })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) { readyz(w, r, h.checks()) })
-	mux.Handle("GET /metrics", metrics)
-	if withPprof {
-		mux.HandleFunc("GET /debug/pprof/", pprof.Index)
-		mux.HandleFunc("GET /debug/pprof/cmdline", pprof.Cmdline)
-		mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
-		mux.HandleFunc("GET /debug/pprof/symbol", pprof.Symbol)
-		mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
+	diagnostics := func(path string, handler http.HandlerFunc) {
+		if c.MetricsAuth {
+			handler = access.requireClusterRead(handler).ServeHTTP
+		}
+		mux.Handle("GET "+path, handler)
+	}
+	diagnostics("/metrics", metrics.ServeHTTP)
+	if c.Pprof {
+		diagnostics("/debug/pprof/", pprof.Index)
+		diagnostics("/debug/pprof/cmdline", pprof.Cmdline)
+		diagnostics("/debug/pprof/profile", pprof.Profile)
+		diagnostics("/debug/pprof/symbol", pprof.Symbol)
+		diagnostics("/debug/pprof/trace", pprof.Trace)
 	}
 	return mux
 }

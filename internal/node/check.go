@@ -19,9 +19,6 @@ import (
 	"coordd.dev/internal/telemetry"
 )
 
-// expiryWarning is how long before the end of a certificate Check warns, as the alert does.
-const expiryWarning = 14 * 24 * time.Hour
-
 // Findings are the result of [Config.Check].
 type Findings struct {
 	Faults   []error  // the node would not start, or not do what the settings say
@@ -126,10 +123,11 @@ func (f *Findings) checkCertificate(flag string, source *certs.Source) {
 	if err := source.Check(); err != nil {
 		f.warn("%s: %v", flag, err)
 	}
-	switch end := source.Expires().UTC(); {
-	case time.Until(end) <= 0:
+	validity := source.Validity()
+	switch end := validity.NotAfter.UTC(); {
+	case validity.Expired():
 		f.addErrors(fmt.Errorf("%s: the certificate or its CA expired at %s; renew it", flag, end.Format(time.RFC3339)))
-	case time.Until(end) < expiryWarning:
+	case time.Until(end) < 14*24*time.Hour:
 		f.warn("%s: the certificate or its CA expires at %s; renew it", flag, end.Format(time.RFC3339))
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"net"
 	"net/http"
 
+	"coordd.dev/internal/certs"
 	"coordd.dev/internal/node/clientport"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/capacity"
@@ -14,7 +15,7 @@ import (
 // gRPC connections. Closing that listener closes the port.
 func (n *Node) openClientPort(api http.Handler, refusals *telemetry.Refusals) (net.Listener, *httpServer) {
 	limited := admission.LimitConnections(n.ports.Client, n.connectionLimits(capacity.ConnectionCost+capacity.TransportCost, refusals))
-	port := clientport.Split(limited, n.tls.client)
+	port := clientport.Split(certs.CloseOnExpiry(limited), n.tls.client)
 	s := n.newHTTPServer(whenServing(n.health, api))
 	clientport.Configure(s.http)
 	s.start(port.HTTP())

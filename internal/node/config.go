@@ -61,6 +61,7 @@ type Config struct {
 	CredentialsFile string // empty: every client may do everything
 	AuditLog        string // a file or "stderr"; empty: none
 	AuditAll        bool
+	MetricsAuth     bool
 
 	MaxStreamsPerClient, MaxCallsPerClient int // 0: the server's defaults
 

@@ -203,7 +203,7 @@ func (n *Node) runParts(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	admin := n.openAdmin(adminHandler(n.health, telemetry.metrics, api, n.cfg.Pprof), n.newConsole(api, access))
+	admin := n.openAdmin(n.cfg.adminHandler(n.health, access, telemetry.metrics, api), n.newConsole(api, access))
 	defer closing("admin port", admin.close)
 	acceptClients, acceptRedis := refuseConnections(n.ports.Client), refuseConnections(n.ports.Redis)
 	defer acceptClients()

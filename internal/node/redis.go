@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"coordd.dev/internal/certs"
 	"coordd.dev/internal/node/redis"
 	"coordd.dev/internal/server"
 	"coordd.dev/internal/server/admission"
@@ -32,7 +33,7 @@ func (n *Node) openRedis(srv *server.Server, telemetry *exporter) *redisPort {
 	})
 	limits := n.connectionLimits(capacity.ConnectionCost, telemetry.refusals)
 	limits.Logger = n.logger.With("port", "redis")
-	r.serving.Go(func() { r.port.Serve(admission.LimitConnections(n.ports.Redis, limits)) })
+	r.serving.Go(func() { r.port.Serve(certs.CloseOnExpiry(admission.LimitConnections(n.ports.Redis, limits))) })
 	return r
 }
 

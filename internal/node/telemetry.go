@@ -158,7 +158,8 @@ func logTelemetryErrors(logger *slog.Logger) {
 func (n *Node) metricState() telemetry.NodeState {
 	s := telemetry.NodeState{Ready: n.health.ready() == nil, Expiry: make(map[telemetry.Port]time.Time)}
 	for port, source := range n.tls.certificates {
-		s.Expiry[port] = source.Expires()
+		source.Reload()
+		s.Expiry[port] = source.Validity().NotAfter
 	}
 	if n.log != nil {
 		s.DroppedLogLines = n.log.Dropped()

@@ -65,6 +65,9 @@ func (c *Config) Validate() error {
 	if c.MaxTTL != 0 && (c.MaxTTL < server.DefaultTTL || c.MaxTTL > server.LongestTTL) {
 		fail("--max-ttl %v: must be from %v (the default client TTL) to %v", c.MaxTTL, server.DefaultTTL, server.LongestTTL)
 	}
+	if c.MetricsAuth && c.CredentialsFile == "" {
+		fail("--metrics-auth: requires --credentials-file")
+	}
 	if c.AuditAll && c.AuditLog == "" {
 		fail("--audit-all: there is no audit log; set --audit-log too")
 	}

@@ -122,7 +122,10 @@ func (g *Gateway) serveStream(ctx context.Context, w http.ResponseWriter, rpc st
 	begin := func(httpCode int) {
 		if !begun {
 			begun = true
-			g.setHeaders(w.Header())
+			w.Header().Set("Content-Type", "application/json")
+			if httpCode != http.StatusUnauthorized { // anonymous callers must not learn the leader's address
+				g.setHeaders(w.Header())
+			}
 			w.Header().Set("X-Accel-Buffering", "no") // nginx would hold the lines back
 			writeHeader(w, httpCode)
 		}
