@@ -1,40 +1,47 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"coordd.dev/internal/input"
 	"coordd.dev/internal/node"
 )
 
 const canIHelp = `Check whether a credentials file grants a permission to a principal, and show the deciding rule.
-Use this to test a file offline before you deploy it. To query a cluster, use "coordctl can-i".
+Use this to test a file before you deploy it. To query a cluster, use "coordctl can-i".
 
 VERB is read, acquire or admin. KIND is an object kind, as written in the file. NAME may be
 a prefix that ends with *. If NAME is omitted, the check covers all names.
 
-Exit codes: 0 allowed, 1 denied, 2 invalid file or arguments.`
+--as works offline. --token-file authenticates a token as a node would, and shows which workload
+mapping a JWT matches. It fetches the issuers' keys, so a "kubernetes" issuer works only in a pod.
+
+Exit codes: 0 allowed, 1 denied, 2 invalid file or arguments, or the issuer's keys are unavailable.`
 
 // errAnswerIsNo ends a command that has printed its answer.
 var errAnswerIsNo = errors.New("no")
 
 func canICommand() *cobra.Command {
-	var file, principal string
+	var file, principal, tokenFile string
 	cmd := &cobra.Command{
-		Use:     "can-i --credentials-file FILE --as PRINCIPAL VERB KIND [NAME]",
-		Short:   "Check whether a credentials file grants a permission",
-		Long:    canIHelp,
-		Example: "  coordd can-i --credentials-file next.json --as deployer acquire lock deploy/prod",
+		Use:   "can-i --credentials-file FILE {--as PRINCIPAL | --token-file FILE} VERB KIND [NAME]",
+		Short: "Check whether a credentials file grants a permission",
+		Long:  canIHelp,
+		Example: `  coordd can-i --credentials-file next.json --as deployer acquire lock deploy/prod
+  coordd can-i --credentials-file next.json --token-file job.jwt acquire lock deploy/prod`,
 
 		DisableFlagsInUseLine: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if file == "" || principal == "" || len(args) < 2 || len(args) > 3 {
-				return &usageError{errors.New("can-i needs --credentials-file, --as, a verb, a kind, and optionally a name")}
+			if file == "" || (principal == "") == (tokenFile == "") || len(args) < 2 || len(args) > 3 {
+				return &usageError{errors.New("can-i needs --credentials-file, either --as or --token-file, a verb, a kind, and optionally a name")}
 			}
-			answer, err := node.AskRights(file, principal, args[0], strings.Join(args[1:], "/"))
+			answer, err := askRights(cmd.Context(), file, principal, tokenFile, args[0], strings.Join(args[1:], "/"))
 			if err != nil {
 				return &usageError{err}
 			}
@@ -50,5 +57,20 @@ func canICommand() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&file, "credentials-file", "", "credentials `file` to check")
 	cmd.Flags().StringVar(&principal, "as", "", "`principal` whose permissions to check")
+	cmd.Flags().StringVar(&tokenFile, "token-file", "", "`file` with the token whose permissions to check")
 	return cmd
+}
+
+func askRights(ctx context.Context, file, principal, tokenFile, verb, resource string) (node.RightsAnswer, error) {
+	if tokenFile == "" {
+		return node.AskRights(file, principal, verb, resource)
+	}
+	token, err := input.ReadFile(tokenFile)
+	if cause, ok := errors.AsType[*fs.PathError](err); ok {
+		err = cause.Err // the argument might be the token itself
+	}
+	if err != nil {
+		return node.RightsAnswer{}, fmt.Errorf("read --token-file: %w", err)
+	}
+	return node.AskRightsOfToken(ctx, file, strings.TrimSpace(string(token)), verb, resource)
 }

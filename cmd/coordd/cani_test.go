@@ -24,7 +24,7 @@ func TestCanI(t *testing.T) {
 		{"--as ci admin cluster", exitFailed, `also denies "apps/prod"`},
 		{"--as cl admin cluster", exitUsage, `no principal "cl"`},
 		{"--as ci write map", exitUsage, `"write" is not a verb`},
-		{"read map", exitUsage, "needs --credentials-file, --as"},
+		{"read map", exitUsage, "needs --credentials-file, either --as"},
 	} {
 		var out logBuffer
 		code := execute(nil, append([]string{"coordd", "can-i", "--credentials-file", file}, strings.Fields(c.args)...), nil, &out, &out)

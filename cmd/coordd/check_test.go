@@ -12,7 +12,7 @@ import (
 
 func TestCheck(t *testing.T) {
 	t.Chdir(t.TempDir())
-	from, to := time.Now().Add(-time.Hour), time.Now().Add(24*time.Hour)
+	from, to := time.Now().AddDate(0, -1, 0), time.Now().Add(24*time.Hour)
 	ca, err := certs.NewAuthority("test", from, to)
 	if err != nil {
 		t.Fatal(err)

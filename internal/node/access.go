@@ -4,14 +4,19 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"sync"
 
 	"coordd.dev/internal/server/audit"
+	"coordd.dev/internal/server/oidc"
 	"coordd.dev/internal/server/rights"
 )
 
 // ErrCredentialsFile says that a node did not start because its credentials file is missing or wrong.
 var ErrCredentialsFile = errors.New("--credentials-file")
+
+// issuersDir is the subdirectory of the data directory that stores the public keys of token issuers.
+const issuersDir = "issuers"
 
 const plainTokensWarning = "clients may send their tokens in plain text, because --insecure-allow-remote is combined with --credentials-file"
 
@@ -19,6 +24,7 @@ const plainTokensWarning = "clients may send their tokens in plain text, because
 type access struct {
 	rights *rights.Rights
 	audit  *audit.Log
+	keys   *oidc.Keyring
 
 	stop    chan struct{}  // closed by close
 	running sync.WaitGroup // the goroutine that waits for SIGHUP
@@ -27,10 +33,11 @@ type access struct {
 // openAccess reads the credentials file and opens the audit log. From then on SIGHUP opens the
 // audit log again, whose file may have been renamed.
 func (n *Node) openAccess() (*access, error) {
-	a := &access{stop: make(chan struct{})}
+	keys := oidc.NewKeyring(oidc.Config{Dir: filepath.Join(n.cfg.DataDir, issuersDir), Dial: n.ports.DialPeer, Logger: n.logger})
+	a := &access{keys: keys, stop: make(chan struct{})}
 	if path := n.cfg.CredentialsFile; path != "" {
 		var err error
-		if a.rights, err = rights.Open(path, n.logger); err != nil {
+		if a.rights, err = rights.Open(path, keys, n.logger); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrCredentialsFile, err)
 		}
 		if n.cfg.InsecureAllowRemote {
@@ -40,6 +47,7 @@ func (n *Node) openAccess() (*access, error) {
 	if n.cfg.AuditLog != "" {
 		var err error
 		if a.audit, err = audit.Open(n.cfg.AuditLog, os.Stderr, n.cfg.AuditAll, n.logger); err != nil {
+			keys.Close()
 			return nil, fmt.Errorf("--audit-log: %w", err)
 		}
 	}
@@ -67,5 +75,6 @@ func (n *Node) reopenAuditLog(log *audit.Log) {
 func (a *access) close() error {
 	close(a.stop)
 	a.running.Wait()
+	a.keys.Close()
 	return a.audit.Close()
 }

@@ -1,10 +1,13 @@
 package node
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/server/oidc"
 	"coordd.dev/internal/server/rights"
 )
 
@@ -21,13 +24,50 @@ func AskRights(file, principal, verb, resource string) (RightsAnswer, error) {
 	if err != nil {
 		return RightsAnswer{}, err
 	}
-	r, err := rights.Open(file, slog.New(slog.DiscardHandler))
+	r, err := rights.Open(file, nil, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return RightsAnswer{}, err
 	}
 	if !r.HasPrincipal(principal) { // a test that expects no must not pass because of a typing error
 		return RightsAnswer{}, fmt.Errorf("%s has no principal %q", file, principal)
 	}
-	d := r.Explain(principal, v, on)
-	return RightsAnswer{d.Allowed, humanize.Decision(d.Allowed, d.Reason, d.Rule, d.Line), r.Warnings()}, nil
+	return newRightsAnswer(r, r.Explain(principal, v, on)), nil
+}
+
+// AskRightsOfToken is like AskRights, but first authenticates a token. It fetches the issuers' keys, and
+// returns an error if it cannot tell whether the token is valid.
+func AskRightsOfToken(ctx context.Context, file, token, verb, resource string) (RightsAnswer, error) {
+	v, on, err := rights.ParseRight(verb, resource)
+	if err != nil {
+		return RightsAnswer{}, err
+	}
+	logger := slog.New(slog.DiscardHandler)
+	keys := oidc.NewKeyring(oidc.Config{Logger: logger})
+	defer keys.Close()
+	r, err := rights.Open(file, keys, logger)
+	if err != nil {
+		return RightsAnswer{}, err
+	}
+	id, err := r.AuthenticateToken(token)
+	if errors.Is(err, oidc.ErrUnavailable) {
+		keys.AwaitFetches(ctx)
+		id, err = r.AuthenticateToken(token)
+	}
+	switch {
+	case errors.Is(err, oidc.ErrUnavailable):
+		err = errors.New("cannot verify the token without its issuer's keys")
+		for _, issuer := range r.Issuers() {
+			if issuer.Err != nil {
+				err = fmt.Errorf("%w\nissuer %s: %w", err, issuer.Name, issuer.Err)
+			}
+		}
+		return RightsAnswer{}, err
+	case err != nil:
+		return newRightsAnswer(r, rights.Decision{Reason: err.Error()}), nil
+	}
+	return newRightsAnswer(r, r.Explain(id.Principal, v, on).ForWorkload(id.Workload, id.Mapping())), nil
+}
+
+func newRightsAnswer(r *rights.Rights, d rights.Decision) RightsAnswer {
+	return RightsAnswer{d.Allowed, humanize.Decision(d.Allowed, d.Reason, d.Rule, d.Line), r.Warnings()}
 }

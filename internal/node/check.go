@@ -139,13 +139,14 @@ func (f *Findings) checkCredentials(c *Config) {
 	if c.InsecureAllowRemote {
 		f.warn(plainTokensWarning)
 	}
-	r, err := rights.Open(c.CredentialsFile, slog.New(slog.DiscardHandler))
+	r, err := rights.Open(c.CredentialsFile, nil, slog.New(slog.DiscardHandler))
 	if err != nil {
 		for line := range strings.SplitSeq(err.Error(), "\n") {
 			f.addErrors(fmt.Errorf("%w: %s", ErrCredentialsFile, line))
 		}
 		return
 	}
+	f.addErrors(r.CheckIssuerFiles())
 	for _, warning := range r.Warnings() {
 		f.warn("%s: %s", c.CredentialsFile, warning)
 	}

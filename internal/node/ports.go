@@ -21,8 +21,8 @@ type Ports struct {
 	Client, Peer, Admin net.Listener
 	Redis               net.Listener // nil without --listen-redis
 
-	// DialPeer connects to another node's peer port or to an external etcd, on the network of these ports. The
-	// default is TCP.
+	// DialPeer connects to another node's peer port, an external etcd or a token issuer, on the network of these
+	// ports. The default is TCP.
 	DialPeer func(ctx context.Context, address string) (net.Conn, error)
 
 	// OpenDisk and OpenRaft let a simulation give the node a disk in memory, and watch its engine. The defaults

@@ -26,5 +26,8 @@ func (i *inspect) CheckRight(ctx context.Context, req *coordv1.CheckRightRequest
 	if i.cfg.Rights != nil {
 		d = i.cfg.Rights.Explain(principal, verb, on)
 	}
+	if req.GetPrincipal() == "" {
+		d = d.ForWorkload(admission.WorkloadOf(ctx))
+	}
 	return &coordv1.CheckRightResponse{Allowed: d.Allowed, Principal: principal, Reason: d.Reason, Rule: d.Rule, Line: int32(d.Line)}, nil
 }

@@ -106,7 +106,7 @@ func startSecuredWithOldMachine(t *testing.T, quota admission.Quota, principals 
 	n := &securedNode{node: &node{t: t}, credentialsPath: filepath.Join(t.TempDir(), "credentials.json"), auditLines: new(lockedBuffer), metrics: sdkmetric.NewManualReader()}
 	n.writeCredentials(principals...)
 	logger := slog.New(slog.DiscardHandler)
-	r, err := rights.Open(n.credentialsPath, logger)
+	r, err := rights.Open(n.credentialsPath, nil, logger)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,7 +15,8 @@ import (
 )
 
 const canIHelp = `Check whether you are allowed to perform an action. The output is "yes" or "no", followed
-by the deciding rule from the leader's credentials file.
+by the deciding rule from the leader's credentials file. If your token is a JWT, the output
+also shows which workload mapping it matches.
 
 VERB is read, acquire or admin. KIND is an object kind, "session", "cluster", or * for all
 object kinds. NAME may be a prefix ending in *, and defaults to all names. The KIND/NAME

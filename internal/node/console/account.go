@@ -12,6 +12,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/node/console/signin"
 	"coordd.dev/internal/node/gateway"
+	"coordd.dev/internal/server/oidc"
 	"coordd.dev/internal/server/rights"
 )
 
@@ -46,7 +47,9 @@ func (c *Console) signIn(w http.ResponseWriter, r *http.Request, v *view) {
 	c.auditRefusal(r, token)
 	v.Title = "Sign in"
 	v.Problem = &problem{http.StatusForbidden, "This token is not recognized", "Paste the contents of the token file, not the token's hash."}
-	if errors.Is(err, rights.ErrExpired) {
+	if _, isJWT := errors.AsType[*oidc.Error](err); isJWT {
+		v.Problem.Title, v.Problem.Text = "This token was not accepted", fmt.Sprintf("Reason: %v.", err)
+	} else if errors.Is(err, rights.ErrExpired) {
 		v.Problem.Title, v.Problem.Text = "This token has expired", "Ask your administrator for a new one."
 	}
 	c.write(w, r, v, "signin")

@@ -148,7 +148,7 @@ func TestRightsForLongKeys(t *testing.T) {
 
 func TestLimitsBeforeAuth(t *testing.T) {
 	inBubble(t, options{credentials: true}, func(t *testing.T, n *node) {
-		start, large := time.Now(), "SET job/1 "+strings.Repeat("v", maxGreeting)+" NX"
+		start, large := time.Now(), "SET job/"+strings.Repeat("k", maxGreeting)+" v NX"
 		stranger, known := n.dial(), n.dial()
 		known.send("AUTH bob-secret", large)
 		known.want("+OK", "+OK")

@@ -14,6 +14,7 @@ import (
 
 	"coordd.dev/internal/node/redis/resp"
 	"coordd.dev/internal/server/keys"
+	"coordd.dev/internal/server/oidc"
 	"coordd.dev/internal/telemetry"
 )
 
@@ -24,7 +25,7 @@ const (
 	maxCommand = 64 << 10
 
 	// These apply until a connection is authenticated.
-	maxGreeting = 4 << 10
+	maxGreeting = oidc.MaxTokenBytes + 1<<10 // HELLO also has a user and a client name
 	authTimeout = 30 * time.Second
 
 	flushSize    = 16 << 10               // of replies that are sent although more commands wait

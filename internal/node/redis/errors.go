@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"coordd.dev/internal/server/keys"
+	"coordd.dev/internal/server/oidc"
 	"coordd.dev/internal/telemetry"
 )
 
@@ -84,6 +85,9 @@ func (c *conn) answerError(err error) (telemetry.RedisResult, error) {
 		reply, result = errNoAuth, telemetry.RedisDenied
 	case errors.Is(err, keys.ErrWrongPassword):
 		reply, result = errWrongPassword, telemetry.RedisDenied
+		if cause, isJWT := errors.AsType[*oidc.Error](err); isJWT {
+			reply += errorf(" Rejected %s", shorten(cause.Error(), maxErrorText))
+		}
 	case errors.Is(err, keys.ErrForbidden):
 		reply, result = withCode("NOPERM"), telemetry.RedisDenied
 	case errors.Is(err, keys.ErrNoPasswords):

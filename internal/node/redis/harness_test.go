@@ -80,7 +80,7 @@ func startNode(t *testing.T, o options) *node {
 	n.engine = &heldEngine{Engine: engine}
 	cfg.Log = raftstore.NewLog(n.engine, raftstore.Config{})
 	if o.credentials {
-		cfg.Rights, err = rights.Open(writeCredentials(t), logger)
+		cfg.Rights, err = rights.Open(writeCredentials(t), nil, logger)
 		must(t, err)
 		cfg.Audit, err = audit.Open("stderr", &n.log, false, logger)
 		must(t, err)

@@ -22,10 +22,12 @@ import (
 	"coordd.dev/internal/server/rights"
 )
 
-// Keys of metadata. The first four are accepted from other nodes only.
+// Metadata keys. All except authorizationKey are accepted only from other nodes.
 const (
 	principalKey     = "coordd-principal" // of the client whose call another node forwards
 	addressKey       = "coordd-address"   // of that client
+	workloadKey      = "coordd-workload"  // of that client, if it presented a JWT
+	mappingKey       = "coordd-mapping"   // see Caller.mapping
 	nodeKey          = "coordd-node"      // the node that forwards the call
 	ownCallKey       = "coordd-own-call"  // set if that node makes the call itself, for its Redis clients
 	authorizationKey = "authorization"
@@ -37,6 +39,7 @@ type Caller struct {
 	address  string
 	via      string // the node that forwarded the call, or ""
 	isNode   bool   // see WithNodeCaller
+	mapping  string // the entry that the JWT matched; set only for CheckRight
 
 	clientOnce sync.Once
 	client     quota.Client // see clientOf
@@ -60,6 +63,15 @@ func PrincipalOf(ctx context.Context) string {
 		return caller.identity.Principal
 	}
 	return ""
+}
+
+// WorkloadOf returns the workload that makes a CheckRight call and the mapping that it matched. Both are
+// empty unless the client presented a JWT.
+func WorkloadOf(ctx context.Context) (workload, mapping string) {
+	if caller := CallerOf(ctx); caller != nil {
+		return caller.identity.Workload, caller.mapping
+	}
+	return "", ""
 }
 
 // ForwarderOf returns the ID of the node that forwarded the call, or "".
@@ -143,6 +155,7 @@ func (c *Controller) identifyForwarded(ctx context.Context, caller *Caller) erro
 		return text
 	}
 	caller.via, caller.identity.Principal = value(nodeKey), value(principalKey)
+	caller.identity.Workload, caller.mapping = value(workloadKey), value(mappingKey)
 	caller.isNode = value(ownCallKey) != ""
 	if from := value(addressKey); from != "" {
 		caller.address = from
@@ -177,13 +190,19 @@ func certificateName(p *peer.Peer) (string, error) {
 // what the client may have sent under these keys. The token stays here, because the other node does
 // not need it.
 func ForwardIdentity(ctx context.Context, out metadata.MD, nodeID string) {
-	for _, key := range []string{principalKey, addressKey, nodeKey, ownCallKey, authorizationKey} {
+	for _, key := range []string{principalKey, addressKey, workloadKey, mappingKey, nodeKey, ownCallKey, authorizationKey} {
 		out.Delete(key)
 	}
 	if caller := CallerOf(ctx); caller != nil {
 		out.Set(principalKey, url.PathEscape(caller.identity.Principal))
 		out.Set(addressKey, url.PathEscape(caller.address))
 		out.Set(nodeKey, url.PathEscape(nodeID))
+		if caller.identity.Workload != "" {
+			out.Set(workloadKey, url.PathEscape(caller.identity.Workload))
+		}
+		if caller.mapping != "" {
+			out.Set(mappingKey, url.PathEscape(caller.mapping))
+		}
 		if caller.isNode {
 			out.Set(ownCallKey, "true")
 		}

@@ -2,6 +2,7 @@ package admission
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"path"
 
@@ -15,6 +16,7 @@ import (
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/audit"
 	"coordd.dev/internal/server/capacity"
+	"coordd.dev/internal/server/oidc"
 	"coordd.dev/internal/server/protocol"
 	"coordd.dev/internal/server/rights"
 	"coordd.dev/internal/telemetry"
@@ -66,20 +68,33 @@ func (c *Controller) Admit(ctx context.Context, method string) (context.Context,
 	case rule.public:
 		return ctx, rule, nil
 	case err != nil:
-		return ctx, rule, c.unauthenticated(caller, method, err.Error())
+		return ctx, rule, c.unauthenticated(caller, method, err)
 	case !known && c.cfg.Rights != nil:
-		return ctx, rule, c.unauthenticated(caller, method, "no credentials")
+		return ctx, rule, c.unauthenticated(caller, method, errNoCredentials)
 	case rule.nodesOnly && !caller.isNode:
 		return ctx, rule, errNodesOnly(path.Base(method))
+	case method == coordv1.InspectService_CheckRight_FullMethodName && !IsForwarded(ctx):
+		caller.mapping = protocol.Clip(caller.identity.Mapping(), maxReasonBytes)
 	}
 	return ctx, rule, nil
 }
 
+var errNoCredentials = errors.New("no credentials")
+
 // unauthenticated records an authentication failure in the audit log and returns the error for the
 // client.
-func (c *Controller) unauthenticated(caller *Caller, method, why string) error {
-	c.record(caller, method, Permission{}, audit.Unauthenticated, why, 0)
-	return apierror.New(coordv1.Reason_REASON_UNAUTHENTICATED, path.Base(method), why, "use a token or certificate listed in the credentials file", nil)
+func (c *Controller) unauthenticated(caller *Caller, method string, cause error) error {
+	c.record(caller, method, Permission{}, audit.Unauthenticated, cause.Error(), 0)
+	hint := "use a token or certificate listed in the credentials file"
+	switch _, isJWT := errors.AsType[*oidc.Error](cause); {
+	case errors.Is(cause, oidc.ErrUnavailable):
+		return apierror.Unverifiable(path.Base(method), cause.Error())
+	case isJWT && errors.Is(cause, oidc.ErrExpired):
+		hint = "obtain a new token from the issuer"
+	case isJWT:
+		hint = "compare the token with the issuers and workloads in the credentials file"
+	}
+	return apierror.New(coordv1.Reason_REASON_UNAUTHENTICATED, path.Base(method), cause.Error(), hint, nil)
 }
 
 // permit checks that the caller has the required permissions, and returns an error if not. It runs on
@@ -190,7 +205,7 @@ func (c *Controller) record(caller *Caller, method string, n Permission, d audit
 		return
 	}
 	e := audit.Entry{
-		Principal: caller.identity.Principal, Address: caller.address, Via: caller.via, Method: method,
+		Principal: caller.identity.Principal, Workload: caller.identity.Workload, Address: caller.address, Via: caller.via, Method: method,
 		Decision: d, Reason: protocol.Clip(why, maxReasonBytes), Detail: caller.detail, Index: index,
 	}
 	if n.verb != 0 {

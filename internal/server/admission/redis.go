@@ -38,18 +38,19 @@ func (c *Controller) IdentifyConnection(address string, state *tls.ConnectionSta
 	return caller
 }
 
-// Login returns the caller with the principal of a token. ok is false if the token is not valid or belongs to
+// Login returns the caller with the principal of a token. It fails if the token is not valid or belongs to
 // another user. The node must have rights.
-func (c *Controller) Login(caller *Caller, method, user, token string) (_ *Caller, ok bool) {
+func (c *Controller) Login(caller *Caller, method, user, token string) (*Caller, error) {
 	id, err := c.cfg.Rights.AuthenticateToken(token)
 	if err == nil && user != "" && user != defaultUser && user != id.Principal {
 		err = fmt.Errorf("the token for %s was sent with a different user name", id.Principal)
 	}
 	if err != nil {
-		c.record(caller, method, Permission{}, audit.Unauthenticated, err.Error(), 0)
-		return nil, false
+		rejected := &Caller{identity: rights.Identity{Principal: caller.Principal(), Workload: id.Workload}, address: caller.address}
+		c.record(rejected, method, Permission{}, audit.Unauthenticated, err.Error(), 0)
+		return nil, err
 	}
-	return &Caller{identity: id, address: caller.address}, true
+	return &Caller{identity: id, address: caller.address}, nil
 }
 
 // CheckLogin refuses a Redis client that needs a principal and has none, or whose credentials are not valid
@@ -59,10 +60,10 @@ func (c *Controller) CheckLogin(caller *Caller, method string) error {
 	case c.cfg.Rights == nil:
 		return nil
 	case caller.identity.Principal == "":
-		return c.unauthenticated(caller, method, "no credentials")
+		return c.unauthenticated(caller, method, errNoCredentials)
 	}
 	if err := c.cfg.Rights.Revalidate(caller.identity); err != nil {
-		return c.unauthenticated(caller, method, err.Error())
+		return c.unauthenticated(caller, method, err)
 	}
 	return nil
 }

@@ -213,7 +213,7 @@ func (s *Stream) revalidate() error {
 	}
 	caller := CallerOf(s.ctx)
 	if err := s.controller.cfg.Rights.Revalidate(caller.identity); err != nil {
-		return s.controller.unauthenticated(caller, s.method, err.Error())
+		return s.controller.unauthenticated(caller, s.method, err)
 	}
 	return nil
 }

@@ -183,6 +183,15 @@ func Overloaded(action, why string) error {
 	return New(coordv1.Reason_REASON_OVERLOADED, action, why, "try again later", nil)
 }
 
+// Unverifiable rejects a call whose token the node cannot verify yet. The code is UNAVAILABLE, because
+// another node might have the key. The reason is OVERLOADED, which tells clients of every release that
+// the call had no effect and should be retried.
+func Unverifiable(action, why string) error {
+	st := status.Convert(Overloaded(action, why)).Proto()
+	st.Code = int32(codes.Unavailable)
+	return status.ErrorProto(st)
+}
+
 // Deposed returns the error that a node sends to its streams and calls when it loses leadership. Every
 // such error must include the member list, because the client closes its connection as soon as it
 // receives the first error.

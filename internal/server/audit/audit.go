@@ -39,6 +39,7 @@ const (
 // An Entry is one line of the audit log. The writer adds the time.
 type Entry struct {
 	Principal string   `json:"principal"`
+	Workload  string   `json:"workload,omitempty"` // "issuer:subject" of the caller's JWT
 	Address   string   `json:"address"`            // the client's
 	Via       string   `json:"via,omitempty"`      // the node that forwarded the call to this one
 	Verb      string   `json:"verb,omitempty"`     // read, acquire or admin

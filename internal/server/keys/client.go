@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -14,6 +16,7 @@ import (
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/server/admission"
+	"coordd.dev/internal/server/oidc"
 	"coordd.dev/internal/server/protocol"
 	"coordd.dev/internal/telemetry"
 )
@@ -63,15 +66,18 @@ func (c *Client) Describe(name, library string) {
 }
 
 // Authenticate gives the client the principal of a token. user is that principal, "default" or empty. After
-// ErrNoPasswords or ErrWrongPassword the client keeps the principal that it had.
+// an error, the client keeps the principal that it had.
 func (c *Client) Authenticate(user, password string) error {
 	gate := c.service.cfg.Admission
 	if !gate.HasRights() {
 		return ErrNoPasswords
 	}
-	caller, ok := gate.Login(c.caller.Load(), methodPrefix+"AUTH", user, password)
-	if !ok {
-		return ErrWrongPassword
+	caller, err := gate.Login(c.caller.Load(), methodPrefix+"AUTH", user, password)
+	switch {
+	case errors.Is(err, oidc.ErrUnavailable):
+		return refuse(ErrUnavailable, "%v; try again later", err)
+	case err != nil:
+		return fmt.Errorf("%w: %w", ErrWrongPassword, err)
 	}
 	c.caller.Store(caller)
 	c.link = nil

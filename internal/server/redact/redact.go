@@ -22,6 +22,7 @@ var (
 	// userinfo matches the user and the password in a URL.
 	userinfo = regexp.MustCompile(`(://)[^/\s"'@]+@`)
 	bearer   = regexp.MustCompile(`(?i)\b(bearer|basic) +[-A-Za-z0-9._~+/=]+`)
+	jwt      = regexp.MustCompile(`eyJ[-\w]+\.[-\w]+\.[-\w]*`)
 	quoted   = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
 	label    = regexp.MustCompile(`\w+=` + quoted.String())
 	word     = regexp.MustCompile(`[^\s"'(),;=\[\]{}]+`)
@@ -85,6 +86,7 @@ func (r *Redactor) Secrets(text string) string {
 		text = strings.ReplaceAll(text, s, Hidden)
 	}
 	text = userinfo.ReplaceAllString(text, "${1}"+Hidden+"@")
+	text = jwt.ReplaceAllString(text, Hidden)
 	return bearer.ReplaceAllString(text, "$1 "+Hidden)
 }
 

@@ -25,6 +25,14 @@ type Decision struct {
 	Line    int    // of that rule in the file
 }
 
+// ForWorkload extends the reason with the mapping that a workload matched, if any.
+func (d Decision) ForWorkload(workload, mapping string) Decision {
+	if mapping != "" {
+		d.Reason = fmt.Sprintf("workload %s matches %s; %s", workload, mapping, d.Reason)
+	}
+	return d
+}
+
 // Explain is Authorize for people: it also names the rule that decides.
 func (r *Rights) Explain(principal string, v Verb, on Resource) Decision {
 	by, refusal := r.policy().decide(principal, v, on)

@@ -89,7 +89,7 @@ func TestDoubtfulRulesAreReported(t *testing.T) {
 	} {
 		var log bytes.Buffer
 		write(t, path, `{"principals":[{"name":"p","certificates":["p"],"rules":[{"kind":"*","name":"apps/*","verbs":["admin"]},`+"\n"+rule+`]}]}`)
-		r, err := Open(path, slog.New(slog.NewTextHandler(&log, nil)))
+		r, err := Open(path, nil, slog.New(slog.NewTextHandler(&log, nil)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -130,7 +130,7 @@ func TestRightsOfAPrefixCoverItsCronJobs(t *testing.T) {
 			{"kind":"map","name":"a/secret","verbs":["acquire"],"deny":true}, {"kind":"*","name":"cron/a/denied","verbs":["acquire"],"deny":true}]},
 		{"name":"a2","certificates":["a2"],"rules":[{"kind":"*","name":"a/*","verbs":["admin"]}, {"kind":"*","name":"cron/a/*","verbs":["admin"]}]},
 		{"name":"b","certificates":["b"],"rules":[{"kind":"*","name":"cron/a/of-b","verbs":["acquire"]}]}]}`)
-	r, err := Open(path, slog.New(slog.DiscardHandler))
+	r, err := Open(path, nil, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

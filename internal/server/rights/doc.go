@@ -1,5 +1,5 @@
 // Package rights authenticates and authorizes callers according to a node's credentials file. The file
-// lists principals, each with its tokens, certificate names and rules:
+// lists principals, each with its tokens, certificate names, workloads and rules:
 //
 //	{"principals": [{
 //		"name": "deployer",
@@ -28,10 +28,12 @@
 //     This second check succeeds only if prefix rules allow the verb on both the lock and the map. It
 //     never overrides a deny rule. Nor does it override a rule for cron/ that withholds the verb or
 //     assigns the job to another team.
+//  8. A JWT is accepted only if its claims match the workloads of exactly one principal (mapping.go). Each
+//     mapping must be restricted to an owner or a project (owner.go).
 //
 // There is no background goroutine. Instead, [Rights] checks whether the file has changed when it
 // handles a call. It checks at most once per second.
 //
 // Package admission determines which permissions each call needs, crypto/tls verifies certificates,
-// and package audit writes the audit log.
+// package oidc verifies JWTs, and package audit writes the audit log.
 package rights

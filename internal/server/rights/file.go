@@ -14,6 +14,7 @@ import (
 
 	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/input"
+	"coordd.dev/internal/server/oidc"
 )
 
 // Limits of a credentials file.
@@ -27,17 +28,19 @@ const (
 
 // The content of a credentials file.
 type fileJSON struct {
+	Issuers      []issuerJSON    `json:"issuers"`
 	Principals   []principalJSON `json:"principals"`
 	DefaultQuota quotaJSON       `json:"default_quota"`
 	ClusterQuota quotaJSON       `json:"cluster_quota"`
 }
 
 type principalJSON struct {
-	Name         string      `json:"name"`
-	Tokens       []tokenJSON `json:"tokens"`
-	Certificates []string    `json:"certificates"`
-	Rules        []ruleJSON  `json:"rules"`
-	Quota        quotaJSON   `json:"quota"`
+	Name         string        `json:"name"`
+	Tokens       []tokenJSON   `json:"tokens"`
+	Certificates []string      `json:"certificates"`
+	Workloads    []mappingJSON `json:"workloads"`
+	Rules        []ruleJSON    `json:"rules"`
+	Quota        quotaJSON     `json:"quota"`
 }
 
 type tokenJSON struct {
@@ -55,7 +58,7 @@ type ruleJSON struct {
 // A hash is the SHA-256 of a token.
 type hash [sha256.Size]byte
 
-// A policy is a credentials file arranged for lookups. It never changes.
+// A policy is a credentials file arranged for lookups. Once it is in force, only its cache changes.
 type policy struct {
 	principals   map[string]*ruleSet
 	tokens       map[hash]tokenOwner
@@ -64,6 +67,11 @@ type policy struct {
 	quotas       map[quota.Client]quota.Quota // without zero values
 	warnings     []string
 	cronUsers    []*ruleSet // of the principals that have a rule for names with cronPrefix
+
+	issuers   []oidc.Issuer
+	mappings  map[string][]*mapping // by issuer name
+	verifier  *oidc.Verifier        // nil if the Rights have no keyring
+	workloads workloadCache
 }
 
 type tokenOwner struct {
@@ -83,8 +91,8 @@ func (p *policy) ownerOf(token hash) (string, error) {
 	return owner.principal, nil
 }
 
-// parse reads the content of a credentials file. The error lists all faults, up to maxErrors.
-func parse(data []byte) (*policy, error) {
+// parse reads the content of a credentials file in the directory dir. The error lists up to maxErrors problems.
+func parse(data []byte, dir string) (*policy, error) {
 	if len(data) > maxFileSize {
 		return nil, fmt.Errorf("the file has %d bytes, more than the allowed %d", len(data), maxFileSize)
 	}
@@ -99,8 +107,9 @@ func parse(data []byte) (*policy, error) {
 	if err := doc.Decode(&in); err != nil {
 		return nil, err
 	}
-	p := &parser{policy: &policy{
+	p := &parser{dir: dir, policy: &policy{
 		principals: make(map[string]*ruleSet), tokens: make(map[hash]tokenOwner), certificates: make(map[string]string),
+		mappings: make(map[string][]*mapping),
 	}}
 	p.file(place{node: doc.Root}, &in)
 	return p.policy, p.err()
@@ -128,9 +137,11 @@ func (at place) item(key string, i int) place {
 
 // A parser turns a fileJSON into a policy and collects all faults.
 type parser struct {
-	policy     *policy
-	errs       []error
-	unreported int // faults beyond maxErrors
+	policy      *policy
+	dir         string // the base for relative paths
+	numMappings int
+	errs        []error
+	unreported  int // faults beyond maxErrors
 }
 
 func (p *parser) errorf(at place, format string, args ...any) {
@@ -158,7 +169,8 @@ func (p *parser) err() error {
 }
 
 func (p *parser) file(at place, in *fileJSON) {
-	p.checkKeys(at, "principals", "default_quota", "cluster_quota")
+	p.checkKeys(at, "principals", "default_quota", "cluster_quota", "issuers")
+	p.issuers(at, in.Issuers)
 	if n := len(in.Principals); n > maxPrincipals {
 		p.errorf(at.member("principals"), "there are %d principals, more than the allowed %d", n, maxPrincipals)
 		return
@@ -167,13 +179,17 @@ func (p *parser) file(at place, in *fileJSON) {
 		p.principal(at.item("principals", i), &in.Principals[i])
 	}
 	p.quotas(at, in)
+	p.warnOfOverlaps()
+	if p.numMappings > maxMappings {
+		p.errorf(at.member("principals"), "there are %d workloads in total, more than the allowed %d", p.numMappings, maxMappings)
+	}
 	if p.policy.numRules > maxRules {
 		p.errorf(at.member("principals"), "there are %d rules in total, more than the allowed %d", p.policy.numRules, maxRules)
 	}
 }
 
 func (p *parser) principal(at place, in *principalJSON) {
-	p.checkKeys(at, "name", "tokens", "certificates", "rules", "quota")
+	p.checkKeys(at, "name", "tokens", "certificates", "workloads", "rules", "quota")
 	if fault := nameFault(in.Name); fault != "" {
 		p.errorf(at.member("name"), "%s", fault)
 		return
@@ -183,11 +199,14 @@ func (p *parser) principal(at place, in *principalJSON) {
 		p.errorf(at, "another principal has the same name")
 		return
 	}
-	if len(in.Tokens)+len(in.Certificates) == 0 {
-		p.errorf(at, "the principal has neither tokens nor certificates, so nobody could authenticate as it")
+	if len(in.Tokens)+len(in.Certificates)+len(in.Workloads) == 0 {
+		p.errorf(at, "the principal has no tokens, certificates or workloads, so nobody could authenticate as it")
 	}
 	for i, t := range in.Tokens {
 		p.token(at.item("tokens", i), in.Name, t)
+	}
+	for i, m := range in.Workloads {
+		p.mapping(at.item("workloads", i), in.Name, m)
 	}
 	for i, name := range in.Certificates {
 		fault := nameFault(name)

@@ -16,8 +16,9 @@ func TestUnambiguousSpellingsAreAccepted(t *testing.T) {
 			"2027-01-31T12:00:00Z", "2027-01-31 12:00:00Z", "2027-01-31t12:00z", "2027-01-31 12:00:00 UTC",
 			"2027-1-31 13:00 +01:00", "2027-01-31 13:00:00.0+0100", "31 Jan 2027 12:00:00 GMT", "Sun, 31 Jan 2027 12:00:00 +0000",
 		} {
-			policy, err := parse([]byte(`{"Principals": [{"name": "a", "Tokens": [{"sha256": "` + hash + `", "expires": "` + expires + `"}],
-				"rules": [{"kind": "Wait Group", "name": "x", "verbs": ["Read ", "ADMIN"]}, {"kind": "Lock", "name": "x", "verbs": ["acquire"]}]}]}`))
+			policy, err := parse([]byte(`{"Principals": [{"name": "a", "Tokens": [{"sha256": "`+hash+`", "expires": "`+expires+`"}],
+				"rules": [{"kind": "Wait Group", "name": "x", "verbs": ["Read ", "ADMIN"]}, {"kind": "Lock", "name": "x", "verbs": ["acquire"]}]}]}`), "")
+
 			if err != nil {
 				t.Errorf("hash %s, expires %s: %v", hash, expires, err)
 				continue
@@ -37,7 +38,7 @@ func TestAmbiguousSpellingsAreRefused(t *testing.T) {
 			t.Errorf("%q was parsed as the time %v, want an error", expires, got)
 		}
 	}
-	if _, err := parse([]byte(`{"principals": [], "Principals": []}`)); err == nil || !strings.Contains(err.Error(), "duplicate key") {
+	if _, err := parse([]byte(`{"principals": [], "Principals": []}`), ""); err == nil || !strings.Contains(err.Error(), "duplicate key") {
 		t.Errorf("one key in two spellings: parse returned %v", err)
 	}
 	for _, word := range []string{"locks", "", "lock*"} {
@@ -48,7 +49,7 @@ func TestAmbiguousSpellingsAreRefused(t *testing.T) {
 }
 
 func TestByteOrderMarkAndComments(t *testing.T) {
-	if _, err := parse([]byte("\ufeff{\"principals\": [], // none yet\r\n}\r\n")); err != nil {
+	if _, err := parse([]byte("\ufeff{\"principals\": [], // none yet\r\n}\r\n"), ""); err != nil {
 		t.Error(err)
 	}
 }
@@ -70,7 +71,7 @@ func TestFaultsAreReported(t *testing.T) {
 		{"{\"principals\":[{\"name\":\"\xff\"}]}", "not UTF-8"},
 		{`{"principals":[{"name":""}]}`, "principals[0].name: the name is empty"},
 		{`{"principals":[{"name":"a\u0007"}]}`, "control characters"},
-		{`{"principals":[{"name":"a"}]}`, "neither tokens nor certificates"},
+		{`{"principals":[{"name":"a"}]}`, "no tokens, certificates or workloads"},
 		{`{"principals":[{"name":"a","certificates":["c"]},{"name":"a","certificates":["d"]}]}`, "principals[1] (a): another principal has the same name"},
 		{`{"principals":[{"name":"a","certificates":["c"]},{"name":"b","certificates":["c"]}]}`, `principals[1] (b).certificates[0]: "c" already belongs to a`},
 		{`{"principals":[{"name":"a","tokens":[{"sha256":"` + good + `"},{"sha256":"` + good + `"}]}]}`, "principals[0] (a).tokens[1].sha256: a already has the same token"},
@@ -85,11 +86,11 @@ func TestFaultsAreReported(t *testing.T) {
 		{`{"principals":[{"name":"a","certificates":["c"],"rules":[{"kind":"lock","name":"x","verbs":["read","read"]}]}]}`, "the rule lists read twice"},
 		{`{"principals":[{"name":"a","certificates":["c"],"rules":[{"kind":"lock","name":"x","verbs":["read"]},{"kind":"lock","name":"x","verbs":["acquire"]}]}]}`, "rules[0] has the same kind and name"},
 	} {
-		if _, err := parse([]byte(c.file)); err == nil || !strings.Contains(err.Error(), c.want) {
+		if _, err := parse([]byte(c.file), ""); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("parse(%s) returned %v, want %s", c.file, err, c.want)
 		}
 	}
-	_, err := parse([]byte(`{"principals":[{"name":""},{"name":"a"},{"name":"b","tokens":[{"sha256":"q"}]}]}`))
+	_, err := parse([]byte(`{"principals":[{"name":""},{"name":"a"},{"name":"b","tokens":[{"sha256":"q"}]}]}`), "")
 	if err == nil || strings.Count(err.Error(), "\n") != 2 {
 		t.Errorf("parse returned %v, want three faults", err)
 	}
@@ -100,11 +101,11 @@ func TestTooManyRules(t *testing.T) {
 	for i := range maxRules {
 		file.Principals[0].Rules = append(file.Principals[0].Rules, ruleJSON{Kind: "lock", Name: fmt.Sprint(i), Verbs: []string{"read"}})
 	}
-	if _, err := parse(encode(t, file)); err != nil {
+	if _, err := parse(encode(t, file), ""); err != nil {
 		t.Errorf("%d rules: %v", maxRules, err)
 	}
 	file.Principals[0].Rules = append(file.Principals[0].Rules, ruleJSON{Kind: "lock", Name: "x", Verbs: []string{"read"}})
-	if _, err := parse(encode(t, file)); err == nil {
+	if _, err := parse(encode(t, file), ""); err == nil {
 		t.Errorf("%d rules were accepted", maxRules+1)
 	}
 }
@@ -114,7 +115,7 @@ func FuzzParse(f *testing.F) {
 	f.Add([]byte(`{"principals":[{"name":"a","certificates":["c"],"rules":[{"kind":"*","name":"*","verbs":["admin"],"deny":true}]}]}`))
 	f.Add([]byte(`{"a":[{"b":null},[]],"a":1}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		policy, err := parse(data)
+		policy, err := parse(data, "")
 		if err != nil {
 			return
 		}

@@ -11,7 +11,8 @@ import (
 func TestQuotas(t *testing.T) {
 	p, err := parse([]byte(`{"cluster_quota": {"map_bytes": "1.5 GiB"}, "default_quota": {"maps": 5, "Sessions": "7"}, "principals": [
 		{"name": "a", "certificates": ["a"], "quota": {"maps": 9, "channel_bytes": "64MB", "once_bytes": "1Mi"}},
-		{"name": "root", "certificates": ["root"], "rules": [{"kind": "*", "name": "*", "verbs": ["admin"]}]}]}`))
+		{"name": "root", "certificates": ["root"], "rules": [{"kind": "*", "name": "*", "verbs": ["admin"]}]}]}`), "")
+
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,7 +33,7 @@ func TestQuotas(t *testing.T) {
 		`"map_bytes": "1,5 MiB"`: "is not a size",
 		`"map_bytes": "3GiB"`:    "from 1 byte to 2048 MiB",
 	} {
-		if _, err := parse([]byte(`{"default_quota": {` + limit + `}}`)); err == nil || !strings.Contains(err.Error(), fault) {
+		if _, err := parse([]byte(`{"default_quota": {`+limit+`}}`), ""); err == nil || !strings.Contains(err.Error(), fault) {
 			t.Errorf("%s: %v, want %q", limit, err, fault)
 		}
 	}

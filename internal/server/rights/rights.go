@@ -8,9 +8,12 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"coordd.dev/internal/server/oidc"
 )
 
 // These messages are logged when the credentials file cannot be reloaded. Debug archives redact the
@@ -33,13 +36,14 @@ const (
 // Reasons why a token or a certificate is refused.
 var (
 	ErrUnknown = errors.New("not known here") // the credentials file does not have it
-	ErrExpired = errors.New("expired")
+	ErrExpired = oidc.ErrExpired
 )
 
 // Rights applies a credentials file, and reads it again when it changes. Several goroutines may use
 // it at once. Create it with Open.
 type Rights struct {
 	path   string
+	keys   *oidc.Keyring
 	logger *slog.Logger
 
 	current   atomic.Pointer[policy] // the last valid content of the file
@@ -54,17 +58,17 @@ type Rights struct {
 	sum    hash
 }
 
-// Open reads the credentials file at path. It returns an error if the file is faulty. Later faults
-// are only logged.
-func Open(path string, logger *slog.Logger) (*Rights, error) {
-	r := &Rights{path: path, logger: logger, opened: time.Now()}
+// Open reads the credentials file at path. It returns an error if the file is invalid. Later errors
+// are only logged. If keys is nil, no issuer is contacted and no JWT is accepted.
+func Open(path string, keys *oidc.Keyring, logger *slog.Logger) (*Rights, error) {
+	r := &Rights{path: path, keys: keys, logger: logger, opened: time.Now()}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	data, err := r.readFile()
 	if err != nil {
 		return nil, fmt.Errorf("read credentials: %w", err)
 	}
-	p, err := parse(data)
+	p, err := parse(data, filepath.Dir(path))
 	if err != nil {
 		return nil, fmt.Errorf("read credentials %s: %w", path, err)
 	}
@@ -74,6 +78,9 @@ func Open(path string, logger *slog.Logger) (*Rights, error) {
 
 // use puts a policy in force, and logs its first warnings.
 func (r *Rights) use(p *policy) {
+	if r.keys != nil {
+		p.verifier = r.keys.Trust(p.issuers)
+	}
 	r.current.Store(p)
 	for _, warning := range p.warnings[:min(len(p.warnings), maxErrors)] {
 		r.logger.Warn("credentials file has a suspicious rule", "file", r.path, "rule", warning, "doubtful_rules", len(p.warnings))
@@ -84,19 +91,27 @@ func (r *Rights) use(p *policy) {
 // [Rights.Revalidate]. The zero Identity stands for an unknown caller.
 type Identity struct {
 	Principal string
+	Workload  string // "issuer:subject" if the caller presented a verified JWT
 
 	token       hash
 	certificate string
+	workload    *workload
 }
 
-// AuthenticateToken returns the owner of a bearer token.
+// AuthenticateToken returns the owner of a bearer token, which is either listed in the file or a JWT.
+// Errors about a JWT are of type [*oidc.Error]. If a verified JWT has no principal, the result still names
+// the workload.
 //
 // The hash of the token is the key of a map, so the duration of the lookup may reveal how much of a
 // hash was right. That helps nobody to guess a token, because a caller cannot choose the hash of its
 // guess. A comparison in constant time is therefore not needed.
 func (r *Rights) AuthenticateToken(token string) (Identity, error) {
 	id := Identity{token: sha256.Sum256([]byte(token))}
-	principal, err := r.policy().ownerOf(id.token)
+	p := r.policy()
+	if _, listed := p.tokens[id.token]; !listed && p.verifier != nil && oidc.IsJWT(token) {
+		return p.authenticateJWT(token, id.token)
+	}
+	principal, err := p.ownerOf(id.token)
 	id.Principal = principal
 	if err != nil {
 		return Identity{}, err
@@ -120,6 +135,12 @@ func (r *Rights) AuthenticateCertificate(name string) (Identity, error) {
 func (r *Rights) Revalidate(id Identity) error {
 	p := r.policy()
 	switch {
+	case id.workload != nil:
+		current, err := p.identify(id.workload)
+		if err == nil && current.Principal != id.Principal {
+			return id.workload.token.Reject(errors.New("it now belongs to a different principal"))
+		}
+		return err
 	case id.certificate != "":
 		if p.certificates[id.certificate] != id.Principal {
 			return fmt.Errorf("certificate %q: %w", id.certificate, ErrUnknown)
@@ -186,7 +207,7 @@ func (r *Rights) reload() {
 	if r.sum == before {
 		return
 	}
-	p, err := parse(data)
+	p, err := parse(data, filepath.Dir(r.path))
 	if err != nil {
 		r.logger.Error(LogInvalid, "file", r.path, "err", err)
 		return
@@ -221,7 +242,8 @@ func (r *Rights) readFile() ([]byte, error) {
 	if _, err := data.ReadFrom(f); err != nil {
 		return nil, err
 	}
-	if m := info.Mode().Perm(); m&0o077 != 0 && (r.info == nil || r.info.Mode().Perm() != m) {
+	// Group read access is allowed, because that is how Kubernetes shares a volume with a non-root container.
+	if m := info.Mode().Perm(); m&0o037 != 0 && (r.info == nil || r.info.Mode().Perm() != m) {
 		r.logger.Warn("credentials file is accessible to other users; run chmod 600 on it", "file", r.path, "mode", m)
 	}
 	r.info, r.readAt, r.sum = info, readAt, sha256.Sum256(data.Bytes())

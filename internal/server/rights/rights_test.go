@@ -33,7 +33,7 @@ func hashOf(token string) string {
 // newRights returns the rights of a file with one principal, p, who has the given rules.
 func newRights(t testing.TB, rules string) *Rights {
 	t.Helper()
-	policy, err := parse([]byte(`{"principals":[{"name":"p","certificates":["p"],"rules":[` + rules + `]}]}`))
+	policy, err := parse([]byte(`{"principals":[{"name":"p","certificates":["p"],"rules":[`+rules+`]}]}`), "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -195,7 +195,7 @@ func TestReload(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "credentials.json")
 		var log bytes.Buffer
 		write(t, path, `{"principals":[`+principalWithToken("p", "one", "")+`]}`)
-		r, err := Open(path, slog.New(slog.NewTextHandler(&log, nil)))
+		r, err := Open(path, nil, slog.New(slog.NewTextHandler(&log, nil)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -250,11 +250,11 @@ func TestReload(t *testing.T) {
 
 func TestOpenRefusesFaultyFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "credentials.json")
-	if _, err := Open(path, slog.Default()); err == nil {
+	if _, err := Open(path, nil, slog.Default()); err == nil {
 		t.Error("Open accepted a missing file")
 	}
 	write(t, path, `{"principals":[{"name":"p"}]}`)
-	if _, err := Open(path, slog.Default()); err == nil || !strings.Contains(err.Error(), path) {
+	if _, err := Open(path, nil, slog.Default()); err == nil || !strings.Contains(err.Error(), path) {
 		t.Errorf("Open of a faulty file returned %v, want an error with its path", err)
 	}
 }
@@ -263,14 +263,14 @@ func TestFileModeIsChecked(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "credentials.json")
 	var log bytes.Buffer
 	write(t, path, `{"principals":[]}`)
-	if _, err := Open(path, slog.New(slog.NewTextHandler(&log, nil))); err != nil || log.Len() > 0 {
+	if _, err := Open(path, nil, slog.New(slog.NewTextHandler(&log, nil))); err != nil || log.Len() > 0 {
 		t.Errorf("mode 0600: error %v, log %q, want neither", err, log.String())
 	}
-	if err := os.Chmod(path, 0o640); err != nil {
+	if err := os.Chmod(path, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(path, slog.New(slog.NewTextHandler(&log, nil))); err != nil || !strings.Contains(log.String(), "chmod 600") {
-		t.Errorf("mode 0640: error %v, log %q, want a warning", err, log.String())
+	if _, err := Open(path, nil, slog.New(slog.NewTextHandler(&log, nil))); err != nil || !strings.Contains(log.String(), "chmod 600") {
+		t.Errorf("mode 0644: error %v, log %q, want a warning", err, log.String())
 	}
 }
 
@@ -278,7 +278,7 @@ func TestExpiredToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "credentials.json")
 		write(t, path, `{"principals":[`+principalWithToken("p", "one", time.Now().Add(time.Hour).Format(time.RFC3339))+`]}`)
-		r, err := Open(path, slog.New(slog.DiscardHandler))
+		r, err := Open(path, nil, slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -308,7 +308,7 @@ func BenchmarkAuthorize(b *testing.B) {
 					Kind: "lock", Name: fmt.Sprintf("team-%05d/%s*", i, strings.Repeat("x", i%8)), Verbs: []string{"read", "acquire"},
 				})
 			}
-			policy, err := parse(encode(b, file))
+			policy, err := parse(encode(b, file), "")
 			if err != nil {
 				b.Fatal(err)
 			}

@@ -29,7 +29,7 @@ func newGuard(t *testing.T) *Guard {
 	if err := os.WriteFile(path, []byte(file), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	r, err := rights.Open(path, slog.New(slog.DiscardHandler))
+	r, err := rights.Open(path, nil, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,0 +1,119 @@
+package rights
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"coordd.dev/internal/server/oidc"
+)
+
+const maxMappings = 5_000
+
+type mappingJSON struct {
+	Issuer string         `json:"issuer"`
+	Claims map[string]any `json:"claims"`
+}
+
+// A mapping assigns an issuer's tokens to a principal if they satisfy all of its conditions.
+type mapping struct {
+	principal  string
+	conditions []condition
+	line       int
+}
+
+// A condition requires a claim to equal the pattern or, if the pattern ends with a star, to start with it.
+type condition struct{ claim, pattern string }
+
+func (c condition) String() string { return fmt.Sprintf("%.100s=%.200q", c.claim, c.pattern) }
+
+func (m *mapping) String() string { return fmt.Sprintf("line %d %v", m.line, m.conditions) }
+
+func (m *mapping) matches(claims map[string]string) bool {
+	return !slices.ContainsFunc(m.conditions, func(c condition) bool {
+		if prefix, ok := strings.CutSuffix(c.pattern, "*"); ok {
+			return !strings.HasPrefix(claims[c.claim], prefix)
+		}
+		return claims[c.claim] != c.pattern
+	})
+}
+
+// mappingOf returns the first mapping that matches a token's claims. All matches must agree on the principal.
+func (p *policy) mappingOf(issuer string, claims map[string]string) (found *mapping, err error) {
+	for _, m := range p.mappings[issuer] {
+		switch {
+		case !m.matches(claims):
+		case found == nil:
+			found = m
+		case found.principal != m.principal:
+			return nil, fmt.Errorf("it matches two principals, %s (line %d) and %s (line %d)", found.principal, found.line, m.principal, m.line)
+		}
+	}
+	if found != nil {
+		return found, nil
+	}
+	// Report the token's values rather than the expected ones, because the caller might be a stranger.
+	var compared []condition
+	for _, m := range p.mappings[issuer] {
+		for _, c := range m.conditions {
+			if c.pattern = claims[c.claim]; c.claim != "sub" && len(compared) < 8 && !slices.Contains(compared, c) {
+				compared = append(compared, c)
+			}
+		}
+	}
+	err = fmt.Errorf("no principal has a matching workload for issuer %s", issuer)
+	if len(compared) > 0 {
+		err = fmt.Errorf("%w and the claims %v", err, compared)
+	}
+	return nil, err
+}
+
+// claimPattern allows a star only after a separator. Otherwise, "team*" would also match a stranger's "team2".
+var claimPattern = regexp.MustCompile(`^[^*]+([:/]\*)?$`)
+
+func (p *parser) mapping(at place, principal string, in mappingJSON) {
+	p.checkKeys(at, "issuer", "claims")
+	if p.numMappings++; p.numMappings > maxMappings {
+		return // file reports this
+	}
+	i := slices.IndexFunc(p.policy.issuers, func(issuer oidc.Issuer) bool { return issuer.Name == in.Issuer })
+	if i < 0 {
+		p.errorf(at.member("issuer"), "%q is not the name of an entry in issuers", in.Issuer)
+		return
+	}
+	m := &mapping{principal: principal, line: at.node.Line}
+	for _, claim := range slices.Sorted(maps.Keys(in.Claims)) {
+		at := at.member("claims").member(claim)
+		switch pattern, ok := in.Claims[claim].(string); {
+		case slices.Contains([]string{"iss", "aud", "exp", "nbf", "iat"}, claim):
+			p.errorf(at, "the entry in issuers already checks this claim; remove it here")
+		case !ok:
+			p.errorf(at, "only top-level string claims can be matched; write a single value in quotes")
+		case !claimPattern.MatchString(pattern):
+			p.errorf(at, "%q must be an exact value, or a prefix that ends with :* or /*", pattern)
+		default:
+			m.conditions = append(m.conditions, condition{claim, pattern})
+		}
+	}
+	if len(m.conditions) == len(in.Claims) {
+		p.checkOwner(at, p.policy.issuers[i].Source, m.conditions)
+		p.policy.mappings[in.Issuer] = append(p.policy.mappings[in.Issuer], m)
+	}
+}
+
+// warnOfOverlaps reports mappings that can never succeed, because a mapping of another principal includes them.
+func (p *parser) warnOfOverlaps() {
+	for _, issuer := range p.policy.issuers {
+		for _, m := range p.policy.mappings[issuer.Name] {
+			claims := map[string]string{}
+			for _, c := range m.conditions {
+				claims[c.claim] = c.pattern
+			}
+			if _, err := p.policy.mappingOf(issuer.Name, claims); err != nil {
+				p.policy.warnings = append(p.policy.warnings, fmt.Sprintf("line %d: every token of this workload is rejected, because %v", m.line, err))
+			}
+		}
+	}
+}
