@@ -5,6 +5,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
+
+	"coordd.dev/internal/server/oidc/oidctest"
 )
 
 func TestCanI(t *testing.T) {
@@ -30,6 +33,41 @@ func TestCanI(t *testing.T) {
 		code := execute(nil, append([]string{"coordd", "can-i", "--credentials-file", file}, strings.Fields(c.args)...), nil, &out, &out)
 		if code != c.code || !strings.Contains(out.String(), c.want) {
 			t.Errorf("%s: exit %d: %s", c.args, code, &out)
+		}
+	}
+}
+
+func TestCanIAndCheckWithWorkloads(t *testing.T) {
+	t.Chdir(t.TempDir())
+	issuer := oidctest.New("https://gitlab.example.com")
+	const file = `{"issuers": [{"name": "gitlab", "url": "https://gitlab.example.com", "jwks_file": "keys", "audience": "coordd"}], "principals": [
+		{"name": "ci", "workloads": [{"issuer": "gitlab", "claims": {"project_id": "7"}}], "rules": [{"kind": "*", "name": "*", "verbs": ["read"]}]}]}`
+	own := issuer.Token("job", time.Hour, oidctest.Claims{"project_id": "7"})
+	for name, content := range map[string]string{
+		"keys": string(issuer.JWKS()), "own": own + "\r\n", "other": issuer.Token("job", time.Hour, oidctest.Claims{"project_id": "8"}),
+		"valid": file, "unsafe": strings.Replace(file, "project_id", "ref", 1), "keyless": strings.Replace(file, "keys", "missing", 1),
+	} {
+		if err := os.WriteFile(name, []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, c := range []struct {
+		args, file string
+		code       int
+		want       string
+	}{
+		{"can-i read map --token-file own", "valid", 0, "yes\nworkload gitlab:job matches line 2 [project_id=\"7\"]; a rule for ci allows"},
+		{"can-i read map --token-file other", "valid", exitFailed, `and the claims [project_id="8"]`},
+		{"can-i read map --token-file own", "keyless", exitUsage, "issuer gitlab: open missing"},
+		{"can-i read map --token-file " + own, "valid", exitUsage, "read --token-file"},
+		{"check --strict", "valid", 0, "no faults"},
+		{"check", "unsafe", exitUsage, "unsafe mapping: any GitLab user"},
+		{"check", "keyless", exitUsage, "issuer gitlab: open missing"},
+	} {
+		var out logBuffer
+		code := execute(nil, strings.Fields("coordd "+c.args+" --credentials-file "+c.file), nil, &out, &out)
+		if code != c.code || !strings.Contains(out.String(), c.want) || strings.Contains(out.String(), own) {
+			t.Errorf("%s with %s: exit %d: %s", c.args, c.file, code, &out)
 		}
 	}
 }

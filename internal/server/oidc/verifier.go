@@ -125,9 +125,9 @@ type stage int
 const (
 	wrongIssuer stage = iota + 1
 	wrongAudience
-	wrongSignature
 	unknownKey
 	wrongTime
+	wrongSignature
 	keyUnavailable
 	accepted
 )
