@@ -279,8 +279,9 @@ tests:
     input_series:
       - {series: 'coord_certificate_expiry_timestamp_seconds{job="coordd", cluster="prod", instance="n1:7602", coord_port="client"}', values: '1209600x90'}
       - {series: 'coord_certificate_expiry_timestamp_seconds{job="coordd", cluster="prod", instance="below:7602", coord_port="client"}', values: '1214000x90'}
+      - {series: 'coord_certificate_lifetime_seconds{job="coordd", cluster="prod", instance="below:7602", coord_port="client"}', values: '31536000x90'}
     alert_rule_test:
-      - {alertname: CoorddCertificateExpires, eval_time: 1h, exp_alerts: []}
+      - {alertname: CoorddCertificateExpires, eval_time: 1m, exp_alerts: []}
       - alertname: CoorddCertificateExpires
         eval_time: 1h10m
         exp_alerts:
@@ -296,15 +297,66 @@ tests:
       - {series: 'coord_certificate_expiry_timestamp_seconds{job="coordd", cluster="prod", instance="n1:7602", coord_port="peer"}', values: '172800x20'}
       - {series: 'coord_certificate_expiry_timestamp_seconds{job="coordd", cluster="prod", instance="below:7602", coord_port="peer"}', values: '173700x20'}
     alert_rule_test:
-      - {alertname: CoorddCertificateExpiresSoon, eval_time: 10m, exp_alerts: []}
+      - {alertname: CoorddCertificateExpiresSoon, eval_time: 1m, exp_alerts: []}
       - alertname: CoorddCertificateExpiresSoon
         eval_time: 15m
         exp_alerts:
           - exp_labels: {cluster: prod, coord_port: peer, instance: "n1:7602", job: coordd, severity: critical}
             exp_annotations:
-              summary: 'A certificate on coordd node n1:7602 has expired or will expire within two days'
+              summary: 'A certificate on coordd node n1:7602 has expired or is about to expire'
               description: 'The peer port certificate on n1:7602, or its CA, expires in 1d 23h 45m 0s. New connections to the port will then fail.'
               runbook: 'docs/monitoring.md#coorddcertificateexpiressoon'
+
+  # "below" is renewed after two thirds of the lifetime, and the new file arrives five minutes later.
+  - name: Certificates that last an hour
+    interval: 1m
+    input_series:
+      - {series: 'coord_certificate_expiry_timestamp_seconds{job="coordd", cluster="prod", instance="n1:7602", coord_port="client"}', values: '3600x70'}
+      - {series: 'coord_certificate_lifetime_seconds{job="coordd", cluster="prod", instance="n1:7602", coord_port="client"}', values: '3600x70'}
+      - {series: 'coord_certificate_expiry_timestamp_seconds{job="coordd", cluster="prod", instance="below:7602", coord_port="client"}', values: '3600x45 6000x25'}
+      - {series: 'coord_certificate_lifetime_seconds{job="coordd", cluster="prod", instance="below:7602", coord_port="client"}', values: '3600x70'}
+    alert_rule_test:
+      - {alertname: CoorddCertificateExpires, eval_time: 45m, exp_alerts: []}
+      - alertname: CoorddCertificateExpires
+        eval_time: 53m
+        exp_alerts:
+          - exp_labels: {cluster: prod, coord_port: client, instance: "n1:7602", job: coordd, severity: warning}
+            exp_annotations:
+              summary: 'A certificate on coordd node n1:7602 expires in 7m 0s'
+              description: 'The client port certificate on n1:7602, or its CA, expires in 7m 0s.'
+              runbook: 'docs/monitoring.md#coorddcertificateexpires'
+      - {alertname: CoorddCertificateExpiresSoon, eval_time: 53m, exp_alerts: []}
+      - {alertname: CoorddCertificateExpires, eval_time: 58m, exp_alerts: []}
+      - alertname: CoorddCertificateExpiresSoon
+        eval_time: 58m
+        exp_alerts:
+          - exp_labels: {cluster: prod, coord_port: client, instance: "n1:7602", job: coordd, severity: critical}
+            exp_annotations:
+              summary: 'A certificate on coordd node n1:7602 has expired or is about to expire'
+              description: 'The client port certificate on n1:7602, or its CA, expires in 2m 0s. New connections to the port will then fail.'
+              runbook: 'docs/monitoring.md#coorddcertificateexpiressoon'
+
+  - name: CoorddIssuerKeysOld
+    interval: 1m
+    input_series:
+      - {series: 'coord_issuer_keys_timestamp_seconds{job="coordd", cluster="prod", instance="n1:7602", issuer="k8s"}', values: '60x30'}
+      - {series: 'coord_issuer_keys_timestamp_seconds{job="coordd", cluster="prod", instance="n2:7602", issuer="k8s"}', values: '0x30'}
+      - {series: 'coord_issuer_keys_timestamp_seconds{job="coordd", cluster="prod", instance="below:7602", issuer="k8s"}', values: '60x10 600x20'}
+    alert_rule_test:
+      - {alertname: CoorddIssuerKeysOld, eval_time: 4m, exp_alerts: []}
+      - alertname: CoorddIssuerKeysOld
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {cluster: prod, issuer: k8s, instance: "n1:7602", job: coordd, severity: warning}
+            exp_annotations:
+              summary: 'coordd node n1:7602 cannot fetch the keys of issuer k8s'
+              description: 'The keys were last fetched 29m 0s ago. Run "coordctl status" to see the error.'
+              runbook: 'docs/monitoring.md#coorddissuerkeysold'
+          - exp_labels: {cluster: prod, issuer: k8s, instance: "n2:7602", job: coordd, severity: warning}
+            exp_annotations:
+              summary: 'coordd node n2:7602 cannot fetch the keys of issuer k8s'
+              description: 'The node has no keys, so it cannot verify tokens from this issuer. Run "coordctl status" to see the error.'
+              runbook: 'docs/monitoring.md#coorddissuerkeysold'
 
   - name: CoorddRefusals
     interval: 1m

@@ -124,9 +124,10 @@ groups:
           description: 'Scheduled backups on {{ $labels.instance }} have been failing for 15 minutes. Run "coordctl status" to see the error.'
           runbook: docs/monitoring.md#coorddbackupfails
 
+      # Nodes up to 0.3.0 report no lifetime, so only the fixed thresholds apply to them.
       - alert: CoorddCertificateExpires
-        expr: coord_certificate_expiry_timestamp_seconds - time() < 14 * 86400 >= 2 * 86400
-        for: 1h
+        expr: (coord_certificate_expiry_timestamp_seconds - time() < 14 * 86400 unless coord_certificate_expiry_timestamp_seconds - time() >= coord_certificate_lifetime_seconds / 6) unless (coord_certificate_expiry_timestamp_seconds - time() < 2 * 86400 unless coord_certificate_expiry_timestamp_seconds - time() >= coord_certificate_lifetime_seconds / 12)
+        for: 1m
         labels: {severity: warning}
         annotations:
           summary: 'A certificate on coordd node {{ $labels.instance }} expires in {{ $value | humanizeDuration }}'
@@ -134,13 +135,22 @@ groups:
           runbook: docs/monitoring.md#coorddcertificateexpires
 
       - alert: CoorddCertificateExpiresSoon
-        expr: coord_certificate_expiry_timestamp_seconds - time() < 2 * 86400
-        for: 10m
+        expr: coord_certificate_expiry_timestamp_seconds - time() < 2 * 86400 unless coord_certificate_expiry_timestamp_seconds - time() >= coord_certificate_lifetime_seconds / 12
+        for: 1m
         labels: {severity: critical}
         annotations:
-          summary: 'A certificate on coordd node {{ $labels.instance }} has expired or will expire within two days'
+          summary: 'A certificate on coordd node {{ $labels.instance }} has expired or is about to expire'
           description: 'The {{ $labels.coord_port }} port certificate on {{ $labels.instance }}, or its CA, expires in {{ $value | humanizeDuration }}. New connections to the port will then fail.'
           runbook: docs/monitoring.md#coorddcertificateexpiressoon
+
+      - alert: CoorddIssuerKeysOld
+        expr: coord_issuer_keys_timestamp_seconds == 0 or time() - coord_issuer_keys_timestamp_seconds > 15 * 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'coordd node {{ $labels.instance }} cannot fetch the keys of issuer {{ $labels.issuer }}'
+          description: '{{ if eq $value 0.0 }}The node has no keys, so it cannot verify tokens from this issuer{{ else }}The keys were last fetched {{ $value | humanizeDuration }} ago{{ end }}. Run "coordctl status" to see the error.'
+          runbook: docs/monitoring.md#coorddissuerkeysold
 
       - alert: CoorddRefusals
         expr: increase(coord_refusals_total[10m]) > 10

@@ -36,6 +36,7 @@ func (n *Node) updateCapacity() {
 		own[i].Node = n.cfg.Name
 	}
 	n.limits.Store(&own)
+	n.memory.Store(n.measureMemory())
 	all := slices.Clone(own)
 	for _, m := range n.members() {
 		if !m.Voter {

@@ -13,10 +13,8 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"coordd.dev/internal/certs"
 	"coordd.dev/internal/node/peer"
 	"coordd.dev/internal/server/rights"
-	"coordd.dev/internal/telemetry"
 )
 
 // Findings are the result of [Config.Check].
@@ -112,23 +110,15 @@ func (f *Findings) checkTLS(c Config, clientAddress, peerAddress string) {
 	}
 	t, err := c.openTLS(clientAddress, peerAddress, slog.New(slog.DiscardHandler))
 	f.addErrors(err)
-	f.checkCertificate("--cert-file", t.certificates[telemetry.ClientPort])
-	f.checkCertificate("--peer-cert-file", t.certificates[telemetry.PeerPort])
-}
-
-func (f *Findings) checkCertificate(flag string, source *certs.Source) {
-	if source == nil {
-		return
-	}
-	if err := source.Check(); err != nil {
-		f.warn("%s: %v", flag, err)
-	}
-	validity := source.Validity()
-	switch end := validity.NotAfter.UTC(); {
-	case validity.Expired():
-		f.addErrors(fmt.Errorf("%s: the certificate or its CA expired at %s; renew it", flag, end.Format(time.RFC3339)))
-	case time.Until(end) < 14*24*time.Hour:
-		f.warn("%s: the certificate or its CA expires at %s; renew it", flag, end.Format(time.RFC3339))
+	for port, source := range t.sources() {
+		if err := source.Check(); err != nil {
+			f.warn("%s: %v", certificateFlag(port), err)
+		}
+		v := source.Validity()
+		f.addErrors(checkExpired(port, v))
+		if v.RenewalOverdue() && !v.Expired() {
+			f.warn("%s: the certificate or its CA expires at %s; renew it", certificateFlag(port), v.NotAfter.UTC().Format(time.RFC3339))
+		}
 	}
 }
 

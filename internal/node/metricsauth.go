@@ -7,6 +7,7 @@ import (
 
 	"coordd.dev/internal/certs"
 	"coordd.dev/internal/server/audit"
+	"coordd.dev/internal/server/oidc"
 	"coordd.dev/internal/server/rights"
 )
 
@@ -16,10 +17,14 @@ func (a *access) requireClusterRead(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		const hint = "; --metrics-auth requires a token or certificate with the read permission on cluster\n"
 		id, err := a.authenticate(r)
-		entry := audit.Entry{Principal: id.Principal, Address: hostOf(r.RemoteAddr), Method: r.Pattern}
+		entry := audit.Entry{Principal: id.Principal, Workload: id.Workload, Address: hostOf(r.RemoteAddr), Method: r.Pattern}
 		if err != nil {
 			entry.Decision, entry.Reason = audit.Unauthenticated, err.Error()
 			a.audit.Record(entry)
+			if errors.Is(err, oidc.ErrUnavailable) {
+				reply(w, http.StatusServiceUnavailable, entry.Reason+"; retry later\n")
+				return
+			}
 			w.Header().Set("WWW-Authenticate", `Bearer realm="coordd"`)
 			reply(w, http.StatusUnauthorized, entry.Reason+hint)
 			return

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/backup"
 	"coordd.dev/internal/buildinfo"
 	"coordd.dev/internal/failpoint"
@@ -23,6 +24,7 @@ import (
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/capacity"
 	"coordd.dev/internal/server/replica"
+	"coordd.dev/internal/server/rights"
 	"coordd.dev/internal/server/stream"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/hraft"
@@ -69,6 +71,7 @@ type Node struct {
 	// runParts sets these in this order.
 	identity      *peer.Identity
 	backups       *backup.Schedule // nil without --backup-dir
+	rights        *rights.Rights   // nil without --credentials-file
 	replica       *replica.Replica
 	capacity      *capacity.Guard
 	mux           *peer.Mux
@@ -76,7 +79,8 @@ type Node struct {
 	etcdClusterID string                  // id of the etcd cluster that has the log; empty with --engine raft
 	storageLimits func() []capacity.Limit // the engine's report of its space
 	engine        atomic.Pointer[raftstore.Engine]
-	limits        atomic.Pointer[[]capacity.Limit] // of this node, as last measured
+	limits        atomic.Pointer[[]capacity.Limit]    // of this node, as last measured
+	memory        atomic.Pointer[coordv1.MemoryUsage] // as last measured
 	server        atomic.Pointer[server.Server]
 
 	alwaysSingle bool            // the cluster never had another member
@@ -117,6 +121,7 @@ func New(cfg Config, ports *Ports, logger *slog.Logger) (*Node, error) {
 	if n.tls, err = cfg.openTLS(n.clientAddress, n.peerAddress, logger); err != nil {
 		return nil, fmt.Errorf("configure node: %w", err)
 	}
+	n.health.certificate = n.tls.clientCertificate()
 	return n, nil
 }
 
@@ -186,6 +191,7 @@ func (n *Node) runParts(ctx context.Context) (err error) {
 	}
 	defer closing("identity", n.identity.Close)
 	n.logStart()
+	defer n.watchCertificates(ctx)()
 	n.backups = n.newSchedule()
 
 	telemetry, err := openTelemetry(ctx, n.identity.NodeID(), n.cfg.Version, n.logger)
@@ -193,12 +199,13 @@ func (n *Node) runParts(ctx context.Context) (err error) {
 		return err
 	}
 	defer telemetry.close()
-	defer closing("gauges", telemetry.observe(n.metricState).Close)
 	access, err := n.openAccess()
 	if err != nil {
 		return err
 	}
 	defer closing("audit log", access.close)
+	n.rights = access.rights
+	defer closing("gauges", telemetry.observe(n.metricState).Close)
 	api, err := gateway.New(func() gateway.Server { return n.server.Load() }, n.apiHosts())
 	if err != nil {
 		return err
@@ -260,7 +267,7 @@ func (n *Node) logStart() {
 func (n *Node) serverConfig(log *raftstore.Log, access *access, telemetry *exporter) server.Config {
 	return server.Config{
 		NodeID: n.identity.NodeID(), NodeName: n.cfg.Name, ClusterID: n.identity.ClusterID(), ProcessID: n.processID, Version: n.cfg.Version,
-		EngineClusterID: n.etcdClusterID, ManualUpgrade: n.cfg.ManualUpgrade, Backups: n.backups, CheckRoom: n.checkRoom,
+		EngineClusterID: n.etcdClusterID, ManualUpgrade: n.cfg.ManualUpgrade, Details: n.details, CheckRoom: n.checkRoom,
 		Replica: n.replica, Log: log, Capacity: n.capacity, BacklogBytes: n.cfg.Memory.share(16, stream.MaxBacklogBytes),
 		Rights: access.rights, Audit: access.audit, TLS: n.tls.client,
 		AwaitRestore: n.cfg.AwaitRestore, Closed: n.blocked.get, MaxTTL: n.cfg.MaxTTL, Keys: n.cfg.Redis,

@@ -4,12 +4,18 @@ import (
 	"context"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
+	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/node/peer"
 	"coordd.dev/internal/server/audit"
 	"coordd.dev/internal/server/membership"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/raftstore"
 )
+
+// maxDetailsBytes keeps the errors of many issuers from making a NodeInfo too large for its receivers.
+const maxDetailsBytes = 16 << 10
 
 // openPeerPort begins to serve the peer port. The audit log records the nodes that it refuses.
 func (n *Node) openPeerPort(log *audit.Log) {
@@ -36,6 +42,9 @@ func (n *Node) selfInfo() peer.NodeInfo {
 		Name: n.cfg.Name, ProcessID: n.processID, ClientAddress: n.clientAddress,
 		Applied: progress.Applied, MachineVersion: progress.Version, ManualUpgrade: n.cfg.ManualUpgrade,
 		Clock: time.Now().UnixMilli(), Limits: n.reportedLimits(),
+	}
+	if details, err := proto.Marshal(n.details()); err == nil && len(details) <= maxDetailsBytes {
+		info.Details = details
 	}
 	for _, note := range progress.StateHashes {
 		info.StateHashes = append(info.StateHashes, peer.StateHash(note))
@@ -83,6 +92,9 @@ func (n *Node) askPeer(ctx context.Context, address string) (membership.Peer, er
 		Member:   info.Phase == peer.PhaseMember,
 		NotReady: info.NotReady, ManualUpgrade: info.ManualUpgrade,
 		Progress: replica.Progress{Applied: info.Applied, Version: info.MachineVersion},
+	}
+	if details := new(coordv1.MemberDetails); info.Details != nil && proto.Unmarshal(info.Details, details) == nil {
+		p.Details = details
 	}
 	for _, hash := range info.StateHashes {
 		p.StateHashes = append(p.StateHashes, replica.StateHash(hash))

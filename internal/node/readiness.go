@@ -11,14 +11,20 @@ import (
 	"time"
 	"unicode"
 
+	"coordd.dev/internal/certs"
 	"coordd.dev/internal/node/peer"
 	"coordd.dev/internal/shell"
+	"coordd.dev/internal/telemetry"
 	"coordd.dev/raftstore"
 )
 
 // A health knows whether the node can be used, and if not, why. The parts of the node report to it.
 // The admin port and the log read it.
 type health struct {
+	// certificate is the client port's, or nil. An expired peer certificate does not affect readiness,
+	// because the node keeps working over its existing peer connections.
+	certificate *certs.Source
+
 	mu       sync.Mutex
 	cluster  error        // why the node has no cluster yet
 	engine   error        // why the engine does not run
@@ -74,7 +80,7 @@ type check struct {
 	err  error
 }
 
-// checks returns all conditions. Each one depends on those before it.
+// checks returns all conditions. Except for the certificate, each one depends on those before it.
 func (h *health) checks() []check {
 	h.mu.Lock()
 	server, checks := h.server, []check{{"cluster", h.cluster}, {"engine", h.engine}}
@@ -85,7 +91,11 @@ func (h *health) checks() []check {
 	if server == nil {
 		return append(checks, check{"server", errors.New("not started")})
 	}
-	return append(checks, check{"server", server()})
+	checks = append(checks, check{"server", server()})
+	if h.certificate != nil {
+		checks = append(checks, check{"certificate", checkExpired(telemetry.ClientPort, h.certificate.Validity())})
+	}
+	return checks
 }
 
 // ready returns the first reason why the node cannot be used, or nil if it can.

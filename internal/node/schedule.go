@@ -31,7 +31,10 @@ func (n *Node) newSchedule() *backup.Schedule {
 	}
 	return backup.NewSchedule(backup.ScheduleConfig{
 		Dir: n.cfg.BackupDir, Interval: n.cfg.BackupInterval, Keep: n.cfg.BackupKeep, NodeID: n.identity.NodeID(), Logger: n.logger,
-		Ready: func() bool { return n.health.ready() == nil && !n.replica.Loading() },
+		// Unlike /readyz, backups do not depend on the certificate.
+		Ready: func() bool {
+			return n.health.serving() == nil && n.server.Load().Ready() == nil && !n.replica.Loading()
+		},
 		Write: func(ctx context.Context, w io.Writer) error {
 			if sameFileSystem(n.cfg.BackupDir, n.cfg.DataDir) {
 				w = &reservingWriter{to: w, dataDir: n.cfg.DataDir, reserve: logRoom}

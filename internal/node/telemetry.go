@@ -156,10 +156,13 @@ func logTelemetryErrors(logger *slog.Logger) {
 // metricState returns the values of the node's own metrics. It is called at each collection, from the
 // start of the process until telemetry closes, and must not wait for other nodes.
 func (n *Node) metricState() telemetry.NodeState {
-	s := telemetry.NodeState{Ready: n.health.ready() == nil, Expiry: make(map[telemetry.Port]time.Time)}
+	s := telemetry.NodeState{Ready: n.health.ready() == nil, IssuerKeys: make(map[string]time.Time)}
+	for _, issuer := range n.issuers() {
+		s.IssuerKeys[issuer.Name] = issuer.Fetched
+	}
 	for port, source := range n.tls.certificates {
-		source.Reload()
-		s.Expiry[port] = source.Validity().NotAfter
+		v := source.Validity()
+		s.Certificates = append(s.Certificates, telemetry.Certificate{Port: port, Expiry: v.NotAfter, Lifetime: v.Lifetime()})
 	}
 	if n.log != nil {
 		s.DroppedLogLines = n.log.Dropped()

@@ -51,8 +51,17 @@ func (c *Config) openTLS(clientAddress, peerAddress string, logger *slog.Logger)
 			t.peer = &peer.TLS{Server: source.ServerConfig(tls.RequireAndVerifyClientCert), Client: source.ClientConfig}
 		}
 	}
+	if c.Etcd.CertFile != "" {
+		// This source only tracks the expiry. The etcd client reads the files itself, and reports its own errors.
+		if source, err := certs.Open(certs.Files{Cert: c.Etcd.CertFile, Key: c.Etcd.KeyFile, CA: c.Etcd.TrustedCAFile}, slog.New(slog.DiscardHandler)); err == nil {
+			t.certificates[telemetry.EtcdPort] = source
+		}
+	}
 	return t, errors.Join(errs...)
 }
+
+// clientCertificate returns the certificate that clients see, or nil without TLS.
+func (t *portTLS) clientCertificate() *certs.Source { return t.certificates[telemetry.ClientPort] }
 
 // clientTLS returns the configurations of the client, admin and Redis ports. The admin port never
 // requires a certificate in the handshake, because health checks have none: see requireCertificate.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -57,12 +56,8 @@ func (c *cluster) Status(ctx context.Context, _ *coordv1.StatusRequest) (*coordv
 		LatestMachineVersion: machine.Version,
 		ManualUpgrade:        c.cfg.ManualUpgrade,
 	}
-	if b := c.cfg.Backups.Status(); b.Interval > 0 {
-		out.ScheduledBackups = &coordv1.ScheduledBackups{Interval: durationpb.New(b.Interval), Error: strings.ToValidUTF8(b.Failure, "?")}
-		if !b.Last.IsZero() {
-			out.ScheduledBackups.Age = durationpb.New(time.Since(b.Last))
-		}
-	}
+	details := c.cfg.Details()
+	out.ScheduledBackups, out.Certificates, out.Issuers = details.GetScheduledBackups(), details.GetCertificates(), details.GetIssuers()
 	stats := engine.Stats()
 	out.Log = &coordv1.Log{
 		FirstIndex: stats.First, LastIndex: max(stats.Last, out.AppliedIndex), SnapshotIndex: stats.Snapshot,

@@ -18,7 +18,6 @@ import (
 	"google.golang.org/grpc/stats"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/backup"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/audit"
 	"coordd.dev/internal/server/capacity"
@@ -57,8 +56,8 @@ type Config struct {
 	// BacklogBytes limits the results that are queued for slow clients; default stream.MaxBacklogBytes.
 	BacklogBytes int64
 
-	// Backups is the schedule that Status describes. It may be nil.
-	Backups *backup.Schedule
+	// Details returns what Status and SurveyMembers report about the process. It may be nil.
+	Details func() *coordv1.MemberDetails
 
 	// ManualUpgrade keeps the cluster at its version of the machine until FinishUpgrade, unless it is new.
 	ManualUpgrade bool
@@ -135,6 +134,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Capacity == nil {
 		c.Capacity = capacity.NewGuard(c.Replica)
+	}
+	if c.Details == nil {
+		c.Details = func() *coordv1.MemberDetails { return nil }
 	}
 	if c.Contact == nil {
 		c.Contact = func(string) membership.Contact { return membership.Contact{} }

@@ -114,7 +114,7 @@ func (o *overview) survey(ctx context.Context) []*coordv1.MemberHealth {
 // askMember returns the health of a member, without its description and its lag.
 func (o *overview) askMember(ctx context.Context, m raftstore.Member) *coordv1.MemberHealth {
 	if m.ID == o.cfg.NodeID {
-		h := &coordv1.MemberHealth{Answers: true, AppliedIndex: o.cfg.Replica.Index()}
+		h := &coordv1.MemberHealth{Answers: true, AppliedIndex: o.cfg.Replica.Index(), Details: o.cfg.Details()}
 		if err := o.Ready(); err != nil {
 			h.Problem = err.Error()
 		}
@@ -133,7 +133,7 @@ func (o *overview) askMember(ctx context.Context, m raftstore.Member) *coordv1.M
 	case p.NodeID != m.ID || p.ClusterID != o.cfg.ClusterID:
 		problem = fmt.Sprintf("a different node, %s, responds at its address; see coordctl member ls", p.NodeID)
 	default:
-		return &coordv1.MemberHealth{Answers: true, AppliedIndex: p.Applied, Problem: shortProblem(p.NotReady)}
+		return &coordv1.MemberHealth{Answers: true, AppliedIndex: p.Applied, Problem: shortProblem(p.NotReady), Details: p.Details}
 	}
 	return &coordv1.MemberHealth{Problem: shortProblem(problem)}
 }

@@ -54,7 +54,7 @@ func recordAll(t *testing.T) metricdata.ResourceMetrics {
 	s.RecordApply(0)
 	NewRedis(mp).RecordCommand(RedisCommandNamed("set"), RedisOK, 0)
 	NewNode(mp, func() NodeState {
-		return NodeState{EtcdMember: "e1", Expiry: map[Port]time.Time{ClientPort: time.Now()}}
+		return NodeState{EtcdMember: "e1", Certificates: []Certificate{{Port: ClientPort}}, IssuerKeys: map[string]time.Time{"k8s": {}}}
 	})
 	var all metricdata.ResourceMetrics
 	if err := reader.Collect(t.Context(), &all); err != nil {

@@ -34,7 +34,15 @@ type NodeState struct {
 
 	DroppedLogLines int64 // since the start of the process
 
-	Expiry map[Port]time.Time // when the certificate of each port expires; only of ports with TLS
+	Certificates []Certificate
+	IssuerKeys   map[string]time.Time // when each issuer's keys were fetched; zero if there are none
+}
+
+// A Certificate describes the certificate that expires first in a port's chain.
+type Certificate struct {
+	Port     Port
+	Expiry   time.Time
+	Lifetime time.Duration
 }
 
 // A Port is one of a node's ports.
@@ -45,13 +53,15 @@ const (
 	ClientPort Port = iota + 1
 	PeerPort
 	AdminPort
-	ports // one above the last port
+	EtcdPort // of an external etcd, to which the node presents a client certificate
+	ports    // one above the last port
 )
 
-func (p Port) String() string { return nameOf(uint8(p), "client", "peer", "admin") }
+func (p Port) String() string { return nameOf(uint8(p), "client", "peer", "admin", "etcd") }
 
 const (
 	keyPort   = attribute.Key("coord.port")
+	keyIssuer = attribute.Key("issuer")
 	keyMember = attribute.Key("member")
 )
 
@@ -103,6 +113,10 @@ func NewNode(mp metric.MeterProvider, read func() NodeState) *Node {
 		metric.WithDescription("Number of log lines dropped because the log destination was blocked or unavailable.")))
 	expiry := instrument(m.Int64ObservableGauge("coord.certificate.expiry.timestamp", metric.WithUnit("s"),
 		metric.WithDescription("Unix time at which a port's certificate or its CA expires, whichever comes first.")))
+	lifetime := instrument(m.Int64ObservableGauge("coord.certificate.lifetime", metric.WithUnit("s"),
+		metric.WithDescription("Total validity period of a port's certificate or its CA, whichever expires first.")))
+	keys := instrument(m.Int64ObservableGauge("coord.issuer.keys.timestamp", metric.WithUnit("s"),
+		metric.WithDescription("Unix time at which this node last fetched a token issuer's keys, or 0 if it has none.")))
 	member := instrument(m.Int64ObservableGauge("coord.etcd.member", metric.WithUnit("{member}"),
 		metric.WithDescription("1 for the etcd member that this node uses.")))
 	return &Node{gauges: instrument(m.RegisterCallback(func(_ context.Context, o metric.Observer) error {
@@ -114,11 +128,16 @@ func NewNode(mp metric.MeterProvider, read func() NodeState) *Node {
 		if s.EtcdMember != "" {
 			o.ObserveInt64(member, 1, metric.WithAttributes(keyMember.String(s.EtcdMember)))
 		}
-		for port, at := range s.Expiry {
-			o.ObserveInt64(expiry, unixTime(at), metric.WithAttributes(keyPort.String(port.String())))
+		for _, c := range s.Certificates {
+			port := metric.WithAttributes(keyPort.String(c.Port.String()))
+			o.ObserveInt64(expiry, unixTime(c.Expiry), port)
+			o.ObserveInt64(lifetime, int64(c.Lifetime/time.Second), port)
+		}
+		for issuer, fetched := range s.IssuerKeys {
+			o.ObserveInt64(keys, unixTime(fetched), metric.WithAttributes(keyIssuer.String(issuer)))
 		}
 		return nil
-	}, append(all, dropped, expiry, member)...))}
+	}, append(all, dropped, expiry, lifetime, keys, member)...))}
 }
 
 // Close unregisters the gauges. Afterwards the function passed to NewNode is not called any more.

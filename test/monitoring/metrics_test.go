@@ -145,8 +145,8 @@ func TestMetrics(t *testing.T) {
 			t.Errorf("no metric was found in %s", query)
 		}
 		for _, name := range names {
-			// Prometheus itself makes the metric up, and only the etcd engine has a member.
-			if name != "up" && name != "coord_etcd_member" && !regexp.MustCompile(`(?m)^`+name+`[ {]`).Match(body) {
+			// Prometheus itself makes the metric up, only the etcd engine has a member, and this node has no issuer.
+			if !slices.Contains([]string{"up", "coord_etcd_member", "coord_issuer_keys_timestamp_seconds"}, name) && !regexp.MustCompile(`(?m)^`+name+`[ {]`).Match(body) {
 				t.Errorf("a node has no metric %s, which this query needs: %s", name, query)
 			}
 		}

@@ -41,6 +41,9 @@ much of etcd's quota is in use, including history. New data is rejected at 75%.
 If a client or the cluster reaches 80% of a limit, the status is DEGRADED and a warning
 suggests a command to run. See "coordctl usage" for details.
 
+The status is also DEGRADED if a node's certificate is about to expire, or if the node has
+no recent keys for a token issuer. If there are issuers, a third table shows their keys' age.
+
 With -w, refresh the status until interrupted. Add -o json to get one line per update.
 
 Exit codes:

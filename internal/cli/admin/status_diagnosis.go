@@ -27,7 +27,8 @@ func diagnose(nodes []nodeJSON) (result statusJSON) {
 	leader, degraded := "", false
 	for i := range nodes {
 		v := &nodes[i]
-		degraded = degraded || v.isDown() || v.BackupError != ""
+		credentials := humanize.CredentialProblems(v.label(), v.response.GetCertificates(), v.response.GetIssuers())
+		degraded = degraded || v.isDown() || v.BackupError != "" || v.hasExpiredCertificate() || len(credentials) > 0
 		if v.Ready {
 			ready++
 		}
@@ -49,6 +50,7 @@ func diagnose(nodes []nodeJSON) (result statusJSON) {
 		if problem := v.problem(); problem != "" {
 			result.Problems = append(result.Problems, problem)
 		}
+		result.Problems = append(result.Problems, credentials...)
 	}
 	if versions := versionsOf(nodes); len(versions) > 1 {
 		result.Problems = append(result.Problems, "the nodes are running different versions ("+strings.Join(versions, " and ")+"); finish the upgrade")
@@ -109,6 +111,8 @@ func (v *nodeJSON) label() string { return humanize.Quote(cmp.Or(v.Node, v.NodeI
 // problem returns what is wrong with a node and what to do, or "".
 func (v *nodeJSON) problem() string {
 	switch {
+	case v.hasExpiredCertificate():
+		return v.label() + " has a certificate that has expired or is not valid yet: renew its --cert-file, or check this machine's clock"
 	case v.response == nil && v.member == nil:
 		return v.Endpoint + " does not point to a cluster member: check the endpoints, or start coordd there"
 	case v.response == nil && v.heardByLeader:
@@ -157,7 +161,7 @@ func (s *statusJSON) text() string {
 	return b.String()
 }
 
-// statusTables writes a table with the nodes, and one with their logs.
+// statusTables writes the tables of the nodes, their logs and their issuers.
 func statusTables(t *app.Table, nodes []nodeJSON) {
 	nodes = mergeEndpoints(nodes)
 	slices.SortStableFunc(nodes, func(a, b nodeJSON) int { return cmp.Compare(a.label(), b.label()) })
@@ -170,11 +174,12 @@ func statusTables(t *app.Table, nodes []nodeJSON) {
 		t.Row(v.label(), v.Role, fmt.Sprint(v.Sessions), fmt.Sprint(v.Holds), fmt.Sprint(v.Waiters), humanize.Quote(v.Version), v.Endpoint, v.readyText())
 	}
 	logTable(t, nodes)
+	issuerTable(t, nodes)
 }
 
 func (v *nodeJSON) readyText() string {
 	switch {
-	case v.response == nil && v.HeardAgo != "" && !v.isRefused():
+	case v.response == nil && v.HeardAgo != "" && !v.isRefused() && !v.hasExpiredCertificate():
 		return "unknown: " + v.Error
 	case v.response == nil:
 		return "no: " + v.Error

@@ -50,6 +50,9 @@ type nodeJSON struct {
 	BackupAge   string `json:"backup_age,omitempty"`   // of the node's last good scheduled backup
 	BackupError string `json:"backup_error,omitempty"` // why its last attempt failed
 
+	Certificates []certificateJSON `json:"certificates,omitempty"`
+	Issuers      []issuerJSON      `json:"issuers,omitempty"`
+
 	Log     *logJSON     `json:"log,omitempty"`
 	Members []memberJSON `json:"members,omitempty"`
 
@@ -116,6 +119,7 @@ func (v *nodeJSON) fill(s *coordv1.StatusResponse) {
 	if wait := s.GetSessionsOpenIn(); wait != nil {
 		v.SessionsOpenIn = wait.AsDuration().Round(time.Millisecond).String()
 	}
+	v.fillCredentials()
 	v.BackupError = s.GetScheduledBackups().GetError()
 	if age := s.GetScheduledBackups().GetAge(); age != nil {
 		v.BackupAge = age.AsDuration().Round(time.Second).String()

@@ -3,6 +3,7 @@ package admin
 import (
 	"bytes"
 	"context"
+	"crypto/x509"
 	"encoding/json"
 	"io"
 	"maps"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
@@ -236,5 +238,30 @@ func TestStatusOfFailingBackups(t *testing.T) {
 	v.fill(&coordv1.StatusResponse{NodeName: "n1", Ready: true, ScheduledBackups: &coordv1.ScheduledBackups{Error: "disk full"}})
 	if got := diagnose([]nodeJSON{v}); got.State != stateDegraded || !strings.Contains(got.text(), "scheduled backups on n1 are failing: disk full") {
 		t.Errorf("status says %s", got.text())
+	}
+}
+
+func TestStatusOfCredentials(t *testing.T) {
+	for _, tt := range []struct{ response, state, want string }{
+		{`certificates {port: "peer" expires_in {seconds: 900}}`, stateOK, ""},
+		{`certificates {port: "peer" expires_in {seconds: 300} renewal_overdue: true}`, stateDegraded, "n1: the peer port certificate or its CA expires in 5m"},
+		{`certificates {port: "peer" expires_in {seconds: -60} renewal_overdue: true}`, stateDegraded, "expired 1m ago"},
+		{`issuers {name: "k8s" keys_age {seconds: 400} error: "timeout"}`, stateOK, ""},
+		{`issuers {name: "k8s" keys_age {seconds: 3600} error: "timeout"}`, stateDegraded, "issuer k8s have not been refreshed for 1h (timeout)"},
+		{`issuers {name: "k8s"}`, stateDegraded, "no keys for issuer k8s"},
+	} {
+		var v nodeJSON
+		response := new(coordv1.StatusResponse)
+		if err := prototext.Unmarshal([]byte(`node_name: "n1" ready: true `+tt.response), response); err != nil {
+			t.Fatal(err)
+		}
+		v.fill(response)
+		if got := diagnose([]nodeJSON{v}); got.State != tt.state || !strings.Contains(got.text(), tt.want) {
+			t.Errorf("%s: status says %s", tt.response, got.text())
+		}
+	}
+	expired := nodeJSON{Node: "n2", member: new(coordv1.Member), heardByLeader: true, err: x509.CertificateInvalidError{Reason: x509.Expired}}
+	if got := diagnose([]nodeJSON{{Ready: true}, expired}); got.State != stateDegraded || !strings.Contains(got.text(), "n2 has a certificate that has expired") {
+		t.Errorf("after a failed handshake, status says %s", got.text())
 	}
 }

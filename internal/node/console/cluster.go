@@ -18,6 +18,7 @@ type clusterSummary struct {
 	Term                     uint64
 	Leader                   string // its name; empty if none is known
 	NotReady                 string // why this node is not ready
+	CredentialProblems       bool   // this node has an overdue certificate or stale issuer keys
 	Sessions, Holds, Waiters int64
 }
 
@@ -25,6 +26,7 @@ func summarize(s *coordv1.StatusResponse) *clusterSummary {
 	summary := &clusterSummary{
 		ID: s.GetClusterId(), Engine: s.GetEngine(), Version: s.GetVersion(), Term: s.GetTerm(), Leader: s.GetLeaderId(), NotReady: s.GetNotReadyReason(),
 		Sessions: s.GetCounts().GetSessions(), Holds: s.GetCounts().GetHolds(), Waiters: s.GetCounts().GetWaiters(),
+		CredentialProblems: len(humanize.CredentialProblems("", s.GetCertificates(), s.GetIssuers())) > 0,
 	}
 	for _, m := range s.GetMembers() {
 		if m.GetLeader() {
@@ -38,6 +40,7 @@ func memberName(m *coordv1.Member) string { return shorten(cmp.Or(m.GetName(), m
 
 // A memberList shows the members.
 type memberList struct {
+	Warnings          []string
 	Rows              []memberRow
 	Voters, Answering int // the second counts voters only
 }
@@ -52,6 +55,8 @@ type memberRow struct {
 	Problem        string
 	Applied, Lag   int64
 	Client, Peer   string // addresses
+
+	Certificate, Backup, Memory detail
 }
 
 func (c *Console) loadMembers(ctx context.Context, v *view) error {
@@ -69,6 +74,10 @@ func (c *Console) loadMembers(ctx context.Context, v *view) error {
 			Answers: h.GetAnswers(), Problem: humanize.Sanitize(h.GetProblem()), Applied: int64(h.GetAppliedIndex()), Lag: int64(h.GetLag()),
 			Client: m.GetClientAddress(), Peer: m.GetPeerAddress(),
 		}
+		if row.Answers {
+			row.setDetails(h.GetDetails())
+		}
+		list.Warnings = append(list.Warnings, memberWarnings(row.Name, h.GetDetails())...)
 		if m.GetVoter() {
 			list.Voters++
 			if h.GetAnswers() {

@@ -52,6 +52,9 @@ type NodeInfo struct {
 	StateHashes []StateHash `json:"notes,omitempty"`
 	// Limits describe how much state the node can hold. Releases up to 0.3.0 omit them.
 	Limits []capacity.Limit `json:"limits,omitempty"`
+	// Details is an encoded coord.v1.MemberDetails, for display. It is nil in releases up to 0.3.0, and
+	// empty but not nil if there is nothing to report.
+	Details []byte `json:"details,omitzero"`
 	// Join is the node's --join, sorted. Only nodes with the same list form a cluster.
 	Join []string `json:"join,omitempty"`
 	// Members is the configuration as the node's engine knows it.

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/raftstore"
 )
@@ -23,6 +24,8 @@ type Peer struct {
 	NotReady string
 	// ManualUpgrade keeps the cluster at its version of the machine, whichever node leads.
 	ManualUpgrade bool
+	// Details is for display. It is nil if the node is too old to report it.
+	Details *coordv1.MemberDetails
 	replica.Progress
 }
 

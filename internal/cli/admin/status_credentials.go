@@ -1,0 +1,59 @@
+package admin
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"coordd.dev/internal/certs"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+)
+
+type certificateJSON struct {
+	Port           string `json:"port"`
+	ExpiresIn      string `json:"expires_in"` // negative after expiry
+	RenewalOverdue bool   `json:"renewal_overdue"`
+}
+
+type issuerJSON struct {
+	Name    string `json:"name"`
+	KeysAge string `json:"keys_age,omitempty"` // omitted if the node has no keys
+	Error   string `json:"error,omitempty"`
+}
+
+func (v *nodeJSON) fillCredentials() {
+	for _, c := range v.response.GetCertificates() {
+		v.Certificates = append(v.Certificates, certificateJSON{c.GetPort(), c.GetExpiresIn().AsDuration().Round(time.Second).String(), c.GetRenewalOverdue()})
+	}
+	for _, i := range v.response.GetIssuers() {
+		issuer := issuerJSON{Name: i.GetName(), Error: i.GetError()}
+		if age := i.GetKeysAge(); age != nil {
+			issuer.KeysAge = age.AsDuration().Round(time.Second).String()
+		}
+		v.Issuers = append(v.Issuers, issuer)
+	}
+}
+
+// hasExpiredCertificate reports whether the TLS handshake failed because of the node's validity period.
+func (v *nodeJSON) hasExpiredCertificate() bool {
+	return v.err != nil && certs.ParseFault(v.err.Error()) == certs.FaultExpired
+}
+
+// issuerTable writes the age of each node's keys, if there are issuers.
+func issuerTable(t *app.Table, nodes []nodeJSON) {
+	if !slices.ContainsFunc(nodes, func(v nodeJSON) bool { return len(v.Issuers) > 0 }) {
+		return
+	}
+	t.Row()
+	t.Row("NAME", "ISSUER", "KEYS", "LAST ERROR")
+	for _, v := range nodes {
+		for _, i := range v.Issuers {
+			keys := "none"
+			if i.KeysAge != "" {
+				keys = "fetched " + i.KeysAge + " ago"
+			}
+			t.Row(v.label(), humanize.Quote(i.Name), keys, cmp.Or(humanize.Sanitize(i.Error), "-"))
+		}
+	}
+}

@@ -1,0 +1,101 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core/quota"
+	"coordd.dev/internal/humanize"
+)
+
+// A detail is a cell of the Members page. The text conveys a problem even without the class's colour.
+type detail struct {
+	Text, Note string
+	Class      string // "bad", "late", "remark" or empty
+}
+
+// setDetails fills in what a responding member reports about itself. d is nil for an older release.
+func (r *memberRow) setDetails(d *coordv1.MemberDetails) {
+	if d == nil {
+		unknown := detail{Text: "not reported", Class: "remark"}
+		r.Certificate, r.Backup, r.Memory = unknown, unknown, unknown
+		return
+	}
+	r.Certificate, r.Backup, r.Memory = certificateDetail(d.GetCertificates()), backupDetail(d.GetScheduledBackups()), memoryDetail(d.GetMemory())
+	for _, c := range d.GetCertificates() {
+		if c.GetPort() == "client" && c.GetExpiresIn().AsDuration() < 0 { // as in /readyz
+			r.Problem = cmp.Or(r.Problem, "clients cannot connect")
+		}
+	}
+}
+
+// certificateDetail describes the certificate that expires first, preferring those that are overdue.
+func certificateDetail(all []*coordv1.CertificateStatus) (d detail) {
+	if len(all) == 0 {
+		return detail{Text: "no TLS", Class: "remark"}
+	}
+	if overdue := slices.DeleteFunc(slices.Clone(all), func(c *coordv1.CertificateStatus) bool { return !c.GetRenewalOverdue() }); len(overdue) > 0 {
+		all, d.Class = overdue, "late"
+	}
+	first := slices.MinFunc(all, func(a, b *coordv1.CertificateStatus) int {
+		return cmp.Compare(a.GetExpiresIn().AsDuration(), b.GetExpiresIn().AsDuration())
+	})
+	if first.GetExpiresIn().AsDuration() < 0 {
+		d.Class = "bad"
+	}
+	d.Text = humanize.Expiry(first)
+	var ports []string
+	for _, c := range all {
+		if humanize.Expiry(c) == d.Text {
+			ports = append(ports, humanize.Sanitize(c.GetPort()))
+		}
+	}
+	d.Note = strings.Join(ports, ", ")
+	return d
+}
+
+func backupDetail(b *coordv1.ScheduledBackups) detail {
+	if b == nil {
+		return detail{Text: "not scheduled", Class: "remark"}
+	}
+	age, interval := b.GetAge().AsDuration(), b.GetInterval().AsDuration()
+	d := detail{Text: "none yet", Note: "every " + humanize.Duration(interval)}
+	if b.GetAge() != nil {
+		d.Text = humanize.Duration(age.Round(time.Second)) + " ago"
+	}
+	switch {
+	case b.GetError() != "":
+		d.Class, d.Note = "bad", "failing"
+	case age > 2*interval: // as in the CoorddBackupOld alert
+		d.Class, d.Note = "late", "overdue"
+	}
+	return d
+}
+
+// memoryDetail warns about the data, not the process, because garbage may legitimately fill the budget.
+func memoryDetail(m *coordv1.MemoryUsage) detail {
+	if m.GetDataLimitBytes() <= 0 {
+		return detail{Text: "unknown", Class: "remark"}
+	}
+	d := detail{
+		Text: humanize.Count(m.GetUsedBytes()>>20) + " of " + humanize.Count(m.GetBudgetBytes()>>20) + " MiB",
+		Note: fmt.Sprintf("data at %d%% of limit", 100*m.GetDataBytes()/m.GetDataLimitBytes()),
+	}
+	if (quota.Usage{Used: m.GetDataBytes(), Limit: m.GetDataLimitBytes()}).IsHigh() {
+		d.Class = "late"
+	}
+	return d
+}
+
+// memberWarnings returns the problems that need more explanation than fits in a cell.
+func memberWarnings(name string, d *coordv1.MemberDetails) []string {
+	warnings := humanize.CredentialProblems(name, d.GetCertificates(), d.GetIssuers())
+	if failure := d.GetScheduledBackups().GetError(); failure != "" {
+		warnings = append(warnings, name+": scheduled backups are failing ("+humanize.Sanitize(failure)+"); check its --backup-dir")
+	}
+	return warnings
+}
