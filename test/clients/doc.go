@@ -1,7 +1,8 @@
 // Package clients is the conformance suite for clients that implement clients/README.md, in any language:
 //
 //   - TestVectors replays the scripts in clients/vectors against mock nodes.
-//   - TestFaults, TestLeaderFails, TestBulkSend and TestTLS run a client against real coordd processes.
+//   - TestFaults, TestLeaderFails, TestBulkSend, TestTLS and TestCertificateExpires run a client against real
+//     coordd processes.
 //   - TestOneLock and TestOneQueue run the Go client together with all other clients while leaders are killed.
 //   - TestRestoredCluster replaces a client's cluster with one restored from a backup.
 //   - TestDeadlockOfThreeLanguages, TestSharedValues, TestOneFlight and TestRouting run the testdata/together.*
@@ -61,13 +62,13 @@
 // and B, and the TTL is 60 s.
 //
 // Strings may contain variables. $A, $B and $C are the three nodes' addresses, $PORT is A's port, $DOWN is an address
-// with no listener, and $FILE is a file path.
+// with no listener, $FILE is a file path, and $LONG is a token of 8 KiB.
 //
 // A step's first field determines its action:
 //
 //	do         Send this command to the driver.
 //	result     Expect these fields in the next result with this id. Its message must contain
-//	           the strings in "mentions".
+//	           the strings in "mentions", but not the string in "omits".
 //	request    Expect a request for this path under /v1/. The optional fields are:
 //	             at             the node that receives the request
 //	             session        the session, numbered from 1 in order of creation

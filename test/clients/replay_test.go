@@ -35,7 +35,8 @@ func (v vector) run(t *testing.T, l language, down string) error {
 	}
 	nodes := r.script.addresses
 	_, port, _ := net.SplitHostPort(nodes["A"])
-	variables := strings.NewReplacer("$A", nodes["A"], "$B", nodes["B"], "$C", nodes["C"], "$PORT", port, "$DOWN", down, "$FILE", r.file)
+	variables := strings.NewReplacer("$A", nodes["A"], "$B", nodes["B"], "$C", nodes["C"], "$PORT", port, "$DOWN", down, "$FILE", r.file,
+		"$LONG", strings.Repeat("x", 8<<10))
 	v.Client = merge(object{"do": "client", "id": "client", "endpoints": "$A,$B", "ttl": 60}, v.Client)
 	v.Env = merge(map[string]string{"COORD_ENDPOINTS": "$C"}, v.Env) // no client may fall back on the default address
 	v = substitute(v, variables)
@@ -114,6 +115,9 @@ func (r *replay) expectResult(s step) error {
 		return err
 	}
 	faults := []error{compare("result", got.fields, s.protocolFields()), r.checkTime(s, got.at)}
+	if s.Omits != "" && strings.Contains(got.String(), s.Omits) {
+		faults = append(faults, fmt.Errorf("the result contains %q", s.Omits))
+	}
 	for _, text := range s.Mentions {
 		if !strings.Contains(fmt.Sprint(got.fields["message"]), text) {
 			faults = append(faults, fmt.Errorf("the message does not mention %q", text))

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"coordd.dev/internal/certs"
 	"coordd.dev/test/daemons"
@@ -70,6 +71,52 @@ func TestTLS(t *testing.T) {
 		}
 		copyFile(t, ca, changing)
 		d.must(lock(l.name), "held")
+	})
+}
+
+// The node closes a connection when its client certificate expires. Two clients have received a new certificate by then.
+func TestCertificateExpires(t *testing.T) {
+	needFull(t)
+	t.Parallel()
+	dir := t.TempDir()
+	file := func(name string) string { return filepath.Join(dir, name) }
+	coordctl(t, dir, "cert", "init", "--dir", ".")
+	ca, err := certs.ReadAuthority(file("ca.pem"), file("ca-key.pem"))
+	check(t, err)
+	cluster := daemons.NewForTest(t, daemons.BuildForTest(t, daemons.CoorddPackage), 1, "--cert-file", file("node.pem"), "--key-file", file("node-key.pem"),
+		"--trusted-ca-file", file("ca.pem"), "--client-cert-auth")
+	source, err := certs.Open(certs.Files{Cert: file("client-admin.pem"), Key: file("client-admin-key.pem"), CA: file("ca.pem")}, slog.New(slog.DiscardHandler))
+	check(t, err)
+	cluster.UseTLS(source.ClientConfig("localhost"))
+	check(t, cluster.Start(testContext(t)))
+
+	forEachLanguage(t, func(t *testing.T, l language) {
+		issue := func(path string, lifetime time.Duration) {
+			pair, err := ca.Issue(certs.Subject{Name: "app", NotBefore: time.Now(), NotAfter: time.Now().Add(lifetime)})
+			check(t, err)
+			check(t, os.WriteFile(path, append(pair.Cert, pair.Key...), 0o600))
+		}
+		connect := func(path string) *driver {
+			issue(path, time.Hour)
+			return l.connect(testContext(t), t, cluster.Target(), nil, "COORD_CACERT="+file("ca.pem"), "COORD_CERT="+path, "COORD_KEY="+path)
+		}
+		renewed, expiring := file(l.name+"-renewed.pem"), file(l.name+"-expiring.pem")
+		holder, waiter, loser := connect(renewed), connect(renewed), connect(expiring)
+		issue(renewed, 10*time.Second)  // the clients connect on first use
+		issue(expiring, 14*time.Second) // one renewal interval later, so that the holder would lose its lock first
+		kept, lost := l.name+"/kept", l.name+"/lost"
+		holder.must(lock(kept), "held")
+		waiter.must(merge(lock(kept), object{"timeout": 0}), "busy")
+		check(t, waiter.send(lock(kept)))
+		loser.must(lock(lost), "held")
+		issue(renewed, time.Hour)
+
+		loser.expect(lost, "cancelled")
+		if r := loser.must(release(lost), "lost"); !strings.Contains(r.String(), "certificate expired") {
+			t.Errorf("got %v, want a message about the expired certificate", r)
+		}
+		holder.must(release(kept), "ok")
+		waiter.expect(kept, "held")
 	})
 }
 

@@ -60,6 +60,7 @@ type step struct {
 	Reply        any
 	ReplyHeaders map[string]string `json:"reply_headers"`
 	Mentions     []string
+	Omits        string
 	Stopwatch    bool
 	After        float64
 	Times        int
@@ -70,7 +71,7 @@ type step struct {
 // protocolFields returns the command or the result in a step.
 func (s step) protocolFields() object {
 	fields := maps.Clone(s.fields)
-	for _, name := range []string{"mentions", "stopwatch", "after", "times"} {
+	for _, name := range []string{"mentions", "omits", "stopwatch", "after", "times"} {
 		delete(fields, name)
 	}
 	return fields

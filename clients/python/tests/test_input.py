@@ -12,4 +12,4 @@ def test_a_list_of_endpoints_may_end_with_a_comma():
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
 def test_a_token_file_may_have_a_byte_order_mark(tmp_path, encoding):
     (tmp_path / "token").write_bytes("\ufeffsecret\r\n".encode(encoding))
-    assert settings.token_from_file(tmp_path / "token")() == "secret"
+    assert settings.token_source(tmp_path / "token", False)() == "secret"

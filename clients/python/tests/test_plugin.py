@@ -91,6 +91,7 @@ def run_pytest(request, pytester, monkeypatch):
 def test_the_fixtures_ignore_the_environment_and_close_their_clients(run_pytest, tmp_path, monkeypatch):
     monkeypatch.setenv("COORD_ENDPOINTS", "not an address")
     monkeypatch.setenv("COORD_CLUSTER", "0" * 32)
+    monkeypatch.setenv("COORD_TOKEN", "not a token")
     for variable in "COORD_CACERT", "COORD_CERT", "COORD_KEY", "COORD_TOKEN_FILE":
         monkeypatch.setenv(variable, str(tmp_path / "missing"))
     run_pytest("""

@@ -30,6 +30,7 @@ export function failureOf(status: number, text: string): Failure {
   if (status === 429 && error.repeat) {
     return { kind: "later", reason: message, pause: parseFloat(error.retry_after ?? "") * 1000 || backoff(0), inDoubt: false };
   }
+  if (status === 503 && reason === "OVERLOADED") return { kind: "fault", reason: message, cluster: "own", inDoubt: false, keyPending: true };
   if (status === 503 || error.repeat) return { kind: "fault", reason: message, cluster: "own", inDoubt: true };
   if (reason === "DEADLOCK") return { kind: "refusal", error: new DeadlockError(message, cycleOf(error)) };
   return { kind: "refusal", error: new RefusedError(message, reason, error.metadata) };

@@ -193,7 +193,8 @@ export abstract class Hold {
 
   #onLoss(): void {
     const loss = this.#grant.session.loss() ?? "over";
-    this.#loss = new HoldLostError(`${this.#grant.what} was lost: ${LOSSES[loss]}; stop any work that depends on it`, loss === "revoked");
+    const reason = this.#grant.session.explain(loss);
+    this.#loss = new HoldLostError(`${this.#grant.what} was lost: ${reason}; stop any work that depends on it`, loss === "revoked");
     this.#closeScope();
     this.#cleanUp();
     // The loss interrupts a change in progress, whose outcome must not look like a failure.

@@ -4,7 +4,7 @@ import * as net from "node:net";
 import * as tls from "node:tls";
 import { monotonic } from "./clock.js";
 import { Connection, type ExchangeOptions, type HttpResult } from "./connection.js";
-import { fromFiles, parseToken, unlessDefault } from "./credentials.js";
+import { fromFiles, parseTokenFile, unlessDefault } from "./credentials.js";
 import { MAX_SHORT_REQUESTS } from "./descriptors.js";
 import { messageOf } from "./errors.js";
 import type { Node } from "./node.js";
@@ -63,13 +63,16 @@ export class Connections {
   #loadedAt = -Infinity;
 
   /** Throws if a file of the settings cannot be used. */
-  constructor({ tls: secure, caFile, certFile, keyFile, tokenFile, defaultCAs }: Settings) {
+  constructor({ tls: secure, caFile, certFile, keyFile, tokenFile, token, lastValid, defaultCAs }: Settings) {
     const loaded = <T>(value: T): T => {
       this.#loadedAt = monotonic();
       return value;
     };
-    this.#authorization = fromFiles([tokenFile], ([token]) => loaded(header("Authorization", token && `Bearer ${parseToken(token)}`)));
-    this.#secureContext = fromFiles([caFile, certFile, keyFile], ([ca, cert, key]) => {
+    this.#authorization = fromFiles([tokenFile], lastValid, ([content]) => {
+      const current = content ? parseTokenFile(content) : token;
+      return loaded(header("Authorization", current && `Bearer ${current}`));
+    });
+    this.#secureContext = fromFiles([caFile, certFile, keyFile], lastValid, ([ca, cert, key]) => {
       if (ca?.includes("-----BEGIN") === false) throw new Error("the CA file contains no PEM certificate");
       return secure ? loaded(tls.createSecureContext({ ca: ca ?? unlessDefault(defaultCAs), cert, key })) : undefined;
     });

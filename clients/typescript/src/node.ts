@@ -15,6 +15,8 @@ export interface Fault {
   cluster?: "own" | "other";
   /** Whether the attempt timed out, in which case the node might only be slow. */
   timedOut?: boolean;
+  /** Whether the node has yet to fetch the key that signed the token. */
+  keyPending?: boolean;
 }
 
 export class Node {

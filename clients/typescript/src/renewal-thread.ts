@@ -13,10 +13,10 @@ import { type Route, type Target, Transport } from "./transport.js";
 export type Order = { type: "start"; lease: Lease; memory: SharedArrayBuffer; route: Route; sentAt: number } | { type: "stop"; id: string };
 
 /**
- * A message from the thread: the ids of lost sessions, or an event, whose listeners run in the program's thread.
- * The first one has no ids, and says that the thread runs.
+ * A message from the thread: the ids of lost sessions, why renewals are failing, or an event, whose listeners run in the
+ * program's thread. The first one has no ids, and says that the thread runs.
  */
-export type Report = { lost: string[] } | { event: keyof Events; message: Events[keyof Events] };
+export type Report = { lost: string[] } | { faults: string } | { event: keyof Events; message: Events[keyof Events] };
 
 const PATH = "sessions:renew";
 
@@ -30,6 +30,9 @@ const settings = workerData as Settings;
 const patience = Math.min(settings.ttl / 10, 1000);
 const transport = new Transport(settings, (event, message) => report({ event, message }));
 const sessions = new Map<string, { lease: Lease; deadline: Deadline }>();
+
+/** The last error of each node since the last successful renewal. */
+const faults = new Map<string, string>();
 
 /** The latest request, as long as no request has been answered since it began. */
 let unanswered: (Target & { began: number; fault: Fault }) | undefined;
@@ -82,8 +85,12 @@ async function renew(): Promise<void> {
   if (attempt.kind !== "answer") {
     sent.address = attempt.address;
     sent.fault = attempt.kind === "refusal" ? { reason: attempt.error.message } : attempt;
+    faults.set(node.endpoint.address, sent.fault.reason.trim());
+    report({ faults: [...faults].map(([address, reason]) => `${address}: ${reason}`).join("; ") });
     return;
   }
+  if (faults.size > 0) report({ faults: "" });
+  faults.clear();
   const { renewals } = attempt.body as { renewals?: string[] };
   if (renewals?.length !== batch.length) return;
   batch.forEach(({ deadline }, i) => {

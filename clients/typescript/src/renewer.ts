@@ -10,6 +10,8 @@ import type { Settings } from "./settings.js";
 export class Renewer {
   /** Resolves when the thread runs, and rejects if it cannot start. */
   readonly ready: Promise<void>;
+  /** Why the latest renewals have failed, or "". */
+  faults = "";
   readonly #worker: Worker;
 
   constructor(settings: Settings, events: { lost(ids: string[]): void; ended(): void }) {
@@ -22,6 +24,7 @@ export class Renewer {
       this.#worker.on("message", (report: Report) => {
         resolve();
         if ("lost" in report) events.lost(report.lost);
+        else if ("faults" in report) this.faults = report.faults;
         else publish(report.event, report.message);
       });
       this.#worker.on("error", (error) => {

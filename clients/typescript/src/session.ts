@@ -2,7 +2,7 @@
 
 import { Cancellation, type Signal } from "./cancellation.js";
 import { clearTimeout, monotonic, setTimeout } from "./clock.js";
-import type { Deadline, Loss } from "./deadline.js";
+import { type Deadline, type Loss, LOSSES } from "./deadline.js";
 import { isRefusal } from "./errors.js";
 import type { Lease } from "./protocol.js";
 import type { Renewer } from "./renewer.js";
@@ -71,6 +71,12 @@ export class Session {
       this.#lost.abort(new SessionLost(`session ${this.id} was lost`));
     }
     return loss;
+  }
+
+  /** Describes a loss to the holder. */
+  explain(loss: Loss): string {
+    const { faults } = this.renewer;
+    return loss === "expired" && faults ? `${LOSSES[loss]} (${faults})` : LOSSES[loss];
   }
 
   lose(loss: Loss): void {

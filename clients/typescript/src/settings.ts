@@ -3,11 +3,11 @@
 import { isIPv4 } from "node:net";
 import { basename, resolve } from "node:path";
 import * as check from "./check.js";
-import { defaultCAs } from "./credentials.js";
+import { defaultCAs, type LastValid, parseToken } from "./credentials.js";
 
 /**
- * Client settings. Durations are in ms. If `endpoints` is set, the client ignores the environment variables for certificate, key
- * and token files.
+ * Client settings. Durations are in ms. If `endpoints` is set, the client ignores the environment variables for certificates, keys
+ * and tokens.
  */
 export interface ClientOptions {
   /**
@@ -27,7 +27,7 @@ export interface ClientOptions {
   certFile?: string | undefined;
   /** A PEM file containing the client's private key. Default: `COORD_KEY`. */
   keyFile?: string | undefined;
-  /** A file containing a bearer token. Default: `COORD_TOKEN_FILE`. */
+  /** A file containing a bearer token. Default: `COORD_TOKEN_FILE`. Without a file, the client uses the token in `COORD_TOKEN`. */
   tokenFile?: string | undefined;
   /** Enables TLS without a `caFile`, using Node's trusted CAs. */
   tls?: boolean | undefined;
@@ -57,6 +57,9 @@ export interface Settings extends Pick<ClientOptions, "caFile" | "certFile" | "k
   name: string;
   outageLimit: number;
   tls: boolean;
+  /** The value of COORD_TOKEN, unless there is a token file. */
+  token: string | undefined;
+  lastValid: LastValid;
   /** The CAs to trust without a `caFile`. `tls.setDefaultCACertificates` affects only the thread that calls it. */
   defaultCAs?: string[] | undefined;
   detectDeadlocks: boolean;
@@ -75,8 +78,11 @@ export function settingsOf(given: ClientOptions | undefined): Settings {
     keyFile: pathOf("keyFile", options.keyFile ?? inherited("COORD_KEY")),
     tokenFile: pathOf("tokenFile", options.tokenFile ?? inherited("COORD_TOKEN_FILE")),
   };
+  const token = files.tokenFile === undefined ? inherited("COORD_TOKEN") : undefined;
   const settings = {
     ...files,
+    token: token && parseToken("COORD_TOKEN", token),
+    lastValid: new Map(),
     endpoints: parseEndpoints(options.endpoints ?? inherited("COORD_ENDPOINTS") ?? "127.0.0.1:7600"),
     ttl: check.number("ttl (ms)", options.ttl ?? 10_000, 500, check.DAY),
     name: check.text("name", options.name ?? basename(process.argv[1] ?? "node"), 1024),
@@ -101,6 +107,7 @@ function environment(variable: string): string | undefined {
 
 /** Returns an absolute path, because the file is read again later, perhaps from another directory. */
 function pathOf(what: string, path: string | undefined): string | undefined {
+  if (/^eyJ.*\.eyJ/.test(path ?? "")) throw new TypeError(`${what} is a token instead of a file name; pass it in COORD_TOKEN`);
   return path === undefined ? undefined : resolve(check.text(what, path, 4096));
 }
 
@@ -124,7 +131,7 @@ function parseEndpoints(endpoints: unknown): Endpoint[] {
 function checkPlainText(settings: Settings, insecure: boolean): void {
   const remote = settings.endpoints.find(({ host }) => !isLoopback(host))?.address;
   if (remote === undefined) return;
-  if (settings.tokenFile !== undefined) {
+  if (settings.tokenFile !== undefined || settings.token !== undefined) {
     throw new TypeError(`cannot send a token to ${remote} without TLS; set caFile (COORD_CACERT) or tls`);
   }
   if (!insecure) {

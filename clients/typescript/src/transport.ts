@@ -185,6 +185,7 @@ export class Transport {
     if (outcome.kind !== "answer" && "rest" in result) result.rest?.close();
     if (outcome.kind === "fault") {
       outcome.timedOut = monotonic() - began.monotonic >= timeout;
+      if (outcome.keyPending) this.#everAnswered = true;
     } else {
       this.#everAnswered = true;
       node.fault = undefined;

@@ -77,6 +77,17 @@ describe("a client", { concurrency: true, timeout: 240_000 }, () => {
     assert.deepEqual(unlessDefault(defaultCAs), ["private"]);
   });
 
+  test("does not print COORD_TOKEN", async (t) => {
+    const { line } = run(t, `import { inspect } from "node:util";
+      import { Client } from "coordd";
+      process.env.COORD_TOKEN = "hunter2";
+      const client = new Client();
+      const objects = [client, await client.locks.acquire("printed"), client.map("a").watch(), client.semaphore("a", 1),
+        client.shards("a", 1), ...["queue", "election", "map", "once", "flight"].map((kind) => client[kind]("a"))];
+      console.log(inspect(objects, { depth: null, showHidden: true }).includes("hunter2"));`);
+    assert.equal(await line(), "false");
+  });
+
   test("listens to a signal only while a call uses it", async (t) => {
     const [client, stop] = [connect(t), new AbortController()];
     const options = { signal: stop.signal };

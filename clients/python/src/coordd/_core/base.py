@@ -47,7 +47,8 @@ class BaseClient(Generic[H]):
         outage_limit: how many seconds a call retries during an outage before raising Unavailable. Use math.inf to
             retry forever.
         ca_file, cert_file, key_file: PEM files for TLS. They are reloaded when they change.
-        token_file: a file containing a bearer token.
+        token_file: a file containing a bearer token, which is reloaded when it changes. If endpoints is omitted and
+            there is no token file, the client uses the token in COORD_TOKEN.
         tls: an SSLContext to use instead of the PEM files, or True to trust the system CAs if ca_file is not set.
         insecure: allow plaintext connections to remote hosts.
         cluster: the expected cluster ID. Defaults to COORD_CLUSTER, or to the first cluster that responds.
@@ -57,6 +58,7 @@ class BaseClient(Generic[H]):
         exit_on_overrun: exit the process with status 79, without cleanup, if a `with` block is still running when
             its lease expires. This is the only way the client can stop a call that is blocked in C code.
         """
+        use_environment = endpoints is None
         if endpoints is None:
             endpoints = os.environ.get("COORD_ENDPOINTS") or "127.0.0.1:7600"
             ca_file = ca_file or os.environ.get("COORD_CACERT")
@@ -71,7 +73,7 @@ class BaseClient(Generic[H]):
             outage_limit=outage_limit,
             cluster=os.environ.get("COORD_CLUSTER", "") if cluster is None else cluster,
             tls=settings.tls_source(tls, ca_file, cert_file, key_file),
-            token=settings.token_from_file(token_file),
+            token=settings.token_source(token_file, use_environment),
             detect_deadlocks=detect_deadlocks,
             exit_on_overrun=exit_on_overrun,
         ), insecure))

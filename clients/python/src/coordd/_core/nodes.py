@@ -269,10 +269,16 @@ class Nodes:
             request.in_doubt, node.fault, node.reason = was_in_doubt, message, reason
             return Repeat(message, max(parse_duration(refusal.get("retry_after")), FIRST_PAUSE))
         if status == 503 or refusal.get("repeat"):
+            if status == 503 and reason == "OVERLOADED":  # it has not fetched the key that signed the token
+                request.in_doubt = was_in_doubt
             return self.failed(request, message, reason)
-        self._served(node)
         request.in_doubt = was_in_doubt
         rotated = reason in ("UNAUTHENTICATED", "FORBIDDEN") and self._credentials_changed(request)
+        if reason == "UNAUTHENTICATED" and not rotated:  # explains the loss of the holds that cannot be renewed
+            node.fault, node.reason = message, reason
+            self.timeouts.served()
+        else:
+            self._served(node)
         if rotated or reason == "UNAUTHENTICATED":  # only a new connection presents a new certificate
             node.pool.clear()
         return _Outdated("the credentials changed") if rotated else parse_refusal(refusal)

@@ -17,7 +17,9 @@ T = TypeVar("T")
 File = Union[str, "os.PathLike[str]", None]
 
 _ENDPOINT = re.compile(r"(?:\[([0-9A-Fa-f:.]+)\]|([A-Za-z0-9_.-]+)):([0-9]{1,5})")
-_HEADER_VALUE = re.compile(r"[!-~]{1,4096}")
+_HEADER_VALUE = re.compile(r"[!-~]{1,8192}")
+_JWT = re.compile(r"eyJ.*\.eyJ")
+_MAX_TOKEN_FILE = 64 << 10  # bytes; allows for UTF-16 and whitespace
 
 
 @dataclass(frozen=True)
@@ -41,7 +43,7 @@ class Endpoint:
 
 @dataclass(frozen=True)
 class Settings:
-    """Validated settings. Durations are in seconds. `tls` and `token` return their files' current contents."""
+    """Validated settings. Durations are in seconds. `tls` and `token` return the current credentials."""
 
     endpoints: Sequence[Endpoint]
     ttl: float
@@ -98,32 +100,44 @@ def tls_source(
     if bool(cert_file) != bool(key_file):
         raise ValueError("a certificate requires a key; set both cert_file and key_file, or COORD_CERT and COORD_KEY")
 
+    ca, cert, key = (Path(file).absolute() if file else None for file in (ca_file, cert_file, key_file))
+
     def load() -> ssl.SSLContext:
-        context = ssl.create_default_context(cafile=ca_file or None)
+        context = ssl.create_default_context(cafile=ca)
         context.set_alpn_protocols(["http/1.1"])
-        if cert_file:
-            context.load_cert_chain(cert_file, key_file)
+        if cert:
+            context.load_cert_chain(cert, key)
         return context
 
-    files = [Path(file) for file in (ca_file, cert_file, key_file) if file]
+    files = [file for file in (ca, cert, key) if file]
     return _Reloading(files, load).get if files or given else None
 
 
-def token_from_file(file: File) -> Callable[[], str] | None:
-    """Return the source of the bearer token, or None if no file is named."""
+def token_source(file: File, use_environment: bool) -> Callable[[], str] | None:
+    """Return the source of the bearer token, or None if there is none. A file takes precedence over COORD_TOKEN."""
     if not file:
-        return None
+        if not (use_environment and os.environ.get("COORD_TOKEN")):
+            return None
+        token = _parse_token("COORD_TOKEN", os.environ["COORD_TOKEN"])
+        return lambda: token
+    if _JWT.match(os.fspath(file)):  # a file error would print it
+        raise ValueError("got a token instead of a file name; pass it in COORD_TOKEN")
     path = Path(file).absolute()
 
     def load() -> str:
         with path.open("rb") as saved:
-            data = saved.read(8192)
-        token = data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig").strip()
-        if not _HEADER_VALUE.fullmatch(token):
-            raise ValueError("the file must contain exactly one token; to create a token, run: coordctl token new")
-        return token
+            data = saved.read(_MAX_TOKEN_FILE)
+        encoding = "utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig"
+        return _parse_token("the file", data.decode(encoding, "replace"))  # a UnicodeError would carry the data
 
     return _Reloading([path], load).get
+
+
+def _parse_token(origin: str, text: str) -> str:
+    if not _HEADER_VALUE.fullmatch(token := text.strip()):
+        raise ValueError(f"{origin} must contain exactly one token of up to 8 KiB; "
+                         "to create a token, run: coordctl token new")
+    return token
 
 
 class _Reloading(Generic[T]):

@@ -67,6 +67,10 @@ class Watch(abc.ABC, Generic[T]):
             else:
                 line = await calls.nodes.send(request)
                 self._cluster = calls.nodes.cluster
+            if request.connection and line.get("error", {}).get("reason") == "UNAUTHENTICATED":
+                request.connection.close()  # its token has expired, but the node is healthy
+                await request.moved.wait(FIRST_PAUSE)
+                return {}
             if "result" not in line:  # if the error is final, the next request gets it too
                 raise ValueError(line.get("error", {}).get("message", "the response is not from a coordd server"))
         except (Stopped, *http.FAILURES) as error:
