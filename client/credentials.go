@@ -1,26 +1,16 @@
 package client
 
 import (
-	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
-	"net/url"
-	"os"
-	"strings"
-	"sync/atomic"
 
 	"google.golang.org/grpc/credentials"
 
 	"coordd.dev/internal/certs"
 	"coordd.dev/internal/endpoint"
-	"coordd.dev/internal/input"
 )
-
-const maxToken = 4096 // maximum token length in bytes
-
-var errPlainText = errors.New("a token is only sent over TLS or to a loopback address")
 
 // TLSFiles specifies the PEM files used by [WithTLSFiles].
 type TLSFiles struct {
@@ -93,74 +83,24 @@ func WithCredentialsFile(path string) Option {
 // directly can pass them to grpc.WithPerRPCCredentials. TokenFile returns an error if the file does
 // not contain a token.
 func TokenFile(path string) (credentials.PerRPCCredentials, error) {
-	token, err := readToken(path)
+	token, err := endpoint.TokenFromFile(path)
 	if err != nil {
-		return nil, fmt.Errorf("read token: %w", err)
-	}
-	f := &tokenFile{path: path}
-	f.last.Store(&token)
-	return f, nil
-}
-
-// A tokenFile reads its file for every RPC, so that it never sends a token that has been replaced.
-// This is cheap, because a session's operations share one long-lived RPC.
-type tokenFile struct {
-	path string
-	last atomic.Pointer[string] // the last valid token
-}
-
-// current returns the token to send. It falls back on the last valid token, because the file might
-// briefly disappear during rotation.
-func (f *tokenFile) current() string {
-	if info, err := os.Stat(f.path); err == nil && info.Mode().IsRegular() { // reopening a pipe could block
-		if token, err := readToken(f.path); err == nil {
-			f.last.Store(&token)
-			return token
-		}
-	}
-	return *f.last.Load()
-}
-
-// GetRequestMetadata implements [credentials.PerRPCCredentials].
-func (f *tokenFile) GetRequestMetadata(ctx context.Context, audience ...string) (map[string]string, error) {
-	info, _ := credentials.RequestInfoFromContext(ctx)
-	if credentials.CheckSecurityLevel(info.AuthInfo, credentials.PrivacyAndIntegrity) != nil && !toLoopback(audience) {
-		return nil, errPlainText
-	}
-	return map[string]string{"authorization": "Bearer " + f.current()}, nil
-}
-
-// RequireTransportSecurity implements [credentials.PerRPCCredentials]. It returns false because
-// GetRequestMetadata performs its own check, which exempts loopback addresses.
-func (f *tokenFile) RequireTransportSecurity() bool { return false }
-
-func readToken(path string) (string, error) {
-	data, err := input.ReadFile(path)
-	if err != nil {
-		return "", err
-	}
-	token := strings.TrimSpace(string(data))
-	printable := !strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' })
-	if token == "" || len(token) > maxToken || !printable {
-		return "", fmt.Errorf("%w: %s does not contain a token (expected one line without spaces)", ErrInvalid, path)
+		return nil, tokenError(err)
 	}
 	return token, nil
 }
 
-// toLoopback reports whether a call goes to this machine. gRPC passes the URL of the call as the
-// only audience.
-func toLoopback(audience []string) bool {
-	if len(audience) != 1 {
-		return false
+func tokenError(err error) error {
+	if errors.Is(err, endpoint.ErrNoToken) {
+		return fmt.Errorf("read token: %w: %w", ErrInvalid, err)
 	}
-	u, err := url.Parse(audience[0])
-	return err == nil && endpoint.IsLoopback(u.Hostname())
+	return fmt.Errorf("read token: %w", err)
 }
 
 // checkTransport returns an error if addr requires TLS but the connection would be unencrypted. The
 // check applies to discovered leader addresses as well as configured endpoints.
 func (n network) checkTransport(addr string) error {
-	if n.tls != nil || n.insecure && n.credentials == "" {
+	if n.tls != nil || n.insecure && n.credentials == "" && n.token == nil {
 		return nil
 	}
 	host, _, err := net.SplitHostPort(addr)
@@ -170,7 +110,7 @@ func (n network) checkTransport(addr string) error {
 	case endpoint.IsLoopback(host):
 		return nil
 	case n.insecure:
-		return fmt.Errorf("%w: %s is not a loopback address: %w", ErrInvalid, addr, errPlainText)
+		return fmt.Errorf("%w: %s is not a loopback address: %w", ErrInvalid, addr, endpoint.ErrPlaintext)
 	}
 	return fmt.Errorf("%w: %s is not a loopback address; use WithTLS, or use WithInsecure to connect without TLS", ErrInvalid, addr)
 }

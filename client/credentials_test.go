@@ -29,7 +29,7 @@ func writeToken(t *testing.T, path, token string) {
 func TestTokenFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "token")
-		for _, bad := range []string{"", "\n", "two words\n", "tøken", strings.Repeat("x", 5000)} {
+		for _, bad := range []string{"", "\n", "two words\n", "tøken", strings.Repeat("x", 8193)} {
 			writeToken(t, path, bad)
 			if _, err := client.TokenFile(path); !errors.Is(err, client.ErrInvalid) {
 				t.Errorf("TokenFile accepted %.10q as a token, or returned the wrong error: %v", bad, err)

@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"log/slog"
 	"net"
 	"path/filepath"
@@ -68,17 +69,21 @@ func TestDialReadsTheEnvironment(t *testing.T) {
 	t.Setenv("COORD_CACERT", path("ca.pem"))
 	t.Setenv("COORD_CERT", path("alice.pem"))
 	t.Setenv("COORD_KEY", path("alice-key.pem"))
-	t.Setenv("COORD_TOKEN_FILE", path("token"))
+	long := strings.Repeat("x", 8<<10)
+	t.Setenv("COORD_TOKEN", long+"\n")
 	alice := must(certs.Open(certs.Files{Cert: path("alice.pem"), Key: path("alice-key.pem"), CA: path("ca.pem")}, slog.Default()))(t)
 	for name, tc := range map[string]struct {
-		target, token string
-		opts          []client.Option
+		target, file, token string
+		opts                []client.Option
 	}{
-		"all of it":             {"", "Bearer secret", nil},
-		"options win":           {"", "", []client.Option{client.WithTLS(alice.ClientConfig(""))}},
-		"a target is in charge": {lis.Addr().String(), "", []client.Option{client.WithTLS(alice.ClientConfig(""))}},
+		"all of it":             {"", path("token"), "Bearer secret", nil},
+		"COORD_TOKEN":           {"", "", "Bearer " + long, nil},
+		"token file option":     {"", "", "Bearer secret", []client.Option{client.WithCredentialsFile(path("token"))}},
+		"options win":           {"", path("token"), "", []client.Option{client.WithTLS(alice.ClientConfig(""))}},
+		"a target is in charge": {lis.Addr().String(), path("token"), "", []client.Option{client.WithTLS(alice.ClientConfig(""))}},
 	} {
 		tokens = nil
+		t.Setenv("COORD_TOKEN_FILE", tc.file)
 		c, err := client.Dial(t.Context(), tc.target, tc.opts...)
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
@@ -101,5 +106,15 @@ func TestDialReadsTheEnvironment(t *testing.T) {
 	t.Setenv("COORD_CERT", "")
 	if _, err := client.Dial(t.Context(), ""); err == nil || !strings.Contains(err.Error(), "COORD_KEY is set without COORD_CERT") {
 		t.Errorf("%v", err)
+	}
+}
+
+func TestDialDoesNotPrintAMalformedToken(t *testing.T) {
+	t.Setenv("COORD_ENDPOINTS", "no port")
+	t.Setenv("COORD_TOKEN_FILE", "")
+	t.Setenv("COORD_TOKEN", "hunter2 x")
+	_, err := client.Dial(t.Context(), "")
+	if !errors.Is(err, client.ErrInvalid) || !strings.Contains(err.Error(), "COORD_TOKEN") || strings.Contains(err.Error(), "hunter2") {
+		t.Errorf("got %v, want an error that names only the variable", err)
 	}
 }

@@ -89,7 +89,7 @@ func namesFrom(a *app.App, cmd *cobra.Command, source nameSource, before []strin
 	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 	defer cancel()
 	a.Timeout = app.Duration(completionTimeout)
-	if err := a.LoadTLS(cmd); err != nil {
+	if err := a.LoadCredentials(ctx, cmd); err != nil {
 		return nil, err
 	}
 	nodes, err := a.OpenNodes()

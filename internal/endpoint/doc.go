@@ -1,6 +1,6 @@
 // Package endpoint helps the Go client and coordctl locate their cluster. It reads the COORD_*
-// environment variables, identifies clusters, and verifies that all endpoints belong to the same
-// cluster.
+// environment variables and the credentials that they name, identifies clusters, and verifies that all
+// endpoints belong to the same cluster.
 //
 // Clients and nodes also share two definitions from this package. [MetadataKey] is the metadata key
 // for the cluster ID, and [IsLoopback] determines which addresses may be used without TLS.

@@ -15,6 +15,7 @@ const (
 	EnvCert      = "COORD_CERT"
 	EnvKey       = "COORD_KEY"
 	EnvTokenFile = "COORD_TOKEN_FILE"
+	EnvToken     = "COORD_TOKEN"
 )
 
 // Default is the endpoint of a client that has no other.
@@ -26,6 +27,7 @@ type Environment struct {
 	Cluster   string
 	CertFiles certs.Files
 	TokenFile string
+	Token     string // applies only if there is no token file
 }
 
 // ReadEnvironment reads the variables with getenv, for example os.Getenv.
@@ -35,6 +37,7 @@ func ReadEnvironment(getenv func(key string) string) Environment {
 		Cluster:   getenv(EnvCluster),
 		CertFiles: certs.Files{CA: getenv(EnvCA), Cert: getenv(EnvCert), Key: getenv(EnvKey)},
 		TokenFile: getenv(EnvTokenFile),
+		Token:     getenv(EnvToken),
 	}
 }
 

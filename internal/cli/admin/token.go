@@ -33,7 +33,7 @@ func tokenCommand(a *app.App) *cobra.Command {
 Add the hash to coordd's credentials file. FILE contains the only copy of the token. Pass
 the file to the client as follows:
 
-  coordctl      --token-file FILE, or COORD_TOKEN_FILE=FILE
+  coordctl      --token-file FILE, COORD_TOKEN_FILE=FILE, or its content in COORD_TOKEN
   Go programs   client.WithCredentialsFile
   curl          -H "Authorization: Bearer $(cat FILE)"
 

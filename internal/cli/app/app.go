@@ -8,12 +8,13 @@ import (
 	"os"
 	"os/signal"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"coordd.dev/client"
+	"coordd.dev/internal/endpoint"
 	"coordd.dev/internal/humanize"
 	"coordd.dev/internal/logqueue"
 )
@@ -37,7 +38,11 @@ type App struct {
 	tls       tlsFlags
 	tokenFile string
 
-	log *logqueue.Writer // nil until Log is called
+	token       endpoint.TokenSource // nil without a token
+	stopRefresh func()               // nil unless a goroutine refreshes the token
+
+	openLog sync.Once
+	log     *logqueue.Writer // nil until Log is called
 }
 
 // RegisterFlags adds the global flags to root and arranges for them to be validated before any command
@@ -50,7 +55,7 @@ func (a *App) RegisterFlags(root *cobra.Command) {
 	flags.Var(&a.Timeout, "timeout", "how long to wait for the cluster to respond; by default, connecting and subcommands that run a command get up to 10s")
 	a.tls.register(flags)
 	flags.BoolVar(&a.Insecure, "insecure-allow-remote", false, "allow connections to remote hosts without TLS; use only on trusted networks")
-	flags.StringVar(&a.tokenFile, "token-file", "", "read the authentication token from `file` (default $COORD_TOKEN_FILE)")
+	flags.StringVar(&a.tokenFile, "token-file", "", "read the authentication token from `file` (default $COORD_TOKEN_FILE); without a file, coordctl uses $COORD_TOKEN, or fetches GitHub Actions ID tokens for $COORD_TOKEN_AUDIENCE")
 	root.PersistentPreRunE = a.prepare
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return FlagError(cmd, err) })
 }
@@ -64,6 +69,9 @@ func (a *App) Execute(ctx context.Context, root *cobra.Command) int {
 	root.SetErr(a.Stderr)
 
 	err := root.ExecuteContext(ctx)
+	if a.stopRefresh != nil {
+		a.stopRefresh()
+	}
 	stderr := a.Stderr
 	if a.log != nil {
 		stderr = a.log
@@ -82,18 +90,16 @@ func (a *App) Execute(ctx context.Context, root *cobra.Command) int {
 }
 
 // Log returns a non-blocking writer to standard error. Use it in commands that hold a lock or run as a
-// service, because they must keep running even if nothing is reading standard error. The first call to
-// Log must return before other goroutines call it.
+// service, because they must keep running even if nothing is reading standard error.
 func (a *App) Log() io.Writer {
-	if a.log != nil {
-		return a.log
-	}
-	if _, isFile := a.Stderr.(*os.File); isFile {
-		signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // children would inherit signal.Ignore
-	}
-	a.log = logqueue.NewWriter(a.Stderr, func(w io.Writer, n int64) error {
-		_, err := fmt.Fprintf(w, "coordctl: %s dropped because standard error was not accepting writes\n", humanize.Plural(int(n), "message"))
-		return err
+	a.openLog.Do(func() {
+		if _, isFile := a.Stderr.(*os.File); isFile {
+			signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // children would inherit signal.Ignore
+		}
+		a.log = logqueue.NewWriter(a.Stderr, func(w io.Writer, n int64) error {
+			_, err := fmt.Fprintf(w, "coordctl: %s dropped because standard error was not accepting writes\n", humanize.Plural(int(n), "message"))
+			return err
+		})
 	})
 	return a.log
 }
@@ -119,25 +125,13 @@ func isCompletion(cmd *cobra.Command) bool {
 	return cmd.Name() == cobra.ShellCompRequestCmd || cmd.HasParent() && cmd.Parent().Name() == "completion"
 }
 
-// prepareConnection reads the certificates and checks the token file, unless the command needs no
-// cluster. A missing or invalid file is a usage error.
+// prepareConnection loads the credentials, unless the command needs no cluster.
 func (a *App) prepareConnection(cmd *cobra.Command) error {
-	if _, ok := cmd.Annotations[NeedsNoCluster]; ok {
+	if _, ok := cmd.Annotations[NeedsNoCluster]; ok || !cmd.HasParent() {
 		return nil
 	}
 	a.TimeoutSet = cmd.Flags().Changed("timeout")
-	if err := a.LoadTLS(cmd); err != nil {
-		return err
-	}
-	if _, err := a.Targets(); err != nil || a.tokenPath() == "" {
-		return nil // the command reports invalid endpoints with its own exit code
-	}
-	if _, err := client.TokenFile(a.tokenPath()); err != nil {
-		fail := UsageError(cmd, err.Error())
-		fail.Hint = "to create a token, run: coordctl token new FILE"
-		return fail
-	}
-	return nil
+	return a.LoadCredentials(cmd.Context(), cmd)
 }
 
 // Keys for cobra.Command.Annotations.

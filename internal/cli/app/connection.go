@@ -2,6 +2,7 @@ package app
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -12,7 +13,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"google.golang.org/grpc"
 
 	"coordd.dev/client"
 	"coordd.dev/internal/certs"
@@ -85,8 +85,19 @@ func (s *tlsFlags) register(f *pflag.FlagSet) {
 	f.StringVar(&s.serverName, "server-name", "", "host `name` to verify in node certificates, if different from the endpoint's")
 }
 
-// LoadTLS loads the configured certificates, if any. Flags take precedence over environment variables.
-func (a *App) LoadTLS(cmd *cobra.Command) error {
+// LoadCredentials loads the configured certificates and token. A missing or invalid file is a usage error.
+func (a *App) LoadCredentials(ctx context.Context, cmd *cobra.Command) error {
+	if err := a.loadTLS(cmd); err != nil {
+		return err
+	}
+	if _, err := a.Targets(); err != nil {
+		return nil // the command reports invalid endpoints with its own exit code
+	}
+	return a.loadToken(ctx, cmd)
+}
+
+// loadTLS loads the configured certificates, if any. Flags take precedence over environment variables.
+func (a *App) loadTLS(cmd *cobra.Command) error {
 	s, env := &a.tls, endpoint.ReadEnvironment(a.Getenv)
 	s.cluster = cmp.Or(s.cluster, env.Cluster)
 	if _, err := endpoint.ParseCluster(s.cluster); err != nil {
@@ -131,9 +142,6 @@ func (a *App) connectionOptions() (options []client.Option) {
 	case a.Insecure:
 		options = append(options, client.WithInsecure())
 	}
-	if path := a.tokenPath(); path != "" {
-		options = append(options, client.WithCredentialsFile(path))
-	}
 	return options
 }
 
@@ -158,37 +166,13 @@ func (a *App) ConnectionFlags() (line string) {
 	return line
 }
 
-// tokenPath returns the path of the token file, or "" if there is none.
-func (a *App) tokenPath() string {
-	if a.tokenFile != "" {
-		return a.tokenFile
-	}
-	return a.Getenv(endpoint.EnvTokenFile)
-}
-
-// addToken appends an option that sends the token with every call, if a token is configured.
-func (a *App) addToken(options []grpc.DialOption) ([]grpc.DialOption, error) {
-	path := a.tokenPath()
-	if path == "" {
-		return options, nil
-	}
-	token, err := client.TokenFile(path)
-	if err != nil {
-		return nil, &Failure{Action: err.Error(), Hint: "to create a token, run: coordctl token new FILE", Code: ExitUsage, Err: client.ErrForbidden}
-	}
-	return append(options, grpc.WithPerRPCCredentials(token)), nil
-}
-
-// UsesToken reports whether calls carry a token.
-func (a *App) UsesToken() bool { return a.tokenPath() != "" }
-
 // UsesTLS reports whether connections use TLS.
 func (a *App) UsesTLS() bool { return a.tls.source != nil }
 
 // NamedCluster returns the cluster selected by --cluster or COORD_CLUSTER, or the zero value if
 // neither is set.
 func (a *App) NamedCluster() endpoint.Cluster {
-	own, _ := endpoint.ParseCluster(a.tls.cluster) // LoadTLS has checked it
+	own, _ := endpoint.ParseCluster(a.tls.cluster) // loadTLS has checked it
 	return own
 }
 

@@ -146,6 +146,12 @@ func MayHaveHappened(err error) bool {
 	}
 }
 
+// isKeyPending reports whether a node could not verify the token because it has not fetched the issuer's
+// key yet. Such a call has had no effect.
+func isKeyPending(err error) bool {
+	return status.Code(err) == codes.Unavailable && ReasonOf(err) == coordv1.Reason_REASON_OVERLOADED
+}
+
 // ErrorRank scores how informative err is. When several nodes fail, callers use the score to choose
 // which error to report. Errors from coordd rank highest, followed by TLS errors, timeouts and refused
 // connections.

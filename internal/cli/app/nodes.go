@@ -96,13 +96,13 @@ func (a *App) dialNode(target string) (*grpc.ClientConn, error) {
 	if a.tls.source != nil {
 		creds = credentials.NewTLS(a.tls.clientConfig())
 	}
-	options, err := a.addToken([]grpc.DialOption{
+	options := []grpc.DialOption{
 		grpc.WithTransportCredentials(creds),
 		grpc.WithNoProxy(),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)), // session lists can be large
-	})
-	if err != nil {
-		return nil, err
+	}
+	if a.token != nil {
+		options = append(options, grpc.WithPerRPCCredentials(a.token))
 	}
 	return grpc.NewClient("passthrough:///"+target, options...)
 }

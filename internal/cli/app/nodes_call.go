@@ -18,6 +18,9 @@ import (
 // retryInterval is how long [Nodes.Retry] waits before trying the nodes again.
 const retryInterval = 200 * time.Millisecond
 
+// keyRetryInterval is how long [Nodes.Stream] waits for the nodes to fetch the key that signed the token.
+const keyRetryInterval = time.Second
+
 // An RPC makes a call to one node. It must use the given context, which carries the cluster id.
 type RPC = func(context.Context, grpc.ClientConnInterface) error
 
@@ -38,7 +41,8 @@ type Attempt struct {
 
 // Stream runs f against each node in turn until f succeeds. It stops early on errors that failover
 // cannot fix. There is no overall deadline. If f returns a [Failure] or an [ExitCode], Stream returns
-// it unchanged. Any other error is treated as a gRPC error and converted to a Failure.
+// it unchanged. Any other error is treated as a gRPC error and converted to a Failure. While the nodes
+// are fetching the key that signed the token, Stream retries for up to --timeout.
 //
 // Call, Retry and Watch are built on Stream. They rely on it to verify the cluster's identity, to fail
 // over, and to track whether a failed call might have taken effect.
@@ -46,12 +50,34 @@ func (n *Nodes) Stream(ctx context.Context, action string, f func(context.Contex
 	if err := n.selectCluster(ctx); err != nil {
 		return WrongClusterFailure(action, err)
 	}
+	for deadline := time.Now().Add(n.timeout()); ; {
+		try := &Attempt{left: len(n.targets)}
+		err := n.tryEach(ctx, action, try, f)
+		fail, ok := errors.AsType[*Failure](err)
+		if !ok || !isKeyPending(fail.Err) || fail.MaybeDone || try.Final {
+			return err
+		}
+		// Leave time for the last round, because a timeout would make the outcome unknown.
+		if end, ok := ctx.Deadline(); ok {
+			deadline = end
+		}
+		if time.Until(deadline) < 2*keyRetryInterval || Sleep(ctx, keyRetryInterval) != nil {
+			return err
+		}
+	}
+}
+
+// tryEach makes one round of attempts for [Nodes.Stream].
+func (n *Nodes) tryEach(ctx context.Context, action string, try *Attempt, f func(context.Context, *Attempt) error) error {
 	var failed error // the most informative error
 	var reasons []string
 	maybeDone := false
-	for try := (&Attempt{left: len(n.targets)}); try.left > 0 && !try.Final; try.left-- {
-		target := n.Target()
+	for ; try.left > 0 && !try.Final; try.left-- {
+		target, token := n.Target(), n.app.currentToken()
 		err := n.attempt(ctx, try, f)
+		if ReasonOf(err) == coordv1.Reason_REASON_UNAUTHENTICATED && !try.Final && n.app.currentToken() != token {
+			err = n.attempt(ctx, try, f) // the token was replaced while the call was in flight
+		}
 		if _, exit := errors.AsType[ExitCode](err); err == nil || exit {
 			return err
 		}

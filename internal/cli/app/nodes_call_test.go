@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -31,6 +32,8 @@ func rejection(reason string) error {
 func TestFailover(t *testing.T) {
 	down := status.Error(codes.Unavailable, "Error while dialing: connection refused")
 	reset := status.Error(codes.Unavailable, "error reading from server: EOF")
+	s, _ := status.New(codes.Unavailable, "no key").WithDetails(&errdetails.ErrorInfo{Domain: operror.Domain, Reason: "OVERLOADED"})
+	noKey, expired := s.Err(), rejection("UNAUTHENTICATED")
 	const timeout = 10 * time.Second
 	for _, c := range []struct {
 		name, method string
@@ -51,12 +54,18 @@ func TestFailover(t *testing.T) {
 		{"earlier round", "Retry", []error{rejection("NO_LEADER"), down, rejection("NOT_FOUND")}, 3, ExitNotFound, true, retryInterval},
 		{"timeout keeps the reason", "Retry", []error{down, down}, 4, ExitUnavailable, true, timeout},
 		{"idle timeout per node", "Stream", nil, 2, ExitTimeout, true, 2 * timeout},
+		{"key arrives", "Call", []error{noKey, down, nil}, 3, 0, false, keyRetryInterval},
+		{"key never arrives", "Call", slices.Repeat([]error{noKey}, 20), 20, ExitUnavailable, false, timeout - keyRetryInterval},
+		{"key arrives for a stream", "Stream", []error{noKey, noKey, nil}, 3, 0, false, keyRetryInterval},
+		{"token expires in flight", "Call", []error{expired, nil}, 2, 0, false, 0},
+		{"no newer token", "Call", []error{down, expired}, 2, ExitRefused, false, 0},
 		{"final", "Final", []error{reset}, 1, ExitUnavailable, true, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			n := (&Route{app: &App{Timeout: Duration(timeout)}, targets: []string{"a:1", "b:1"}}).OpenNodes()
 			defer n.Close()
 			attempts, began := 0, time.Now()
+			n.app.token = func() string { return strconv.FormatBool(attempts > 0) } // changes during the first attempt
 			call := func(ctx context.Context, _ grpc.ClientConnInterface) error {
 				if attempts++; attempts <= len(c.results) {
 					return c.results[attempts-1]

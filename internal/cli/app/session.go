@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/endpoint"
 	"coordd.dev/internal/shell"
 )
 
@@ -35,21 +36,24 @@ func (a *App) dialSession(ctx context.Context, action string, targets []string) 
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	verb, _, _ := strings.Cut(action, " ")
-	c, err := client.Dial(ctx, strings.Join(targets, ","), a.DialOptions("coordctl "+verb)...)
+	c, err := a.Dial(ctx, targets, "coordctl "+verb)
 	if err != nil {
 		return nil, DialError(action, targets, err, limit, ExitUnavailable)
 	}
 	return c, nil
 }
 
-// DialOptions returns the client options common to all coordctl sessions. name identifies the session
+// Dial opens a session with coordctl's credentials and common options. name identifies the session
 // in listings and messages.
-func (a *App) DialOptions(name string, more ...client.Option) []client.Option {
+func (a *App) Dial(ctx context.Context, targets []string, name string, more ...client.Option) (*client.Client, error) {
+	if a.token != nil {
+		ctx = context.WithValue(ctx, endpoint.TokenKey{}, a.token)
+	}
 	opts := append([]client.Option{
 		client.WithName(strings.ToValidUTF8(name, "\uFFFD")),
 		client.WithLogger(slog.New(retryLog{slog.DiscardHandler, a.Stderr})),
 	}, more...)
-	return append(opts, a.connectionOptions()...)
+	return client.Dial(ctx, strings.Join(targets, ","), append(opts, a.connectionOptions()...)...)
 }
 
 // A retryLog discards all client log records except warnings about retries.

@@ -126,8 +126,8 @@ func (r *runner) dial(ctx context.Context, limit time.Duration) (*client.Client,
 	if len(r.argv) > 0 {
 		name = filepath.Base(r.argv[0])
 	}
-	return client.Dial(ctx, strings.Join(r.targets, ","), r.DialOptions(name,
-		client.WithTTL(r.ttl), client.WithEndEarly(r.killAfter), client.WithOnLost(r.onLost))...)
+	return r.Dial(ctx, r.targets, name,
+		client.WithTTL(r.ttl), client.WithEndEarly(r.killAfter), client.WithOnLost(r.onLost))
 }
 
 // worthRetrying reports whether a later dial may succeed: nodes answered, but none leads, or the

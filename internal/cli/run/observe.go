@@ -110,8 +110,7 @@ func (o *observer) connect(ctx context.Context) (*client.Client, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	defer reportSlowDial(o.App, o.targets, limit)()
-	c, err := client.Dial(ctx, strings.Join(o.targets, ","),
-		o.DialOptions("coordctl "+o.verb+" --observe", client.WithLogger(slog.New(reachabilityLog{o})))...)
+	c, err := o.Dial(ctx, o.targets, "coordctl "+o.verb+" --observe", client.WithLogger(slog.New(reachabilityLog{o})))
 	if err != nil {
 		return nil, app.DialError(o.title(), o.targets, err, limit, app.ExitUnavailable)
 	}
