@@ -74,9 +74,7 @@ func (c *Console) loadMembers(ctx context.Context, v *view) error {
 			Answers: h.GetAnswers(), Problem: humanize.Sanitize(h.GetProblem()), Applied: int64(h.GetAppliedIndex()), Lag: int64(h.GetLag()),
 			Client: m.GetClientAddress(), Peer: m.GetPeerAddress(),
 		}
-		if row.Answers {
-			row.setDetails(h.GetDetails())
-		}
+		row.setDetails(h.GetDetails())
 		list.Warnings = append(list.Warnings, memberWarnings(row.Name, h.GetDetails())...)
 		if m.GetVoter() {
 			list.Voters++

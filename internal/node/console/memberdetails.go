@@ -18,7 +18,7 @@ type detail struct {
 	Class      string // "bad", "late", "remark" or empty
 }
 
-// setDetails fills in what a responding member reports about itself. d is nil for an older release.
+// setDetails fills in what a member reports about itself. d is nil for an older release.
 func (r *memberRow) setDetails(d *coordv1.MemberDetails) {
 	if d == nil {
 		unknown := detail{Text: "not reported", Class: "remark"}
