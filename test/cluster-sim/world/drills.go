@@ -21,6 +21,7 @@ func drills() []drill {
 	return []drill{
 		{"rotation", true, (*world).drillRotation},
 		{"waits quota", true, (*world).drillWaitsQuota},
+		{"certificate expiry", true, (*world).drillCertificateExpiry},
 		{"deployment", false, (*world).drillDeployment},
 		{"large jobs", false, (*world).drillLargeJobs},
 		{"crash loop", false, (*world).drillCrashLoop},

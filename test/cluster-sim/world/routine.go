@@ -25,6 +25,7 @@ func serviceFaults() []fault {
 		{"rotate token", 2, false, (*world).rotateToken},
 		{"rotate CA", 1, false, (*world).rotateCA},
 		{"deny", 1, false, (*world).deny},
+		{"short certificate", 1, false, (*world).shortenCertificate},
 		{"quota", 2, false, (*world).lowerQuota},
 		{"fill disk", 1, false, (*world).fillDisk},
 		{"revoke hold", 2, false, (*world).revokeHold},
