@@ -7,30 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
-	"runtime"
 	"slices"
-	"syscall"
 	"time"
 
 	"coordd.dev/internal/input"
 )
-
-// absolute resolves a path against the working directory, if that is known. It does not follow symbolic
-// links, because Kubernetes rotates certificates by changing them.
-func absolute(path string) string {
-	if path == "" || filepath.IsAbs(path) {
-		return path
-	}
-	if runtime.GOOS == "windows" {
-		if abs, err := filepath.Abs(path); err == nil {
-			return abs
-		}
-	} else if dir, err := syscall.Getwd(); err == nil {
-		return dir + "/" + path // filepath.Abs would change the meaning of ".." after a symbolic link
-	}
-	return path
-}
 
 func (f Files) stat() (infos fileInfos) {
 	for i, path := range []string{f.Cert, f.Key, f.CA} {

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"coordd.dev/internal/input"
 	"coordd.dev/internal/shell"
 )
 
@@ -65,7 +66,7 @@ type loaded struct {
 // time they change. Relative paths keep referring to the same files if the working directory changes.
 func Open(files Files, logger *slog.Logger) (*Source, error) {
 	s := &Source{files: files, paths: files, logger: logger}
-	s.paths.Cert, s.paths.Key, s.paths.CA = absolute(files.Cert), absolute(files.Key), absolute(files.CA)
+	s.paths.Cert, s.paths.Key, s.paths.CA = input.AbsPath(files.Cert), input.AbsPath(files.Key), input.AbsPath(files.CA)
 	s.infos = files.stat()
 	var err error
 	s.current, err = files.load()
