@@ -136,6 +136,16 @@ func (r *callError) permanent() bool {
 	}
 }
 
+// isUnverifiable reports whether the node lacks the key to verify the client's token. Only this error
+// combines the reason OVERLOADED with the code UNAVAILABLE.
+func (r *callError) isUnverifiable() bool {
+	return r.reason == coordv1.Reason_REASON_OVERLOADED && status.Code(r.cause) == codes.Unavailable
+}
+
+func (r *callError) isAboutCredentials() bool {
+	return r.reason == coordv1.Reason_REASON_UNAUTHENTICATED || r.isUnverifiable()
+}
+
 // sessionOver reports whether the session has ended, and why.
 func (r *callError) sessionOver() (clientsession.Reason, bool) {
 	switch r.reason {

@@ -56,10 +56,14 @@ func (n *network) tlsConfig() *tls.Config {
 	}
 }
 
-// certificateFault describes the certificate error that prevents the session from connecting. It
-// returns "" if there is no such error.
-func (s *session) certificateFault() string {
-	u, ok := errors.AsType[*unreachableError](s.outage())
+// credentialsFault describes the token or certificate error that prevents the session from
+// connecting. It returns "" if there is no such error.
+func (s *session) credentialsFault() string {
+	err := s.outage()
+	if r, ok := errors.AsType[*callError](err); ok && r.isAboutCredentials() {
+		return "authentication failed: " + r.Parts().Cause.Error()
+	}
+	u, ok := errors.AsType[*unreachableError](err)
 	if !ok {
 		return ""
 	}

@@ -75,7 +75,7 @@ type finder struct {
 	relay    *probe           // best node for forwarding calls to the leader, or nil
 	founding string           // address of a leader that is still bootstrapping its cluster, or ""
 	answered bool             // a node in the client's cluster has responded
-	refused  error            // set if a node rejected the client's credentials
+	refused  error            // set if a node rejected or could not verify the client's credentials
 	faults   map[string]error // by address
 
 	answers []endpoint.NodeStatus // responses from endpoints in the client's cluster
@@ -264,8 +264,11 @@ func (f *finder) failed(p probe) {
 	if errors.Is(f.faults[p.addr], errSilentEndpoint) {
 		f.conn.slowStatus.Store(true)
 	}
-	if r := newCallError(p.err); errors.Is(r, ErrForbidden) {
+	switch r := newCallError(p.err); {
+	case errors.Is(r, ErrForbidden):
 		f.refused = fmt.Errorf("%s: %w: %w", p.addr, ErrForbidden, r)
+	case r.isUnverifiable() && f.refused == nil:
+		f.refused = fmt.Errorf("%s: %w", p.addr, r)
 	}
 	p.link.close()
 }

@@ -149,11 +149,11 @@ func (c *conn) suspect(l *link) {
 	}
 }
 
-// suspectCertificate checks l if the node did not recognize the client. The check passes if a rotated
+// suspectCredentials checks l if the node did not recognize the client. The check passes if a rotated
 // token has been reloaded. Otherwise it drops l, so that a new connection presents the current
-// client certificate.
-func (c *conn) suspectCertificate(l *link, r *callError) {
-	if r.reason == coordv1.Reason_REASON_UNAUTHENTICATED {
+// client certificate, or reaches a node that can verify the token.
+func (c *conn) suspectCredentials(l *link, r *callError) {
+	if r.isAboutCredentials() {
 		c.suspect(l)
 	}
 }
