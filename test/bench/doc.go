@@ -45,6 +45,7 @@
 //     are in-process clients with separate connections.
 //   - shards-start: starts 100 shard workers at once while another client acquires a lock every 5 ms.
 //   - flight: measures Flight.Do calls per second, using a new key for each call.
+//   - identity: compares locking with a JWT and with a static token, in the Go, Python and TypeScript clients.
 //   - redis-pairs: runs redsync against both coordd's Redis port and redis-server.
 //
 // The remaining parts normally run only in the local setting. To run them in the production setting

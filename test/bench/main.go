@@ -51,6 +51,7 @@ func parts() []part {
 		{"shards", (*bench).measureShards, true},
 		{"shards-start", (*bench).measureShardStart, true},
 		{"flight", (*bench).measureFlight, true},
+		{"identity", (*bench).measureIdentity, true},
 		{"redis-pairs", (*bench).measureRedisPairs, true},
 		{"redis-fairness", (*bench).measureFairness, false},
 		{"redis-polling", (*bench).measurePolling, false},

@@ -24,6 +24,7 @@ type report struct {
 	Builds     comparison        `json:"builds,omitempty"`
 	Followers  comparison        `json:"followers,omitempty"`
 	Clients    comparison        `json:"clients,omitempty"`
+	Identity   comparison        `json:"identity,omitempty"`
 	Delegation *delegationReport `json:"delegation,omitempty"`
 	HotLock    []hotLockResult   `json:"hot_lock,omitempty"`
 	Failover   *failoverReport   `json:"failover,omitempty"`

@@ -1,6 +1,8 @@
 // Locks and unlocks from Node, as the benchmark tells it; main.go describes input and output.
 //
 //   driver.mjs client|socket|ioredis|failover ADDRESS DIRECTORY_OF_THE_LIBRARY
+//
+// With an empty ADDRESS, the coordd client reads its settings from the environment.
 
 import { randomUUID } from "node:crypto";
 import { createRequire } from "node:module";
@@ -16,7 +18,7 @@ const ttl = 600_000; // as in main.go
 // Each kind returns a function that takes a lock, calls `held`, and releases the lock.
 const kinds = {
   client() {
-    const { locks } = new (library().Client)({ endpoints: [address], ttl });
+    const { locks } = new (library().Client)({ endpoints: address ? [address] : undefined, ttl });
     return (name, held) => locks.request(name, held);
   },
 

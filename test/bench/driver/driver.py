@@ -97,7 +97,7 @@ class Turn:
 
 def _connect(kind, address):
     if kind == "threads":
-        return coordd.Client(address, ttl=TTL).lock
+        return coordd.Client(address or None, ttl=TTL).lock
     if kind == "asyncio":
         return coordd.AsyncClient(address, ttl=TTL).lock
     if kind == "socket":
