@@ -5,6 +5,8 @@ metadata:
 spec:
   template:
     spec:
+      # Allow all nodes to run on one machine, as in kind or minikube.
+      affinity: null
       containers:
         - name: coordd
           env:

@@ -42,8 +42,18 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
+      # Never run two nodes on one machine. An evicted pod waits for a free machine, because Kubernetes would not
+      # move it again later. Unlike minDomains, this rule holds for any number of replicas and needs no feature gate.
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/name: coordd
+                  app.kubernetes.io/instance: coordd
       topologySpreadConstraints:
-        # Two nodes share a machine only if there are fewer than three machines.
+        # Spread the nodes evenly if an overlay removes the rule above.
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           whenUnsatisfiable: DoNotSchedule
