@@ -1,5 +1,5 @@
-# coordd does not use the Kubernetes API. This dedicated service account mounts no token and keeps coordd from
-# inheriting permissions granted to the "default" account.
+# This dedicated service account keeps coordd from inheriting permissions granted to the "default" account. Only the
+# rights component mounts its token.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
