@@ -27,7 +27,7 @@ OVERLAP = -p $$(($$(getconf _NPROCESSORS_ONLN) + 1))
 
 # Trade memory for speed in the compiler, the linker, the linter and the tests.
 test: export GOGC = 400
-test-system test-etcd test-packages race-concurrent race-other lint: export GOGC = 200
+test-system test-etcd test-packages test-kubernetes race-concurrent race-other lint: export GOGC = 200
 
 .PHONY: help
 help:
@@ -159,7 +159,7 @@ race-other: ## the rest of race
 
 ### Test with other software
 
-.PHONY: test-clients test-hosts test-redis test-console screenshots test-packages compat
+.PHONY: test-clients test-hosts test-redis test-console screenshots test-packages test-kubernetes compat
 
 # Flags for `make screenshots` and `make bench-console`; test/console/doc.go has examples.
 CONSOLEFLAGS ?=
@@ -191,6 +191,9 @@ screenshots: ## update the pictures of the console in docs/images; takes three m
 test-packages: clients/typescript/node_modules ## install the packages in small machines, and run the manifests; needs root
 	cd deploy && GOWORK=off $(GOTEST) -v -p 1 -parallel 12 ./install ./kubernetes -args -full
 	cd deploy && GOWORK=off $(GOTEST) ./packages
+
+test-kubernetes: control-plane typescript ## test the manifests and their manual against a real Kubernetes control plane; needs root
+	cd deploy && $(CONTROLPLANE) PYTHON='$(PYTHON)' GOWORK=off $(GOTEST) -v ./kubernetes -run TestControlPlane -args -control-plane
 
 # In 75 seconds, a mixed cluster meets each of these faults, is upgraded, and runs for another half minute.
 compat: clients/typescript/node_modules ## check that the data, API, commands, nodes and clients of the releases still work
@@ -304,7 +307,7 @@ bench-console: ## measure how fast the console's pages load, and what an open pa
 
 # Prerequisites of the targets above.
 
-.PHONY: test-binaries typescript opentelemetry bench-libraries precompile
+.PHONY: test-binaries typescript opentelemetry control-plane bench-libraries precompile
 
 # All tests share these programs; see daemons.Build.
 test-system test-etcd test-etcd-installed test-clients test-hosts drill: export TEST_BINARIES = $(CURDIR)/bin/test
@@ -333,6 +336,15 @@ opentelemetry:
 	else \
 		echo "The tests of Python's spans cannot run: install opentelemetry-sdk for $(PYTHON), or install micromamba so that make can fetch it." >&2; \
 		[ -z "$$CI" ]; \
+	fi
+
+# Debian lacks the Kubernetes servers. Without micromamba, the tests look in PATH and report what is missing.
+KUBERNETES   := 1.34
+CONTROLPLANE  = PATH='$(CURDIR)/bin/kubernetes-$(KUBERNETES)/bin':"$$PATH"
+control-plane:
+	@if [ ! -x bin/kubernetes-$(KUBERNETES)/bin/kube-apiserver ] && command -v micromamba >/dev/null; then \
+		micromamba create -q -y -p '$(CURDIR)/bin/kubernetes-$(KUBERNETES)' --override-channels -c conda-forge \
+			kubernetes-server=$(KUBERNETES) kubernetes-client=$(KUBERNETES) etcd; \
 	fi
 
 # Fills the build cache for test-packages, compat and race-other. CI does this while other tests wait.

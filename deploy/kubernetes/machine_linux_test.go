@@ -51,12 +51,17 @@ func requirePrograms(t *testing.T) {
 	if err := try.Run(); err != nil {
 		t.Skipf("root cannot create namespaces here: %v", err)
 	}
-	for _, program := range []string{"ip", "chroot"} {
+	require(t, "the Debian packages iproute2 and coreutils", "ip", "chroot")
+}
+
+// require skips the test if a program is missing. In continuous integration, it fails the test instead.
+func require(t *testing.T, packages string, programs ...string) {
+	for _, program := range programs {
 		if _, err := exec.LookPath(program); err != nil {
 			if os.Getenv("CI") != "" {
-				t.Fatalf("%v: install the Debian packages iproute2 and coreutils", err)
+				t.Fatalf("%v: install %s", err, packages)
 			}
-			t.Skipf("%v: install the Debian packages iproute2 and coreutils", err)
+			t.Skipf("%v: install %s", err, packages)
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	policyv1 "k8s.io/api/policy/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/serializer"
 	"k8s.io/apimachinery/pkg/util/yaml"
@@ -33,25 +34,36 @@ type manifests struct {
 	policy   *networkingv1.NetworkPolicy
 	budget   *policyv1.PodDisruptionBudget
 	accounts *corev1.ServiceAccount
+
+	certManager []*unstructured.Unstructured // custom resources of the cert-manager component
 }
 
-// build builds a variant as `kubectl apply -k` does.
-func build(t *testing.T, variant string) manifests {
+// kustomize builds a directory as `kubectl apply -k` does.
+func kustomize(t *testing.T, dir string) []runtime.Object {
 	t.Helper()
-	built, err := krusty.MakeKustomizer(krusty.MakeDefaultOptions()).Run(filesys.MakeFsOnDisk(), variant)
-	if err != nil {
-		t.Fatal(err)
-	}
+	built, err := krusty.MakeKustomizer(krusty.MakeDefaultOptions()).Run(filesys.MakeFsOnDisk(), dir)
+	must(t, err)
 	text, err := built.AsYaml()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	objects, err := decode(text)
 	if err != nil {
-		t.Fatalf("%s: %v", variant, err)
+		t.Fatalf("%s: %v", dir, err)
 	}
+	return objects
+}
+
+func must(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// build returns the objects of a variant or an overlay.
+func build(t *testing.T, variant string) manifests {
+	t.Helper()
 	var m manifests
-	for _, object := range objects {
+	for _, object := range kustomize(t, variant) {
 		switch o := object.(type) {
 		case *appsv1.StatefulSet:
 			m.set = o
@@ -67,6 +79,8 @@ func build(t *testing.T, variant string) manifests {
 			m.budget = o
 		case *corev1.ServiceAccount:
 			m.accounts = o
+		case *unstructured.Unstructured:
+			m.certManager = append(m.certManager, o)
 		default:
 			t.Errorf("%s: no test looks at the %T", variant, o)
 		}
@@ -109,6 +123,10 @@ func decode(text []byte) (objects []runtime.Object, err error) {
 			return nil, fmt.Errorf("read YAML: %w", err)
 		}
 		object, kind, err := decoder.Decode(document, nil, nil)
+		if runtime.IsNotRegisteredError(err) && bytes.HasPrefix(document, []byte("apiVersion: cert-manager.io/v1\n")) {
+			object = &unstructured.Unstructured{}
+			err = yaml.Unmarshal(document, object)
+		}
 		if err != nil {
 			return nil, fmt.Errorf("decode %v: %w", kind, err)
 		}

@@ -19,7 +19,7 @@ var full = flag.Bool("full", false, "run nodes with the manifests")
 func TestNodes(t *testing.T) {
 	dir, programs := os.Getenv(directoryVariable), t.TempDir()
 	if dir == "" && !*full {
-		t.Skip("runs 20 nodes for half a minute: go test ./kubernetes -parallel 6 -args -full")
+		t.Skip("runs 23 nodes for half a minute: go test ./kubernetes -parallel 6 -args -full")
 	}
 	if dir == "" {
 		requirePrograms(t)
@@ -44,6 +44,7 @@ func TestNodes(t *testing.T) {
 	run("scale", "tls", testScale)
 	run("restore", "tls", testRestore)
 	run("renew", "tls", testRenew)
+	run("openshift", overlay(t, with("openshift")), func(c *cluster) { c.holdLock("deploy")() })
 }
 
 // A cluster has the pods of the StatefulSet and one with a program that uses them.
@@ -55,14 +56,11 @@ type cluster struct {
 	environ   []string
 }
 
-func startCluster(t *testing.T, dir, variant string) *cluster {
-	c := &cluster{machine: newMachine(t, dir), manifests: build(t, variant)}
+// newCluster creates the pods and the Service, but starts nothing.
+func newCluster(m *machine, variant string) *cluster {
+	t := m.t
+	c := &cluster{machine: m, manifests: build(t, variant)}
 	c.environ = []string{"PATH=" + os.Getenv("PATH"), "COORD_ENDPOINTS=coordd:7600"}
-	if c.manifests.mountPath("tls") == "" {
-		c.flags = []string{"--insecure-allow-remote"}
-	} else {
-		c.makeCertificates()
-	}
 	c.connect("program")
 	for i := range int(*c.manifests.set.Spec.Replicas) {
 		c.pods = append(c.pods, newPod(c.machine, c.manifests, i))
@@ -75,6 +73,16 @@ func startCluster(t *testing.T, dir, variant string) *cluster {
 			}
 		}
 	})
+	return c
+}
+
+func startCluster(t *testing.T, dir, variant string) *cluster {
+	c := newCluster(newMachine(t, dir), variant)
+	if c.manifests.mountPath("tls") == "" {
+		c.flags = []string{"--insecure-allow-remote"}
+	} else {
+		c.makeCertificates()
+	}
 	start(c.pods...)
 	for _, p := range c.pods {
 		p.awaitReady()

@@ -107,9 +107,10 @@ func testRestore(c *cluster) {
 	for _, p := range c.pods {
 		p.delete()
 		p.wipe()
+		p.manifests.set = p.manifests.set.DeepCopy()
+		container := &p.manifests.set.Spec.Template.Spec.Containers[0]
+		container.Env = append(container.Env, corev1.EnvVar{Name: "COORDD_AWAIT_RESTORE", Value: "true"})
 	}
-	container := &c.manifests.set.Spec.Template.Spec.Containers[0]
-	container.Env = append(container.Env, corev1.EnvVar{Name: "COORDD_AWAIT_RESTORE", Value: "true"})
 	start(c.pods...)
 	c.pods[0].log.await(c.t, "waits for a backup")
 	// `kubectl port-forward` connects from inside the pod too.

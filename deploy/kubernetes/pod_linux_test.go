@@ -15,8 +15,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// imageEnvironment is what the image of coordd sets.
-var imageEnvironment = []string{"PATH=/usr/bin", "COORDD_DATA_DIR=/var/lib/coordd"}
+// baseEnvironment is what the image and the kubelet set in every container.
+var baseEnvironment = []string{
+	"PATH=/usr/bin", "COORDD_DATA_DIR=/var/lib/coordd", "KUBERNETES_SERVICE_HOST=" + machineIP, "KUBERNETES_SERVICE_PORT=443",
+}
 
 // A pod is a pod of the StatefulSet. Like in Kubernetes, it keeps its name and its volume when it is
 // started again, but not its address.
@@ -35,29 +37,49 @@ type pod struct {
 	isReady chan struct{}      // closed when the pod is ready for the first time since its start
 }
 
-// newPod creates the volumes of a pod and its read-only file system, which has the files of the image.
+// newPod creates a pod of the StatefulSet with an empty data volume.
 func newPod(m *machine, manifests manifests, ordinal int) *pod {
 	m.t.Helper()
 	p := &pod{machine: m, manifests: manifests, name: manifests.podName(ordinal), log: newPodLog()}
-	p.root = m.path(p.name, "root")
 	p.makeVolume()
-	for _, dir := range []string{"etc", "proc", "tmp", "usr/bin", "var/lib/coordd", "etc/coordd/tls"} {
-		if err := os.MkdirAll(p.root+"/"+dir, 0o755); err != nil {
-			m.t.Fatal(err)
-		}
-	}
-	if err := os.WriteFile(p.root+"/etc/hosts", nil, 0o644); err != nil {
-		m.t.Fatal(err)
-	}
-	m.bind(p.root, p.root, true)
-	m.bind(m.path("bin"), p.root+"/usr/bin", true)
-	m.bind(m.path("hosts"), p.root+"/etc/hosts", true)
-	m.mount("proc", p.root+"/proc", "proc", 0)
-	m.bind(m.path(p.name, "data"), p.root+manifests.mountPath("data"), false)
-	if path := manifests.mountPath("tls"); path != "" {
-		m.bind(m.path("secret"), p.root+path, true)
-	}
 	return p
+}
+
+// mountRoot creates a read-only file system with the image's files, and mounts the container's volumes in it.
+func (p *pod) mountRoot() {
+	m := p.machine
+	m.t.Helper()
+	root, err := os.MkdirTemp(m.dir, "root")
+	must(m.t, err, os.Chmod(root, 0o755))
+	for _, dir := range []string{"etc", "proc", "tmp", "usr/bin"} {
+		must(m.t, os.MkdirAll(root+"/"+dir, 0o755))
+	}
+	mounts := p.manifests.container().VolumeMounts
+	for _, mount := range mounts {
+		must(m.t, os.MkdirAll(root+mount.MountPath, 0o755))
+	}
+	must(m.t, os.WriteFile(root+"/etc/hosts", nil, 0o644))
+	m.bind(root, root, true)
+	m.bind(m.path("bin"), root+"/usr/bin", true)
+	m.bind(m.path("hosts"), root+"/etc/hosts", true)
+	m.mount("proc", root+"/proc", "proc", 0)
+	for _, mount := range mounts {
+		source := m.path("volumes", mount.Name)
+		if mount.Name == "data" {
+			source = m.path(p.name, "data")
+		}
+		m.bind(source, root+mount.MountPath, mount.ReadOnly)
+	}
+	p.root = root
+}
+
+// ids returns the container's user, group and fsGroup. If the manifests set no user, it assigns them as OpenShift does.
+func (m manifests) ids() (user, group, fsGroup int) {
+	s := m.set.Spec.Template.Spec.SecurityContext
+	if s.RunAsUser == nil {
+		return 1000680000, 0, 1000680000
+	}
+	return int(*s.RunAsUser), int(*s.RunAsGroup), int(*s.FSGroup)
 }
 
 // makeVolume creates an empty volume for the data. The kubelet makes the group of a volume fsGroup, and a
@@ -65,7 +87,7 @@ func newPod(m *machine, manifests manifests, ordinal int) *pod {
 func (p *pod) makeVolume() {
 	t, volume := p.machine.t, p.machine.path(p.name, "data")
 	t.Helper()
-	group := int(*p.manifests.set.Spec.Template.Spec.SecurityContext.FSGroup)
+	_, _, group := p.manifests.ids()
 	for _, err := range []error{
 		os.MkdirAll(volume+"/lost+found", 0o700), os.Chown(volume, 0, group), os.Chmod(volume, 0o775|os.ModeSetgid),
 	} {
@@ -99,14 +121,15 @@ func (p *pod) exec(program string, args ...string) *exec.Cmd {
 	if err != nil {
 		p.machine.t.Fatal(err)
 	}
-	s := p.manifests.set.Spec.Template.Spec.SecurityContext
-	user := []string{fmt.Sprintf("--userspec=%d:%d", *s.RunAsUser, *s.RunAsGroup), fmt.Sprintf("--groups=%d", *s.FSGroup), p.root, program}
-	return p.machine.inPod(p.name, slices.Concat(imageEnvironment, environ), chroot, append(user, args...)...)
+	uid, gid, fsGroup := p.manifests.ids()
+	user := []string{fmt.Sprintf("--userspec=%d:%d", uid, gid), fmt.Sprintf("--groups=%d", fsGroup), p.root, program}
+	return p.machine.inPod(p.name, slices.Concat(baseEnvironment, environ), chroot, append(user, args...)...)
 }
 
 // start starts pods at the same time, each with a new address.
 func start(pods ...*pod) {
 	for _, p := range pods {
+		p.mountRoot()
 		p.address = p.machine.connect(p.name)
 		p.machine.setHost(p.name+"."+p.manifests.nodes.Name+"."+namespace+".svc", p.address)
 	}

@@ -17,11 +17,12 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
-// forEachVariant runs a test for each variant.
+// forEachVariant runs a test for each variant, and for the tls variant with all components.
 func forEachVariant(t *testing.T, test func(t *testing.T, m manifests)) {
 	for _, variant := range variants {
 		t.Run(variant, func(t *testing.T) { test(t, build(t, variant)) })
 	}
+	t.Run("components", func(t *testing.T) { test(t, build(t, overlay(t, with(components(t)...)))) })
 }
 
 func TestSelectorsMatchThePods(t *testing.T) {
@@ -156,7 +157,9 @@ func TestVolumes(t *testing.T) {
 			t.Errorf("the volume for the data is at %q, but --data-dir is %s", data, setting(args, "data-dir"))
 		}
 		for _, e := range environ {
-			if name, path, _ := strings.Cut(e, "="); strings.HasPrefix(path, "/") && filepath.Dir(path) != m.mountPath("tls") {
+			name, path, _ := strings.Cut(e, "=")
+			holdsFile := func(v corev1.Volume) bool { return m.mountPath(v.Name) == filepath.Dir(path) }
+			if strings.HasPrefix(path, "/") && !slices.ContainsFunc(m.set.Spec.Template.Spec.Volumes, holdsFile) {
 				t.Errorf("%s is in no volume: %s", name, path)
 			}
 		}

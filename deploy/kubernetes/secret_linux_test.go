@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 )
 
@@ -21,24 +22,32 @@ func (c *cluster) makeCertificates() {
 	c.writeSecret("node")
 }
 
-// writeSecret writes the files of the secret as the kubelet does. They are links to a directory that it
-// exchanges in one step. name is that of the certificate.
+// writeSecret puts the named certificate in the nodes' tls volume.
 func (c *cluster) writeSecret(name string) {
 	c.t.Helper()
-	group := int(*c.manifests.set.Spec.Template.Spec.SecurityContext.FSGroup)
-	errs := []error{os.MkdirAll(c.path("secret", ".."+name), 0o755)}
+	files := make(map[string]string)
 	for file, source := range map[string]string{"ca.crt": "ca.pem", "tls.crt": name + ".pem", "tls.key": name + "-key.pem"} {
-		content, err := os.ReadFile(c.path("certs", source))
-		path := c.path("secret", ".."+name, file)
-		errs = append(errs, err, os.WriteFile(path, content, 0o440), os.Chown(path, 0, group))
-		if err := os.Symlink("..data/"+file, c.path("secret", file)); !errors.Is(err, fs.ErrExist) {
-			errs = append(errs, err)
+		files[file] = read(c.t, c.path("certs", source))
+	}
+	_, _, group := c.manifests.ids()
+	c.writeVolume("tls", files, group)
+}
+
+// writeVolume updates a volume as the kubelet does: the files are links into a directory that is replaced atomically.
+// All pods share the volume with a given name.
+func (m *machine) writeVolume(name string, files map[string]string, group int) {
+	m.t.Helper()
+	volume := m.path("volumes", name)
+	must(m.t, os.MkdirAll(volume, 0o755))
+	dir, err := os.MkdirTemp(volume, "..")
+	must(m.t, err, os.Chmod(dir, 0o755))
+	for file, content := range files {
+		must(m.t, os.WriteFile(dir+"/"+file, []byte(content), 0o440), os.Chown(dir+"/"+file, 0, group))
+		if err := os.Symlink("..data/"+file, volume+"/"+file); !errors.Is(err, fs.ErrExist) {
+			must(m.t, err)
 		}
 	}
-	errs = append(errs, os.Symlink(".."+name, c.path("secret", "..new")), os.Rename(c.path("secret", "..new"), c.path("secret", "..data")))
-	if err := errors.Join(errs...); err != nil {
-		c.t.Fatal(err)
-	}
+	must(m.t, os.Symlink(filepath.Base(dir), volume+"/..new"), os.Rename(volume+"/..new", volume+"/..data"))
 }
 
 // testRenew replaces the certificate of the nodes.

@@ -3,7 +3,9 @@ package main
 import (
 	"cmp"
 	"compress/gzip"
+	"io/fs"
 	"net/url"
+	"os"
 	"path"
 	"path/filepath"
 	"regexp"
@@ -145,6 +147,26 @@ func TestNamedPaths(t *testing.T) {
 		if !installed.has(name) {
 			t.Errorf("%s is not installed", name)
 		}
+	}
+}
+
+// The packages contain every Kubernetes manifest and component, but not their tests.
+func TestManifestsAreInstalled(t *testing.T) {
+	trees := installedTrees(t, stagedRelease(t))
+	const examples = "/usr/share/doc/coordd/examples"
+	err := fs.WalkDir(os.DirFS(".."), "kubernetes", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() {
+			return err
+		}
+		for kind, dir := range map[string]string{"deb": examples, "rpm": examples, "tarball": "coordd-v1.2.0-linux-amd64"} {
+			if got, want := trees[kind].has(path.Join(dir, name)), path.Ext(name) != ".go"; got != want {
+				t.Errorf("the %s contains %s: got %t, want %t", kind, name, got, want)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 
