@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 
 	"google.golang.org/grpc/credentials"
 
@@ -56,21 +57,23 @@ func (n *network) tlsConfig() *tls.Config {
 	}
 }
 
-// credentialsFault describes the token or certificate error that prevents the session from
-// connecting. It returns "" if there is no such error.
-func (s *session) credentialsFault() string {
-	err := s.outage()
+// noteCredentialsFault remembers err if it is a token or certificate error. Other errors do not erase
+// it, because attempts on a slow network alternate between a rejection and a timeout.
+func (s *session) noteCredentialsFault(err error) {
 	if r, ok := errors.AsType[*callError](err); ok && r.isAboutCredentials() {
-		return "authentication failed: " + r.Parts().Cause.Error()
-	}
-	u, ok := errors.AsType[*unreachableError](err)
-	if !ok {
-		return ""
-	}
-	for _, f := range u.faults {
-		if f.isMisconfigured() {
-			return "no TLS connection to " + f.addr + ": " + f.fault.Error()
+		s.rejection.Store(new("authentication failed: " + r.Parts().Cause.Error()))
+	} else if u, ok := errors.AsType[*unreachableError](err); ok {
+		if i := slices.IndexFunc(u.faults, endpointFault.isMisconfigured); i >= 0 {
+			s.rejection.Store(new("no TLS connection to " + u.faults[i].addr + ": " + u.faults[i].fault.Error()))
 		}
+	}
+}
+
+// credentialsFault describes the last token or certificate error since the session attached or renewed
+// its lease. It returns "" if there is none.
+func (s *session) credentialsFault() string {
+	if text := s.rejection.Load(); text != nil {
+		return *text
 	}
 	return ""
 }

@@ -172,13 +172,14 @@ func (c *conn) checkSuspects(ctx context.Context) {
 // checkSuspect requests the status of l's node. If the request times out, the client searches for the
 // leader. It keeps l open during the search, because the node might merely be overloaded and
 // reconnecting would add to the load. If the node responds normally in the meantime, the client
-// continues to use l.
+// continues to use l. It also keeps l if no node can verify its token, because the node is probably
+// still fetching the key.
 func (c *conn) checkSuspect(ctx context.Context, l *link) {
 	if !c.isCurrent(l) {
 		return
 	}
 	st, err := suspectStatus(ctx, l)
-	if status.Code(err) != codes.DeadlineExceeded {
+	if status.Code(err) != codes.DeadlineExceeded && !newCallError(err).isUnverifiable() {
 		if err != nil || l.stale(st) {
 			c.dropLink(l, st.GetLeaderAddress())
 		}
@@ -202,7 +203,7 @@ func (c *conn) checkSuspect(ctx context.Context, l *link) {
 	case answered:
 	case better != nil:
 		c.replaceLink(l, better)
-	default:
+	case !newCallError(err).isUnverifiable():
 		c.dropLink(l, st.GetLeaderAddress())
 	}
 }
