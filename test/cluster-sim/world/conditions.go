@@ -13,6 +13,7 @@ type conditions struct {
 
 	slowness
 	secure     bool   // all ports use TLS, and the nodes have a credentials file
+	jwt        bool   // see issuer.go; requires secure
 	oldVersion bool   // see olderMachine
 	maxStreams uint32 // per connection of a Go client, as behind a proxy; 0 keeps the node's limit
 }
@@ -42,6 +43,7 @@ func newConditions(r *rand.Rand, names []string, secureOneIn int) (c conditions,
 		c.roundTrip = logUniform(r, 150*ms, 300*ms)
 	}
 	c.secure, c.oldVersion = has("secure", secureOneIn), has("old-version", 8)
+	c.jwt = c.secure && has("jwt", 2)
 	if !c.secure && has("few-streams", 10) { // see limitStreams
 		c.maxStreams = oneOf[uint32](r, 8, 16)
 	}

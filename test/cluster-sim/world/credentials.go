@@ -19,6 +19,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/certs"
 	"coordd.dev/internal/node"
+	"coordd.dev/internal/server/oidc/oidctest"
 	"coordd.dev/test/cluster-sim/contract"
 )
 
@@ -39,8 +40,9 @@ const (
 
 // credentials are the operator's records for a secure cluster.
 type credentials struct {
-	admin *certs.Source
-	ca    *certs.Authority
+	admin  *certs.Source
+	ca     *certs.Authority
+	issuer *oidctest.Issuer // nil without the condition "jwt"
 
 	rotatingToken, rotatingCA atomic.Bool
 
@@ -72,6 +74,10 @@ func (w *world) createCredentials() {
 	w.deploy(caFile, c.ca.Cert)
 	w.issueCertificates(c.ca)
 	w.deploy(tokenFile, []byte(token))
+	if w.plan.jwt {
+		c.issuer = oidctest.New("https://" + issuerHost)
+		w.deploy(issuerCAFile, c.issuer.CA)
+	}
 	w.changeGrant(func(g *grant) { g.tokens, g.quota = []string{token}, map[string]int{} })
 	var err error
 	c.admin, err = certs.Open(certs.Files{CA: w.path(caFile), Cert: w.path(adminCertFile), Key: w.path(adminCertFile)}, slog.New(slog.DiscardHandler))
@@ -110,10 +116,11 @@ func (w *world) changeGrant(edit func(*grant)) {
 	if g.denied != "" {
 		rules = append(rules, object{"kind": g.denied, "name": servicePrincipal + "/*", "verbs": use, "deny": true})
 	}
-	data, err := json.Marshal(object{"principals": []any{
+	issuers, workloads := w.issuerEntries()
+	data, err := json.Marshal(object{"issuers": issuers, "principals": []any{
 		object{"name": adminPrincipal, "certificates": []string{adminPrincipal}, "rules": []object{{"kind": "*", "name": "*", "verbs": []string{"admin"}}}},
 		contract.Tenant(),
-		object{"name": servicePrincipal, "tokens": hashes, "rules": rules, "quota": g.quota},
+		object{"name": servicePrincipal, "tokens": hashes, "workloads": workloads, "rules": rules, "quota": g.quota},
 	}})
 	w.must(err)
 	w.deploy(credentialsFile, data)

@@ -68,7 +68,7 @@ func copySparse(from, to string) (err error) {
 // moveData gives a server a new directory with a copy of its data, or with none.
 func (w *world) moveData(s *server, keep bool) {
 	if keep {
-		s.dir = w.newDir(s.dir, identityFile, "raft", "etcd")
+		s.dir = w.newDir(s.dir, identityFile, "raft", "etcd", "issuers")
 	} else {
 		s.dir = w.newDir("")
 	}

@@ -29,8 +29,8 @@
 // that have no effect are not counted.
 //
 // The seed also chooses conditions that last for the whole run (conditions.go): slow syncs, connection
-// attempts or round trips, a low stream limit, TLS with access control, and a cluster that still uses the
-// previous state machine version.
+// attempts or round trips, a low stream limit, TLS with access control, short-lived JWTs for the service
+// (issuer.go), and a cluster that still uses the previous state machine version.
 //
 // While the service runs, some steps are routine operations (routine.go, cleanup.go, restore.go) or make a
 // replica crash, hang or shut down. The operations affect only the service, because the workloads'

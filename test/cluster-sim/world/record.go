@@ -53,6 +53,7 @@ const (
 	failedFast          situation = "a replica exits at startup because it lacks a permission"
 	versionSwitched     situation = "the operator switches to the latest state machine version"
 	backupRestored      situation = "a backup is restored"
+	jwtsOutlived        situation = "a session outlives 30 JWTs, a key rotation and an issuer outage"
 	rejectedForCapacity situation = "a bulk send is rejected for capacity"
 
 	etcdSnapshotInstalled situation = "an etcd member installs a snapshot"
@@ -74,7 +75,7 @@ func situations(e trial.Engine) []situation {
 		memberPromoted, memberRemoved, progressOfMajority, progressAfterMinute, expiryTimed,
 		holdLost, outcomeUnknown, lateWriteRefused, updateLost, lockedLocally, requestRepeated, lateRedisRelease,
 		shardsJoined, shardsLeft, shardsRecovered, flightErrorShared, flightResultLate, flightTakenOver,
-		failedFast, versionSwitched, backupRestored, rejectedForCapacity,
+		failedFast, versionSwitched, backupRestored, rejectedForCapacity, jwtsOutlived,
 	)
 }
 

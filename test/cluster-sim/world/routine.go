@@ -23,6 +23,7 @@ const reloadTime = 2500 * time.Millisecond
 func serviceFaults() []fault {
 	return []fault{
 		{"rotate token", 2, false, (*world).rotateToken},
+		{"issuer outage", 1, false, (*world).cutIssuer},
 		{"rotate CA", 1, false, (*world).rotateCA},
 		{"deny", 1, false, (*world).deny},
 		{"short certificate", 1, false, (*world).shortenCertificate},
@@ -80,6 +81,9 @@ func (w *world) rotate(text string, inProgress *atomic.Bool, steps ...func()) ef
 }
 
 func (w *world) rotateToken(*step, *server) effect {
+	if w.plan.jwt {
+		return w.rotateSigningKey()
+	}
 	next := rand.Text()
 	return w.rotate("rotate the token", &w.credentials.rotatingToken,
 		func() { w.changeGrant(func(g *grant) { g.tokens = append(g.tokens, next) }) },
@@ -104,6 +108,7 @@ func (w *world) deployCAs(cas []byte) {
 	for w.deploy(caFile, cas); !w.engine.trusts(cas); {
 		time.Sleep(operatorInterval)
 	}
+	time.Sleep(w.slow().connect) // a connection attempt keeps the CAs that it started with
 }
 
 func (w *world) deny(s *step, _ *server) effect {

@@ -45,12 +45,13 @@ func Run(t *testing.T, c trial.Case, dir string, report func(trial.Result)) {
 	var result trial.Result
 	synctest.Test(t, func(*testing.T) {
 		w = newWorld(p, c.Seed, schedule, dir)
-		stopRegister := w.serveRegister()
+		stopRegister, stopIssuer := w.serveRegister(), w.serveIssuer()
 		w.run()
 		if result = w.result(); result.Violation != nil {
 			report(result)
 		}
 		stopRegister()
+		stopIssuer()
 		w.checkDebug()
 		w.stop()
 		if result.Violation == nil && w.hasFailed() {
@@ -145,6 +146,7 @@ func (w *world) run() {
 		}
 		w.runDrills()
 		w.stopService()
+		w.drillJWTs()
 	}
 	w.spedUp.Store(true)
 	if !w.hasFailed() {
