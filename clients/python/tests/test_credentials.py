@@ -5,11 +5,9 @@ import ssl
 from pathlib import Path
 from unittest.mock import Mock
 
-import pytest
-
 import coordd
 from coordd._core import settings
-from scripted import begin, connected, refuse
+from scripted import FREE, answer, begin, connected, refuse
 
 
 def test_relative_certificate_paths_survive_chdir(tmp_path, monkeypatch):
@@ -46,9 +44,14 @@ def test_a_watch_whose_token_expires_resumes_without_a_failover(nodes, monkeypat
         assert leader.result() is None and client._runner.link().nodes.all[0].is_trusted()
 
 
-def test_any_rejected_request_keeps_the_explanation_for_a_loss(nodes):
-    with connected(nodes[:1]) as client:
-        call = begin(client.lock("a").locked)
-        refuse(nodes[0].expect("objects:describe"), "UNAUTHENTICATED")
-        pytest.raises(coordd.Refused, call.result)
-        assert "UNAUTHENTICATED" in client._runner.link().nodes.faults()
+def test_a_rejection_explains_a_loss_even_while_it_is_retried(nodes, tmp_path):
+    (token := tmp_path / "token").write_text("old")
+    with connected(nodes[:1], token_file=token) as client:
+        faults = client._runner.link().nodes.faults
+        call, first = begin(client.lock("a").locked), nodes[0].expect("objects:describe")
+        token.write_text("rotated")
+        refuse(first, "UNAUTHENTICATED")
+        second = nodes[0].expect("objects:describe")
+        assert "UNAUTHENTICATED" in faults()
+        answer(second, FREE)
+        assert not call.result() and not faults()

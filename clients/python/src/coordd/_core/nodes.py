@@ -274,7 +274,7 @@ class Nodes:
             return self.failed(request, message, reason)
         request.in_doubt = was_in_doubt
         rotated = reason in ("UNAUTHENTICATED", "FORBIDDEN") and self._credentials_changed(request)
-        if reason == "UNAUTHENTICATED" and not rotated:  # explains the loss of the holds that cannot be renewed
+        if reason == "UNAUTHENTICATED":  # explains the loss of the holds that cannot be renewed
             node.fault, node.reason = message, reason
             self.timeouts.served()
         else:
