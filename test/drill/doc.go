@@ -16,4 +16,10 @@
 // After each operation, every call must do new work. Only the restore and the revocation may end holds,
 // and no process may leak memory, goroutines, threads or file descriptors. The test needs nginx and the
 // Git history.
+//
+// TestIdentity runs the same calls without nginx, using a local issuer's JWTs that expire after 10 s and
+// client certificates that expire after 45 s. Some coordctl processes fetch their tokens as in GitHub
+// Actions. Holds, queue positions and watches must survive 30 consecutive token lifetimes, a key
+// rotation, and a restart of every node while the issuer is down. When no more tokens are issued, the
+// holders must learn why they lose their locks. No token may appear in a log or a debug archive.
 package drill

@@ -23,8 +23,10 @@ const (
 func TestOperations(t *testing.T) {
 	skipUnlessFull(t)
 	testenv.Needs(t, *python, "node")
+	t.Parallel()
 	old, _ := daemons.BuildRelease(t, oldRelease)
 	w := &workload{site: newSite(t)}
+	w.startProxy()
 	t.Cleanup(w.closeDriver)
 	checkNodeUsage := w.recordColdUsage()
 

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -24,6 +25,9 @@ import (
 //	NAME lost           when it loses that hold; coordctl prints its own message instead
 //	usage TASKS BYTES   on SIGWINCH
 //	ping RESULT         on SIGUSR2, except for coordctl
+//
+// If DRILL_LOCKS is set, a library program also holds "lock", and prints "lock lost ERROR" if it loses it. Meanwhile
+// it waits for the lock app/queue, and prints "granted TOKEN" when its turn comes.
 type program struct {
 	daemons.Process
 	role
@@ -46,19 +50,7 @@ const exitLost = 79
 // startPrograms starts all programs as a principal. If cluster is not empty, they are pinned to it.
 func (s *site) startPrograms(principal, cluster string) (programs []*program) {
 	start := func(name, endpoint string, r role, command ...string) {
-		p := &program{t: s.t, role: r, tokens: map[string]uint64{}}
-		p.Name, p.Binary = principal+"-"+name, command[0]
-		p.LogFile = s.path(p.Name + ".log")
-		p.Env = append(s.environment(principal, endpoint, cluster), "PYTHONPATH=../../clients/python/src", "TERM=xterm")
-		for _, arg := range command[1:] {
-			p.Args = append(p.Args, strings.ReplaceAll(arg, "PREFIX", p.prefix()))
-		}
-		if name == "top" {
-			p.Launch = p.launchInTerminal
-		}
-		s.t.Cleanup(func() { _ = p.Kill() }) // it might have exited
-		p.start()
-		programs = append(programs, p)
+		programs = append(programs, s.startProgram(principal+"-"+name, s.environment(principal, endpoint, cluster), r, command...))
 	}
 	r := role{
 		library: true, holds: []string{"leader", "job"}, queues: []string{"work", "deliveries"},
@@ -72,11 +64,30 @@ func (s *site) startPrograms(principal, cluster string) (programs []*program) {
 	for _, c := range coordctlCommands() {
 		command := append([]string{s.coordctl}, strings.Fields(c.args)...)
 		for _, name := range c.holds {
-			command = append(command, "--ttl", leaseTTL.String(), "--", "sh", "-c", "while echo "+name+" holds $COORD_FENCING_TOKEN; do sleep 1; done")
+			command = append(command, "--ttl", leaseTTL.String(), "--", "sh", "-c", holdScript(name))
 		}
 		start(c.name, s.grpcAddrs, c.role, command...)
 	}
 	return programs
+}
+
+func (s *site) startProgram(name string, env []string, r role, command ...string) *program {
+	p := &program{t: s.t, role: r, tokens: map[string]uint64{}}
+	p.Name, p.Binary, p.LogFile = name, command[0], s.path(name+".log")
+	p.Env = slices.Concat(env, s.clientEnv, []string{"PYTHONPATH=../../clients/python/src", "TERM=xterm"})
+	for _, arg := range command[1:] {
+		p.Args = append(p.Args, strings.ReplaceAll(arg, "PREFIX", p.prefix()))
+	}
+	if p.Args[0] == "top" {
+		p.Launch = p.launchInTerminal
+	}
+	s.t.Cleanup(func() { _ = p.Kill() }) // it might have exited
+	p.start()
+	return p
+}
+
+func holdScript(name string) string {
+	return "while echo " + name + " holds $COORD_FENCING_TOKEN; do sleep 1; done"
 }
 
 type coordctlCommand struct {

@@ -3,7 +3,6 @@ package drill
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -32,12 +31,9 @@ func (w *workload) startRound() {
 	w.closeDriver()
 	w.rounds++
 	round := w.round()
-	c, err := client.Dial(ctx, w.grpcAddrs, client.WithName(round), client.WithLogger(slog.New(slog.DiscardHandler)),
-		client.WithCredentialsFile(w.path("operator.token")),
-		client.WithTLSFiles(client.TLSFiles{CA: w.path("ca.pem"), Cert: w.path("client-admin.pem"), Key: w.path("client-admin-key.pem")}))
-	must(w.t, err)
+	c := w.dial(round)
 	w.driver = c
-	_, err = c.Election("app/primary").Campaign(ctx, round)
+	_, err := c.Election("app/primary").Campaign(ctx, round)
 	must(w.t, err)
 	must(w.t, client.NewMap[string, string](c, "app/config").StoreContext(ctx, "round", round))
 	w.owner.Go(func() { // until closeDriver; finishRound detects a failure

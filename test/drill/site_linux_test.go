@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"coordd.dev/client"
 	"coordd.dev/internal/testenv"
 	"coordd.dev/internal/testenv/ports"
 	"coordd.dev/test/daemons"
@@ -21,37 +23,33 @@ import (
 // pollPause slows down polling that is expensive, because it starts a process or a garbage collection.
 const pollPause = 250 * time.Millisecond
 
-// A site is a three-node cluster with TLS and access control, and the nginx in front of it. Clients cannot bypass
-// nginx, because the nodes advertise its address.
+// A site is a three-node cluster with TLS and access control, optionally behind nginx.
 type site struct {
 	*daemons.Cluster
 	t                   *testing.T
 	dir                 string // holds the credentials and logs
 	coordd, coordctl    string // built from the current source
 	nginx               *daemons.Process
-	httpAddr, grpcAddrs string            // the endpoints of nginx
+	httpAddr, grpcAddrs string            // the endpoints for the programs
+	clientEnv           []string          // additional variables for the programs
 	hashes              map[string]string // the output of "coordctl token new", by principal
 	restarted           time.Time         // when a node was last restarted
 }
 
-// newSite starts nginx, but not the nodes.
+// newSite configures the nodes, but does not start them.
 func newSite(t *testing.T) *site {
-	block, err := ports.Reserve(4)
-	must(t, err)
-	t.Cleanup(func() { must(t, block.Close()) })
 	s := &site{
-		t: t, dir: t.TempDir(), httpAddr: block.Addresses()[0], grpcAddrs: strings.Join(block.Addresses()[1:], ","), hashes: map[string]string{},
+		t: t, dir: t.TempDir(), hashes: map[string]string{},
 		coordd: buildWithUsage(t, daemons.CoorddPackage), coordctl: buildWithUsage(t, daemons.CoordctlPackage),
 	}
 	cert, key := s.path("node.pem"), s.path("node-key.pem")
+	var err error
 	s.Cluster, err = daemons.New(s.coordd, s.dir, 3, "--engine", *engine,
 		"--credentials-file", s.path("credentials.json"), "--cert-file", cert, "--key-file", key,
 		"--peer-cert-file", cert, "--peer-key-file", key, "--peer-trusted-ca-file", s.path("ca.pem"))
 	must(t, err)
 	s.StopAfter(t)
-	for i, n := range s.Nodes() {
-		n.Args = append(n.Args, "--advertise-client", block.Addresses()[1+i])
-	}
+	s.httpAddr, s.grpcAddrs = s.Target(), s.Target()
 	s.newCA("first")
 	s.write("ca.pem", s.read("first/ca.pem"))
 	s.installCertificates("first")
@@ -59,8 +57,19 @@ func newSite(t *testing.T) *site {
 		s.hashes[principal] = s.ctl("token new " + principal + ".token")
 	}
 	s.writeCredentials("{}")
-	s.nginx = daemons.StartProxy(t, s.dir, "nginx", s.nginxConfig(), block.Addresses(), s.Nodes())
 	return s
+}
+
+// startProxy puts nginx in front of the nodes. Clients cannot bypass it, because the nodes advertise its address.
+func (s *site) startProxy() {
+	block, err := ports.Reserve(4)
+	must(s.t, err)
+	s.t.Cleanup(func() { must(s.t, block.Close()) })
+	s.httpAddr, s.grpcAddrs = block.Addresses()[0], strings.Join(block.Addresses()[1:], ",")
+	for i, n := range s.Nodes() {
+		n.Args = append(n.Args, "--advertise-client", block.Addresses()[1+i])
+	}
+	s.nginx = daemons.StartProxy(s.t, s.dir, "nginx", s.nginxConfig(), block.Addresses(), s.Nodes())
 }
 
 // nginxConfig combines the manual's configurations, and enables TLS as the manual describes.
@@ -79,10 +88,14 @@ func (s *site) read(name string) string {
 	return string(data)
 }
 
-// write replaces a file atomically.
-func (s *site) write(name, content string) {
-	must(s.t, os.WriteFile(s.path(name+".new"), []byte(content), 0o600))
-	must(s.t, os.Rename(s.path(name+".new"), s.path(name)))
+func (s *site) write(name, content string) { must(s.t, replaceFile(s.path(name), content)) }
+
+// replaceFile replaces a file atomically.
+func replaceFile(path, content string) error {
+	if err := os.WriteFile(path+".new", []byte(content), 0o600); err != nil {
+		return err
+	}
+	return os.Rename(path+".new", path)
 }
 
 func (s *site) newCA(dir string) { s.ctl("cert init --hosts coordd.example.org --dir " + dir) }
@@ -108,6 +121,17 @@ func (s *site) environment(principal, endpoints, cluster string) []string {
 		"COORD_ENDPOINTS=" + endpoints, "COORD_CLUSTER=" + cluster, "COORD_TOKEN_FILE=" + s.path(principal+".token"),
 		"COORD_CACERT=" + s.path("ca.pem"), "COORD_CERT=" + s.path("client-admin.pem"), "COORD_KEY=" + s.path("client-admin-key.pem"),
 	}
+}
+
+// dial connects as the operator. The caller must close the client.
+func (s *site) dial(name string) *client.Client {
+	ctx, cancel := context.WithTimeout(s.t.Context(), testenv.Patience)
+	defer cancel()
+	c, err := client.Dial(ctx, s.grpcAddrs, client.WithName(name), client.WithLogger(slog.New(slog.DiscardHandler)),
+		client.WithTTL(leaseTTL), client.WithCredentialsFile(s.path("operator.token")),
+		client.WithTLSFiles(client.TLSFiles{CA: s.path("ca.pem"), Cert: s.path("client-admin.pem"), Key: s.path("client-admin-key.pem")}))
+	must(s.t, err)
+	return c
 }
 
 // tryCtl runs coordctl as the operator, who has direct access to the nodes. It returns the standard output.

@@ -44,6 +44,11 @@ process.on("SIGWINCH", () => {
   console.log("usage", readdirSync("/proc/self/task").length, process.memoryUsage().heapUsed);
 });
 
+if (process.env.DRILL_LOCKS) {
+  void client.locks.request(`${prefix}/lock`, (lock) => hold("lock", lock)).catch((error) => console.log(`lock lost ${error}`));
+  void client.locks.request("app/queue", ({ token }) => console.log(`granted ${token}`));
+}
+
 await Promise.race([
   client.election(`${prefix}/leader`).run("node", (leadership) => hold("leader", leadership)),
   client.queue(`${prefix}/job`, { capacity: 100 }).work((job) => hold("job", job)),

@@ -1,6 +1,7 @@
 """Runs every long-running call of the asyncio client. See programs_linux_test.go for the output."""
 
 import asyncio
+import os
 import signal
 import sys
 import tracemalloc
@@ -47,6 +48,25 @@ async def stand_by(election: aio.Election) -> None:
         await election.run(lead, "asyncio")
 
 
+async def keep_lock(lock: aio.Lock) -> None:
+    try:
+        async with lock as hold:
+            await keep("lock", hold)
+    except coordd.HoldLost as error:
+        report("lock lost", error)
+
+
+async def take_turn(lock: aio.Lock) -> None:
+    async with lock as hold:
+        report("granted", hold.token)
+
+
+async def use_locks(client: coordd.AsyncClient, prefix: str) -> None:
+    if os.environ.get("DRILL_LOCKS"):
+        await asyncio.gather(keep_lock(client.lock(f"{prefix}/lock")), take_turn(client.lock("app/queue")))
+    await asyncio.Event().wait()
+
+
 async def ping(client: coordd.AsyncClient) -> None:
     try:
         await client.ping()
@@ -64,6 +84,7 @@ async def main(prefix: str) -> None:
     await next(asyncio.as_completed([
         client.election(f"{prefix}/leader").run(partial(keep, "leader"), "asyncio"),
         client.queue(f"{prefix}/job", 100).work(partial(keep, "job"), 1),
+        use_locks(client, prefix),
         stand_by(client.election("app/standby")),
         client.queue(f"{prefix}/work", 100).work(work, 2),
         receive_all(client.queue(f"{prefix}/deliveries", 100)),

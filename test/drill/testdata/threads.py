@@ -54,6 +54,19 @@ def stand_by(election: coordd.Election) -> None:
         election.run(lead, "threads")
 
 
+def keep_lock(lock: coordd.Lock) -> None:
+    try:
+        with lock as hold:
+            keep("lock", hold)
+    except coordd.HoldLost as error:
+        report("lock lost", error)
+
+
+def take_turn(lock: coordd.Lock) -> None:
+    with lock as hold:
+        report("granted", hold.token)
+
+
 def ping(client: coordd.Client) -> None:
     try:
         client.ping()
@@ -75,6 +88,9 @@ def main(prefix: str) -> None:
     signal.pthread_sigmask(signal.SIG_BLOCK, signals)
     client = coordd.Client(ttl=20)
     tracemalloc.start()
+    if os.environ.get("DRILL_LOCKS"):
+        threading.Thread(target=keep_lock, args=(client.lock(f"{prefix}/lock"),)).start()
+        threading.Thread(target=take_turn, args=(client.lock("app/queue"),)).start()
     for loop in (
         lambda: client.election(f"{prefix}/leader").run(lambda hold: keep("leader", hold), "threads"),
         lambda: client.queue(f"{prefix}/job", 100).work(lambda job: keep("job", job), 1),

@@ -28,6 +28,9 @@ func main() {
 	startHolders(ctx, c, os.Args[1])
 	startReceivers(ctx, c, os.Args[1])
 	startObservers(ctx, c)
+	if os.Getenv("DRILL_LOCKS") != "" {
+		startLocks(ctx, c, os.Args[1])
+	}
 	for range pings {
 		fmt.Println("ping", c.Ping(ctx))
 	}
@@ -64,6 +67,23 @@ func startHolders(ctx context.Context, c *client.Client, prefix string) {
 		}
 		return err
 	})
+}
+
+func startLocks(ctx context.Context, c *client.Client, prefix string) {
+	go func() {
+		fmt.Println("lock lost", c.Mutex(prefix+"/lock").Do(ctx, func(ctx context.Context, token client.Token) error {
+			return hold(ctx, "lock", token)
+		}))
+	}()
+	go func() {
+		err := c.Mutex("app/queue").Do(ctx, func(_ context.Context, token client.Token) error {
+			fmt.Println("granted", token)
+			return nil
+		})
+		if err != nil {
+			log.Fatal(err)
+		}
+	}()
 }
 
 func hold(ctx context.Context, name string, token client.Token) error {
