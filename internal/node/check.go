@@ -110,6 +110,11 @@ func (f *Findings) checkTLS(c Config, clientAddress, peerAddress string) {
 	}
 	t, err := c.openTLS(clientAddress, peerAddress, slog.New(slog.DiscardHandler))
 	f.addErrors(err)
+	if c.Etcd.CertFile != "" {
+		if _, err := c.Etcd.openCertificate(); err != nil { // the node still starts with an expired one
+			f.warn("--etcd-cert-file: %v", err)
+		}
+	}
 	for port, source := range t.sources() {
 		if err := source.Check(); err != nil {
 			f.warn("%s: %v", certificateFlag(port), err)

@@ -67,6 +67,11 @@ func TestCheckWarnsRelativeToLifetime(t *testing.T) {
 			t.Errorf("with %v left, got %v, want %d warnings", left, f, want)
 		}
 	}
+	w.issue(w.ca, "n1", expired, "127.0.0.1")
+	var f Findings
+	if f.checkTLS(cfg, "127.0.0.1:1", "127.0.0.1:2"); len(f.Faults) != 2 || len(f.Warnings) != 1 {
+		t.Errorf("after the expiry, got %v, want errors for both ports and a warning for etcd", f)
+	}
 }
 
 // Members report their details to each other, and keep replicating after their peer certificates expire.

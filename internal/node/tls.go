@@ -53,11 +53,15 @@ func (c *Config) openTLS(clientAddress, peerAddress string, logger *slog.Logger)
 	}
 	if c.Etcd.CertFile != "" {
 		// This source only tracks the expiry. The etcd client reads the files itself, and reports its own errors.
-		if source, err := certs.Open(certs.Files{Cert: c.Etcd.CertFile, Key: c.Etcd.KeyFile, CA: c.Etcd.TrustedCAFile}, slog.New(slog.DiscardHandler)); err == nil {
+		if source, err := c.Etcd.openCertificate(); err == nil {
 			t.certificates[telemetry.EtcdPort] = source
 		}
 	}
 	return t, errors.Join(errs...)
+}
+
+func (c *EtcdConfig) openCertificate() (*certs.Source, error) {
+	return certs.Open(certs.Files{Cert: c.CertFile, Key: c.KeyFile, CA: c.TrustedCAFile}, slog.New(slog.DiscardHandler))
 }
 
 // clientCertificate returns the certificate that clients see, or nil without TLS.
