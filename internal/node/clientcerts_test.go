@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -33,10 +34,10 @@ func (w *certDir) startInBubble(change func(*Config)) *process {
 	})
 }
 
-// dialAs connects a Go client that uses the certificate files of name.
+// dialAs connects a Go client that uses the certificate files of name, and writes to the node's log.
 func (w *certDir) dialAs(p *process, name string) *client.Client {
 	w.t.Helper()
-	c, err := client.Dial(w.t.Context(), p.clientAddress, client.WithLogger(slog.New(slog.DiscardHandler)),
+	c, err := client.Dial(w.t.Context(), p.clientAddress, client.WithLogger(slog.New(slog.NewTextHandler(p.log, nil))),
 		client.WithTLSFiles(client.TLSFiles{CA: w.path("ca.pem"), Cert: w.path(name + ".pem"), Key: w.path(name + "-key.pem")}),
 		client.WithDialer(func(ctx context.Context, address string) (net.Conn, error) { return p.connect(ctx, "tcp", address) }))
 	if err != nil {
@@ -108,6 +109,7 @@ func TestClientRenewsCertificate(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		defer func() { _ = held.Unlock(ctx) }() // it is lost by then
 		events := make(chan string, 10)
 		expect := func(want string) {
 			t.Helper()
@@ -123,8 +125,11 @@ func TestClientRenewsCertificate(t *testing.T) {
 		queue.Lock()
 		for i, c := range []*client.Client{alice, bob} {
 			go func() {
-				_, err := c.Mutex("queue").LockContext(ctx)
-				events <- fmt.Sprint("waiter ", i, err)
+				_ = c.Mutex("queue").Do(ctx, func(ctx context.Context, _ client.Token) error { // a failure shows as a missing event
+					events <- fmt.Sprint("waiter ", i)
+					<-ctx.Done()
+					return nil
+				})
 			}()
 			time.Sleep(time.Second)
 		}
@@ -143,7 +148,7 @@ func TestClientRenewsCertificate(t *testing.T) {
 		}
 		w.issue(w.ca, "alice", shortLifetime)
 		queue.Unlock()
-		expect("waiter 0 <nil>")
+		expect("waiter 0")
 		if err := held.Err(); err != nil {
 			t.Fatal(err)
 		}
@@ -151,6 +156,9 @@ func TestClientRenewsCertificate(t *testing.T) {
 		time.Sleep(time.Minute)
 		if err := held.Err(); err == nil || !strings.Contains(err.Error(), string(certs.FaultClientCertExpired)) {
 			t.Errorf("without a renewal, the hold reports %v", err)
+		}
+		if !regexp.MustCompile("retrying after an error.*" + string(certs.FaultClientCertExpired)).MatchString(p.log.String()) {
+			t.Error("the client does not log why it is retrying, so a waiter would block silently")
 		}
 	})
 }
