@@ -67,9 +67,10 @@ func (l *loop) do(ctx context.Context, attempt func() error) error {
 
 // rejected returns the error for a blocking call that the cluster has rejected with err. The cluster
 // does not confirm that it has parked a call, but it rejects a bad call immediately. A call that was
-// still waiting when its first session ended therefore counts as parked.
+// still waiting when its first session ended therefore counts as parked. So does the retry of a call
+// whose hold was lost before it could be returned.
 func (c *call) rejected(err error) error {
-	if c.outlivedSession {
+	if c.accepted {
 		return retry.AfterParking(err)
 	}
 	return err

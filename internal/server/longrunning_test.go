@@ -212,6 +212,31 @@ func TestLongCallsSurviveRestrictions(t *testing.T) {
 	}
 }
 
+// The standby is elected and revoked while it is disconnected, so its function never runs.
+func TestStandbySurvivesDenialAfterALostGrant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDeployment(t)
+		leader, err := d.root.Election("set/0").Campaign(t.Context(), "")
+		d.check(err)
+		returned := make(chan error, 1)
+		go func() { returned <- longCalls["Election.Run"](t.Context(), d.app, func() {}) }()
+		time.Sleep(time.Second)
+		d.setApp(principalJSON("other", allRights()))
+		d.check(leader.Resign(t.Context()))
+		list, err := coordv1.NewInspectServiceClient(d.as("root")).ListObjects(t.Context(), &coordv1.ListObjectsRequest{})
+		d.check(err)
+		holder := list.GetObjects()[0].GetHolder()
+		_, err = coordv1.NewObjectServiceClient(d.as("root")).RevokeHold(t.Context(), &coordv1.RevokeHoldRequest{
+			Kind: coordv1.Kind_KIND_ELECTION, Name: "set/0", SessionId: holder.GetSessionId(), Seq: holder.GetSeq(),
+		})
+		d.check(err)
+		d.setApp(principalJSON("app", ruleJSON("lock", "x", "read", "")))
+		if time.Sleep(30 * time.Second); len(returned) > 0 {
+			t.Errorf("Run returned %v", <-returned)
+		}
+	})
+}
+
 func TestLongCallsFailFastWithoutRights(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDeployment(t)
