@@ -56,7 +56,7 @@ type Keyring struct {
 func NewKeyring(cfg Config) *Keyring { return &Keyring{cfg: cfg} }
 
 // Trust returns a Verifier for the given issuers. It starts fetching the keys of new sources in the
-// background, and stops refreshing the sources that are no longer listed.
+// background, and forgets the sources that are no longer listed.
 func (k *Keyring) Trust(issuers []Issuer) *Verifier {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -72,6 +72,7 @@ func (k *Keyring) Trust(issuers []Issuer) *Verifier {
 	for source, c := range k.caches {
 		if caches[source] == nil {
 			c.stop()
+			_ = os.Remove(c.path) // the keys might be compromised; there might be no file
 		}
 	}
 	k.caches = caches

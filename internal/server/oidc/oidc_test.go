@@ -16,6 +16,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/go-jose/go-jose/v4"
+	"github.com/go-jose/go-jose/v4/jwt"
+
 	"coordd.dev/internal/server/oidc"
 	"coordd.dev/internal/server/oidc/oidctest"
 	"coordd.dev/internal/testenv"
@@ -184,6 +187,9 @@ func TestOutage(t *testing.T) {
 		if time.Sleep(time.Hour); f.Fetches.Load() != before {
 			t.Error("a removed issuer was contacted")
 		}
+		if _, err := os.Stat(stored[0]); err == nil {
+			t.Error("the keys of a removed issuer are still stored")
+		}
 	})
 }
 
@@ -218,6 +224,21 @@ func TestFailedFetchesKeepTheKeys(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The fixture's dialer fails the test if another host is contacted.
+func TestKeysAndURLsInTokensAreIgnored(t *testing.T) {
+	inBubble(t, func(t *testing.T, f *fixture) {
+		f.start()
+		options := (&jose.SignerOptions{EmbedJWK: true}).WithHeader("jku", "https://elsewhere").WithHeader("x5u", "https://elsewhere")
+		signer, _ := jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: oidctest.New(f.URL).Key()}, options)
+		token, err := jwt.Signed(signer).Claims(oidctest.Claims{"iss": f.URL, "sub": subject, "aud": oidctest.Audience, "exp": time.Now().Unix() + 60}).Serialize()
+		if err != nil {
+			t.Fatal(err)
+		}
+		f.want(token, unpublished)
+		f.want(f.Token(subject, time.Hour, oidctest.Claims{"iss": "https://elsewhere"}), "does not list its issuer")
+	})
 }
 
 func TestCAFileIsReread(t *testing.T) {
