@@ -21,11 +21,8 @@ const (
 	sessionsPerPrincipal = 64
 )
 
-// Reasons why a user is not signed in, apart from those of package rights.
-var (
-	ErrSignedOut = errors.New("not signed in")
-	errExpired   = errors.New("the certificate has expired")
-)
+// ErrSignedOut means that the user has neither a console session nor a certificate.
+var ErrSignedOut = errors.New("not signed in")
 
 // Config configures a Guard.
 type Config struct {
@@ -70,10 +67,9 @@ type User struct {
 	Principal string // empty if the user has neither a token nor a certificate that counts
 	Token     string // with which the user signed in; empty for all others
 
-	guard           *Guard
-	cookie          string
-	certificate     string // the name in it
-	certificateEnds time.Time
+	guard       *Guard
+	cookie      string
+	certificate string // the name in it
 }
 
 // Identify returns the sender of a request. If the browser has no cookie yet, it gets one with the answer to
@@ -86,7 +82,7 @@ func (g *Guard) Identify(w http.ResponseWriter, r *http.Request) *User {
 		u.cookie = g.newCookie(w, r)
 	}
 	if name, err := certs.Principal(r.TLS); err == nil {
-		u.certificate, u.certificateEnds = name, r.TLS.PeerCertificates[0].NotAfter
+		u.certificate = name
 	}
 	switch s := g.session(u.cookie); {
 	case s != nil:
@@ -105,8 +101,6 @@ func (g *Guard) Identify(w http.ResponseWriter, r *http.Request) *User {
 func (u *User) Check() error {
 	g := u.guard
 	switch {
-	case u.certificate != "" && time.Now().After(u.certificateEnds): // a connection can outlast it
-		return errExpired
 	case u.Token != "":
 		return g.checkSession(u.cookie)
 	case g.cfg.Rights == nil:

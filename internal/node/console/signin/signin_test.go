@@ -50,7 +50,7 @@ func signIn(t *testing.T, g *Guard, token string) *User {
 func withCertificate(g *Guard, name string) *User {
 	r := httptest.NewRequest(http.MethodGet, "/", http.NoBody)
 	r.Header.Set("Cookie", "c=same")
-	chain := []*x509.Certificate{{Subject: pkix.Name{CommonName: name}, NotAfter: time.Now().Add(time.Hour)}}
+	chain := []*x509.Certificate{{Subject: pkix.Name{CommonName: name}}}
 	r.TLS = &tls.ConnectionState{PeerCertificates: chain, VerifiedChains: [][]*x509.Certificate{chain}}
 	return g.Identify(httptest.NewRecorder(), r)
 }
@@ -70,7 +70,6 @@ func TestUsersEnd(t *testing.T) {
 		want(certified, nil)
 		time.Sleep(2 * time.Minute)
 		want(expiring, rights.ErrExpired)
-		want(certified, errExpired)
 		want(lasting, nil)
 		time.Sleep(lifetime)
 		want(lasting, ErrSignedOut)
