@@ -14,7 +14,6 @@ import (
 
 	"coordd.dev/internal/node/redis/resp"
 	"coordd.dev/internal/server/keys"
-	"coordd.dev/internal/server/oidc"
 	"coordd.dev/internal/telemetry"
 )
 
@@ -25,7 +24,7 @@ const (
 	maxCommand = 64 << 10
 
 	// These apply until a connection is authenticated.
-	maxGreeting = oidc.MaxTokenBytes + 1<<10 // HELLO also has a user and a client name
+	maxGreeting = 9 << 10 // fits a HELLO with the largest token, a user and a client name
 	authTimeout = 30 * time.Second
 
 	flushSize    = 16 << 10               // of replies that are sent although more commands wait
