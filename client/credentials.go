@@ -57,25 +57,25 @@ func (n *network) tlsConfig() *tls.Config {
 	}
 }
 
+// credentialsFault describes a token or certificate error. It returns "" for other errors.
+func credentialsFault(err error) string {
+	if r, ok := errors.AsType[*callError](err); ok && r.isAboutCredentials() {
+		return "authentication failed: " + r.Parts().Cause.Error()
+	}
+	if u, ok := errors.AsType[*unreachableError](err); ok {
+		if i := slices.IndexFunc(u.faults, endpointFault.isMisconfigured); i >= 0 {
+			return "no TLS connection to " + u.faults[i].addr + ": " + u.faults[i].fault.Error()
+		}
+	}
+	return ""
+}
+
 // noteCredentialsFault remembers err if it is a token or certificate error. Other errors do not erase
 // it, because attempts on a slow network alternate between a rejection and a timeout.
 func (s *session) noteCredentialsFault(err error) {
-	if r, ok := errors.AsType[*callError](err); ok && r.isAboutCredentials() {
-		s.rejection.Store(new("authentication failed: " + r.Parts().Cause.Error()))
-	} else if u, ok := errors.AsType[*unreachableError](err); ok {
-		if i := slices.IndexFunc(u.faults, endpointFault.isMisconfigured); i >= 0 {
-			s.rejection.Store(new("no TLS connection to " + u.faults[i].addr + ": " + u.faults[i].fault.Error()))
-		}
+	if text := credentialsFault(err); text != "" {
+		s.rejection.Store(&text)
 	}
-}
-
-// credentialsFault describes the last token or certificate error since the session attached or renewed
-// its lease. It returns "" if there is none.
-func (s *session) credentialsFault() string {
-	if text := s.rejection.Load(); text != nil {
-		return *text
-	}
-	return ""
 }
 
 // WithCredentialsFile authenticates every call with the bearer token stored at path. The client

@@ -235,6 +235,8 @@ func TestHolderLearnsThatItsJWTExpired(t *testing.T) {
 		_, hold := c.lock()
 		<-hold.Context().Done()
 		c.wantText(context.Cause(hold.Context()).Error(), "it expired at")
+		first, _, _ := strings.Cut(c.clientLog.String(), "\n")
+		c.wantText(first, "it expired at")
 	})
 }
 
