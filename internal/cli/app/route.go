@@ -48,7 +48,5 @@ func (r *Route) OpenNodes() *Nodes {
 
 // Dial opens a session in the route's cluster.
 func (r *Route) Dial(ctx context.Context, action string) (*client.Client, error) {
-	a := *r.app
-	a.tls.cluster = r.cluster.String()
-	return a.dialSession(ctx, action, r.targets)
+	return r.app.dialSession(ctx, action, r.targets, client.WithCluster(r.cluster.String()))
 }

@@ -31,12 +31,12 @@ func (a *App) WithSession(ctx context.Context, action string, f func(ctx context
 	})
 }
 
-func (a *App) dialSession(ctx context.Context, action string, targets []string) (*client.Client, error) {
+func (a *App) dialSession(ctx context.Context, action string, targets []string, more ...client.Option) (*client.Client, error) {
 	limit := a.ConnectTimeout()
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	verb, _, _ := strings.Cut(action, " ")
-	c, err := a.Dial(ctx, targets, "coordctl "+verb)
+	c, err := a.Dial(ctx, targets, "coordctl "+verb, more...)
 	if err != nil {
 		return nil, DialError(action, targets, err, limit, ExitUnavailable)
 	}
@@ -49,11 +49,11 @@ func (a *App) Dial(ctx context.Context, targets []string, name string, more ...c
 	if a.token != nil {
 		ctx = context.WithValue(ctx, endpoint.TokenKey{}, a.token)
 	}
-	opts := append([]client.Option{
+	opts := append(a.connectionOptions(),
 		client.WithName(strings.ToValidUTF8(name, "\uFFFD")),
 		client.WithLogger(slog.New(retryLog{slog.DiscardHandler, a.Stderr})),
-	}, more...)
-	return client.Dial(ctx, strings.Join(targets, ","), append(opts, a.connectionOptions()...)...)
+	)
+	return client.Dial(ctx, strings.Join(targets, ","), append(opts, more...)...)
 }
 
 // A retryLog discards all client log records except warnings about retries.
