@@ -2,6 +2,7 @@ package drill
 
 import (
 	"flag"
+	"sync"
 	"testing"
 
 	"coordd.dev/test/bench/latency"
@@ -24,6 +25,16 @@ func skipUnlessFull(t *testing.T) {
 	if !*full {
 		t.Skip("run make drill")
 	}
+}
+
+// busy is held by the drills that need most of a small machine.
+var busy sync.Mutex
+
+// runBesideIdentity runs t in parallel with TestIdentity, which mostly waits, but not with any other drill.
+func runBesideIdentity(t *testing.T) {
+	t.Parallel()
+	busy.Lock()
+	t.Cleanup(busy.Unlock)
 }
 
 func must(t *testing.T, err error) {

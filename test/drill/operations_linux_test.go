@@ -23,7 +23,7 @@ const (
 func TestOperations(t *testing.T) {
 	skipUnlessFull(t)
 	testenv.Needs(t, *python, "node")
-	t.Parallel()
+	runBesideIdentity(t)
 	old, _ := daemons.BuildRelease(t, oldRelease)
 	w := &workload{site: newSite(t)}
 	w.startProxy()

@@ -28,6 +28,9 @@ const binariesVariable = "DRILL_SLOW_BINARIES"
 
 func TestSlow(t *testing.T) {
 	skipUnlessFull(t)
+	if os.Getenv(binariesVariable) == "" {
+		runBesideIdentity(t)
+	}
 	for name, test := range map[string]struct {
 		delays latency.Config
 		lookup time.Duration
