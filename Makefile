@@ -246,7 +246,7 @@ abuse: ## flood a cluster with connections, streams and waiting calls while othe
 	$(GOTEST) -v ./test/e2e -run TestAttack -args -full
 
 drill: test-binaries typescript ## check that real nodes and clients keep working unattended; RUN=TestSlow selects drills
-	$(GOTEST) -v ./test/drill -parallel 4 -run '$(value RUN)' -args -full -engine $(ENGINE) -python '$(PYTHON)'
+	$(GOTEST) -v ./test/drill -parallel 5 -run '$(value RUN)' -args -full -engine $(ENGINE) -python '$(PYTHON)'
 
 fuzz: ## run all fuzz targets for a total of FUZZTIME=60 seconds
 	.ci/fuzz $(FUZZTIME)
