@@ -164,6 +164,9 @@ func (p *plan) chooseEnvironment(c trial.Case, m *mix) (err error) {
 	if p.engine == trial.EmbeddedEtcd {
 		p.serviceTTL += 2 * p.connect.Round(time.Second) // a CA rotation changes the leader repeatedly, so clients reconnect
 	}
+	if p.jwt {
+		p.serviceTTL += 2 * p.connect.Round(time.Second) // after a key rotation, renewals fail until the node has reached the issuer
+	}
 	if r.IntN(3) != 0 {
 		p.workloads = nil // see backUpOrRestore
 	}
