@@ -5,9 +5,18 @@ import ssl
 from pathlib import Path
 from unittest.mock import Mock
 
+import pytest
+
 import coordd
 from coordd._core import settings
 from scripted import FREE, answer, begin, connected, refuse
+
+
+def test_an_oversized_token_is_rejected(monkeypatch):
+    monkeypatch.setenv("COORD_TOKEN", "x" * 8193)
+    with pytest.raises(ValueError, match="8 KiB") as raised:
+        settings.token_source(None, True)
+    assert "xxx" not in str(raised.value)
 
 
 def test_relative_certificate_paths_survive_chdir(tmp_path, monkeypatch):

@@ -19,7 +19,7 @@ export function unlessDefault(cas: string[] | undefined): string[] | undefined {
 /** Returns the token in a text. Its error names the origin, and never includes the text. */
 export function parseToken(origin: string, text: string): string {
   const token = text.trim();
-  if (!/^[!-~]{1,8192}$/.test(token)) throw new TypeError(`${origin} must be one line of ASCII without spaces, up to 8 KiB`);
+  if (!/^[!-~]+$/.test(token)) throw new TypeError(`${origin} must be one line of ASCII without spaces`);
   return token;
 }
 

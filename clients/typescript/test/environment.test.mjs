@@ -5,7 +5,7 @@ import { getEventListeners } from "node:events";
 import { describe, test } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
 import tls from "node:tls";
-import { unlessDefault } from "../dist/credentials.js";
+import { parseTokenFile, unlessDefault } from "../dist/credentials.js";
 import { settingsOf } from "../dist/settings.js";
 import { shortTTL, startNode, until } from "./cluster.mjs";
 
@@ -75,6 +75,10 @@ describe("a client", { concurrency: true, timeout: 240_000 }, () => {
     assert.equal(unlessDefault(defaultCAs), undefined);
     tls.getCACertificates = () => ["bundled"];
     assert.deepEqual(unlessDefault(defaultCAs), ["private"]);
+  });
+
+  test("leaves the token size limit to the nodes", () => {
+    assert.equal(parseTokenFile(Buffer.alloc(10_000, "x")).length, 10_000);
   });
 
   test("does not print COORD_TOKEN", async (t) => {
