@@ -33,7 +33,7 @@ type access struct {
 // openAccess reads the credentials file and opens the audit log. From then on SIGHUP opens the
 // audit log again, whose file may have been renamed.
 func (n *Node) openAccess() (*access, error) {
-	keys := oidc.NewKeyring(oidc.Config{Dir: filepath.Join(n.cfg.DataDir, issuersDir), Dial: n.ports.DialPeer, Logger: n.logger})
+	keys := oidc.NewKeyring(oidc.Config{Dir: filepath.Join(n.cfg.DataDir, issuersDir), Dial: n.ports.DialPeer, Proxy: n.cfg.proxy, Logger: n.logger})
 	a := &access{keys: keys, stop: make(chan struct{})}
 	if path := n.cfg.CredentialsFile; path != "" {
 		var err error

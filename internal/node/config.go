@@ -4,6 +4,8 @@ import (
 	"log/slog"
 	"time"
 
+	"golang.org/x/net/http/httpproxy"
+
 	"coordd.dev/internal/server/keys"
 )
 
@@ -77,7 +79,8 @@ type Config struct {
 
 	Memory MemoryBudget // from ManageMemory; not a flag
 
-	source *settingsSource // from which SIGHUP reads the settings again; nil: they cannot change
+	source *settingsSource   // from which SIGHUP reads the settings again; nil: they cannot change
+	proxy  *httpproxy.Config // the original proxy settings, if bypassProxy has changed them
 }
 
 // An EtcdConfig has the settings for --engine etcd.

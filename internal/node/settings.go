@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/spf13/pflag"
+	"golang.org/x/net/http/httpproxy"
 
 	"coordd.dev/internal/input"
 	"coordd.dev/internal/node/peer"
@@ -140,6 +141,7 @@ func (c *Config) bypassProxy() error {
 	if c.Engine != EngineEtcd || !c.Etcd.embedded() {
 		return nil
 	}
+	c.proxy = httpproxy.FromEnvironment() // for token issuers
 	direct := "*"
 	if anySet("OTEL_EXPORTER_OTLP_ENDPOINT", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_METRICS_ENDPOINT") {
 		join, err := peer.ParseJoin(c.Join)

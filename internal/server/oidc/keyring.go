@@ -15,6 +15,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/net/http/httpproxy"
+
 	"coordd.dev/internal/durable"
 )
 
@@ -36,8 +38,9 @@ type DialFunc = func(ctx context.Context, address string) (net.Conn, error)
 
 // Config configures a Keyring.
 type Config struct {
-	Dir    string   // stores fetched keys across restarts; "" keeps them only in memory
-	Dial   DialFunc // nil uses TCP and the proxy environment variables
+	Dir    string            // stores fetched keys across restarts; "" keeps them only in memory
+	Dial   DialFunc          // nil uses TCP and Proxy
+	Proxy  *httpproxy.Config // nil uses the environment variables
 	Logger *slog.Logger
 }
 
@@ -201,7 +204,7 @@ func (c *keyCache) refresh(ctx context.Context) bool {
 	fetching, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	started, first := time.Now(), c.keys.Load().Fetched.IsZero()
-	set, err := c.source.fetch(fetching, c.keyring.cfg.Dial)
+	set, err := c.source.fetch(fetching, c.keyring.cfg)
 	if err == nil {
 		set.Fetched = started
 		c.keys.Store(set)

@@ -1,6 +1,7 @@
 package oidc
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -10,9 +11,12 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
+
+	"golang.org/x/net/http/httpproxy"
 
 	"coordd.dev/internal/input"
 )
@@ -52,19 +56,20 @@ func (s Source) CheckFiles() error {
 	return err
 }
 
-func (s Source) fetch(ctx context.Context, dial DialFunc) (*keySet, error) {
+func (s Source) fetch(ctx context.Context, cfg Config) (*keySet, error) {
 	transport := &http.Transport{MaxResponseHeaderBytes: maxResponseBytes, TLSHandshakeTimeout: fetchTimeout}
 	defer transport.CloseIdleConnections() // also cancels pending connection attempts
-	if dial != nil {
-		transport.DialContext = func(ctx context.Context, _, address string) (net.Conn, error) { return dial(ctx, address) }
+	if cfg.Dial != nil {
+		transport.DialContext = func(ctx context.Context, _, address string) (net.Conn, error) { return cfg.Dial(ctx, address) }
 	}
 	switch {
 	case s.JWKSFile != "":
 		return s.readKeys()
 	case s.ServiceAccount != "":
 		return s.askAPIServer(ctx, transport)
-	case dial == nil:
-		transport.Proxy = http.ProxyFromEnvironment
+	case cfg.Dial == nil:
+		proxyFor := cmp.Or(cfg.Proxy, httpproxy.FromEnvironment()).ProxyFunc()
+		transport.Proxy = func(r *http.Request) (*url.URL, error) { return proxyFor(r.URL) }
 	}
 	return s.discover(ctx, transport)
 }
@@ -161,16 +166,16 @@ func readCAs(path string) (roots *x509.CertPool, err error) {
 	return roots, nil
 }
 
-func (c *client) getKeys(ctx context.Context, iss, url string) (*keySet, error) {
-	doc, err := c.get(ctx, url)
+func (c *client) getKeys(ctx context.Context, iss, uri string) (*keySet, error) {
+	doc, err := c.get(ctx, uri)
 	if err != nil {
 		return nil, err
 	}
-	return doc.keySet(iss, url)
+	return doc.keySet(iss, uri)
 }
 
-func (c *client) get(ctx context.Context, url string) (doc document, err error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, http.NoBody)
+func (c *client) get(ctx context.Context, uri string) (doc document, err error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, uri, http.NoBody)
 	if err != nil {
 		return doc, err
 	}
@@ -184,12 +189,12 @@ func (c *client) get(ctx context.Context, url string) (doc document, err error) 
 	defer resp.Body.Close()
 	switch code := resp.StatusCode; {
 	case code == http.StatusForbidden && c.token != "":
-		return doc, fmt.Errorf("get %s: forbidden; bind the ClusterRole system:service-account-issuer-discovery to this pod's service account", url)
+		return doc, fmt.Errorf("get %s: forbidden; bind the ClusterRole system:service-account-issuer-discovery to this pod's service account", uri)
 	case code != http.StatusOK:
-		return doc, fmt.Errorf("get %s: HTTP status %d (%s)", url, code, http.StatusText(code))
+		return doc, fmt.Errorf("get %s: HTTP status %d (%s)", uri, code, http.StatusText(code))
 	}
 	if err := json.NewDecoder(io.LimitReader(resp.Body, maxResponseBytes)).Decode(&doc); err != nil {
-		return doc, fmt.Errorf("get %s: expected up to %d MiB of JSON: %w", url, maxResponseBytes>>20, err)
+		return doc, fmt.Errorf("get %s: expected up to %d MiB of JSON: %w", uri, maxResponseBytes>>20, err)
 	}
 	return doc, nil
 }
