@@ -22,4 +22,5 @@
 // Actions. Holds, queue positions and watches must survive 30 consecutive token lifetimes, a key
 // rotation, and a restart of every node while the issuer is down. When no more tokens are issued, the
 // holders must learn why they lose their locks. No token may appear in a log or a debug archive.
+// TestIdentityBehindNginx repeats this behind nginx, with a tenth of the lifetimes.
 package drill

@@ -30,18 +30,31 @@ func TestIdentity(t *testing.T) {
 	skipUnlessFull(t)
 	testenv.Needs(t, *python, "node")
 	t.Parallel()
-	d := startIdentityDrill(t)
+	s := newSite(t)
+	startIdentityDrill(s, "--client-cert-auth", "--trusted-ca-file", s.path("ca.pem")).run(*expiries)
+}
+
+func TestIdentityBehindNginx(t *testing.T) {
+	skipUnlessFull(t)
+	testenv.Needs(t, *python, "node")
+	runBesideIdentity(t)
+	s := newSite(t)
+	s.startProxy()
+	startIdentityDrill(s).run(max(3, *expiries/10))
+}
+
+func (d *identityDrill) run(lifetimes int) {
 	d.startPrograms()
 
 	// Each lifetime starts when the previous one ends, so it expires the token of every open stream.
 	began := time.Now()
-	for i := range *expiries {
+	for i := range lifetimes {
 		d.write("old.token", d.platform.token(oidctest.Audience))
 		expired := time.After(tokenLifetime)
 		switch i {
-		case *expiries / 3:
+		case lifetimes / 3:
 			d.platform.issuer.RotateRSA()
-		case *expiries * 2 / 3:
+		case lifetimes * 2 / 3:
 			d.restartWithoutIssuer()
 		}
 		if i%5 == 0 {
@@ -52,21 +65,21 @@ func TestIdentity(t *testing.T) {
 		d.checkQueue()
 	}
 	d.checkKept()
-	t.Logf("%d programs survived %d expiries in %v", len(d.programs), *expiries, time.Since(began).Round(time.Second))
+	d.t.Logf("%d programs survived %d expiries in %v", len(d.programs), lifetimes, time.Since(began).Round(time.Second))
 
 	d.checkGrantOrder()
 	d.checkLossWithoutTokens()
 	d.checkSecrecy()
 }
 
-func startIdentityDrill(t *testing.T) *identityDrill {
-	s := newSite(t)
+func startIdentityDrill(s *site, nodeFlags ...string) *identityDrill {
+	t := s.t
 	d := &identityDrill{workload: &workload{site: s}, platform: startPlatform(s)}
 	t.Cleanup(d.closeDriver)
 	for _, n := range s.Nodes() {
-		n.Args = append(n.Args, "--audit-log", s.path(n.Name+"-audit.log"))
+		n.Args = append(n.Args, "--audit-log", s.path(n.Name+"-audit.log"), "--log-level", "debug")
 	}
-	s.startNodes(s.coordd, "--client-cert-auth", "--trusted-ca-file", s.path("ca.pem"), "--log-level", "debug")
+	s.startNodes(s.coordd, nodeFlags...)
 	s.awaitNodes(isReady)
 	d.operator = s.dial("operator")
 	t.Cleanup(func() { _ = d.operator.Close() }) // checkGrantOrder might have closed it
