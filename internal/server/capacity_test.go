@@ -29,6 +29,7 @@ func (n *node) setCapacity(r capacity.Resource, bytes, reserve int64) {
 // fill sends ops until one is rejected, and returns the explanation.
 func (c *streamClient) fill(op func(name string) *coordv1.Op) string {
 	for range 10_000 {
+		synctest.Wait() // until its reservation is released, the previous op counts twice
 		c.send(op(fmt.Sprint("/", c.seq)))
 		if o, err := c.receive(); err != nil || o.GetCode() == coordv1.Code_CODE_LIMIT {
 			return string(o.GetData())

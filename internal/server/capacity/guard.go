@@ -65,6 +65,9 @@ func (g *Guard) Charge(c quota.Client, cost int64) {
 func (g *Guard) Serving() int64 { return g.serving.Load() }
 
 // A Reservation is the space set aside for admitted ops until they are applied. The zero value is empty.
+//
+// An op counts twice from the time it is applied until its reservation is released, and its client may
+// receive the outcome in between. Near a limit, the client's next op can therefore be rejected early.
 type Reservation struct{ payloads, coordination, history int64 }
 
 func bytesOf(d machine.Demand) int64 { return d.Records*machine.RecordSize + d.Bytes }
