@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -24,7 +23,7 @@ func callContext(r *http.Request) (context.Context, context.CancelFunc, error) {
 	md := metadata.MD{}
 	for _, header := range []string{"Authorization", "Coord-Cluster", "Traceparent", "Tracestate"} {
 		for _, value := range r.Header[header] {
-			if !strings.ContainsFunc(value, func(c rune) bool { return c < ' ' || c > '~' }) { // gRPC could not forward it
+			if isPrintableASCII(value) { // gRPC cannot forward other values
 				md.Append(header, value)
 			}
 		}
@@ -44,6 +43,16 @@ func callContext(r *http.Request) (context.Context, context.CancelFunc, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	return ctx, cancel, nil
+}
+
+// isPrintableASCII avoids decoding runes, because it scans a whole JWT for every request.
+func isPrintableASCII(s string) bool {
+	for _, c := range []byte(s) {
+		if c < ' ' || c > '~' {
+			return false
+		}
+	}
+	return true
 }
 
 // OnBehalfOf returns the context of a request with the identity of its sender: the address, the verified

@@ -22,7 +22,8 @@
 //     prefix, the call is rejected.
 //  5. A credentials file is loaded completely or not at all. While it is invalid or missing, the
 //     previous rules stay in effect.
-//  6. Neither the package nor the file stores tokens, only their SHA-256 hashes.
+//  6. Neither the package nor the file stores tokens, only their SHA-256 hashes. For a JWT, the
+//     package keeps the header, the claims and the hash of the signature.
 //  7. A cron job called team/backup uses a lock and a map that are both called cron/team/backup. A
 //     rule for team/* does not match that name, so the name is also checked without the cron/ prefix.
 //     This second check succeeds only if prefix rules allow the verb on both the lock and the map. It

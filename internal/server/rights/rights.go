@@ -106,10 +106,16 @@ type Identity struct {
 // hash was right. That helps nobody to guess a token, because a caller cannot choose the hash of its
 // guess. A comparison in constant time is therefore not needed.
 func (r *Rights) AuthenticateToken(token string) (Identity, error) {
-	id := Identity{token: sha256.Sum256([]byte(token))}
 	p := r.policy()
-	if _, listed := p.tokens[id.token]; !listed && p.verifier != nil && oidc.IsJWT(token) {
-		return p.authenticateJWT(token, id.token)
+	isJWT := p.verifier != nil && oidc.IsJWT(token)
+	if isJWT {
+		if id, ok := p.cachedIdentity(token); ok { // a policy never caches the tokens that it lists
+			return id, nil
+		}
+	}
+	id := Identity{token: sha256.Sum256([]byte(token))}
+	if _, listed := p.tokens[id.token]; isJWT && !listed {
+		return p.authenticateJWT(token)
 	}
 	principal, err := p.ownerOf(id.token)
 	id.Principal = principal

@@ -1,7 +1,9 @@
 package rights
 
 import (
+	"crypto/sha256"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -39,20 +41,25 @@ func (id Identity) Mapping() string {
 	return id.workload.last.Load().mapping.String()
 }
 
-// authenticateJWT verifies a JWT, unless the cache shows that it is valid.
-func (p *policy) authenticateJWT(raw string, sum hash) (Identity, error) {
-	if w := p.workloads.get(sum); w != nil {
-		if id, err := p.identify(w); err == nil {
-			return id, nil
-		}
+// cachedIdentity returns the identity of a JWT that the policy has accepted before, if it is still valid.
+func (p *policy) cachedIdentity(raw string) (Identity, bool) {
+	w := p.workloads.get(raw)
+	if w == nil {
+		return Identity{}, false
 	}
+	id, err := p.identify(w)
+	return id, err == nil
+}
+
+// authenticateJWT verifies a JWT, and caches it if it belongs to a principal.
+func (p *policy) authenticateJWT(raw string) (Identity, error) {
 	token, err := p.verifier.Verify(raw)
 	if err != nil {
 		return Identity{}, err
 	}
 	id, err := p.identify(&workload{token: token})
 	if err == nil { // strangers with valid tokens must not be able to fill the cache
-		p.workloads.add(sum, id.workload, len(raw))
+		p.workloads.add(raw, id.workload)
 	}
 	return id, err
 }
@@ -80,23 +87,39 @@ func (p *policy) identify(w *workload) (Identity, error) {
 // A workloadCache avoids verifying a signature for every call. When it is full, it starts over, which costs
 // one verification per token that is still in use. The zero value is an empty cache.
 type workloadCache struct {
-	mu     sync.RWMutex
-	byHash map[hash]*workload
-	bytes  int
+	mu      sync.RWMutex
+	entries map[cacheKey]*workload
+	bytes   int
 }
 
-func (c *workloadCache) get(sum hash) *workload {
+// A cacheKey identifies a JWT, but cannot be used to reconstruct it. JSON clients send their token with
+// every request, so only the signature is hashed. For a pod's token, that takes less than half as long.
+type cacheKey struct {
+	signed    string // the header and the claims
+	signature hash
+}
+
+func cacheKeyOf(raw string) cacheKey {
+	const rsa2048 = 342 // length of the usual signature, which then needs no allocation
+	start := strings.LastIndexByte(raw, '.') + 1
+	return cacheKey{raw[:start], sha256.Sum256(append(make([]byte, 0, rsa2048), raw[start:]...))}
+}
+
+func (c *workloadCache) get(raw string) *workload {
+	key := cacheKeyOf(raw)
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	return c.byHash[sum]
+	return c.entries[key]
 }
 
-func (c *workloadCache) add(sum hash, w *workload, size int) {
+func (c *workloadCache) add(raw string, w *workload) {
+	key := cacheKeyOf(raw)
+	key.signed = strings.Clone(key.signed) // a substring would keep the signature in memory
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.byHash == nil || c.bytes+size > maxCachedBytes {
-		c.byHash, c.bytes = map[hash]*workload{}, 0
+	if c.entries == nil || c.bytes+len(raw) > maxCachedBytes {
+		c.entries, c.bytes = map[cacheKey]*workload{}, 0
 	}
-	c.byHash[sum] = w
-	c.bytes += size
+	c.entries[key] = w
+	c.bytes += len(raw)
 }

@@ -120,7 +120,7 @@ func TestRejectedJWTs(t *testing.T) {
 				}
 			}
 		}
-		if n := len(r.policy().workloads.byHash); n > 0 {
+		if n := len(r.policy().workloads.entries); n > 0 {
 			t.Errorf("%d rejected tokens were cached", n)
 		}
 	})
@@ -164,20 +164,47 @@ func TestJWTRevalidation(t *testing.T) {
 
 func TestListedJWTIsAStaticToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, _, _ := openTwoClusters(t)
-		write(t, r.path, strings.Replace(twoClusters, `"ci",`, `"ci", "tokens": [{"sha256": "`+hashOf("a.b.c")+`"}],`, 1))
+		r, prod, _ := openTwoClusters(t)
+		cached := prod.Token(shopPod, time.Hour, nil)
+		if id, err := r.AuthenticateToken(cached); id.Principal != "shop" {
+			t.Fatal(id, err)
+		}
+		tokens := fmt.Sprintf(`"tokens": [{"sha256": %q}, {"sha256": %q}],`, hashOf("a.b.c"), hashOf(cached))
+		write(t, r.path, strings.Replace(twoClusters, `"ci",`, `"ci", `+tokens, 1))
 		time.Sleep(time.Second)
-		if id, err := r.AuthenticateToken("a.b.c"); id.Principal != "ci" {
-			t.Error(id, err)
+		for _, token := range []string{"a.b.c", cached} {
+			if id, err := r.AuthenticateToken(token); id.Principal != "ci" {
+				t.Error(id, err)
+			}
+		}
+	})
+}
+
+func TestCachedJWTMustMatchInEveryPart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, prod, dev := openTwoClusters(t)
+		first, second := prod.Token(shopPod, time.Hour, nil), dev.Token(shopPod, time.Minute, nil)
+		for _, token := range []string{first, second} {
+			if _, err := r.AuthenticateToken(token); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for i, part := range []string{"header", "claims", "signature"} {
+			mixed := strings.Split(first, ".")
+			mixed[i] = strings.Split(second, ".")[i]
+			if _, err := r.AuthenticateToken(strings.Join(mixed, ".")); err == nil {
+				t.Errorf("accepted a token with the %s of another", part)
+			}
 		}
 	})
 }
 
 func TestWorkloadCacheIsBounded(t *testing.T) {
 	var c workloadCache
-	for i := range byte(100) {
-		if c.add(hash{i}, new(workload), maxCachedBytes/10); len(c.byHash) > 10 || c.get(hash{i}) == nil {
-			t.Fatalf("%d entries after %d tokens", len(c.byHash), i)
+	for i := range 25 {
+		token := fmt.Sprint("header.", strings.Repeat("x", maxCachedBytes/10), ".", i)
+		if c.add(token, new(workload)); len(c.entries) > 10 || c.get(token) == nil {
+			t.Fatalf("%d entries after %d tokens", len(c.entries), i)
 		}
 	}
 }
