@@ -104,7 +104,7 @@ type Identity struct {
 //
 // The hash of the token is the key of a map, so the duration of the lookup may reveal how much of a
 // hash was right. That helps nobody to guess a token, because a caller cannot choose the hash of its
-// guess. A comparison in constant time is therefore not needed.
+// guess. A comparison in constant time is therefore not needed. For JWTs, see cacheKey.
 func (r *Rights) AuthenticateToken(token string) (Identity, error) {
 	p := r.policy()
 	isJWT := p.verifier != nil && oidc.IsJWT(token)

@@ -92,8 +92,8 @@ type workloadCache struct {
 	bytes   int
 }
 
-// A cacheKey identifies a JWT, but cannot be used to reconstruct it. JSON clients send their token with
-// every request, so only the signature is hashed. For a pod's token, that takes less than half as long.
+// A cacheKey identifies a JWT without revealing its signature, either in memory or through the duration of
+// a lookup. The rest of the token grants no access and is not hashed, which saves time on every JSON request.
 type cacheKey struct {
 	signed    string // the header and the claims
 	signature hash
