@@ -165,7 +165,7 @@ race-other: ## the rest of race
 CONSOLEFLAGS ?=
 
 # The commits of the releases that `make compat` checks.
-RELEASE ?= b9daec5 ca6b221 11a6ab38
+RELEASE ?= b9daec5 ca6b221 11a6ab38 0bf7213f
 
 CONSOLETEST = $(GOTEST) ./test/console -tags chromium
 

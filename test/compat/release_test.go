@@ -21,6 +21,7 @@ var releases = []release{
 	{"0.1.0", "b9daec5", 3, nil},
 	{"0.2.0", "ca6b221", 8, &manual020},
 	{"0.3.0", "11a6ab38", 9, &manual030},
+	{"0.4.0", "0bf7213f", 10, nil},
 }
 
 var (
