@@ -5,5 +5,6 @@
 // unaffected by system load. They do not start processes or open ports, and they use testing/synctest
 // instead of waiting in real time. All other tests call [System] and run under `make test-system`.
 //
-// The subpackages provide fixtures shared by the main, test and examples modules.
+// The package also has the helpers that tests in all modules share: [Must], [Eventually], [Log], [Process]
+// and [Relay]. It imports only the standard library. The subpackages provide more specialized fixtures.
 package testenv

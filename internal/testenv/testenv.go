@@ -1,6 +1,7 @@
 package testenv
 
 import (
+	"errors"
 	"os"
 	"os/exec"
 	"testing"
@@ -66,4 +67,12 @@ func Size(short, full int) int {
 		return short
 	}
 	return full
+}
+
+// Must fails the test immediately if any of the errors is not nil.
+func Must(t testing.TB, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
 }
