@@ -10,6 +10,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
 )
 
 const hungWarning = `still running after.*object="(.*?)"`
@@ -29,7 +30,7 @@ func TestHungFunctionsAreLogged(t *testing.T) {
 		jobs := client.NewChan[int](c, "jobs", 1)
 		jobs.Send(1)
 		calls.Go(func() { _ = jobs.Work(ctx, 1, func(ctx context.Context, _ job) error { return hang(ctx, 0) }) })
-		noErr(t, c.WaitGroup("g").GoContext(ctx, func(context.Context) { <-ctx.Done() }))
+		testenv.Must(t, c.WaitGroup("g").GoContext(ctx, func(context.Context) { <-ctx.Done() }))
 		time.Sleep(time.Second)
 		cluster.Pause(c)
 		<-ctx.Done()
@@ -41,18 +42,18 @@ func TestShutdownWaitsForWaitGroupTasks(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 		c, began := cluster.Dial(), time.Now()
 		c.WaitGroup("g").Go(func() { time.Sleep(4 * time.Second) })
-		noErr(t, c.WaitGroup("g").GoContext(t.Context(), func(ctx context.Context) {
+		testenv.Must(t, c.WaitGroup("g").GoContext(t.Context(), func(ctx context.Context) {
 			time.Sleep(2 * time.Second)
 			wantErr(t, c.Mutex("m").Do(ctx, func(context.Context, client.Token) error { return nil }), nil)
 		}))
-		noErr(t, c.Shutdown(t.Context()))
+		testenv.Must(t, c.Shutdown(t.Context()))
 		wantAfter(t, began, 4*time.Second)
-		noErr(t, cluster.Dial().WaitGroup("g").WaitContext(t.Context()))
+		testenv.Must(t, cluster.Dial().WaitGroup("g").WaitContext(t.Context()))
 
 		lost := cluster.Dial()
 		lost.WaitGroup("g").Go(func() { <-t.Context().Done() })
 		cluster.Pause(lost)
-		noErr(t, lost.Shutdown(within(t, time.Minute)))
+		testenv.Must(t, lost.Shutdown(within(t, time.Minute)))
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
 )
 
 // Close ends the contexts of all holds, ends calls that wait, and releases everything at once.
@@ -205,9 +206,9 @@ func TestCloseWaitsForCallbacks(t *testing.T) {
 						wantAfter(t, began, stopping)
 					})
 					if form.await != nil {
-						noErr(t, form.await(t.Context(), b))
+						testenv.Must(t, form.await(t.Context(), b))
 					} else {
-						noErr(t, form.run(t.Context(), b, func(context.Context) {}))
+						testenv.Must(t, form.run(t.Context(), b, func(context.Context) {}))
 					}
 					wantAfter(t, began, stopping)
 				})
@@ -257,7 +258,7 @@ func TestLossWhileCloseWaits(t *testing.T) {
 		a := cluster.Dial()
 		first := a.Session().ID
 		var closing sync.WaitGroup
-		noErr(t, a.WaitGroup("x").GoContext(t.Context(), func(ctx context.Context) {
+		testenv.Must(t, a.WaitGroup("x").GoContext(t.Context(), func(ctx context.Context) {
 			<-ctx.Done()
 			cluster.Expire(a)
 			cluster.Resume(a)
@@ -277,7 +278,7 @@ func TestNoCallbackAfterClose(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 		a := cluster.Dial()
 		h := must(a.Mutex("m").LockContext(t.Context()))(t)
-		noErr(t, a.Close())
+		testenv.Must(t, a.Close())
 		wantErr(t, h.Do(t.Context(), func(context.Context, client.Token) error {
 			t.Error("the function was called")
 			return nil
@@ -300,7 +301,7 @@ func TestShutdownServesWorkUnderAHold(t *testing.T) {
 		l := campaign(t, a.Election("e"), "a")
 		foreign := must(b.Mutex("foreign").LockContext(t.Context()))(t)
 		released := must(a.Mutex("released").LockContext(t.Context()))(t)
-		noErr(t, released.Unlock(t.Context()))
+		testenv.Must(t, released.Unlock(t.Context()))
 		nothing := func(context.Context, client.Token) error { return nil }
 		results, table := client.NewChan[int](a, "results", 1), client.NewMap[string, int](a, "table")
 		shut := beginShutdown(t, a)
@@ -349,8 +350,8 @@ func TestShutdownServesWorkUnderAHold(t *testing.T) {
 				t.Errorf("%s under a hold: %v", name, err)
 			}
 		}
-		noErr(t, l.Resign(t.Context()))
-		noErr(t, <-shut)
+		testenv.Must(t, l.Resign(t.Context()))
+		testenv.Must(t, <-shut)
 	})
 }
 
@@ -373,13 +374,13 @@ func TestShutdownKeepsWaitsUnderAHold(t *testing.T) {
 		synctest.Wait()
 		shut := beginShutdown(t, a)
 		wantHeld(t, b, client.KindChan, "empty", 0, 1)
-		noErr(t, blocker.Unlock(t.Context()))
+		testenv.Must(t, blocker.Unlock(t.Context()))
 		granted.Wait()
-		noErr(t, lockErr)
-		noErr(t, outer.Unlock(t.Context()))
+		testenv.Must(t, lockErr)
+		testenv.Must(t, outer.Unlock(t.Context()))
 		synctest.Wait()
-		noErr(t, inner.Unlock(t.Context()))
-		noErr(t, <-shut)
+		testenv.Must(t, inner.Unlock(t.Context()))
+		testenv.Must(t, <-shut)
 		ended.Wait()
 	})
 }
@@ -392,7 +393,7 @@ func TestShutdownRefusesCondWait(t *testing.T) {
 		h := must(mu.LockContext(t.Context()))(t)
 		shut := beginShutdown(t, a)
 		wantErr(t, errOf(a.Cond("c", mu).WaitContext(t.Context(), h)), client.ErrClientClosed)
-		noErr(t, <-shut)
+		testenv.Must(t, <-shut)
 	})
 }
 
@@ -409,6 +410,6 @@ func TestShutdownWaitsForRevokedWork(t *testing.T) {
 			wantHeld(t, b, client.KindLock, "m", 1, 0)
 			return nil
 		}), client.ErrLost)
-		noErr(t, <-shut)
+		testenv.Must(t, <-shut)
 	})
 }

@@ -9,6 +9,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
 )
 
 // A meteredConn counts the bytes in both directions.
@@ -58,6 +59,6 @@ func TestLeaderDoesNotFetchCandidates(t *testing.T) {
 		if leader > all/10 {
 			t.Error("Leader transfers more than a tenth of what Candidates does")
 		}
-		noErr(t, leadership.Err())
+		testenv.Must(t, leadership.Err())
 	})
 }

@@ -97,7 +97,7 @@ func TestFlightKeepsAValue(t *testing.T) {
 		time.Sleep(time.Minute)
 		wantEqual(t, "values after the expiry", []any{do("c"), do("d")}, []any{"c", "c"})
 		wantErr(t, errOf(client.NewFlight[int](c, "f").Do(t.Context(), "k", nil)), client.ErrMismatch)
-		noErr(t, c.Delete(t.Context(), client.KindOnce, "f/k"))
+		testenv.Must(t, c.Delete(t.Context(), client.KindOnce, "f/k"))
 		wantEqual(t, "value after Delete", do("e"), "e")
 	})
 }
@@ -150,7 +150,7 @@ func TestFlightReturnsNoValueAfterItsDeletion(t *testing.T) {
 		for range 2 { // the deletion follows the run, and then a read of the kept value
 			go g.Do(t.Context(), "k", returning("old", 0)) //nolint:errcheck // another request of the program
 			synctest.Wait()
-			noErr(t, c.Delete(t.Context(), client.KindOnce, "f/k"))
+			testenv.Must(t, c.Delete(t.Context(), client.KindOnce, "f/k"))
 			fresh := time.Now().String()
 			wantEqual[any](t, "value", must(g.Do(t.Context(), "k", returning(fresh, 0)))(t), fresh)
 		}
@@ -230,7 +230,7 @@ func TestFlightAndDeadlocks(t *testing.T) {
 				startDo(client.ContextWithHold(within(t, patience), h), g, needsLock)
 				second := startDo(t.Context(), g, nil)
 				time.Sleep(3 * time.Second)
-				noErr(t, h.Unlock(t.Context()))
+				testenv.Must(t, h.Unlock(t.Context()))
 				if err := (<-second).err; strings.Contains(fmt.Sprint(err), "deadlock") != (patience == time.Hour) {
 					t.Errorf("the holder of the lock waits for %v, and the error is %v", patience, err)
 				}
@@ -254,17 +254,17 @@ func TestFlightStopsWithItsClient(t *testing.T) {
 		g, h := newFlight(b), must(b.Mutex("m").LockContext(t.Context()))(t)
 		plain, underHold := startDo(t.Context(), g, nil), startDo(h.Context(), g, nil)
 		go func() { wantErr(t, b.Shutdown(t.Context()), nil) }()
-		noErr(t, a.Shutdown(t.Context()))
+		testenv.Must(t, a.Shutdown(t.Context()))
 		wantErr(t, (<-plain).err, client.ErrClientClosed)
 		wantEqual(t, "results", []any{(<-runner).value, (<-underHold).value}, []any{"a", "a"})
 		wantErr(t, errOf(g.Do(t.Context(), "k", nil)), client.ErrClientClosed)
-		noErr(t, h.Unlock(t.Context()))
+		testenv.Must(t, h.Unlock(t.Context()))
 
 		runner = startDo(t.Context(), newFlight(c), func(ctx context.Context, _ client.Token) (any, error) {
 			<-ctx.Done()
 			return "late", nil
 		})
-		noErr(t, c.Close())
+		testenv.Must(t, c.Close())
 		wantErr(t, (<-runner).err, client.ErrClientClosed)
 	})
 }

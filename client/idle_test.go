@@ -10,16 +10,17 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/testenv"
 )
 
 func TestIdleObjectsVanish(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 		c, ctx, idle := cluster.Dial(), t.Context(), client.WithIdleTimeout(time.Second)
 		client.NewMap[string, int](c, "m", idle).Store("k", 1)
-		noErr(t, must(c.Semaphore("s", 1, idle).AcquireHold(ctx, 1))(t).Unlock(ctx))
+		testenv.Must(t, must(c.Semaphore("s", 1, idle).AcquireHold(ctx, 1))(t).Unlock(ctx))
 		selected := c.Semaphore("selected", 1, idle).OnAcquire(1)
 		must(client.Select(ctx, client.NewChan[int](c, "c", 1).OnRecv(), selected))(t)
-		noErr(t, selected.Hold.Unlock(ctx))
+		testenv.Must(t, selected.Hold.Unlock(ctx))
 
 		time.Sleep(2 * time.Second)
 		wantErr(t, c.Delete(ctx, client.KindMap, "m"), client.ErrNotFound)

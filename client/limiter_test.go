@@ -11,6 +11,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
 )
 
 // Handles of one limiter have to agree on its settings, until somebody sets them.
@@ -23,16 +24,16 @@ func TestLimiterSettings(t *testing.T) {
 		wantEqual(t, "the same without settings", read(stored), "0 0 0")
 		wantErr(t, stored.Wait(ctx), client.ErrNotFound)
 
-		noErr(t, errors.Join(first.Wait(ctx), stored.Wait(ctx)))
+		testenv.Must(t, errors.Join(first.Wait(ctx), stored.Wait(ctx)))
 		wantEqual(t, "the stored limiter", read(other), "1 3 1")
 		wantEqual(t, "error", fmt.Sprint(other.Wait(ctx)),
 			"limiter l: existing object differs: it has a different rate or burst (its burst is 3); use the existing values, or call SetLimit and SetBurst")
 
 		other.SetLimit(5)
-		noErr(t, other.AllowContext(ctx, 1))
+		testenv.Must(t, other.AllowContext(ctx, 1))
 		wantEqual(t, "error", fmt.Sprint(first.AllowContext(ctx, 1)), "limiter l: would wait")
 		wantEqual(t, "after SetLimit", read(first), "5 3 0")
-		noErr(t, a.Delete(ctx, client.KindLimiter, "l"))
+		testenv.Must(t, a.Delete(ctx, client.KindLimiter, "l"))
 		wantEqual(t, "after Delete", read(first), "1 3 3")
 	})
 }
@@ -57,8 +58,8 @@ func TestLimiterArguments(t *testing.T) {
 		} {
 			wantInvalid(t, err, text)
 		}
-		noErr(t, c.Limiter("huge", client.Limit(math.Inf(1)), math.MaxInt).Wait(within(t, 1000*24*time.Hour)))
-		noErr(t, l.WaitN(ctx, 3))
+		testenv.Must(t, c.Limiter("huge", client.Limit(math.Inf(1)), math.MaxInt).Wait(within(t, 1000*24*time.Hour)))
+		testenv.Must(t, l.WaitN(ctx, 3))
 		wantErr(t, l.Wait(within(t, time.Millisecond)), context.DeadlineExceeded)
 	})
 }
@@ -75,11 +76,11 @@ func wantInvalid(t *testing.T, err error, text string) {
 func TestLimiterAdjust(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 		l, ctx, began := cluster.Dial().Limiter("l", 1, 2), t.Context(), time.Now()
-		noErr(t, l.Adjust(ctx, 10))
+		testenv.Must(t, l.Adjust(ctx, 10))
 		done := begin(func() error { return l.Wait(ctx) })
-		noErr(t, errors.Join(l.Adjust(ctx, -6), <-done))
+		testenv.Must(t, errors.Join(l.Adjust(ctx, -6), <-done))
 		wantAfter(t, began, 3*time.Second)
-		noErr(t, l.Adjust(ctx, -100))
+		testenv.Must(t, l.Adjust(ctx, -100))
 		wantEqual(t, "tokens", l.Tokens(), 2)
 	})
 }
@@ -105,15 +106,15 @@ func TestLimiterInSelect(t *testing.T) {
 func TestLimiterLostLeader(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
 		a, b, began := cluster.Dial().Limiter("l", 2, 4), cluster.Dial().Limiter("l", 2, 4), time.Now()
-		noErr(t, a.WaitN(t.Context(), 4))
+		testenv.Must(t, a.WaitN(t.Context(), 4))
 		large := begin(func() error { return a.WaitN(t.Context(), 4) })
 		cluster.AwaitWaiters(client.KindLimiter, "l", 1)
 		small := begin(func() error { return b.Wait(t.Context()) })
 		cluster.AwaitWaiters(client.KindLimiter, "l", 2)
 		cluster.KillLeader()
-		noErr(t, <-small)
+		testenv.Must(t, <-small)
 		wantEqual(t, "the large call came first", len(large), 1)
-		noErr(t, <-large)
+		testenv.Must(t, <-large)
 		if took := time.Since(began); took < 2500*time.Millisecond {
 			t.Errorf("5 tokens came in %v", took)
 		}
@@ -124,7 +125,7 @@ func TestLimiterLostLeader(t *testing.T) {
 func TestLimiterWithoutLeader(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
 		l := cluster.Dial(client.WithTTL(time.Hour)).Limiter("l", 1, 100)
-		noErr(t, l.WaitN(t.Context(), 90))
+		testenv.Must(t, l.WaitN(t.Context(), 90))
 		cluster.Partition()
 		for range 20 {
 			began := time.Now()
@@ -143,13 +144,13 @@ func TestLimiterLostSession(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 		c := cluster.Dial()
 		l := c.Limiter("l", client.Every(time.Hour), 5)
-		noErr(t, l.WaitN(t.Context(), 5))
+		testenv.Must(t, l.WaitN(t.Context(), 5))
 		r := l.ReserveN(5)
 		done := begin(func() error { return l.Wait(t.Context()) })
 		loseSession(cluster, c)
 		wantEqual(t, "reserved", must(c.Describe(t.Context(), client.KindLimiter, "l"))(t).Reserved, 5)
 		r.Cancel()
-		noErr(t, errors.Join(l.Adjust(t.Context(), -3), <-done))
+		testenv.Must(t, errors.Join(l.Adjust(t.Context(), -3), <-done))
 		wantEqual(t, "tokens", math.Round(l.Tokens()), 2)
 	})
 }
@@ -161,7 +162,7 @@ func TestLimiterCancelCrossesGrant(t *testing.T) {
 		l := c.Limiter("l", 0, 10)
 		cluster.Pause(c)
 		time.AfterFunc(150*time.Millisecond, func() { cluster.Resume(c) })
-		noErr(t, l.Wait(within(t, 100*time.Millisecond)))
+		testenv.Must(t, l.Wait(within(t, 100*time.Millisecond)))
 		wantEqual(t, "tokens", l.Tokens(), 9)
 
 		cluster.Pause(c)
@@ -179,9 +180,9 @@ func TestLimiterOfClosedClient(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 		c := cluster.Dial()
 		l := c.Limiter("l", 1, 1)
-		noErr(t, l.Wait(t.Context()))
+		testenv.Must(t, l.Wait(t.Context()))
 		r, done := l.Reserve(), begin(func() error { return l.Wait(t.Context()) })
-		noErr(t, c.Close())
+		testenv.Must(t, c.Close())
 		if err := <-done; !errors.Is(err, client.ErrClientClosed) || errors.Is(err, client.ErrUnknown) {
 			t.Errorf("Wait: %v", err)
 		}

@@ -10,6 +10,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
 )
 
 // The tests of the error policy that need access control are in internal/server/longrunning_test.go.
@@ -21,7 +22,7 @@ func TestMaxWorkerBackoff(t *testing.T) {
 			jobs := queueOf(t, cluster.Dial(log.option()), 9, 1, client.WithMaxWorkerBackoff(limit))
 			jobs.Close()
 			last, longest := time.Now(), time.Duration(0)
-			noErr(t, jobs.Work(t.Context(), 1, func(context.Context, job) error {
+			testenv.Must(t, jobs.Work(t.Context(), 1, func(context.Context, job) error {
 				last, longest = time.Now(), max(longest, time.Since(last))
 				return errors.New("bad job")
 			}))
@@ -37,13 +38,13 @@ func TestDeliveriesReleasesARevokedElement(t *testing.T) {
 		jobs := queueOf(t, a, 1, 0)
 		jobs.Close()
 		for d, err := range jobs.Deliveries(t.Context()) {
-			noErr(t, err)
+			testenv.Must(t, err)
 			if d.Attempt == 1 {
 				revokeHold(t, b, coordv1.Kind_KIND_CHAN, "jobs", now)
 				<-d.Lost()
 				continue
 			}
-			noErr(t, d.Ack(t.Context()))
+			testenv.Must(t, d.Ack(t.Context()))
 		}
 	})
 }
@@ -52,11 +53,11 @@ func TestIteratorAdoptsTheCapacityOfARecreatedChannel(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 		c := cluster.Dial()
 		for v, err := range queueOf(t, c, 1, 0).All(t.Context()) {
-			noErr(t, err)
+			testenv.Must(t, err)
 			if v == 2 {
 				break
 			}
-			noErr(t, client.NewChan[int](c, "jobs", 7).SendContext(t.Context(), 2))
+			testenv.Must(t, client.NewChan[int](c, "jobs", 7).SendContext(t.Context(), 2))
 		}
 	})
 }

@@ -9,6 +9,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
 )
 
 // A new call, a call that waited before and a watch all go on as soon as a vanished leader has a successor.
@@ -36,7 +37,7 @@ func TestVanishedLeader(t *testing.T) {
 			time.Sleep(300 * time.Millisecond) // until it has stepped down
 			cluster.Leader()
 			elected := time.Now()
-			noErr(t, hold.Unlock(ctx))
+			testenv.Must(t, hold.Unlock(ctx))
 			must(holder.Election(name).Campaign(ctx, "v"))(t)
 			waiting.Wait()
 			if took := time.Since(elected); took > 100*time.Millisecond {

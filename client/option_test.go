@@ -11,6 +11,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
 )
 
 // One tenant has 1,000 waiting jobs and another one has 1, which is served within one turn. Without groups it
@@ -23,12 +24,14 @@ func TestGroupIsServedWithinOneTurn(t *testing.T) {
 			var wg sync.WaitGroup
 			var served atomic.Int32
 			for range 1000 {
-				wg.Go(func() { noErr(t, large.Do(ctx, 1, func(context.Context) error { served.Add(1); return nil })) })
+				wg.Go(func() { testenv.Must(t, large.Do(ctx, 1, func(context.Context) error { served.Add(1); return nil })) })
 			}
 			cluster.AwaitWaiters(client.KindSemaphore, "s", 1000)
-			wg.Go(func() { noErr(t, small.Do(ctx, 1, func(context.Context) error { before = served.Load(); return nil })) })
+			wg.Go(func() {
+				testenv.Must(t, small.Do(ctx, 1, func(context.Context) error { before = served.Load(); return nil }))
+			})
 			cluster.AwaitWaiters(client.KindSemaphore, "s", 1001)
-			noErr(t, first.Unlock(ctx))
+			testenv.Must(t, first.Unlock(ctx))
 			wg.Wait()
 			return before
 		}
@@ -80,7 +83,7 @@ func TestMinHold(t *testing.T) {
 		}
 		lock := mu.OnLock()
 		must(client.Select(t.Context(), lock))(t)
-		noErr(t, errors.Join(lock.Hold.Unlock(t.Context()), c.Close()))
+		testenv.Must(t, errors.Join(lock.Hold.Unlock(t.Context()), c.Close()))
 		wantAfter(t, began, 4*time.Second)
 		pass(other.Mutex("m"))
 		wantAfter(t, began, 5*time.Second)
@@ -129,11 +132,11 @@ func TestKeepExpiresInHandles(t *testing.T) {
 		runs := 0
 		count := func(context.Context, client.Token) error { runs++; return nil }
 		runner.Do(func() { time.Sleep(3 * time.Second) })
-		noErr(t, reader.DoContext(t.Context(), count))
+		testenv.Must(t, reader.DoContext(t.Context(), count))
 		wantEqual(t, "DueIn", must(a.Describe(t.Context(), client.KindOnce, "o"))(t).DueIn, 2*time.Second)
 		time.Sleep(time.Second)
 		ended := within(t, 0) // so that only the handle can answer
-		noErr(t, errors.Join(runner.DoContext(ended, count), reader.DoContext(ended, count)))
+		testenv.Must(t, errors.Join(runner.DoContext(ended, count), reader.DoContext(ended, count)))
 		time.Sleep(time.Second)
 		wantErr(t, reader.DoContext(ended, count), context.DeadlineExceeded)
 
@@ -146,9 +149,9 @@ func TestKeepExpiresInHandles(t *testing.T) {
 		wantEqual(t, "runs", runs, 1)
 		time.Sleep(400 * time.Millisecond)
 		cluster.Resume(b)
-		noErr(t, <-read)
+		testenv.Must(t, <-read)
 		time.Sleep(1600 * time.Millisecond)
-		noErr(t, reader.DoContext(t.Context(), count))
+		testenv.Must(t, reader.DoContext(t.Context(), count))
 		wantEqual(t, "runs", runs, 2)
 	})
 }
@@ -183,7 +186,7 @@ func TestTryDo(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 		once, other, ctx := cluster.Dial(client.WithName("runner")).Once("o"), cluster.Dial().Once("o"), t.Context()
 		never := func(context.Context, client.Token) error { return errors.New("another function ran") }
-		noErr(t, once.TryDoContext(ctx, func(context.Context, client.Token) error {
+		testenv.Must(t, once.TryDoContext(ctx, func(context.Context, client.Token) error {
 			for _, o := range []*client.Once{once, other} {
 				err := o.TryDoContext(ctx, never)
 				if busy, ok := errors.AsType[*client.BusyError](err); !ok || len(busy.Holders) != 1 || busy.Holders[0].Name != "runner" {
@@ -194,7 +197,7 @@ func TestTryDo(t *testing.T) {
 		}))
 		var wg sync.WaitGroup
 		for range 10 { // a goroutine that only asks does not make the once busy
-			wg.Go(func() { noErr(t, other.TryDoContext(ctx, never)) })
+			wg.Go(func() { testenv.Must(t, other.TryDoContext(ctx, never)) })
 		}
 		wg.Wait()
 	})

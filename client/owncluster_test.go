@@ -1,7 +1,6 @@
 package client_test
 
 import (
-	"bytes"
 	"context"
 	"log/slog"
 	"net"
@@ -20,6 +19,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/testenv"
 )
 
 // The addresses of the scripted nodes.
@@ -266,29 +266,11 @@ func TestClusterOfTheEnvironment(t *testing.T) {
 	})
 }
 
-// logLines collects the log.
-type logLines struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (l *logLines) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.Write(p)
-}
-
-func (l *logLines) with(text string) int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return strings.Count(l.b.String(), text)
-}
-
 // An endpoint now belongs to another cluster. A running client ignores it, even if its own cluster
 // does not answer.
 func TestStrayEndpointIsIgnored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, log := &fleet{}, &logLines{}
+		f, log := &fleet{}, &testenv.Log{}
 		f.start(t, one, leads("a"))
 		c, err := f.dial(t, one+","+two, client.WithLogger(slog.New(slog.NewTextHandler(log, nil))))
 		if err != nil {
@@ -300,7 +282,7 @@ func TestStrayEndpointIsIgnored(t *testing.T) {
 		if _, attached := stray.named.Load(coordv1.SessionService_Attach_FullMethodName); attached {
 			t.Error("the client opened a session in another cluster")
 		}
-		if n := log.with("endpoint ignored"); n != 1 {
+		if n := log.Count("endpoint ignored"); n != 1 {
 			t.Errorf("the log has %d lines about the endpoint", n)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -435,7 +417,7 @@ func TestClientFollowsARestore(t *testing.T) {
 	} {
 		for _, n := range []int{1, 2} {
 			synctest.Test(t, func(t *testing.T) {
-				f, log := &fleet{}, &logLines{}
+				f, log := &fleet{}, &testenv.Log{}
 				f.start(t, one, tc.old)
 				c, err := f.dial(t, one+","+two+","+three, client.WithLogger(slog.New(slog.NewTextHandler(log, nil))))
 				if err != nil {
@@ -454,12 +436,12 @@ func TestClientFollowsARestore(t *testing.T) {
 					}
 				}
 				if n == 1 {
-					if attached != 1 || log.with("the cluster was restored") != 1 {
+					if attached != 1 || log.Count("the cluster was restored") != 1 {
 						t.Errorf("%s: the client did not follow", name)
 					}
 					return
 				}
-				if attached != 0 || log.with("the endpoints no longer belong to this client's cluster") != 1 {
+				if attached != 0 || log.Count("the endpoints no longer belong to this client's cluster") != 1 {
 					t.Errorf("%s: the client chose one of two", name)
 				}
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)

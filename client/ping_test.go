@@ -16,6 +16,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
 	"coordd.dev/internal/operror"
+	"coordd.dev/internal/testenv"
 )
 
 // This service starts even if the cluster is down, and reports that it is ready once it can use the
@@ -42,19 +43,19 @@ func ExampleClient_Ping() {
 func TestPingNeedsQuorum(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
 		c := cluster.Dial()
-		noErr(t, c.Ping(t.Context()))
+		testenv.Must(t, c.Ping(t.Context()))
 		cluster.Partition([]*coordtest.Node{cluster.Node(0)}, []*coordtest.Node{cluster.Node(1)}, []*coordtest.Node{cluster.Node(2)})
 		ctx := within(t, 5*time.Second)
 		wantErr(t, c.Ping(ctx), client.ErrUnavailable)
-		noErr(t, ctx.Err())
+		testenv.Must(t, ctx.Err())
 		cluster.Heal()
 		cluster.Leader()
-		noErr(t, c.Ping(t.Context()))
+		testenv.Must(t, c.Ping(t.Context()))
 
 		cluster.Pause(c)
 		wantErr(t, c.Ping(within(t, time.Millisecond)), client.ErrUnavailable, context.DeadlineExceeded)
 		pending := begin(func() error { return c.Ping(t.Context()) })
-		noErr(t, c.Close())
+		testenv.Must(t, c.Close())
 		wantErr(t, <-pending, client.ErrClientClosed)
 		wantErr(t, c.Ping(t.Context()), client.ErrClientClosed)
 	})
@@ -64,8 +65,8 @@ func TestLazyConnect(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 		node, start := cluster.KillLeader(), time.Now()
 		c := cluster.Dial(client.WithLazyConnect())
-		noErr(t, must(c.NewSession(t.Context()))(t).Close())
-		noErr(t, cluster.Dial(client.WithLazyConnect()).Shutdown(t.Context()))
+		testenv.Must(t, must(c.NewSession(t.Context()))(t).Close())
+		testenv.Must(t, cluster.Dial(client.WithLazyConnect()).Shutdown(t.Context()))
 		wantErr(t, c.Ping(t.Context()), client.ErrUnavailable)
 		wantAfter(t, start, 0)
 		if s := c.Session(); s.ID != "" || !s.Deadline.IsZero() {
@@ -79,10 +80,10 @@ func TestLazyConnect(t *testing.T) {
 		added := begin(func() error { c.WaitGroup("g").Add(1); return nil })
 		time.Sleep(15 * time.Second)
 		node.Restart()
-		noErr(t, <-locked)
-		noErr(t, <-added)
-		noErr(t, c.Ping(t.Context()))
-		noErr(t, c.Session().Context().Err())
+		testenv.Must(t, <-locked)
+		testenv.Must(t, <-added)
+		testenv.Must(t, c.Ping(t.Context()))
+		testenv.Must(t, c.Session().Context().Err())
 	})
 }
 

@@ -10,13 +10,14 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
 )
 
 // jobsWith returns the channel "jobs" of capacity 4 with a policy and elements.
 func jobsWith(t *testing.T, c *client.Client, p client.RetryPolicy, elements ...int) *client.Chan[int] {
 	t.Helper()
 	jobs := client.NewChan[int](c, "jobs", 4)
-	noErr(t, jobs.SetRetryPolicy(t.Context(), p))
+	testenv.Must(t, jobs.SetRetryPolicy(t.Context(), p))
 	for _, v := range elements {
 		jobs.Send(v)
 	}
@@ -27,7 +28,7 @@ func jobsWith(t *testing.T, c *client.Client, p client.RetryPolicy, elements ...
 func nextDead(t *testing.T, c *client.Client) client.DeadLetter {
 	t.Helper()
 	d := must(client.NewChan[any](c, "dead", client.AnyCapacity).RecvAck(within(t, time.Minute)))(t)
-	noErr(t, d.Ack(d.Context()))
+	testenv.Must(t, d.Ack(d.Context()))
 	return *d.DeadLetter
 }
 
@@ -78,9 +79,9 @@ func TestReject(t *testing.T) {
 		c, ctx := cluster.Dial(), t.Context()
 		d := must(jobsWith(t, c, client.RetryPolicy{}, 7).RecvAck(ctx))(t)
 		wantInvalid(t, d.Reject(ctx, nil), "no dead-letter channel")
-		noErr(t, d.Err())
+		testenv.Must(t, d.Err())
 		jobsWith(t, c, client.RetryPolicy{DeadLetter: "dead"})
-		noErr(t, d.Reject(ctx, errors.New("\xff"+strings.Repeat("ä", 1000))))
+		testenv.Must(t, d.Reject(ctx, errors.New("\xff"+strings.Repeat("ä", 1000))))
 		wantEqual(t, "reason", nextDead(t, c).Reason, "\uFFFD"+strings.Repeat("ä", 510))
 	})
 }
@@ -99,8 +100,8 @@ func TestUndecodableElementIsDead(t *testing.T) {
 		}
 		var got []int
 		for d, err := range jobs.Deliveries(ctx) {
-			noErr(t, err)
-			noErr(t, d.Ack(ctx))
+			testenv.Must(t, err)
+			testenv.Must(t, d.Ack(ctx))
 			got = append(got, d.Value)
 		}
 		wantEqual(t, "elements", got, []int{7})
@@ -119,7 +120,7 @@ func TestRedrive(t *testing.T) {
 		wantEqual(t, "moved without dead letters", must(jobs.Redrive(ctx, 0))(t), 0)
 		for i := range 6 {
 			jobs.Send(i)
-			noErr(t, must(jobs.RecvAck(ctx))(t).Nack(ctx))
+			testenv.Must(t, must(jobs.RecvAck(ctx))(t).Nack(ctx))
 		}
 		wantEqual(t, "moved with a limit", must(jobs.Redrive(ctx, 1))(t), 1)
 		moved, err := jobs.Redrive(ctx, 0)
@@ -128,11 +129,11 @@ func TestRedrive(t *testing.T) {
 		for i := range 4 {
 			d := must(jobs.RecvAck(ctx))(t)
 			wantEqual(t, "element and attempt", []int{d.Value, d.Attempt}, []int{i, 1})
-			noErr(t, d.Ack(ctx))
+			testenv.Must(t, d.Ack(ctx))
 		}
 		failures := begin(func() (n int) {
 			for _, err := range jobs.Deliveries(ctx) {
-				noErr(t, err)
+				testenv.Must(t, err)
 				n++
 			}
 			return n
@@ -153,7 +154,7 @@ func TestRedriveOfSetAside(t *testing.T) {
 		dead.Send(99)
 		jobs := jobsWith(t, c, client.RetryPolicy{DeadLetter: "dead"}, 1, 2, 3, 4)
 		for range 4 {
-			noErr(t, must(jobs.RecvAck(ctx))(t).Reject(ctx, nil))
+			testenv.Must(t, must(jobs.RecvAck(ctx))(t).Reject(ctx, nil))
 		}
 		wantEqual(t, "set aside", must(c.Describe(ctx, client.KindChan, "jobs"))(t).SetAside, 4)
 		wantEqual(t, "moved", must(jobs.Redrive(ctx, 0))(t), 4)
@@ -167,13 +168,13 @@ func TestSendAfter(t *testing.T) {
 		c, ctx, began := cluster.Dial(), t.Context(), time.Now()
 		ch := client.NewChan[time.Duration](c, "c", 3)
 		for _, d := range []time.Duration{2 * time.Second, time.Second, -time.Second} {
-			noErr(t, ch.SendAfter(ctx, d, d))
+			testenv.Must(t, ch.SendAfter(ctx, d, d))
 		}
 		ch.Close()
 		wantErr(t, ch.SendAfter(ctx, 0, time.Second), client.ErrClosed)
 		wantEqual(t, "delayed", must(c.Describe(ctx, client.KindChan, "c"))(t).Delayed, 2)
 		for d, err := range ch.All(ctx) {
-			noErr(t, err)
+			testenv.Must(t, err)
 			wantAfter(t, began, max(0, d))
 		}
 		wantAfter(t, began, 2*time.Second)

@@ -15,6 +15,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
 )
 
 // upTo yields the integers from 0 to n-1.
@@ -58,7 +59,7 @@ func TestSendAllKeepsOrderThroughFaults(t *testing.T) {
 				got, _ := in.Recv()
 				wantEqual(t, "element", got, want)
 			}
-			noErr(t, <-result)
+			testenv.Must(t, <-result)
 			wantEqual(t, "elements left", in.Len(), 0)
 		})
 	}
@@ -165,7 +166,7 @@ func TestSendAllInOldCluster(t *testing.T) {
 				wantEqual(t, "other ops in flight", len(n.ops), 0)
 				n.answer(t, op, coordv1.Code_CODE_DONE)
 			}
-			noErr(t, <-result)
+			testenv.Must(t, <-result)
 		})
 	}
 }
@@ -179,7 +180,7 @@ func TestSendAllCancelledWithBatchInFlight(t *testing.T) {
 		n, result := beginManualSendAll(t, coordv1.Code_CODE_DONE)
 		time.Sleep(2 * time.Second)
 		late := &coordv1.Outcomes{Outcomes: []*coordv1.Outcome{{Seq: (<-n.ops).GetSeq(), Code: coordv1.Code_CODE_DONE, Value: 2}}}
-		noErr(t, n.stream.Send(&coordv1.AttachResponse{Frame: &coordv1.AttachResponse_Outcomes{Outcomes: late}}))
+		testenv.Must(t, n.stream.Send(&coordv1.AttachResponse{Frame: &coordv1.AttachResponse_Outcomes{Outcomes: late}}))
 		wantSendError(t, <-result, 3, 0, context.DeadlineExceeded)
 	})
 }

@@ -202,7 +202,7 @@ func TestWorkersAtRestMakeNoCalls(t *testing.T) {
 			second := must(w.RWMutex("m").RLockContext(t.Context()))(t)
 			holders := must(w.Describe(t.Context(), client.KindLock, "m"))(t).Holders
 			wantEqual(t, "calls between two locks", holders[1].Seq-holders[0].Seq-1, 0)
-			noErr(t, errors.Join(first.Unlock(t.Context()), second.Unlock(t.Context())))
+			testenv.Must(t, errors.Join(first.Unlock(t.Context()), second.Unlock(t.Context())))
 		}
 	})
 }
@@ -229,7 +229,7 @@ func TestShardsGiveNoShareToOtherUsersOfTheSemaphore(t *testing.T) {
 		f.wantShares("a:4")
 		workers := must(c.Shards("mail", 4).Workers(t.Context()))(t)
 		wantEqual(t, "workers", fmt.Sprint(len(workers), workers[0].Note), "1a")
-		noErr(t, other.Unlock(t.Context()))
+		testenv.Must(t, other.Unlock(t.Context()))
 	})
 }
 
@@ -359,7 +359,7 @@ func TestShutdownLetsAWorkerLeaveFirst(t *testing.T) {
 		wantErr(t, <-a.done, client.ErrClientClosed)
 		time.Sleep(time.Second)
 		f.wantShares("b:4")
-		noErr(t, b.Close())
+		testenv.Must(t, b.Close())
 		wantErr(t, <-b.done, client.ErrClientClosed)
 	})
 }
@@ -392,7 +392,7 @@ func TestShardsRefuseAnotherCount(t *testing.T) {
 		time.Sleep(time.Second)
 		a.stop()
 		time.Sleep(time.Second)
-		noErr(t, c.Delete(t.Context(), client.KindSemaphore, "mail"))
+		testenv.Must(t, c.Delete(t.Context(), client.KindSemaphore, "mail"))
 		f.n = 8
 		f.join("b")
 		f.wantShares("b:8")
@@ -416,7 +416,7 @@ func TestShardCountStaysWhileAShardIsHeld(t *testing.T) {
 			wantErr(t, c.Semaphore("mail", 0).Resize(t.Context(), 8), client.ErrBusy)
 			time.Sleep(20 * time.Second)
 			must(c.Election("mail/0").Campaign(t.Context(), "not a shard"))(t)
-			noErr(t, c.Delete(t.Context(), client.KindSemaphore, "mail"))
+			testenv.Must(t, c.Delete(t.Context(), client.KindSemaphore, "mail"))
 		})
 	}
 }
@@ -457,7 +457,7 @@ func TestTheLargestShards(t *testing.T) {
 			time.Sleep(2 * time.Second)
 		}
 		for owners, err := range s.Observe(t.Context()) {
-			noErr(t, err)
+			testenv.Must(t, err)
 			shares := map[string]int{}
 			for _, o := range owners {
 				shares[o.Value]++

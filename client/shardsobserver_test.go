@@ -43,7 +43,7 @@ func TestObserveShards(t *testing.T) {
 		a := f.join("a")
 		check()
 		for _, name := range []string{"mail/6", "mail/01", "mail/1/2", "mail/", "mail2/1"} {
-			noErr(t, must(c.Election(name).Campaign(t.Context(), "other"))(t).Resign(t.Context()))
+			testenv.Must(t, must(c.Election(name).Campaign(t.Context(), "other"))(t).Resign(t.Context()))
 		}
 		time.Sleep(6 * time.Second)
 		wantEqual(t, "states after changes of other elections", len(states), 0)
@@ -66,18 +66,18 @@ func TestObserveListsAgainAfterItHasMissedChanges(t *testing.T) {
 		defer stop()
 		wantVacant := func(want ...bool) {
 			owners, err, _ := next()
-			noErr(t, err)
+			testenv.Must(t, err)
 			wantEqual(t, "vacant", []bool{owners[0].Vacant, owners[1].Vacant}, want)
 		}
 		wantVacant(false, true)
 		cluster.KillLeader().Restart() // ends the watch, which the loop does not notice before it goes on
-		noErr(t, first.Resign(t.Context()))
+		testenv.Must(t, first.Resign(t.Context()))
 		second := must(c.Election("mail/1").Campaign(t.Context(), "b"))(t)
 		large := client.NewMap[int, string](c, "large")
 		for range testenv.Size(1, 1_100) { // at full size, more than the 64 MiB that the journal keeps
-			noErr(t, large.StoreContext(t.Context(), 0, strings.Repeat("x", 64_000)))
+			testenv.Must(t, large.StoreContext(t.Context(), 0, strings.Repeat("x", 64_000)))
 		}
 		wantVacant(true, false)
-		noErr(t, second.Resign(t.Context()))
+		testenv.Must(t, second.Resign(t.Context()))
 	})
 }

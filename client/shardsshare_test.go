@@ -9,6 +9,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/testenv"
 )
 
 // crashLoop starts a worker several times. Each process dies after the given lifetime.
@@ -18,7 +19,7 @@ func (f *shardFixture) crashLoop(times int, ttl, lifetime time.Duration) {
 		time.Sleep(lifetime)
 		f.cluster.Pause(w.Client)
 		w.stop()
-		noErr(f.t, w.Close())
+		testenv.Must(f.t, w.Close())
 		<-w.done
 		time.Sleep(time.Second)
 	}
@@ -73,7 +74,7 @@ func TestWorkersLeaveAShareToAnOlderRelease(t *testing.T) {
 		f.join("b")
 		time.Sleep(5 * time.Second)
 		f.wantShares("a:4 b:4")
-		noErr(t, old.Unlock(t.Context()))
+		testenv.Must(t, old.Unlock(t.Context()))
 	})
 }
 
@@ -101,7 +102,7 @@ func TestAWorkerRecreatesADeletedSet(t *testing.T) {
 		a := f.join("a")
 		revokeHold(t, a.Client, coordv1.Kind_KIND_SEMAPHORE, "mail", true)
 		time.Sleep(time.Second)
-		noErr(t, a.Delete(t.Context(), client.KindSemaphore, "mail"))
+		testenv.Must(t, a.Delete(t.Context(), client.KindSemaphore, "mail"))
 		time.Sleep(5 * time.Second)
 		f.wantShares("a:4")
 	})

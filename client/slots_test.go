@@ -7,6 +7,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
 )
 
 // Slots stay with their hold over a change of the leader and a lower limit, and can be released one by one.
@@ -22,13 +23,13 @@ func TestSlots(t *testing.T) {
 		wantEqual(t, "slots", a.Slots(), []int{0, 1, 2, 3})
 
 		cluster.KillLeader()
-		noErr(t, a.ReleaseSlots(ctx, 2, 0))
+		testenv.Must(t, a.ReleaseSlots(ctx, 2, 0))
 		b := sem.OnAcquire(3)
 		must(client.Select(ctx, client.NewChan[int](c, "c", 1).OnRecv(), b))(t)
 		wantEqual(t, "slots that are left", a.Slots(), []int{1, 3})
 		wantEqual(t, "slots of the next hold", b.Hold.Slots(), []int{0, 2, 4})
 
-		noErr(t, errors.Join(sem.Resize(ctx, 4), a.ReleaseSlots(ctx, 1, 3)))
+		testenv.Must(t, errors.Join(sem.Resize(ctx, 4), a.ReleaseSlots(ctx, 1, 3)))
 		wantErr(t, a.ReleaseSlots(ctx, 1), client.ErrReleased)
 		wantEqual(t, "described slots", must(c.Describe(ctx, client.KindSemaphore, "s"))(t).Holders[0].Slots, []int{0, 2, 4})
 		wantEqual(t, "slots after Resize", must(sem.AcquireHold(ctx, 1))(t).Slots(), []int{1})

@@ -10,6 +10,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
 )
 
 // slowDial delays each connection attempt by the duration that delay returns.
@@ -33,7 +34,7 @@ func TestSlowConnectionsOnlyDelay(t *testing.T) {
 			}
 			h := must(c.Mutex("m").LockContext(t.Context()))(t)
 			cluster.KillLeader()
-			noErr(t, h.Unlock(within(t, delay+time.Second)))
+			testenv.Must(t, h.Unlock(within(t, delay+time.Second)))
 		})
 	}
 }
@@ -74,8 +75,8 @@ func TestOutageDoesNotExtendTryTimeout(t *testing.T) {
 		cluster.Pause(c)
 		time.AfterFunc(time.Second, func() { cluster.Resume(c) })
 		first, second := begin(func() error { return c.Ping(t.Context()) }), c.Ping(t.Context())
-		noErr(t, <-first)
-		noErr(t, second)
+		testenv.Must(t, <-first)
+		testenv.Must(t, second)
 		cluster.Pause(c)
 		start := time.Now()
 		wantEqual(t, "TryLock", c.Mutex("m").TryLock(), false)

@@ -8,6 +8,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
 )
 
 // Whatever ends a hold is sent and succeeds, with a context that has ended and with that of the hold.
@@ -20,9 +21,9 @@ func TestHoldEndsWhateverTheContext(t *testing.T) {
 			queueOf(t, cluster.Dial(), 3, 1)
 			jobs := client.NewChan[int](c, "jobs", 100) // this client has not asked for the version of the cluster yet
 			first, second, third := must(jobs.RecvAck(ctx))(t), must(jobs.RecvAck(ctx))(t), must(jobs.RecvAck(ctx))(t)
-			noErr(t, errOf(first.Fail(contextOf(first), errors.New("failed"))))
-			noErr(t, second.Reject(contextOf(second), errors.New("rejected")))
-			noErr(t, third.Ack(contextOf(third)))
+			testenv.Must(t, errOf(first.Fail(contextOf(first), errors.New("failed"))))
+			testenv.Must(t, second.Reject(contextOf(second), errors.New("rejected")))
+			testenv.Must(t, third.Ack(contextOf(third)))
 			wantEqual(t, name+": jobs that are left", jobs.Len(), 0)
 			wantEqual(t, name+": dead letters", drain(t, c, "dead"), "1/failed 2/rejected")
 		})
@@ -30,14 +31,14 @@ func TestHoldEndsWhateverTheContext(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 		c, ctx := cluster.Dial(), t.Context()
 		hold := must(c.Mutex("m").LockContext(ctx))(t)
-		noErr(t, hold.Unlock(hold.Context()))
+		testenv.Must(t, hold.Unlock(hold.Context()))
 		leadership := must(c.Election("e").Campaign(ctx, ""))(t)
-		noErr(t, leadership.Resign(leadership.Context()))
+		testenv.Must(t, leadership.Resign(leadership.Context()))
 		d := must(queueOf(t, c, 1, 0).RecvAck(ctx))(t)
-		noErr(t, d.Nack(d.Context()))
+		testenv.Must(t, d.Nack(d.Context()))
 
 		ctx, stop := context.WithCancel(ctx)
-		noErr(t, c.Once("o").DoContext(ctx, func(context.Context, client.Token) error { stop(); return nil }))
+		testenv.Must(t, c.Once("o").DoContext(ctx, func(context.Context, client.Token) error { stop(); return nil }))
 		cluster.Dial().Once("o").Do(func() { t.Error("a function that had succeeded runs again") })
 	})
 }
@@ -59,7 +60,7 @@ func TestAckOutlastsItsContext(t *testing.T) {
 func TestDoReturnsWhenTheLeaseIsOver(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 		c, began := cluster.Dial(), time.Now()
-		noErr(t, c.Mutex("m").Do(within(t, time.Hour), func(context.Context, client.Token) error {
+		testenv.Must(t, c.Mutex("m").Do(within(t, time.Hour), func(context.Context, client.Token) error {
 			cluster.Pause(c)
 			return nil
 		}))
@@ -74,7 +75,7 @@ func TestUnlockReportsAnUnconfirmedRelease(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 		c := cluster.Dial()
 		h, err := c.Mutex("m").LockContext(t.Context())
-		noErr(t, err)
+		testenv.Must(t, err)
 		cluster.Pause(c)
 		wantErr(t, h.Unlock(within(t, time.Minute)), client.ErrUnknown)
 	})
@@ -93,7 +94,7 @@ func TestGracePeriod(t *testing.T) {
 			func(ctx context.Context) error { return c.Election("e", grace).Run(ctx, "", fenced) },
 			func(ctx context.Context) error {
 				result := make(chan error)
-				noErr(t, c.WaitGroup("g", grace).GoContext(ctx, func(ctx context.Context) { result <- work(ctx) }))
+				testenv.Must(t, c.WaitGroup("g", grace).GoContext(ctx, func(ctx context.Context) { result <- work(ctx) }))
 				return <-result
 			},
 		} {
@@ -113,17 +114,17 @@ func TestOrderlyStopCostsNoAttempt(t *testing.T) {
 				how  func(*client.Client, job)
 				next int
 			}{
-				{func(_ *client.Client, d job) { noErr(t, d.Requeue(d.Context())) }, 1},
+				{func(_ *client.Client, d job) { testenv.Must(t, d.Requeue(d.Context())) }, 1},
 				{func(c *client.Client, _ job) {
 					wantErr(t, c.Shutdown(within(t, time.Second)), context.DeadlineExceeded)
 				}, 1},
-				{func(c *client.Client, _ job) { noErr(t, c.Close()) }, 2},
+				{func(c *client.Client, _ job) { testenv.Must(t, c.Close()) }, 2},
 			} {
 				c := cluster.Dial()
 				stop.how(c, must(queueOf(t, c, 0, 0).RecvAck(t.Context()))(t))
 				next := must(queueOf(t, cluster.Dial(), 0, 0).RecvAck(t.Context()))(t)
 				wantEqual(t, "the next attempt", next.Attempt, stop.next)
-				noErr(t, next.Requeue(t.Context()))
+				testenv.Must(t, next.Requeue(t.Context()))
 			}
 		})
 	}

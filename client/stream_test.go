@@ -19,6 +19,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
 )
 
 // If a context ends a call during an outage, the error says so. If another process holds the lock,
@@ -253,6 +254,6 @@ func TestConcurrentLargeResults(t *testing.T) {
 			loads.Go(func() { _, _, errs[i] = m.LoadContext(ctx, "key") })
 		}
 		loads.Wait()
-		noErr(t, errors.Join(errs...))
+		testenv.Must(t, errors.Join(errs...))
 	})
 }

@@ -76,7 +76,7 @@ func TestWatchesDoNotStarveOtherCalls(t *testing.T) {
 			served, stop := observeMany(t, c, tc.watches)
 			defer stop()
 			time.Sleep(2 * time.Second)
-			noErr(t, h.Unlock(within(t, time.Second)))
+			testenv.Must(t, h.Unlock(within(t, time.Second)))
 			wantEqual(t, "watches served", int(served.Load()), tc.watches)
 			wantEqual(t, "connections", int(open.Load()), tc.conns)
 			stop()

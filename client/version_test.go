@@ -10,6 +10,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 )
 
 // A manualNode does not tell its version. The test reads its ops, and answers them.
@@ -39,7 +40,7 @@ func dialManualNode(t *testing.T) (*manualNode, *client.Client) {
 func (n *manualNode) answer(t *testing.T, op *coordv1.Op, code coordv1.Code, slots ...*coordv1.SlotRange) {
 	t.Helper()
 	outcomes := &coordv1.Outcomes{Outcomes: []*coordv1.Outcome{{Seq: op.GetSeq(), Code: code, Slots: slots}}}
-	noErr(t, n.stream.Send(&coordv1.AttachResponse{Frame: &coordv1.AttachResponse_Outcomes{Outcomes: outcomes}}))
+	testenv.Must(t, n.stream.Send(&coordv1.AttachResponse{Frame: &coordv1.AttachResponse_Outcomes{Outcomes: outcomes}}))
 	synctest.Wait()
 }
 
@@ -96,7 +97,7 @@ func TestOldClusterGetsNothingNew(t *testing.T) {
 			for range ops {
 				n.answer(t, <-n.ops, coordv1.Code_CODE_DONE)
 			}
-			noErr(t, <-result)
+			testenv.Must(t, <-result)
 		}
 	})
 }
@@ -135,7 +136,7 @@ func TestFailInOldCluster(t *testing.T) {
 		result := begin(func() error { return d.Reject(t.Context(), nil) })
 		n.answer(t, <-n.ops, coordv1.Code_CODE_INVALID)
 		wantErr(t, <-result, errors.ErrUnsupported)
-		noErr(t, d.Err())
+		testenv.Must(t, d.Err())
 		result = begin(func() error { return errOf(d.Fail(t.Context(), nil)) })
 		n.answer(t, <-n.ops, coordv1.Code_CODE_INVALID)
 		wantErr(t, <-result, errors.ErrUnsupported)
@@ -170,6 +171,6 @@ func TestSlotsAfterUpgrade(t *testing.T) {
 		n.answer(t, wait, coordv1.Code_CODE_GRANTED, slots)
 		wantEqual(t, "slots during the release", h.Slots(), []int{4, 6})
 		n.answer(t, <-n.ops, coordv1.Code_CODE_DONE)
-		noErr(t, <-result)
+		testenv.Must(t, <-result)
 	})
 }

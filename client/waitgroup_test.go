@@ -12,6 +12,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
 )
 
 func TestWaitGroup(t *testing.T) {
@@ -117,12 +118,12 @@ func TestWaitGroupReportsLostTasks(t *testing.T) {
 		"Add after the tasks were done": func(t *testing.T, own, other *client.WaitGroup, lose func()) {
 			other.Add(-2)
 			lose()
-			noErr(t, own.AddContext(t.Context(), 1))
+			testenv.Must(t, own.AddContext(t.Context(), 1))
 		},
 		"Wait after the tasks were done": func(t *testing.T, own, other *client.WaitGroup, lose func()) {
 			other.Add(-2)
 			lose()
-			noErr(t, own.WaitContext(t.Context()))
+			testenv.Must(t, own.WaitContext(t.Context()))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

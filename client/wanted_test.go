@@ -10,6 +10,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
 )
 
 // isWanted reports whether h is wanted after messages in flight have had time to arrive.
@@ -41,7 +42,7 @@ func TestWanted(t *testing.T) {
 			wantEqual(t, "TryLock", b.Mutex(name).TryLock(), false)
 			wantEqual(t, name+" is wanted", isWanted(h), true)
 			wantEqual(t, "second TryLock", b.Mutex(name).TryLock(), false)
-			noErr(t, h.Unlock(ctx))
+			testenv.Must(t, h.Unlock(ctx))
 			wantEqual(t, name+" is free", b.Mutex(name).TryLock(), name != "minimum")
 		}
 	})
@@ -65,12 +66,12 @@ func TestWantedAcrossFailoverAndAtTheGrant(t *testing.T) {
 		cluster.KillLeader()
 		cluster.Resume(a)
 		<-first.Wanted()
-		noErr(t, first.Unlock(t.Context()))
+		testenv.Must(t, first.Unlock(t.Context()))
 
 		for i, granted := range []<-chan *client.Hold{second, third} {
 			h := <-granted
 			wantEqual(t, "wanted at the grant", isWanted(h), i == 0)
-			noErr(t, h.Unlock(t.Context()))
+			testenv.Must(t, h.Unlock(t.Context()))
 		}
 	})
 }
@@ -85,7 +86,7 @@ func TestWantedIsRefused(t *testing.T) {
 		wantErr(t, errOf(c.Cond("c", c.Mutex("m")).WaitContext(ctx, must(mu.LockContext(ctx))(t))), client.ErrInvalid)
 		all := must(c.LockAll(ctx, "a", "b"))(t)
 		wantEqual(t, "channel of LockAll", all.Wanted(), nil)
-		noErr(t, all.Unlock(ctx))
+		testenv.Must(t, all.Unlock(ctx))
 	})
 }
 
@@ -106,7 +107,7 @@ func TestWantedByRedisClient(t *testing.T) {
 		defer conn.Close()
 		must(fmt.Fprint(conn, "SET m v NX EX 60\r\n"))(t)
 		wantEqual(t, "wanted", isWanted(h), true)
-		noErr(t, h.Unlock(t.Context()))
+		testenv.Must(t, h.Unlock(t.Context()))
 	})
 }
 

@@ -7,7 +7,6 @@ import (
 	"regexp"
 	"runtime"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -17,26 +16,15 @@ import (
 )
 
 // A logBook keeps the warnings of a client.
-type logBook struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
+type logBook struct{ testenv.Log }
 
 func (l *logBook) option() client.Option {
 	return client.WithLogger(slog.New(slog.NewTextHandler(l, &slog.HandlerOptions{Level: slog.LevelWarn})))
 }
 
-func (l *logBook) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(b)
-}
-
 // find returns the groups of all matches.
 func (l *logBook) find(pattern string) (groups []string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(l.text.String(), -1) {
+	for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(l.String(), -1) {
 		groups = append(groups, strings.Join(m[1:], " "))
 	}
 	return groups
@@ -59,12 +47,12 @@ func TestMethodsWithoutAnErrorFollowStoredSettings(t *testing.T) {
 		wantEqual(t, "a third element fits", ch.TrySend(3), false)
 		wantEqual(t, "element", fmt.Sprint(ch.Recv()), "1 true")
 		ch.Close()
-		noErr(t, ch.Work(t.Context(), 1, func(context.Context, job) error { return nil }))
+		testenv.Must(t, ch.Work(t.Context(), 1, func(context.Context, job) error { return nil }))
 		wantEqual(t, "element", fmt.Sprint(ch.TryRecv()), "0 false")
 		wantEqual(t, "warnings", log.find(`settings differ.* object="(.*?)" program="(.*?)"`),
 			[]string{"limiter l rate 200, burst 10", "semaphore s limit 5", "channel c capacity 9"})
 
-		noErr(t, s.Resize(t.Context(), 2))
+		testenv.Must(t, s.Resize(t.Context(), 2))
 		wantEqual(t, "more permits than the new limit", s.TryAcquire(3), false)
 	})
 }
@@ -88,11 +76,11 @@ func TestPriorityOfLocksAndSemaphores(t *testing.T) {
 				go func() {
 					hold := must(acquire(client.WithPriority(priority)))(t)
 					served <- priority
-					noErr(t, hold.Unlock(t.Context()))
+					testenv.Must(t, hold.Unlock(t.Context()))
 				}()
 				time.Sleep(time.Second)
 			}
-			noErr(t, first.Unlock(t.Context()))
+			testenv.Must(t, first.Unlock(t.Context()))
 			wantEqual(t, "order", fmt.Sprint(<-served, <-served), "9 0")
 		}
 	})
@@ -144,7 +132,7 @@ func TestForgottenHoldIsLogged(t *testing.T) {
 	var log logBook
 	c, ctx := coordtest.New(t).Dial(log.option(), client.WithTTL(time.Hour), client.WithDelegation()), t.Context()
 	jobs, kept := queueOf(t, c, 1, 0), must(c.Mutex("kept").LockContext(ctx))(t)
-	noErr(t, must(c.Mutex("released").LockContext(ctx))(t).Unlock(ctx))
+	testenv.Must(t, must(c.Mutex("released").LockContext(ctx))(t).Unlock(ctx))
 	idle := c.Mutex("idle")
 	for range 3 {
 		pass(idle)
@@ -153,7 +141,7 @@ func TestForgottenHoldIsLogged(t *testing.T) {
 	must(c.Mutex("a").LockContext(ctx))(t)
 	c.Mutex("b").Lock()
 	c.RWMutex("c").RLock()
-	noErr(t, c.Semaphore("d", 1).Acquire(ctx, 1))
+	testenv.Must(t, c.Semaphore("d", 1).Acquire(ctx, 1))
 	must(c.Election("e").Campaign(ctx, ""))(t)
 	must(jobs.RecvAck(ctx))(t)
 	testenv.Eventually(t, func() error {
@@ -167,5 +155,5 @@ func TestForgottenHoldIsLogged(t *testing.T) {
 		return nil
 	})
 	wantEqual(t, "warnings", len(log.find("(garbage collected)")), 6)
-	noErr(t, kept.Unlock(ctx))
+	testenv.Must(t, kept.Unlock(ctx))
 }

@@ -14,6 +14,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
 )
 
 type job = *client.Delivery[int]
@@ -23,7 +24,7 @@ func queueOf(t *testing.T, c *client.Client, n, attempts int, opts ...client.Han
 	t.Helper()
 	jobs := client.NewChan[int](c, "jobs", 100, opts...)
 	if attempts > 0 {
-		noErr(t, jobs.SetRetryPolicy(t.Context(), client.RetryPolicy{MaxAttempts: attempts, Backoff: time.Second, DeadLetter: "dead"}))
+		testenv.Must(t, jobs.SetRetryPolicy(t.Context(), client.RetryPolicy{MaxAttempts: attempts, Backoff: time.Second, DeadLetter: "dead"}))
 	}
 	for i := range n {
 		jobs.Send(i + 1)
@@ -44,7 +45,7 @@ func drain(t *testing.T, c *client.Client, name string) string {
 			detail, _, _ = strings.Cut(d.DeadLetter.Reason, "\n")
 		}
 		all = append(all, fmt.Sprintf("%d/%s", d.Value, detail))
-		noErr(t, d.Ack(t.Context()))
+		testenv.Must(t, d.Ack(t.Context()))
 	}
 	return strings.Join(all, " ")
 }
@@ -63,7 +64,7 @@ func TestWorkRunsSoManyAtATime(t *testing.T) {
 		jobs, began := queueOf(t, cluster.Dial(), 40, 0), time.Now()
 		jobs.Close()
 		var sum atomic.Int64
-		noErr(t, jobs.Work(t.Context(), 8, func(ctx context.Context, j job) error {
+		testenv.Must(t, jobs.Work(t.Context(), 8, func(ctx context.Context, j job) error {
 			sum.Add(int64(j.Value))
 			return sleep(ctx, time.Second)
 		}))
@@ -79,7 +80,7 @@ func TestWorkEndsEachKindOfAttempt(t *testing.T) {
 		c := cluster.Dial()
 		jobs := queueOf(t, c, 6, 1)
 		jobs.Close()
-		noErr(t, jobs.Work(t.Context(), 1, func(ctx context.Context, j job) error {
+		testenv.Must(t, jobs.Work(t.Context(), 1, func(ctx context.Context, j job) error {
 			switch j.Value {
 			case 1:
 				return errors.New("disk full")
@@ -104,14 +105,14 @@ func TestWorkStopsInOrder(t *testing.T) {
 		inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 			c := cluster.Dial()
 			jobs, began := queueOf(t, c, 4, attempts), time.Now()
-			noErr(t, jobs.Work(within(t, time.Second), 3, func(ctx context.Context, j job) error {
+			testenv.Must(t, jobs.Work(within(t, time.Second), 3, func(ctx context.Context, j job) error {
 				if j.Value == 3 {
 					return errors.Join(sleep(ctx, 2*time.Second), errors.New("its child process got TERM too"))
 				}
 				return sleep(ctx, time.Duration(j.Value)*15*time.Second)
 			}))
 			wantAfter(t, began, 21*time.Second)
-			noErr(t, c.Close())
+			testenv.Must(t, c.Close())
 			wantEqual(t, "jobs and their next attempts", drain(t, cluster.Dial(), "jobs"), "2/1 3/1 4/1")
 		})
 	}
@@ -122,7 +123,7 @@ func TestWorkOfAClientThatCloses(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 		c := cluster.Dial()
 		jobs := queueOf(t, c, 2, 1)
-		time.AfterFunc(time.Second, func() { noErr(t, c.Close()) })
+		time.AfterFunc(time.Second, func() { testenv.Must(t, c.Close()) })
 		wantErr(t, jobs.Work(t.Context(), 3, func(ctx context.Context, j job) error {
 			if err := sleep(ctx, time.Hour); j.Value == 2 {
 				return err
@@ -139,7 +140,7 @@ func TestWorkGoesOnAfterALoss(t *testing.T) {
 		jobs := queueOf(t, c, 2, 0)
 		jobs.Close()
 		var seen []string
-		noErr(t, jobs.Work(t.Context(), 1, func(ctx context.Context, j job) error {
+		testenv.Must(t, jobs.Work(t.Context(), 1, func(ctx context.Context, j job) error {
 			if seen = append(seen, fmt.Sprintf("%d/%d", j.Value, j.Attempt)); len(seen) > 1 {
 				return nil
 			}
@@ -159,8 +160,8 @@ func TestGraceEndsWithAnOuterHold(t *testing.T) {
 		c := cluster.Dial()
 		jobs, hold := queueOf(t, c, 1, 0), must(c.Mutex("m").LockContext(t.Context()))(t)
 		began := time.Now()
-		time.AfterFunc(2*time.Second, func() { noErr(t, hold.Unlock(t.Context())) })
-		noErr(t, jobs.Work(client.ContextWithHold(within(t, time.Second), hold), 1, func(ctx context.Context, _ job) error { return sleep(ctx, time.Hour) }))
+		time.AfterFunc(2*time.Second, func() { testenv.Must(t, hold.Unlock(t.Context())) })
+		testenv.Must(t, jobs.Work(client.ContextWithHold(within(t, time.Second), hold), 1, func(ctx context.Context, _ job) error { return sleep(ctx, time.Hour) }))
 		wantAfter(t, began, 2*time.Second)
 	})
 }
@@ -172,14 +173,14 @@ func TestBrokenWorkerMakesNoDeadLetters(t *testing.T) {
 		var failures atomic.Int64
 		var workers sync.WaitGroup
 		workers.Go(func() {
-			noErr(t, queueOf(t, cluster.Dial(), 0, 0).Work(t.Context(), 16, func(context.Context, job) error {
+			testenv.Must(t, queueOf(t, cluster.Dial(), 0, 0).Work(t.Context(), 16, func(context.Context, job) error {
 				failures.Add(1)
 				return errors.New("disk full")
 			}))
 		})
 		cluster.AwaitWaiters(client.KindChan, "jobs", 16)
 		workers.Go(func() {
-			noErr(t, queueOf(t, cluster.Dial(), 0, 0).Work(t.Context(), 2, func(ctx context.Context, _ job) error { return sleep(ctx, 2*time.Second) }))
+			testenv.Must(t, queueOf(t, cluster.Dial(), 0, 0).Work(t.Context(), 2, func(ctx context.Context, _ job) error { return sleep(ctx, 2*time.Second) }))
 		})
 		for i := range 40 {
 			jobs.Send(i)
@@ -207,7 +208,7 @@ func TestWorkerThatBreaksLaterMakesNoDeadLetters(t *testing.T) {
 		jobs.Close()
 		var broken sync.WaitGroup
 		broken.Go(func() {
-			noErr(t, queueOf(t, cluster.Dial(), 0, 0).Work(t.Context(), 16, func(ctx context.Context, j job) error {
+			testenv.Must(t, queueOf(t, cluster.Dial(), 0, 0).Work(t.Context(), 16, func(ctx context.Context, j job) error {
 				if j.Value == 1 {
 					return nil
 				}
@@ -215,7 +216,7 @@ func TestWorkerThatBreaksLaterMakesNoDeadLetters(t *testing.T) {
 			}))
 		})
 		time.Sleep(time.Second)
-		noErr(t, jobs.Work(t.Context(), 1, func(ctx context.Context, _ job) error { return sleep(ctx, 5*time.Second) }))
+		testenv.Must(t, jobs.Work(t.Context(), 1, func(ctx context.Context, _ job) error { return sleep(ctx, 5*time.Second) }))
 		broken.Wait()
 		wantEqual(t, "dead letters", drain(t, c, "dead"), "")
 	})
@@ -226,7 +227,7 @@ func TestRetriesOfBadJobsDoNotStallASoundWorker(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 		jobs := queueOf(t, cluster.Dial(), 100, 5)
 		jobs.Close()
-		noErr(t, jobs.Work(within(t, time.Minute), 1, func(_ context.Context, j job) error {
+		testenv.Must(t, jobs.Work(within(t, time.Minute), 1, func(_ context.Context, j job) error {
 			if j.Value%4 == 0 {
 				return errors.New("malformed")
 			}
@@ -250,7 +251,7 @@ func TestWorkNoticesHowTheFunctionEndsAJob(t *testing.T) {
 		inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 			jobs, began := queueOf(t, cluster.Dial(), 3, 1), time.Now()
 			jobs.Close()
-			noErr(t, jobs.Work(t.Context(), 1, func(ctx context.Context, j job) error { return c.end(j, ctx) }))
+			testenv.Must(t, jobs.Work(t.Context(), 1, func(ctx context.Context, j job) error { return c.end(j, ctx) }))
 			wantAfter(t, began, c.pauses)
 		})
 	}
@@ -260,7 +261,7 @@ func TestWorkSpeedsUpAfterASuccess(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 		jobs, began := queueOf(t, cluster.Dial(), 50, 0), time.Now()
 		jobs.Close()
-		noErr(t, jobs.Work(t.Context(), 50, func(ctx context.Context, _ job) error {
+		testenv.Must(t, jobs.Work(t.Context(), 50, func(ctx context.Context, _ job) error {
 			if time.Since(began) < time.Minute {
 				return errors.New("the database is down")
 			}
@@ -277,10 +278,10 @@ func TestChannelStaysWhileItHasAWorker(t *testing.T) {
 		queueOf(t, cluster.Dial(), 2, 0)
 		jobs := client.NewChan[int](cluster.Dial(), "jobs", client.AnyCapacity)
 		time.AfterFunc(15*time.Second, func() {
-			noErr(t, errors.Join(jobs.SendContext(within(t, time.Second), 3), jobs.CloseContext(t.Context())))
+			testenv.Must(t, errors.Join(jobs.SendContext(within(t, time.Second), 3), jobs.CloseContext(t.Context())))
 		})
 		done := 0
-		noErr(t, jobs.Work(within(t, time.Hour), 1, func(context.Context, job) error { done++; return nil }))
+		testenv.Must(t, jobs.Work(within(t, time.Hour), 1, func(context.Context, job) error { done++; return nil }))
 		wantEqual(t, "jobs", done, 3)
 	})
 }
@@ -306,7 +307,7 @@ func TestStalledLoggerStopsNothing(t *testing.T) {
 		c := cluster.Dial(client.WithLogger(slog.New(slog.NewTextHandler(stalledLog{t.Context().Done()}, nil))))
 		jobs := queueOf(t, c, 1, 0)
 		jobs.Close()
-		noErr(t, jobs.Work(within(t, time.Hour), 1, func(_ context.Context, j job) error {
+		testenv.Must(t, jobs.Work(within(t, time.Hour), 1, func(_ context.Context, j job) error {
 			switch j.Attempt {
 			case 1:
 				return errors.New("this is logged")

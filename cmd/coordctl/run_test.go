@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
-	"sync"
 	"testing"
 	"time"
 
@@ -16,88 +14,6 @@ import (
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/testenv"
 )
-
-// A cuttableProxy forwards bytes to target until it is cut. Then it drops them, and neither end
-// notices.
-type cuttableProxy struct {
-	net.Listener
-	target string
-
-	mu    sync.Mutex
-	cut   bool
-	conns []net.Conn
-}
-
-func newCuttableProxy(t *testing.T, target string) *cuttableProxy {
-	t.Helper()
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	p := &cuttableProxy{Listener: lis, target: target}
-	var running sync.WaitGroup
-	running.Go(func() {
-		for {
-			conn, err := lis.Accept()
-			if err != nil {
-				return // closed
-			}
-			running.Go(func() { p.forward(conn) })
-		}
-	})
-	t.Cleanup(func() {
-		_ = lis.Close()
-		p.mu.Lock()
-		for _, conn := range p.conns {
-			_ = conn.Close()
-		}
-		p.mu.Unlock()
-		running.Wait()
-	})
-	return p
-}
-
-func (p *cuttableProxy) forward(near net.Conn) {
-	far, err := net.Dial("tcp", p.target)
-	if err != nil {
-		_ = near.Close()
-		return
-	}
-	p.mu.Lock()
-	p.conns = append(p.conns, near, far)
-	p.mu.Unlock()
-	var both sync.WaitGroup
-	both.Go(func() { _, _ = io.Copy(p.writer(far), near) })
-	both.Go(func() { _, _ = io.Copy(p.writer(near), far) })
-	both.Wait()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !p.cut {
-		_, _ = near.Close(), far.Close()
-	}
-}
-
-// writer returns w, but drops everything after the cut.
-func (p *cuttableProxy) writer(w io.Writer) io.Writer {
-	return writerFunc(func(b []byte) (int, error) {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		if p.cut {
-			return len(b), nil
-		}
-		return w.Write(b)
-	})
-}
-
-func (p *cuttableProxy) cutOff() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.cut = true
-}
-
-type writerFunc func([]byte) (int, error)
-
-func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
 // The most important promise: when another client gets the lock, the command has ended, even if it
 // ignores TERM and coordctl cannot reach the cluster.
@@ -121,13 +37,13 @@ func TestCommandEndsBeforeOthersGetTheLock(t *testing.T) {
 // coordctl. It returns an error if the other client gets the lock before the command has ended.
 func runAndLose(t *testing.T, cluster *coordtest.Cluster, name, ttl string) error {
 	t.Helper()
-	proxy := newCuttableProxy(t, cluster.Target())
+	relay := testenv.StartRelay(t, cluster.Target())
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer r.Close()
-	cmd := coordctl(proxy.Addr().String(), "lock", "--ttl", ttl, name, "--", "sh", "-c",
+	cmd := coordctl(relay.Addr, "lock", "--ttl", ttl, name, "--", "sh", "-c",
 		`trap 'echo asked' TERM; echo ready; while :; do sleep 0.01; done`)
 	cmd.Stdout = w
 	if err := cmd.Start(); err != nil {
@@ -149,7 +65,7 @@ func runAndLose(t *testing.T, cluster *coordtest.Cluster, name, ttl string) erro
 	if err := awaitWaiter(t, rival, name, granted); err != nil {
 		return err
 	}
-	proxy.cutOff()
+	relay.Partition()
 
 	gone := make(chan string, 1)
 	go func() {

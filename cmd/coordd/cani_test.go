@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/server/oidc/oidctest"
+	"coordd.dev/internal/testenv"
 )
 
 func TestCanI(t *testing.T) {
@@ -29,7 +30,7 @@ func TestCanI(t *testing.T) {
 		{"--as ci write map", exitUsage, `"write" is not a verb`},
 		{"read map", exitUsage, "needs --credentials-file, either --as"},
 	} {
-		var out logBuffer
+		var out testenv.Log
 		code := execute(nil, append([]string{"coordd", "can-i", "--credentials-file", file}, strings.Fields(c.args)...), nil, &out, &out)
 		if code != c.code || !strings.Contains(out.String(), c.want) {
 			t.Errorf("%s: exit %d: %s", c.args, code, &out)
@@ -64,7 +65,7 @@ func TestCanIAndCheckWithWorkloads(t *testing.T) {
 		{"check", "unsafe", exitUsage, "unsafe mapping: any GitLab user"},
 		{"check", "keyless", exitUsage, "issuer gitlab: open missing"},
 	} {
-		var out logBuffer
+		var out testenv.Log
 		code := execute(nil, strings.Fields("coordd "+c.args+" --credentials-file "+c.file), nil, &out, &out)
 		if code != c.code || !strings.Contains(out.String(), c.want) || strings.Contains(out.String(), own) {
 			t.Errorf("%s with %s: exit %d: %s", c.args, c.file, code, &out)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/certs"
+	"coordd.dev/internal/testenv"
 )
 
 func TestCheck(t *testing.T) {
@@ -51,7 +52,7 @@ func TestCheck(t *testing.T) {
 		{"--backup-dir key --backup-keep 0 --backup-interval 1s", "", exitUsage, []string{"must be a directory", "--backup-keep 0", "--backup-interval 1s"}},
 		{"--engine etcd --etcd-endpoints 127.0.0.1:1 --etcd-username u --etcd-password-file missing", "", exitUsage, []string{"open missing"}},
 	} {
-		var out logBuffer
+		var out testenv.Log
 		if code := execute(nil, strings.Fields("coordd check "+c.args), strings.Fields(c.environ), &out, &out); code != c.code {
 			t.Errorf("%s: exit code %d, want %d:\n%s", c.args, code, c.code, &out)
 		}

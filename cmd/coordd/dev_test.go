@@ -29,13 +29,13 @@ func testDev(t *testing.T, engine string) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	out, log, ended := new(logBuffer), new(logBuffer), make(chan error, 1)
+	out, log, ended := new(testenv.Log), new(testenv.Log), make(chan error, 1)
 	port, busy := openDevPorts(t) // so that the first node has to try other ports
 	defer busy.Close()
 	cfg := devConfig{nodes: 3, port: port, engine: engine, logLevel: slog.LevelWarn, program: "bin/coordd"}
 	stalled := watchForStalls(t)
 	go func() { ended <- dev(ctx, cfg, out, log) }()
-	out.await(t, "Ctrl-C stops the cluster.")
+	out.Await(t, "Ctrl-C stops the cluster.")
 	text := out.String()
 	for _, want := range []string{"FOR DEVELOPMENT ONLY", "  export COORD_ENDPOINTS=127.0.0.1:", "  bin/coordctl lock demo -- sh -c", "deleted at exit"} {
 		if !strings.Contains(text, want) {
@@ -128,20 +128,20 @@ func testDevDataDir(t *testing.T, engine, other string) {
 	cfg := devConfig{nodes: 1, port: port, dataDir: dir, engine: engine, logLevel: slog.LevelWarn, program: "coordd"}
 	for range 2 {
 		ctx, cancel := context.WithCancel(t.Context())
-		out, ended := new(logBuffer), make(chan error, 1)
-		go func() { ended <- dev(ctx, cfg, out, new(logBuffer)) }()
-		out.await(t, dir+" (kept)")
+		out, ended := new(testenv.Log), make(chan error, 1)
+		go func() { ended <- dev(ctx, cfg, out, new(testenv.Log)) }()
+		out.Await(t, dir+" (kept)")
 		cancel()
 		if err := <-ended; err != nil {
 			t.Error(err)
 		}
 	}
 	cfg.engine = other
-	if err := dev(t.Context(), cfg, new(logBuffer), new(logBuffer)); err == nil || !strings.Contains(err.Error(), "coordctl snapshot save") {
+	if err := dev(t.Context(), cfg, new(testenv.Log), new(testenv.Log)); err == nil || !strings.Contains(err.Error(), "coordctl snapshot save") {
 		t.Errorf("with another engine: %v", err)
 	}
 	cfg.nodes = 3
-	if err := dev(t.Context(), cfg, new(logBuffer), new(logBuffer)); err == nil || !strings.Contains(err.Error(), "--nodes 1") {
+	if err := dev(t.Context(), cfg, new(testenv.Log), new(testenv.Log)); err == nil || !strings.Contains(err.Error(), "--nodes 1") {
 		t.Errorf("with another number of nodes: %v", err)
 	}
 }
@@ -150,7 +150,7 @@ func testDevDataDir(t *testing.T, engine, other string) {
 func TestDevToleratesSlowDisk(t *testing.T) {
 	port, ports := openDevPorts(t)
 	closePorts(t, ports)
-	nodes, err := devNodes(devConfig{nodes: 1, port: port}, t.TempDir(), false, new(logBuffer))
+	nodes, err := devNodes(devConfig{nodes: 1, port: port}, t.TempDir(), false, new(testenv.Log))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -166,7 +166,7 @@ func TestDevRedisPort(t *testing.T) {
 	closePorts(t, ports)
 	usual := fmt.Sprintf("127.0.0.1:%d", port+3)
 	open := func() node.Config {
-		nodes, err := devNodes(devConfig{nodes: 1, port: port}, t.TempDir(), true, new(logBuffer))
+		nodes, err := devNodes(devConfig{nodes: 1, port: port}, t.TempDir(), true, new(testenv.Log))
 		if err != nil {
 			t.Fatal(err)
 		}

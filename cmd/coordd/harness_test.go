@@ -1,12 +1,9 @@
 package main
 
 import (
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
-	"strings"
-	"sync"
 	"syscall"
 	"testing"
 
@@ -16,35 +13,6 @@ import (
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-// A logBuffer collects the output of a command that runs.
-type logBuffer struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
-
-func (l *logBuffer) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(p)
-}
-
-func (l *logBuffer) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.String()
-}
-
-// await waits until the output contains the text.
-func (l *logBuffer) await(t *testing.T, text string) {
-	t.Helper()
-	testenv.Eventually(t, func() error {
-		if log := l.String(); !strings.Contains(log, text) {
-			return fmt.Errorf("the output does not contain %q:\n%s", text, log)
-		}
-		return nil
-	})
-}
 
 // startDaemon runs coordd with flags in this process. The returned function stops it with SIGTERM and
 // returns the exit code.
@@ -56,7 +24,7 @@ func startDaemon(t *testing.T, log io.Writer, environ []string, args ...string) 
 		"coordd", "--data-dir", filepath.Join(t.TempDir(), "d"), "--disk-stall-limit", testenv.Patience.String(),
 		"--listen-client", "127.0.0.1:0", "--listen-peer", "127.0.0.1:0", "--listen-admin", "127.0.0.1:0",
 	}, args...)
-	go func() { code <- execute(signals, args, environ, new(logBuffer), log) }()
+	go func() { code <- execute(signals, args, environ, new(testenv.Log), log) }()
 	return func() int {
 		signals <- syscall.SIGTERM
 		return <-code

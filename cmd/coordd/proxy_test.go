@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"coordd.dev/internal/server/oidc/oidctest"
+	"coordd.dev/internal/testenv"
 )
 
 // A node fetches its issuers' keys through HTTPS_PROXY, even though it disables the proxy for embedded etcd.
@@ -40,11 +41,11 @@ func TestKeysAreFetchedThroughProxy(t *testing.T) {
 			for name, value := range map[string]string{"HTTPS_PROXY": proxy, "https_proxy": proxy, "NO_PROXY": "", "no_proxy": ""} {
 				t.Setenv(name, value)
 			}
-			log := new(logBuffer)
+			log := new(testenv.Log)
 			stop := startDaemon(t, log, nil, "--engine", engine, "--credentials-file", filepath.Join(dir, "credentials.json"))
 			defer stop()
-			log.await(t, "fetched the keys")
-			log.await(t, "msg=ready")
+			log.Await(t, "fetched the keys")
+			log.Await(t, "msg=ready")
 		})
 	}
 }

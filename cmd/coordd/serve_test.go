@@ -17,9 +17,9 @@ import (
 
 // After SIGTERM a node stops in an orderly way.
 func TestSIGTERMStopsNode(t *testing.T) {
-	log := new(logBuffer)
+	log := new(testenv.Log)
 	stop := startDaemon(t, log, []string{"COORDD_SERVICE_HOST=10.0.0.1", "COORDD_LOG_FORMAT=json"}, "--name", "n1")
-	log.await(t, `"msg":"ready"`)
+	log.Await(t, `"msg":"ready"`)
 	if code := stop(); code != 0 {
 		t.Errorf("exit code %d", code)
 	}
@@ -33,13 +33,13 @@ func TestSIGTERMStopsNode(t *testing.T) {
 // SIGHUP does not end a node. It opens the audit log again, if there is one.
 func TestSIGHUPReopensAuditLog(t *testing.T) {
 	for _, audited := range []bool{false, true} {
-		log, path := new(logBuffer), filepath.Join(t.TempDir(), "audit.log")
+		log, path := new(testenv.Log), filepath.Join(t.TempDir(), "audit.log")
 		var args []string
 		if audited {
 			args = []string{"--audit-log", path}
 		}
 		stop := startDaemon(t, log, nil, args...)
-		log.await(t, "msg=ready")
+		log.Await(t, "msg=ready")
 		if audited {
 			if err := os.Rename(path, path+".1"); err != nil {
 				t.Fatal(err)
@@ -48,7 +48,7 @@ func TestSIGHUPReopensAuditLog(t *testing.T) {
 		if err := syscall.Kill(os.Getpid(), syscall.SIGHUP); err != nil {
 			t.Fatal(err)
 		}
-		log.await(t, "SIGHUP: reopened the audit log")
+		log.Await(t, "SIGHUP: reopened the audit log")
 		if _, err := os.Stat(path); (err == nil) != audited {
 			t.Errorf("with an audit log %v: %v", audited, err)
 		}
@@ -108,7 +108,7 @@ func TestFirstNodeOfClusterCountsAsStarted(t *testing.T) {
 	}
 	defer reserved.Close()
 	peers := reserved.Addresses()
-	stop := startDaemon(t, new(logBuffer), nil, "--listen-peer", peers[0], "--join", strings.Join(peers, ","), "--bootstrap-expect", "3")
+	stop := startDaemon(t, new(testenv.Log), nil, "--listen-peer", peers[0], "--join", strings.Join(peers, ","), "--bootstrap-expect", "3")
 	systemd.await(t, "READY=1\nSTATUS=Not ready: cluster: waiting for peers: ")
 	if code := stop(); code != 0 {
 		t.Errorf("exit code %d", code)
@@ -123,7 +123,7 @@ func TestFailedStartIsReported(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(dir, "photos"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	stop := startDaemon(t, new(logBuffer), nil, "--data-dir", dir)
+	stop := startDaemon(t, new(testenv.Log), nil, "--data-dir", dir)
 	messages := systemd.await(t, "STATUS=Failed: ")
 	if strings.Contains(messages, "READY=1") || !strings.Contains(messages, "choose another --data-dir") {
 		t.Errorf("messages: %s", messages)
@@ -134,7 +134,7 @@ func TestFailedStartIsReported(t *testing.T) {
 }
 
 func TestReload(t *testing.T) {
-	systemd, log := listenForNotifications(t), new(logBuffer)
+	systemd, log := listenForNotifications(t), new(testenv.Log)
 	path := filepath.Join(t.TempDir(), "coordd.json")
 	hangup := func(settings string) string {
 		t.Helper()
@@ -155,13 +155,13 @@ func TestReload(t *testing.T) {
 	systemd.await(t, "STATUS=Ready")
 
 	hangup(`{"snapshot-entries": 200, "name": "the command line has priority", "log-level": "debug"}`)
-	log.await(t, `msg="SIGHUP: changed the log level" from=INFO to=DEBUG`)
-	log.await(t, `msg="SIGHUP: some changed settings need a restart of this node" settings=snapshot-entries`+"\n")
+	log.Await(t, `msg="SIGHUP: changed the log level" from=INFO to=DEBUG`)
+	log.Await(t, `msg="SIGHUP: some changed settings need a restart of this node" settings=snapshot-entries`+"\n")
 
 	hangup(`{"snapshot-entries": 100, "log-level": "loud"}`)
-	log.await(t, `msg="SIGHUP: the configuration is invalid; keeping the current settings"`)
+	log.Await(t, `msg="SIGHUP: the configuration is invalid; keeping the current settings"`)
 	hangup(`{"snapshot-entries": 100, "log-level": "error"}`)
-	log.await(t, `msg="SIGHUP: changed the log level" from=DEBUG to=ERROR`)
+	log.Await(t, `msg="SIGHUP: changed the log level" from=DEBUG to=ERROR`)
 	before := log.String()
 	if code := stop(); code != 0 {
 		t.Errorf("exit code %d", code)
@@ -203,7 +203,7 @@ func TestStalledLog(t *testing.T) {
 
 // A restart does not cure a wrong credentials file.
 func TestWrongRightsAreWrongSettings(t *testing.T) {
-	systemd, log := listenForNotifications(t), new(logBuffer)
+	systemd, log := listenForNotifications(t), new(testenv.Log)
 	stop := startDaemon(t, log, nil, "--credentials-file", filepath.Join(t.TempDir(), "missing.json"))
 	systemd.await(t, "STATUS=Failed: --credentials-file")
 	if code := stop(); code != exitUsage {

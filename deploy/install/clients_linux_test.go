@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"coordd.dev/internal/testenv/markdown"
 )
 
 // python is the one that the Debian packages of mypy, pytest and flit belong to.
@@ -67,7 +69,7 @@ func useGit(t *testing.T, environ []string) {
 	environ = append(environ, "PIP_NO_INDEX=1", "PIP_FIND_LINKS="+wheels, "PIP_NO_CACHE_DIR=1")
 	lines := block(t, "python3 -m venv")
 	shell(t, dir, environ, lines)
-	write(t, dir, "first.py", firstProgram(t, "docs/python.md", "python"))
+	write(t, dir, "first.py", markdown.Read(t, "../../docs/python.md").First(t, "python"))
 	wantToken(t, command(t, dir, environ, ".venv/bin/python", "first.py"))
 
 	_, install, _ := strings.Cut(lines, "\n")
@@ -86,7 +88,7 @@ d = m.metadata("coordd")
 print(coordd.__version__, d["Requires-Python"], m.requires("coordd"), "import coordd" in d.get_payload())`
 	wantLastLine(t, command(t, dir, environ, installed, "-c", describe), version+" >=3.9 None True")
 
-	write(t, dir, "first.py", firstProgram(t, "docs/python.md", "python"))
+	write(t, dir, "first.py", markdown.Read(t, "../../docs/python.md").First(t, "python"))
 	wantToken(t, command(t, dir, environ, installed, "first.py"))
 
 	write(t, dir, "typed.py", read(t, "testdata/typed.py"))
@@ -104,7 +106,7 @@ func useNPM(t *testing.T, dir string, environ []string, version string) {
 	wantLastLine(t, shell(t, dir, environ, `node -p 'require("./node_modules/coordd/package.json").version'`), version)
 	wantLastLine(t, shell(t, dir, environ, "echo node_modules/*"), "node_modules/coordd")
 
-	write(t, dir, "first.mjs", firstProgram(t, "docs/typescript.md", "js|ts"))
+	write(t, dir, "first.mjs", markdown.Read(t, "../../docs/typescript.md").First(t, "js", "ts"))
 	wantToken(t, command(t, dir, environ, "node", "first.mjs"))
 
 	tools := withCopy(t, "../../clients/typescript", "package.json", "package-lock.json")
@@ -113,16 +115,6 @@ func useNPM(t *testing.T, dir string, environ []string, version string) {
 	command(t, dir, nil, tools+"/node_modules/.bin/tsc", "--strict", "--target", "es2022", "--module", "nodenext",
 		"--typeRoots", tools+"/node_modules/@types", "typed.mts")
 	wantToken(t, command(t, dir, environ, "node", "typed.mjs"))
-}
-
-// firstProgram returns the first code block of a page in a language, which is a regular expression.
-func firstProgram(t *testing.T, file, language string) string {
-	t.Helper()
-	m := regexp.MustCompile("(?s)\n```(?:" + language + ")\n(.*?\n)```").FindStringSubmatch(read(t, "../../"+file))
-	if m == nil {
-		t.Fatalf("%s has no code block in %s", file, language)
-	}
-	return m[1]
 }
 
 // wantToken checks that a program has printed a fencing token.

@@ -4,8 +4,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"testing"
+
+	"coordd.dev/internal/testenv/markdown"
 )
 
 // bootWithNode starts a machine on which the package runs a node.
@@ -76,12 +77,9 @@ func TestNodeWithWrongFilesStaysDown(t *testing.T) {
 func TestWorkerOfTheManualStopsInOrder(t *testing.T) {
 	t.Parallel()
 	m := bootWithNode(t)
-	page, err := os.ReadFile("../../docs/services.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	unit := markdown.Read(t, "../../docs/services.md").Section(t, "systemd").First(t, "ini")
 	for name, text := range map[string][]byte{
-		"etc/systemd/system/worker.service": regexp.MustCompile("(?s)```ini\n(.*?)```").FindSubmatch(page)[1],
+		"etc/systemd/system/worker.service": []byte(unit),
 		"usr/local/bin/resize.sh": []byte(`#!/bin/sh -e
 			coordctl --timeout 1m map put job state begun
 			coordctl --timeout 1m recv --capacity 1 go

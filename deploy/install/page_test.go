@@ -5,9 +5,9 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-)
 
-var codeBlock = regexp.MustCompile("(?s)\n```[a-z]*\n(.*?\n)```")
+	"coordd.dev/internal/testenv/markdown"
+)
 
 // page is the page of the manual whose commands the tests run.
 const page = "docs/install.md"
@@ -15,9 +15,9 @@ const page = "docs/install.md"
 // block returns the code block of the page that begins with the given text.
 func block(t *testing.T, beginning string) string {
 	t.Helper()
-	for _, m := range codeBlock.FindAllStringSubmatch(read(t, "../../"+page), -1) {
-		if strings.HasPrefix(m[1], beginning) {
-			return m[1]
+	for _, code := range markdown.Read(t, "../../"+page).Code() {
+		if strings.HasPrefix(code, beginning) {
+			return code
 		}
 	}
 	t.Fatalf("%s has no code block that begins with %q", page, beginning)
@@ -46,8 +46,8 @@ func TestReadmeInstallsAsThePageDoes(t *testing.T) {
 	installing := regexp.MustCompile(`(?:sudo|go mod edit|go install|pip install|npm install|export GOP)[^\n]*`)
 	comment := regexp.MustCompile(` +#.*`)
 	manual, found := strings.ReplaceAll(read(t, "../../"+page), "dist/", ""), 0
-	for _, m := range codeBlock.FindAllStringSubmatch(read(t, "../../README.md"), -1) {
-		for _, line := range installing.FindAllString(m[1], -1) {
+	for _, code := range markdown.Read(t, "../../README.md").Code() {
+		for _, line := range installing.FindAllString(code, -1) {
 			found++
 			if line = comment.ReplaceAllString(line, ""); !strings.Contains(manual, strings.ReplaceAll(line, "dist/", "")) {
 				t.Errorf("README.md has a command that %s does not have: %s", page, line)

@@ -14,6 +14,8 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
+
+	"coordd.dev/internal/testenv"
 )
 
 const credentialsFile = "components/rights/credentials.json"
@@ -58,7 +60,7 @@ func (m manifests) certificates(t *testing.T) map[string]certificate {
 		if object.GetKind() == "Certificate" {
 			var c certificate
 			spec, err := json.Marshal(object.Object["spec"])
-			must(t, err, json.Unmarshal(spec, &c))
+			testenv.Must(t, err, json.Unmarshal(spec, &c))
 			all[c.SecretName] = c
 		}
 	}
@@ -74,9 +76,9 @@ func TestNodeCertificateFollowsNamespace(t *testing.T) {
 	}
 	args, _ := m.commandLine(t, "coordd-4", "locks")
 	advertised, _, err := net.SplitHostPort(setting(args, "advertise-peer"))
-	must(t, err)
+	testenv.Must(t, err)
 	for _, host := range []string{advertised, "coordd", "coordd.locks.svc", "localhost", "127.0.0.1"} {
-		must(t, cert.VerifyHostname(host))
+		testenv.Must(t, cert.VerifyHostname(host))
 	}
 }
 
@@ -108,7 +110,7 @@ func TestQuotasFitThePod(t *testing.T) {
 		Quota map[string]any `json:"default_quota"`
 	}
 	comment := regexp.MustCompile(`(?m)^\s*//.*`)
-	must(t, json.Unmarshal([]byte(comment.ReplaceAllString(read(t, credentialsFile), "")), &file))
+	testenv.Must(t, json.Unmarshal([]byte(comment.ReplaceAllString(read(t, credentialsFile), "")), &file))
 	amount := func(value any) float64 {
 		q := resource.MustParse(strings.TrimSuffix(fmt.Sprint(value), "B"))
 		return q.AsApproximateFloat64()

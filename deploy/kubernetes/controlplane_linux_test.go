@@ -22,6 +22,8 @@ import (
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/util/yaml"
+
+	"coordd.dev/internal/testenv"
 )
 
 var withControlPlane = flag.Bool("control-plane", false, "test against a real Kubernetes control plane")
@@ -81,7 +83,7 @@ func startControlPlane(m *machine) *controlPlane {
 	c.environ = []string{"PATH=" + m.path("bin") + ":" + os.Getenv("PATH"), "HOME=" + dir, "KUBECONFIG=" + dir + "/config", "GOGC=400"}
 	c.client = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
-	must(t, err)
+	testenv.Must(t, err)
 	write(t, dir+"/signing.key", string(pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)})))
 	write(t, dir+"/tokens", c.token+",admin,1,system:masters\n")
 	write(t, dir+"/config", fmt.Sprintf(kubeconfig, apiServer, c.token))
@@ -106,7 +108,7 @@ func (c *controlPlane) daemon(dir, program string, args ...string) {
 	var log bytes.Buffer
 	cmd := exec.CommandContext(c.t.Context(), program, args...)
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = dir, c.environ, &log, &log
-	must(c.t, cmd.Start())
+	testenv.Must(c.t, cmd.Start())
 	c.t.Cleanup(func() {
 		err := cmd.Wait()
 		if c.t.Failed() {
@@ -137,10 +139,10 @@ func (c *controlPlane) request(method, path string, body, result any) error {
 		contentType = "application/apply-patch+yaml"
 	}
 	if body != nil {
-		must(c.t, json.NewEncoder(&content).Encode(body))
+		testenv.Must(c.t, json.NewEncoder(&content).Encode(body))
 	}
 	request, err := http.NewRequestWithContext(c.t.Context(), method, apiServer+path, &content)
-	must(c.t, err)
+	testenv.Must(c.t, err)
 	request.Header = http.Header{"Authorization": {"Bearer " + c.token}, "Content-Type": {contentType}}
 	response, err := c.client.Do(request)
 	if err != nil {
@@ -160,7 +162,7 @@ func (c *controlPlane) request(method, path string, body, result any) error {
 // get reads an object or a list.
 func get[T any](c *controlPlane, path string) (result T) {
 	c.t.Helper()
-	must(c.t, c.request(http.MethodGet, path, nil, &result))
+	testenv.Must(c.t, c.request(http.MethodGet, path, nil, &result))
 	return result
 }
 
@@ -168,9 +170,9 @@ func get[T any](c *controlPlane, path string) (result T) {
 func (c *controlPlane) put(path, format string, args ...any) {
 	c.t.Helper()
 	object := &unstructured.Unstructured{}
-	must(c.t, yaml.Unmarshal(fmt.Appendf(nil, format, args...), object))
+	testenv.Must(c.t, yaml.Unmarshal(fmt.Appendf(nil, format, args...), object))
 	object.SetName(filepath.Base(strings.TrimSuffix(path, "/status")))
-	must(c.t, c.request(http.MethodPatch, path+"?fieldManager=test&force=true", object, nil))
+	testenv.Must(c.t, c.request(http.MethodPatch, path+"?fieldManager=test&force=true", object, nil))
 }
 
 // kubectl runs kubectl in the namespace. The arguments are separated by spaces.

@@ -1,65 +1,37 @@
 package kubernetes
 
 import (
-	"bytes"
+	"fmt"
 	"regexp"
-	"sync"
+	"sync/atomic"
 	"testing"
-	"time"
+
+	"coordd.dev/internal/testenv"
 )
 
 // A podLog keeps what the container of a pod prints, over all its starts.
 type podLog struct {
-	mu      sync.Mutex
-	text    []byte
-	seen    int           // how much of it await has returned
-	written chan struct{} // closed and replaced at each Write
-}
-
-func newPodLog() *podLog { return &podLog{written: make(chan struct{})} }
-
-// Write implements io.Writer.
-func (l *podLog) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.text = append(l.text, b...)
-	close(l.written)
-	l.written = make(chan struct{})
-	return len(b), nil
-}
-
-// String returns the whole log.
-func (l *podLog) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return string(bytes.Clone(l.text))
+	testenv.Log
+	seen atomic.Int64 // the offset at which await starts to search
 }
 
 // skip lets await ignore everything that has been printed so far.
-func (l *podLog) skip() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.seen = len(l.text)
-}
+func (l *podLog) skip() { l.seen.Store(int64(len(l.String()))) }
 
-// await waits until something in the log matches, after what the last await has found.
-func (l *podLog) await(t *testing.T, pattern string) string {
+// await waits for the next match of a pattern and returns it.
+func (l *podLog) await(t *testing.T, pattern string) (match string) {
 	t.Helper()
-	wanted, timeout := regexp.MustCompile(pattern), time.After(time.Minute)
-	for {
-		l.mu.Lock()
-		found, written := wanted.FindIndex(l.text[l.seen:]), l.written
-		if found != nil {
-			match := string(l.text[l.seen+found[0] : l.seen+found[1]])
-			l.seen += found[1]
-			l.mu.Unlock()
-			return match
+	wanted := regexp.MustCompile(pattern)
+	testenv.Eventually(t, func() error {
+		seen := l.seen.Load()
+		text := l.String()[seen:]
+		found := wanted.FindStringIndex(text)
+		if found == nil {
+			return fmt.Errorf("the log does not contain %s:\n%s", pattern, l)
 		}
-		l.mu.Unlock()
-		select {
-		case <-written:
-		case <-timeout:
-			t.Fatalf("the log does not contain %s after a minute:\n%s", pattern, l)
-		}
-	}
+		match = text[found[0]:found[1]]
+		l.seen.CompareAndSwap(seen, seen+int64(found[1])) // a concurrent skip takes precedence
+		return nil
+	})
+	return match
 }

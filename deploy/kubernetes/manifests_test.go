@@ -21,6 +21,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/yaml"
 	"sigs.k8s.io/kustomize/api/krusty"
 	"sigs.k8s.io/kustomize/kyaml/filesys"
+
+	"coordd.dev/internal/testenv"
 )
 
 // variants are the directories that users can apply.
@@ -42,21 +44,14 @@ type manifests struct {
 func kustomize(t *testing.T, dir string) []runtime.Object {
 	t.Helper()
 	built, err := krusty.MakeKustomizer(krusty.MakeDefaultOptions()).Run(filesys.MakeFsOnDisk(), dir)
-	must(t, err)
+	testenv.Must(t, err)
 	text, err := built.AsYaml()
-	must(t, err)
+	testenv.Must(t, err)
 	objects, err := decode(text)
 	if err != nil {
 		t.Fatalf("%s: %v", dir, err)
 	}
 	return objects
-}
-
-func must(t *testing.T, errs ...error) {
-	t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
 }
 
 // build returns the objects of a variant or an overlay.

@@ -16,6 +16,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/apimachinery/pkg/util/yaml"
+
+	"coordd.dev/internal/testenv"
 )
 
 // A reader follows docs/kubernetes.md, with a real control plane and real coordd nodes.
@@ -46,7 +48,7 @@ func testManual(m *machine, api *controlPlane) {
 	r.follow("kubectl create namespace shop")
 	r.checkTokens()
 	r.checkMetrics()
-	must(t, r.sample.running.Process.Signal(syscall.SIGTERM))
+	testenv.Must(t, r.sample.running.Process.Signal(syscall.SIGTERM))
 	_ = r.sample.running.Wait() // reports the signal
 
 	r.follow("coordctl cert node")
@@ -192,13 +194,13 @@ func (r *reader) checkMetrics() {
 	t := r.t
 	r.follow("secret generic coordd-metrics")
 	var monitor podMonitor
-	must(t, yaml.Unmarshal([]byte(block(t, "kind: PodMonitor")), &monitor))
+	testenv.Must(t, yaml.Unmarshal([]byte(block(t, "kind: PodMonitor")), &monitor))
 	endpoint := monitor.Spec.PodMetricsEndpoints[0]
 	secret := func(s corev1.SecretKeySelector) []byte {
 		return get[corev1.Secret](r.api, r.api.path("secrets/"+s.Name)).Data[s.Key]
 	}
 	cert, err := tls.X509KeyPair(secret(endpoint.TLSConfig.Cert.Secret), secret(endpoint.TLSConfig.KeySecret))
-	must(t, err)
+	testenv.Must(t, err)
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(secret(endpoint.TLSConfig.CA.Secret))
 	for want, certs := range map[int][]tls.Certificate{http.StatusOK: {cert}, http.StatusUnauthorized: nil} {
@@ -206,7 +208,7 @@ func (r *reader) checkMetrics() {
 		client := http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}
 		for _, p := range r.pods {
 			response, err := client.Get(fmt.Sprintf("%s://%s:%d/metrics", endpoint.Scheme, p.address, p.manifests.port(t, intstr.FromString(endpoint.Port))))
-			must(t, err)
+			testenv.Must(t, err)
 			_ = response.Body.Close()
 			if response.StatusCode != want {
 				t.Errorf("%s: /metrics with %d certificates: got %s, want %d", p.name, len(certs), response.Status, want)

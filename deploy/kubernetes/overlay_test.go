@@ -3,16 +3,18 @@ package kubernetes
 import (
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
+
+	"coordd.dev/internal/testenv"
+	"coordd.dev/internal/testenv/markdown"
 )
 
 // overlay returns a new directory that contains a kustomization.yaml and a link to the deploy directory.
 func overlay(t *testing.T, kustomization string) string {
 	t.Helper()
 	dir := t.TempDir()
-	must(t, os.Symlink(repository(t, "deploy"), dir+"/deploy"))
+	testenv.Must(t, os.Symlink(repository(t, "deploy"), dir+"/deploy"))
 	write(t, dir+"/kustomization.yaml", kustomization)
 	return dir
 }
@@ -33,7 +35,7 @@ func with(components ...string) string {
 func components(t *testing.T) (names []string) {
 	t.Helper()
 	entries, err := os.ReadDir("components")
-	must(t, err)
+	testenv.Must(t, err)
 	for _, entry := range entries {
 		names = append(names, entry.Name())
 	}
@@ -52,14 +54,12 @@ func combinations(t *testing.T) [][]string {
 	return subsets
 }
 
-var codeBlock = regexp.MustCompile("(?s)\n```[a-z]*\n(.*?\n)```")
-
 // block returns the first code block in docs/kubernetes.md that contains the text.
 func block(t *testing.T, text string) string {
 	t.Helper()
-	for _, match := range codeBlock.FindAllStringSubmatch(read(t, repository(t, "docs/kubernetes.md")), -1) {
-		if strings.Contains(match[1], text) {
-			return match[1]
+	for _, code := range markdown.Read(t, repository(t, "docs/kubernetes.md")).Code() {
+		if strings.Contains(code, text) {
+			return code
 		}
 	}
 	t.Fatalf("docs/kubernetes.md has no code block that contains %q", text)
@@ -70,18 +70,18 @@ func block(t *testing.T, text string) string {
 func repository(t *testing.T, file string) string {
 	t.Helper()
 	path, err := filepath.Abs("../../" + file)
-	must(t, err)
+	testenv.Must(t, err)
 	return path
 }
 
 func read(t *testing.T, path string) string {
 	t.Helper()
 	content, err := os.ReadFile(path)
-	must(t, err)
+	testenv.Must(t, err)
 	return string(content)
 }
 
 func write(t *testing.T, path, content string) {
 	t.Helper()
-	must(t, os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(content), 0o600))
+	testenv.Must(t, os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(content), 0o600))
 }

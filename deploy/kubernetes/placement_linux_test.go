@@ -10,6 +10,8 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
+
+	"coordd.dev/internal/testenv"
 )
 
 // placementTests check where the real controllers and scheduler put the pods. No container runs.
@@ -135,7 +137,7 @@ func (c *controlPlane) drain() {
 
 func (c *controlPlane) delete(path string) {
 	c.t.Helper()
-	must(c.t, c.request(http.MethodDelete, path, map[string]int{"gracePeriodSeconds": 0}, nil))
+	testenv.Must(c.t, c.request(http.MethodDelete, path, map[string]int{"gracePeriodSeconds": 0}, nil))
 }
 
 func (c *controlPlane) deletePending() { c.delete(c.path("pods?fieldSelector=spec.nodeName=")) }

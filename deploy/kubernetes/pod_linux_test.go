@@ -13,6 +13,8 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"coordd.dev/internal/testenv"
 )
 
 // baseEnvironment is what the image and the kubelet set in every container.
@@ -40,7 +42,7 @@ type pod struct {
 // newPod creates a pod of the StatefulSet with an empty data volume.
 func newPod(m *machine, manifests manifests, ordinal int) *pod {
 	m.t.Helper()
-	p := &pod{machine: m, manifests: manifests, name: manifests.podName(ordinal), log: newPodLog()}
+	p := &pod{machine: m, manifests: manifests, name: manifests.podName(ordinal), log: new(podLog)}
 	p.makeVolume()
 	return p
 }
@@ -50,15 +52,15 @@ func (p *pod) mountRoot() {
 	m := p.machine
 	m.t.Helper()
 	root, err := os.MkdirTemp(m.dir, "root")
-	must(m.t, err, os.Chmod(root, 0o755))
+	testenv.Must(m.t, err, os.Chmod(root, 0o755))
 	for _, dir := range []string{"etc", "proc", "tmp", "usr/bin"} {
-		must(m.t, os.MkdirAll(root+"/"+dir, 0o755))
+		testenv.Must(m.t, os.MkdirAll(root+"/"+dir, 0o755))
 	}
 	mounts := p.manifests.container().VolumeMounts
 	for _, mount := range mounts {
-		must(m.t, os.MkdirAll(root+mount.MountPath, 0o755))
+		testenv.Must(m.t, os.MkdirAll(root+mount.MountPath, 0o755))
 	}
-	must(m.t, os.WriteFile(root+"/etc/hosts", nil, 0o644))
+	testenv.Must(m.t, os.WriteFile(root+"/etc/hosts", nil, 0o644))
 	m.bind(root, root, true)
 	m.bind(m.path("bin"), root+"/usr/bin", true)
 	m.bind(m.path("hosts"), root+"/etc/hosts", true)

@@ -9,6 +9,8 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	authenticationv1 "k8s.io/api/authentication/v1"
 	corev1 "k8s.io/api/core/v1"
+
+	"coordd.dev/internal/testenv"
 )
 
 // rollOut acts as the kubelet until the StatefulSet is up to date. It runs coordd with the pod specs that the API
@@ -56,14 +58,14 @@ func (r *reader) startSample() {
 		}
 		return nil
 	})
-	p := &pod{machine: r.machine, manifests: r.manifests, name: objects[0].Name, log: newPodLog()}
+	p := &pod{machine: r.machine, manifests: r.manifests, name: objects[0].Name, log: new(podLog)}
 	r.assign(p, shop, objects[0])
 	p.mountRoot()
 	r.connect(p.name)
 	command := p.manifests.container().Command
 	p.running = p.exec(command[0], command[1:]...)
 	p.running.Stdout, p.running.Stderr = p.log, p.log
-	must(r.t, p.running.Start())
+	testenv.Must(r.t, p.running.Start())
 	p.log.await(r.t, `(?m)^leader\s`)
 	shop.markReady(p.name)
 	r.sample = p
@@ -119,6 +121,6 @@ func (c *controlPlane) podToken(pod corev1.Pod, projection *corev1.ServiceAccoun
 	if projection.Audience != "" {
 		request.Spec.Audiences = []string{projection.Audience}
 	}
-	must(c.t, c.request(http.MethodPost, c.path("serviceaccounts/"+pod.Spec.ServiceAccountName+"/token"), request, &request))
+	testenv.Must(c.t, c.request(http.MethodPost, c.path("serviceaccounts/"+pod.Spec.ServiceAccountName+"/token"), request, &request))
 	return request.Status.Token
 }

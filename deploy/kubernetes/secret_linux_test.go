@@ -9,6 +9,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+
+	"coordd.dev/internal/testenv"
 )
 
 // nodeHosts are the hosts of the nodes' certificate, as in docs/kubernetes.md.
@@ -38,16 +40,16 @@ func (c *cluster) writeSecret(name string) {
 func (m *machine) writeVolume(name string, files map[string]string, group int) {
 	m.t.Helper()
 	volume := m.path("volumes", name)
-	must(m.t, os.MkdirAll(volume, 0o755))
+	testenv.Must(m.t, os.MkdirAll(volume, 0o755))
 	dir, err := os.MkdirTemp(volume, "..")
-	must(m.t, err, os.Chmod(dir, 0o755))
+	testenv.Must(m.t, err, os.Chmod(dir, 0o755))
 	for file, content := range files {
-		must(m.t, os.WriteFile(dir+"/"+file, []byte(content), 0o440), os.Chown(dir+"/"+file, 0, group))
+		testenv.Must(m.t, os.WriteFile(dir+"/"+file, []byte(content), 0o440), os.Chown(dir+"/"+file, 0, group))
 		if err := os.Symlink("..data/"+file, volume+"/"+file); !errors.Is(err, fs.ErrExist) {
-			must(m.t, err)
+			testenv.Must(m.t, err)
 		}
 	}
-	must(m.t, os.Symlink(filepath.Base(dir), volume+"/..new"), os.Rename(volume+"/..new", volume+"/..data"))
+	testenv.Must(m.t, os.Symlink(filepath.Base(dir), volume+"/..new"), os.Rename(volume+"/..new", volume+"/..data"))
 }
 
 // testRenew replaces the certificate of the nodes.

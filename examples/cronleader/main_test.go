@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -31,40 +30,11 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// A process is a replica in a process of its own, with its output.
-type process struct {
-	t   *testing.T
-	cmd *exec.Cmd
-	out *bufio.Scanner
-}
-
-func launch(t *testing.T, target, name string) *process {
+func launch(t *testing.T, target, name string) *testenv.Process {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-name", name, "-every", "10ms", "-takes", "50ms", "-ttl", "1h")
 	cmd.Env = append(os.Environ(), role+"=yes", "COORD_ENDPOINTS="+target)
-	cmd.Stderr = os.Stderr
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = cmd.Process.Kill() })
-	return &process{t, cmd, bufio.NewScanner(out)}
-}
-
-// await reads lines until one begins with the given text, and returns the lines before it.
-func (p *process) await(begins string) (passed []string) {
-	p.t.Helper()
-	for p.out.Scan() {
-		if strings.HasPrefix(p.out.Text(), begins) {
-			return passed
-		}
-		passed = append(passed, p.out.Text())
-	}
-	p.t.Fatalf("the output does not contain %q, but %q", begins, passed)
-	return nil
+	return testenv.Start(t, cmd)
 }
 
 // After SIGTERM the leader finishes its job and resigns, and the other replica leads.
@@ -73,31 +43,31 @@ func TestSIGTERM(t *testing.T) {
 	cluster := coordtest.New(t, engine.FromEnv(t))
 	target := cluster.Target()
 	a := launch(t, target, "a")
-	a.await("a leads, term ")
+	a.Await("a leads, term ")
 	b := launch(t, target, "b")
-	b.await("a leads, term ")
+	b.Await("a leads, term ")
 	cluster.AwaitWaiters(client.KindElection, "cronleader", 1)
 
-	a.await("job begins, term ")
-	if err := a.cmd.Process.Signal(syscall.SIGTERM); err != nil {
+	a.Await("job begins, term ")
+	if err := a.Cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	passed := a.await("resigned")
+	passed := a.Await("resigned")
 	if n := len(passed); n == 0 || passed[n-1] != "job done" {
 		t.Errorf("before it resigned the replica printed %q", passed)
 	}
-	if err := a.cmd.Wait(); err != nil {
+	if err := a.Cmd.Wait(); err != nil {
 		t.Error(err)
 	}
-	b.await("nobody leads")
-	b.await("b leads, term ")
-	b.await("job begins, term ")
-	b.await("job done")
-	if err := b.cmd.Process.Signal(os.Interrupt); err != nil {
+	b.Await("nobody leads")
+	b.Await("b leads, term ")
+	b.Await("job begins, term ")
+	b.Await("job done")
+	if err := b.Cmd.Process.Signal(os.Interrupt); err != nil {
 		t.Fatal(err)
 	}
-	b.await("resigned")
-	if err := b.cmd.Wait(); err != nil {
+	b.Await("resigned")
+	if err := b.Cmd.Wait(); err != nil {
 		t.Error(err)
 	}
 }

@@ -30,7 +30,7 @@ func TestUncompactedEtcd(t *testing.T) {
 		cfg.Engine, cfg.Etcd = EngineEtcd, EtcdConfig{Endpoints: []string{server.Endpoint()}, Prefix: DefaultEtcdPrefix}
 		cfg.DataDir = cmp.Or(dataDir, cfg.DataDir)
 		p := startNode(t, cfg, ports)
-		p.log.await(t, "has not compacted its history yet")
+		p.log.Await(t, "has not compacted its history yet")
 		p.awaitReady(t)
 		p.stop(t)
 		return cfg.DataDir
@@ -94,7 +94,7 @@ func TestUnreachableEtcdIsExplained(t *testing.T) {
 		cfg, ports := localConfig(t, "n1")
 		cfg.Engine, cfg.Etcd = EngineEtcd, EtcdConfig{Endpoints: []string{c.endpoint}, Prefix: DefaultEtcdPrefix}
 		p := startNode(t, cfg, ports)
-		p.log.await(t, string(c.why))
+		p.log.Await(t, string(c.why))
 		p.stop(t)
 	}
 }

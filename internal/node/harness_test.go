@@ -7,8 +7,6 @@ import (
 	"net"
 	"net/http"
 	"path/filepath"
-	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -21,53 +19,10 @@ import (
 	"coordd.dev/raftstore/hraft/hrafttest"
 )
 
-// A logBuffer collects a log, and lets tests wait for text in it.
-type logBuffer struct {
-	mu      sync.Mutex
-	text    strings.Builder
-	written chan struct{} // closed by the next write
-}
-
-func newLogBuffer() *logBuffer { return &logBuffer{written: make(chan struct{})} }
-
-func (l *logBuffer) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.text.Write(p)
-	close(l.written)
-	l.written = make(chan struct{})
-	return len(p), nil
-}
-
-func (l *logBuffer) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.String()
-}
-
-// await waits until the log contains the text.
-func (l *logBuffer) await(t *testing.T, text string) {
-	t.Helper()
-	timeout := time.After(testenv.Patience)
-	for {
-		l.mu.Lock()
-		log, written := l.text.String(), l.written
-		l.mu.Unlock()
-		if strings.Contains(log, text) {
-			return
-		}
-		select {
-		case <-written:
-		case <-timeout:
-			t.Fatalf("the log never contains %q:\n%s", text, log)
-		}
-	}
-}
-
 // A process is a node that runs inside the test, with its log.
 type process struct {
 	*Node
-	log    *logBuffer
+	log    *testenv.Log
 	cancel context.CancelFunc
 	ended  chan error
 
@@ -77,7 +32,7 @@ type process struct {
 // startNode runs a node on ports that are already open.
 func startNode(t *testing.T, cfg Config, ports *Ports) *process {
 	t.Helper()
-	p := &process{log: newLogBuffer(), ended: make(chan error, 1), connect: new(net.Dialer).DialContext}
+	p := &process{log: new(testenv.Log), ended: make(chan error, 1), connect: new(net.Dialer).DialContext}
 	n, err := New(cfg, ports, cfg.Logger(p.log))
 	if err != nil {
 		t.Fatal(err)

@@ -34,7 +34,7 @@ func TestThreeNodes(t *testing.T) {
 
 	closePorts(t, ports[0], ports[1])
 	nodes[2] = startNode(t, cfgs[2], ports[2])
-	nodes[2].log.await(t, "waiting for peers")
+	nodes[2].log.Await(t, "waiting for peers")
 	if code, body := nodes[2].get(t, "/readyz"); code != http.StatusServiceUnavailable || !strings.Contains(body, "waiting for peers: ") {
 		t.Errorf("the first node answers %d: %s", code, body)
 	}
@@ -140,7 +140,7 @@ func TestWipedNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	nodes[0] = startNode(t, cfgs[0], openPorts(t, cfgs[0]))
-	nodes[0].log.await(t, "not a member yet, so it waits to be added; run: coordctl member replace "+lost+" ")
+	nodes[0].log.Await(t, "not a member yet, so it waits to be added; run: coordctl member replace "+lost+" ")
 	if code, body := nodes[0].get(t, "/readyz?verbose"); code != http.StatusServiceUnavailable ||
 		!strings.Contains(body, "[+] cluster ok") || !strings.Contains(body, "[-] server: not a member") {
 		t.Errorf("the wiped node answers %d: %s", code, body)
@@ -272,7 +272,7 @@ func TestStopWhileForming(t *testing.T) {
 	cfgs, ports := threeConfigs(t)
 	closePorts(t, ports[1], ports[2])
 	p := startNode(t, cfgs[0], ports[0])
-	p.log.await(t, "waiting for peers")
+	p.log.Await(t, "waiting for peers")
 	conn, err := net.Dial("tcp", cfgs[0].ListenClient)
 	if err != nil {
 		t.Fatal(err)

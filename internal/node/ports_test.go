@@ -23,7 +23,7 @@ func (exhausted) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1
 
 func TestFailedAcceptIsLogged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		log := newLogBuffer()
+		log := new(testenv.Log)
 		p := &loggedListener{Listener: exhausted{}, name: "client", logger: slog.New(slog.NewTextHandler(log, nil))}
 		for range 100 { // for 15 s
 			if _, err := p.Accept(); err == nil {

@@ -65,7 +65,7 @@ func TestRedisPort(t *testing.T) {
 		c.Redis.UniqueValues = true
 	})
 	p.awaitReady(t)
-	p.log.await(t, "redis="+address)
+	p.log.Await(t, "redis="+address)
 	awaitRedis(t, address, alice, "SET k v NX", "+OK")
 	for command, want := range map[string]string{"SET k v NX": "+OK", "SET k w NX": "$-1"} {
 		if got, err := askRedis(address, alice, command); got != want {
@@ -108,7 +108,7 @@ func TestRedisPortRefusesBeforeTheServerRuns(t *testing.T) {
 		closePorts(t, ports)
 		c.Join, c.BootstrapExpect = []string{c.ListenPeer, other.ListenPeer}, 2
 	})
-	p.log.await(t, "waiting for peers")
+	p.log.Await(t, "waiting for peers")
 	if got, err := askRedis(address, nil, "PING"); err == nil || strings.Contains(err.Error(), "timeout") {
 		t.Errorf("got %q, %v; want a closed connection", got, err)
 	}

@@ -21,7 +21,7 @@ func TestScheduledBackups(t *testing.T) {
 			t.Fatal(err)
 		}
 		p := startInBubble(t, func(c *Config) { c.BackupDir, c.BackupInterval, c.BackupKeep = dir, time.Minute, 1 })
-		p.log.await(t, "the scheduled backup failed")
+		p.log.Await(t, "the scheduled backup failed")
 		synctest.Wait()
 		if got, m := p.status(t).GetScheduledBackups(), p.metricState(); !strings.Contains(got.GetError(), "not a directory") || !m.BackupFailing || !m.BackupTime.IsZero() {
 			t.Errorf("after a failure the status has %v, and the metrics %+v", got, m)

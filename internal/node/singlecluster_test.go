@@ -65,7 +65,7 @@ func TestUnusedClustersMergeOneByOne(t *testing.T) {
 				nodes[i].stop(t)
 				nodes[i] = startNodes(t, cfgs[i])[0]
 				if i < last {
-					nodes[i].log.await(t, cfgs[last].ListenPeer+": has formed its own cluster")
+					nodes[i].log.Await(t, cfgs[last].ListenPeer+": has formed its own cluster")
 				}
 			}
 			wantOneCluster(t, nodes)
@@ -205,7 +205,7 @@ func TestShrunkClusterServes(t *testing.T) {
 		}
 	}
 	nodes = startNodes(t, cfgs...)
-	nodes[1].log.await(t, "to be added; run: coordctl member")
+	nodes[1].log.Await(t, "to be added; run: coordctl member")
 	nodes[0].awaitReady(t)
 	nodes[0].wantSession(t)
 }
@@ -225,7 +225,7 @@ func TestGrowFromOne(t *testing.T) {
 	first.awaitReady(t)
 	nodes := append([]*process{first}, startNodes(t, cfgs[1:]...)...)
 	for _, n := range nodes[1:] {
-		n.log.await(t, "coordctl member add "+n.peerAddress)
+		n.log.Await(t, "coordctl member add "+n.peerAddress)
 		first.wantSession(t) // while the other node waits
 		first.addMember(t, n.peerAddress)
 	}
@@ -262,7 +262,7 @@ func TestUsedClusterBesideFormedCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	n = startNodes(t, late)[0]
-	n.log.await(t, "coordctl member add "+late.ListenPeer)
+	n.log.Await(t, "coordctl member add "+late.ListenPeer)
 	formed[0].addMember(t, late.ListenPeer)
 	n.awaitReady(t)
 }

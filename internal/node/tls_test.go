@@ -319,6 +319,6 @@ func TestNodeWithoutTLSIsRefused(t *testing.T) {
 		}
 		nodes[i] = startNode(t, cfgs[i], ports[i])
 	}
-	nodes[0].log.await(t, cfgs[2].ListenPeer+": the remote end closed the connection: it does not use TLS")
-	nodes[2].log.await(t, cfgs[0].ListenPeer+": the remote end closed the connection: it requires TLS, has too many connections, or is not a coordd peer port")
+	nodes[0].log.Await(t, cfgs[2].ListenPeer+": the remote end closed the connection: it does not use TLS")
+	nodes[2].log.Await(t, cfgs[0].ListenPeer+": the remote end closed the connection: it requires TLS, has too many connections, or is not a coordd peer port")
 }

@@ -25,6 +25,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/internal/server/oidc/oidctest"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/raftstore/hraft/hrafttest"
 )
 
@@ -37,14 +38,14 @@ type jwtCluster struct {
 	network   *hrafttest.Network
 	issuer    *oidctest.Issuer
 	nodes     []*process // the leader comes first
-	clientLog *logBuffer
+	clientLog *testenv.Log
 }
 
 func withJWTCluster(t *testing.T, size int, test func(*testing.T, *jwtCluster)) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &jwtCluster{t: t, dir: t.TempDir(), network: hrafttest.NewNetwork(), issuer: oidctest.New("https://issuer"), clientLog: newLogBuffer()}
+		c := &jwtCluster{t: t, dir: t.TempDir(), network: hrafttest.NewNetwork(), issuer: oidctest.New("https://issuer"), clientLog: new(testenv.Log)}
 		l, err := c.network.Listen("issuer:443")
-		c.check(err)
+		testenv.Must(c.t, err)
 		t.Cleanup(c.issuer.Serve(l, c.issuer))
 		c.write("ca.pem", string(c.issuer.CA))
 		file := c.write("credentials.json", `{"issuers": [{"name": "k8s", "url": "https://issuer", "ca_file": "ca.pem", "audience": "coordd", "clock_skew": "0s"}],
@@ -62,18 +63,11 @@ func withJWTCluster(t *testing.T, size int, test func(*testing.T, *jwtCluster)) 
 			p.awaitReady(t)
 		}
 		st, err := coordv1.NewClusterServiceClient(c.nodes[0].dial(t)).Status(c.asShop(), &coordv1.StatusRequest{})
-		if c.check(err); !st.GetLeading() {
+		if testenv.Must(c.t, err); !st.GetLeading() {
 			slices.Reverse(c.nodes)
 		}
 		test(t, c)
 	})
-}
-
-func (c *jwtCluster) check(err error) {
-	c.t.Helper()
-	if err != nil {
-		c.t.Fatal(err)
-	}
 }
 
 func (c *jwtCluster) wantText(got, want string) {
@@ -85,8 +79,8 @@ func (c *jwtCluster) wantText(got, want string) {
 
 func (c *jwtCluster) write(name, content string) string {
 	path := filepath.Join(c.dir, name)
-	c.check(os.WriteFile(path+".new", []byte(content), 0o600))
-	c.check(os.Rename(path+".new", path))
+	testenv.Must(c.t, os.WriteFile(path+".new", []byte(content), 0o600))
+	testenv.Must(c.t, os.Rename(path+".new", path))
 	return path
 }
 
@@ -109,9 +103,9 @@ func (c *jwtCluster) dial(token string) (*client.Client, error) {
 // lock acquires a lock with a token that expires after 10 s.
 func (c *jwtCluster) lock() (*client.Client, *client.Hold) {
 	cl, err := c.dial(c.issuer.Token(shopPod, 10*time.Second, nil))
-	c.check(err)
+	testenv.Must(c.t, err)
 	hold, err := cl.Mutex("m").LockContext(c.t.Context())
-	c.check(err)
+	testenv.Must(c.t, err)
 	return cl, hold
 }
 
@@ -129,23 +123,23 @@ func (c *jwtCluster) present(p *process, token string) []string {
 	browser := http.Client{Jar: jar, Transport: &http.Transport{DialContext: p.connect, DisableKeepAlives: true}}
 	send := func(method, address, body string, header http.Header) string {
 		req, err := http.NewRequestWithContext(c.t.Context(), method, "http://"+address, strings.NewReader(body))
-		c.check(err)
+		testenv.Must(c.t, err)
 		req.Header = header
 		resp, err := browser.Do(req)
-		c.check(err)
+		testenv.Must(c.t, err)
 		defer resp.Body.Close()
 		text, err := io.ReadAll(resp.Body)
-		c.check(err)
+		testenv.Must(c.t, err)
 		return resp.Status + "\n" + string(text)
 	}
 	signIn := p.cfg.ListenAdmin + "/console/signin"
 	csrf := regexp.MustCompile(`name="csrf" value="([^"]+)"`).FindStringSubmatch(send("GET", signIn, "", http.Header{}))[1]
 	redis, err := p.connect(c.t.Context(), "tcp", p.cfg.ListenRedis)
-	c.check(err)
+	testenv.Must(c.t, err)
 	defer redis.Close()
 	fmt.Fprintf(redis, "*2\r\n$4\r\nAUTH\r\n$%d\r\n%s\r\n", len(token), token)
 	reply, err := bufio.NewReader(redis).ReadString('\n')
-	c.check(err)
+	testenv.Must(c.t, err)
 	return []string{
 		send("GET", p.clientAddress+"/v1/sessions", "", http.Header{"Authorization": {"Bearer " + token}}),
 		send("POST", signIn, url.Values{"csrf": {csrf}, "token": {token}}.Encode(), http.Header{"Content-Type": {"application/x-www-form-urlencoded"}}),
@@ -178,13 +172,13 @@ func TestJWTOnEveryPort(t *testing.T) {
 		forged := metadata.AppendToOutgoingContext(c.asShop(), "coordd-workload", "forged", "coordd-mapping", "forged")
 		for _, p := range c.nodes {
 			right, err := coordv1.NewInspectServiceClient(p.dial(t)).CheckRight(forged, &coordv1.CheckRightRequest{Verb: "read", Resource: "lock"})
-			c.check(err)
+			testenv.Must(c.t, err)
 			c.wantText(right.GetReason(), "workload k8s:"+shopPod+` matches line 2 [sub="system:serviceaccount:shop:*"]`)
 			c.wantText(p.log.String(), "cannot fetch the keys of a token issuer")
 		}
 		synctest.Wait()
 		audit, err := os.ReadFile(leader.cfg.AuditLog)
-		c.check(err)
+		testenv.Must(c.t, err)
 		c.wantText(string(audit), `"principal":"","workload":"k8s:system:serviceaccount:other:web"`)
 		if !regexp.MustCompile(`"principal":"shop","workload":"k8s:` + shopPod + `".*"via"`).Match(audit) {
 			t.Errorf("no forwarded call names the workload:\n%s", audit)
@@ -215,7 +209,7 @@ func TestRoutineJWTExpiryGoesUnnoticed(t *testing.T) {
 			c.renewTokens(10 * time.Second)
 			if i%2 == 0 { // shares a stream whose token has expired
 				other, err := cl.NewSession(t.Context())
-				c.check(err)
+				testenv.Must(c.t, err)
 				defer other.Close()
 			}
 			m.Store("key", i)
@@ -223,7 +217,7 @@ func TestRoutineJWTExpiryGoesUnnoticed(t *testing.T) {
 				got = <-changes
 			}
 		}
-		c.check(hold.Unlock(t.Context()))
+		testenv.Must(c.t, hold.Unlock(t.Context()))
 		if log := c.clientLog.String(); log != "" {
 			t.Errorf("the client logged:\n%.2000s", log)
 		}
@@ -247,7 +241,7 @@ func TestClientAvoidsLeaderThatLacksItsKey(t *testing.T) {
 		c.network.Refuse(host, "issuer")
 		c.issuer.Rotate()
 		c.renewTokens(2 * time.Minute)
-		c.check(hold.Unlock(t.Context()))
+		testenv.Must(c.t, hold.Unlock(t.Context()))
 	})
 }
 

@@ -16,6 +16,7 @@ import (
 	"coordd.dev/internal/server"
 	"coordd.dev/internal/server/audit"
 	"coordd.dev/internal/server/keys"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/raftstore"
 )
 
@@ -306,7 +307,7 @@ func TestRightsOfRedisClients(t *testing.T) {
 // Rule R15.
 func TestRedlockWithSeveralAddressesIsLogged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		log := new(lockedBuffer)
+		log := new(testenv.Log)
 		c := startRedisClusterWith(t, func(cfg *server.Config, _ *raftstore.Config) { cfg.Logger = slog.New(slog.NewTextHandler(log, nil)) })
 		const warning, random = "configure it with one address", "3q2+7w8J9Kx1aZ0pLmN4"
 		for i := range c.nodes {

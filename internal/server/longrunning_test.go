@@ -18,6 +18,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/internal/server/admission"
+	"coordd.dev/internal/testenv"
 )
 
 // This file tests the Go client's error policy against a node with access control.
@@ -75,7 +76,7 @@ type deployment struct {
 	*securedNode
 	app, root *client.Client
 	tokenPath string // the application's
-	appLog    lockedBuffer
+	appLog    testenv.Log
 	dials     atomic.Int32
 }
 
@@ -87,22 +88,15 @@ func newDeployment(t *testing.T) *deployment {
 	return d
 }
 
-func (d *deployment) check(err error) {
-	d.t.Helper()
-	if err != nil {
-		d.t.Fatal(err)
-	}
-}
-
 func (d *deployment) dialAs(token string, log slog.Handler) (c *client.Client, tokenPath string) {
 	tokenPath = filepath.Join(d.t.TempDir(), "token")
-	d.check(os.WriteFile(tokenPath, []byte(token), 0o600))
+	testenv.Must(d.t, os.WriteFile(tokenPath, []byte(token), 0o600))
 	c, err := client.Dial(d.t.Context(), "127.0.0.1:1", client.WithCredentialsFile(tokenPath), client.WithLogger(slog.New(log)),
 		client.WithDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 			d.dials.Add(1)
 			return d.listener.DialContext(ctx)
 		}))
-	d.check(err)
+	testenv.Must(d.t, err)
 	d.t.Cleanup(func() { _ = c.Close() })
 	return c, tokenPath
 }
@@ -114,7 +108,7 @@ func (d *deployment) setApp(principal string) {
 }
 
 func (d *deployment) rotateToken() {
-	d.check(os.WriteFile(d.tokenPath, []byte("next"), 0o600))
+	testenv.Must(d.t, os.WriteFile(d.tokenPath, []byte("next"), 0o600))
 	d.setApp(strings.Replace(principalJSON("next", allRights()), `"next"`, `"app" `, 1))
 }
 
@@ -123,9 +117,9 @@ func (d *deployment) rotateToken() {
 func (d *deployment) restrict(principal string) {
 	d.setApp(principal)
 	id, err := strconv.ParseUint(string(d.app.Session().ID), 16, 64)
-	d.check(err)
+	testenv.Must(d.t, err)
 	_, err = coordv1.NewSessionServiceClient(d.as("root")).RevokeSession(d.t.Context(), &coordv1.RevokeSessionRequest{SessionId: id})
-	d.check(err)
+	testenv.Must(d.t, err)
 	time.Sleep(30 * time.Second)
 	d.setApp(principalJSON("app", allRights()))
 }
@@ -135,7 +129,7 @@ func (d *deployment) restrict(principal string) {
 func (d *deployment) wantSurvival(disturb func()) {
 	ctx := d.t.Context()
 	leader, err := d.root.Election("set/0").Campaign(ctx, "")
-	d.check(err)
+	testenv.Must(d.t, err)
 	progressed := map[string]*atomic.Bool{}
 	for name, call := range longCalls {
 		flag := new(atomic.Bool)
@@ -151,7 +145,7 @@ func (d *deployment) wantSurvival(disturb func()) {
 	for _, flag := range progressed {
 		flag.Store(false)
 	}
-	d.check(leader.Resign(ctx))
+	testenv.Must(d.t, leader.Resign(ctx))
 	client.NewMap[string, int](d.root, "map").Store("key", 1)
 	for _, name := range []string{"work", "all", "deliveries"} {
 		client.NewChan[int](d.root, name, 1).Send(1)
@@ -168,9 +162,9 @@ func TestLongCallsSurviveTokenRotation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDeployment(t)
 		hold, err := d.app.Mutex("held").LockContext(t.Context())
-		d.check(err)
+		testenv.Must(d.t, err)
 		d.wantSurvival(d.rotateToken)
-		d.check(hold.Unlock(t.Context()))
+		testenv.Must(d.t, hold.Unlock(t.Context()))
 		if log := d.appLog.String(); strings.Contains(log, `call="watch`) {
 			t.Errorf("a watch logged a routine rotation:\n%s", log)
 		}
@@ -184,7 +178,7 @@ func TestTokenRotationKeepsTheConnection(t *testing.T) {
 		before := d.dials.Load()
 		d.rotateToken()
 		_, err := d.app.Mutex("m").LockContext(t.Context())
-		d.check(err)
+		testenv.Must(d.t, err)
 		if n := d.dials.Load() - before; n != 0 {
 			t.Errorf("the client opened %d new connections", n)
 		}
@@ -217,19 +211,19 @@ func TestStandbySurvivesDenialAfterALostGrant(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDeployment(t)
 		leader, err := d.root.Election("set/0").Campaign(t.Context(), "")
-		d.check(err)
+		testenv.Must(d.t, err)
 		returned := make(chan error, 1)
 		go func() { returned <- longCalls["Election.Run"](t.Context(), d.app, func() {}) }()
 		time.Sleep(time.Second)
 		d.setApp(principalJSON("other", allRights()))
-		d.check(leader.Resign(t.Context()))
+		testenv.Must(d.t, leader.Resign(t.Context()))
 		list, err := coordv1.NewInspectServiceClient(d.as("root")).ListObjects(t.Context(), &coordv1.ListObjectsRequest{})
-		d.check(err)
+		testenv.Must(d.t, err)
 		holder := list.GetObjects()[0].GetHolder()
 		_, err = coordv1.NewObjectServiceClient(d.as("root")).RevokeHold(t.Context(), &coordv1.RevokeHoldRequest{
 			Kind: coordv1.Kind_KIND_ELECTION, Name: "set/0", SessionId: holder.GetSessionId(), Seq: holder.GetSeq(),
 		})
-		d.check(err)
+		testenv.Must(d.t, err)
 		d.setApp(principalJSON("app", ruleJSON("lock", "x", "read", "")))
 		if time.Sleep(30 * time.Second); len(returned) > 0 {
 			t.Errorf("Run returned %v", <-returned)
@@ -257,7 +251,7 @@ func TestTaskFinishesOnceItsRightIsRestored(t *testing.T) {
 		d.app.WaitGroup("batch").Go(func() { d.setApp(principalJSON("app", ruleJSON("lock", "x", "read", ""))) })
 		time.Sleep(10 * time.Second)
 		d.setApp(principalJSON("app", allRights()))
-		d.check(d.root.WaitGroup("batch").WaitContext(t.Context()))
+		testenv.Must(d.t, d.root.WaitGroup("batch").WaitContext(t.Context()))
 	})
 }
 
@@ -271,7 +265,7 @@ func TestShardWorkerWaitsForANewCluster(t *testing.T) {
 		}()
 		time.Sleep(10 * time.Second)
 		d.useLatestVersion()
-		d.check(<-result)
+		testenv.Must(d.t, <-result)
 		if n := strings.Count(d.appLog.String(), "the cluster is new"); n != 1 {
 			t.Errorf("the cause was logged %d times:\n%s", n, &d.appLog)
 		}
@@ -288,8 +282,8 @@ func TestResizeOnANewCluster(t *testing.T) {
 			t.Errorf("Resize before the first upgrade = %v, want ErrUnavailable", err)
 		}
 		d.useLatestVersion()
-		d.check(sem.Acquire(t.Context(), 2))
-		d.check(sem.Resize(t.Context(), 3))
-		d.check(sem.Acquire(t.Context(), 1))
+		testenv.Must(d.t, sem.Acquire(t.Context(), 2))
+		testenv.Must(d.t, sem.Resize(t.Context(), 3))
+		testenv.Must(d.t, sem.Acquire(t.Context(), 1))
 	})
 }

@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,6 +24,7 @@ import (
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/audit"
 	"coordd.dev/internal/server/rights"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/raftstore"
 )
 
@@ -33,26 +33,8 @@ import (
 type securedNode struct {
 	*node
 	credentialsPath string
-	auditLines      *lockedBuffer
+	auditLines      *testenv.Log
 	metrics         *sdkmetric.ManualReader
-}
-
-// A lockedBuffer can be read while others write to it.
-type lockedBuffer struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
-
-func (b *lockedBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.text.Write(p)
-}
-
-func (b *lockedBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.text.String()
 }
 
 // principalJSON returns the entry of a principal in the credentials file.
@@ -103,7 +85,7 @@ func startSecuredWithQuota(t *testing.T, quota admission.Quota, principals ...st
 // the code FORBIDDEN.
 func startSecuredWithOldMachine(t *testing.T, quota admission.Quota, principals ...string) *securedNode {
 	t.Helper()
-	n := &securedNode{node: &node{t: t}, credentialsPath: filepath.Join(t.TempDir(), "credentials.json"), auditLines: new(lockedBuffer), metrics: sdkmetric.NewManualReader()}
+	n := &securedNode{node: &node{t: t}, credentialsPath: filepath.Join(t.TempDir(), "credentials.json"), auditLines: new(testenv.Log), metrics: sdkmetric.NewManualReader()}
 	n.writeCredentials(principals...)
 	logger := slog.New(slog.DiscardHandler)
 	r, err := rights.Open(n.credentialsPath, nil, logger)

@@ -26,6 +26,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/server"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/raftstore"
 	"coordd.dev/table"
 )
@@ -329,12 +330,12 @@ func TestLogHasTrace(t *testing.T) {
 // A traceLog writes the message of each record and the trace id of its context.
 type traceLog struct {
 	slog.Handler
-	lockedBuffer
+	testenv.Log
 }
 
 func (*traceLog) Enabled(context.Context, slog.Level) bool { return true }
 
 func (l *traceLog) Handle(ctx context.Context, r slog.Record) error {
-	_, err := fmt.Fprintln(&l.lockedBuffer, r.Message, trace.SpanContextFromContext(ctx).TraceID())
+	_, err := fmt.Fprintln(&l.Log, r.Message, trace.SpanContextFromContext(ctx).TraceID())
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -42,15 +43,15 @@ func TestBulkSend(t *testing.T) {
 			return cut
 		})
 		d := l.connect(ctx, t, endpoints, object{"ttl": 120, "outage_limit": 120})
-		check(t, d.send(object{"do": "send_all", "id": "bulk", "name": l.name, "values": jobs}))
+		testenv.Must(t, d.send(object{"do": "send_all", "id": "bulk", "name": l.name, "values": jobs}))
 		_, err := retries.take(ctx, func(message) bool { return true })
-		check(t, err)
+		testenv.Must(t, err)
 		drivers = append(drivers, d)
 	}
 	killLeader(ctx, t, cluster)
 	killed.Store(true)
 	for _, d := range drivers {
-		check(t, compare("sent", d.expect("bulk", "ok").fields["sent"], float64(len(jobs))))
+		testenv.Must(t, compare("sent", d.expect("bulk", "ok").fields["sent"], float64(len(jobs))))
 		expectJobs(ctx, t, client.NewChan[job](rival, d.name, capacity), jobs)
 	}
 }
@@ -69,13 +70,13 @@ func startProxies(t *testing.T, c *daemons.Cluster, judge func(message) verdict)
 func expectJobs(ctx context.Context, t *testing.T, queue *client.Chan[job], want []job) {
 	t.Helper()
 	n, err := queue.LenContext(ctx)
-	check(t, err)
+	testenv.Must(t, err)
 	if n != len(want) {
 		t.Fatalf("the queue has %d jobs, want %d", n, len(want))
 	}
 	for i := range want {
 		got, _, err := queue.RecvContext(ctx)
-		check(t, err)
+		testenv.Must(t, err)
 		if got != want[i] {
 			t.Fatalf("position %d has job %d with %d bytes of text", i, got.Number, len(got.Text))
 		}

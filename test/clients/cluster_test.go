@@ -18,19 +18,19 @@ const capacity = 65536
 func killLeader(ctx context.Context, t *testing.T, c *daemons.Cluster) {
 	t.Helper()
 	old, err := c.Leader(ctx)
-	check(t, err)
-	check(t, old.Kill())
+	testenv.Must(t, err)
+	testenv.Must(t, old.Kill())
 	_, err = c.Leader(ctx)
-	check(t, err)
-	check(t, old.Start())
-	check(t, old.AwaitReady(ctx))
+	testenv.Must(t, err)
+	testenv.Must(t, old.Start())
+	testenv.Must(t, old.AwaitReady(ctx))
 }
 
 // dial returns a Go client, which competes with the drivers and looks at what they have done.
 func dial(ctx context.Context, t *testing.T, c *daemons.Cluster) *client.Client {
 	t.Helper()
 	rival, err := client.Dial(ctx, c.Target(), client.WithTTL(time.Minute))
-	check(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(func() { _ = rival.Close() }) // the test may have left the cluster without a leader
 	return rival
 }
@@ -38,7 +38,7 @@ func dial(ctx context.Context, t *testing.T, c *daemons.Cluster) *client.Client 
 func describe(ctx context.Context, t *testing.T, c *client.Client, name string) *client.Description {
 	t.Helper()
 	d, err := c.Describe(ctx, client.KindLock, name)
-	check(t, err)
+	testenv.Must(t, err)
 	return d
 }
 
@@ -57,10 +57,10 @@ func drain(ctx context.Context, t *testing.T, c *client.Client, name string) (el
 	t.Helper()
 	queue := client.NewChan[int](c, name, capacity)
 	n, err := queue.LenContext(ctx)
-	check(t, err)
+	testenv.Must(t, err)
 	for range n {
 		element, _, err := queue.RecvContext(ctx)
-		check(t, err)
+		testenv.Must(t, err)
 		elements = append(elements, element)
 	}
 	return elements

@@ -143,11 +143,11 @@ func (l language) start(ctx context.Context, t *testing.T, env ...string) *drive
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // so that signals reach the children of the shell
 	in, errIn := cmd.StdinPipe()
 	out, errOut := cmd.StdoutPipe()
-	check(t, errors.Join(errIn, errOut))
+	testenv.Must(t, errors.Join(errIn, errOut))
 	starting <- struct{}{}
 	started := sync.OnceFunc(func() { <-starting })
 	t.Cleanup(started)
-	check(t, cmd.Start())
+	testenv.Must(t, cmd.Start())
 
 	ctx, cancel := context.WithCancelCause(ctx)
 	d := &driver{t: t, ctx: ctx, name: l.name, cmd: cmd, in: in}
@@ -209,7 +209,7 @@ func (d *driver) call(command object, want string) (result, error) {
 func (d *driver) must(command object, want string) result {
 	d.t.Helper()
 	r, err := d.call(command, want)
-	check(d.t, err)
+	testenv.Must(d.t, err)
 	return r
 }
 
@@ -217,7 +217,7 @@ func (d *driver) must(command object, want string) result {
 func (d *driver) expect(id, want string) result {
 	d.t.Helper()
 	r, err := d.await(id, want)
-	check(d.t, err)
+	testenv.Must(d.t, err)
 	return r
 }
 

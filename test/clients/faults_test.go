@@ -78,7 +78,7 @@ func (s scene) connect(proxies int, settings object) *driver {
 func (s scene) takeOver(held result) {
 	s.t.Helper()
 	hold, err := s.rival.Mutex(s.name).LockContext(s.ctx)
-	check(s.t, err)
+	testenv.Must(s.t, err)
 	if held.token() == 0 || uint64(hold.Token()) <= held.token() {
 		s.t.Errorf("the rival has the token %d after %v", hold.Token(), held)
 	}
@@ -149,7 +149,7 @@ func testBriefCut(s scene) {
 		return cut
 	})
 	p.server.CloseClientConnections()
-	check(s.t, pause(s.ctx, seconds(1.2*shortTTL)))
+	testenv.Must(s.t, pause(s.ctx, seconds(1.2*shortTTL)))
 	if !failed.Load() {
 		s.t.Error("no renewal has failed")
 	}
@@ -173,17 +173,17 @@ func testSilentNode(s scene) {
 	s.proxies[0].always(swallow)
 	d.must(put(s.name, 7), "ok")
 	s.expectOneElement()
-	check(s.t, pause(s.ctx, time.Until(held.at.Add(seconds(1.5*shortTTL)))))
+	testenv.Must(s.t, pause(s.ctx, time.Until(held.at.Add(seconds(1.5*shortTTL)))))
 	s.expectKept(d, held)
 }
 
 func testStoppedProcess(s scene) {
 	d := s.connect(3, object{"ttl": shortTTL})
 	held := d.must(lock(s.name), "held")
-	check(s.t, d.signal(syscall.SIGSTOP))
+	testenv.Must(s.t, d.signal(syscall.SIGSTOP))
 	s.takeOver(held)
-	check(s.t, d.send(ask(s.name))) // the program asks before any timer of the client had a chance
-	check(s.t, d.signal(syscall.SIGCONT))
+	testenv.Must(s.t, d.send(ask(s.name))) // the program asks before any timer of the client had a chance
+	testenv.Must(s.t, d.signal(syscall.SIGCONT))
 	d.expect("check "+s.name, "lost")
 	s.expectLost(d)
 }
@@ -191,7 +191,7 @@ func testStoppedProcess(s scene) {
 func testKilledProcess(s scene) {
 	d := s.connect(3, object{"ttl": shortTTL})
 	held := d.must(lock(s.name), "held")
-	check(s.t, d.signal(syscall.SIGKILL))
+	testenv.Must(s.t, d.signal(syscall.SIGKILL))
 	s.takeOver(held)
 }
 
@@ -206,7 +206,7 @@ func testRevokedSession(s scene) {
 	d := s.connect(3, object{"ttl": shortTTL})
 	held := d.must(lock(s.name), "held")
 	session, err := strconv.ParseUint(string(s.expectHolder(held).Session), 16, 64)
-	check(s.t, err)
+	testenv.Must(s.t, err)
 	revoke := message{path: "sessions:revoke", body: fmt.Appendf(nil, `{"session_id": "%d"}`, session)}
 	answer, text, err := s.proxies[0].deliver(s.ctx, revoke)
 	if err != nil || answer.StatusCode != http.StatusOK {
@@ -231,7 +231,7 @@ func testLostAnswer(s scene) {
 		}
 		return pass
 	})
-	check(s.t, d.send(put(s.name, 7)))
+	testenv.Must(s.t, d.send(put(s.name, 7)))
 	s.awaitElement()
 	s.makeManyCalls(d)
 	p.always(pass)
@@ -267,7 +267,7 @@ func testLateRequest(s scene) {
 	d.must(release(s.name), "ok")
 	s.makeManyCalls(d)
 	answer, text, err := p.deliver(s.ctx, *late.Load())
-	check(s.t, err)
+	testenv.Must(s.t, err)
 	if answer.StatusCode == http.StatusOK {
 		s.t.Fatalf("the late request has got the lock: %s", text)
 	}

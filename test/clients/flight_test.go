@@ -33,17 +33,17 @@ type flightCallers struct {
 func callersInProgram(d *driver, calls, sharing int) flightCallers {
 	return flightCallers{
 		language: d.name, calls: calls, sharing: sharing,
-		start: func(key string) { check(d.t, d.send(commandWith("flight", key, calls*sharing))) },
+		start: func(key string) { testenv.Must(d.t, d.send(commandWith("flight", key, calls*sharing))) },
 		awaitRun: func() {
 			_, err := d.await(nil, "running")
-			check(d.t, err)
+			testenv.Must(d.t, err)
 		},
-		finish: func(o flightOutcome) { check(d.t, d.send(object{"value": o.Value, "error": o.Error})) },
+		finish: func(o flightOutcome) { testenv.Must(d.t, d.send(object{"value": o.Value, "error": o.Error})) },
 		outcomes: func() []flightOutcome {
 			r, err := d.await(nil, "ok")
-			check(d.t, err)
+			testenv.Must(d.t, err)
 			outcomes, err := valueOf[[]flightOutcome](r)
-			check(d.t, err)
+			testenv.Must(d.t, err)
 			return outcomes
 		},
 	}
@@ -83,7 +83,7 @@ func callersInGo(ctx context.Context, t *testing.T, c *client.Client, calls int)
 		},
 		awaitRun: func() {
 			_, err := runs.take(ctx, first)
-			check(t, err)
+			testenv.Must(t, err)
 		},
 		finish: ends.add,
 		outcomes: func() []flightOutcome {

@@ -100,8 +100,8 @@ func TestLeaderFails(t *testing.T) {
 		holding := scene{ctx: ctx, t: t, name: l.name + " holds", rival: rival}
 		held, awaited := d.must(lock(holding.name), "held"), l.name+" waits"
 		blocker, err := rival.Mutex(awaited).LockContext(ctx)
-		check(t, err)
-		check(t, d.send(lock(awaited)))
+		testenv.Must(t, err)
+		testenv.Must(t, d.send(lock(awaited)))
 		awaitWaiter(ctx, t, rival, awaited)
 		counter := startLoop(t, l.name, func(i int) error {
 			_, err := d.call(put(l.name, i), "ok")
@@ -109,10 +109,10 @@ func TestLeaderFails(t *testing.T) {
 		})
 		loops = append(loops, counter)
 		afterwards = append(afterwards, func() {
-			check(t, counter.finish())
+			testenv.Must(t, counter.finish())
 			holding.expectKept(d, held)
 			awaitWaiter(ctx, t, rival, awaited)
-			check(t, blocker.Unlock(ctx))
+			testenv.Must(t, blocker.Unlock(ctx))
 			if got := d.expect(awaited, "held"); got.token() <= uint64(blocker.Token()) {
 				t.Errorf("%s: got %v after the token %d", l.name, got, blocker.Token())
 			}
@@ -124,14 +124,14 @@ func TestLeaderFails(t *testing.T) {
 	awaitRounds(ctx, t, loops)
 
 	leader, err := cluster.Leader(ctx)
-	check(t, err)
-	check(t, leader.Signal(syscall.SIGSTOP))
-	resume := sync.OnceFunc(func() { check(t, leader.Signal(syscall.SIGCONT)) })
+	testenv.Must(t, err)
+	testenv.Must(t, leader.Signal(syscall.SIGSTOP))
+	resume := sync.OnceFunc(func() { testenv.Must(t, leader.Signal(syscall.SIGCONT)) })
 	defer resume()
 	awaitRounds(ctx, t, loops)
 	resume()
 	for _, l := range loops {
-		check(t, l.finish())
+		testenv.Must(t, l.finish())
 	}
 	for _, verify := range afterwards {
 		verify()
@@ -156,7 +156,7 @@ func TestOneLock(t *testing.T) {
 	t.Parallel()
 	installed, cluster, ctx := installedLanguages(t), daemons.StartForTest(t, 3), testContext(t)
 	file := filepath.Join(t.TempDir(), "counter")
-	check(t, os.WriteFile(file, []byte("0"), 0o600))
+	testenv.Must(t, os.WriteFile(file, []byte("0"), 0o600))
 	var tokens sync.Map // by the number that was written
 
 	mutex := dial(ctx, t, cluster).Mutex("counter")
@@ -181,7 +181,7 @@ func TestOneLock(t *testing.T) {
 
 	var total int
 	for _, l := range loops {
-		check(t, l.finish())
+		testenv.Must(t, l.finish())
 		t.Logf("%s: %d increments", l.name, l.rounds.Load())
 		total += int(l.rounds.Load())
 	}

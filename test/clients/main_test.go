@@ -62,13 +62,6 @@ func testContext(t *testing.T) context.Context {
 	return ctx
 }
 
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // pause lets time pass. It is for tests of what a client does, or does not do, in that time.
 func pause(ctx context.Context, d time.Duration) error {
 	select {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -85,9 +86,9 @@ func TestOneQueue(t *testing.T) {
 	}
 	killLeaders(ctx, t, cluster, slices.Concat(producers, consumers))
 	for _, l := range producers {
-		check(t, l.finish())
+		testenv.Must(t, l.finish())
 	}
-	check(t, queue.CloseContext(ctx))
+	testenv.Must(t, queue.CloseContext(ctx))
 	for _, l := range consumers {
 		if <-l.done; !errors.Is(l.err, errDrained) {
 			t.Fatalf("%s: %v", l.name, l.err)

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"coordd.dev/internal/testenv"
 )
 
 // A replay is one run of a vector.
@@ -41,7 +43,7 @@ func (v vector) run(t *testing.T, l language, down string) error {
 	v.Env = merge(map[string]string{"COORD_ENDPOINTS": "$C"}, v.Env) // no client may fall back on the default address
 	v = substitute(v, variables)
 	r.script.replies = substitute(readReplies(t), variables)
-	check(t, os.WriteFile(r.file, []byte("first-token\n"), 0o600))
+	testenv.Must(t, os.WriteFile(r.file, []byte("first-token\n"), 0o600))
 
 	var env []string
 	for name, value := range v.Env {

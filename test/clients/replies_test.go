@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -18,8 +19,8 @@ func TestRepliesOfRealNode(t *testing.T) {
 	p, replies := startProxy(t, node.Client), readReplies(t)
 	post := func(path string, body object, header http.Header) (answer *http.Response, fields object) {
 		answer, text, err := p.deliver(ctx, message{path: path, header: header, body: []byte(encode(body))})
-		check(t, err)
-		check(t, json.Unmarshal(text, &fields))
+		testenv.Must(t, err)
+		testenv.Must(t, json.Unmarshal(text, &fields))
 		return answer, fields
 	}
 	answer, opened := post(openPath, object{"ttl": "600s"}, nil)

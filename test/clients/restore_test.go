@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -31,9 +32,9 @@ func TestRestoredCluster(t *testing.T) {
 
 	backup, node := filepath.Join(t.TempDir(), "backup"), cluster.Nodes()[0]
 	snapshot("save", backup)
-	check(t, node.Kill())
-	check(t, os.RemoveAll(node.Data))
-	check(t, cluster.Start(ctx))
+	testenv.Must(t, node.Kill())
+	testenv.Must(t, os.RemoveAll(node.Data))
+	testenv.Must(t, cluster.Start(ctx))
 	snapshot("restore", backup)
 	snapshot("skip-wait")
 

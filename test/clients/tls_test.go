@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/certs"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -39,15 +40,15 @@ func TestTLS(t *testing.T) {
 		{"name": "alice", "certificates": ["alice", "admin"], "rules": []},
 		{"name": "deployer", "tokens": [%s], "rules": [{"kind": "lock", "name": "*", "verbs": ["acquire"]}]}]}`,
 		coordctl(t, dir, "token", "new", "token"))
-	check(t, os.WriteFile(file("credentials.json"), credentials, 0o600))
+	testenv.Must(t, os.WriteFile(file("credentials.json"), credentials, 0o600))
 
 	ca, cert, key := file("own/ca.pem"), file("own/client-alice.pem"), file("own/client-alice-key.pem")
 	cluster := daemons.NewForTest(t, daemons.BuildForTest(t, daemons.CoorddPackage), 1, "--cert-file", file("own/node.pem"), "--key-file", file("own/node-key.pem"),
 		"--trusted-ca-file", ca, "--client-cert-auth", "--credentials-file", file("credentials.json"))
 	source, err := certs.Open(certs.Files{Cert: cert, Key: key, CA: ca}, slog.New(slog.DiscardHandler))
-	check(t, err)
+	testenv.Must(t, err)
 	cluster.UseTLS(source.ClientConfig("localhost"))
-	check(t, cluster.Start(testContext(t)))
+	testenv.Must(t, cluster.Start(testContext(t)))
 
 	forEachLanguage(t, func(t *testing.T, l language) {
 		ctx := testContext(t)
@@ -82,19 +83,19 @@ func TestCertificateExpires(t *testing.T) {
 	file := func(name string) string { return filepath.Join(dir, name) }
 	coordctl(t, dir, "cert", "init", "--dir", ".")
 	ca, err := certs.ReadAuthority(file("ca.pem"), file("ca-key.pem"))
-	check(t, err)
+	testenv.Must(t, err)
 	cluster := daemons.NewForTest(t, daemons.BuildForTest(t, daemons.CoorddPackage), 1, "--cert-file", file("node.pem"), "--key-file", file("node-key.pem"),
 		"--trusted-ca-file", file("ca.pem"), "--client-cert-auth")
 	source, err := certs.Open(certs.Files{Cert: file("client-admin.pem"), Key: file("client-admin-key.pem"), CA: file("ca.pem")}, slog.New(slog.DiscardHandler))
-	check(t, err)
+	testenv.Must(t, err)
 	cluster.UseTLS(source.ClientConfig("localhost"))
-	check(t, cluster.Start(testContext(t)))
+	testenv.Must(t, cluster.Start(testContext(t)))
 
 	forEachLanguage(t, func(t *testing.T, l language) {
 		issue := func(path string, lifetime time.Duration) {
 			pair, err := ca.Issue(certs.Subject{Name: "app", NotBefore: time.Now(), NotAfter: time.Now().Add(lifetime)})
-			check(t, err)
-			check(t, os.WriteFile(path, append(pair.Cert, pair.Key...), 0o600))
+			testenv.Must(t, err)
+			testenv.Must(t, os.WriteFile(path, append(pair.Cert, pair.Key...), 0o600))
 		}
 		connect := func(path string) *driver {
 			issue(path, time.Hour)
@@ -107,7 +108,7 @@ func TestCertificateExpires(t *testing.T) {
 		kept, lost := l.name+"/kept", l.name+"/lost"
 		holder.must(lock(kept), "held")
 		waiter.must(merge(lock(kept), object{"timeout": 0}), "busy")
-		check(t, waiter.send(lock(kept)))
+		testenv.Must(t, waiter.send(lock(kept)))
 		loser.must(lock(lost), "held")
 		issue(renewed, time.Hour)
 
@@ -123,6 +124,6 @@ func TestCertificateExpires(t *testing.T) {
 func copyFile(t *testing.T, from, to string) {
 	t.Helper()
 	text, err := os.ReadFile(from)
-	check(t, err)
-	check(t, os.WriteFile(to, text, 0o600))
+	testenv.Must(t, err)
+	testenv.Must(t, os.WriteFile(to, text, 0o600))
 }

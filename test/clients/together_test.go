@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -43,12 +44,12 @@ func startTogether(t *testing.T) (ctx context.Context, c *client.Client, program
 		l.need(t)
 		d := l.start(ctx, t, "COORD_ENDPOINTS="+cluster.Target())
 		_, err := d.await(nil, "ready")
-		check(t, err)
+		testenv.Must(t, err)
 		programs = append(programs, d)
 	}
 	c, err := client.Dial(ctx, cluster.Target(), client.WithName("go"), client.WithTTL(time.Minute))
-	check(t, err)
-	t.Cleanup(func() { check(t, c.Close()) })
+	testenv.Must(t, err)
+	t.Cleanup(func() { testenv.Must(t, c.Close()) })
 	return ctx, c, programs
 }
 
@@ -75,7 +76,7 @@ func nestInProgram(d *driver, outer, inner string) innerLock {
 
 func nestInGo(ctx context.Context, t *testing.T, c *client.Client, outer, inner string) innerLock {
 	first, err := c.Mutex(outer).LockContext(ctx)
-	check(t, err)
+	testenv.Must(t, err)
 	return func() (cycle []string, err error) {
 		second, err := c.Mutex(inner).LockContext(first.Context())
 		if deadlock, ok := errors.AsType[*client.DeadlockError](err); ok {
@@ -112,7 +113,7 @@ func TestDeadlockOfThreeLanguages(t *testing.T) {
 			awaitWaiter(ctx, t, c, wanted)
 		}
 		cycle, err := calls[last]()
-		check(t, errors.Join(err, others.Wait()))
+		testenv.Must(t, errors.Join(err, others.Wait()))
 		if slices.Sort(cycle); !want.MatchString(strings.Join(cycle, "\n")) {
 			t.Errorf("%s reports the cycle %q, want %s", language, cycle, want)
 		}
@@ -139,7 +140,7 @@ func TestSharedValues(t *testing.T) {
 
 	const key = "Zürich/?&>>>~" // its base64 has characters that a URL must escape
 	values, last := client.NewMap[string, job](c, "values"), job{"go", 0, jobText}
-	check(t, values.StoreContext(ctx, key, last))
+	testenv.Must(t, values.StoreContext(ctx, key, last))
 	for i, d := range slices.Concat(programs, programs) {
 		next := job{d.name, i, jobText}
 		for _, want := range []bool{true, false} {

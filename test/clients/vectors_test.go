@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/internal/testenv/ports"
 )
 
@@ -87,7 +88,7 @@ func expand(t *testing.T, fields object) (steps []step) {
 		if fields["do"] != nil || fields["result"] != nil {
 			decode = json.Unmarshal // the other fields are for the driver
 		}
-		check(t, decode([]byte(encode(s.fields)), &s))
+		testenv.Must(t, decode([]byte(encode(s.fields)), &s))
 		steps = append(steps, s)
 	}
 	return steps
@@ -110,7 +111,7 @@ func decodeStrictly(text []byte, v any) error {
 func readJSON[T any](t *testing.T, file string) (v T) {
 	t.Helper()
 	text, err := os.ReadFile(file)
-	check(t, err)
+	testenv.Must(t, err)
 	if err := decodeStrictly(text, &v); err != nil {
 		t.Fatalf("%s: %v", file, err)
 	}
@@ -121,7 +122,7 @@ func readReplies(t *testing.T) map[string]reply { return readJSON[map[string]rep
 
 func readVectors(t *testing.T) (vectors []vector) {
 	files, err := filepath.Glob(vectorDir + "/*.json")
-	check(t, err)
+	testenv.Must(t, err)
 	for _, file := range files {
 		if file != repliesFile {
 			vectors = append(vectors, readJSON[[]vector](t, file)...)
@@ -133,8 +134,8 @@ func readVectors(t *testing.T) (vectors []vector) {
 // reserveAddress returns an address at which nothing listens until the end of the test.
 func reserveAddress(t *testing.T) string {
 	block, err := ports.Reserve(1)
-	check(t, err)
-	t.Cleanup(func() { check(t, block.Close()) })
+	testenv.Must(t, err)
+	t.Cleanup(func() { testenv.Must(t, block.Close()) })
 	return block.Addresses()[0]
 }
 
@@ -158,7 +159,7 @@ func TestVectors(t *testing.T) {
 // The vectors name all rules of clients/README.md for which drivers have commands, and no others.
 func TestVectorsCoverRules(t *testing.T) {
 	page, err := os.ReadFile(root + "/clients/README.md")
-	check(t, err)
+	testenv.Must(t, err)
 	documented, named := map[string]bool{}, map[string]bool{}
 	for _, m := range regexp.MustCompile(`\*\*(K\d+)\.\*\*`).FindAllSubmatch(page, -1) {
 		documented[string(m[1])] = true
@@ -235,7 +236,7 @@ func TestErrorRepliesFollowProtocol(t *testing.T) {
 				RetryAfter      string `json:"retry_after"`
 			}
 		}
-		check(t, decodeStrictly([]byte(encode(reply.Body)), &body))
+		testenv.Must(t, decodeStrictly([]byte(encode(reply.Body)), &body))
 		e := body.Error
 		if e.Code != e.Status || runtime.HTTPStatusFromCode(e.Code) != reply.Status {
 			t.Errorf("%s: the codes %d, %v and %d do not belong together", name, e.Code, e.Status, reply.Status)

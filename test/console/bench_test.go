@@ -15,6 +15,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"golang.org/x/sys/unix"
 
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -82,7 +83,7 @@ func BenchmarkConsole(t *testing.B) {
 		run(b, chromedp.Navigate("about:blank"))
 		closed.cpu = append(closed.cpu, c.measureCPU(node))
 	}
-	must(t, printCosts(unused, closed, pages))
+	testenv.Must(t, printCosts(unused, closed, pages))
 	t.ReportMetric(0, "ns/op")
 }
 
@@ -107,9 +108,9 @@ func (c *cluster) measureCPU(node *daemons.Node) float64 {
 	var before, after unix.Timespec
 	pause(c.ctx, settleTime)
 	began := time.Now()
-	must(c.t, unix.ClockGettime(clock, &before))
+	testenv.Must(c.t, unix.ClockGettime(clock, &before))
 	pause(c.ctx, *window)
-	must(c.t, unix.ClockGettime(clock, &after))
+	testenv.Must(c.t, unix.ClockGettime(clock, &after))
 	return 100 * float64(after.Nano()-before.Nano()) / float64(time.Since(began))
 }
 

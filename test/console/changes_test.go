@@ -11,6 +11,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 )
 
 // This file tests signing in, and the changes that an operator makes. The pages are those of a follower,
@@ -45,7 +46,7 @@ func TestRevokeSession(t *testing.T) {
 	b.follow("#sessions a.button", "web-1")
 	b.want("#confirm", session, "web-1", "1 hold", "1 wait")
 	b.want("#objects", orderLock, stockLock)
-	must(t, order.Err()) // so far the page has only asked
+	testenv.Must(t, order.Err()) // so far the page has only asked
 
 	b.follow("#confirm button", "Revoke")
 	b.want("#result", session)
@@ -68,7 +69,7 @@ func TestReleaseHold(t *testing.T) {
 	b.visit(objectPath("lock", orderLock))
 	b.follow("#holders a", "Release")
 	b.want("#confirm", orderLock, "web-1", "confirm order", "worker-3")
-	must(t, order.Err())
+	testenv.Must(t, order.Err())
 
 	b.follow("#confirm button", "Release")
 	b.want("h1", "The hold is revoked")

@@ -22,6 +22,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -59,7 +60,7 @@ func startClusterWithCredentials(t testing.TB) *cluster {
 	c := newCluster(t)
 	c.tokens = map[string]string{operator: rand.Text(), programs: rand.Text(), reader: rand.Text()}
 	c.writeCredentials()
-	must(t, os.WriteFile(c.file("token"), []byte(c.tokens[programs]), 0o600))
+	testenv.Must(t, os.WriteFile(c.file("token"), []byte(c.tokens[programs]), 0o600))
 	for _, n := range c.Nodes() {
 		n.Args = append(n.Args, "--credentials-file", c.file("credentials.json"), "--audit-log", c.file(n.Name+".audit"))
 	}
@@ -73,19 +74,19 @@ func newCluster(t testing.TB) *cluster {
 	need(t, err, "install the package chromium, or set CHROMIUM to the path of the browser")
 	c := &cluster{t: t, ctx: t.Context(), dir: t.TempDir(), ttl: time.Hour}
 	c.Cluster, err = daemons.New(daemons.BuildForTest(t, daemons.CoorddPackage), c.dir, 3)
-	must(t, err)
+	testenv.Must(t, err)
 	return c
 }
 
 func (c *cluster) start() {
 	c.t.Helper()
-	must(c.t, c.Start(c.ctx))
+	testenv.Must(c.t, c.Start(c.ctx))
 	c.t.Cleanup(func() {
 		for _, cl := range c.clients {
 			c.calls.Go(func() { _ = cl.Close() }) // always nil
 		}
 		c.calls.Wait()
-		must(c.t, c.Stop())
+		testenv.Must(c.t, c.Stop())
 	})
 }
 
@@ -104,8 +105,8 @@ func (c *cluster) writeCredentials() {
 			`{"name": %q, "tokens": [{"sha256": "%x"}], "rules": [%s], "quota": {"channel_bytes": "80KiB"}}`,
 			name, sha256.Sum256([]byte(token)), rules))
 	}
-	must(c.t, os.WriteFile(c.file("new.json"), []byte(`{"principals": [`+strings.Join(principals, ",")+`]}`), 0o600))
-	must(c.t, os.Rename(c.file("new.json"), c.file("credentials.json")))
+	testenv.Must(c.t, os.WriteFile(c.file("new.json"), []byte(`{"principals": [`+strings.Join(principals, ",")+`]}`), 0o600))
+	testenv.Must(c.t, os.Rename(c.file("new.json"), c.file("credentials.json")))
 }
 
 // awaitAudit waits until the audit log of some node says that the operator was allowed to call a method
@@ -116,7 +117,7 @@ func (c *cluster) awaitAudit(method, resource string) {
 		var all string
 		for _, n := range c.Nodes() {
 			log, err := os.ReadFile(c.file(n.Name + ".audit"))
-			must(c.t, err)
+			testenv.Must(c.t, err)
 			all += string(log)
 		}
 		for line := range strings.Lines(all) {
@@ -141,7 +142,7 @@ func (c *cluster) withToken() context.Context {
 func (c *cluster) leader() *daemons.Node {
 	c.t.Helper()
 	n, err := c.Leader(c.withToken())
-	must(c.t, err)
+	testenv.Must(c.t, err)
 	return n
 }
 
@@ -166,7 +167,7 @@ func (c *cluster) dial(name, host string) *client.Client {
 	ctx, cancel := context.WithTimeout(c.ctx, patience)
 	defer cancel()
 	cl, err := client.Dial(ctx, c.Target(), options...)
-	must(c.t, err)
+	testenv.Must(c.t, err)
 	c.clients = append(c.clients, cl)
 	return cl
 }
@@ -175,7 +176,7 @@ func (c *cluster) dial(name, host string) *client.Client {
 func (c *cluster) lock(cl *client.Client, name, note string) *client.Hold {
 	c.t.Helper()
 	h, err := cl.Mutex(name, client.WithNote(note)).LockContext(c.ctx)
-	must(c.t, err)
+	testenv.Must(c.t, err)
 	return h
 }
 
@@ -184,7 +185,7 @@ func (c *cluster) lock(cl *client.Client, name, note string) *client.Hold {
 func (c *cluster) enqueue(cl *client.Client, name, note string) <-chan *client.Hold {
 	c.t.Helper()
 	before, err := cl.Describe(c.ctx, client.KindLock, name)
-	must(c.t, err)
+	testenv.Must(c.t, err)
 	granted := make(chan *client.Hold, 1)
 	c.calls.Go(func() {
 		if h, err := cl.Mutex(name, client.WithNote(note)).LockContext(c.ctx); err == nil {
@@ -224,7 +225,7 @@ func (c *cluster) awaitCycle() {
 	c.t.Helper()
 	for _, n := range c.Nodes() {
 		conn, err := grpc.NewClient(n.Client, grpc.WithTransportCredentials(insecure.NewCredentials()))
-		must(c.t, err)
+		testenv.Must(c.t, err)
 		eventually(c.t, func() error {
 			r, err := coordv1.NewOverviewServiceClient(conn).GetContention(c.withToken(), &coordv1.GetContentionRequest{})
 			if err == nil && r.GetCycles() == 0 {
@@ -232,7 +233,7 @@ func (c *cluster) awaitCycle() {
 			}
 			return err
 		})
-		must(c.t, conn.Close())
+		testenv.Must(c.t, conn.Close())
 	}
 }
 
@@ -241,7 +242,7 @@ func (c *cluster) awaitCycle() {
 func (c *cluster) awaitReplication() {
 	c.t.Helper()
 	leader, err := c.leader().AwaitStatus(c.withToken())
-	must(c.t, err)
+	testenv.Must(c.t, err)
 	for _, n := range c.Nodes() {
 		eventually(c.t, func() error {
 			if n.PID() == 0 {

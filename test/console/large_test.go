@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 )
 
 const (
@@ -36,7 +37,7 @@ func (c *cluster) crowd() *client.Client {
 			return err
 		})
 	}
-	must(c.t, locking.Wait())
+	testenv.Must(c.t, locking.Wait())
 
 	c.enqueue(waiters[0], hotLock, "first")
 	for i := range manyWaiters - 2 {

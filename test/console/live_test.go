@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
+
+	"coordd.dev/internal/testenv"
 )
 
 // This file tests what changes in a page while it is open.
@@ -47,7 +49,7 @@ func TestDeadlockIsDrawn(t *testing.T) {
 	b.await("#refused svg", "billing-1", "billing-2", "accounts/7", "accounts/9")
 	b.want("#refused figcaption", "Refused")
 
-	must(t, order.Unlock(c.ctx))
+	testenv.Must(t, order.Unlock(c.ctx))
 	receive(t, granted, "the grant that ends the deadlock")
 	b.await("#graph:not(:has(.deadlock, .figure-cycle))")
 	list.await("#live:not(:has(#deadlocks))")
@@ -67,7 +69,7 @@ func TestLeaderIsKilled(t *testing.T) {
 	}
 	onFollower.await(row(old.Name), "leader", "healthy")
 
-	must(t, old.Kill())
+	testenv.Must(t, old.Kill())
 	onLeader.await(`body[data-live="lost"] #connection`, "connection", "lost")
 	onFollower.await(row(old.Name), "not responding")
 	onFollower.await("#majority", "2 of 3")
@@ -80,7 +82,7 @@ func TestLeaderIsKilled(t *testing.T) {
 	})
 
 	c.lock(c.dial("deploy", "ci-1"), "taken/meanwhile", "")
-	must(t, old.Start())
+	testenv.Must(t, old.Start())
 	onLeader.await(`body[data-live="on"] #objects`, "taken/meanwhile")
 	onLeader.want("#connection", "Live")
 	onFollower.await(row(old.Name), "healthy")

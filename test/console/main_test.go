@@ -5,7 +5,6 @@ package console
 import (
 	"cmp"
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -72,14 +71,6 @@ func need(t testing.TB, missing error, advice string) {
 	t.Helper()
 	if missing != nil {
 		testenv.Missing(t, "%v; %s", missing, advice)
-	}
-}
-
-// must ends the test if one of the errors is not nil.
-func must(t testing.TB, errs ...error) {
-	t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
 	}
 }
 

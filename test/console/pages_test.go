@@ -12,6 +12,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 )
 
 // This file tests what must hold for every page.
@@ -81,7 +82,7 @@ func TestNarrowScreen(t *testing.T) {
 	holder := c.dial(long[:60], long[:60])
 	c.lock(holder, long, long)
 	c.enqueue(s.checkout, long, long)
-	must(t, client.NewChan[string](holder, long, 1).SendContext(c.ctx, ""), holder.Limiter(long, 0.001, 1).Wait(c.ctx))
+	testenv.Must(t, client.NewChan[string](holder, long, 1).SendContext(c.ctx, ""), holder.Limiter(long, 0.001, 1).Wait(c.ctx))
 	c.awaitReplication()
 	b.emulate(narrow, light)
 	for _, v := range append(s.views(b),
@@ -124,7 +125,7 @@ func TestTextsOfClientsStayText(t *testing.T) {
 		b.watch(p.path)
 		tabs = append(tabs, b)
 	}
-	must(t, c.lock(holder, name, note).Unlock(c.ctx))
+	testenv.Must(t, c.lock(holder, name, note).Unlock(c.ctx))
 	c.lock(holder, name, note)
 	c.enqueue(waiter, name, note+"\r\n\r\nevent: end\ndata:\n\n") // this would end the stream if it were not a text
 	c.deadLetters(reason)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 )
 
 // The objects of the shop that tests and screenshots refer to.
@@ -56,7 +57,7 @@ func (c *cluster) refusedDeadlock() {
 	if _, err := refunds.Mutex("accounts/7").LockContext(nine.Context()); !errors.Is(err, client.ErrDeadlock) {
 		c.t.Fatalf("the call that closes the cycle: %v, want a deadlock", err)
 	}
-	must(c.t, nine.Unlock(c.ctx), receive(c.t, done, "the first client"), seven.Unlock(c.ctx))
+	testenv.Must(c.t, nine.Unlock(c.ctx), receive(c.t, done, "the first client"), seven.Unlock(c.ctx))
 }
 
 // chain makes waits that end by themselves: two deployments wait for a third, which waits for a migration.
@@ -74,12 +75,12 @@ func (c *cluster) chain() {
 func (c *cluster) deadLetters(reasons ...string) *client.Chan[string] {
 	c.t.Helper()
 	emails := client.NewChan[string](c.dial("mailer", "worker-1"), emailQueue, 1000)
-	must(c.t, emails.SetRetryPolicy(c.ctx, client.RetryPolicy{MaxAttempts: 5, Backoff: 10 * time.Second, DeadLetter: deadEmails}))
+	testenv.Must(c.t, emails.SetRetryPolicy(c.ctx, client.RetryPolicy{MaxAttempts: 5, Backoff: 10 * time.Second, DeadLetter: deadEmails}))
 	for i, reason := range reasons {
-		must(c.t, emails.SendContext(c.ctx, fmt.Sprintf("receipt for order %d", 17+i)))
+		testenv.Must(c.t, emails.SendContext(c.ctx, fmt.Sprintf("receipt for order %d", 17+i)))
 		d, err := emails.RecvAck(c.ctx)
-		must(c.t, err)
-		must(c.t, d.Reject(c.ctx, errors.New(reason)))
+		testenv.Must(c.t, err)
+		testenv.Must(c.t, d.Reject(c.ctx, errors.New(reason)))
 	}
 	return emails
 }
@@ -101,19 +102,19 @@ func (c *cluster) openShop() *shop {
 	c.chain()
 	emails := c.deadLetters("550 mailbox unavailable", "template receipt-v3 not found", "552 message too large")
 	for i := range 12 {
-		must(c.t, emails.SendContext(c.ctx, fmt.Sprintf("receipt for order %d", 30+i)))
+		testenv.Must(c.t, emails.SendContext(c.ctx, fmt.Sprintf("receipt for order %d", 30+i)))
 	}
 	for i := range 4 {
 		s.runners = append(s.runners, c.dial("deploy", fmt.Sprintf("ci-%d", 4+i)))
 		s.workers = append(s.workers, c.dial("export", fmt.Sprintf("worker-%d", 4+i)))
-		must(c.t, c.lock(s.runners[i], stagingLock, fmt.Sprintf("build %d", 5310+i)).Unlock(c.ctx))
+		testenv.Must(c.t, c.lock(s.runners[i], stagingLock, fmt.Sprintf("build %d", 5310+i)).Unlock(c.ctx))
 	}
 	_, err := c.dial("report", "worker-2").Semaphore("exports", 3, client.WithNote("yearly report")).AcquireHold(c.ctx, 1)
-	must(c.t, err)
+	testenv.Must(c.t, err)
 	_, err = c.dial("scheduler", "cron-1").Election("scheduler").Campaign(c.ctx, "cron-1:8080")
-	must(c.t, err)
-	must(c.t, s.workers[0].Limiter("mail/outbound", 0.5, 1000).WaitN(c.ctx, 600))
-	must(c.t, client.NewChan[string](s.checkout, "thumbnails", 500).SendAfter(c.ctx, "sku-1187.jpg", time.Hour))
+	testenv.Must(c.t, err)
+	testenv.Must(c.t, s.workers[0].Limiter("mail/outbound", 0.5, 1000).WaitN(c.ctx, 600))
+	testenv.Must(c.t, client.NewChan[string](s.checkout, "thumbnails", 500).SendAfter(c.ctx, "sku-1187.jpg", time.Hour))
 	c.awaitReplication()
 	return s
 }

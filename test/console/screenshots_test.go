@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/chromedp/chromedp"
+
+	"coordd.dev/internal/testenv"
 )
 
 var (
@@ -88,14 +90,14 @@ func photographEveryPage(b *tab, views []view, dir string) {
 
 func writeImage(t testing.TB, dir, name string, data []byte) {
 	t.Helper()
-	must(t, os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, name+".png"), data, 0o644))
+	testenv.Must(t, os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, name+".png"), data, 0o644))
 }
 
 // reduceColors encodes a PNG again with 256 colors, which makes it less than half as large.
 func reduceColors(t testing.TB, data []byte) []byte {
 	t.Helper()
 	full, err := png.Decode(bytes.NewReader(data))
-	must(t, err)
+	testenv.Must(t, err)
 	bounds := full.Bounds()
 	counts := map[color.Color]int{}
 	for y := range bounds.Dy() {
@@ -115,7 +117,7 @@ func reduceColors(t testing.TB, data []byte) []byte {
 		}
 	}
 	var out bytes.Buffer
-	must(t, (&png.Encoder{CompressionLevel: png.BestCompression}).Encode(&out, reduced))
+	testenv.Must(t, (&png.Encoder{CompressionLevel: png.BestCompression}).Encode(&out, reduced))
 	return out.Bytes()
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
 
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -56,7 +57,7 @@ type tab struct {
 func openTab(t testing.TB, node *daemons.Node) *tab {
 	t.Helper()
 	browser, err := startChromium()
-	must(t, err)
+	testenv.Must(t, err)
 	b := &tab{t: t, origin: "http://" + node.Admin, streams: map[network.RequestID]bool{}}
 	ctx, closeTab := chromedp.NewContext(browser, chromedp.WithNewBrowserContext(), chromedp.WithListener(b.observe))
 	b.ctx = ctx
@@ -66,7 +67,7 @@ func openTab(t testing.TB, node *daemons.Node) *tab {
 		}
 		closeTab()
 	})
-	must(t, chromedp.Do(ctx))
+	testenv.Must(t, chromedp.Do(ctx))
 	// Only one window has the focus, and tests run in parallel.
 	call(b, emulation.SetFocusEmulationEnabled, emulation.SetFocusEmulationEnabledParams{Enabled: true})
 	b.emulate(wide, light)
@@ -149,7 +150,7 @@ func try[T any](b *tab, action chromedp.Action[T]) (T, error) {
 func run[T any](b *tab, action chromedp.Action[T]) T {
 	b.t.Helper()
 	result, err := try(b, action)
-	must(b.t, err)
+	testenv.Must(b.t, err)
 	return result
 }
 
@@ -205,7 +206,7 @@ func (b *tab) navigate(action chromedp.Action[chromedp.Void]) {
 	ctx, cancel := context.WithTimeout(b.ctx, patience)
 	defer cancel()
 	_, err := chromedp.RunResponse(ctx, action)
-	must(b.t, err)
+	testenv.Must(b.t, err)
 }
 
 // click clicks the first visible element that matches the selector and contains the text. It does not
@@ -273,7 +274,7 @@ next:
 // want ends the test unless an element that matches has all parts in its text.
 func (b *tab) want(selector string, parts ...string) {
 	b.t.Helper()
-	must(b.t, b.contains(selector, parts...))
+	testenv.Must(b.t, b.contains(selector, parts...))
 }
 
 // await is want for a page that has yet to change.

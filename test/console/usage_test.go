@@ -10,22 +10,23 @@ import (
 	"testing"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 )
 
 // rejectUploads makes two pages of dead letters. The first is binary, and the second as large as it can be.
 func (c *cluster) rejectUploads(name string) *client.Chan[string] {
 	c.t.Helper()
 	uploads := client.NewChan[string](c.dial("resize", "worker-1"), name, 100, client.WithCodec(client.Raw()))
-	must(c.t, uploads.SetRetryPolicy(c.ctx, client.RetryPolicy{MaxAttempts: 1, DeadLetter: name + "/dead"}))
+	testenv.Must(c.t, uploads.SetRetryPolicy(c.ctx, client.RetryPolicy{MaxAttempts: 1, DeadLetter: name + "/dead"}))
 	contents := []string{strings.Repeat("\x89PNG\x00", 99), strings.Repeat("W", 64<<10), `</pre><b id="planted">`}
 	for len(contents) < 52 {
 		contents = append(contents, fmt.Sprint("upload ", len(contents)+1))
 	}
 	for _, content := range contents {
-		must(c.t, uploads.SendContext(c.ctx, content))
+		testenv.Must(c.t, uploads.SendContext(c.ctx, content))
 		d, err := uploads.RecvAck(c.ctx)
-		must(c.t, err)
-		must(c.t, d.Reject(c.ctx, errors.New("not a JPEG")))
+		testenv.Must(c.t, err)
+		testenv.Must(c.t, d.Reject(c.ctx, errors.New("not a JPEG")))
 	}
 	return uploads
 }

@@ -39,21 +39,13 @@ func newCluster(ctx context.Context, t *testing.T, binary string, crash crash) *
 	}
 }
 
-// must ends the test if one of the errors is not nil.
-func (c *cluster) must(errs ...error) {
-	c.t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		c.t.Fatal(err)
-	}
-}
-
 // armVictim makes the victim crash after its next start.
 func (c *cluster) armVictim() { c.victim.Env = []string{"COORDD_FAILPOINTS=" + c.failpoint} }
 
 // startAll starts all nodes and lets clients write.
 func (c *cluster) startAll() {
 	c.t.Helper()
-	c.must(c.Start(c.ctx))
+	testenv.Must(c.t, c.Start(c.ctx))
 	c.startWriting()
 	c.writes.await(20)
 }
@@ -62,7 +54,7 @@ func (c *cluster) startAll() {
 func (c *cluster) restartArmed() {
 	c.t.Helper()
 	c.armVictim()
-	c.must(c.victim.Terminate(), c.victim.Start())
+	testenv.Must(c.t, c.victim.Terminate(), c.victim.Start())
 }
 
 // unlessCrashed calls wait with a context that ends when the victim crashes. It returns false if
@@ -84,7 +76,7 @@ func (c *cluster) unlessCrashed(wait func(context.Context) error) bool {
 	case <-crashed:
 		return false
 	default:
-		c.must(err)
+		testenv.Must(c.t, err)
 		return true
 	}
 }
@@ -102,7 +94,7 @@ func (c *cluster) makeVictimLead() {
 	}
 	for !st.GetLeading() {
 		leader, err := c.Leader(c.ctx)
-		c.must(err)
+		testenv.Must(c.t, err)
 		c.t.Logf("transfer the leadership to %s: %v", c.victim.Name, c.transfer(leader, st.GetNodeId()))
 		if !c.unlessCrashed(status) {
 			return
@@ -132,9 +124,9 @@ func (c *cluster) awaitCrash() {
 	ctx, cancel := context.WithTimeout(c.ctx, testTimeout/3)
 	defer cancel()
 	code, err := c.victim.AwaitExit(ctx)
-	c.must(err)
+	testenv.Must(c.t, err)
 	log, err := os.ReadFile(c.victim.LogFile)
-	c.must(err)
+	testenv.Must(c.t, err)
 	// Other goroutines may log between this line and the end of the process.
 	if code != -1 || !strings.Contains(string(log), "failpoint: "+c.failpoint+"\n") {
 		c.t.Fatalf("the node ended with %d, and not at the point", code)
@@ -147,9 +139,9 @@ func (c *cluster) checkRecovery() {
 	c.t.Helper()
 	c.victim.Env = nil
 	began := time.Now()
-	c.must(c.victim.Start())
+	testenv.Must(c.t, c.victim.Start())
 	for _, n := range c.Nodes() {
-		c.must(n.AwaitReady(c.ctx))
+		testenv.Must(c.t, n.AwaitReady(c.ctx))
 	}
 	c.t.Logf("all nodes were ready after %v", time.Since(began).Round(time.Millisecond))
 	c.startWriting()
@@ -159,7 +151,7 @@ func (c *cluster) checkRecovery() {
 		indexes, hashes := map[uint64]bool{}, map[uint64]bool{}
 		for _, n := range c.Nodes() {
 			st, err := n.AwaitStatus(c.ctx)
-			c.must(err)
+			testenv.Must(c.t, err)
 			indexes[st.GetAppliedIndex()], hashes[st.GetStateHash()] = true, true
 		}
 		if len(indexes) != 1 {
@@ -264,11 +256,11 @@ func (w *writes) finish() {
 	w.stop()
 	w.running.Wait()
 	cl, err := client.Dial(ctx, w.c.Target())
-	w.c.must(err)
+	testenv.Must(w.c.t, err)
 	defer cl.Close()
 	stored := make(map[string]int)
 	for e, err := range client.NewMap[string, int](cl, "numbers").All(ctx) {
-		w.c.must(err)
+		testenv.Must(w.c.t, err)
 		stored[e.Key] = e.Value
 	}
 	for writer := range writers {

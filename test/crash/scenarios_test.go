@@ -25,7 +25,7 @@ import (
 func firstStart(c *cluster) {
 	c.armVictim()
 	for _, n := range c.Nodes() {
-		c.must(n.Start())
+		testenv.Must(c.t, n.Start())
 	}
 	c.startWriting()
 	c.awaitCrash()
@@ -65,7 +65,7 @@ func follow(c *cluster) {
 // because the victim may crash at any moment.
 func (c *cluster) useSession(n *daemons.Node) {
 	conn, err := grpc.NewClient(n.Client, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	c.must(err)
+	testenv.Must(c.t, err)
 	defer conn.Close()
 	sessions := coordv1.NewSessionServiceClient(conn)
 	opened, err := sessions.OpenSession(c.ctx, &coordv1.OpenSessionRequest{})
@@ -92,7 +92,7 @@ func stop(c *cluster) {
 	c.startAll()
 	c.restartArmed()
 	c.makeVictimLead()
-	c.must(c.victim.Signal(syscall.SIGTERM))
+	testenv.Must(c.t, c.victim.Signal(syscall.SIGTERM))
 	c.awaitCrash()
 }
 
@@ -102,18 +102,18 @@ func receiveSnapshot(c *cluster) {
 	for newestSnapshot(c.victim) == 0 { // the victim needs one of its own to start from
 		c.writes.await(10)
 	}
-	c.must(c.victim.Terminate())
+	testenv.Must(c.t, c.victim.Terminate())
 	leader, err := c.Leader(c.ctx)
-	c.must(err)
+	testenv.Must(c.t, err)
 	st, err := leader.AwaitStatus(c.ctx)
-	c.must(err)
+	testenv.Must(c.t, err)
 	for _, n := range c.Nodes()[1:] {
 		for newestSnapshot(n) < st.GetAppliedIndex()+50 {
 			c.writes.await(10)
 		}
 	}
 	c.armVictim()
-	c.must(c.victim.Start())
+	testenv.Must(c.t, c.victim.Start())
 	c.awaitCrash()
 }
 
@@ -133,14 +133,14 @@ func newestSnapshot(n *daemons.Node) (entry uint64) {
 func (c *cluster) damageData(n *daemons.Node) {
 	path := filepath.Join(n.Data, "raft", "written")
 	info, err := os.Stat(path)
-	c.must(err)
-	c.must(os.WriteFile(path, make([]byte, info.Size()), 0o600))
+	testenv.Must(c.t, err)
+	testenv.Must(c.t, os.WriteFile(path, make([]byte, info.Size()), 0o600))
 }
 
 // giveUpData lets a node find out that its data are damaged. It then gives them up and exits.
 func (c *cluster) giveUpData(n *daemons.Node) {
 	c.damageData(n)
-	c.must(n.Start())
+	testenv.Must(c.t, n.Start())
 	if code, err := n.AwaitExit(c.ctx); err != nil || code != 1 {
 		c.t.Fatalf("a node with damaged data exits with %d, %v", code, err)
 	}
@@ -149,20 +149,20 @@ func (c *cluster) giveUpData(n *daemons.Node) {
 // In findDamagedData, the victim crashes while it gives up its damaged data.
 func findDamagedData(c *cluster) {
 	c.startAll()
-	c.must(c.victim.Terminate())
+	testenv.Must(c.t, c.victim.Terminate())
 	c.damageData(c.victim)
 	c.armVictim()
-	c.must(c.victim.Start())
+	testenv.Must(c.t, c.victim.Start())
 	c.awaitCrash()
 }
 
 // In replaceDamagedData, the victim has given up its data and starts as a new node.
 func replaceDamagedData(c *cluster) {
 	c.startAll()
-	c.must(c.victim.Terminate())
+	testenv.Must(c.t, c.victim.Terminate())
 	c.giveUpData(c.victim)
 	c.armVictim()
-	c.must(c.victim.Start())
+	testenv.Must(c.t, c.victim.Start())
 	c.awaitCrash()
 }
 
@@ -172,9 +172,9 @@ func replaceMember(c *cluster) {
 	c.restartArmed()
 	c.makeVictimLead()
 	other := c.Nodes()[1]
-	c.must(other.Terminate())
+	testenv.Must(c.t, other.Terminate())
 	c.giveUpData(other)
-	c.must(other.Start())
+	testenv.Must(c.t, other.Start())
 	c.awaitCrash()
 }
 
@@ -184,8 +184,8 @@ func addMember(c *cluster) {
 	c.restartArmed()
 	c.makeVictimLead()
 	fourth, err := c.Add("n4")
-	c.must(err)
-	c.must(fourth.Start(), fourth.AwaitServing(c.ctx))
+	testenv.Must(c.t, err)
+	testenv.Must(c.t, fourth.Start(), fourth.AwaitServing(c.ctx))
 	add := func(service coordv1.ClusterServiceClient) error {
 		_, err := service.AddMember(c.ctx, &coordv1.AddMemberRequest{PeerAddress: fourth.Peer})
 		return err
@@ -201,29 +201,29 @@ func restoreBackup(c *cluster) {
 	const elements = 100
 	forEachElement := func(call func(m *client.Map[int, int], i int) error) {
 		cl, err := client.Dial(c.ctx, c.Target(), client.WithTTL(writerTTL))
-		c.must(err)
+		testenv.Must(c.t, err)
 		m := client.NewMap[int, int](cl, "backup")
 		for i := range elements {
 			err := call(m, i)
 			for errors.Is(err, client.ErrUnknown) && c.ctx.Err() == nil { // the short lease has ended
 				err = call(m, i)
 			}
-			c.must(err)
+			testenv.Must(c.t, err)
 		}
-		c.must(cl.Close())
+		testenv.Must(c.t, cl.Close())
 	}
-	c.must(c.Start(c.ctx))
+	testenv.Must(c.t, c.Start(c.ctx))
 	forEachElement(func(m *client.Map[int, int], i int) error { return m.StoreContext(c.ctx, i, i) })
 	backup := c.saveBackup()
-	c.must(c.victim.Terminate(), os.RemoveAll(c.victim.Data))
+	testenv.Must(c.t, c.victim.Terminate(), os.RemoveAll(c.victim.Data))
 	c.armVictim()
-	c.must(c.victim.Start(), c.victim.AwaitReady(c.ctx))
+	testenv.Must(c.t, c.victim.Start(), c.victim.AwaitReady(c.ctx))
 	if err := c.restore(backup); err == nil {
 		c.t.Error("the crashed node reports a completed restore")
 	}
 	c.awaitCrash()
 	c.victim.Env = nil
-	c.must(c.victim.Start(), c.victim.AwaitReady(c.ctx))
+	testenv.Must(c.t, c.victim.Start(), c.victim.AwaitReady(c.ctx))
 	c.t.Logf("restore again: %v", c.restore(backup)) // refused if the first restore was complete
 	forEachElement(func(m *client.Map[int, int], i int) error {
 		if v, ok, err := m.LoadContext(c.ctx, i); err != nil || !ok || v != i {
@@ -231,12 +231,12 @@ func restoreBackup(c *cluster) {
 		}
 		return nil
 	})
-	c.must(c.victim.Terminate())
+	testenv.Must(c.t, c.victim.Terminate())
 }
 
 func (c *cluster) saveBackup() (parts [][]byte) {
 	c.t.Helper()
-	c.must(c.call(c.victim, func(service coordv1.ClusterServiceClient) error {
+	testenv.Must(c.t, c.call(c.victim, func(service coordv1.ClusterServiceClient) error {
 		stream, err := service.SaveSnapshot(c.ctx, &coordv1.SaveSnapshotRequest{})
 		for err == nil {
 			var part *coordv1.SaveSnapshotResponse

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"coordd.dev/internal/testenv"
+	"coordd.dev/internal/testenv/markdown"
 	"coordd.dev/test/overlay"
 )
 
@@ -27,15 +28,7 @@ func ProxyConfigs(t testing.TB, program string) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page, err := os.ReadFile(filepath.Join(root, "docs", "proxies.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	blocks := strings.Split(string(page), "```"+program+"\n")[1:]
-	for i := range blocks {
-		blocks[i], _, _ = strings.Cut(blocks[i], "```")
-	}
-	return blocks
+	return markdown.Read(t, filepath.Join(root, "docs", "proxies.md")).Code(program)
 }
 
 // StartProxy runs nginx or haproxy in dir until the test finishes. The configuration is from [ProxyConfigs]. Its

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/testenv"
+	"coordd.dev/internal/testenv/markdown"
 	"coordd.dev/test/daemons"
 )
 
@@ -26,35 +27,20 @@ type example struct {
 	output string // "..." stands for any text; empty if the document does not show the output
 }
 
-// fence matches an opening or closing code fence and captures the language.
-var fence = regexp.MustCompile("^```([a-z]*)$")
-
 // parseExamples returns the examples in a document.
 func parseExamples(text string) (examples []example, err error) {
-	language, first := "", 0 // the current block's language and first line
-	var block []string
-	afterShell := false // the previous block was shell code, followed only by blank lines
-	for i, line := range strings.Split(text, "\n") {
-		mark := fence.FindStringSubmatch(line)
-		switch {
-		case mark == nil && language != "":
-			block = append(block, line)
-		case mark == nil:
-			afterShell = afterShell && strings.TrimSpace(line) == ""
-		case language == "":
-			language, first, block = mark[1], i+2, nil
-			if language == "" {
-				return nil, fmt.Errorf("line %d: the block has no language", i+1)
-			}
-		default:
-			body := strings.Join(block, "\n")
-			switch {
-			case language == "sh":
-				examples = append(examples, example{line: first, script: body})
-			case afterShell:
-				examples[len(examples)-1].output = body
-			}
-			afterShell, language = language == "sh", ""
+	page, err := markdown.Parse("page", text)
+	if err != nil {
+		return nil, err
+	}
+	for i, b := range page.Blocks {
+		switch code := strings.TrimSuffix(b.Code, "\n"); {
+		case b.Language == "":
+			return nil, fmt.Errorf("line %d: the block has no language", b.Line)
+		case b.Language == "sh":
+			examples = append(examples, example{line: b.Line, script: code})
+		case b.Adjacent && page.Blocks[i-1].Language == "sh":
+			examples[len(examples)-1].output = code
 		}
 	}
 	return examples, nil

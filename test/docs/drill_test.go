@@ -62,7 +62,7 @@ func TestDeploymentDrill(t *testing.T) {
 	defer cancel()
 	d, services := newDrill(ctx, t)
 	c, err := client.Dial(ctx, d.target, client.WithTTL(time.Hour))
-	d.check(err)
+	testenv.Must(d, err)
 	defer c.Close()
 	jobs := client.NewChan[string](c, "images", 100)
 	var changing, changed time.Time // when the rollout of the new schedule started and finished
@@ -77,7 +77,7 @@ func TestDeploymentDrill(t *testing.T) {
 		}
 		const each = drillJobs / drillRounds
 		for n := round * each; n < min((round+1)*each, drillJobs); n++ {
-			d.check(jobs.SendContext(ctx, fmt.Sprint(n)))
+			testenv.Must(d, jobs.SendContext(ctx, fmt.Sprint(n)))
 			time.Sleep(20 * time.Millisecond) // spread the jobs over the round
 		}
 		if steps.Wait(); round == newSchedule {
@@ -99,13 +99,6 @@ func TestDeploymentDrill(t *testing.T) {
 	d.checkTicks(changing, changed)
 }
 
-func (d *drill) check(err error) {
-	d.Helper()
-	if err != nil {
-		d.Fatal(err)
-	}
-}
-
 // newDrill starts three nodes, and copies the services from the manual.
 func newDrill(ctx context.Context, t *testing.T) (*drill, []*service) {
 	files, functions := goSamples(t)
@@ -114,13 +107,13 @@ func newDrill(ctx context.Context, t *testing.T) (*drill, []*service) {
 		"resize.go": strings.Replace(read(t, "test/docs/testdata/drill.go.txt"), "\tSAMPLE\n", functions["docs/services.md 1"], 1),
 	})
 	d := &drill{T: t, ctx: ctx, dir: filepath.Dir(worker), target: daemons.StartForTest(t, 3).Target()}
-	d.check(os.WriteFile(filepath.Join(d.dir, "resize.sh"), []byte(resizeScript), 0o700))
-	d.check(os.WriteFile(filepath.Join(d.dir, "invoices.sh"), []byte("#!/bin/sh\nsleep 0.3; echo $COORD_TICK >>ticks\n"), 0o700))
+	testenv.Must(d, os.WriteFile(filepath.Join(d.dir, "resize.sh"), []byte(resizeScript), 0o700))
+	testenv.Must(d, os.WriteFile(filepath.Join(d.dir, "invoices.sh"), []byte("#!/bin/sh\nsleep 0.3; echo $COORD_TICK >>ticks\n"), 0o700))
 
 	unread, stalled, err := os.Pipe()
-	d.check(err)
-	t.Cleanup(func() { d.check(errors.Join(stalled.Close(), unread.Close())) })
-	d.check(stalled.SetWriteDeadline(time.Now().Add(time.Second)))
+	testenv.Must(d, err)
+	t.Cleanup(func() { testenv.Must(d, errors.Join(stalled.Close(), unread.Close())) })
+	testenv.Must(d, stalled.SetWriteDeadline(time.Now().Add(time.Second)))
 	if _, err := stalled.Write(make([]byte, 4<<20)); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Fatalf("the pipe is not full: %v", err)
 	}
@@ -207,7 +200,7 @@ func (d *drill) stop(s *service, i int) {
 // lines returns how often each line occurs in a file, and the line count.
 func (d *drill) lines(file string) (counts map[string]int, all int) {
 	text, err := os.ReadFile(filepath.Join(d.dir, file))
-	d.check(err)
+	testenv.Must(d, err)
 	counts = map[string]int{}
 	for line := range strings.Lines(string(text)) {
 		counts[strings.TrimSpace(line)]++
@@ -224,7 +217,7 @@ func (d *drill) checkJobs(dead int) {
 		}
 	}
 	log, err := os.ReadFile(filepath.Join(d.dir, "log"))
-	d.check(err)
+	testenv.Must(d, err)
 	_, failed := d.lines("failed")
 	inMidWork, followed := strings.Count(string(log), "to finish"), strings.Count(string(log), "settings differ")
 	d.Logf("%d jobs, %d failed attempts, %d dead letters; coordctl logged %d stops in mid-work", len(done), failed, dead, inMidWork)
@@ -239,9 +232,9 @@ func (d *drill) checkTicks(changing, changed time.Time) {
 	ticks, all := d.lines("ticks")
 	names := slices.Sorted(maps.Keys(ticks))
 	first, err := time.Parse(time.RFC3339, names[0])
-	d.check(err)
+	testenv.Must(d, err)
 	last, err := time.Parse(time.RFC3339, names[len(names)-1])
-	d.check(err)
+	testenv.Must(d, err)
 	d.Logf("%d runs for %d ticks", all, len(ticks))
 	if !first.Before(changing) || !last.After(changed) {
 		d.Errorf("the ticks from %v to %v do not span the change at %v", first, last, changing)

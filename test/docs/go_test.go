@@ -17,12 +17,8 @@ import (
 	"coordd.dev/test/daemons"
 )
 
-var (
-	goBlock = regexp.MustCompile("(?s)\n```go\n(.*?\n)```")
-
-	// goFile matches a block that is a whole file. Its first line names the file.
-	goFile = regexp.MustCompile(`^// (\w+\.go)\npackage `)
-)
+// goFile matches a block that is a whole file. Its first line names the file.
+var goFile = regexp.MustCompile(`^// (\w+\.go)\npackage `)
 
 // The worker from docs/go.md passes its test, and processes a job that coordctl sends to a real node.
 func TestWorkerInGo(t *testing.T) {

@@ -24,7 +24,7 @@ func TestNamesInGoExist(t *testing.T) {
 	// A name may be qualified by its package or by a variable from the samples.
 	goName := regexp.MustCompile("`(?:(?:client|fence|c|cluster|hold|job|jobs)\\.)?([A-Z][a-z]\\w*(?:\\.[A-Z]\\w*)?)[`(\\[]")
 	for _, page := range []string{"docs/go.md", "docs/semantics.md"} {
-		names := goName.FindAllStringSubmatch(code.ReplaceAllString(read(t, page), ""), -1)
+		names := goName.FindAllStringSubmatch(readPage(t, page).Prose, -1)
 		if len(names) < 50 {
 			t.Errorf("only %d names were found in %s", len(names), page)
 		}

@@ -7,13 +7,13 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"coordd.dev/internal/testenv/markdown"
 )
 
 var (
-	link    = regexp.MustCompile(`\]\(([^)\s]+)\)`)
-	heading = regexp.MustCompile("(?m)^#+ (.*)$")
-	code    = regexp.MustCompile("(?s)\n```.*?\n```")
-	cited   = regexp.MustCompile(`\b(?:(?:test/)?docs/[a-z/]+\.md|(?:clients/|examples/|raftstore/hraft/)?[A-Z]{4,}\.md)\b`)
+	link  = regexp.MustCompile(`\]\(([^)\s]+)\)`)
+	cited = regexp.MustCompile(`\b(?:(?:test/)?docs/[a-z/]+\.md|(?:clients/|examples/|raftstore/hraft/)?[A-Z]{4,}\.md)\b`)
 )
 
 // tracked returns the files of the repository that match one of the patterns.
@@ -37,11 +37,16 @@ func read(t *testing.T, file string) string {
 	return string(text)
 }
 
+func readPage(t *testing.T, file string) *markdown.Section {
+	t.Helper()
+	return markdown.Read(t, filepath.Join("../..", file))
+}
+
 // anchors returns the link anchors of a document's headings.
-func anchors(text string) map[string]bool {
+func anchors(page *markdown.Section) map[string]bool {
 	names := map[string]bool{}
-	for _, m := range heading.FindAllStringSubmatch(code.ReplaceAllString(text, ""), -1) {
-		name := strings.ReplaceAll(strings.ToLower(strings.TrimSpace(m[1])), " ", "-")
+	for _, s := range page.Sections {
+		name := strings.ReplaceAll(strings.ToLower(s.Title), " ", "-")
 		names[regexp.MustCompile(`[^\w-]`).ReplaceAllString(name, "")] = true
 	}
 	return names
@@ -51,7 +56,7 @@ func anchors(text string) map[string]bool {
 func TestLinks(t *testing.T) {
 	var links int
 	for _, file := range tracked(t, "*.md") {
-		text := code.ReplaceAllString(read(t, file), "")
+		text := readPage(t, file).Prose
 		for _, m := range link.FindAllStringSubmatch(text, -1) {
 			target, anchor, _ := strings.Cut(m[1], "#")
 			if strings.Contains(target, "://") {
@@ -64,7 +69,7 @@ func TestLinks(t *testing.T) {
 			}
 			if _, err := os.Stat(filepath.Join("../..", path)); err != nil {
 				t.Errorf("%s links to %s, which does not exist", file, m[1])
-			} else if anchor != "" && !anchors(read(t, path))[anchor] {
+			} else if anchor != "" && !anchors(readPage(t, path))[anchor] {
 				t.Errorf("%s links to %s, but the page has no such heading", file, m[1])
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -27,12 +28,16 @@ func goSamples(t *testing.T) (files, functions map[string]string) {
 	t.Helper()
 	files, functions = map[string]string{}, map[string]string{}
 	for _, page := range []string{"README.md", "docs/go.md", "docs/semantics.md", "docs/services.md", "docs/shards.md", "docs/recipes.md"} {
-		text, _, _ := strings.Cut(read(t, page), "\n## Go, Python and TypeScript side by side\n")
-		for i, block := range goBlock.FindAllStringSubmatch(text, -1) {
-			if name := goFile.FindStringSubmatch(block[1]); name != nil {
-				files[name[1]] = block[1]
+		parsed := readPage(t, page)
+		blocks := parsed.Code("go")
+		if page == "docs/recipes.md" {
+			blocks = blocks[:slices.Index(blocks, parsed.Section(t, "Go, Python and TypeScript side by side").First(t, "go"))]
+		}
+		for i, block := range blocks {
+			if name := goFile.FindStringSubmatch(block); name != nil {
+				files[name[1]] = block
 			} else {
-				functions[fmt.Sprint(page, " ", i+1)] = block[1]
+				functions[fmt.Sprint(page, " ", i+1)] = block
 			}
 		}
 	}

@@ -84,7 +84,7 @@ func startIdentityDrill(s *site, nodeFlags ...string) *identityDrill {
 	d.operator = s.dial("operator")
 	t.Cleanup(func() { _ = d.operator.Close() }) // checkGrantOrder might have closed it
 	_, err := d.operator.Mutex("app/queue").LockContext(t.Context())
-	must(t, err)
+	testenv.Must(t, err)
 	return d
 }
 
@@ -131,7 +131,7 @@ func (d *identityDrill) readQueue() (queue []waitingCall) {
 	ctx, cancel := context.WithTimeout(d.t.Context(), testenv.Patience)
 	defer cancel()
 	lock, err := d.operator.Describe(ctx, client.KindLock, "app/queue")
-	must(d.t, err)
+	testenv.Must(d.t, err)
 	for _, w := range lock.Waiters {
 		queue = append(queue, waitingCall{w.Metadata["pid"], w.Session, w.Seq})
 	}
@@ -172,11 +172,11 @@ func (d *identityDrill) checkGrantOrder() {
 	for _, p := range d.waiters {
 		byPID[strconv.Itoa(p.PID())] = p
 	}
-	must(d.t, d.operator.Close())
+	testenv.Must(d.t, d.operator.Close())
 	var tokens []uint64
 	for _, call := range d.queue {
 		token, err := strconv.ParseUint(byPID[call.pid].await(`^granted (\d+)\n`)[1], 10, 64)
-		must(d.t, err)
+		testenv.Must(d.t, err)
 		tokens = append(tokens, token)
 	}
 	if !slices.IsSorted(tokens) {
@@ -205,9 +205,9 @@ func (d *identityDrill) checkLossWithoutTokens() {
 func (d *identityDrill) checkSecrecy() {
 	d.ctl("debug --names debug.tar.gz")
 	compressed, err := gzip.NewReader(strings.NewReader(d.read("debug.tar.gz")))
-	must(d.t, err)
+	testenv.Must(d.t, err)
 	archive, err := io.ReadAll(compressed)
-	must(d.t, err)
+	testenv.Must(d.t, err)
 	texts := map[string]string{"the debug archive": string(archive)}
 	for _, p := range d.programs {
 		texts[p.Name] = readLog(d.t, &p.Process)

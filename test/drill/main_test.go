@@ -36,10 +36,3 @@ func runBesideIdentity(t *testing.T) {
 	busy.Lock()
 	t.Cleanup(busy.Unlock)
 }
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}

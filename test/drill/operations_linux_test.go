@@ -77,10 +77,10 @@ func TestOperations(t *testing.T) {
 // stopClients leaves the nodes without sessions and client connections.
 func (w *workload) stopClients() {
 	for _, p := range w.programs {
-		must(w.t, p.Kill())
+		testenv.Must(w.t, p.Kill())
 	}
 	w.closeDriver()
-	must(w.t, w.nginx.Terminate())
+	testenv.Must(w.t, w.nginx.Terminate())
 	w.ctl("session revoke --principal app --now --yes")
 }
 
@@ -132,7 +132,7 @@ func (w *workload) rotateCA() {
 		func() { w.write("ca.pem", w.read("next/ca.pem")) },
 	} {
 		step()
-		must(w.t, w.nginx.Terminate()) // unlike a reload, this makes every client reconnect
+		testenv.Must(w.t, w.nginx.Terminate()) // unlike a reload, this makes every client reconnect
 		w.nginx.StartListening(w.t, w.httpAddr)
 		w.restart(w.Nodes()[0])
 		w.checkKept()
@@ -208,7 +208,7 @@ func (w *workload) restore() {
 func (w *workload) checkRefusal(pinned []*program, restored string) {
 	for _, p := range pinned {
 		if p.library {
-			must(w.t, p.Signal(syscall.SIGUSR2))
+			testenv.Must(w.t, p.Signal(syscall.SIGUSR2))
 			p.await("^ping .*" + restored)
 		}
 	}
@@ -220,7 +220,7 @@ func (w *workload) checkRefusal(pinned []*program, restored string) {
 			w.t.Errorf("%s read from the restored cluster", p.Name)
 		}
 		if !p.oneShot {
-			must(w.t, p.Kill())
+			testenv.Must(w.t, p.Kill())
 		}
 	}
 }

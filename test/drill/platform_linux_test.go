@@ -13,6 +13,7 @@ import (
 
 	"coordd.dev/internal/certs"
 	"coordd.dev/internal/server/oidc/oidctest"
+	"coordd.dev/internal/testenv"
 )
 
 const (
@@ -37,7 +38,7 @@ type platform struct {
 // startPlatform also makes the site's credentials file trust the issuer.
 func startPlatform(s *site) *platform {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	must(s.t, err)
+	testenv.Must(s.t, err)
 	p := &platform{issuer: oidctest.New("https://" + listener.Addr().String())}
 	s.t.Cleanup(p.issuer.Serve(listener, p.issuer))
 	p.github = httptest.NewServer(http.HandlerFunc(p.serveToken))
@@ -52,7 +53,7 @@ func startPlatform(s *site) *platform {
 		]}`, p.issuer.URL, oidctest.Audience, s.path("issuer.pem"), s.hashes["operator"], subject))
 
 	ca, err := certs.ReadAuthority(s.path("first/ca.pem"), s.path("first/ca-key.pem"))
-	must(s.t, err)
+	testenv.Must(s.t, err)
 	s.repeat(certificateLifetime/2, func() error {
 		pair, err := ca.Issue(certs.Subject{Name: "app", NotBefore: time.Now(), NotAfter: time.Now().Add(certificateLifetime)})
 		return errors.Join(err, replaceFile(s.path("app.pem"), string(pair.Cert)+string(pair.Key)))
@@ -68,7 +69,7 @@ func startPlatform(s *site) *platform {
 
 // repeat calls f now, and then periodically until the test ends.
 func (s *site) repeat(interval time.Duration, f func() error) {
-	must(s.t, f())
+	testenv.Must(s.t, f())
 	var running sync.WaitGroup
 	s.t.Cleanup(running.Wait)
 	running.Go(func() {

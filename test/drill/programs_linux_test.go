@@ -121,17 +121,17 @@ func coordctlCommands() []coordctlCommand {
 func (p *program) launchInTerminal(cmd *exec.Cmd) error {
 	screen, tty := pty.Open(p.t)
 	defer tty.Close()
-	must(p.t, unix.IoctlSetWinsize(int(tty.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Row: 30, Col: 200}))
+	testenv.Must(p.t, unix.IoctlSetWinsize(int(tty.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Row: 30, Col: 200}))
 	recorder := exec.CommandContext(p.t.Context(), "cat")
 	recorder.Stdin, recorder.Stdout = screen, cmd.Stdout
-	must(p.t, recorder.Start())
+	testenv.Must(p.t, recorder.Start())
 	p.t.Cleanup(func() { _ = recorder.Wait() }) // it fails when the terminal closes
 	cmd.Stdin, cmd.Stdout = tty, tty
 	return cmd.Start()
 }
 
 func (p *program) start() {
-	must(p.t, p.Start())
+	testenv.Must(p.t, p.Start())
 	if len(p.prints) > 0 {
 		p.await(".") // starting all programs at once would overload a small machine
 	}
@@ -186,7 +186,7 @@ func (p *program) checkHolds(kept bool) {
 
 func readLog(t *testing.T, p *daemons.Process) string {
 	data, err := os.ReadFile(p.LogFile)
-	must(t, err)
+	testenv.Must(t, err)
 	return string(data)
 }
 

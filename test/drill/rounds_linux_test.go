@@ -34,8 +34,8 @@ func (w *workload) startRound() {
 	c := w.dial(round)
 	w.driver = c
 	_, err := c.Election("app/primary").Campaign(ctx, round)
-	must(w.t, err)
-	must(w.t, client.NewMap[string, string](c, "app/config").StoreContext(ctx, "round", round))
+	testenv.Must(w.t, err)
+	testenv.Must(w.t, client.NewMap[string, string](c, "app/config").StoreContext(ctx, "round", round))
 	w.owner.Go(func() { // until closeDriver; finishRound detects a failure
 		_ = c.Shards("app/routes", 1).Run(w.t.Context(), round, func(ctx context.Context, _ int, _ client.Token) error {
 			<-ctx.Done()
@@ -48,7 +48,7 @@ func (w *workload) startRound() {
 			queues = append(slices.Clip(queues), "job") // this job never finishes
 		}
 		for _, name := range queues {
-			must(w.t, client.NewChan[string](c, p.prefix()+"/"+name, 100).SendContext(ctx, name+"-"+round))
+			testenv.Must(w.t, client.NewChan[string](c, p.prefix()+"/"+name, 100).SendContext(ctx, name+"-"+round))
 		}
 	}
 }
@@ -78,7 +78,7 @@ func (w *workload) parkStandbys(n int) {
 	defer cancel()
 	election := w.driver.Election("app/standby")
 	_, err := election.Campaign(ctx, w.round())
-	must(w.t, err)
+	testenv.Must(w.t, err)
 	testenv.Eventually(w.t, func() error {
 		candidates, err := election.Candidates(ctx)
 		if err == nil && len(candidates) != n+1 {
@@ -101,7 +101,7 @@ func (w *workload) checkReacquired() {
 	w.startRound()
 	for _, p := range w.programs {
 		if p.oneShot {
-			must(w.t, p.Start())
+			testenv.Must(w.t, p.Start())
 		}
 	}
 	w.finishRound(false)

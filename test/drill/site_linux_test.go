@@ -47,7 +47,7 @@ func newSite(t *testing.T) *site {
 	s.Cluster, err = daemons.New(s.coordd, s.dir, 3, "--engine", *engine,
 		"--credentials-file", s.path("credentials.json"), "--cert-file", cert, "--key-file", key,
 		"--peer-cert-file", cert, "--peer-key-file", key, "--peer-trusted-ca-file", s.path("ca.pem"))
-	must(t, err)
+	testenv.Must(t, err)
 	s.StopAfter(t)
 	s.httpAddr, s.grpcAddrs = s.Target(), s.Target()
 	s.newCA("first")
@@ -63,8 +63,8 @@ func newSite(t *testing.T) *site {
 // startProxy puts nginx in front of the nodes. Clients cannot bypass it, because the nodes advertise its address.
 func (s *site) startProxy() {
 	block, err := ports.Reserve(4)
-	must(s.t, err)
-	s.t.Cleanup(func() { must(s.t, block.Close()) })
+	testenv.Must(s.t, err)
+	s.t.Cleanup(func() { testenv.Must(s.t, block.Close()) })
 	s.httpAddr, s.grpcAddrs = block.Addresses()[0], strings.Join(block.Addresses()[1:], ",")
 	for i, n := range s.Nodes() {
 		n.Args = append(n.Args, "--advertise-client", block.Addresses()[1+i])
@@ -84,11 +84,11 @@ func (s *site) path(name string) string { return filepath.Join(s.dir, name) }
 
 func (s *site) read(name string) string {
 	data, err := os.ReadFile(s.path(name))
-	must(s.t, err)
+	testenv.Must(s.t, err)
 	return string(data)
 }
 
-func (s *site) write(name, content string) { must(s.t, replaceFile(s.path(name), content)) }
+func (s *site) write(name, content string) { testenv.Must(s.t, replaceFile(s.path(name), content)) }
 
 // replaceFile replaces a file atomically.
 func replaceFile(path, content string) error {
@@ -130,7 +130,7 @@ func (s *site) dial(name string) *client.Client {
 	c, err := client.Dial(ctx, s.grpcAddrs, client.WithName(name), client.WithLogger(slog.New(slog.DiscardHandler)),
 		client.WithTTL(leaseTTL), client.WithCredentialsFile(s.path("operator.token")),
 		client.WithTLSFiles(client.TLSFiles{CA: s.path("ca.pem"), Cert: s.path("client-admin.pem"), Key: s.path("client-admin-key.pem")}))
-	must(s.t, err)
+	testenv.Must(s.t, err)
 	return c
 }
 
@@ -152,7 +152,7 @@ func (s *site) tryCtl(args string) (string, error) {
 func (s *site) ctl(args string) string {
 	s.t.Helper()
 	out, err := s.tryCtl(args)
-	must(s.t, err)
+	testenv.Must(s.t, err)
 	return out
 }
 
@@ -209,21 +209,21 @@ func (s *site) awaitNodes(ok func(nodeStatus) bool) (first nodeStatus) {
 // startNodes starts a new cluster at the same addresses.
 func (s *site) startNodes(binary string, flags ...string) {
 	for _, n := range s.Nodes() {
-		must(s.t, os.RemoveAll(n.Data))
+		testenv.Must(s.t, os.RemoveAll(n.Data))
 		n.Binary, n.Args = binary, append(n.Args, flags...)
-		must(s.t, n.Start())
+		testenv.Must(s.t, n.Start())
 	}
 }
 
 func (s *site) killNodes() {
 	for _, n := range s.Nodes() {
-		must(s.t, n.Kill())
+		testenv.Must(s.t, n.Kill())
 	}
 }
 
 func (s *site) restart(n *daemons.Node) {
-	must(s.t, n.Terminate())
-	must(s.t, n.Start())
+	testenv.Must(s.t, n.Terminate())
+	testenv.Must(s.t, n.Start())
 	s.awaitNodes(isReady)
 	s.restarted = time.Now()
 }

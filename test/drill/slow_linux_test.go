@@ -50,7 +50,7 @@ func TestSlow(t *testing.T) {
 			c := startSlowCluster(t, binaries)
 			leader := c.awaitLeader(t)
 			before := c.lockWithAllClients(t)
-			must(t, leader.Kill())
+			testenv.Must(t, leader.Kill())
 			c.awaitLeader(t)
 			if after := c.lockWithAllClients(t); after <= before {
 				t.Errorf("token %d follows token %d", after, before)
@@ -68,12 +68,12 @@ func rerunWithDelays(t *testing.T, delays latency.Config) {
 	daemons.BuildForTest(t, daemons.CoordctlPackage)
 	binaries := filepath.Dir(daemons.BuildForTest(t, daemons.CoorddPackage))
 	self, err := os.Executable()
-	must(t, err)
+	testenv.Must(t, err)
 	delays.Dir = t.TempDir()
 	cmd := latency.Command(t.Context(), delays, self, "-test.v", "-test.run", "^"+t.Name()+"$", "-full", "-python", *python)
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "TMPDIR=" + delays.Dir, binariesVariable + "=" + binaries}
 	cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
-	must(t, cmd.Run())
+	testenv.Must(t, cmd.Run())
 }
 
 // A slowCluster is a cluster whose nodes and clients use TLS, and find each other through DNS.
@@ -88,7 +88,7 @@ func startSlowCluster(t *testing.T, binaries string) *slowCluster {
 	dir := t.TempDir()
 	files := writeCertificate(t, dir, "*.coordd.test")
 	source, err := certs.Open(files, slog.New(slog.DiscardHandler))
-	must(t, err)
+	testenv.Must(t, err)
 	c := &slowCluster{coordctl: filepath.Join(binaries, "coordctl")}
 	var configs []daemons.NodeConfig
 	for i := range 3 {
@@ -99,7 +99,7 @@ func startSlowCluster(t *testing.T, binaries string) *slowCluster {
 			Client: at("127.0.0.1", 7600), Peer: at("127.0.0.1", 7601), Admin: at("127.0.0.1", 7602),
 		})
 		conn, err := grpc.NewClient(configs[i].Client, grpc.WithTransportCredentials(credentials.NewTLS(source.ClientConfig(host))))
-		must(t, err)
+		testenv.Must(t, err)
 		t.Cleanup(func() { _ = conn.Close() })
 		c.status = append(c.status, coordv1.NewClusterServiceClient(conn))
 	}
@@ -109,7 +109,7 @@ func startSlowCluster(t *testing.T, binaries string) *slowCluster {
 		"--peer-cert-file", files.Cert, "--peer-key-file", files.Key, "--peer-trusted-ca-file", files.CA)
 	c.StopAfter(t)
 	for _, n := range c.Nodes() {
-		must(t, n.Start())
+		testenv.Must(t, n.Start())
 	}
 	t.Setenv("COORD_ENDPOINTS", c.Target())
 	t.Setenv("COORD_CACERT", files.CA)
@@ -120,12 +120,12 @@ func startSlowCluster(t *testing.T, binaries string) *slowCluster {
 func writeCertificate(t *testing.T, dir, host string) certs.Files {
 	from, until := time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
 	ca, err := certs.NewAuthority("drill", from, until)
-	must(t, err)
+	testenv.Must(t, err)
 	pair, err := ca.Issue(certs.Subject{Name: "node", Hosts: []string{host}, NotBefore: from, NotAfter: until})
-	must(t, err)
+	testenv.Must(t, err)
 	files := certs.Files{CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, "node.pem"), Key: filepath.Join(dir, "node-key.pem")}
-	must(t, os.WriteFile(files.CA, ca.Cert, 0o600))
-	must(t, pair.Write(files.Cert, files.Key))
+	testenv.Must(t, os.WriteFile(files.CA, ca.Cert, 0o600))
+	testenv.Must(t, pair.Write(files.Cert, files.Key))
 	return files
 }
 
@@ -166,11 +166,11 @@ func (c *slowCluster) lockWithAllClients(t *testing.T) client.Token {
 		})
 	}
 	session, err := client.Dial(ctx, "")
-	must(t, err)
+	testenv.Must(t, err)
 	defer session.Close()
 	hold, err := session.Mutex("go").LockContext(ctx)
-	must(t, err)
-	must(t, hold.Unlock(ctx))
+	testenv.Must(t, err)
+	testenv.Must(t, hold.Unlock(ctx))
 	t.Logf("Go took %v", time.Since(began))
 	return hold.Token()
 }

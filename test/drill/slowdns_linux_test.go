@@ -10,23 +10,25 @@ import (
 	"time"
 
 	"golang.org/x/net/dns/dnsmessage"
+
+	"coordd.dev/internal/testenv"
 )
 
 // serveDNS makes every name resolve to 127.0.0.1 after a delay. It mounts a file over /etc/resolv.conf, so
 // it must be called only in the namespaces of rerunWithDelays.
 func serveDNS(t *testing.T, delay time.Duration) {
 	if os.Getuid() != 0 { // the setting applies only to this network namespace
-		must(t, os.WriteFile("/proc/sys/net/ipv4/ip_unprivileged_port_start", []byte("53"), 0o600))
+		testenv.Must(t, os.WriteFile("/proc/sys/net/ipv4/ip_unprivileged_port_start", []byte("53"), 0o600))
 	}
 	conn, err := net.ListenPacket("udp", "127.0.0.1:53")
-	must(t, err)
+	testenv.Must(t, err)
 	conf := filepath.Join(t.TempDir(), "resolv.conf")
-	must(t, os.WriteFile(conf, []byte("nameserver 127.0.0.1\noptions timeout:30\n"), 0o600))
-	must(t, syscall.Mount(conf, "/etc/resolv.conf", "", syscall.MS_BIND, ""))
+	testenv.Must(t, os.WriteFile(conf, []byte("nameserver 127.0.0.1\noptions timeout:30\n"), 0o600))
+	testenv.Must(t, syscall.Mount(conf, "/etc/resolv.conf", "", syscall.MS_BIND, ""))
 
 	var serving sync.WaitGroup
 	t.Cleanup(func() {
-		must(t, conn.Close())
+		testenv.Must(t, conn.Close())
 		serving.Wait()
 	})
 	serving.Go(func() {

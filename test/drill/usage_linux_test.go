@@ -37,19 +37,19 @@ func (u usage) exceeds(start usage, slack tolerance) bool {
 // buildWithUsage builds a command that reports its usage in the same way as the drill's own programs.
 func buildWithUsage(t *testing.T, pkg string) string {
 	source, err := os.ReadFile("testdata/app/usage.go")
-	must(t, err)
+	testenv.Must(t, err)
 	return daemons.BuildForTest(t, pkg, overlay.Edit{File: strings.TrimPrefix(pkg, "coordd.dev/") + "/drill.go", New: string(source)})
 }
 
 func measure(t *testing.T, processes []*daemons.Process) (total usage) {
 	for _, p := range processes {
 		offset := len(readLog(t, p))
-		must(t, p.Signal(syscall.SIGWINCH))
+		testenv.Must(t, p.Signal(syscall.SIGWINCH))
 		var tasks, heap int
 		_, err := fmt.Sscan(awaitOutput(t, p, offset, `usage (\d+ \d+)\n`)[1], &tasks, &heap)
-		must(t, err)
+		testenv.Must(t, err)
 		system, err := p.Usage()
-		must(t, err)
+		testenv.Must(t, err)
 		total = usage{total.tasks + tasks, total.files + system.Files, total.heap + heap}
 	}
 	return total

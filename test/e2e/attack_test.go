@@ -26,6 +26,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -44,12 +45,12 @@ func TestAttack(t *testing.T) {
 	ctx := testContext(t)
 	c := daemons.StartForTest(t, 3)
 	leader, err := c.Leader(ctx)
-	must(t, err)
+	testenv.Must(t, err)
 	honest := startHonestClients(ctx, t, c, clients, ttl)
 	checkMemory(t, c, "before the attack")
 
 	p := startRole(ctx, t, c, "attack", "E2E_SCALE="+strconv.Itoa(scale), "E2E_CLIENT="+leader.Client, "E2E_PEER="+leader.Peer)
-	for line := p.expect(""); line != attackUnderWay; line = p.expect("") {
+	for line := p.Expect(""); line != attackUnderWay; line = p.Expect("") {
 		t.Log(line)
 	}
 	for last := int64(0); ; time.Sleep(500 * time.Millisecond) { // until the leader has worked through the calls
@@ -61,12 +62,12 @@ func TestAttack(t *testing.T) {
 		last = waiters
 	}
 	checkMemory(t, c, "during the attack")
-	p.proceed() // the attack ends
-	t.Log(p.expect(""))
-	must(t, p.cmd.Wait())
+	p.Send("") // the attack ends
+	t.Log(p.Expect(""))
+	testenv.Must(t, p.Cmd.Wait())
 	honest.finish()
 	for _, n := range c.Nodes() {
-		must(t, n.AwaitReady(ctx))
+		testenv.Must(t, n.AwaitReady(ctx))
 	}
 }
 
@@ -75,7 +76,7 @@ func checkMemory(t *testing.T, c *daemons.Cluster, when string) {
 	const limit = 2 << 30
 	for _, n := range c.Nodes() {
 		u, err := n.Usage()
-		must(t, err)
+		testenv.Must(t, err)
 		t.Logf("%s: %s uses %d MiB, at most %d MiB so far", when, n.Name, u.Memory>>20, u.PeakMemory>>20)
 		if u.PeakMemory > limit {
 			t.Errorf("%s has used %d MiB, more than %d", n.Name, u.PeakMemory>>20, limit>>20)
@@ -106,7 +107,7 @@ func startHonestClients(ctx context.Context, t *testing.T, c *daemons.Cluster, n
 	h.stop = stop
 	for i := range n {
 		session, err := root.NewSession(ctx, client.WithTTL(ttl))
-		must(t, err)
+		testenv.Must(t, err)
 		h.clients = append(h.clients, session)
 		h.holds = append(h.holds, lock(ctx, t, session, fmt.Sprintf("kept-%d", i)))
 		h.running.Go(func() { h.work(working, session.Mutex(fmt.Sprintf("busy-%d", i))) })

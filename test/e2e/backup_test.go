@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -19,6 +18,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/client/fence"
 	"coordd.dev/internal/testenv"
+	"coordd.dev/internal/testenv/markdown"
 	"coordd.dev/test/daemons"
 )
 
@@ -38,7 +38,7 @@ func TestRestoreAfterLosingEverything(t *testing.T) {
 	load.await(20) // the backup does not know these tokens
 	oldID := leaderStatus(ctx, t, old).GetClusterId()
 	for _, n := range old.Nodes() {
-		must(t, n.Kill(), os.RemoveAll(n.Data))
+		testenv.Must(t, n.Kill(), os.RemoveAll(n.Data))
 	}
 	last := load.stop()
 
@@ -49,7 +49,7 @@ func TestRestoreAfterLosingEverything(t *testing.T) {
 		Token    uint64 `json:"token_floor,string"`
 	}
 	began := time.Now()
-	must(t, json.Unmarshal(snapshot(ctx, t, restored, "restore", file), &report))
+	testenv.Must(t, json.Unmarshal(snapshot(ctx, t, restored, "restore", file), &report))
 	if report.Sessions != lockLoadClients+1 || report.Wait != awaitedTTL.String() || client.Token(report.Token) <= last {
 		t.Errorf("coordctl reports %+v; the last token was %d", report, last)
 	}
@@ -59,7 +59,7 @@ func TestRestoreAfterLosingEverything(t *testing.T) {
 	}
 	checkRestored(ctx, t, restored, c, oldID, last)
 	var guard fence.Guard
-	must(t, guard.Check("file", lock(ctx, t, c, "fenced").Token()))
+	testenv.Must(t, guard.Check("file", lock(ctx, t, c, "fenced").Token()))
 	if err := guard.Check("file", last); !errors.Is(err, fence.ErrStale) {
 		t.Errorf("the last holder in the old cluster may write: %v", err)
 	}
@@ -76,7 +76,7 @@ func checkRestored(ctx context.Context, t *testing.T, restored *daemons.Cluster,
 	if h.Token() <= last {
 		t.Errorf("token %d comes after %d", h.Token(), last)
 	}
-	must(t, h.Unlock(ctx))
+	testenv.Must(t, h.Unlock(ctx))
 	checkStored(ctx, t, c)
 }
 
@@ -89,7 +89,7 @@ func TestAwaitRestore(t *testing.T) {
 	store(ctx, t, old)
 	file := filepath.Join(t.TempDir(), "all.backup")
 	snapshot(ctx, t, old, "save", file)
-	must(t, old.Stop())
+	testenv.Must(t, old.Stop())
 
 	c := startAwaitingRestore(ctx, t, 3)
 	waitForText(t, "waits for a backup", func() string { // the first attempt may get no answer
@@ -104,7 +104,7 @@ func TestAwaitRestore(t *testing.T) {
 	})
 	waitForText(t, "waits for a backup: coordctl snapshot restore FILE", func() string {
 		leader, err := c.Leader(ctx)
-		must(t, err)
+		testenv.Must(t, err)
 		return fmt.Sprint(leader.Ready(ctx))
 	})
 	waiting := make(chan error, 1)
@@ -122,7 +122,7 @@ func TestAwaitRestore(t *testing.T) {
 	}
 	killLeader(ctx, t, c) // and starts it again with --await-restore
 	for _, n := range c.Nodes() {
-		must(t, n.AwaitReady(ctx))
+		testenv.Must(t, n.AwaitReady(ctx))
 	}
 	checkStored(ctx, t, dial(ctx, t, c))
 
@@ -141,10 +141,10 @@ func startAwaitingRestore(ctx context.Context, t *testing.T, n int, flags ...str
 	t.Helper()
 	c := daemons.NewForTest(t, coorddBinary(t), n, append(flags, "--await-restore")...)
 	for _, node := range c.Nodes() {
-		must(t, node.Start())
+		testenv.Must(t, node.Start())
 	}
 	_, err := c.Leader(ctx)
-	must(t, err)
+	testenv.Must(t, err)
 	return c
 }
 
@@ -190,9 +190,9 @@ func TestOneSurvivor(t *testing.T) {
 		return err
 	})
 	for _, n := range old.Nodes()[1:] {
-		must(t, n.Kill(), os.RemoveAll(n.Data))
+		testenv.Must(t, n.Kill(), os.RemoveAll(n.Data))
 	}
-	must(t, survivor.Terminate())
+	testenv.Must(t, survivor.Terminate())
 	restored := recoverFrom(ctx, t, survivor.Data)
 	checkRestored(ctx, t, restored, dial(ctx, t, restored), leader.GetClusterId(), last)
 }
@@ -201,14 +201,7 @@ func TestOneSurvivor(t *testing.T) {
 // ports differ.
 func recoverFrom(ctx context.Context, t *testing.T, data string) *daemons.Cluster {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/recovery.md")
-	must(t, err)
-	_, section, _ := strings.Cut(string(text), "## Recover from quorum loss\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	var commands []string
-	for _, m := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(section, -1) {
-		commands = append(commands, strings.TrimSpace(m[1]))
-	}
+	commands := markdown.Read(t, "../../docs/recovery.md").Section(t, "Recover from quorum loss").Code("sh")
 	if len(commands) != 3 {
 		t.Fatalf("docs/recovery.md has %d commands for one survivor, want 3: %q", len(commands), commands)
 	}
@@ -234,9 +227,9 @@ func recoverFrom(ctx context.Context, t *testing.T, data string) *daemons.Cluste
 		cmd.Path, cmd.Args, cmd.Env, cmd.Dir = from.Path, from.Args, from.Env, from.Dir
 		return cmd.Start()
 	}
-	must(t, n.Start())
-	_, err = c.Leader(ctx)
-	must(t, err)
+	testenv.Must(t, n.Start())
+	_, err := c.Leader(ctx)
+	testenv.Must(t, err)
 	if out, err := command(2, "COORD_ENDPOINTS="+n.Client).CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v: %s", commands[2], err, out)
 	}
@@ -267,14 +260,14 @@ func dialBeforeBackup(ctx context.Context, t *testing.T, c *daemons.Cluster) *cl
 func store(ctx context.Context, t *testing.T, c *daemons.Cluster) {
 	t.Helper()
 	cl := dialBeforeBackup(ctx, t, c)
-	must(t, client.NewMap[string, string](cl, "m").StoreContext(ctx, "color", "red"))
+	testenv.Must(t, client.NewMap[string, string](cl, "m").StoreContext(ctx, "color", "red"))
 	jobs := client.NewChan[string](cl, "jobs", 5)
 	for i := range 3 {
-		must(t, jobs.SendContext(ctx, fmt.Sprint("job ", i)))
+		testenv.Must(t, jobs.SendContext(ctx, fmt.Sprint("job ", i)))
 	}
 	_, err := jobs.RecvAck(ctx) // it is never acknowledged
-	must(t, err)
-	must(t, cl.Once("migrated").DoContext(ctx, func(context.Context, client.Token) error { return nil }))
+	testenv.Must(t, err)
+	testenv.Must(t, cl.Once("migrated").DoContext(ctx, func(context.Context, client.Token) error { return nil }))
 	lock(ctx, t, cl, "held")
 }
 
@@ -292,7 +285,7 @@ func checkStored(ctx context.Context, t *testing.T, cl *client.Client) {
 			t.Errorf("the channel has %q (%v), want %q", job, err, want)
 		}
 	}
-	must(t, cl.Once("migrated").DoContext(ctx, func(context.Context, client.Token) error {
+	testenv.Must(t, cl.Once("migrated").DoContext(ctx, func(context.Context, client.Token) error {
 		t.Error("the Once runs a second time")
 		return nil
 	}))

@@ -123,7 +123,7 @@ func TestCancelledJobNeverOverlaps(t *testing.T) {
 	coordctl := coordctlBinary(t)
 	cluster := daemons.StartForTest(t, 1)
 	rival, err := client.Dial(t.Context(), cluster.Target(), client.WithTTL(time.Hour))
-	must(t, err)
+	testenv.Must(t, err)
 	defer rival.Close()
 	var cases sync.WaitGroup
 	slots := make(chan struct{}, 48) // the cases mostly wait, so -parallel would be too few
@@ -157,7 +157,7 @@ func TestCancelledJobNeverOverlaps(t *testing.T) {
 // waiting, or to kill the tool, before the next holder begins.
 func (j *job) checkCancel(p place, e ending) {
 	if j.runner.name == "recv" {
-		must(j.t, jobQueue(j.rival, j.name).SendContext(j.t.Context(), []byte("element")))
+		testenv.Must(j.t, jobQueue(j.rival, j.name).SendContext(j.t.Context(), []byte("element")))
 	}
 	j.start(p)
 	if j.runner.next == nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -16,9 +17,9 @@ func TestNodeKeepsToItsMemoryBudget(t *testing.T) {
 	ctx := testContext(t)
 	cluster := daemons.NewForTest(t, daemons.BuildForTest(t, daemons.CoorddPackage), 1)
 	cluster.Setenv("GOMEMLIMIT=128MiB") // room for 16 MiB of state
-	must(t, cluster.Start(ctx))
+	testenv.Must(t, cluster.Start(ctx))
 	c, err := client.Dial(ctx, cluster.Target(), client.WithTTL(time.Hour))
-	must(t, err)
+	testenv.Must(t, err)
 	defer c.Close()
 
 	jobs, job := client.NewChan[[]byte](c, "jobs", 1_000, client.WithCodec(client.Raw())), make([]byte, 60<<10)
@@ -27,6 +28,6 @@ func TestNodeKeepsToItsMemoryBudget(t *testing.T) {
 		t.Fatalf("sent %d jobs: %v", sent, err)
 	}
 	hold, err := c.Mutex("lock").LockContext(ctx)
-	must(t, err)
-	must(t, hold.Unlock(ctx), c.Delete(ctx, client.KindChan, "jobs"), jobs.SendContext(ctx, job))
+	testenv.Must(t, err)
+	testenv.Must(t, hold.Unlock(ctx), c.Delete(ctx, client.KindChan, "jobs"), jobs.SendContext(ctx, job))
 }

@@ -25,7 +25,7 @@ func TestFormationInAnyOrder(t *testing.T) {
 	for _, order := range [][]int{{0, 1, 2}, {2, 1, 0}, {1, 2, 0}} {
 		c := daemons.NewForTest(t, coorddBinary(t), 3)
 		first := c.Nodes()[order[0]]
-		must(t, first.Start())
+		testenv.Must(t, first.Start())
 		testenv.Eventually(t, func() error { // until it answers that it is not ready
 			err := first.Ready(ctx)
 			if err == nil {
@@ -37,17 +37,17 @@ func TestFormationInAnyOrder(t *testing.T) {
 			return err
 		})
 		for _, i := range order[1:] {
-			must(t, c.Nodes()[i].Start())
+			testenv.Must(t, c.Nodes()[i].Start())
 		}
 		for _, n := range c.Nodes() {
-			must(t, n.AwaitReady(ctx))
+			testenv.Must(t, n.AwaitReady(ctx))
 		}
 		for _, n := range c.Nodes() {
-			must(t, n.Kill())
-			must(t, n.Start())
-			must(t, n.AwaitReady(ctx))
+			testenv.Must(t, n.Kill())
+			testenv.Must(t, n.Start())
+			testenv.Must(t, n.AwaitReady(ctx))
 		}
-		must(t, c.Stop())
+		testenv.Must(t, c.Stop())
 	}
 }
 
@@ -71,7 +71,7 @@ func TestGarbageOnAllPorts(t *testing.T) {
 		t.Errorf("lock after the garbage: %v\n%s", err, out)
 	}
 	for _, n := range c.Nodes() {
-		must(t, n.AwaitReady(ctx))
+		testenv.Must(t, n.AwaitReady(ctx))
 	}
 }
 
@@ -80,7 +80,7 @@ func TestGarbageOnAllPorts(t *testing.T) {
 func sendGarbage(ctx context.Context, t *testing.T, address string, b []byte) {
 	t.Helper()
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
-	must(t, err)
+	testenv.Must(t, err)
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(200 * time.Millisecond))
 	if _, err := conn.Write(b); err != nil {
@@ -118,14 +118,14 @@ func TestReplaceInPlace(t *testing.T) {
 		expectRefusal(n, "the address still belongs to the running node")
 	}
 	n := c.Nodes()[0] // coordctl asks this endpoint first, even when a new node waits there
-	must(t, n.Kill())
+	testenv.Must(t, n.Kill())
 	expectRefusal(n, "no node responds at this address")
 
-	must(t, os.RemoveAll(n.Data))
-	must(t, n.Start())
-	must(t, n.AwaitServing(ctx))
+	testenv.Must(t, os.RemoveAll(n.Data))
+	testenv.Must(t, n.Start())
+	testenv.Must(t, n.AwaitServing(ctx))
 	replaceMember(ctx, t, c, n.Peer, n)
-	must(t, n.AwaitReady(ctx))
+	testenv.Must(t, n.AwaitReady(ctx))
 	if after := members(); slices.Equal(before, after) || len(after) != 3 {
 		t.Errorf("the members were %v, and are %v after the replacement", before, after)
 	}
@@ -147,25 +147,25 @@ func TestStoppedNodeCatchesUpBeforeItIsReady(t *testing.T) {
 			ctx := testContext(t)
 			c := daemons.StartForTest(t, 3, flags(ctx, t)...)
 			leader, err := c.Leader(ctx)
-			must(t, err)
+			testenv.Must(t, err)
 			stopped := c.Nodes()[slices.IndexFunc(c.Nodes(), func(n *daemons.Node) bool { return n != leader })]
 			busy := dial(ctx, t, c).Mutex("busy")
 
-			must(t, stopped.Signal(syscall.SIGSTOP))
+			testenv.Must(t, stopped.Signal(syscall.SIGSTOP))
 			// The stop is so long that the leader gives up its calls to the node and makes new
 			// ones.
 			const locks, length = 300, 12 * time.Second
 			tick := time.NewTicker(length / locks)
 			defer tick.Stop()
 			for range locks {
-				must(t, busy.Do(ctx, func(context.Context, client.Token) error { return nil }))
+				testenv.Must(t, busy.Do(ctx, func(context.Context, client.Token) error { return nil }))
 				<-tick.C
 			}
 			committed := leaderStatus(ctx, t, c).GetAppliedIndex()
-			must(t, stopped.Signal(syscall.SIGCONT))
-			must(t, stopped.AwaitReady(ctx))
+			testenv.Must(t, stopped.Signal(syscall.SIGCONT))
+			testenv.Must(t, stopped.AwaitReady(ctx))
 			st, err := stopped.AwaitStatus(ctx)
-			must(t, err)
+			testenv.Must(t, err)
 			if st.GetAppliedIndex() < committed {
 				t.Errorf("the node is ready with entry %d, but entry %d was committed before it went on", st.GetAppliedIndex(), committed)
 			}

@@ -44,17 +44,17 @@ func newHosts(t *testing.T, nodes int) *hosts {
 func (h *hosts) path(file string) string { return filepath.Join(h.dir, file) }
 
 func (h *hosts) setClock(host string, ahead time.Duration) {
-	must(h.t, skew.Setting{Jump: ahead}.Write(h.path(host+".clock")))
+	testenv.Must(h.t, skew.Setting{Jump: ahead}.Write(h.path(host+".clock")))
 }
 
 func (h *hosts) start(ctx context.Context, host string, args ...string) *exec.Cmd {
 	log, err := os.OpenFile(h.path(host+".log"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
-	must(h.t, err)
+	testenv.Must(h.t, err)
 	defer log.Close()
 	cmd := exec.CommandContext(ctx, h.program, append([]string{"--endpoints", h.cluster.Target(), "--timeout", "60s"}, args...)...)
 	cmd.Dir, cmd.Stderr = h.dir, log
 	cmd.Env = append(os.Environ(), "HOST="+host, skew.EnvVar+"="+h.path(host+".clock"))
-	must(h.t, cmd.Start())
+	testenv.Must(h.t, cmd.Start())
 	h.t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() }) // it may have ended
 	return cmd
 }
@@ -100,19 +100,19 @@ func TestCronCompletesEachTickOnce(t *testing.T) {
 	early := replica("early", 500*time.Millisecond, awaitedTTL.String())
 	survivors := []*exec.Cmd{replica("exact", 0, "2m"), replica("late", -500*time.Millisecond, "2m")}
 	trap := func(file string) {
-		must(t, os.WriteFile(h.path(file), nil, 0o600))
+		testenv.Must(t, os.WriteFile(h.path(file), nil, 0o600))
 		h.await("trapped", file, 1)
 	}
 
 	h.await("jobs.log", "end", 4)
 	trap("early.trap")
-	must(t, early.Process.Kill())
+	testenv.Must(t, early.Process.Kill())
 
 	h.await("jobs.log", "end", 14)
 	trap("any.trap")
 	leader, err := h.cluster.Leader(ctx)
-	must(t, err)
-	must(t, leader.Kill(), os.Remove(h.path("any.trap"))) // the job ends while nobody leads
+	testenv.Must(t, err)
+	testenv.Must(t, leader.Kill(), os.Remove(h.path("any.trap"))) // the job ends while nobody leads
 
 	h.await("jobs.log", "end", max(20, strings.Count(h.read("jobs.log"), "end")+3))
 	completed, again := checkTicks(t, h.read("jobs.log"))
@@ -121,7 +121,7 @@ func TestCronCompletesEachTickOnce(t *testing.T) {
 		t.Error("the interrupted tick did not begin again")
 	}
 	for _, cmd := range survivors {
-		must(t, cmd.Process.Signal(syscall.SIGTERM), cmd.Wait())
+		testenv.Must(t, cmd.Process.Signal(syscall.SIGTERM), cmd.Wait())
 	}
 }
 
@@ -137,7 +137,7 @@ func checkTicks(t *testing.T, log string) (completed, again int) {
 		var token uint64
 		_, err := fmt.Sscan(line, &event, &name, &token)
 		tick, terr := time.Parse(time.RFC3339, name)
-		must(t, err, terr)
+		testenv.Must(t, err, terr)
 		if due.IsZero() {
 			due = tick
 		}
@@ -167,19 +167,19 @@ func TestTicksWithWrongClocks(t *testing.T) {
 	once := []string{"once", "--ttl", "2m", "--every", "day", "job/{tick}", "--", "sh", "-c", "echo {tick} >> once.log;" + tickJob}
 	for _, d := range []time.Duration{-4 * time.Second, time.Second, 3 * time.Hour, 23*time.Hour + 50*time.Minute, 24 * time.Hour} {
 		setTime("a", d)
-		must(t, h.start(ctx, "a", once...).Wait())
+		testenv.Must(t, h.start(ctx, "a", once...).Wait())
 	}
 
 	// A host that has waited for longer than --keep cannot know whether the tick was done.
 	setTime("a", 48*time.Hour)
 	setTime("b", 48*time.Hour)
-	must(t, os.WriteFile(h.path("a.trap"), nil, 0o600))
+	testenv.Must(t, os.WriteFile(h.path("a.trap"), nil, 0o600))
 	first := h.start(ctx, "a", once...)
 	h.await("trapped", "a.trap", 1)
 	h.start(ctx, "b", once...)
 	waitForWaiters(ctx, t, h.cluster, 1)
 	setTime("b", 96*time.Hour)
-	must(t, first.Process.Signal(syscall.SIGTERM))
+	testenv.Must(t, first.Process.Signal(syscall.SIGTERM))
 	h.await("b.log", "not started: the tick is so old", 1)
 	if got, want := h.read("once.log"), "2031-03-01\n2031-03-02\n2031-03-03\n"; got != want {
 		t.Errorf("once ran for %q, want %q", got, want)

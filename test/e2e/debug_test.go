@@ -37,27 +37,27 @@ func TestDebugArchiveHasNoSecrets(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, text string) string {
 		path := filepath.Join(dir, name)
-		must(t, os.WriteFile(path, []byte(text), 0o600))
+		testenv.Must(t, os.WriteFile(path, []byte(text), 0o600))
 		return path
 	}
 	certs, tokenFile := newCerts(ctx, t), filepath.Join(dir, "token")
 	hash, err := run(ctx, t, "token", "new", tokenFile)
-	must(t, err)
+	testenv.Must(t, err)
 	credentials := write("credentials.json", `{"principals":[{"name":"root","tokens":[`+hash+`],"rules":[{"kind":"*","name":"*","verbs":["read","acquire","admin"]}]}]}`)
 	e := startEtcd(ctx, t, 1, nil)
 	c := daemons.NewForTest(t, coorddBinary(t), 3, slices.Concat(certs.nodeFlags()[:4], onEtcd(e, "--credentials-file", credentials,
 		"--etcd-username", "coordd", "--etcd-password-file", write("password", etcdPassword+"\n")))...)
 	c.Setenv("OTEL_EXPORTER_OTLP_HEADERS=authorization=Basic%20"+headerSecret, "OTEL_TRACES_EXPORTER=none")
 	c.UseTLS(certs.open(t, "client-admin").ClientConfig("localhost"))
-	must(t, c.Start(ctx))
+	testenv.Must(t, c.Start(ctx))
 
 	options := []client.Option{client.WithCredentialsFile(tokenFile), client.WithTLSFiles(client.TLSFiles{CA: certs.file("ca")})}
 	cl := dial(ctx, t, c, options...)
 	lock(ctx, t, cl, lockName)
-	must(t, client.NewMap[string, string](cl, "settings").StoreContext(ctx, "key", mapValue))
-	must(t, client.NewChan[string](cl, "jobs", 1).SendContext(ctx, channelElement))
+	testenv.Must(t, client.NewMap[string, string](cl, "settings").StoreContext(ctx, "key", mapValue))
+	testenv.Must(t, client.NewChan[string](cl, "jobs", 1).SendContext(ctx, channelElement))
 	_, err = cl.Election("primary").Campaign(ctx, candidateValue)
-	must(t, err)
+	testenv.Must(t, err)
 	waiting, stop := context.WithCancel(ctx)
 	ended := make(chan struct{})
 	defer func() { stop(); <-ended }()
@@ -73,7 +73,7 @@ func TestDebugArchiveHasNoSecrets(t *testing.T) {
 		}
 		return err
 	})
-	must(t, c.Nodes()[2].Kill())
+	testenv.Must(t, c.Nodes()[2].Kill())
 
 	secrets := map[string]string{
 		"password of etcd": etcdPassword, "header for OpenTelemetry": headerSecret, "value in a map": mapValue, "element of a channel": channelElement,
@@ -81,7 +81,7 @@ func TestDebugArchiveHasNoSecrets(t *testing.T) {
 	}
 	for what, file := range map[string]string{"token": tokenFile, "key of a node": certs.file("node-key")} {
 		text, err := os.ReadFile(file)
-		must(t, err)
+		testenv.Must(t, err)
 		lines := strings.Split(strings.TrimSpace(string(text)), "\n")
 		secrets[what] = lines[len(lines)/2] // a key has a line before and one behind it
 	}
@@ -110,7 +110,7 @@ func TestDebugArchiveHasNoSecrets(t *testing.T) {
 	// With --names, the names are there, and still no secret.
 	withNames := filepath.Join(dir, "names.tar.gz")
 	out, err = coordctl(ctx, t, c, append(flags, "debug", "--names", withNames)...)
-	must(t, err)
+	testenv.Must(t, err)
 	files = unpack(t, withNames)
 	if found := filesWith(files, lockName); len(found) == 0 {
 		t.Errorf("--names: the name of the lock is missing\n%s", out)
@@ -125,22 +125,22 @@ func TestDebugArchiveHasNoSecrets(t *testing.T) {
 func unpack(t *testing.T, archive string) map[string][]byte {
 	t.Helper()
 	f, err := os.Open(archive)
-	must(t, err)
+	testenv.Must(t, err)
 	defer f.Close()
 	if info, err := f.Stat(); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("the archive has the mode %v, %v", info.Mode(), err)
 	}
 	unzipped, err := gzip.NewReader(f)
-	must(t, err)
+	testenv.Must(t, err)
 	files := make(map[string][]byte)
 	for r := tar.NewReader(unzipped); ; {
 		h, err := r.Next()
 		if errors.Is(err, io.EOF) {
 			return files
 		}
-		must(t, err)
+		testenv.Must(t, err)
 		files[h.Name], err = io.ReadAll(r)
-		must(t, err)
+		testenv.Must(t, err)
 	}
 }
 
@@ -163,6 +163,6 @@ func compress(t *testing.T, text string) []byte {
 	var b bytes.Buffer
 	w := gzip.NewWriter(&b)
 	_, err := io.WriteString(w, text)
-	must(t, err, w.Close())
+	testenv.Must(t, err, w.Close())
 	return b.Bytes()
 }

@@ -56,36 +56,36 @@ func TestDisks(t *testing.T) {
 func testFullDisk(ctx context.Context, t *testing.T, n *faultyNode) {
 	needRaft(t)
 	log, err := os.OpenFile(n.lastLogFile(t), os.O_RDWR, 0)
-	must(t, err)
+	testenv.Must(t, err)
 	info, err := log.Stat()
-	must(t, err)
+	testenv.Must(t, err)
 	content := make([]byte, info.Size())
 	_, err = log.ReadAt(content, 0)
-	must(t, err)
+	testenv.Must(t, err)
 	const keepSize, punchHole, page = 0x1, 0x2, 4096 // flags of linux/falloc.h
 	hole := int64(used(content)/page+1) * page
-	must(t, syscall.Fallocate(int(log.Fd()), keepSize|punchHole, hole, info.Size()-hole), log.Close())
+	testenv.Must(t, syscall.Fallocate(int(log.Fd()), keepSize|punchHole, hole, info.Size()-hole), log.Close())
 	filler, err := os.Create(filepath.Join(n.Data, "filler"))
-	must(t, err)
+	testenv.Must(t, err)
 	for size := 1 << 20; size >= page; {
 		if _, err := filler.Write(make([]byte, size)); err != nil {
 			size /= 2
 		}
 	}
-	must(t, filler.Close())
+	testenv.Must(t, filler.Close())
 	n.write(ctx, t, 50) // more than a page of the log
 	n.expectExit(ctx, t, "engine failed, this node cannot continue: write log:", "no space left on device")
 	n.write(ctx, t, 2)
-	must(t, os.Remove(filler.Name()))
+	testenv.Must(t, os.Remove(filler.Name()))
 	n.checkRecovery(ctx, t)
 }
 
 // testReadOnlyDisk starts the node on a read-only file system. A running node notices such a disk
 // at its next write, like a full one.
 func testReadOnlyDisk(ctx context.Context, t *testing.T, n *faultyNode) {
-	must(t, n.Kill(), syscall.Mount("none", n.Data, "tmpfs", syscall.MS_REMOUNT|syscall.MS_RDONLY, ""))
+	testenv.Must(t, n.Kill(), syscall.Mount("none", n.Data, "tmpfs", syscall.MS_REMOUNT|syscall.MS_RDONLY, ""))
 	n.expectFailedStart(ctx, t, "read-only file system")
-	must(t, syscall.Mount("none", n.Data, "tmpfs", syscall.MS_REMOUNT, ""))
+	testenv.Must(t, syscall.Mount("none", n.Data, "tmpfs", syscall.MS_REMOUNT, ""))
 	n.checkRecovery(ctx, t)
 }
 
@@ -103,13 +103,13 @@ func testDamagedSnapshot(ctx context.Context, t *testing.T, n *faultyNode) {
 		}
 		return err
 	})
-	must(t, n.Kill())
+	testenv.Must(t, n.Kill())
 	snapshots, err := filepath.Glob(finished)
-	must(t, err)
+	testenv.Must(t, err)
 	entry := func(snapshot string) (entry int) { // from the name of its directory
 		var term, milliseconds int
 		_, err := fmt.Sscanf(filepath.Base(filepath.Dir(snapshot)), "%d-%d-%d", &term, &entry, &milliseconds)
-		must(t, err)
+		testenv.Must(t, err)
 		return entry
 	}
 	newest := slices.MaxFunc(snapshots, func(a, b string) int { return cmp.Compare(entry(a), entry(b)) })
@@ -132,22 +132,22 @@ func TestStalledDisk(t *testing.T) {
 	}, "--disk-stall-limit", stallLimit)
 	for {
 		leader, err := n.cluster.Leader(ctx)
-		must(t, err)
+		testenv.Must(t, err)
 		if leader == n.Node {
 			break
 		}
-		must(t, leader.Kill())
+		testenv.Must(t, leader.Kill())
 		_, err = n.cluster.Leader(ctx)
-		must(t, err)
-		must(t, leader.Start(), leader.AwaitReady(ctx))
+		testenv.Must(t, err)
+		testenv.Must(t, leader.Start(), leader.AwaitReady(ctx))
 	}
 	const freeze, thaw = 0xC0045877, 0xC0045878 // FIFREEZE and FITHAW of linux/fs.h
-	must(t, control(n.Data, freeze))
+	testenv.Must(t, control(n.Data, freeze))
 	frozen := true
 	thawOnce := func() {
 		if frozen {
 			frozen = false
-			must(t, control(n.Data, thaw))
+			testenv.Must(t, control(n.Data, thaw))
 		}
 	}
 	t.Cleanup(thawOnce) // the cluster cannot be stopped before
@@ -159,7 +159,7 @@ func TestStalledDisk(t *testing.T) {
 	if onRaft() {
 		n.expectExit(ctx, t, "engine failed, this node cannot continue:", "the disk has not responded for "+stallLimit)
 	} else {
-		must(t, n.AwaitReady(ctx), n.Terminate())
+		testenv.Must(t, n.AwaitReady(ctx), n.Terminate())
 	}
 	n.checkRecovery(ctx, t)
 }
@@ -215,7 +215,7 @@ func startFaultyNode(ctx context.Context, t *testing.T, mount func(path string) 
 			}
 		})
 	}
-	must(t, c.Start(ctx))
+	testenv.Must(t, c.Start(ctx))
 	n.client = dial(ctx, t, c, client.WithTTL(time.Hour))
 	n.write(ctx, t, 3)
 	return n
@@ -226,7 +226,7 @@ func (n *faultyNode) write(ctx context.Context, t *testing.T, entries int) {
 	t.Helper()
 	ledger := client.NewMap[int, string](n.client, "ledger")
 	for range entries {
-		must(t, n.client.Mutex(ledgerLock).Do(ctx, func(ctx context.Context, token client.Token) error {
+		testenv.Must(t, n.client.Mutex(ledgerLock).Do(ctx, func(ctx context.Context, token client.Token) error {
 			if token <= n.lastToken {
 				t.Errorf("token %v comes after %v", token, n.lastToken)
 			}
@@ -242,7 +242,7 @@ func (n *faultyNode) checkLedger(ctx context.Context, t *testing.T) {
 	t.Helper()
 	entries := 0
 	for _, err := range client.NewMap[int, string](n.client, "ledger").All(ctx) {
-		must(t, err)
+		testenv.Must(t, err)
 		entries++
 	}
 	if entries != n.acknowledged {
@@ -254,7 +254,7 @@ func (n *faultyNode) checkLedger(ctx context.Context, t *testing.T) {
 func (n *faultyNode) newLog(t *testing.T) string {
 	t.Helper()
 	b, err := os.ReadFile(n.LogFile)
-	must(t, err)
+	testenv.Must(t, err)
 	return string(b[n.logChecked:])
 }
 
@@ -264,7 +264,7 @@ func (n *faultyNode) expectExit(ctx context.Context, t *testing.T, texts ...stri
 	ctx, cancel := context.WithTimeout(ctx, testenv.Patience)
 	defer cancel()
 	code, err := n.AwaitExit(ctx)
-	must(t, err)
+	testenv.Must(t, err)
 	log := n.newLog(t)
 	n.logChecked += len(log)
 	message := log[max(0, strings.LastIndex(log, "coordd: ")):] // two lines if the stop hangs
@@ -279,7 +279,7 @@ func (n *faultyNode) expectExit(ctx context.Context, t *testing.T, texts ...stri
 // expectFailedStart starts the node, which has to exit. The others go on.
 func (n *faultyNode) expectFailedStart(ctx context.Context, t *testing.T, texts ...string) {
 	t.Helper()
-	must(t, n.Start())
+	testenv.Must(t, n.Start())
 	n.expectExit(ctx, t, texts...)
 	n.write(ctx, t, 2)
 }
@@ -288,10 +288,10 @@ func (n *faultyNode) expectFailedStart(ctx context.Context, t *testing.T, texts 
 // All acknowledged entries must be there.
 func (n *faultyNode) checkRecovery(ctx context.Context, t *testing.T) {
 	t.Helper()
-	must(t, n.Start(), n.AwaitReady(ctx), n.others[0].Kill())
+	testenv.Must(t, n.Start(), n.AwaitReady(ctx), n.others[0].Kill())
 	n.write(ctx, t, 2)
 	n.checkLedger(ctx, t)
-	must(t, n.others[0].Start(), n.others[0].AwaitReady(ctx), n.AwaitReady(ctx))
+	testenv.Must(t, n.others[0].Start(), n.others[0].AwaitReady(ctx), n.AwaitReady(ctx))
 }
 
 // lastLogFile returns the file to which the node appends its log.
@@ -312,11 +312,11 @@ func used(b []byte) int { return len(bytes.TrimRight(b, "\x00")) }
 func (n *faultyNode) damageLog(ctx context.Context, t *testing.T, damage func(b []byte) []byte, texts ...string) {
 	t.Helper()
 	needRaft(t)
-	must(t, n.Kill())
+	testenv.Must(t, n.Kill())
 	args := n.Args
 	n.Args = slices.Concat(args, []string{"--snapshot-entries", "1000000"})
 	n.checkRecovery(ctx, t) // writes entries that this node must have
-	must(t, n.Kill())
+	testenv.Must(t, n.Kill())
 	n.Args = args
 	n.damageFile(ctx, t, n.lastLogFile(t), damage, texts...)
 }
@@ -326,20 +326,20 @@ func (n *faultyNode) damageLog(ctx context.Context, t *testing.T, damage func(b 
 func (n *faultyNode) damageFile(ctx context.Context, t *testing.T, file string, damage func(b []byte) []byte, texts ...string) {
 	t.Helper()
 	b, err := os.ReadFile(file)
-	must(t, err)
-	must(t, os.WriteFile(file, damage(b), 0o600))
+	testenv.Must(t, err)
+	testenv.Must(t, os.WriteFile(file, damage(b), 0o600))
 	n.expectFailedStart(ctx, t, append(texts, "data are damaged", "restart the node: it will rejoin as node")...)
-	must(t, n.Start())
+	testenv.Must(t, n.Start())
 	n.waitUntilVoter(ctx, t)
 	kept, err := filepath.Glob(filepath.Join(n.Data, "raft.damaged-*"))
-	must(t, err)
+	testenv.Must(t, err)
 	if len(kept) != 1 {
 		t.Errorf("the damaged data are kept in %q, want one directory", kept)
 	}
 	for _, dir := range kept {
-		must(t, os.RemoveAll(dir))
+		testenv.Must(t, os.RemoveAll(dir))
 	}
-	must(t, n.Terminate())
+	testenv.Must(t, n.Terminate())
 	n.checkRecovery(ctx, t)
 }
 

@@ -27,7 +27,7 @@ func startEtcd(ctx context.Context, t *testing.T, n int, conf *tls.Config, flags
 	dir := t.TempDir()
 	// etcd need not sync its files: the operating system keeps what a killed process has written.
 	e, err := daemons.NewEtcd(daemons.BuildForTest(t, daemons.EtcdPackage), dir, n, append(flags, "--unsafe-no-fsync")...)
-	must(t, err)
+	testenv.Must(t, err)
 	e.UseTLS(conf)
 	t.Cleanup(func() {
 		if err := e.Stop(); err != nil {
@@ -35,7 +35,7 @@ func startEtcd(ctx context.Context, t *testing.T, n int, conf *tls.Config, flags
 		}
 		daemons.PrintLogsIfFailed(t, dir)
 	})
-	must(t, e.Start(ctx))
+	testenv.Must(t, e.Start(ctx))
 	return e
 }
 
@@ -115,7 +115,7 @@ func TestEtcdWithPassword(t *testing.T) {
 
 	flags := func(password string) []string {
 		file := filepath.Join(t.TempDir(), "password")
-		must(t, os.WriteFile(file, []byte(password+"\n"), 0o600))
+		testenv.Must(t, os.WriteFile(file, []byte(password+"\n"), 0o600))
 		return onEtcd(e, "--etcd-username", "coordd", "--etcd-password-file", file, "--etcd-trusted-ca-file", certs.file("ca"),
 			"--etcd-cert-file", certs.file("client-alice"), "--etcd-key-file", certs.file("client-alice-key"))
 	}
@@ -125,15 +125,15 @@ func TestEtcdWithPassword(t *testing.T) {
 	expectExit(ctx, t, "grant the user read and write access to the prefix", append(flags("right"), "--etcd-prefix", "/other/")...)
 
 	c, err := clientv3.New(clientv3.Config{Endpoints: e.Endpoints(), TLS: conf, Username: "coordd", Password: "right"})
-	must(t, err)
+	testenv.Must(t, err)
 	defer c.Close()
 	if _, err := c.Compact(ctx, 1); errors.Is(err, rpctypes.ErrPermissionDenied) { // older versions let any user compact
 		expectExit(ctx, t, "only users with the role root", append(flags("right"), "--etcd-compact")...)
 	}
 	member := cluster.Nodes()[0] // can restart even without that permission
-	must(t, member.Terminate())
+	testenv.Must(t, member.Terminate())
 	member.Args = append(member.Args, "--etcd-compact")
-	must(t, member.Start(), member.AwaitReady(ctx))
+	testenv.Must(t, member.Start(), member.AwaitReady(ctx))
 }
 
 // A node whose user has rights only on the prefix keeps serving while etcd's leader is paused. Another node
@@ -144,27 +144,27 @@ func TestEtcdMemberPaused(t *testing.T) {
 	ctx := testContext(t)
 	e := startEtcd(ctx, t, 3, nil, "--bcrypt-cost", "4")
 	leader, err := e.Leader(ctx)
-	must(t, err)
+	testenv.Must(t, err)
 	requirePassword(ctx, t, e, nil)
 	password := filepath.Join(t.TempDir(), "password")
-	must(t, os.WriteFile(password, []byte("right"), 0o600))
+	testenv.Must(t, os.WriteFile(password, []byte("right"), 0o600))
 	flags := onEtcd(e, "--etcd-username", "coordd", "--etcd-password-file", password)
 	c := dial(ctx, t, daemons.StartForTest(t, 1, flags...), client.WithTTL(time.Hour))
 	held := lock(ctx, t, c, "held")
 
-	must(t, leader.Signal(syscall.SIGSTOP))
+	testenv.Must(t, leader.Signal(syscall.SIGSTOP))
 	for range 20 {
-		must(t, lock(ctx, t, c, "other").Unlock(ctx))
+		testenv.Must(t, lock(ctx, t, c, "other").Unlock(ctx))
 	}
 	dial(ctx, t, daemons.StartForTest(t, 1, append(flags, "--etcd-prefix", "/coordd/other/")...))
-	must(t, held.Err(), held.Unlock(ctx))
+	testenv.Must(t, held.Err(), held.Unlock(ctx))
 }
 
 // requirePassword makes etcd ask for passwords. The user coordd may read and write below /coordd/.
 func requirePassword(ctx context.Context, t *testing.T, e *daemons.Etcd, conf *tls.Config) {
 	t.Helper()
 	c, err := clientv3.New(clientv3.Config{Endpoints: e.Endpoints(), TLS: conf})
-	must(t, err)
+	testenv.Must(t, err)
 	defer c.Close()
 	for _, step := range []func() error{
 		func() error { _, err := c.UserAdd(ctx, "root", "root"); return err },
@@ -178,7 +178,7 @@ func requirePassword(ctx context.Context, t *testing.T, e *daemons.Etcd, conf *t
 		func() error { _, err := c.UserGrantRole(ctx, "coordd", "locks"); return err },
 		func() error { _, err := c.AuthEnable(ctx); return err },
 	} {
-		must(t, step())
+		testenv.Must(t, step())
 	}
 }
 
@@ -186,7 +186,7 @@ func requirePassword(ctx context.Context, t *testing.T, e *daemons.Etcd, conf *t
 func expectExit(ctx context.Context, t *testing.T, reason string, flags ...string) {
 	t.Helper()
 	n := daemons.NewForTest(t, coorddBinary(t), 1, flags...).Nodes()[0]
-	must(t, n.Start())
+	testenv.Must(t, n.Start())
 	ctx, cancel := context.WithTimeout(ctx, testenv.Patience)
 	defer cancel()
 	code, err := n.AwaitExit(ctx)
@@ -244,7 +244,7 @@ func TestEtcdDownAndBack(t *testing.T) {
 	}()
 
 	for _, m := range e.Members() {
-		must(t, m.Kill())
+		testenv.Must(t, m.Kill())
 	}
 	for _, n := range c.Nodes() {
 		waitForText(t, "not ready: server: etcd: ", func() string { return fmt.Sprint(n.Ready(ctx)) })
@@ -261,13 +261,13 @@ func TestEtcdDownAndBack(t *testing.T) {
 	})
 	<-short.Lost()
 	for _, m := range e.Members() {
-		must(t, m.Start())
+		testenv.Must(t, m.Start())
 	}
-	must(t, <-granted)
+	testenv.Must(t, <-granted)
 	if err := long.Err(); err != nil || isFree(ctx, t, dial(ctx, t, c), "long") {
 		t.Errorf("the hold with a TTL of an hour is lost: %v", err)
 	}
 	for _, n := range c.Nodes() {
-		must(t, n.AwaitReady(ctx))
+		testenv.Must(t, n.AwaitReady(ctx))
 	}
 }

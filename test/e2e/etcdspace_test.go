@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -23,11 +24,11 @@ func TestHistoryCannotFillEtcd(t *testing.T) {
 	ctx := testContext(t)
 	e := startEtcd(ctx, t, 1, nil, "--quota-backend-bytes", fmt.Sprint(quota), "--auto-compaction-retention", "5m")
 	other, err := clientv3.New(clientv3.Config{Endpoints: e.Endpoints()})
-	must(t, err)
+	testenv.Must(t, err)
 	defer other.Close()
 	put := func(key int) {
 		_, err := other.Put(ctx, fmt.Sprint("other/", key), strings.Repeat("x", 1<<20))
-		must(t, err)
+		testenv.Must(t, err)
 	}
 	for i := range 64 {
 		put(i)
@@ -35,7 +36,7 @@ func TestHistoryCannotFillEtcd(t *testing.T) {
 	c := daemons.StartForTest(t, 1, onEtcd(e, "--etcd-quota-bytes", fmt.Sprint(quota))...)
 	cl := dial(ctx, t, c)
 	lock(ctx, t, cl, "held")
-	must(t, client.NewChan[int](cl, "jobs", 1).SendContext(ctx, 1))
+	testenv.Must(t, client.NewChan[int](cl, "jobs", 1).SendContext(ctx, 1))
 	rewrite := func() error {
 		return client.NewMap[string, string](cl, "m").StoreContext(ctx, "k", strings.Repeat("x", 60_000))
 	}
@@ -51,7 +52,7 @@ func TestHistoryCannotFillEtcd(t *testing.T) {
 	_, purged := coordctl(ctx, t, c, "purge", "--yes", "jobs")
 	_, saved := coordctl(ctx, t, c, "snapshot", "save", filepath.Join(t.TempDir(), "backup"))
 	metrics, err := httpCall(ctx, http.MethodGet, c.Nodes()[0].Admin+"/metrics", "", "")
-	must(t, compacted, purged, saved, err)
+	testenv.Must(t, compacted, purged, saved, err)
 	status, _ := coordctl(ctx, t, c, "status")
 	for _, want := range []string{
 		"DEGRADED", "etcd is low on space", "MB of 134.2 MB", `coord_etcd_member{member="`, `coord_quota_used{client="cluster",resource="etcd_database_bytes"}`,
@@ -64,12 +65,12 @@ func TestHistoryCannotFillEtcd(t *testing.T) {
 		t.Error("a lock was lost, or a new one was not granted")
 	}
 
-	must(t, e.Members()[0].Compact(ctx))
+	testenv.Must(t, e.Members()[0].Compact(ctx))
 	for written, retry := 0, time.Tick(100*time.Millisecond); written < 300; {
 		if err := rewrite(); errors.Is(err, client.ErrLimit) {
 			<-retry
 		} else {
-			must(t, err)
+			testenv.Must(t, err)
 			written++
 		}
 	}

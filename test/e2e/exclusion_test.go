@@ -43,7 +43,7 @@ func countDuring(ctx context.Context, t *testing.T, c *daemons.Cluster, faults .
 	total := loops * perStage * (len(faults) + 1)
 	dir := t.TempDir()
 	counter, tokens, stage := filepath.Join(dir, "counter"), filepath.Join(dir, "tokens"), filepath.Join(dir, "stage")
-	create := func(name string) { must(t, os.WriteFile(name, nil, 0o600)) }
+	create := func(name string) { testenv.Must(t, os.WriteFile(name, nil, 0o600)) }
 	create(counter)
 	create(tokens)
 	create(stage + "0")
@@ -74,12 +74,12 @@ func countDuring(ctx context.Context, t *testing.T, c *daemons.Cluster, faults .
 		}
 	}
 	b, err := os.ReadFile(counter)
-	must(t, err)
+	testenv.Must(t, err)
 	if got := strings.TrimSpace(string(b)); got != strconv.Itoa(total) {
 		t.Errorf("the counter is %s after %d increments", got, total)
 	}
 	b, err = os.ReadFile(tokens)
-	must(t, err)
+	testenv.Must(t, err)
 	last := uint64(0)
 	for _, line := range strings.Fields(string(b)) {
 		token, err := strconv.ParseUint(line, 10, 63)
@@ -117,7 +117,7 @@ func TestExclusionOfProcesses(t *testing.T) {
 	ended := make(chan error, 4)
 	for range cap(ended) {
 		p := startRole(ctx, t, c, "exclude", "E2E_SECTIONS="+inside.dir)
-		go func() { ended <- p.cmd.Wait() }()
+		go func() { ended <- p.Cmd.Wait() }()
 	}
 	testenv.Eventually(t, func() error {
 		_, err := os.Stat(inside.path("mutex.token"))
@@ -125,12 +125,12 @@ func TestExclusionOfProcesses(t *testing.T) {
 	})
 	killLeader(ctx, t, c)
 	leader, err := c.Leader(ctx)
-	must(t, err)
-	must(t, leader.Signal(syscall.SIGSTOP))
+	testenv.Must(t, err)
+	testenv.Must(t, leader.Signal(syscall.SIGSTOP))
 	time.Sleep(3 * electionTimeout) // this is the fault; nothing is waited for
-	must(t, leader.Signal(syscall.SIGCONT))
+	testenv.Must(t, leader.Signal(syscall.SIGCONT))
 	killLeader(ctx, t, c)
-	must(t, inside.enter("stop"))
+	testenv.Must(t, inside.enter("stop"))
 	for range cap(ended) {
 		if err := <-ended; err != nil {
 			t.Error(err)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -25,33 +26,33 @@ func TestStoppedClientLosesItsHold(t *testing.T) {
 	ctx := testContext(t)
 	c := daemons.StartForTest(t, 3)
 	p := startRole(ctx, t, c, "lose")
-	session := p.expect("session ")
-	token := p.expect("token ")
+	session := p.Expect("session ")
+	token := p.Expect("token ")
 
-	must(t, p.cmd.Process.Signal(syscall.SIGSTOP))
+	testenv.Must(t, p.Cmd.Process.Signal(syscall.SIGSTOP))
 	stopped := time.Now()
 	next := lock(ctx, t, dial(ctx, t, c), "lost")
 	t.Logf("the next client got the lock %v after the stop, with a TTL of 1s", time.Since(stopped).Round(time.Millisecond))
 	if next.Token().String() <= token { // both have 19 digits
 		t.Errorf("token %v comes after %s", next.Token(), token)
 	}
-	must(t, next.Unlock(ctx))
+	testenv.Must(t, next.Unlock(ctx))
 
-	p.proceed() // before SIGCONT, so that the process does not wait for it
-	must(t, p.cmd.Process.Signal(syscall.SIGCONT))
+	p.Send("") // before SIGCONT, so that the process does not wait for it
+	testenv.Must(t, p.Cmd.Process.Signal(syscall.SIGCONT))
 	for _, report := range []string{"Err: ", "Unlock: ", "cause of the context: "} {
-		if got := p.expect(report); got != "lost" {
+		if got := p.Expect(report); got != "lost" {
 			t.Errorf("%s%s, want lost", report, got)
 		}
 	}
-	if again := p.expect("session "); again == session {
+	if again := p.Expect("session "); again == session {
 		t.Errorf("the client locks again in the session that it lost, %s", session)
 	}
-	p.expect("token ")
+	p.Expect("token ")
 	if list, err := coordctl(ctx, t, c, "session", "ls"); err != nil || strings.Contains(list, session) {
 		t.Errorf("the lost session %s is still listed (%v):\n%s", session, err, list)
 	}
-	must(t, p.cmd.Wait())
+	testenv.Must(t, p.Cmd.Wait())
 }
 
 // lose is the client of TestStoppedClientLosesItsHold. The test stops it while it holds a lock with
@@ -110,31 +111,31 @@ func TestDeadlockOfProcesses(t *testing.T) {
 	c := daemons.StartForTest(t, 3)
 	one := startRole(ctx, t, c, "lock both", "E2E_NAME=one", "E2E_FIRST=A", "E2E_SECOND=B")
 	two := startRole(ctx, t, c, "lock both", "E2E_NAME=two", "E2E_FIRST=B", "E2E_SECOND=A")
-	one.expect("holds A")
-	two.expect("holds B")
-	one.proceed()
+	one.Expect("holds A")
+	two.Expect("holds B")
+	one.Send("")
 	waitForWaiters(ctx, t, c, 1)
-	two.proceed()
+	two.Send("")
 
-	took, err := time.ParseDuration(two.expect("refused after "))
-	must(t, err)
+	took, err := time.ParseDuration(two.Expect("refused after "))
+	testenv.Must(t, err)
 	t.Logf("refused after %v", took.Round(time.Millisecond))
 	if took > deadlockTTL/2 {
 		t.Errorf("the refusal took %v, as if a lease had to end first", took)
 	}
-	text, err := strconv.Unquote(two.expect(""))
-	must(t, err)
+	text, err := strconv.Unquote(two.Expect(""))
+	testenv.Must(t, err)
 	const line = ` \(\S*holders_test\.go:\d+\)`
 	for _, want := range []string{
-		fmt.Sprintf(`pid %d \(one\) holds lock A%s and waits for lock B%s`, one.cmd.Process.Pid, line, line),
-		fmt.Sprintf(`pid %d \(two\) holds lock B%s and waits for lock A%s`, two.cmd.Process.Pid, line, line),
+		fmt.Sprintf(`pid %d \(one\) holds lock A%s and waits for lock B%s`, one.Cmd.Process.Pid, line, line),
+		fmt.Sprintf(`pid %d \(two\) holds lock B%s and waits for lock A%s`, two.Cmd.Process.Pid, line, line),
 	} {
 		if !regexp.MustCompile(want).MatchString(text) {
 			t.Errorf("the error is %q, which does not match %s", text, want)
 		}
 	}
-	one.expect("holds both")
-	must(t, one.cmd.Wait(), two.cmd.Wait())
+	one.Expect("holds both")
+	testenv.Must(t, one.Cmd.Wait(), two.Cmd.Wait())
 	waitUntilEmpty(ctx, t, c)
 }
 
@@ -176,51 +177,51 @@ func TestElectedProcessIsKilled(t *testing.T) {
 	ctx := testContext(t)
 	c := daemons.StartForTest(t, 3)
 	observer := startClient(t, c, exec.CommandContext(ctx, coordctlBinary(t), "--timeout", "60", "-o", "json", "elect", "--observe", "primary"))
-	observer.expectElection("vacant", "", "0")
+	expectElection(t, observer, "vacant", "", "0")
 
 	a := startRole(ctx, t, c, "campaign", "E2E_NAME=a", "E2E_TTL="+awaitedTTL.String())
-	first := a.expect("elected in term ")
-	observer.expectElection("leader", "a", first)
+	first := a.Expect("elected in term ")
+	expectElection(t, observer, "leader", "a", first)
 	b := startRole(ctx, t, c, "campaign", "E2E_NAME=b", "E2E_TTL="+longTTL.String())
 	waitForWaiters(ctx, t, c, 1)
 
-	must(t, a.cmd.Process.Kill())
+	testenv.Must(t, a.Cmd.Process.Kill())
 	killed := time.Now()
 	killLeader(ctx, t, c)
-	second := b.expect("elected in term ")
+	second := b.Expect("elected in term ")
 	t.Logf("b was elected %v after a was killed, with a TTL of %v", time.Since(killed).Round(time.Millisecond), awaitedTTL)
 	if second <= first { // both have 19 digits
 		t.Errorf("term %s comes after %s", second, first)
 	}
-	observer.expectElection("vacant", "a", first)
-	observer.expectElection("leader", "b", second)
+	expectElection(t, observer, "vacant", "a", first)
+	expectElection(t, observer, "leader", "b", second)
 
 	killLeader(ctx, t, c)
-	b.proceed() // it resigns
-	observer.expectElection("vacant", "b", second)
-	must(t, b.cmd.Wait())
-	must(t, observer.cmd.Process.Signal(os.Interrupt))
-	_ = observer.cmd.Wait()
-	if code := observer.cmd.ProcessState.ExitCode(); code != 128+int(syscall.SIGINT) {
+	b.Send("") // it resigns
+	expectElection(t, observer, "vacant", "b", second)
+	testenv.Must(t, b.Cmd.Wait())
+	testenv.Must(t, observer.Cmd.Process.Signal(os.Interrupt))
+	_ = observer.Cmd.Wait()
+	if code := observer.Cmd.ProcessState.ExitCode(); code != 128+int(syscall.SIGINT) {
 		t.Errorf("the observer exits with %d after SIGINT", code)
 	}
-	_ = a.cmd.Wait() // it was killed
+	_ = a.Cmd.Wait() // it was killed
 	waitUntilEmpty(ctx, t, c)
 }
 
 // expectElection reads a line of `coordctl elect --observe`.
-func (p *process) expectElection(state, value, term string) {
-	p.t.Helper()
-	line := p.expect("")
+func expectElection(t *testing.T, p *testenv.Process, state, value, term string) {
+	t.Helper()
+	line := p.Expect("")
 	var got struct {
 		State, Value, Term string
 		Missed             uint64
 	}
 	if err := json.Unmarshal([]byte(line), &got); err != nil {
-		p.t.Fatalf("%s: %v", line, err)
+		t.Fatalf("%s: %v", line, err)
 	}
 	if got.State != state || got.Value != value || got.Term != term || got.Missed != 0 {
-		p.t.Errorf("the observer saw %s, want %s, %q, term %s", line, state, value, term)
+		t.Errorf("the observer saw %s, want %s, %q, term %s", line, state, value, term)
 	}
 }
 
@@ -252,11 +253,11 @@ func TestWorkerIsKilledBeforeItAcknowledges(t *testing.T) {
 	sender := dial(ctx, t, c)
 	jobs := client.NewChan[int](sender, "jobs", 3)
 	for i := range 3 {
-		must(t, jobs.SendContext(ctx, i))
+		testenv.Must(t, jobs.SendContext(ctx, i))
 	}
 	first := startRole(ctx, t, c, "consume", "E2E_TTL="+awaitedTTL.String(), "E2E_UNACKNOWLEDGED=3")
 	for i := range 3 {
-		first.expect(fmt.Sprintf("job %d, attempt 1", i))
+		first.Expect(fmt.Sprintf("job %d, attempt 1", i))
 	}
 	sent := make(chan error, 1)
 	go func() { sent <- jobs.SendContext(ctx, 3) }() // it waits: unacknowledged jobs fill the channel
@@ -264,20 +265,20 @@ func TestWorkerIsKilledBeforeItAcknowledges(t *testing.T) {
 	second := startRole(ctx, t, c, "consume", "E2E_TTL="+longTTL.String(), "E2E_UNACKNOWLEDGED=0")
 	waitForWaiters(ctx, t, c, 2)
 
-	must(t, first.cmd.Process.Kill())
+	testenv.Must(t, first.Cmd.Process.Kill())
 	killed := time.Now()
-	_ = first.cmd.Wait() // it was killed
+	_ = first.Cmd.Wait() // it was killed
 	killLeader(ctx, t, c)
 	for i := range 3 {
-		second.expect(fmt.Sprintf("job %d, attempt 2", i))
+		second.Expect(fmt.Sprintf("job %d, attempt 2", i))
 		if i == 0 {
 			t.Logf("the next worker got the jobs %v after the kill, with a TTL of %v", time.Since(killed).Round(time.Millisecond), awaitedTTL)
 		}
 	}
-	second.expect("job 3, attempt 1")
-	must(t, <-sent, jobs.CloseContext(ctx))
-	second.expect("the channel is closed")
-	must(t, second.cmd.Wait(), sender.Close())
+	second.Expect("job 3, attempt 1")
+	testenv.Must(t, <-sent, jobs.CloseContext(ctx))
+	second.Expect("the channel is closed")
+	testenv.Must(t, second.Cmd.Wait(), sender.Close())
 	waitUntilEmpty(ctx, t, c)
 }
 

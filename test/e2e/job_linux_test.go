@@ -63,17 +63,17 @@ func newJob(t *testing.T, coordctl, target string, rival *client.Client, r runne
 	j := &job{t: t, rival: rival, runner: r, script: s, dir: t.TempDir(), exited: make(chan struct{})}
 	j.name = strings.NewReplacer(" ", "_", ",", "_").Replace(t.Name())
 	j.env = append(os.Environ(), "PATH="+j.dir+":"+os.Getenv("PATH"), "COORD_ENDPOINTS="+target, "N="+j.name, "HISTFILE=")
-	must(t, os.Symlink(coordctl, j.path("coordctl")))
+	testenv.Must(t, os.Symlink(coordctl, j.path("coordctl")))
 	for file, text := range map[string]string{
 		"tool": toolScript, "neighbour": neighbourScript,
 		"job": "echo $COORD_SESSION_ID > session; echo script $$ >> events\n" + s.text + "\ntrue",
 		// The lease outlasts a stall of the machine, and lets the next holder begin soon if a tool survives KILL.
 		"first": "echo coordctl $$ >> events; exec coordctl " + r.args + " --ttl 40s --timeout 60 -- dash job 2>> events",
 	} {
-		must(t, os.WriteFile(j.path(file), []byte(text+"\n"), 0o600))
+		testenv.Must(t, os.WriteFile(j.path(file), []byte(text+"\n"), 0o600))
 	}
 	for _, pipe := range []string{"events", "alive", "finish"} {
-		must(t, syscall.Mkfifo(j.path(pipe), 0o600))
+		testenv.Must(t, syscall.Mkfifo(j.path(pipe), 0o600))
 	}
 	j.events = j.open("events", os.O_RDWR)
 	j.lines = bufio.NewReader(j.events)
@@ -91,7 +91,7 @@ func (j *job) path(file string) string { return filepath.Join(j.dir, file) }
 // open opens a pipe until the test ends. It does not wait for the other end.
 func (j *job) open(pipe string, mode int) *os.File {
 	f, err := os.OpenFile(j.path(pipe), mode|syscall.O_NONBLOCK, 0)
-	must(j.t, err)
+	testenv.Must(j.t, err)
 	j.t.Cleanup(func() { _ = f.Close() })
 	return f
 }
@@ -119,14 +119,14 @@ func (j *job) start(p place) {
 		j.terminal, tty = pty.Open(j.t)
 		j.cmd.Stdin, j.cmd.Stdout, j.cmd.Stderr, j.cmd.SysProcAttr.Setctty = tty, tty, tty, true
 	}
-	must(j.t, j.cmd.Start())
+	testenv.Must(j.t, j.cmd.Start())
 	j.running.Go(func() { _ = j.cmd.Wait(); close(j.exited) })
 	j.t.Cleanup(func() { _ = j.cmd.Process.Kill() })
 	if p == inShell {
 		j.press("dash first " + j.script.pipe + "\n")
 	}
 	tool, err := os.FindProcess(j.pid("tool"))
-	must(j.t, err)
+	testenv.Must(j.t, err)
 	j.t.Cleanup(func() { _, _ = tool.Kill(), tool.Release() }) // in case the test fails
 	if j.script.pipe != "" {
 		j.await("reading")
@@ -150,7 +150,7 @@ func (j *job) startNext() {
 // onExit writes an event when coordctl, which may be the child of a shell, has exited.
 func (j *job) onExit(event string) {
 	fd, err := unix.PidfdOpen(j.pid("coordctl"), 0)
-	must(j.t, err)
+	testenv.Must(j.t, err)
 	j.running.Go(func() {
 		defer unix.Close(fd)
 		for n := -1; n < 0; { // a signal interrupts the call
@@ -162,13 +162,13 @@ func (j *job) onExit(event string) {
 
 func (j *job) press(keys string) {
 	_, err := j.terminal.WriteString(keys)
-	must(j.t, err)
+	testenv.Must(j.t, err)
 }
 
 // suspend stops the script and the tool, but not coordctl.
 func (j *job) suspend() {
 	for _, pid := range []int{j.pid("script"), j.pid("tool")} {
-		must(j.t, syscall.Kill(pid, syscall.SIGSTOP))
+		testenv.Must(j.t, syscall.Kill(pid, syscall.SIGSTOP))
 		waitForText(j.t, ") T ", func() string {
 			stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 			return string(stat)
@@ -180,15 +180,15 @@ func (j *job) cancel(e ending) {
 	pid := j.pid("coordctl")
 	switch {
 	case e.to == "coordctl":
-		must(j.t, syscall.Kill(pid, e.signal))
+		testenv.Must(j.t, syscall.Kill(pid, e.signal))
 	case e.to == "group":
 		group, err := syscall.Getpgid(pid)
-		must(j.t, err)
-		must(j.t, syscall.Kill(-group, e.signal))
+		testenv.Must(j.t, err)
+		testenv.Must(j.t, syscall.Kill(-group, e.signal))
 	case e.signal == syscall.SIGINT:
 		j.press("\x03")
 	default:
-		must(j.t, j.terminal.Close())
+		testenv.Must(j.t, j.terminal.Close())
 	}
 }
 
@@ -209,7 +209,7 @@ func eventOf(line string) string {
 // await returns the earliest of these events, and waits for it if none has happened.
 func (j *job) await(events ...string) string {
 	j.t.Helper()
-	must(j.t, j.events.SetReadDeadline(time.Now().Add(testenv.Patience)))
+	testenv.Must(j.t, j.events.SetReadDeadline(time.Now().Add(testenv.Patience)))
 	for i := 0; ; i++ {
 		if i == len(j.seen) {
 			line, err := j.lines.ReadString('\n')
@@ -234,6 +234,6 @@ func (j *job) pid(event string) int {
 	j.await(event)
 	line := j.seen[slices.IndexFunc(j.seen, func(line string) bool { return eventOf(line) == event })]
 	pid, err := strconv.Atoi(strings.TrimPrefix(line, event+" "))
-	must(j.t, err)
+	testenv.Must(j.t, err)
 	return pid
 }

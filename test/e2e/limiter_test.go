@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -37,31 +38,31 @@ func TestRateOfProcesses(t *testing.T) {
 	ctx := testContext(t)
 	c := daemons.StartForTest(t, 3)
 	began := time.Now()
-	takers := []*process{startRole(ctx, t, c, "take tokens"), startRole(ctx, t, c, "take tokens"), startRole(ctx, t, c, "take tokens")}
+	takers := []*testenv.Process{startRole(ctx, t, c, "take tokens"), startRole(ctx, t, c, "take tokens"), startRole(ctx, t, c, "take tokens")}
 	var grants []time.Duration // on the cluster clock
 	record := func(line string) time.Duration {
 		clock, err := time.ParseDuration(line)
-		must(t, err)
+		testenv.Must(t, err)
 		grants = append(grants, clock)
 		return clock
 	}
 	readUntil := func(end time.Duration) {
 		for _, p := range takers {
 			for clock := time.Duration(0); clock < end; {
-				clock = record(p.expect(""))
+				clock = record(p.Expect(""))
 			}
 		}
 	}
-	first := record(takers[0].expect(""))
+	first := record(takers[0].Expect(""))
 	readUntil(first + load/2)
 	killLeader(ctx, t, c)
 	readUntil(first + load)
 	for _, p := range takers {
-		p.proceed()
-		for p.out.Scan() {
-			record(p.out.Text())
+		p.Send("")
+		for p.Out.Scan() {
+			record(p.Out.Text())
 		}
-		must(t, p.out.Err(), p.cmd.Wait())
+		testenv.Must(t, p.Out.Err(), p.Cmd.Wait())
 	}
 	took := time.Since(began)
 
@@ -74,7 +75,7 @@ func TestRateOfProcesses(t *testing.T) {
 	if span > took {
 		t.Error("the cluster clock ran faster than real time")
 	}
-	must(t, checkWindows(grants))
+	testenv.Must(t, checkWindows(grants))
 }
 
 // allowedIn returns the most grants that a window may have. The limiter rounds its times to nanoseconds.

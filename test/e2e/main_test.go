@@ -6,7 +6,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -112,14 +111,6 @@ func testContext(t *testing.T) context.Context {
 	return ctx
 }
 
-// must ends the test if one of the errors is not nil.
-func must(t *testing.T, errs ...error) {
-	t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
-}
-
 // waitForText calls get until the text that it returns contains want.
 func waitForText(t *testing.T, want string, get func() string) {
 	t.Helper()
@@ -142,23 +133,23 @@ func killLeader[Node interface {
 }) {
 	t.Helper()
 	old, err := c.Leader(ctx)
-	must(t, err)
-	must(t, old.Kill())
+	testenv.Must(t, err)
+	testenv.Must(t, old.Kill())
 	killed := time.Now()
 	_, err = c.Leader(ctx)
-	must(t, err)
+	testenv.Must(t, err)
 	t.Logf("another node led %v after the leader was killed", time.Since(killed).Round(time.Millisecond))
-	must(t, old.Start())
-	must(t, old.AwaitReady(ctx))
+	testenv.Must(t, old.Start())
+	testenv.Must(t, old.AwaitReady(ctx))
 }
 
 // leaderStatus returns the status of a cluster as its leader knows it.
 func leaderStatus(ctx context.Context, t *testing.T, c *daemons.Cluster) *coordv1.StatusResponse {
 	t.Helper()
 	leader, err := c.Leader(ctx)
-	must(t, err)
+	testenv.Must(t, err)
 	st, err := leader.AwaitStatus(ctx)
-	must(t, err)
+	testenv.Must(t, err)
 	return st
 }
 
@@ -201,7 +192,7 @@ func waitUntilEmpty(ctx context.Context, t *testing.T, c *daemons.Cluster) {
 func dial(ctx context.Context, t *testing.T, c *daemons.Cluster, options ...client.Option) *client.Client {
 	t.Helper()
 	cl, err := client.Dial(ctx, c.Target(), append([]client.Option{client.WithTTL(longTTL)}, options...)...)
-	must(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(func() {
 		ended, cancel := context.WithCancel(context.Background())
 		cancel()
@@ -213,7 +204,7 @@ func dial(ctx context.Context, t *testing.T, c *daemons.Cluster, options ...clie
 func lock(ctx context.Context, t *testing.T, c *client.Client, name string) *client.Hold {
 	t.Helper()
 	h, err := c.Mutex(name).LockContext(ctx)
-	must(t, err)
+	testenv.Must(t, err)
 	return h
 }
 
@@ -222,7 +213,7 @@ func isFree(ctx context.Context, t *testing.T, c *client.Client, name string) bo
 	t.Helper()
 	_, err := c.Mutex(name).TryLockContext(ctx)
 	if !errors.Is(err, client.ErrBusy) {
-		must(t, err)
+		testenv.Must(t, err)
 	}
 	return err == nil
 }
@@ -238,53 +229,19 @@ func run(ctx context.Context, t *testing.T, args ...string) (string, error) {
 	return string(out), err
 }
 
-// A process is a client of a cluster whose output a test reads line by line.
-type process struct {
-	t   *testing.T
-	cmd *exec.Cmd
-	in  io.WriteCloser
-	out *bufio.Scanner
-}
-
 // startRole starts this test binary once more, to play a role as a client of the cluster.
-func startRole(ctx context.Context, t *testing.T, c *daemons.Cluster, role string, env ...string) *process {
+func startRole(ctx context.Context, t *testing.T, c *daemons.Cluster, role string, env ...string) *testenv.Process {
 	t.Helper()
 	return startClient(t, c, exec.CommandContext(ctx, os.Args[0]), append(env, "E2E_ROLE="+role)...)
 }
 
-func startClient(t *testing.T, c *daemons.Cluster, cmd *exec.Cmd, env ...string) *process {
+func startClient(t *testing.T, c *daemons.Cluster, cmd *exec.Cmd, env ...string) *testenv.Process {
 	t.Helper()
 	cmd.Env = append(append(os.Environ(), "COORD_ENDPOINTS="+c.Target()), env...)
-	cmd.Stderr = os.Stderr
-	in, err := cmd.StdinPipe()
-	must(t, err)
-	out, err := cmd.StdoutPipe()
-	must(t, err)
-	must(t, cmd.Start())
-	return &process{t, cmd, in, bufio.NewScanner(out)}
+	return testenv.Start(t, cmd)
 }
 
-// expect reads a line, which must begin with prefix, and returns the rest of it.
-func (p *process) expect(prefix string) string {
-	p.t.Helper()
-	if !p.out.Scan() {
-		p.t.Fatalf("the process ended before it printed %q: %v", prefix, p.out.Err())
-	}
-	rest, ok := strings.CutPrefix(p.out.Text(), prefix)
-	if !ok {
-		p.t.Fatalf("the process printed %q, want %q", p.out.Text(), prefix)
-	}
-	return rest
-}
-
-// proceed lets a role go on that waits in waitForTest.
-func (p *process) proceed() {
-	p.t.Helper()
-	_, err := fmt.Fprintln(p.in)
-	must(p.t, err)
-}
-
-// waitForTest blocks a role until the test calls proceed.
+// waitForTest blocks a role until the test sends it a line.
 func waitForTest() error {
 	_, err := bufio.NewReader(os.Stdin).ReadString('\n')
 	return err

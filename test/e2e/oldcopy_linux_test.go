@@ -23,11 +23,11 @@ func TestOldCopy(t *testing.T) {
 	ctx := testContext(t)
 	n := startFaultyNode(ctx, t, nil)
 	st, err := n.AwaitStatus(ctx)
-	must(t, err)
+	testenv.Must(t, err)
 	saved := n.copyData(ctx, t)
 	n.write(ctx, t, 5)
 	n.waitUntilSeen(ctx, t, n.others...)
-	must(t, n.Kill())
+	testenv.Must(t, n.Kill())
 	n.restoreData(ctx, t, saved)
 	for range 2 { // a second start changes nothing
 		n.expectFailedStart(ctx, t, n.oldCopyTexts(st.GetNodeId())...)
@@ -45,30 +45,30 @@ func TestOldCopyDoesNotVote(t *testing.T) {
 	ctx := testContext(t)
 	n := startFaultyNode(ctx, t, nil)
 	leader, err := n.cluster.Leader(ctx)
-	must(t, err)
+	testenv.Must(t, err)
 	if leader == n.Node { // let another node lead
-		must(t, n.Kill())
+		testenv.Must(t, n.Kill())
 		leader, err = n.cluster.Leader(ctx)
-		must(t, err)
-		must(t, n.Start(), n.AwaitReady(ctx))
+		testenv.Must(t, err)
+		testenv.Must(t, n.Start(), n.AwaitReady(ctx))
 	}
 	third := n.others[0]
 	if leader == third {
 		third = n.others[1]
 	}
 	st, err := n.AwaitStatus(ctx)
-	must(t, err)
+	testenv.Must(t, err)
 	saved := n.copyData(ctx, t)
 	n.write(ctx, t, 3)
 	n.waitUntilSeen(ctx, t, third)
-	must(t, third.Kill())
+	testenv.Must(t, third.Kill())
 	n.write(ctx, t, 3) // acknowledged by the leader and the faulty node
-	must(t, leader.Kill(), n.Kill())
+	testenv.Must(t, leader.Kill(), n.Kill())
 	n.restoreData(ctx, t, saved)
-	must(t, n.Start(), n.AwaitServing(ctx)) // no other node runs that could warn it
-	must(t, third.Start())
+	testenv.Must(t, n.Start(), n.AwaitServing(ctx)) // no other node runs that could warn it
+	testenv.Must(t, third.Start())
 	n.expectExit(ctx, t, n.oldCopyTexts(st.GetNodeId())...)
-	must(t, leader.Start())
+	testenv.Must(t, leader.Start())
 	n.write(ctx, t, 1)
 	n.checkLedger(ctx, t)
 	n.repair(ctx, t, st.GetNodeId())
@@ -78,21 +78,21 @@ func TestOldCopyDoesNotVote(t *testing.T) {
 func (n *faultyNode) copyData(ctx context.Context, t *testing.T) (dir string) {
 	t.Helper()
 	dir = filepath.Join(t.TempDir(), "copy")
-	must(t, n.Kill(), exec.CommandContext(ctx, "cp", "-a", n.Data, dir).Run(), n.Start(), n.AwaitReady(ctx))
+	testenv.Must(t, n.Kill(), exec.CommandContext(ctx, "cp", "-a", n.Data, dir).Run(), n.Start(), n.AwaitReady(ctx))
 	return dir
 }
 
 // restoreData replaces the data of the node, which must not run, by the copy.
 func (n *faultyNode) restoreData(ctx context.Context, t *testing.T, dir string) {
 	t.Helper()
-	must(t, os.RemoveAll(n.Data), exec.CommandContext(ctx, "cp", "-a", dir, n.Data).Run())
+	testenv.Must(t, os.RemoveAll(n.Data), exec.CommandContext(ctx, "cp", "-a", dir, n.Data).Run())
 }
 
 // waitUntilSeen waits until the others have noted that this node has all entries that it has now.
 func (n *faultyNode) waitUntilSeen(ctx context.Context, t *testing.T, others ...*daemons.Node) {
 	t.Helper()
 	st, err := n.AwaitStatus(ctx)
-	must(t, err)
+	testenv.Must(t, err)
 	testenv.Eventually(t, func() error {
 		for _, other := range others {
 			var record struct {
@@ -118,9 +118,9 @@ func (n *faultyNode) oldCopyTexts(id string) []string {
 // repair follows the advice of a node whose data are an old copy.
 func (n *faultyNode) repair(ctx context.Context, t *testing.T, id string) {
 	t.Helper()
-	must(t, os.RemoveAll(n.Data), n.Start(), n.AwaitServing(ctx))
+	testenv.Must(t, os.RemoveAll(n.Data), n.Start(), n.AwaitServing(ctx))
 	replaceMember(ctx, t, n.cluster, id, n.Node)
 	n.waitUntilVoter(ctx, t)
-	must(t, n.Terminate())
+	testenv.Must(t, n.Terminate())
 	n.checkRecovery(ctx, t)
 }

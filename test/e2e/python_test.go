@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -11,7 +10,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 
@@ -39,14 +37,14 @@ func TestPythonRetries(t *testing.T) {
 	c := daemons.StartForTest(t, 3)
 	changeSemaphore(ctx, t, c, "first") // a watch begins after a change, so it cannot report the first one
 
-	var outputs [processes]syncBuffer
+	var outputs [processes]testenv.Log
 	var commands [processes]*exec.Cmd
 	for i := range commands {
 		cmd := exec.CommandContext(ctx, interpreter, "-u", "../../examples/python/hold.py",
 			"--stubs", stubs, "--endpoints", c.Target(), "--name", object, "--who", fmt.Sprint("process ", i),
 			"--ttl", "3600", "--wait", "3600", "--rounds", "0", "--unreliable", fmt.Sprint(i))
 		cmd.Stdout, cmd.Stderr = &outputs[i], &outputs[i]
-		must(t, cmd.Start())
+		testenv.Must(t, cmd.Start())
 		commands[i] = cmd
 	}
 	awaitRounds := func() {
@@ -68,7 +66,7 @@ func TestPythonRetries(t *testing.T) {
 	}
 	awaitRounds()
 	for _, cmd := range commands {
-		must(t, cmd.Process.Signal(syscall.SIGTERM))
+		testenv.Must(t, cmd.Process.Signal(syscall.SIGTERM))
 	}
 	var all pythonResults
 	for i, cmd := range commands {
@@ -95,35 +93,17 @@ func findPython(t *testing.T) string {
 	return ""
 }
 
-// A syncBuffer can be read while a process writes to it.
-type syncBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (s *syncBuffer) Write(b []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.Write(b)
-}
-
-func (s *syncBuffer) String() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.String()
-}
-
 // changeSemaphore acquires a semaphore and returns the revision of that change.
 func changeSemaphore(ctx context.Context, t *testing.T, c *daemons.Cluster, name string) (revision uint64) {
 	t.Helper()
 	caller := &unaryCaller{nodes: []*grpc.ClientConn{connectToLeader(ctx, t, c)}} // it forwards if another node leads
 	request := &coordv1.AcquireRequest{RequestId: "1", Name: name, Count: 1, Limit: 1}
-	must(t, caller.retry(ctx, func(conn *grpc.ClientConn) error {
+	testenv.Must(t, caller.retry(ctx, func(conn *grpc.ClientConn) error {
 		opened, err := coordv1.NewSessionServiceClient(conn).OpenSession(ctx, &coordv1.OpenSessionRequest{Ttl: durationpb.New(testTimeout)})
 		request.Lease = opened.GetLease()
 		return err
 	}))
-	must(t, caller.retry(ctx, func(conn *grpc.ClientConn) error {
+	testenv.Must(t, caller.retry(ctx, func(conn *grpc.ClientConn) error {
 		if _, err := coordv1.NewSemaphoreServiceClient(conn).Acquire(ctx, request); err != nil {
 			return err
 		}
@@ -138,9 +118,9 @@ func changeSemaphore(ctx context.Context, t *testing.T, c *daemons.Cluster, name
 func connectToLeader(ctx context.Context, t *testing.T, c *daemons.Cluster) *grpc.ClientConn {
 	t.Helper()
 	leader, err := c.Leader(ctx)
-	must(t, err)
+	testenv.Must(t, err)
 	conn, err := grpc.NewClient(leader.Client, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	must(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
 	return conn
 }
@@ -152,10 +132,10 @@ func readChanges(ctx context.Context, t *testing.T, c *daemons.Cluster) (changes
 	ctx, cancel := context.WithCancel(ctx) // ends the watch
 	defer cancel()
 	watch, err := coordv1.NewInspectServiceClient(connectToLeader(ctx, t, c)).Watch(ctx, &coordv1.WatchRequest{After: proto.Uint64(1)})
-	must(t, err)
+	testenv.Must(t, err)
 	for {
 		r, err := watch.Recv()
-		must(t, err)
+		testenv.Must(t, err)
 		if r.GetSkipped() != 0 {
 			t.Fatalf("the watch has skipped %d changes", r.GetSkipped())
 		}
@@ -266,7 +246,7 @@ func (p *pythonResults) compare(changes []*coordv1.ObjectChange, name string) (d
 func TestPythonResults(t *testing.T) {
 	const output = "session 1, renewed\nround 1: locked x, token 1\nround 1: leads x, term 2\n8 calls were 24 requests, 8 answers were thrown away\n"
 	var results pythonResults
-	must(t, results.add(output))
+	testenv.Must(t, results.add(output))
 	change := func(kind coordv1.Kind, typ coordv1.ChangeType, token uint64, count int64) *coordv1.ObjectChange {
 		return &coordv1.ObjectChange{Kind: kind, Name: "x", Type: typ, Token: token, Count: count}
 	}

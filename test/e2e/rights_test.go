@@ -89,15 +89,15 @@ func TestTeamWithOnePrefix(t *testing.T) {
 	job := exec.CommandContext(ctx, coordctlBinary(t), append(flags("team-a"), "cron", "--ttl", "1m", "1s", "a/job", "--", "sh", "-c", "echo; exec sleep 600")...)
 	job.Stderr = t.Output()
 	out, err := job.StdoutPipe()
-	must(t, err)
-	must(t, job.Start())
+	testenv.Must(t, err)
+	testenv.Must(t, job.Start())
 	defer job.Wait()
 	defer job.Process.Signal(syscall.SIGTERM)
 	_, err = out.Read(make([]byte, 1))
-	must(t, err)
+	testenv.Must(t, err)
 
 	root, err := client.Dial(ctx, c.Target(), client.WithCredentialsFile(c.tokenFile("root")))
-	must(t, err)
+	testenv.Must(t, err)
 	defer root.Close()
 	_, err = root.Mutex("cron/a/job").TryLockContext(ctx) // the lock that all releases take
 	if busy, ok := errors.AsType[*client.BusyError](err); !ok || busy.Holders[0].Principal != "team-a" {
@@ -149,11 +149,11 @@ func startWithRights(ctx context.Context, t *testing.T, rules map[string]string)
 	var principals []string
 	for name, rule := range rules {
 		token, err := exec.CommandContext(ctx, coordctlBinary(t), "token", "new", c.tokenFile(name)).Output()
-		must(t, err)
+		testenv.Must(t, err)
 		principals = append(principals, fmt.Sprintf(`{"name":%q,"tokens":[%s],"rules":[%s]}`, name, token, rule))
 	}
 	file := filepath.Join(c.dir, "credentials.json")
-	must(t, os.WriteFile(file, []byte(`{"principals":[`+strings.Join(principals, ",")+`]}`), 0o600))
+	testenv.Must(t, os.WriteFile(file, []byte(`{"principals":[`+strings.Join(principals, ",")+`]}`), 0o600))
 	c.Cluster = daemons.StartForTest(t, 3, "--credentials-file", file, "--audit-log", c.auditLog)
 	return c
 }
@@ -164,15 +164,15 @@ func (c *clusterWithRights) tokenFile(name string) string { return filepath.Join
 func (c *clusterWithRights) listLocksOverHTTP(ctx context.Context, n *daemons.Node, principal string) (code int) {
 	c.t.Helper()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.Admin+"/v1/objects?kind=lock", nil)
-	must(c.t, err)
+	testenv.Must(c.t, err)
 	if principal != "" {
 		token, err := os.ReadFile(c.tokenFile(principal))
-		must(c.t, err)
+		testenv.Must(c.t, err)
 		req.Header.Set("Authorization", "Bearer "+strings.TrimSpace(string(token)))
 	}
 	testenv.Eventually(c.t, func() error {
 		resp, err := http.DefaultClient.Do(req)
-		must(c.t, err)
+		testenv.Must(c.t, err)
 		_ = resp.Body.Close()
 		if code = resp.StatusCode; code == http.StatusServiceUnavailable {
 			return errors.New(resp.Status)
@@ -189,7 +189,7 @@ func (c *clusterWithRights) testGoClient(ctx context.Context) {
 		t.Errorf("Dial without a token returns %v", err)
 	}
 	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
-	must(t, err)
+	testenv.Must(t, err)
 	defer log.Close()
 	cl := dial(ctx, t, c.Cluster, client.WithCredentialsFile(c.tokenFile("deployer")), client.WithLogger(slog.New(slog.NewTextHandler(log, nil))))
 	hold := lock(ctx, t, cl, "deploy/b")
@@ -215,13 +215,13 @@ func (c *clusterWithRights) testGoClient(ctx context.Context) {
 		}()
 		cl.Mutex("other").Lock()
 	}()
-	must(t, hold.Err(), hold.Unlock(ctx))
+	testenv.Must(t, hold.Err(), hold.Unlock(ctx))
 }
 
 func (c *clusterWithRights) checkAuditLog(revocation string) {
 	c.t.Helper()
 	data, err := os.ReadFile(c.auditLog)
-	must(c.t, err)
+	testenv.Must(c.t, err)
 	found := map[string]int{}
 	for line := range bytes.Lines(data) {
 		var e struct{ Principal, Via, Decision, Verb, Resource string }

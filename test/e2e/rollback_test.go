@@ -20,11 +20,11 @@ import (
 func copyDirs(ctx context.Context, t *testing.T, dirs ...string) (rollBack func()) {
 	copies := t.TempDir()
 	for i, dir := range dirs {
-		must(t, exec.CommandContext(ctx, "cp", "-a", dir, fmt.Sprint(copies, "/", i)).Run())
+		testenv.Must(t, exec.CommandContext(ctx, "cp", "-a", dir, fmt.Sprint(copies, "/", i)).Run())
 	}
 	return func() {
 		for i, dir := range dirs {
-			must(t, os.RemoveAll(dir), os.Rename(fmt.Sprint(copies, "/", i), dir))
+			testenv.Must(t, os.RemoveAll(dir), os.Rename(fmt.Sprint(copies, "/", i), dir))
 		}
 	}
 }
@@ -40,14 +40,14 @@ func tokensAbove(ctx context.Context, t *testing.T, c *daemons.Cluster, last cli
 			t.Fatalf("token %d follows token %d", h.Token(), last)
 		}
 		last = h.Token()
-		must(t, h.Unlock(ctx))
+		testenv.Must(t, h.Unlock(ctx))
 	}
 	return last
 }
 
 func killAll(t *testing.T, c *daemons.Cluster) {
 	for _, n := range c.Nodes() {
-		must(t, n.Kill())
+		testenv.Must(t, n.Kill())
 	}
 }
 
@@ -58,10 +58,10 @@ func wantRefusal(ctx context.Context, t *testing.T, n *daemons.Node, text string
 	defer cancel()
 	code, err := n.AwaitExit(ctx)
 	log, readErr := os.ReadFile(n.LogFile)
-	if must(t, err, readErr); code == 0 || !strings.Contains(string(log), text) {
+	if testenv.Must(t, err, readErr); code == 0 || !strings.Contains(string(log), text) {
 		t.Fatalf("the node exited with %d, and its log must contain %q", code, text)
 	}
-	must(t, os.Truncate(n.LogFile, 0))
+	testenv.Must(t, os.Truncate(n.LogFile, 0))
 }
 
 // The nodes that are rolled back form a majority, and no other node runs that could tell them.
@@ -79,14 +79,14 @@ func TestRollbackOfNodes(t *testing.T) {
 				dirs = append(dirs, n.Data)
 			}
 			rollBack := copyDirs(ctx, t, dirs...)
-			must(t, c.Start(ctx))
+			testenv.Must(t, c.Start(ctx))
 			last = tokensAbove(ctx, t, c, last)
 			killAll(t, c)
 			rollBack()
 			for _, n := range c.Nodes()[size.rolledBack:] {
 				c.Remove(n)
 			}
-			must(t, c.Start(ctx))
+			testenv.Must(t, c.Start(ctx))
 			tokensAbove(ctx, t, c, last)
 		})
 	}
@@ -100,13 +100,13 @@ func TestRollbackOfOneEtcdMember(t *testing.T) {
 	c := daemons.StartForTest(t, 3)
 	n := c.Nodes()[2]
 	st, err := n.AwaitStatus(ctx)
-	must(t, err, n.Terminate())
+	testenv.Must(t, err, n.Terminate())
 	rollBack := copyDirs(ctx, t, n.Data)
-	must(t, n.Start(), n.AwaitReady(ctx))
+	testenv.Must(t, n.Start(), n.AwaitReady(ctx))
 	last := tokensAbove(ctx, t, c, 0)
-	must(t, n.Terminate())
+	testenv.Must(t, n.Terminate())
 	rollBack()
-	must(t, n.Start())
+	testenv.Must(t, n.Start())
 	testenv.Eventually(t, func() error {
 		if log, _ := os.ReadFile(n.LogFile); strings.Contains(string(log), "run the coordctl member replace") {
 			t.Log("the node has refused its data")
@@ -116,11 +116,11 @@ func TestRollbackOfOneEtcdMember(t *testing.T) {
 	})
 	last = tokensAbove(ctx, t, c, last)
 	_ = n.Kill() // it may have exited
-	must(t, os.RemoveAll(n.Data), n.Start(), n.AwaitServing(ctx))
+	testenv.Must(t, os.RemoveAll(n.Data), n.Start(), n.AwaitServing(ctx))
 	if out, err := coordctl(ctx, t, c, "member", "replace", st.GetNodeId(), n.Peer); err != nil {
 		t.Fatal(out, err)
 	}
-	must(t, n.AwaitReady(ctx))
+	testenv.Must(t, n.AwaitReady(ctx))
 	tokensAbove(ctx, t, c, last)
 }
 
@@ -135,27 +135,27 @@ func TestRollbackOfExternalEtcd(t *testing.T) {
 			c := daemons.StartForTest(t, 1, onEtcd(e)...)
 			n, member := c.Nodes()[0], e.Members()[0]
 			store(ctx, t, c)
-			must(t, n.Terminate(), member.Kill())
+			testenv.Must(t, n.Terminate(), member.Kill())
 			rollBackEtcd, rollBackNode := copyDirs(ctx, t, member.Data), copyDirs(ctx, t, n.Data)
-			must(t, e.Start(ctx), c.Start(ctx))
+			testenv.Must(t, e.Start(ctx), c.Start(ctx))
 			last := tokensAbove(ctx, t, c, 0)
 			running := strings.HasSuffix(what, "running node")
 			if !running {
-				must(t, n.Terminate())
+				testenv.Must(t, n.Terminate())
 			}
 			if strings.HasPrefix(what, "etcd") {
-				must(t, member.Kill())
+				testenv.Must(t, member.Kill())
 				rollBackEtcd()
-				must(t, e.Start(ctx))
+				testenv.Must(t, e.Start(ctx))
 			}
 			if strings.HasSuffix(what, "the node") {
 				rollBackNode()
-				must(t, c.Start(ctx))
+				testenv.Must(t, c.Start(ctx))
 			} else {
 				if running {
 					wantRefusal(ctx, t, n, "coordctl snapshot restore")
 				}
-				must(t, n.Start())
+				testenv.Must(t, n.Start())
 				wantRefusal(ctx, t, n, "coordctl snapshot restore")
 				c = recoverFromEtcd(ctx, t, e)
 			}
@@ -168,7 +168,7 @@ func TestRollbackOfExternalEtcd(t *testing.T) {
 func recoverFromEtcd(ctx context.Context, t *testing.T, e *daemons.Etcd) *daemons.Cluster {
 	file, temporary := filepath.Join(t.TempDir(), "backup"), daemons.StartForTest(t, 1, onEtcd(e)...)
 	snapshot(ctx, t, temporary, "save", file)
-	must(t, temporary.Stop())
+	testenv.Must(t, temporary.Stop())
 	c := startAwaitingRestore(ctx, t, 1, onEtcd(e, "--etcd-prefix", "/restored/")...)
 	snapshot(ctx, t, c, "restore", "--old-cluster-gone", file)
 	checkStored(ctx, t, dial(ctx, t, c))
@@ -196,11 +196,11 @@ func TestSettingsThatSelectAnotherLog(t *testing.T) {
 			n.Args = append(n.Args[:common], strings.Fields(flags)...)
 			return n.Start()
 		}
-		must(t, start(own), n.AwaitReady(ctx), n.Terminate())
+		testenv.Must(t, start(own), n.AwaitReady(ctx), n.Terminate())
 		for flags, text := range others {
-			must(t, start(flags))
+			testenv.Must(t, start(flags))
 			wantRefusal(ctx, t, n, text)
 		}
-		must(t, start(own), n.AwaitReady(ctx), n.Terminate())
+		testenv.Must(t, start(own), n.AwaitReady(ctx), n.Terminate())
 	}
 }

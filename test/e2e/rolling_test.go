@@ -38,13 +38,13 @@ func TestRollingRestart(t *testing.T) {
 	checkHandover(ctx, t, c, handedOver)
 	for _, old := range slices.Clone(c.Nodes()) {
 		next, err := c.Add(old.Name + "b")
-		must(t, err)
-		must(t, next.Start())
-		must(t, next.AwaitServing(ctx))
+		testenv.Must(t, err)
+		testenv.Must(t, next.Start())
+		testenv.Must(t, next.AwaitServing(ctx))
 		replaceMember(ctx, t, c, old.Peer, next)
-		must(t, old.Terminate())
+		testenv.Must(t, old.Terminate())
 		c.Remove(old)
-		must(t, next.AwaitReady(ctx))
+		testenv.Must(t, next.AwaitReady(ctx))
 		load.await(old.Name + " replaced")
 	}
 	load.finish(ctx)
@@ -88,22 +88,22 @@ func replaceMember(ctx context.Context, t *testing.T, c *daemons.Cluster, old st
 func restart(ctx context.Context, t *testing.T, c *daemons.Cluster, n *daemons.Node, handedOver *bool) (what string) {
 	t.Helper()
 	before, err := n.AwaitStatus(ctx)
-	must(t, err)
+	testenv.Must(t, err)
 	oldLog, err := os.ReadFile(n.LogFile)
-	must(t, err)
-	must(t, n.Terminate())
+	testenv.Must(t, err)
+	testenv.Must(t, n.Terminate())
 	what = n.Name + " restarted"
 	if before.GetLeading() {
 		what += " while it led"
 		after := leaderStatus(ctx, t, c)
 		log, err := os.ReadFile(n.LogFile)
-		must(t, err)
+		testenv.Must(t, err)
 		t.Logf("term %d follows term %d", after.GetTerm(), before.GetTerm())
 		*handedOver = *handedOver || !strings.Contains(string(log[len(oldLog):]), "hand over leadership") &&
 			(before.GetEngine() != "raft" || after.GetTerm() == before.GetTerm()+1)
 	}
-	must(t, n.Start())
-	must(t, n.AwaitReady(ctx))
+	testenv.Must(t, n.Start())
+	testenv.Must(t, n.AwaitReady(ctx))
 	return what
 }
 
@@ -113,7 +113,7 @@ func checkHandover(ctx context.Context, t *testing.T, c *daemons.Cluster, handed
 	t.Helper()
 	for i := 0; i < 5 && !handedOver; i++ {
 		leader, err := c.Leader(ctx)
-		must(t, err)
+		testenv.Must(t, err)
 		restart(ctx, t, c, leader, &handedOver)
 	}
 	if !handedOver {
@@ -134,7 +134,7 @@ func TestRollingUpgrade(t *testing.T) {
 	old := daemons.BuildForTest(t, daemons.CoorddPackage, overlay.Edit{File: "internal/core/machine/version.go", Old: "\tVersion = ", New: "\tVersion = 1 // instead of "})
 	ctx := testContext(t)
 	c := daemons.NewForTest(t, old, 3)
-	must(t, c.Start(ctx))
+	testenv.Must(t, c.Start(ctx))
 	load := startCounters(ctx, t, c)
 	load.await("before the upgrade")
 	often := startFrequentUser(ctx, t, c)
@@ -168,17 +168,17 @@ func TestRollingUpgrade(t *testing.T) {
 	load.finish(ctx)
 
 	n := c.Nodes()[0]
-	must(t, n.Terminate())
+	testenv.Must(t, n.Terminate())
 	n.Binary = old
-	must(t, n.Start())
+	testenv.Must(t, n.Start())
 	exit, cancel := context.WithTimeout(ctx, testenv.Patience)
 	defer cancel()
 	if code, err := n.AwaitExit(exit); err != nil || code != 1 || !hasLogged(t, c, tooOld) {
 		t.Errorf("the old version exits with %d (%v), and has to log %q", code, err, tooOld)
 	}
 	n.Binary = coorddBinary(t)
-	must(t, n.Start())
-	must(t, n.AwaitReady(ctx))
+	testenv.Must(t, n.Start())
+	testenv.Must(t, n.AwaitReady(ctx))
 }
 
 // A frequentUser locks and unlocks a lock without pause, with a client that has WithDelegation.
@@ -212,7 +212,7 @@ func (u *frequentUser) isDelegated(ctx context.Context) bool {
 		if errors.Is(err, client.ErrNotFound) { // nobody holds the lock
 			continue
 		}
-		must(u.t, err)
+		testenv.Must(u.t, err)
 		if len(d.Holders) > 0 && d.Holders[0].Delegated {
 			return true
 		}
@@ -234,14 +234,14 @@ func TestLaterFormat(t *testing.T) {
 	later := daemons.BuildForTest(t, daemons.CoorddPackage, overlay.Edit{File: "raftstore/hraft/stores.go", Old: "\tchecksumVersion = 1\n", New: "\tchecksumVersion = 2\n"})
 	ctx := testContext(t)
 	c := daemons.NewForTest(t, later, 3)
-	must(t, c.Start(ctx))
+	testenv.Must(t, c.Start(ctx))
 	for _, n := range c.Nodes() {
-		must(t, n.Terminate())
+		testenv.Must(t, n.Terminate())
 	}
 	for _, n := range c.Nodes() {
 		before := checksums(t, n.Data)
 		n.Binary = coorddBinary(t)
-		must(t, n.Start())
+		testenv.Must(t, n.Start())
 		if code, err := n.AwaitExit(ctx); err != nil || code != 1 {
 			t.Errorf("%s exits with %d, %v", n.Name, code, err)
 		}
@@ -253,7 +253,7 @@ func TestLaterFormat(t *testing.T) {
 	if !hasLogged(t, c, tooOld) {
 		t.Errorf("no node has logged %q", tooOld)
 	}
-	must(t, c.Start(ctx))
+	testenv.Must(t, c.Start(ctx))
 }
 
 // hasLogged reports whether a node has logged the text.
@@ -261,7 +261,7 @@ func hasLogged(t *testing.T, c *daemons.Cluster, text string) bool {
 	t.Helper()
 	return slices.ContainsFunc(c.Nodes(), func(n *daemons.Node) bool {
 		b, err := os.ReadFile(n.LogFile)
-		must(t, err)
+		testenv.Must(t, err)
 		return strings.Contains(string(b), text)
 	})
 }
@@ -270,7 +270,7 @@ func hasLogged(t *testing.T, c *daemons.Cluster, text string) bool {
 func checksums(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	files := map[string]string{}
-	must(t, filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+	testenv.Must(t, filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {
 			files[path] = "directory"
 			return err
@@ -348,7 +348,7 @@ func (l *counters) await(what string) {
 	testenv.Eventually(l.t, func() error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		must(l.t, l.err)
+		testenv.Must(l.t, l.err)
 		for i := range l.counts {
 			if l.counts[i] < from[i]+20 {
 				return fmt.Errorf("%s: the counters were %v and are %v", what, from, l.counts)
@@ -374,5 +374,5 @@ func (l *counters) finish(ctx context.Context) {
 			l.t.Errorf("%s is %d after %d increments (%v)", counterName(i), got, want, err)
 		}
 	}
-	must(l.t, l.client.Close())
+	testenv.Must(l.t, l.client.Close())
 }

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -21,16 +22,16 @@ func TestSendLinesAcrossFailover(t *testing.T) {
 	ctx := testContext(t)
 	c := daemons.StartForTest(t, 3)
 	leader, err := c.Leader(ctx)
-	must(t, err)
+	testenv.Must(t, err)
 	sender := startClient(t, c, exec.CommandContext(ctx, coordctlBinary(t), "send", "--timeout", "60s", "--capacity", "65536", "jobs", "--lines"))
 	for i := range lines {
 		if i == lines/2 {
-			must(t, leader.Kill())
+			testenv.Must(t, leader.Kill())
 		}
-		_, err := fmt.Fprintf(sender.in, "%d%s\n", i, padding)
-		must(t, err)
+		_, err := fmt.Fprintf(sender.In, "%d%s\n", i, padding)
+		testenv.Must(t, err)
 	}
-	must(t, sender.in.Close(), sender.cmd.Wait())
+	testenv.Must(t, sender.Close())
 
 	jobs := client.NewChan[[]byte](dial(ctx, t, c), "jobs", client.AnyCapacity, client.WithCodec(client.Raw()))
 	if n := jobs.Len(); n != lines {
@@ -53,7 +54,7 @@ func TestSendLinesAcrossFailover(t *testing.T) {
 			return job.Ack(ctx)
 		})
 	}
-	must(t, receivers.Wait())
+	testenv.Must(t, receivers.Wait())
 	var last client.Token
 	for i, token := range tokens {
 		if token <= last {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -17,7 +18,7 @@ func TestSlotsOfCommands(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	c := daemons.StartForTest(t, 3)
-	s := &slotHolders{t: t, cluster: c, holders: map[string]*process{}}
+	s := &slotHolders{t: t, cluster: c, holders: map[string]*testenv.Process{}}
 	shortLease := "--ttl=" + shortTTL.String()
 
 	t.Log("a holder and the leader are killed, and two waiters share the slots of that holder")
@@ -66,11 +67,11 @@ func TestSlotsOfCommands(t *testing.T) {
 type slotHolders struct {
 	t       *testing.T
 	cluster *daemons.Cluster
-	holders map[string]*process // by slot
+	holders map[string]*testenv.Process // by slot
 }
 
 // start asks for permits for a command that prints its slots, and runs until the test ends it.
-func (s *slotHolders) start(ctx context.Context, flags ...string) *process {
+func (s *slotHolders) start(ctx context.Context, flags ...string) *testenv.Process {
 	s.t.Helper()
 	args := append([]string{"--timeout=60s", "sem", "--limit=4", "--ttl=1m"}, flags...)
 	args = append(args, "gpu", "--", "sh", "-c", `echo "slots $COORD_SLOT"; read line`)
@@ -78,9 +79,9 @@ func (s *slotHolders) start(ctx context.Context, flags ...string) *process {
 }
 
 // expect waits until the command of p runs, and checks its slots.
-func (s *slotHolders) expect(p *process, want string) {
+func (s *slotHolders) expect(p *testenv.Process, want string) {
 	s.t.Helper()
-	got := p.expect("slots ")
+	got := p.Expect("slots ")
 	for slot := range strings.SplitSeq(got, ",") {
 		if s.holders[slot] != nil {
 			s.t.Errorf("two commands have slot %s", slot)
@@ -95,24 +96,24 @@ func (s *slotHolders) expect(p *process, want string) {
 // finish lets the command with a slot end. Its exit code shows that it has had its permits all the time.
 func (s *slotHolders) finish(slot string) {
 	s.t.Helper()
-	s.holders[slot].proceed()
-	must(s.t, s.awaitExit(s.holders[slot]))
+	s.holders[slot].Send("")
+	testenv.Must(s.t, s.awaitExit(s.holders[slot]))
 }
 
 // kill kills the coordctl that holds a slot. The cluster keeps its permits until the lease ends.
 func (s *slotHolders) kill(slot string) {
 	s.t.Helper()
-	must(s.t, s.holders[slot].cmd.Process.Kill())
+	testenv.Must(s.t, s.holders[slot].Cmd.Process.Kill())
 	_ = s.awaitExit(s.holders[slot]) // the error names the signal
 }
 
 // awaitExit waits for the end of coordctl, and for that of the command, which shares its output.
-func (s *slotHolders) awaitExit(p *process) error {
-	if p.out.Scan() {
-		s.t.Errorf("a command that should have ended printed %q", p.out.Text())
+func (s *slotHolders) awaitExit(p *testenv.Process) error {
+	if p.Out.Scan() {
+		s.t.Errorf("a command that should have ended printed %q", p.Out.Text())
 	}
-	maps.DeleteFunc(s.holders, func(_ string, holder *process) bool { return holder == p })
-	return p.cmd.Wait()
+	maps.DeleteFunc(s.holders, func(_ string, holder *testenv.Process) bool { return holder == p })
+	return p.Cmd.Wait()
 }
 
 func (s *slotHolders) resize(ctx context.Context, limit string) {

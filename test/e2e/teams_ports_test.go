@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 )
 
 // A leak takes some more of a resource under a new name, or waits for it, as a program with a bug does.
@@ -127,7 +128,7 @@ func (c *teamsCluster) unaryLeaks(ctx context.Context, team string, port unaryPo
 	}
 	var session struct{ Lease json.RawMessage }
 	opened, err := open()
-	must(c.t, err, json.Unmarshal(opened, &session))
+	testenv.Must(c.t, err, json.Unmarshal(opened, &session))
 	call := func(method, route string, f fields) error {
 		if f["lease"] = session.Lease; f["request_id"] == nil {
 			f["request_id"] = rand.Text()

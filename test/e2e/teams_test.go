@@ -70,12 +70,12 @@ type teamsCluster struct {
 
 func startTeams(ctx context.Context, t *testing.T) *teamsCluster {
 	file, principals, err := daemons.WriteTeams(t.TempDir(), smallLimits)
-	must(t, err)
+	testenv.Must(t, err)
 	// A change of leader would make the calls of this test fail, which does not repeat them.
 	c := &teamsCluster{Cluster: daemons.NewForTest(t, coorddBinary(t), 1, "--credentials-file", file), t: t, principals: principals}
-	must(t, c.ListenRedis(), c.Start(ctx))
+	testenv.Must(t, c.ListenRedis(), c.Start(ctx))
 	c.conn, err = grpc.NewClient(c.Nodes()[0].Client, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	must(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(func() { _ = c.conn.Close() })
 	waitForText(t, "limit 20.", func() string { return fmt.Sprint("limit ", c.usage(ctx, "a").GetCluster()[0].GetLimit(), ".") })
 	return c
@@ -87,7 +87,7 @@ func (c *teamsCluster) asRoot(ctx context.Context) context.Context {
 
 func (c *teamsCluster) usage(ctx context.Context, team string) *coordv1.GetUsageResponse {
 	r, err := coordv1.NewUsageServiceClient(c.conn).GetUsage(c.asRoot(ctx), &coordv1.GetUsageRequest{Principal: team})
-	must(c.t, err)
+	testenv.Must(c.t, err)
 	return r
 }
 
@@ -143,7 +143,7 @@ func (c *teamsCluster) exhaust(ctx context.Context, port, resource string, conne
 		c.t.Fatalf("team A is refused with: %v", refusal)
 	}
 	for _, other := range []string{"b", "root"} {
-		must(c.t, c.take(ctx, other, resource, connect(programs, other)[resource], 0))
+		testenv.Must(c.t, c.take(ctx, other, resource, connect(programs, other)[resource], 0))
 	}
 	if status := c.administer(ctx, "status"); !named.MatchString(status) {
 		c.t.Errorf("status does not name team A:\n%s", status)
@@ -183,7 +183,7 @@ func (c *teamsCluster) reset(ctx context.Context, stopPrograms func()) {
 		for team := range c.principals {
 			for req := (&coordv1.RevokeSessionsRequest{Principal: team, Now: true}); ; {
 				r, err := coordv1.NewUsageServiceClient(c.conn).RevokeSessions(c.asRoot(ctx), req)
-				must(c.t, err)
+				testenv.Must(c.t, err)
 				if req.PageToken = r.GetProgress().GetNextPageToken(); req.GetPageToken() == "" {
 					break
 				}
@@ -205,7 +205,7 @@ var quotaSeries = regexp.MustCompile(`(?m)^(coord_quota_\w+)\{(.*)\} (\S+)$`)
 // scrape notes the present metrics of a resource, as those of a cluster that is named after the port.
 func (c *teamsCluster) scrape(ctx context.Context, port, resource string) {
 	metrics, err := httpCall(ctx, http.MethodGet, c.Nodes()[0].Admin+"/metrics", c.principals["root"].Token, "")
-	must(c.t, err)
+	testenv.Must(c.t, err)
 	for _, m := range quotaSeries.FindAllStringSubmatch(string(metrics), -1) {
 		if strings.Contains(m[2], `resource="`+resource+`"`) {
 			fmt.Fprintf(&c.series, "{series: '%s{cluster=%q,%s}', values: '%s+0x10'},", m[1], port, m[2], m[3])
@@ -219,7 +219,7 @@ func (c *teamsCluster) wantAlerts(ctx context.Context) {
 	rules, err := filepath.Abs("../../deploy/monitoring/coordd.rules.yml")
 	file := filepath.Join(c.t.TempDir(), "test.yml")
 	const firing = `count by (cluster, client, resource) (ALERTS{alertname="CoorddQuotaHigh",alertstate="firing",client!="cluster"})`
-	must(c.t, err, os.WriteFile(file, fmt.Appendf(nil,
+	testenv.Must(c.t, err, os.WriteFile(file, fmt.Appendf(nil,
 		"{rule_files: [%q], tests: [{interval: 1m, input_series: [%s], promql_expr_test: [{expr: '%s', eval_time: 10m, exp_samples: [%s]}]}]}",
 		rules, &c.series, firing, &c.alerts), 0o600))
 	if out, err := exec.CommandContext(ctx, "promtool", "test", "rules", file).CombinedOutput(); err != nil {

@@ -55,7 +55,7 @@ func (d certDir) clientFlags(name string) []string {
 func (d certDir) open(t *testing.T, name string) *certs.Source {
 	t.Helper()
 	s, err := certs.Open(certs.Files{Cert: d.file(name), Key: d.file(name + "-key"), CA: d.file("ca")}, slog.New(slog.DiscardHandler))
-	must(t, err)
+	testenv.Must(t, err)
 	return s
 }
 
@@ -63,10 +63,10 @@ func (d certDir) open(t *testing.T, name string) *certs.Source {
 func (d certDir) issue(t *testing.T, name string, from, until time.Duration) {
 	t.Helper()
 	ca, err := certs.ReadAuthority(d.file("ca"), d.file("ca-key"))
-	must(t, err)
+	testenv.Must(t, err)
 	p, err := ca.Issue(certs.Subject{Name: name, NotBefore: time.Now().Add(from), NotAfter: time.Now().Add(until)})
-	must(t, err)
-	must(t, p.Write(d.file(name), d.file(name+"-key")))
+	testenv.Must(t, err)
+	testenv.Must(t, p.Write(d.file(name), d.file(name+"-key")))
 }
 
 // startTLSCluster starts three nodes that use TLS on all ports and ask clients for certificates.
@@ -74,7 +74,7 @@ func startTLSCluster(ctx context.Context, t *testing.T, d certDir, flags ...stri
 	t.Helper()
 	c := daemons.NewForTest(t, coorddBinary(t), 3, append(d.nodeFlags(), flags...)...)
 	c.UseTLS(d.open(t, "client-admin").ClientConfig("localhost"))
-	must(t, c.Start(ctx))
+	testenv.Must(t, c.Start(ctx))
 	return c
 }
 
@@ -101,7 +101,7 @@ func TestMutualTLS(t *testing.T) {
 	}
 	t.Run("curl", func(t *testing.T) { testCurl(ctx, t, own, c.Nodes()[0].Client) })
 	goClient := dial(ctx, t, c, client.WithTLS(own.open(t, "client-alice").ClientConfig("")))
-	must(t, lock(ctx, t, goClient, "go").Unlock(ctx))
+	testenv.Must(t, lock(ctx, t, goClient, "go").Unlock(ctx))
 	killLeader(ctx, t, c)
 	lockDemo()
 
@@ -184,7 +184,7 @@ func TestReplaceCA(t *testing.T) {
 		[]string{"lock", "--ttl", ttl.String(), "command", "--", "sleep", "600"})...)
 	var output strings.Builder
 	command.Stderr = &output
-	must(t, command.Start())
+	testenv.Must(t, command.Start())
 	ended := make(chan error, 1)
 	go func() { ended <- command.Wait() }()
 	t.Cleanup(func() { _ = command.Process.Signal(os.Interrupt) }) // it fails if the command has ended
@@ -199,15 +199,15 @@ func TestReplaceCA(t *testing.T) {
 
 	read := func(d certDir, name string) string {
 		b, err := os.ReadFile(d.file(name))
-		must(t, err)
+		testenv.Must(t, err)
 		return string(b)
 	}
 	replace := func(name, content string) { // in one step, as the document says
-		must(t, os.WriteFile(own.file(name)+".new", []byte(content), 0o600), os.Rename(own.file(name)+".new", own.file(name)))
+		testenv.Must(t, os.WriteFile(own.file(name)+".new", []byte(content), 0o600), os.Rename(own.file(name)+".new", own.file(name)))
 	}
 	restartAll := func() {
 		for _, n := range c.Nodes() {
-			must(t, n.Terminate(), n.Start(), n.AwaitReady(ctx))
+			testenv.Must(t, n.Terminate(), n.Start(), n.AwaitReady(ctx))
 		}
 	}
 	replace("ca", read(own, "ca")+read(next, "ca")) // step 1: trust both CAs
@@ -237,7 +237,7 @@ func TestReplaceCA(t *testing.T) {
 		t.Fatalf("coordctl lock ended: %v\n%s", err, &output)
 	default:
 	}
-	must(t, command.Process.Signal(os.Interrupt))
+	testenv.Must(t, command.Process.Signal(os.Interrupt))
 	if err := <-ended; err == nil {
 		t.Error("the interrupted command succeeded")
 	}
@@ -269,7 +269,7 @@ func TestPeerPort(t *testing.T) {
 		"member of another cluster": {own, "node", "another", member.Peer, "belongs to cluster"},
 	} {
 		log, err := os.ReadFile(node.LogFile)
-		must(t, err)
+		testenv.Must(t, err)
 		answer, err := greetPeer(ctx, node.Peer, test.dir.peerConfig(t, test.cert), test.cluster, unknownID, test.address)
 		if errors.Is(err, errAccepted) || err == nil && !strings.Contains(answer, test.reason) {
 			t.Errorf("%s: the node answers %q, %v, want %q", name, answer, err, test.reason)
@@ -285,7 +285,7 @@ func (d certDir) peerConfig(t *testing.T, name string) *tls.Config {
 	conf := &tls.Config{InsecureSkipVerify: true}
 	if name != "" {
 		pair, err := tls.LoadX509KeyPair(d.file(name), d.file(name+"-key"))
-		must(t, err)
+		testenv.Must(t, err)
 		conf.Certificates = []tls.Certificate{pair}
 	}
 	return conf
@@ -342,7 +342,7 @@ func waitForAudit(t *testing.T, n *daemons.Node, from int, reason string) {
 	t.Helper()
 	testenv.Eventually(t, func() error {
 		log, err := os.ReadFile(n.LogFile)
-		must(t, err)
+		testenv.Must(t, err)
 		for line := range strings.Lines(string(log[from:])) {
 			var entry struct{ Address, Method, Decision, Reason string }
 			if json.Unmarshal([]byte(line), &entry) == nil && entry.Method == "peer" && strings.Contains(entry.Reason, reason) {

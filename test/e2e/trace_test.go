@@ -15,6 +15,7 @@ import (
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/internal/testenv/otlp"
 	"coordd.dev/test/daemons"
 )
@@ -27,19 +28,19 @@ func TestTraceOfContendedLock(t *testing.T) {
 	collector := otlp.New(t)
 	c := daemons.NewForTest(t, coorddBinary(t), 3)
 	c.Setenv(collector.Environ()...)
-	must(t, c.Start(ctx))
-	start := func(service string) *process {
+	testenv.Must(t, c.Start(ctx))
+	start := func(service string) *testenv.Process {
 		return startRole(ctx, t, c, "hold traced", append(collector.Environ(), "OTEL_SERVICE_NAME="+service)...)
 	}
 	first := start("first")
-	first.expect("holds the lock")
+	first.Expect("holds the lock")
 	second := start("second")
 	waitForWaiters(ctx, t, c, 1)
-	first.proceed()
-	must(t, first.cmd.Wait())
-	second.expect("holds the lock")
-	second.proceed()
-	must(t, second.cmd.Wait())
+	first.Send("")
+	testenv.Must(t, first.Cmd.Wait())
+	second.Expect("holds the lock")
+	second.Send("")
+	testenv.Must(t, second.Cmd.Wait())
 
 	var a, b lockTrace
 	collector.Await(func(spans []otlp.Span) (err error) {

@@ -26,14 +26,6 @@ func testContext(t *testing.T) context.Context {
 	return ctx
 }
 
-// must ends the test if one of the errors is not nil.
-func must(t *testing.T, errs ...error) {
-	t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
-}
-
 // A database is a new SQLite file or a PostgreSQL server.
 type database struct {
 	dialect  fence.Dialect
@@ -78,7 +70,7 @@ func (d database) dataSource(settings ...string) string {
 func (d database) open(t *testing.T, settings ...string) *sql.DB {
 	t.Helper()
 	db, err := sql.Open(d.driver, d.dataSource(settings...))
-	must(t, err)
+	testenv.Must(t, err)
 	db.SetMaxIdleConns(8) // with the default of 2, PostgreSQL starts processes again and again
 	t.Cleanup(func() {
 		if err := db.Close(); err != nil {
@@ -91,7 +83,7 @@ func (d database) open(t *testing.T, settings ...string) *sql.DB {
 func (d database) createTable(ctx context.Context, t *testing.T, db *sql.DB, name string) fence.Table {
 	t.Helper()
 	f := fence.Table{Dialect: d.dialect, Name: name}
-	must(t, f.Create(ctx, db))
+	testenv.Must(t, f.Create(ctx, db))
 	return f
 }
 
@@ -99,7 +91,7 @@ func (d database) createTable(ctx context.Context, t *testing.T, db *sql.DB, nam
 func begin(ctx context.Context, t *testing.T, db *sql.DB, level sql.IsolationLevel) *sql.Tx {
 	t.Helper()
 	tx, err := db.BeginTx(ctx, &sql.TxOptions{Isolation: level})
-	must(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(func() { _ = tx.Rollback() })
 	return tx
 }

@@ -6,12 +6,10 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"os/exec"
-	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -57,29 +55,29 @@ func TestLateWriteIsRefused(t *testing.T) {
 
 func testLateWrite(ctx context.Context, t *testing.T, cluster *coordtest.Cluster, s testStore) {
 	late := startLateWriter(ctx, t, append(s.env, "FENCE_LOCK="+t.Name(), "COORD_ENDPOINTS="+cluster.Target()))
-	first := late.expect("holds the lock with token ")
-	must(t, late.cmd.Process.Signal(syscall.SIGSTOP))
+	first := late.Expect("holds the lock with token ")
+	testenv.Must(t, late.Cmd.Process.Signal(syscall.SIGSTOP))
 	h, err := cluster.Dial(client.WithTTL(time.Hour)).Mutex(t.Name()).LockContext(ctx)
-	must(t, err)
+	testenv.Must(t, err)
 	if h.Token().String() <= first { // both have 19 digits
 		t.Errorf("token %v comes after %s", h.Token(), first)
 	}
-	must(t, s.write(h.Context(), "holder", true))
+	testenv.Must(t, s.write(h.Context(), "holder", true))
 	for _, test := range []struct{ command, result, state string }{
 		{"fenced", "refused", "holder"},
 		{"unfenced", "written", "late"},
 	} {
-		fmt.Fprintln(late.in, test.command) // before SIGCONT, so that the process does not wait for it
-		must(t, late.cmd.Process.Signal(syscall.SIGCONT))
-		if got := late.expect(test.command + ": "); got != test.result {
+		late.Send(test.command) // before SIGCONT, so that the process does not wait for it
+		testenv.Must(t, late.Cmd.Process.Signal(syscall.SIGCONT))
+		if got := late.Expect(test.command + ": "); got != test.result {
 			t.Errorf("the late %s write is %s, want %s", test.command, got, test.result)
 		}
 		if got := s.state(ctx, t); got != test.state {
 			t.Errorf("after the late %s write the state is that of %q, want %q", test.command, got, test.state)
 		}
 	}
-	must(t, s.write(h.Context(), "holder", true)) // the holder can go on
-	must(t, h.Unlock(ctx), late.in.Close(), late.cmd.Wait())
+	testenv.Must(t, s.write(h.Context(), "holder", true)) // the holder can go on
+	testenv.Must(t, h.Unlock(ctx), late.Close())
 }
 
 // writeLate is the process of testLateWrite. It locks with a short TTL, and then writes once for
@@ -121,42 +119,11 @@ func writeLate() (err error) {
 	return lines.Err()
 }
 
-type process struct {
-	t   *testing.T
-	cmd *exec.Cmd
-	in  io.WriteCloser
-	out *bufio.Scanner
-}
-
-func startLateWriter(ctx context.Context, t *testing.T, env []string) *process {
+func startLateWriter(ctx context.Context, t *testing.T, env []string) *testenv.Process {
 	t.Helper()
-	ctx, cancel := context.WithCancel(ctx)
 	cmd := exec.CommandContext(ctx, os.Args[0])
 	cmd.Env = append(os.Environ(), env...)
-	cmd.Stderr = os.Stderr
-	in, err := cmd.StdinPipe()
-	must(t, err)
-	out, err := cmd.StdoutPipe()
-	must(t, err)
-	must(t, cmd.Start())
-	t.Cleanup(func() {
-		cancel() // kills the process, even if it is stopped
-		_ = cmd.Wait()
-	})
-	return &process{t, cmd, in, bufio.NewScanner(out)}
-}
-
-// expect reads a line, which must begin with prefix, and returns the rest of it.
-func (p *process) expect(prefix string) string {
-	p.t.Helper()
-	if !p.out.Scan() {
-		p.t.Fatalf("the process ended before it printed %q: %v", prefix, p.out.Err())
-	}
-	rest, ok := strings.CutPrefix(p.out.Text(), prefix)
-	if !ok {
-		p.t.Fatalf("the process printed %q, want %q", p.out.Text(), prefix)
-	}
-	return rest
+	return testenv.Start(t, cmd)
 }
 
 // A store has a state that clients write. Its fence takes the token from the context, and refuses a

@@ -10,6 +10,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/client/fence"
+	"coordd.dev/internal/testenv"
 )
 
 // An orderAccess is a way to read and write the total of an order with a fencing token.
@@ -37,13 +38,13 @@ func testReadThenWrite(ctx context.Context, t *testing.T, d database) {
 		execute(ctx, t, db, "UPDATE orders SET total = 100, fence = 0")
 		execute(ctx, t, db, "DELETE FROM fence_orders")
 		ofFirst, err := test.read(first)
-		must(t, err)
+		testenv.Must(t, err)
 		ofSecond, err := test.read(second)
-		must(t, err)
+		testenv.Must(t, err)
 		if err := test.write(first, ofFirst+10); !errors.Is(err, test.late) {
 			t.Errorf("%s: the late write returned %v, want %v", name, err, test.late)
 		}
-		must(t, test.write(second, ofSecond+1))
+		testenv.Must(t, test.write(second, ofSecond+1))
 		if got := queryOne[int](ctx, t, db, selectTotal); got != 101 {
 			t.Errorf("%s: the total is %d, want 101, without the late write", name, got)
 		}
@@ -56,7 +57,7 @@ const selectTotal = "SELECT total FROM orders WHERE id = 42"
 func columnAccess(ctx context.Context, t *testing.T, db *sql.DB) orderAccess {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/semantics.md")
-	must(t, err)
+	testenv.Must(t, err)
 	statements := regexp.MustCompile(`(?m)^(?:ALTER TABLE|UPDATE) orders [^;]*`).FindAllString(string(page), -1)
 	if len(statements) != 3 {
 		t.Fatalf("docs/semantics.md has the statements %q, want one each to add the column, to read and to write", statements)

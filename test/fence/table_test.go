@@ -110,14 +110,14 @@ func testConcurrentCreate(ctx context.Context, t *testing.T, d database) {
 	var running sync.WaitGroup
 	for i := range errs {
 		db := d.open(t)
-		must(t, db.PingContext(ctx))
+		testenv.Must(t, db.PingContext(ctx))
 		running.Go(func() { errs[i] = f.Create(ctx, db) })
 	}
 	running.Wait()
-	must(t, errs...)
+	testenv.Must(t, errs...)
 	db := d.open(t)
-	must(t, checkToken(ctx, t, db, f, "a", 5))
-	must(t, f.Create(ctx, db))
+	testenv.Must(t, checkToken(ctx, t, db, f, "a", 5))
+	testenv.Must(t, f.Create(ctx, db))
 	if err := checkToken(ctx, t, db, f, "a", 4); !errors.Is(err, fence.ErrStale) {
 		t.Errorf("after a second Create the table accepts an old token: %v", err)
 	}
@@ -129,7 +129,7 @@ func testRefusal(ctx context.Context, t *testing.T, d database) {
 	db := d.open(t)
 	f := d.createTable(ctx, t, db, "fence_refused")
 	execute(ctx, t, db, "CREATE TABLE refused_writes (n integer)")
-	must(t, checkToken(ctx, t, db, f, "a", 7))
+	testenv.Must(t, checkToken(ctx, t, db, f, "a", 7))
 	for _, test := range []struct {
 		end    func(*sql.Tx) error
 		writes int
@@ -142,7 +142,7 @@ func testRefusal(ctx context.Context, t *testing.T, d database) {
 			t.Errorf("the table has token %d after it has refused 6, want 7", got)
 		}
 		execute(ctx, t, tx, "INSERT INTO refused_writes VALUES (1)")
-		must(t, test.end(tx))
+		testenv.Must(t, test.end(tx))
 		if got := queryOne[int](ctx, t, db, "SELECT count(*) FROM refused_writes"); got != test.writes {
 			t.Errorf("%d writes took effect, want %d", got, test.writes)
 		}
@@ -156,9 +156,9 @@ func testRollback(ctx context.Context, t *testing.T, d database) {
 	f := d.createTable(ctx, t, db, "fence_rolled_back")
 	for _, next := range []client.Token{1, 5} { // first without and then with a row for the resource
 		tx := begin(ctx, t, db, sql.LevelDefault)
-		must(t, f.Check(ctx, tx, "a", 9))
-		must(t, tx.Rollback())
-		must(t, checkToken(ctx, t, db, f, "a", next))
+		testenv.Must(t, f.Check(ctx, tx, "a", 9))
+		testenv.Must(t, tx.Rollback())
+		testenv.Must(t, checkToken(ctx, t, db, f, "a", next))
 	}
 }
 
@@ -220,16 +220,16 @@ func appendTokens(ctx context.Context, t *testing.T, d database, list string, le
 		})
 	}
 	running.Wait()
-	must(t, errs...)
+	testenv.Must(t, errs...)
 	rows, err := db.QueryContext(ctx, "SELECT token FROM "+list+" ORDER BY place")
-	must(t, err)
+	testenv.Must(t, err)
 	defer rows.Close()
 	for rows.Next() {
 		var token uint64
-		must(t, rows.Scan(&token))
+		testenv.Must(t, rows.Scan(&token))
 		written = append(written, client.Token(token))
 	}
-	must(t, rows.Err())
+	testenv.Must(t, rows.Err())
 	return written
 }
 
@@ -293,7 +293,7 @@ func testWaitingCheck(ctx context.Context, t *testing.T, d database) {
 				t.Run(fmt.Sprintf("%v commit=%v new=%v %v after 7", test.level, test.commit, newResource, token), func(t *testing.T) {
 					execute(ctx, t, db, "DELETE FROM fence_waits")
 					if !newResource {
-						must(t, checkToken(ctx, t, db, f, "a", 1))
+						testenv.Must(t, checkToken(ctx, t, db, f, "a", 1))
 					}
 					got := result(checkWhileLocked(ctx, t, db, f, test.level, test.commit, token))
 					if got != want {
@@ -316,8 +316,8 @@ func testWaitingCheck(ctx context.Context, t *testing.T, d database) {
 func checkWhileLocked(ctx context.Context, t *testing.T, db *sql.DB, f fence.Table, level sql.IsolationLevel, commit bool, token client.Token) error {
 	t.Helper()
 	first := begin(ctx, t, db, level)
-	must(t, f.Check(ctx, first, "a", 7))
-	must(t, checkToken(ctx, t, db, f, "b", 1)) // another resource does not wait
+	testenv.Must(t, f.Check(ctx, first, "a", 7))
+	testenv.Must(t, checkToken(ctx, t, db, f, "b", 1)) // another resource does not wait
 	second := begin(ctx, t, db, level)
 	pid := queryOne[int](ctx, t, second, "SELECT pg_backend_pid()")
 	checked := make(chan error, 1)
@@ -332,9 +332,9 @@ func checkWhileLocked(ctx context.Context, t *testing.T, db *sql.DB, f fence.Tab
 		return nil
 	})
 	if commit {
-		must(t, first.Commit())
+		testenv.Must(t, first.Commit())
 	} else {
-		must(t, first.Rollback())
+		testenv.Must(t, first.Rollback())
 	}
 	if err := <-checked; err != nil {
 		_ = second.Rollback()
@@ -350,14 +350,14 @@ func testBusyDatabase(ctx context.Context, t *testing.T, d database) {
 	f := d.createTable(ctx, t, db, "fence_busy")
 	for _, resource := range []string{"a", "b"} {
 		tx := begin(ctx, t, db, sql.LevelDefault)
-		must(t, f.Check(ctx, tx, "a", 7))
+		testenv.Must(t, f.Check(ctx, tx, "a", 7))
 		if err := checkToken(ctx, t, impatient, f, resource, 8); !isBusy(err) || errors.Is(err, fence.ErrStale) {
 			t.Errorf("check of %s while another transaction writes: %v", resource, err)
 		}
 		if err := f.Check(ctx, tx, "a", 6); !errors.Is(err, fence.ErrStale) {
 			t.Errorf("check 6 after 7 in the same transaction: %v", err)
 		}
-		must(t, tx.Commit())
+		testenv.Must(t, tx.Commit())
 		if err := checkToken(ctx, t, impatient, f, "a", 6); !errors.Is(err, fence.ErrStale) {
 			t.Errorf("check 6 after 7 was committed: %v", err)
 		}
@@ -369,8 +369,8 @@ func testBusyDatabase(ctx context.Context, t *testing.T, d database) {
 	if err := checkToken(ctx, t, impatient, f, "a", 9); !isBusy(err) {
 		t.Errorf("a refused transaction has to keep the lock until its end: %v", err)
 	}
-	must(t, refused.Rollback())
-	must(t, checkToken(ctx, t, impatient, f, "a", 9))
+	testenv.Must(t, refused.Rollback())
+	testenv.Must(t, checkToken(ctx, t, impatient, f, "a", 9))
 }
 
 // In SQLite, a deferred transaction that has read before its check fails at once if another
@@ -381,13 +381,13 @@ func testReadBeforeCheck(ctx context.Context, t *testing.T, d database) {
 	const read = "SELECT count(*) FROM fence_read"
 	tx := begin(ctx, t, db, sql.LevelDefault)
 	queryOne[int](ctx, t, tx, read)
-	must(t, checkToken(ctx, t, db, f, "a", 7))
+	testenv.Must(t, checkToken(ctx, t, db, f, "a", 7))
 	if err := f.Check(ctx, tx, "a", 8); !isBusy(err) || errors.Is(err, fence.ErrStale) {
 		t.Errorf("check after a read in a deferred transaction: %v", err)
 	}
-	must(t, tx.Rollback())
+	testenv.Must(t, tx.Rollback())
 	tx = begin(ctx, t, immediate, sql.LevelDefault)
 	queryOne[int](ctx, t, tx, read)
-	must(t, f.Check(ctx, tx, "a", 8))
-	must(t, tx.Commit())
+	testenv.Must(t, f.Check(ctx, tx, "a", 8))
+	testenv.Must(t, tx.Commit())
 }

@@ -38,10 +38,10 @@ func startCluster(t *testing.T) *cluster {
 	configs[0].AdvertisePeer = c.startRelay(t, configs[0].Peer)
 	c.Cluster = daemons.NewFromConfigs(daemons.BuildForTest(t, daemons.CoorddPackage), t.TempDir(), configs)
 	c.StopAfter(t)
-	check(t, c.Start(t.Context()))
+	testenv.Must(t, c.Start(t.Context()))
 	var err error
 	c.observer, err = client.Dial(t.Context(), c.Target(), client.WithTTL(time.Hour))
-	check(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(func() { _ = c.observer.Close() }) // a failed test may leave no leader
 	return c
 }
@@ -49,10 +49,10 @@ func startCluster(t *testing.T) *cluster {
 // startRelay returns an address whose connections lead to target.
 func (c *cluster) startRelay(t *testing.T, target string) string {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	check(t, err)
+	testenv.Must(t, err)
 	var running sync.WaitGroup
 	t.Cleanup(func() {
-		check(t, listener.Close())
+		testenv.Must(t, listener.Close())
 		running.Wait() // the nodes have stopped, and so closed their connections
 	})
 	running.Go(func() {
@@ -98,9 +98,9 @@ func (c *cluster) whileCutOff(t *testing.T, f func()) {
 	testenv.Eventually(t, func() error {
 		// A leader needs only the connections that it opens itself, so it is paused until it has a successor.
 		if status, err := node.Status(t.Context()); err == nil && status.GetLeading() {
-			check(t, node.Signal(syscall.SIGSTOP))
+			testenv.Must(t, node.Signal(syscall.SIGSTOP))
 			_, err := c.Leader(t.Context())
-			check(t, errors.Join(err, node.Signal(syscall.SIGCONT)))
+			testenv.Must(t, errors.Join(err, node.Signal(syscall.SIGCONT)))
 		}
 		if err := node.Ready(t.Context()); err == nil || !strings.Contains(err.Error(), "no leader is known") {
 			return errors.Join(errors.New("the node has not noticed the cut"), err)
@@ -112,11 +112,11 @@ func (c *cluster) whileCutOff(t *testing.T, f func()) {
 
 func (c *cluster) killLeader(t *testing.T) (restart func()) {
 	leader, err := c.Leader(t.Context())
-	check(t, err)
-	check(t, leader.Kill())
+	testenv.Must(t, err)
+	testenv.Must(t, leader.Kill())
 	return func() {
-		check(t, leader.Start())
-		check(t, leader.AwaitReady(t.Context()))
+		testenv.Must(t, leader.Start())
+		testenv.Must(t, leader.AwaitReady(t.Context()))
 	}
 }
 

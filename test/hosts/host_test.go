@@ -40,7 +40,7 @@ func newHost(t *testing.T, c *cluster, s spec) *host {
 	testenv.Needs(t, "node")
 	h := &host{spec: s, cluster: c, dir: t.TempDir()}
 	checkout, err := filepath.Abs(root)
-	check(t, err)
+	testenv.Must(t, err)
 	prepare := exec.CommandContext(t.Context(), "sh", "-ec", install+s.prepare)
 	prepare.Dir, prepare.Env = h.dir, append(os.Environ(), "ROOT="+checkout)
 	if out, err := prepare.CombinedOutput(); err != nil {

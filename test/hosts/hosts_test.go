@@ -8,12 +8,14 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"coordd.dev/internal/testenv"
+	"coordd.dev/internal/testenv/markdown"
 )
 
 var (
@@ -68,7 +70,7 @@ func TestHosts(t *testing.T) {
 		testenv.Missing(t, "%s: %v; CONTRIBUTING.md says what to install\n%s", *python, err, out)
 	}
 	selected, err := regexp.Compile(*only)
-	check(t, err)
+	testenv.Must(t, err)
 	var hosts []*host
 	for _, s := range specs {
 		if selected.MatchString(s.name) {
@@ -105,7 +107,7 @@ func TestHosts(t *testing.T) {
 		return h.awaitAnswers()
 	})
 	c.whileCutOff(t, func() { all("work while a node is cut off", (*host).awaitAnswers) })
-	check(t, c.Nodes()[0].AwaitReady(t.Context()))
+	testenv.Must(t, c.Nodes()[0].AwaitReady(t.Context()))
 	// No server stops during a fault, because a client that reaches no leader then rightly leaves its holds to the lease.
 	all("work after the node is back", (*host).awaitAnswers)
 	// The requests under way go on, but new ones would leave a slow machine no time to start the servers.
@@ -166,39 +168,32 @@ func TestPlantedMistakes(t *testing.T) {
 }
 
 func TestManualHasTheSamples(t *testing.T) {
-	page := read(t, root+"/docs/frameworks.md")
+	blocks := markdown.Read(t, root+"/docs/frameworks.md").Code()
 	files, err := filepath.Glob("testdata/*/*.*")
-	check(t, err)
-	sample := regexp.MustCompile(`(?s)The sample begins\.(\n.*\n)\S+ The sample ends\.`)
+	testenv.Must(t, err)
+	sample := regexp.MustCompile(`(?s)The sample begins\.\n(.*\n)\S+ The sample ends\.`)
 	samples := 0
 	for _, file := range files {
 		if m := sample.FindStringSubmatch(read(t, file)); m != nil {
 			samples++
-			if !strings.Contains(page, m[1]+"```") {
+			if !slices.Contains(blocks, m[1]) {
 				t.Errorf("docs/frameworks.md lacks the sample of %s", file)
 			}
 		}
 	}
-	if blocks := strings.Count(page, "\n```") / 2; blocks != samples {
-		t.Errorf("docs/frameworks.md has %d blocks of code, but the tests run %d samples", blocks, samples)
-	}
-}
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
+	if len(blocks) != samples {
+		t.Errorf("docs/frameworks.md has %d blocks of code, but the tests run %d samples", len(blocks), samples)
 	}
 }
 
 func read(t *testing.T, file string) string {
 	t.Helper()
 	text, err := os.ReadFile(file)
-	check(t, err)
+	testenv.Must(t, err)
 	return string(text)
 }
 
 func write(t *testing.T, file, text string) {
 	t.Helper()
-	check(t, os.WriteFile(file, []byte(text), 0o600))
+	testenv.Must(t, os.WriteFile(file, []byte(text), 0o600))
 }

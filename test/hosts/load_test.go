@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"coordd.dev/internal/testenv"
 )
 
 const (
@@ -143,7 +145,7 @@ const celeryMessage = `{"headers": {"task": "tasks.invoice", "id": %[1]q}, "body
 // overCelery sends tasks through Redis. Each server reads a queue that is named after its port.
 func overCelery(t *testing.T, shop, broker string, addresses []string) sender {
 	client := redis.NewClient(&redis.Options{Addr: broker, ReadTimeout: -1, WriteTimeout: -1})
-	t.Cleanup(func() { check(t, client.Close()) })
+	t.Cleanup(func() { testenv.Must(t, client.Close()) })
 	return func(ctx context.Context, server int) (int, error) {
 		id, queue := rand.Text(), port(addresses[server])
 		if client.LPush(ctx, queue, fmt.Sprintf(celeryMessage, id, fmt.Sprintf("[[%q], {}, {}]", shop), queue)).Err() != nil {

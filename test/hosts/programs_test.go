@@ -71,8 +71,8 @@ func terminate(server *daemons.Process, dir string) error {
 
 func reserve(t *testing.T, n int) (addresses []string) {
 	block, err := ports.Reserve(n)
-	check(t, err)
-	t.Cleanup(func() { check(t, block.Close()) })
+	testenv.Must(t, err)
+	t.Cleanup(func() { testenv.Must(t, block.Close()) })
 	return block.Addresses()
 }
 

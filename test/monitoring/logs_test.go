@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -43,7 +44,7 @@ func load(ctx context.Context, t *testing.T, c *daemons.Cluster) (stop func()) {
 	var running sync.WaitGroup
 	for i := range 4 {
 		cl, err := client.Dial(ctx, c.Target())
-		must(t, err)
+		testenv.Must(t, err)
 		running.Go(func() {
 			defer cl.Close()
 			for ctx.Err() == nil {
@@ -69,15 +70,15 @@ func TestRestartLogsNoAlarm(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 			defer cancel()
 			c := newCluster(t, 3, "--engine", engine)
-			must(t, c.Start(ctx))
+			testenv.Must(t, c.Start(ctx))
 			stop := load(ctx, t, c)
 			for _, n := range c.Nodes() {
-				must(t, n.Terminate())
-				must(t, n.Start())
-				must(t, n.AwaitReady(ctx))
+				testenv.Must(t, n.Terminate())
+				testenv.Must(t, n.Start())
+				testenv.Must(t, n.AwaitReady(ctx))
 			}
 			stop()
-			must(t, c.Stop())
+			testenv.Must(t, c.Stop())
 			for _, n := range c.Nodes() {
 				for _, line := range alarms(read(t, n.LogFile)) {
 					t.Errorf("%s logs: %s", n.Name, line)

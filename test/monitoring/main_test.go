@@ -1,7 +1,6 @@
 package monitoring
 
 import (
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -25,18 +24,10 @@ func newCluster(t *testing.T, nodes int, flags ...string) *daemons.Cluster {
 	return daemons.NewForTest(t, daemons.BuildForTest(t, daemons.CoorddPackage), nodes, append([]string{"--log-format", "json"}, flags...)...)
 }
 
-// must ends the test if one of the errors is not nil.
-func must(t *testing.T, errs ...error) {
-	t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
-}
-
 func read(t *testing.T, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(path)
-	must(t, err)
+	testenv.Must(t, err)
 	return string(text)
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/certs"
+	"coordd.dev/internal/testenv"
 )
 
 // queries returns the expressions of all alerts, and of the dashboard.
@@ -34,7 +35,7 @@ func queries(t *testing.T) (all []string) {
 func dashboardQueries(t *testing.T) (all []string) {
 	t.Helper()
 	var dashboard any
-	must(t, json.Unmarshal([]byte(read(t, data+"dashboard.json")), &dashboard))
+	testenv.Must(t, json.Unmarshal([]byte(read(t, data+"dashboard.json")), &dashboard))
 	var visit func(any)
 	visit = func(v any) {
 		switch v := v.(type) {
@@ -63,11 +64,11 @@ func TestDashboardQueries(t *testing.T) {
 	rules := "groups:\n  - name: dashboard\n    rules:\n"
 	for i, query := range dashboardQueries(t) {
 		quoted, err := json.Marshal(query) // JSON is YAML
-		must(t, err)
+		testenv.Must(t, err)
 		rules += fmt.Sprintf("      - {record: 'query:%d', expr: %s}\n", i, quoted)
 	}
 	path := filepath.Join(t.TempDir(), "dashboard.yml")
-	must(t, os.WriteFile(path, []byte(rules), 0o600))
+	testenv.Must(t, os.WriteFile(path, []byte(rules), 0o600))
 	promtool(t, "", "check", "rules", path)
 }
 
@@ -103,10 +104,10 @@ func writeCertificate(t *testing.T) (files certs.Files, flags []string) {
 	files.Cert, files.Key = file("node.pem"), file("node-key.pem")
 	from, to := time.Now().Add(-time.Hour), time.Now().Add(24*time.Hour)
 	ca, err := certs.NewAuthority("test", from, to)
-	must(t, err)
-	must(t, ca.Write(files.CA, file("ca-key.pem")))
+	testenv.Must(t, err)
+	testenv.Must(t, ca.Write(files.CA, file("ca-key.pem")))
 	pair, err := ca.Issue(certs.Subject{Name: "node", Hosts: []string{"127.0.0.1"}, NotBefore: from, NotAfter: to})
-	must(t, err, os.WriteFile(files.Cert, pair.Cert, 0o600), os.WriteFile(files.Key, pair.Key, 0o600))
+	testenv.Must(t, err, os.WriteFile(files.Cert, pair.Cert, 0o600), os.WriteFile(files.Key, pair.Key, 0o600))
 	return files, []string{
 		"--cert-file", files.Cert, "--key-file", files.Key, "--trusted-ca-file", files.CA,
 		"--peer-cert-file", files.Cert, "--peer-key-file", files.Key, "--peer-trusted-ca-file", files.CA,
@@ -121,24 +122,24 @@ func TestMetrics(t *testing.T) {
 	defer cancel()
 	files, flags := writeCertificate(t)
 	source, err := certs.Open(files, slog.New(slog.DiscardHandler))
-	must(t, err)
+	testenv.Must(t, err)
 	c := newCluster(t, 1, flags...)
 	c.UseTLS(source.ClientConfig("127.0.0.1"))
-	must(t, c.Start(ctx))
+	testenv.Must(t, c.Start(ctx))
 
 	// Durations are exported after the first wait and the first hold, and a channel while it has elements.
 	cl, err := client.Dial(ctx, c.Target(), client.WithTLS(source.ClientConfig("127.0.0.1")))
-	must(t, err)
-	must(t, client.NewChan[string](cl, "jobs", 4).SendContext(ctx, "job"))
-	must(t, cl.Mutex("x").Do(ctx, func(context.Context, client.Token) error { return nil }), cl.Close())
+	testenv.Must(t, err)
+	testenv.Must(t, client.NewChan[string](cl, "jobs", 4).SendContext(ctx, "job"))
+	testenv.Must(t, cl.Mutex("x").Do(ctx, func(context.Context, client.Token) error { return nil }), cl.Close())
 
 	web := http.Client{Transport: &http.Transport{TLSClientConfig: source.ClientConfig("127.0.0.1"), DisableKeepAlives: true}}
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+c.Nodes()[0].Admin+"/metrics", nil)
-	must(t, err)
+	testenv.Must(t, err)
 	response, err := web.Do(request)
-	must(t, err)
+	testenv.Must(t, err)
 	body, err := io.ReadAll(response.Body)
-	must(t, err, response.Body.Close())
+	testenv.Must(t, err, response.Body.Close())
 	for _, query := range queries(t) {
 		names := metricsIn(query)
 		if len(names) == 0 {

@@ -61,18 +61,13 @@ func TestLockSurvivesLeader(t *testing.T) {
 func hold(t *testing.T, cmd *exec.Cmd) (token uint64, release func()) {
 	t.Helper()
 	cmd.Stderr = t.Output()
-	in, inErr := cmd.StdinPipe()
-	out, outErr := cmd.StdoutPipe()
-	if err := errors.Join(inErr, outErr, cmd.Start()); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = cmd.Wait() }) // after a failure; the end of the context has killed it
-	if _, err := fmt.Fscanln(out, &token); err != nil {
+	p := testenv.Start(t, cmd)
+	if _, err := fmt.Sscanln(p.Expect(""), &token); err != nil {
 		t.Fatalf("read the token: %v", err)
 	}
 	return token, func() {
 		t.Helper()
-		if err := errors.Join(in.Close(), cmd.Wait()); err != nil {
+		if err := p.Close(); err != nil {
 			t.Errorf("the holder of token %d ended with %v", token, err)
 		}
 	}

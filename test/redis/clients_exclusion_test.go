@@ -64,11 +64,11 @@ func testOneLock(t *testing.T, b testbed) {
 	awaitRounds(nil)
 	for range leaderKills {
 		leader, err := b.cluster.Leader(b.ctx)
-		check(t, err)
-		check(t, leader.Kill())
+		testenv.Must(t, err)
+		testenv.Must(t, leader.Kill())
 		awaitRounds(leader)
-		check(t, leader.Start())
-		check(t, leader.AwaitReady(b.ctx))
+		testenv.Must(t, leader.Start())
+		testenv.Must(t, leader.AwaitReady(b.ctx))
 		awaitRounds(nil)
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/testenv"
+	"coordd.dev/internal/testenv/markdown"
 	"coordd.dev/internal/testenv/ports"
 	"coordd.dev/test/daemons"
 )
@@ -49,9 +50,9 @@ func testHAProxy(t *testing.T, coordd string, installed []kind) {
 				}
 			}
 			leader, err := cluster.Leader(ctx)
-			check(t, err)
+			testenv.Must(t, err)
 			i := slices.IndexFunc(cluster.Nodes(), func(n *daemons.Node) bool { return (n == leader) == (victim == "leader") })
-			relays[i].cut()
+			relays[i].Partition()
 			// A leader that nobody can call goes on leading, so then it is the followers that cannot serve.
 			extendUntilUnhealthy(ctx, t, lockers, cluster)
 		})
@@ -121,7 +122,7 @@ func ping(address string) string {
 
 func reserve(t *testing.T, n int) []string {
 	block, err := ports.Reserve(n)
-	check(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(func() { _ = block.Close() })
 	return block.Addresses()
 }
@@ -133,10 +134,7 @@ func startHAProxy(t *testing.T, cluster *daemons.Cluster) string {
 		binary = "/usr/sbin/haproxy"
 	}
 	testenv.Needs(t, binary)
-	manual, err := os.ReadFile("../../docs/redis.md")
-	check(t, err)
-	_, config, _ := strings.Cut(string(manual), "```haproxy\n")
-	config, _, _ = strings.Cut(config, "```")
+	config := markdown.Read(t, "../../docs/redis.md").Section(t, "Behind a load balancer").First(t, "haproxy")
 	replace := func(old, address string) {
 		if !strings.Contains(config, old) {
 			t.Fatalf("the manual's configuration does not have %s", old)
@@ -149,12 +147,12 @@ func startHAProxy(t *testing.T, cluster *daemons.Cluster) string {
 		replace(fmt.Sprintf("10.0.0.%d:7603", i+1), n.Redis)
 	}
 	file := filepath.Join(dir, "haproxy.cfg")
-	check(t, os.WriteFile(file, []byte(config), 0o600))
+	testenv.Must(t, os.WriteFile(file, []byte(config), 0o600))
 	p := &daemons.Process{Name: "haproxy", Binary: binary, Args: []string{"-db", "-n", "100", "-f", file}, LogFile: filepath.Join(dir, "haproxy.log")}
-	check(t, p.Start())
+	testenv.Must(t, p.Start())
 	t.Cleanup(func() {
 		daemons.PrintLogsIfFailed(t, dir)
-		check(t, p.Kill())
+		testenv.Must(t, p.Kill())
 	})
 	testenv.Eventually(t, func() error {
 		if reply := ping(address); !strings.HasPrefix(reply, "+PONG") {
@@ -166,62 +164,17 @@ func startHAProxy(t *testing.T, cluster *daemons.Cluster) string {
 }
 
 // startBehindRelays starts three nodes, each of which the others reach only through its relay.
-func startBehindRelays(ctx context.Context, t *testing.T, coordd string) (cluster *daemons.Cluster, relays []relay) {
+func startBehindRelays(ctx context.Context, t *testing.T, coordd string) (cluster *daemons.Cluster, relays []*testenv.Relay) {
 	var configs []daemons.NodeConfig
 	for i := range 3 {
 		a := reserve(t, 4)
-		relays = append(relays, startRelay(t, a[0]))
+		relays = append(relays, testenv.StartRelay(t, a[0]))
 		configs = append(configs, daemons.NodeConfig{
-			Name: fmt.Sprint("n", i+1), Peer: a[0], AdvertisePeer: relays[i].address, Client: a[1], Admin: a[2], Redis: a[3],
+			Name: fmt.Sprint("n", i+1), Peer: a[0], AdvertisePeer: relays[i].Addr, Client: a[1], Admin: a[2], Redis: a[3],
 		})
 	}
 	cluster = daemons.NewFromConfigs(coordd, t.TempDir(), configs)
 	cluster.StopAfter(t)
-	check(t, cluster.Start(ctx))
+	testenv.Must(t, cluster.Start(ctx))
 	return cluster, relays
-}
-
-// A relay passes connections on. After cut it drops their data, as a broken network does.
-type relay struct {
-	address string
-	cut     func()
-}
-
-func startRelay(t *testing.T, to string) relay {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	check(t, err)
-	intact, cut := context.WithCancel(context.Background())
-	pass := func(dst, src net.Conn) {
-		defer dst.Close()
-		for buf := make([]byte, 32<<10); ; {
-			n, err := src.Read(buf)
-			if err != nil {
-				return
-			}
-			if intact.Err() == nil {
-				_, _ = dst.Write(buf[:n]) // the other direction notices a failure
-			}
-		}
-	}
-	var running sync.WaitGroup
-	running.Go(func() {
-		for {
-			in, err := l.Accept()
-			if err != nil {
-				return
-			}
-			out, err := net.Dial("tcp", to)
-			if err != nil {
-				_ = in.Close()
-				continue
-			}
-			running.Go(func() { pass(in, out) })
-			running.Go(func() { pass(out, in) })
-		}
-	})
-	t.Cleanup(func() { // after the nodes have stopped
-		_ = l.Close()
-		running.Wait()
-	})
-	return relay{l.Addr().String(), cut}
 }

@@ -24,7 +24,7 @@ import (
 
 func dialRedis(t *testing.T, address string) *redis.Client {
 	c := redis.NewClient(&redis.Options{Addr: address})
-	t.Cleanup(func() { check(t, c.Close()) })
+	t.Cleanup(func() { testenv.Must(t, c.Close()) })
 	return c
 }
 
@@ -86,8 +86,8 @@ func withRedislock(t *testing.T, to target) locker {
 // withMutex is a native client. It waits for the lock, and renews its lease by itself.
 func withMutex(t *testing.T, to target) locker {
 	c, err := client.Dial(to.ctx, to.cluster.Target())
-	check(t, err)
-	t.Cleanup(func() { check(t, c.Close()) })
+	testenv.Must(t, err)
+	t.Cleanup(func() { testenv.Must(t, c.Close()) })
 	var hold *client.Hold
 	return func(ctx context.Context, s step) (_ string, err error) {
 		switch s {
@@ -114,7 +114,7 @@ func testRueidislock(t *testing.T, b testbed) {
 			ExtendInterval: 50 * time.Millisecond,
 			TryNextAfter:   10 * time.Second, // also its time limit for an answer
 		})
-		check(t, err)
+		testenv.Must(t, err)
 		t.Cleanup(l.Close)
 		return l
 	}
@@ -122,7 +122,7 @@ func testRueidislock(t *testing.T, b testbed) {
 	first, second, observer := newLocker(nodes[0].Redis), newLocker(nodes[1].Redis), dialRedis(t, nodes[2].Redis)
 
 	held, unlock, err := first.TryWithContext(b.ctx, "report")
-	check(t, err)
+	testenv.Must(t, err)
 	if _, _, err := second.TryWithContext(b.ctx, "report"); !errors.Is(err, rueidislock.ErrNotLocked) {
 		t.Fatalf("the second locker got %v, want a refusal", err)
 	}
@@ -135,10 +135,10 @@ func testRueidislock(t *testing.T, b testbed) {
 		shortest = remaining
 		return fmt.Errorf("the key was not extended: %v remain", remaining)
 	})
-	check(t, held.Err())
+	testenv.Must(t, held.Err())
 
 	unlock()
 	_, unlock, err = second.TryWithContext(b.ctx, "report")
-	check(t, err)
+	testenv.Must(t, err)
 	unlock()
 }

@@ -1,14 +1,11 @@
 package redis_test
 
 import (
-	"bufio"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	"net"
-	"os"
 	"os/exec"
 	"strconv"
 	"strings"
@@ -41,34 +38,12 @@ func needNode(t *testing.T) {
 	need(t, "make test-redis, with Node.js 20 and npm", "node", "-r", "ioredis", "-r", "redlock", "-e", "0")
 }
 
-// A child is a process that reads and writes lines.
-type child struct {
-	cmd *exec.Cmd
-	in  io.WriteCloser
-	out *bufio.Scanner
-}
-
 // startChild starts a process, which is killed when ctx ends.
-func startChild(ctx context.Context, command ...string) (*child, error) {
+func startChild(ctx context.Context, t *testing.T, command ...string) (*testenv.Process, error) {
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
-	cmd.Dir, cmd.Stderr = programs, os.Stderr
-	in, errIn := cmd.StdinPipe()
-	out, errOut := cmd.StdoutPipe()
-	if err := errors.Join(errIn, errOut); err != nil {
-		return nil, err
-	}
-	return &child{cmd: cmd, in: in, out: bufio.NewScanner(out)}, cmd.Start()
+	cmd.Dir = programs
+	return testenv.TryStart(t, cmd)
 }
-
-func (c *child) readLine() (string, error) {
-	if !c.out.Scan() {
-		return "", fmt.Errorf("%s has ended", c.cmd.Path)
-	}
-	return c.out.Text(), nil
-}
-
-// stop closes the input of the process, and waits for its end.
-func (c *child) stop() error { return errors.Join(c.in.Close(), c.cmd.Wait()) }
 
 // program returns a way to start one of the programs in testdata/clients. After the command they get the host,
 // the port, the name of the lock, and the TTL in milliseconds. They read a step from each line of their input,
@@ -76,14 +51,14 @@ func (c *child) stop() error { return errors.Join(c.in.Close(), c.cmd.Wait()) }
 func program(command ...string) func(*testing.T, target) locker {
 	return func(t *testing.T, to target) locker {
 		host, port, _ := net.SplitHostPort(to.node.Redis)
-		c, err := startChild(to.ctx, append(command[:len(command):len(command)], host, port, to.name, to.milliseconds())...)
-		check(t, err)
-		t.Cleanup(func() { _ = c.stop() }) // it may have been killed
+		c, err := startChild(to.ctx, t, append(command[:len(command):len(command)], host, port, to.name, to.milliseconds())...)
+		testenv.Must(t, err)
+		t.Cleanup(func() { _ = c.Close() }) // it may have been killed
 		return func(_ context.Context, s step) (string, error) {
-			if _, err := fmt.Fprintln(c.in, s); err != nil {
+			if _, err := fmt.Fprintln(c.In, s); err != nil {
 				return "", err
 			}
-			answer, err := c.readLine()
+			answer, err := c.ReadLine()
 			if reason, failed := strings.CutPrefix(answer, "error: "); failed {
 				return "", errors.New(reason)
 			}
@@ -122,27 +97,22 @@ func withCLI(_ *testing.T, to target) locker {
 // withCoordctl runs `coordctl lock` with a command that prints the token and waits for the end of its input.
 // coordctl renews the lease by itself.
 func withCoordctl(t *testing.T, to target) locker {
-	var holder *child
+	var holder *testenv.Process
 	var printed string
-	t.Cleanup(func() {
-		if holder != nil {
-			_ = holder.stop() // it may have been killed
-		}
-	})
 	return func(_ context.Context, s step) (answer string, err error) {
 		switch s {
 		case take:
-			holder, err = startChild(to.ctx, to.coordctl, "lock", "--endpoints", to.cluster.Target(), to.name,
+			holder, err = startChild(to.ctx, t, to.coordctl, "lock", "--endpoints", to.cluster.Target(), to.name,
 				"--", "sh", "-c", "echo $COORD_FENCING_TOKEN; cat")
 			if err != nil {
 				holder = nil
-			} else if printed, err = holder.readLine(); err != nil {
-				holder, err = nil, errors.Join(err, holder.stop())
+			} else if printed, err = holder.ReadLine(); err != nil {
+				holder, err = nil, errors.Join(err, holder.Close())
 			}
 		case token:
 			return printed, nil
 		case release:
-			holder, err = nil, holder.stop()
+			holder, err = nil, holder.Close()
 		}
 		return yes, err
 	}

@@ -89,8 +89,8 @@ func TestClients(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 			defer cancel()
 			cluster := daemons.NewForTest(t, coordd, 3)
-			check(t, cluster.ListenRedis())
-			check(t, cluster.Start(ctx))
+			testenv.Must(t, cluster.ListenRedis())
+			testenv.Must(t, cluster.Start(ctx))
 			test(t, testbed{ctx: ctx, cluster: cluster, coordctl: coordctl, kinds: installed})
 		})
 	}
@@ -121,17 +121,17 @@ func testLocksOutliveLeader(t *testing.T, b testbed) {
 	}
 
 	leader, err := b.cluster.Leader(b.ctx)
-	check(t, err)
-	check(t, leader.Kill())
+	testenv.Must(t, err)
+	testenv.Must(t, leader.Kill())
 	_, err = b.cluster.Leader(b.ctx)
-	check(t, err)
-	check(t, leader.Start())
-	check(t, leader.AwaitReady(b.ctx))
+	testenv.Must(t, err)
+	testenv.Must(t, leader.Start())
+	testenv.Must(t, leader.AwaitReady(b.ctx))
 
 	rival := dialRedis(t, leader.Redis)
 	rivalTakes := func(name string) bool {
 		taken, err := rival.SetNX(b.ctx, name, "rival", time.Minute).Result()
-		check(t, err)
+		testenv.Must(t, err)
 		return taken
 	}
 	for name, l := range lockers {
@@ -151,12 +151,5 @@ func testLocksOutliveLeader(t *testing.T, b testbed) {
 			}
 			return nil
 		})
-	}
-}
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }

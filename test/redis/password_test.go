@@ -24,7 +24,7 @@ func TestGoRedisWithWrongPassword(t *testing.T) {
 		c := redis.NewClient(&redis.Options{
 			Addr: node.Redis, Password: password, DialTimeout: testenv.Patience, ReadTimeout: testenv.Patience,
 		})
-		t.Cleanup(func() { check(t, c.Close()) })
+		t.Cleanup(func() { testenv.Must(t, c.Close()) })
 		return c
 	}
 	wrong, right := connect("wrong-secret"), connect("bob-secret")
@@ -52,12 +52,12 @@ func TestGoRedisWithWrongPassword(t *testing.T) {
 func startWithCredentials(t *testing.T) *daemons.Node {
 	t.Helper()
 	credentials := filepath.Join(t.TempDir(), "credentials.json")
-	check(t, os.WriteFile(credentials, fmt.Appendf(nil, `{"principals": [{"name": "bob", "tokens": [{"sha256": "%x"}],
+	testenv.Must(t, os.WriteFile(credentials, fmt.Appendf(nil, `{"principals": [{"name": "bob", "tokens": [{"sha256": "%x"}],
 		"rules": [{"kind": "lock", "name": "job/*", "verbs": ["read", "acquire"]}]}]}`, sha256.Sum256([]byte("bob-secret"))), 0o600))
 
 	cluster := daemons.NewForTest(t, daemons.BuildForTest(t, daemons.CoorddPackage), 1, "--credentials-file", credentials)
-	check(t, cluster.ListenRedis())
-	check(t, cluster.Start(t.Context()))
+	testenv.Must(t, cluster.ListenRedis())
+	testenv.Must(t, cluster.Start(t.Context()))
 	return cluster.Nodes()[0]
 }
 

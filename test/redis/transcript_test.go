@@ -48,20 +48,20 @@ func startRedis(t *testing.T) *server {
 	t.Helper()
 	testenv.Needs(t, *redisServer)
 	banner, err := exec.Command(*redisServer, "--version").Output()
-	noError(t, err)
+	testenv.Must(t, err)
 	m := regexp.MustCompile(`^(\w+) server v=([\d.]+)`).FindStringSubmatch(string(banner))
 	if m == nil {
 		t.Fatalf("%s has no version: %s", *redisServer, banner)
 	}
 	t.Logf("comparing with %s %s", m[1], m[2])
 	dir, err := os.MkdirTemp("", "redis-") // the path of t.TempDir may be too long for a socket
-	noError(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	socket := filepath.Join(dir, "socket")
 	cmd := exec.CommandContext(t.Context(), *redisServer, "--port", "0", "--unixsocket", socket, "--dir", dir, "--save", "")
 	out, err := cmd.StdoutPipe()
-	noError(t, err)
-	noError(t, cmd.Start())
+	testenv.Must(t, err)
+	testenv.Must(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() })
 	for lines := bufio.NewScanner(out); !strings.Contains(strings.ToLower(lines.Text()), "ready to accept connections"); {
 		if !lines.Scan() {
@@ -91,13 +91,6 @@ func (s *server) fulfills(needs string) bool {
 	return s.cluster != nil
 }
 
-func noError(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // A player sends the commands of a section to a server and compares the replies.
 type player struct {
 	t        *testing.T
@@ -112,9 +105,9 @@ type player struct {
 
 func (p *player) connect(protocol int) {
 	conn, err := p.server.dial(p.t.Context())
-	noError(p.t, err)
+	testenv.Must(p.t, err)
 	p.t.Cleanup(func() { _ = conn.Close() })
-	noError(p.t, conn.SetDeadline(time.Now().Add(time.Minute)))
+	testenv.Must(p.t, conn.SetDeadline(time.Now().Add(time.Minute)))
 	p.conn, p.in, p.protocol = conn, bufio.NewReader(conn), 2
 	if protocol == 3 {
 		p.unsent = "HELLO 3\r\n"
@@ -126,7 +119,7 @@ func (p *player) expect(want line) {
 	p.t.Helper()
 	if p.unsent != "" {
 		_, err := io.WriteString(p.conn, p.unsent)
-		noError(p.t, err)
+		testenv.Must(p.t, err)
 		p.unsent = ""
 	}
 	reply, err := readReply(p.in)
@@ -147,7 +140,7 @@ func (p *player) play(s section) {
 		case ">", "raw":
 			encode := map[string]func(string) (string, error){">": encodeCommand, "raw": strconv.Unquote}[l.verb]
 			data, err := encode(l.text)
-			noError(p.t, err)
+			testenv.Must(p.t, err)
 			p.unsent += data
 		case "<", "<2", "<3":
 			if l.verb == "<" || l.verb == fmt.Sprintf("<%d", p.protocol) {
@@ -199,7 +192,7 @@ func (p *player) lockNatively(text string) {
 		lock = mu.RLockContext
 	}
 	_, err := lock(p.t.Context())
-	noError(p.t, err)
+	testenv.Must(p.t, err)
 }
 
 func TestTranscripts(t *testing.T) {
@@ -244,7 +237,7 @@ func recordRedsync(t *testing.T, s *server, protocol int) []string {
 		Dialer: func(ctx context.Context, _, _ string) (net.Conn, error) { return s.dial(ctx) },
 	})
 	defer rdb.Close()
-	noError(t, rdb.Ping(t.Context()).Err())
+	testenv.Must(t, rdb.Ping(t.Context()).Err())
 	replies := new(recorder)
 	rdb.AddHook(replies)
 	mutex := func(value string, opts ...redsync.Option) *redsync.Mutex {

@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -14,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"coordd.dev/internal/testenv"
+	"coordd.dev/internal/testenv/markdown"
 )
 
 var full = flag.Bool("full", false, "also check and run the recipes in Python and TypeScript")
@@ -50,26 +50,19 @@ var languages = []struct {
 func TestPage(t *testing.T) {
 	shown := map[string][]string{}
 	var titles []string
-	_, page, _ := strings.Cut(read(t, "../../../docs/recipes.md"), "\n## Go, Python and TypeScript side by side\n")
-	page, last, _ := strings.Cut(page, "\n## Trees, pools and groups in Go\n")
-	block := regexp.MustCompile("(?s)\n```(\\w*)\n(.*?\n)```")
-	var composed []string
-	for _, m := range block.FindAllStringSubmatch(last, -1) {
-		composed = append(composed, m[2])
-	}
+	page := markdown.Read(t, "../../../docs/recipes.md")
+	composed := page.Section(t, "Trees, pools and groups in Go").Code()
 	_, source, _ := strings.Cut(read(t, "composed.go"), "\n)\n\n")
 	if diff := cmp.Diff(source, strings.Join(composed, "\n")); diff != "" {
 		t.Errorf("the page differs from composed.go (-file +page):\n%s", diff)
 	}
-	for _, section := range strings.Split(page, "\n### ")[1:] {
-		title, _, _ := strings.Cut(section, "\n")
-		titles = append(titles, title)
-		blocks := block.FindAllStringSubmatch(section, -1)
-		if len(blocks) != len(languages) {
-			t.Errorf("%q has %d code blocks, want one in each language", title, len(blocks))
+	for _, section := range page.Section(t, "Go, Python and TypeScript side by side").Sections {
+		titles = append(titles, section.Title)
+		if len(section.Blocks) != len(languages) {
+			t.Errorf("%q has %d code blocks, want one in each language", section.Title, len(section.Blocks))
 		}
-		for _, m := range blocks {
-			shown[m[1]] = append(shown[m[1]], m[2])
+		for _, b := range section.Blocks {
+			shown[b.Language] = append(shown[b.Language], b.Code)
 		}
 	}
 	if diff := cmp.Diff(slices.Sorted(maps.Keys(checks)), slices.Sorted(slices.Values(titles))); diff != "" {

@@ -1,11 +1,8 @@
 package main
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"slices"
@@ -27,25 +24,18 @@ type fixture struct {
 	command  []string       // runs the recipe whose name is appended
 }
 
-func (f *fixture) check(err error) {
-	f.Helper()
-	if err != nil {
-		f.Fatal(err)
-	}
-}
-
 // lock takes a lock for the other client.
 func (f *fixture) lock(name string) *client.Hold {
 	f.Helper()
 	hold, err := f.other.Mutex(name).LockContext(f.ctx)
-	f.check(err)
+	testenv.Must(f, err)
 	return hold
 }
 
 func (f *fixture) describe(kind client.Kind, name string) *client.Description {
 	f.Helper()
 	d, err := f.other.Describe(f.ctx, kind, name)
-	f.check(err)
+	testenv.Must(f, err)
 	return d
 }
 
@@ -74,38 +64,31 @@ func (f *fixture) wantHolders(kind client.Kind, name string, want ...string) {
 
 // A program is a process that runs a recipe.
 type program struct {
+	*testenv.Process
 	t      *testing.T
-	cmd    *exec.Cmd
-	stdin  io.Writer
-	stdout *bufio.Reader
-	stderr bytes.Buffer
+	stderr testenv.Log
 }
 
 func (f *fixture) start(args ...string) *program {
 	f.Helper()
-	p := &program{t: f.T, cmd: exec.CommandContext(f.ctx, f.command[0], slices.Concat(f.command[1:], args)...)}
-	p.cmd.Env = append(os.Environ(), "COORD_ENDPOINTS="+f.endpoint, runMain+"=yes", "no_proxy=127.0.0.1",
+	p := &program{t: f.T}
+	cmd := exec.CommandContext(f.ctx, f.command[0], slices.Concat(f.command[1:], args)...)
+	cmd.Env = append(os.Environ(), "COORD_ENDPOINTS="+f.endpoint, runMain+"=yes", "no_proxy=127.0.0.1",
 		"PYTHONPATH="+pythonClient+"/src", "PYTHONUNBUFFERED=1")
-	p.cmd.Stderr = &p.stderr
-	stdout, err := p.cmd.StdoutPipe()
-	f.check(err)
-	p.stdout = bufio.NewReader(stdout)
-	p.stdin, err = p.cmd.StdinPipe()
-	f.check(err)
-	f.check(p.cmd.Start())
+	cmd.Stderr = &p.stderr
 	f.Cleanup(func() {
-		if p.cmd.ProcessState == nil { // the test has failed
-			_ = p.cmd.Process.Kill()
-			f.Logf("%q ended with %v:\n%s", args, p.cmd.Wait(), &p.stderr)
+		if f.Failed() {
+			f.Logf("%q ended with %v:\n%s", args, cmd.ProcessState, &p.stderr)
 		}
 	})
+	p.Process = testenv.Start(f.T, cmd)
 	return p
 }
 
 // prints checks the next line of the output.
 func (p *program) prints(want string) *program {
 	p.t.Helper()
-	if got, err := p.stdout.ReadString('\n'); got != want+"\n" {
+	if got, err := p.ReadLine(); err != nil || got != want {
 		p.t.Fatalf("the recipe printed %q, %v, want %q", got, err, want)
 	}
 	return p
@@ -114,7 +97,7 @@ func (p *program) prints(want string) *program {
 // terminate sends SIGTERM, as a deployment would.
 func (p *program) terminate() *program {
 	p.t.Helper()
-	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
+	if err := p.Cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		p.t.Fatal(err)
 	}
 	return p
@@ -126,17 +109,14 @@ func (p *program) finishWork() *program { return p.failWork("") }
 // failWork makes the current work fail.
 func (p *program) failWork(message string) *program {
 	p.t.Helper()
-	if _, err := fmt.Fprintln(p.stdin, message); err != nil {
-		p.t.Fatal(err)
-	}
+	p.Send(message)
 	return p
 }
 
 // succeeds checks that the program exits with no further output other than logs.
 func (p *program) succeeds() {
 	p.t.Helper()
-	rest, _ := io.ReadAll(p.stdout)
-	if err := p.cmd.Wait(); err != nil || len(rest) > 0 {
+	if rest, err := p.wait(); err != nil || len(rest) > 0 {
 		p.t.Fatalf("the recipe ended with %v after it printed\n%s%s", err, rest, &p.stderr)
 	}
 }
@@ -144,8 +124,15 @@ func (p *program) succeeds() {
 // fails checks that the program exits with an error that contains the message.
 func (p *program) fails(message string) {
 	p.t.Helper()
-	rest, _ := io.ReadAll(p.stdout)
-	if err := p.cmd.Wait(); err == nil || len(rest) > 0 || !strings.Contains(p.stderr.String(), message) {
+	if rest, err := p.wait(); err == nil || len(rest) > 0 || !strings.Contains(p.stderr.String(), message) {
 		p.t.Fatalf("the recipe ended with %v, want the error %q; it printed\n%s%s", err, message, rest, &p.stderr)
 	}
+}
+
+// wait waits for the program to exit, and returns the rest of its output.
+func (p *program) wait() (rest string, err error) {
+	for p.Out.Scan() {
+		rest += p.Out.Text() + "\n"
+	}
+	return rest, p.Cmd.Wait()
 }

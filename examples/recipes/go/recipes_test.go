@@ -95,11 +95,11 @@ func TestTermInMidWork(t *testing.T) {
 	}
 
 	store, err := new(net.ListenConfig).Listen(f.ctx, "tcp", "127.0.0.1:0") // never responds
-	f.check(err)
+	testenv.Must(f, err)
 	defer store.Close()
 	writer := f.start("fenced-write", "http://"+store.Addr().String())
 	request, err := store.Accept()
-	f.check(err)
+	testenv.Must(f, err)
 	defer request.Close()
 	writer.terminate().succeeds()
 	if d, err := other.Describe(f.ctx, client.KindLock, "orders/42"); err == nil && len(d.Holders) > 0 {
@@ -120,19 +120,19 @@ func checkRunUnderLock(f *fixture) {
 	hold := f.lock("report")
 	p := f.start("run-under-lock")
 	f.awaitWaiter(client.KindLock, "report")
-	f.check(hold.Unlock(f.ctx))
+	testenv.Must(f, hold.Unlock(f.ctx))
 	p.prints("write the report")
 	f.wantHolders(client.KindLock, "report", "recipe")
 	p.failWork("the disk is full").fails("the disk is full")
 	_, err := f.other.Mutex("report").TryLockContext(f.ctx)
-	f.check(err)
+	testenv.Must(f, err)
 }
 
 func checkSkipIfBusy(f *fixture) {
 	hold := f.lock("backup")
 	f.lock("another lock")
 	f.start("skip-if-busy").prints("skipped: held by other").succeeds()
-	f.check(hold.Unlock(f.ctx))
+	testenv.Must(f, hold.Unlock(f.ctx))
 	p := f.start("skip-if-busy").prints("make the backup")
 	f.wantHolders(client.KindLock, "backup", "recipe")
 	p.finishWork().succeeds()
@@ -143,7 +143,7 @@ func checkWaitWithTimeout(f *fixture) {
 	f.start("wait-with-timeout", "0.1").prints("gave up").succeeds()
 	p := f.start("wait-with-timeout", "100")
 	f.awaitWaiter(client.KindLock, "deploy")
-	f.check(hold.Unlock(f.ctx))
+	testenv.Must(f, hold.Unlock(f.ctx))
 	p.prints("deploy")
 	f.wantHolders(client.KindLock, "deploy", "recipe")
 	p.finishWork().succeeds()
@@ -166,7 +166,7 @@ func checkFencedWrite(f *fixture) {
 	})))
 	defer store.Close()
 	f.start("fenced-write", store.URL).succeeds()
-	f.check(guard.Check("order", 1<<63)) // as if a later holder had written
+	testenv.Must(f, guard.Check("order", 1<<63)) // as if a later holder had written
 	f.start("fenced-write", store.URL).fails("409")
 	if len(written) != 1 || <-written != "PUT paid" {
 		f.Error("the store has not accepted exactly one PUT of paid")
@@ -175,12 +175,12 @@ func checkFencedWrite(f *fixture) {
 
 func checkReadersAndWriter(f *fixture) {
 	hold, err := f.other.RWMutex("catalog").RLockContext(f.ctx)
-	f.check(err)
+	testenv.Must(f, err)
 	reader := f.start("read-catalog").prints("read the catalog")
 	writer := f.start("write-catalog")
 	f.awaitWaiter(client.KindLock, "catalog")
 	f.wantHolders(client.KindLock, "catalog", "other", "recipe")
-	f.check(hold.Unlock(f.ctx))
+	testenv.Must(f, hold.Unlock(f.ctx))
 	reader.finishWork().succeeds()
 	writer.prints("write the catalog")
 	f.wantHolders(client.KindLock, "catalog", "recipe")
@@ -191,24 +191,24 @@ func checkStopOnLoss(f *fixture) {
 	p := f.start("stop-on-loss").prints("fetch mail").finishWork()
 	f.wantHolders(client.KindLock, "mailbox", "recipe")
 	session, err := strconv.ParseUint(string(f.describe(client.KindLock, "mailbox").Holders[0].Session), 16, 64)
-	f.check(err)
+	testenv.Must(f, err)
 	conn, err := grpc.NewClient("passthrough:///"+f.endpoint, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	f.check(err)
+	testenv.Must(f, err)
 	defer conn.Close()
 	_, err = coordv1.NewSessionServiceClient(conn).RevokeSession(f.ctx, &coordv1.RevokeSessionRequest{SessionId: session, Now: true})
-	f.check(err)
+	testenv.Must(f, err)
 	p.prints("stopped: the lock is lost").succeeds()
 }
 
 func checkSlots(f *fixture) {
 	gpus := f.other.Semaphore("gpus", 2)
 	_, err := gpus.AcquireHold(f.ctx, 1)
-	f.check(err)
+	testenv.Must(f, err)
 	second, err := gpus.AcquireHold(f.ctx, 1)
-	f.check(err)
+	testenv.Must(f, err)
 	p := f.start("use-slot")
 	f.awaitWaiter(client.KindSemaphore, "gpus")
-	f.check(second.Unlock(f.ctx))
+	testenv.Must(f, second.Unlock(f.ctx))
 	p.prints("train on GPU 1")
 	f.wantHolders(client.KindSemaphore, "gpus", "other", "recipe")
 	p.finishWork().succeeds()
@@ -217,10 +217,10 @@ func checkSlots(f *fixture) {
 
 func checkLeader(f *fixture) {
 	first, err := f.other.Election("scheduler").Campaign(f.ctx, "host-a:80")
-	f.check(err)
+	testenv.Must(f, err)
 	p := f.start("lead", "host-b:80")
 	f.awaitWaiter(client.KindElection, "scheduler")
-	f.check(first.Resign(f.ctx))
+	testenv.Must(f, first.Resign(f.ctx))
 	p.prints("schedule jobs")
 	f.start("find-leader").prints("the leader is at host-b:80").succeeds()
 	p.finishWork().succeeds()
@@ -234,19 +234,19 @@ func checkJobs(f *fixture) {
 	p.prints("resize cat.png, attempt 2").finishWork()
 
 	images := client.NewChan[string](f.other, "images", 100)
-	f.check(images.SendContext(f.ctx, "notes.txt"))
+	testenv.Must(f, images.SendContext(f.ctx, "notes.txt"))
 	for _, attempt := range []string{"1", "2", "3"} {
 		p.prints("resize notes.txt, attempt " + attempt).failWork("not an image")
 	}
 	dead, err := client.NewChan[string](f.other, "images.dead", client.AnyCapacity).RecvAck(f.ctx)
-	f.check(err)
+	testenv.Must(f, err)
 	if dead.Value != "notes.txt" || !strings.Contains(dead.DeadLetter.Reason, "not an image") {
 		f.Errorf("the dead letter is %q: %+v", dead.Value, dead.DeadLetter)
 	}
-	f.check(images.SendContext(f.ctx, "dog.png"))
+	testenv.Must(f, images.SendContext(f.ctx, "dog.png"))
 	p.prints("resize dog.png, attempt 1").terminate()
 	p.finishWork() // within the grace period
-	f.check(images.CloseContext(f.ctx))
+	testenv.Must(f, images.CloseContext(f.ctx))
 	p.succeeds()
 	if n, err := images.LenContext(f.ctx); n != 0 || err != nil {
 		f.Errorf("%d jobs are left, error %v", n, err)

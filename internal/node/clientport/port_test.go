@@ -28,6 +28,7 @@ import (
 
 	"coordd.dev/internal/certs"
 	"coordd.dev/internal/node/clientport"
+	"coordd.dev/internal/testenv"
 )
 
 // A fixture is a port in memory with both servers. The HTTP server answers with the protocol of the
@@ -90,28 +91,21 @@ func (c socketConn) Read(p []byte) (int, error) {
 func newTLS(t *testing.T) (server, client *tls.Config) {
 	from, until := time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
 	ca, err := certs.NewAuthority("ca", from, until)
-	must(t, err)
+	testenv.Must(t, err)
 	issued, err := ca.Issue(certs.Subject{Name: "node", Hosts: []string{"node"}, NotBefore: from, NotAfter: until})
-	must(t, err)
+	testenv.Must(t, err)
 	pair, err := tls.X509KeyPair(issued.Cert, issued.Key)
-	must(t, err)
+	testenv.Must(t, err)
 	pairs, roots := []tls.Certificate{pair}, x509.NewCertPool()
 	roots.AppendCertsFromPEM(ca.Cert)
 	return &tls.Config{Certificates: pairs, ClientCAs: roots, ClientAuth: tls.RequireAndVerifyClientCert, NextProtos: []string{"h2", "http/1.1"}},
 		&tls.Config{Certificates: pairs, RootCAs: roots, ServerName: "node"}
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // dial connects without TLS.
 func (f *fixture) dial() net.Conn {
 	conn, err := f.listener.Dial()
-	must(f.t, err)
+	testenv.Must(f.t, err)
 	f.t.Cleanup(func() { _ = conn.Close() })
 	return conn
 }
@@ -124,14 +118,14 @@ func (f *fixture) connect(protocols ...string) net.Conn {
 	conf := f.client.Clone()
 	conf.NextProtos = protocols
 	conn := tls.Client(f.dial(), conf)
-	must(f.t, conn.Handshake())
+	testenv.Must(f.t, conn.Handshake())
 	return conn
 }
 
 func (f *fixture) grpcClient(creds credentials.TransportCredentials, dial func() net.Conn) *grpc.ClientConn {
 	conn, err := grpc.NewClient("passthrough:///node", grpc.WithTransportCredentials(creds),
 		grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return dial(), nil }))
-	must(f.t, err)
+	testenv.Must(f.t, err)
 	f.t.Cleanup(func() { _ = conn.Close() })
 	return conn
 }
@@ -157,9 +151,9 @@ func (f *fixture) post(conn net.Conn, size int) (answer string) {
 	}
 	for range 2 {
 		r, err := (&http.Client{Transport: transport}).Post(url, "application/json", strings.NewReader(strings.Repeat("x", size)))
-		must(f.t, err)
+		testenv.Must(f.t, err)
 		body, err := io.ReadAll(r.Body)
-		must(f.t, errors.Join(err, r.Body.Close()))
+		testenv.Must(f.t, errors.Join(err, r.Body.Close()))
 		answer = string(body)
 		synctest.Wait() // bufconn may apply a deadline that was removed, if the next request comes at once
 	}
@@ -186,7 +180,7 @@ func TestEachClientReachesItsServerAtOnce(t *testing.T) {
 				connect := func() net.Conn { return f.connect(tt.protocols...) }
 				if tt.grpc {
 					conn := f.grpcClient(insecure.NewCredentials(), connect)
-					must(t, errors.Join(f.check(conn), f.check(conn)))
+					testenv.Must(t, errors.Join(f.check(conn), f.check(conn)))
 				}
 				if tt.http != "" {
 					if got := f.post(connect(), 500_000); got != tt.http {
@@ -211,7 +205,7 @@ func TestGRPCClientWithLateFirstCall(t *testing.T) {
 		if state := conn.GetState(); state != connectivity.Idle {
 			t.Errorf("the client is %v, want IDLE", state)
 		}
-		must(t, f.check(conn))
+		testenv.Must(t, f.check(conn))
 	})
 }
 
@@ -220,7 +214,7 @@ func (f *fixture) undecided() map[string]net.Conn {
 	conns := map[string]net.Conn{"no handshake": f.dial(), "no bytes": f.connect(), "two bytes": f.connect(), "no request": f.connect("h2", "http/1.1")}
 	for name, text := range map[string]string{"two bytes": "PO", "no request": http2.ClientPreface} {
 		_, err := io.WriteString(conns[name], text)
-		must(f.t, err)
+		testenv.Must(f.t, err)
 	}
 	return conns
 }
@@ -229,7 +223,7 @@ func TestSilentConnectionsAreClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, begin := start(t, true), time.Now()
 		var goAway bytes.Buffer
-		must(t, http2.NewFramer(&goAway, nil).WriteGoAway(0, http2.ErrCodeNo, nil))
+		testenv.Must(t, http2.NewFramer(&goAway, nil).WriteGoAway(0, http2.ErrCodeNo, nil))
 		for name, conn := range f.undecided() {
 			received, _ := io.ReadAll(conn) // until it is closed
 			if d := time.Since(begin); d != 5*time.Second {
@@ -248,7 +242,7 @@ func TestIdleConnectionsDoNotDelayTheStop(t *testing.T) {
 		conns := f.undecided()
 		conns["HTTP without a request"], conns["HTTP after a request"] = f.connect("http/1.1"), f.connect()
 		_, err := io.WriteString(conns["HTTP after a request"], "GET / HTTP/1.1\r\nHost: node\r\n\r\n")
-		must(t, err)
+		testenv.Must(t, err)
 		synctest.Wait()
 		begin := time.Now()
 		f.stop()
@@ -265,7 +259,7 @@ func TestReadingAheadHasALimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		conn, begin := start(t, true).connect("h2", "http/1.1"), time.Now()
 		_, err := io.WriteString(conn, http2.ClientPreface)
-		must(t, err)
+		testenv.Must(t, err)
 		const unknownType = 0xf0
 		for range 9 {
 			_ = http2.NewFramer(conn, nil).WriteRawFrame(unknownType, 0, 0, make([]byte, 16<<10)) // fails once the port has closed
@@ -282,7 +276,7 @@ func TestClientsLearnWhatIsWrongWithTheirTLS(t *testing.T) {
 		secured, plain := start(t, true), start(t, false)
 		conn := secured.dial()
 		_, err := io.WriteString(conn, "GET /v1/status HTTP/1.1\r\nHost: node\r\n\r\n")
-		must(t, err)
+		testenv.Must(t, err)
 		if answer, _ := io.ReadAll(conn); !strings.HasPrefix(string(answer), "HTTP/1.1 400 ") || !strings.Contains(string(answer), "use https") {
 			t.Errorf("the answer to plain HTTP is %q", answer)
 		}
@@ -314,7 +308,7 @@ func TestErrorsOfTheListenerReachTheGRPCServer(t *testing.T) {
 			t.Errorf("Accept returned %v", err)
 		}
 	}
-	must(t, port.Close())
+	testenv.Must(t, port.Close())
 	if _, err := port.HTTP().Accept(); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("Accept after Close returned %v", err)
 	}

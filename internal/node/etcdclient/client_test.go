@@ -18,14 +18,8 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"coordd.dev/internal/certs"
+	"coordd.dev/internal/testenv"
 )
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 func within(t *testing.T, d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), d)
@@ -37,7 +31,7 @@ func within(t *testing.T, d time.Duration) context.Context {
 func connect(t *testing.T, cfg Config) *Client {
 	t.Helper()
 	c, err := Connect(within(t, time.Second), cfg)
-	must(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(func() { _ = c.Close() })
 	time.Sleep(3 * time.Second)
 	return c
@@ -47,7 +41,7 @@ func connect(t *testing.T, cfg Config) *Client {
 func memberInUse(t *testing.T, c *Client) uint64 {
 	t.Helper()
 	res, err := c.Get(within(t, 2*time.Second), "key")
-	must(t, err)
+	testenv.Must(t, err)
 	return res.Header.GetMemberId()
 }
 
@@ -69,7 +63,7 @@ func TestCallsShareOneLogin(t *testing.T) {
 		} {
 			e.revoked.Store(e.logins.Load())
 			for range 5 {
-				must(t, call())
+				testenv.Must(t, call())
 			}
 			if n := e.logins.Load() - e.revoked.Load(); n != 1 {
 				t.Errorf("%s: %d logins after the token was revoked, want 1", name, n)
@@ -84,7 +78,7 @@ func TestSlowLogin(t *testing.T) {
 		e := newFakeEtcd(t)
 		e.auth, e.loginTime = true, 5*time.Second
 		c, err := Connect(within(t, time.Minute), e.config("m1:2379"))
-		must(t, err)
+		testenv.Must(t, err)
 		defer c.Close()
 		memberInUse(t, c)
 		e.revoked.Store(e.logins.Load())
@@ -98,7 +92,7 @@ func TestWrongPasswordIsPermanent(t *testing.T) {
 		e := newFakeEtcd(t)
 		e.auth = true
 		cfg := e.config()
-		must(t, os.WriteFile(cfg.PasswordFile, []byte("wrong"), 0o600))
+		testenv.Must(t, os.WriteFile(cfg.PasswordFile, []byte("wrong"), 0o600))
 		ctx := within(t, time.Second)
 		if _, err := Connect(ctx, cfg); !errors.Is(err, rpctypes.ErrAuthFailed) || !IsPermanent(err) || ctx.Err() != nil {
 			t.Errorf("got %v, want ErrAuthFailed without delay", err)
@@ -145,12 +139,12 @@ func TestCARotation(t *testing.T) {
 		cfg.TrustedCAFile = filepath.Join(t.TempDir(), "ca.pem")
 		rotate := func(hosts ...string) {
 			ca, err := certs.NewAuthority("ca", from, until)
-			must(t, err)
+			testenv.Must(t, err)
 			pair, err := ca.Issue(certs.Subject{Name: "etcd", Hosts: hosts, NotBefore: from, NotAfter: until})
-			must(t, err)
+			testenv.Must(t, err)
 			cert, err := tls.X509KeyPair(pair.Cert, pair.Key)
-			must(t, err)
-			must(t, os.WriteFile(cfg.TrustedCAFile, ca.Cert, 0o600))
+			testenv.Must(t, err)
+			testenv.Must(t, os.WriteFile(cfg.TrustedCAFile, ca.Cert, 0o600))
 			served.Store(&cert)
 		}
 		rotate("m1")
@@ -160,7 +154,7 @@ func TestCARotation(t *testing.T) {
 		if got := memberInUse(t, c); got != 3 {
 			t.Errorf("using member %d, whose name is not in the certificate", got)
 		}
-		must(t, os.Remove(cfg.TrustedCAFile))
+		testenv.Must(t, os.Remove(cfg.TrustedCAFile))
 		e.inject(healthy, 1)
 		e.inject(dead, 3)
 		memberInUse(t, c)

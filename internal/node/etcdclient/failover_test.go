@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"coordd.dev/internal/etcderr"
+	"coordd.dev/internal/testenv"
 )
 
 // forEachSetup runs a test for each fault, with and without a load balancer and authentication.
@@ -59,8 +60,8 @@ func TestCallsAndWatchesMove(t *testing.T) {
 		calls.Go(func() { _, readErr = c.Get(ctx, "key") })
 		calls.Go(func() { _, renewErr = c.KeepAliveOnce(ctx, 1) })
 		calls.Wait()
-		must(t, readErr)
-		must(t, renewErr)
+		testenv.Must(t, readErr)
+		testenv.Must(t, renewErr)
 		if res := <-watch; len(res.Events) != 1 || res.Events[0].Kv.GetModRevision() != 6 {
 			t.Errorf("the watch did not resume at revision 6: %v, %v", res.Events, res.Err())
 		}
@@ -101,7 +102,7 @@ func TestFollowsLeaderWithoutFailingWrites(t *testing.T) {
 			e.elect(leader)
 			for range 40 {
 				_, err := c.Txn(t.Context()).Commit()
-				must(t, err)
+				testenv.Must(t, err)
 			}
 			res, err := pb.NewMaintenanceClient(c.ActiveConnection()).Status(t.Context(), &pb.StatusRequest{})
 			if got := res.GetHeader().GetMemberId(); got != leader || memberInUse(t, c) != leader {

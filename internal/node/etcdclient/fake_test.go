@@ -20,6 +20,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/test/bufconn"
+
+	"coordd.dev/internal/testenv"
 )
 
 // A fault is the condition of a fake member.
@@ -107,7 +109,7 @@ func (e *fakeEtcd) config(endpoints ...string) Config {
 	cfg := Config{Endpoints: endpoints, ProbeKey: "cluster", Cluster: 7, Dial: e.dial}
 	if e.auth {
 		cfg.Username, cfg.PasswordFile = "coordd", filepath.Join(e.t.TempDir(), "password")
-		must(e.t, os.WriteFile(cfg.PasswordFile, []byte("secret\n"), 0o600))
+		testenv.Must(e.t, os.WriteFile(cfg.PasswordFile, []byte("secret\n"), 0o600))
 	}
 	return cfg
 }

@@ -27,12 +27,12 @@ type testCluster struct {
 	net       *network
 	dirs      map[string]string                        // by address
 	decisions map[string]map[string][]raftstore.Member // by cluster id and by the node that decided it
-	logs      *syncBuffer
+	logs      *testenv.Log
 }
 
 func newTestCluster(t *testing.T) *testCluster {
 	t.Helper()
-	return &testCluster{t: t, net: newNetwork(), dirs: map[string]string{}, decisions: map[string]map[string][]raftstore.Member{}, logs: &syncBuffer{}}
+	return &testCluster{t: t, net: newNetwork(), dirs: map[string]string{}, decisions: map[string]map[string][]raftstore.Member{}, logs: &testenv.Log{}}
 }
 
 // A process is one run of a node, from its start to its stop.

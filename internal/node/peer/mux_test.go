@@ -1,7 +1,6 @@
 package peer
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -14,29 +13,14 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"coordd.dev/internal/testenv"
 )
-
-type syncBuffer struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
-}
-
-func (s *syncBuffer) Write(p []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.buf.Write(p)
-}
-
-func (s *syncBuffer) String() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.buf.String()
-}
 
 // A node is a Mux with its log.
 type node struct {
 	*Mux
-	logs syncBuffer
+	logs testenv.Log
 }
 
 func startNode(t *testing.T, n *network, at, cluster string, change func(*MuxConfig)) *node {

@@ -12,6 +12,7 @@ import (
 
 	"coordd.dev/internal/certs"
 	"coordd.dev/internal/server/admission"
+	"coordd.dev/internal/testenv"
 )
 
 const (
@@ -40,7 +41,7 @@ func TestAuth(t *testing.T) {
 		c.do("AUTH default reader-secret", "+OK")
 		c.do("SET job/1 v NX", "-NOPERM ...")
 		n.dial().do("HELLO 3 AUTH bob bob-secret", "%7")
-		if log := n.log.String(); strings.Contains(log, "-secret") {
+		if log := n.logged(); strings.Contains(log, "-secret") {
 			t.Errorf("the logs have a password:\n%s", log)
 		}
 	})
@@ -98,9 +99,9 @@ func TestAuditLog(t *testing.T) {
 			{"AUTH bob-secret", "+OK", nil},
 			{"SET other v NX", "-NOPERM ...", []string{"SET", `"bob"`, "other"}},
 		} {
-			before := n.log.String()
+			before := n.logged()
 			c.do(step.command, step.reply)
-			added := strings.TrimPrefix(n.log.String(), before)
+			added := strings.TrimPrefix(n.logged(), before)
 			for _, want := range step.audited {
 				if !strings.Contains(added, want) {
 					t.Errorf("after %s the audit log lacks %s: %s", step.command, want, added)
@@ -169,12 +170,12 @@ func TestTLS(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		from, to := time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
 		ca, err := certs.NewAuthority("ca", from, to)
-		must(t, err)
+		testenv.Must(t, err)
 		issue := func(name string, hosts ...string) []tls.Certificate {
 			pair, err := ca.Issue(certs.Subject{Name: name, Hosts: hosts, NotBefore: from, NotAfter: to})
-			must(t, err)
+			testenv.Must(t, err)
 			cert, err := tls.X509KeyPair(pair.Cert, pair.Key)
-			must(t, err)
+			testenv.Must(t, err)
 			return []tls.Certificate{cert}
 		}
 		roots := x509.NewCertPool()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/core/keyop"
+	"coordd.dev/internal/testenv"
 )
 
 // A pipeline that is much larger than the queue of input is answered in order.
@@ -76,7 +77,7 @@ func TestResetAfterFirstWriteFreesKey(t *testing.T) {
 		c.closeWrite()
 		n.engine.release()
 		_, err := c.Read(make([]byte, 100))
-		must(t, err, c.Close())
+		testenv.Must(t, err, c.Close())
 		time.Sleep(2 * resetTime)
 		n.dial().do("EXISTS k", ":0")
 	})
@@ -99,7 +100,7 @@ func TestCommandsBeforeTheEndAreExecuted(t *testing.T) {
 		c = n.dial()
 		n.engine.hold()
 		c.send("DEL b", "DEL d")
-		must(t, c.Close())
+		testenv.Must(t, c.Close())
 		n.engine.release()
 		other.do("EXISTS b d", ":0")
 	})
@@ -178,7 +179,7 @@ func TestHTTPRequestsAreClosed(t *testing.T) {
 		c.want("-ERR unknown command 'PUT'...")
 		c.wantEnd()
 		other.do("EXISTS k", ":1")
-		if got := strings.Count(n.log.String(), "that sent an HTTP request"); got != 1 {
+		if got := strings.Count(n.logged(), "that sent an HTTP request"); got != 1 {
 			t.Errorf("the log has %d warnings, want 1", got)
 		}
 	})
@@ -196,7 +197,7 @@ func TestStop(t *testing.T) {
 		n.engine.release()
 		busy.want("+OK")
 		busy.wantEnd()
-		must(t, busy.Close(), <-stopped)
+		testenv.Must(t, busy.Close(), <-stopped)
 		if took := time.Since(start); took != 0 {
 			t.Errorf("Stop took %v", took)
 		}

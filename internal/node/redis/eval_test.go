@@ -3,6 +3,8 @@ package redis
 import (
 	"strings"
 	"testing"
+
+	"coordd.dev/internal/testenv"
 )
 
 func TestScriptCacheIsBounded(t *testing.T) {
@@ -11,7 +13,7 @@ func TestScriptCacheIsBounded(t *testing.T) {
 	var sums []string
 	for i := range maxRemembered + 1 {
 		_, sum, err := cache.load(text + strings.Repeat(" ", i/32+1) + strings.Repeat("\n", i%32) + "-- free")
-		must(t, err)
+		testenv.Must(t, err)
 		sums = append(sums, sum)
 	}
 	if len(cache.bySum) != maxRemembered || cache.find(sums[0]) != nil || cache.find(sums[1]) == nil || cache.find(sums[maxRemembered]) == nil {

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"coordd.dev/internal/testenv"
 )
 
 // Whatever a client sends, the port answers with whole replies, ends the connection after the client has, and
@@ -45,7 +47,7 @@ func FuzzConnection(f *testing.F) {
 // skipReply reads one reply, and fails the test if it is not RESP.
 func skipReply(t *testing.T, in *bufio.Reader) {
 	line, err := in.ReadString('\n')
-	must(t, err)
+	testenv.Must(t, err)
 	body, ok := strings.CutSuffix(line[1:], "\r\n")
 	n, notNumber := strconv.Atoi(body)
 	switch kind := line[:1]; {
@@ -54,7 +56,7 @@ func skipReply(t *testing.T, in *bufio.Reader) {
 	case strings.Contains("+-_", kind), kind == "$" && n == -1, kind == ":" && notNumber == nil:
 	case strings.Contains("$=", kind) && notNumber == nil:
 		_, err := in.Discard(n + 2)
-		must(t, err)
+		testenv.Must(t, err)
 	case strings.Contains("*~>%", kind) && notNumber == nil:
 		if kind == "%" {
 			n *= 2

@@ -29,6 +29,7 @@ import (
 	"coordd.dev/internal/server/membership"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/internal/server/rights"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/hraft"
 	"coordd.dev/raftstore/hraft/hrafttest"
@@ -42,7 +43,7 @@ type node struct {
 	engine  *heldEngine
 	dials   chan net.Conn
 	metrics *sdkmetric.ManualReader
-	log     syncBuffer // of the node, at the level debug, and its audit log
+	log     testenv.Log // of the node, at the level debug, and its audit log
 }
 
 type options struct {
@@ -70,31 +71,31 @@ func startNode(t *testing.T, o options) *node {
 		return membership.Peer{NodeID: "n1", ClusterID: "test", Address: address, Member: true, Progress: cfg.Replica.Progress()}, nil
 	}
 	stream, err := hrafttest.NewNetwork().Stream("n1:7601")
-	must(t, err)
+	testenv.Must(t, err)
 	stores := new(hrafttest.Disk).Open()
 	engine, err := hraft.Open(hraft.Config{
 		LocalID: "n1", Machine: cfg.Replica, Stream: stream, LogStore: stores, StableStore: stores, SnapshotStore: stores,
 		Bootstrap: []raftstore.Member{{ID: "n1", Address: "n1:7601", Voter: true}}, Logger: slog.New(slog.DiscardHandler),
 	})
-	must(t, err)
+	testenv.Must(t, err)
 	n.engine = &heldEngine{Engine: engine}
 	cfg.Log = raftstore.NewLog(n.engine, raftstore.Config{})
 	if o.credentials {
 		cfg.Rights, err = rights.Open(writeCredentials(t), nil, logger)
-		must(t, err)
+		testenv.Must(t, err)
 		cfg.Audit, err = audit.Open("stderr", &n.log, false, logger)
-		must(t, err)
+		testenv.Must(t, err)
 	}
 	n.server, err = server.New(cfg)
-	must(t, err)
+	testenv.Must(t, err)
 	n.port = New(Config{Keys: n.server.Keys(), Credentials: o.credentials, TLS: o.tls, Version: "test", Logger: logger, MeterProvider: meters})
 	var serving sync.WaitGroup
 	serving.Go(func() { n.port.Serve(&listener{dials: n.dials, closed: make(chan struct{})}) })
 	t.Cleanup(func() {
 		n.engine.release()
-		must(t, n.port.Stop(context.Background()), n.server.Stop(context.Background()))
+		testenv.Must(t, n.port.Stop(context.Background()), n.server.Stop(context.Background()))
 		serving.Wait()
-		must(t, cfg.Log.Close(), engine.Close(), cfg.Audit.Close())
+		testenv.Must(t, cfg.Log.Close(), engine.Close(), cfg.Audit.Close())
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -123,7 +124,7 @@ func writeCredentials(t *testing.T) string {
 		principal("root", "", "*", `"read", "acquire", "admin"`),
 	}, ",") + "]}"
 	path := filepath.Join(t.TempDir(), "credentials.json")
-	must(t, os.WriteFile(path, []byte(text), 0o600))
+	testenv.Must(t, os.WriteFile(path, []byte(text), 0o600))
 	return path
 }
 
@@ -244,12 +245,12 @@ func (c *client) send(commands ...string) {
 func (c *client) write(data string) {
 	c.t.Helper()
 	_, err := io.WriteString(c, data)
-	must(c.t, err)
+	testenv.Must(c.t, err)
 }
 
 func (c *client) closeWrite() {
 	c.t.Helper()
-	must(c.t, c.Conn.(interface{ CloseWrite() error }).CloseWrite())
+	testenv.Must(c.t, c.Conn.(interface{ CloseWrite() error }).CloseWrite())
 }
 
 // want reads a line for each of lines. "..." stands for any text.
@@ -285,7 +286,7 @@ func (n *node) count(name, attributes string) (count int64) {
 	n.t.Helper()
 	synctest.Wait()
 	var all metricdata.ResourceMetrics
-	must(n.t, n.metrics.Collect(n.t.Context(), &all))
+	testenv.Must(n.t, n.metrics.Collect(n.t.Context(), &all))
 	add := func(m metricdata.Metrics, set attribute.Set, value int64) {
 		if m.Name == name && set.Encoded(attribute.DefaultEncoder()) == attributes {
 			count += value
@@ -315,27 +316,8 @@ func (n *node) wantConnections(want int64) {
 	}
 }
 
-type syncBuffer struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
-
-func (b *syncBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.text.Write(p)
-}
-
-func (b *syncBuffer) String() string {
+// logged returns the node's log after background work has settled.
+func (n *node) logged() string {
 	synctest.Wait()
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.text.String()
-}
-
-func must(t *testing.T, errs ...error) {
-	t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
+	return n.log.String()
 }

@@ -10,10 +10,11 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"coordd.dev/internal/testenv"
 )
 
 func refusal(name string) Entry {
@@ -43,7 +44,7 @@ func open(t *testing.T, w io.Writer, logger *slog.Logger) *Log {
 
 func TestRepeatedRefusalsAreCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var out syncBuffer
+		var out testenv.Log
 		l := open(t, &out, slog.New(slog.DiscardHandler))
 		for port := range 5 {
 			e := refusal("a")
@@ -55,19 +56,19 @@ func TestRepeatedRefusalsAreCounted(t *testing.T) {
 			l.Record(Entry{Method: "/m", Decision: Allowed, Verb: "admin", Index: 7})
 		}
 		synctest.Wait()
-		if got := parseLines(t, out.Bytes()); len(got) != 4 || got[0].Resource != "lock/a" || got[1].Resource != "lock/b" || got[3].Index != 7 {
+		if got := parseLines(t, []byte(out.String())); len(got) != 4 || got[0].Resource != "lock/a" || got[1].Resource != "lock/b" || got[3].Index != 7 {
 			t.Errorf("at once, the log has %+v", got)
 		}
 		time.Sleep(repeatWindow + time.Second)
 		synctest.Wait()
-		if got := parseLines(t, out.Bytes()); len(got) != 5 || got[4].Count != 4 || got[4].Resource != "lock/a" || got[4].Address != "127.0.0.1" {
+		if got := parseLines(t, []byte(out.String())); len(got) != 5 || got[4].Count != 4 || got[4].Resource != "lock/a" || got[4].Address != "127.0.0.1" {
 			t.Errorf("after the window, the log has %+v", got)
 		}
 		l.Record(refusal("a"))
 		if err := l.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if got := parseLines(t, out.Bytes()); len(got) != 6 || got[5].Count != 0 {
+		if got := parseLines(t, []byte(out.String())); len(got) != 6 || got[5].Count != 0 {
 			t.Errorf("the refusal after the window was not written by Close: the log has %+v", got)
 		}
 		if err := l.Reopen(); err != nil {
@@ -78,7 +79,7 @@ func TestRepeatedRefusalsAreCounted(t *testing.T) {
 
 func TestTooManyDifferentRefusals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var out syncBuffer
+		var out testenv.Log
 		l := open(t, &out, slog.New(slog.DiscardHandler))
 		const more = 100
 		for n := range maxRepeats + more {
@@ -88,31 +89,11 @@ func TestTooManyDifferentRefusals(t *testing.T) {
 		if err := l.Close(); err != nil {
 			t.Fatal(err)
 		}
-		got := parseLines(t, out.Bytes())
+		got := parseLines(t, []byte(out.String()))
 		if last := got[len(got)-1]; len(got) != maxRepeats+1 || last.Count != more {
 			t.Errorf("the log has %d lines, the last is %+v", len(got), last)
 		}
 	})
-}
-
-// A syncBuffer can be read while another goroutine writes to it.
-type syncBuffer struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
-
-func (b *syncBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.text.Write(p)
-}
-
-func (b *syncBuffer) Bytes() []byte { return []byte(b.String()) }
-
-func (b *syncBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.text.String()
 }
 
 // A hangingDisk does not write before resume is closed.
@@ -140,7 +121,7 @@ func TestRecordDoesNotWaitForTheDisk(t *testing.T) {
 		if err := l.Close(); err != nil {
 			t.Fatal(err)
 		}
-		got := parseLines(t, out.Bytes())
+		got := parseLines(t, []byte(out.String()))
 		if last := got[len(got)-1]; len(got) != queueLength+2 || last.Count != more || last.Method != "audit" {
 			t.Errorf("the log has %d lines, the last is %+v", len(got), last)
 		}
@@ -157,7 +138,7 @@ func (d *fullDisk) Write([]byte) (int, error) {
 
 func TestFullDiskIsLoggedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var log syncBuffer
+		var log testenv.Log
 		disk := &fullDisk{}
 		l := open(t, disk, slog.New(slog.NewTextHandler(&log, nil)))
 		for range 100 {

@@ -45,7 +45,7 @@ func newTestCluster(t *testing.T, binary string, nodes int, flags ...string) *te
 	seed := uint64(time.Now().UnixNano())
 	if s := os.Getenv("POWER_SEED"); s != "" {
 		_, err := fmt.Sscan(s, &seed)
-		must(t, err)
+		testenv.Must(t, err)
 	}
 	t.Logf("POWER_SEED=%d", seed)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*timeout+extraTime(t))
@@ -53,15 +53,15 @@ func newTestCluster(t *testing.T, binary string, nodes int, flags ...string) *te
 	c := &testCluster{t: t, ctx: ctx, random: rand.New(rand.NewPCG(seed, 1))}
 	dir := t.TempDir()
 	block, err := ports.Reserve(3 * nodes)
-	must(t, err)
-	t.Cleanup(func() { must(t, block.Close()) })
+	testenv.Must(t, err)
+	t.Cleanup(func() { testenv.Must(t, block.Close()) })
 	var configs []daemons.NodeConfig
 	for i, at := range slices.Collect(slices.Chunk(block.Addresses(), 3)) {
 		name := fmt.Sprint("n", i+1)
 		d, err := disk.Mount(filepath.Join(dir, name+".backing"), filepath.Join(dir, name), seed+uint64(i))
-		must(t, err)
+		testenv.Must(t, err)
 		c.disks = append(c.disks, d)
-		t.Cleanup(func() { must(t, d.Unmount()) })
+		t.Cleanup(func() { testenv.Must(t, d.Unmount()) })
 		configs = append(configs, daemons.NodeConfig{Name: name, Data: filepath.Join(dir, name, "data"), Client: at[0], Peer: at[1], Admin: at[2]})
 	}
 	c.cluster = daemons.NewFromConfigs(binary, dir, configs, append([]string{
@@ -76,21 +76,21 @@ func newTestCluster(t *testing.T, binary string, nodes int, flags ...string) *te
 func (c *testCluster) dial() {
 	var err error
 	c.client, err = client.Dial(c.ctx, c.cluster.Target(), client.WithInsecure(), client.WithTTL(holdTTL))
-	must(c.t, err)
+	testenv.Must(c.t, err)
 	c.t.Cleanup(func() { _ = c.client.Close() }) // fails if the cluster has stopped
 }
 
 // extraTime returns POWER_TIME, by which tests run longer than usual.
 func extraTime(t *testing.T) time.Duration {
 	d, err := time.ParseDuration(cmp.Or(os.Getenv("POWER_TIME"), "0s"))
-	must(t, err)
+	testenv.Must(t, err)
 	return d
 }
 
 // logTail returns the end of a node's log.
 func logTail(t *testing.T, n *daemons.Node) string {
 	b, err := os.ReadFile(n.LogFile)
-	must(t, err)
+	testenv.Must(t, err)
 	return string(b[max(0, len(b)-6<<10):])
 }
 
@@ -121,7 +121,7 @@ func (c *testCluster) wantExit(n *daemons.Node, words ...string) {
 	ctx, cancel := context.WithTimeout(c.ctx, timeout)
 	defer cancel()
 	code, err := n.AwaitExit(ctx)
-	must(c.t, err)
+	testenv.Must(c.t, err)
 	all := logTail(c.t, n)
 	last := all[max(0, strings.LastIndex(all, "coordd: ")):]
 	for _, w := range words {
@@ -184,6 +184,6 @@ func (u *user) work(ctx context.Context) error {
 func (u *user) workTimes(times int) {
 	u.cluster.t.Helper()
 	for range times {
-		must(u.cluster.t, u.work(u.cluster.ctx))
+		testenv.Must(u.cluster.t, u.work(u.cluster.ctx))
 	}
 }

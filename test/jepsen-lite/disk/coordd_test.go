@@ -57,23 +57,23 @@ func TestNodes(t *testing.T) {
 // because it has deleted the log before the snapshot.
 func testSnapshots(t *testing.T, binary string) {
 	c := newTestCluster(t, binary, 1)
-	must(t, c.cluster.Start(c.ctx))
+	testenv.Must(t, c.cluster.Start(c.ctx))
 	u := c.newUser(0)
 	find := func() []string {
 		names, err := filepath.Glob(filepath.Join(c.nodes[0].Data, "raft", "snapshots", "*[0-9]"))
-		must(t, err)
+		testenv.Must(t, err)
 		return names
 	}
 	for len(find()) == 0 {
 		u.workTimes(20)
 	}
-	must(t, c.nodes[0].Kill(), c.disks[0].Crash(disk.LoseAll))
+	testenv.Must(t, c.nodes[0].Kill(), c.disks[0].Crash(disk.LoseAll))
 	for _, name := range find() {
 		if got := contentOf(t, name); !strings.Contains(got, "meta.json={") || !strings.Contains(got, "state.bin=") {
 			t.Errorf("after the power failure, snapshot %s has %.200q", name, got)
 		}
 	}
-	must(t, c.nodes[0].Start())
+	testenv.Must(t, c.nodes[0].Start())
 	c.awaitReady(c.nodes[0])
 	u.workTimes(2 * keys)
 }
@@ -86,7 +86,7 @@ func testKillAtSync(t *testing.T, binary string) {
 	moments := []disk.Fault{{Files: "."}, {Files: "*.wal"}}
 	if extraTime(t) > 0 {
 		c := newTestCluster(t, binary, 1)
-		must(t, c.cluster.Start(c.ctx))
+		testenv.Must(t, c.cluster.Start(c.ctx))
 		c.newUser(0).workTimes(1)
 		moments = make([]disk.Fault, c.disks[0].Stats().Syncs)
 		for i := range moments {
@@ -98,7 +98,7 @@ func testKillAtSync(t *testing.T, binary string) {
 			c := newTestCluster(t, binary, 1)
 			moment.Ops, moment.Stall = disk.Sync, true
 			removeFault := c.disks[0].Inject(moment)
-			must(t, c.nodes[0].Start())
+			testenv.Must(t, c.nodes[0].Start())
 			if moment.After == 0 {
 				awaitFaults(t, c.disks[0], 1)
 			} else { // the last syncs belong to the calls of the user, and do not come before the node is ready
@@ -109,13 +109,13 @@ func testKillAtSync(t *testing.T, binary string) {
 					return c.nodes[0].Ready(c.ctx)
 				})
 			}
-			must(t, c.nodes[0].Kill())
+			testenv.Must(t, c.nodes[0].Kill())
 			removeFault()
-			must(t, c.nodes[0].Start())
+			testenv.Must(t, c.nodes[0].Start())
 			c.awaitReady(c.nodes[0])
 			u := c.newUser(0)
 			u.workTimes(keys)
-			must(t, c.nodes[0].Kill(), c.disks[0].Crash(disk.LoseAll), c.nodes[0].Start())
+			testenv.Must(t, c.nodes[0].Kill(), c.disks[0].Crash(disk.LoseAll), c.nodes[0].Start())
 			c.awaitReady(c.nodes[0])
 			u.workTimes(keys)
 		})
@@ -127,7 +127,7 @@ func testKillAtSync(t *testing.T, binary string) {
 // failure, but it is not on disk.
 func testSyncFailure(t *testing.T, binary, says string, flags ...string) {
 	c := newTestCluster(t, binary, 1, flags...)
-	must(t, c.cluster.Start(c.ctx))
+	testenv.Must(t, c.cluster.Start(c.ctx))
 	u := c.newUser(0)
 	u.filling = strings.Repeat("x", 30<<10) // needs more than one page of the log
 	u.workTimes(2)
@@ -141,11 +141,11 @@ func testSyncFailure(t *testing.T, binary, says string, flags ...string) {
 	if s := c.disks[0].Stats(); s.Retries > 0 && len(flags) == 0 {
 		t.Errorf("the node repeated a sync that had failed: %+v", s)
 	}
-	must(t, c.nodes[0].Start())
+	testenv.Must(t, c.nodes[0].Start())
 	c.awaitReady(c.nodes[0])
-	must(t, <-worked)
+	testenv.Must(t, <-worked)
 	u.workTimes(keys)
-	must(t, c.nodes[0].Kill(), c.disks[0].Crash(disk.LoseAll), c.nodes[0].Start())
+	testenv.Must(t, c.nodes[0].Kill(), c.disks[0].Crash(disk.LoseAll), c.nodes[0].Start())
 	c.awaitReady(c.nodes[0])
 	u.workTimes(keys)
 }
@@ -157,7 +157,7 @@ func testOneOfThree(t *testing.T, binary string) {
 	c := newTestCluster(t, binary, 3)
 	// This is the node whose disk stalls.
 	c.nodes[2].Args = append(c.nodes[2].Args, "--disk-stall-limit", stallLimit)
-	must(t, c.cluster.Start(c.ctx))
+	testenv.Must(t, c.cluster.Start(c.ctx))
 	u := c.newUser(0)
 	for i, test := range []struct {
 		fault disk.Fault
@@ -173,7 +173,7 @@ func testOneOfThree(t *testing.T, binary string) {
 		c.wantExit(n, "engine failed, this node cannot continue: write", test.says)
 		u.workTimes(1)
 		removeFault()
-		must(t, n.Start())
+		testenv.Must(t, n.Start())
 		c.awaitReady(n)
 	}
 	u.workTimes(keys)
@@ -185,10 +185,10 @@ const users = 4
 // nodes must start again by themselves, and everything that they acknowledged must still be there.
 func testPowerFailures(t *testing.T, binary string, nodes int, flags ...string) {
 	c := newTestCluster(t, binary, nodes, flags...)
-	must(t, c.cluster.Start(c.ctx))
+	testenv.Must(t, c.cluster.Start(c.ctx))
 	c.dial()
 	held, err := c.client.Mutex("held").LockContext(c.ctx)
-	must(t, err)
+	testenv.Must(t, err)
 
 	working, stop := context.WithCancel(c.ctx)
 	var all sync.WaitGroup
@@ -217,7 +217,7 @@ func testPowerFailures(t *testing.T, binary string, nodes int, flags ...string) 
 	if err := held.Err(); err != nil {
 		t.Errorf("the lock that was held during all power failures: %v", err)
 	}
-	must(t, held.Unlock(c.ctx))
+	testenv.Must(t, held.Unlock(c.ctx))
 	t.Logf("the cluster acknowledged %d ops", c.acknowledged.Load())
 }
 
@@ -236,9 +236,9 @@ func (c *testCluster) failPower() {
 		}
 		for i := first; i < last; i++ {
 			if c.random.IntN(4) > 0 {
-				must(c.t, c.disks[i].Crash(disk.Loss(1+c.random.IntN(2))))
+				testenv.Must(c.t, c.disks[i].Crash(disk.Loss(1+c.random.IntN(2))))
 			}
-			must(c.t, c.nodes[i].Start())
+			testenv.Must(c.t, c.nodes[i].Start())
 		}
 		// The next failure hits any moment of the start.
 		moment := time.NewTimer(time.Duration(c.random.IntN(300)) * time.Millisecond)
@@ -268,7 +268,7 @@ func (c *testCluster) stopNode(i int) {
 		_ = c.nodes[i].Signal(syscall.SIGKILL) // fails if the node has just ended
 	}
 	_, err := c.nodes[i].AwaitExit(c.ctx)
-	must(c.t, err)
+	testenv.Must(c.t, err)
 }
 
 func (c *testCluster) awaitOps(ops int64) {
@@ -328,7 +328,7 @@ func TestTermSurvives(t *testing.T) {
 		return term, err
 	}
 	_, err := start("DISK_RAISE=1")
-	must(t, err)
+	testenv.Must(t, err)
 	for failed := 0; ; failed++ {
 		fault := disk.SyncFails("wal-meta.db")
 		fault.After = failed
@@ -342,7 +342,7 @@ func TestTermSurvives(t *testing.T) {
 			return
 		}
 		began, err := start()
-		must(t, err, f.Crash(disk.LoseAll))
+		testenv.Must(t, err, f.Crash(disk.LoseAll))
 		if again, err := start(); err != nil || again < began {
 			t.Errorf("after failed sync %d the node started with term %d, but after a power failure with term %d, %v", failed, began, again, err)
 		}

@@ -49,36 +49,29 @@ func awaitFaults(t *testing.T, f *disk.FS, want uint64) {
 	})
 }
 
-func must(t testing.TB, errs ...error) {
-	t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
-}
-
 // writeFile writes content at a position of a file, and syncs the file if synced is set.
 func writeFile(t testing.TB, path, content string, at int64, synced bool) {
 	t.Helper()
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o600)
-	must(t, err)
+	testenv.Must(t, err)
 	_, err = f.WriteAt([]byte(content), at)
 	if synced {
 		err = errors.Join(err, f.Sync())
 	}
-	must(t, err, f.Close())
+	testenv.Must(t, err, f.Close())
 }
 
 func syncDir(t testing.TB, dir string) {
 	t.Helper()
 	d, err := os.Open(dir)
-	must(t, err, d.Sync(), d.Close())
+	testenv.Must(t, err, d.Sync(), d.Close())
 }
 
 // contentOf lists all directories and files below a directory, with the content of the files.
 func contentOf(t testing.TB, dir string) string {
 	t.Helper()
 	var all []string
-	must(t, filepath.WalkDir(dir, func(path string, e os.DirEntry, err error) error {
+	testenv.Must(t, filepath.WalkDir(dir, func(path string, e os.DirEntry, err error) error {
 		if err != nil || path == dir {
 			return err
 		}
@@ -108,27 +101,27 @@ func TestPowerFailure(t *testing.T) {
 		{"both", func(at string) { writeFile(t, at+"/c", "x", 0, true); syncDir(t, at) }, "a=first c=x d d/b=second"},
 		{"overwritten", func(at string) { writeFile(t, at+"/a", "F", 0, false) }, "a=first d d/b=second"},
 		{"appended, partly synced", func(at string) { writeFile(t, at+"/a", "+", 5, true); writeFile(t, at+"/a", "-", 6, false) }, "a=first+ d d/b=second"},
-		{"truncated", func(at string) { must(t, os.Truncate(at+"/a", 2)) }, "a=first d d/b=second"},
-		{"truncated and written again", func(at string) { must(t, os.WriteFile(at+"/a", []byte("XYZ"), 0o600)) }, "a=first d d/b=second"},
-		{"removed", func(at string) { must(t, os.Remove(at+"/a")) }, "a=first d d/b=second"},
-		{"removed, directory synced", func(at string) { must(t, os.Remove(at+"/a")); syncDir(t, at) }, "d d/b=second"},
-		{"renamed", func(at string) { must(t, os.Rename(at+"/a", at+"/c")) }, "a=first d d/b=second"},
-		{"replaced", func(at string) { writeFile(t, at+"/c", "x", 0, true); must(t, os.Rename(at+"/c", at+"/a")) }, "a=first d d/b=second"},
+		{"truncated", func(at string) { testenv.Must(t, os.Truncate(at+"/a", 2)) }, "a=first d d/b=second"},
+		{"truncated and written again", func(at string) { testenv.Must(t, os.WriteFile(at+"/a", []byte("XYZ"), 0o600)) }, "a=first d d/b=second"},
+		{"removed", func(at string) { testenv.Must(t, os.Remove(at+"/a")) }, "a=first d d/b=second"},
+		{"removed, directory synced", func(at string) { testenv.Must(t, os.Remove(at+"/a")); syncDir(t, at) }, "d d/b=second"},
+		{"renamed", func(at string) { testenv.Must(t, os.Rename(at+"/a", at+"/c")) }, "a=first d d/b=second"},
+		{"replaced", func(at string) { writeFile(t, at+"/c", "x", 0, true); testenv.Must(t, os.Rename(at+"/c", at+"/a")) }, "a=first d d/b=second"},
 		{"replaced, directory synced", func(at string) {
 			writeFile(t, at+"/c", "x", 0, true)
-			must(t, os.Rename(at+"/c", at+"/a"))
+			testenv.Must(t, os.Rename(at+"/c", at+"/a"))
 			syncDir(t, at)
 		}, "a=x d d/b=second"},
-		{"directory removed", func(at string) { must(t, os.RemoveAll(at+"/d")) }, "a=first d d/b=second"},
-		{"directory removed, parent synced", func(at string) { must(t, os.RemoveAll(at+"/d")); syncDir(t, at) }, "a=first"},
+		{"directory removed", func(at string) { testenv.Must(t, os.RemoveAll(at+"/d")) }, "a=first d d/b=second"},
+		{"directory removed, parent synced", func(at string) { testenv.Must(t, os.RemoveAll(at+"/d")); syncDir(t, at) }, "a=first"},
 		{"new directory without the names in it", func(at string) {
-			must(t, os.Mkdir(at+"/e.tmp", 0o700))
+			testenv.Must(t, os.Mkdir(at+"/e.tmp", 0o700))
 			writeFile(t, at+"/e.tmp/f", "x", 0, true)
-			must(t, os.Rename(at+"/e.tmp", at+"/e"))
+			testenv.Must(t, os.Rename(at+"/e.tmp", at+"/e"))
 			syncDir(t, at)
 		}, "a=first d d/b=second e"},
 		{"new directory without its own name", func(at string) {
-			must(t, os.Mkdir(at+"/e", 0o700))
+			testenv.Must(t, os.Mkdir(at+"/e", 0o700))
 			writeFile(t, at+"/e/f", "x", 0, true)
 			syncDir(t, at+"/e")
 		}, "a=first d d/b=second"},
@@ -136,13 +129,13 @@ func TestPowerFailure(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			f, at := mountDisk(t)
 			writeFile(t, at+"/a", "first", 0, true)
-			must(t, os.Mkdir(at+"/d", 0o700))
+			testenv.Must(t, os.Mkdir(at+"/d", 0o700))
 			writeFile(t, at+"/d/b", "second", 0, true)
 			syncDir(t, at+"/d")
 			syncDir(t, at)
 			test.do(at)
 			for range 2 { // a second power failure changes nothing
-				must(t, f.Crash(disk.LoseAll))
+				testenv.Must(t, f.Crash(disk.LoseAll))
 				if got := contentOf(t, at); got != test.left {
 					t.Errorf("the power failure left %q, want %q", got, test.left)
 				}
@@ -165,9 +158,9 @@ func TestTornWrites(t *testing.T) {
 		syncDir(t, at)
 		writeFile(t, at+"/a", string(young), 0, false)
 		writeFile(t, at+"/b", "x", 0, true)
-		must(t, f.Crash(disk.LoseSome))
+		testenv.Must(t, f.Crash(disk.LoseSome))
 		b, err := os.ReadFile(at + "/a")
-		must(t, err)
+		testenv.Must(t, err)
 		if string(b[sectors*size:]) != "end" {
 			t.Fatalf("the synced end of the file is %q, want end", b[sectors*size:])
 		}
@@ -193,9 +186,9 @@ func TestTruncationKeepsSyncedStart(t *testing.T) {
 	for range 20 {
 		writeFile(t, at+"/a", strings.Repeat("s", size), 0, true)
 		syncDir(t, at)
-		must(t, os.Truncate(at+"/a", kept), os.Truncate(at+"/a", size), f.Crash(disk.LoseSome))
+		testenv.Must(t, os.Truncate(at+"/a", kept), os.Truncate(at+"/a", size), f.Crash(disk.LoseSome))
 		b, err := os.ReadFile(at + "/a")
-		must(t, err)
+		testenv.Must(t, err)
 		if n := len(b) - len(bytes.TrimLeft(b, "s")); n < kept {
 			t.Fatalf("only %d synced bytes are left, want at least %d", n, kept)
 		}
@@ -208,18 +201,18 @@ func TestFailedSync(t *testing.T) {
 	writeFile(t, at+"/a", "old", 0, true)
 	syncDir(t, at)
 	a, err := os.OpenFile(at+"/a", os.O_WRONLY, 0)
-	must(t, err)
+	testenv.Must(t, err)
 	_, err = a.WriteAt([]byte("new"), 0)
-	must(t, err)
+	testenv.Must(t, err)
 	f.Inject(disk.SyncFails("a"))
 	if err := a.Sync(); !errors.Is(err, syscall.EIO) {
 		t.Errorf("sync returned %v, want EIO", err)
 	}
-	must(t, a.Sync(), a.Close())
+	testenv.Must(t, a.Sync(), a.Close())
 	if got := contentOf(t, at); got != "a=new" {
 		t.Errorf("before the power failure, the disk has %q", got)
 	}
-	must(t, f.Crash(disk.LoseAll))
+	testenv.Must(t, f.Crash(disk.LoseAll))
 	if got := contentOf(t, at); got != "a=old" {
 		t.Errorf("after the power failure, the disk has %q", got)
 	}
@@ -255,7 +248,7 @@ func TestFaults(t *testing.T) {
 		}
 		removeFault()
 	}
-	must(t, write(), create(), remove())
+	testenv.Must(t, write(), create(), remove())
 }
 
 // A stalled operation ends when its process is killed, but not because of other signals. It also
@@ -265,23 +258,23 @@ func TestStall(t *testing.T) {
 	sync := func(file string) *exec.Cmd { // separate files, because the kernel locks a file during a sync
 		writeFile(t, at+file, "x", 0, false)
 		cmd := exec.Command("sync", at+file)
-		must(t, cmd.Start())
+		testenv.Must(t, cmd.Start())
 		return cmd
 	}
 	removeFault := f.Inject(disk.Stalled(disk.Sync))
 	killed, waits := sync("/a"), sync("/b")
 	awaitFaults(t, f, 2)
-	must(t, waits.Process.Signal(syscall.SIGSTOP), waits.Process.Signal(syscall.SIGCONT), killed.Process.Kill())
+	testenv.Must(t, waits.Process.Signal(syscall.SIGSTOP), waits.Process.Signal(syscall.SIGCONT), killed.Process.Kill())
 	if err := killed.Wait(); err == nil {
 		t.Error("the killed process exited with code 0")
 	}
 	removeFault()
-	must(t, waits.Wait())
+	testenv.Must(t, waits.Wait())
 
 	f.Inject(disk.Stalled(disk.Sync))
 	left := sync("/c")
 	awaitFaults(t, f, 3)
-	must(t, f.Unmount())
+	testenv.Must(t, f.Unmount())
 	if err := left.Wait(); err == nil {
 		t.Error("sync succeeded on a disk that was unmounted")
 	}
@@ -292,48 +285,48 @@ func TestSharedMapping(t *testing.T) {
 	_, at := mountDisk(t)
 	writeFile(t, at+"/a", strings.Repeat("o", 8192), 0, true)
 	f, err := os.OpenFile(at+"/a", os.O_RDWR, 0)
-	must(t, err)
+	testenv.Must(t, err)
 	b, err := unix.Mmap(int(f.Fd()), 0, 8192, unix.PROT_READ, unix.MAP_SHARED|unix.MAP_POPULATE)
-	must(t, err)
+	testenv.Must(t, err)
 	_, err = f.WriteAt([]byte("new"), 4095)
-	must(t, err)
+	testenv.Must(t, err)
 	if got := string(b[4094:4099]); got != "onewo" {
 		t.Errorf("the mapped memory has %q, want onewo", got)
 	}
-	must(t, unix.Munmap(b), f.Close())
+	testenv.Must(t, unix.Munmap(b), f.Close())
 }
 
 func TestDamage(t *testing.T) {
 	f, at := mountDisk(t)
-	must(t, os.Mkdir(at+"/wal", 0o700))
+	testenv.Must(t, os.Mkdir(at+"/wal", 0o700))
 	old := strings.Repeat("o", 100)
 	writeFile(t, at+"/wal/1.wal", old, 0, true)
 	writeFile(t, at+"/b", "b", 0, true)
-	must(t, os.Truncate(at+"/wal/1.wal", 1<<20))
+	testenv.Must(t, os.Truncate(at+"/wal/1.wal", 1<<20))
 	backup := filepath.Join(t.TempDir(), "backup")
-	must(t, f.Backup(backup))
+	testenv.Must(t, f.Backup(backup))
 
 	open, err := os.Open(at + "/wal/1.wal")
-	must(t, err)
+	testenv.Must(t, err)
 	b := make([]byte, 100)
 	_, err = open.ReadAt(b, 0)
-	must(t, err)
+	testenv.Must(t, err)
 	d, err := f.FlipBit("wal/*.wal")
-	must(t, err)
+	testenv.Must(t, err)
 	_, err = open.ReadAt(b, 0)
-	must(t, err, open.Close())
+	testenv.Must(t, err, open.Close())
 	if changed := bytes.Count(b, []byte("o")); changed != 99 || d.File != "wal/1.wal" || b[d.Offset] == 'o' {
 		t.Errorf("%v: the file has %q", d, b)
 	}
 	d, err = f.Truncate("*.wal")
-	must(t, err)
+	testenv.Must(t, err)
 	if info, err := os.Stat(at + "/wal/1.wal"); err != nil || info.Size() != d.Offset || d.Offset >= 100 {
 		t.Errorf("%v: got %v, %v", d, info, err)
 	}
 	if _, err := f.FlipBit("*.none"); err == nil {
 		t.Error("FlipBit damaged a file, but none matches")
 	}
-	must(t, os.Remove(at+"/b"), f.Restore(backup))
+	testenv.Must(t, os.Remove(at+"/b"), f.Restore(backup))
 	if got := strings.TrimRight(contentOf(t, at), "\x00"); got != "b=b wal wal/1.wal="+old {
 		t.Errorf("the restored disk has %.200q", got)
 	}
@@ -350,15 +343,15 @@ func BenchmarkAppend(b *testing.B) {
 	} {
 		b.Run(bench.name, func(b *testing.B) {
 			file, err := os.Create(bench.dir + "/log")
-			must(b, err)
+			testenv.Must(b, err)
 			data := make([]byte, 300)
 			for i := 0; b.Loop(); i++ {
 				_, err := file.WriteAt(data, int64(i*len(data)))
-				if must(b, err); bench.sync {
-					must(b, file.Sync())
+				if testenv.Must(b, err); bench.sync {
+					testenv.Must(b, file.Sync())
 				}
 			}
-			must(b, file.Close())
+			testenv.Must(b, file.Close())
 		})
 	}
 }
