@@ -16,6 +16,9 @@ export GOFLAGS := $(GOFLAGS) -trimpath
 ALL  := ./... ./test/... ./examples/...
 SOLO := GOWORK=off $(GO)
 
+# $(call except,PACKAGES) lists the workspace's other packages.
+except = $$($(GO) list $(ALL) | grep -vxF "$$($(GO) list $(1))")
+
 # go vet is part of `make lint`. Linking is a third faster without debug information.
 TESTFLAGS := -vet=off -ldflags=-s
 
@@ -27,7 +30,7 @@ OVERLAP = -p $$(($$(getconf _NPROCESSORS_ONLN) + 1))
 
 # Trade memory for speed in the compiler, the linker, the linter and the tests.
 test: export GOGC = 400
-test-system test-etcd test-packages test-kubernetes race-concurrent race-other lint: export GOGC = 200
+test-system test-rounds test-etcd test-packages test-kubernetes race-concurrent race-other lint: export GOGC = 200
 
 .PHONY: help
 help:
@@ -86,15 +89,18 @@ packages: ## build the packages for which this machine has the tools into dist/
 	$(SOLO) run -C deploy ./packages -out ../dist $(if $(VERSION),-version '$(VERSION)') \
 		$(if $(ONLY),-only '$(ONLY)') $(if $(PLATFORMS),-platforms '$(PLATFORMS)') $(if $(DIRTY),-dirty)
 
-generate: tool-buf ## generate the Go code of the protocol
-	cd api && GOWORK=off ../bin/tools/buf generate
+GENERATORS := tool-buf tool-protoc-gen-go tool-protoc-gen-go-grpc
+
+generate: $(GENERATORS) ## generate the Go code of the protocol and the synchronous Python client
+	cd api && ../bin/tools/buf generate
+	$(PYTHON) clients/python/derive.py
 
 clean: ## remove the output of build, packages and run
 	rm -rf bin dist coordd-data
 
 ### Test the Go code
 
-.PHONY: test stress test-system test-etcd test-etcd-installed race race-concurrent race-other
+.PHONY: test stress test-system test-rounds test-etcd test-etcd-installed race race-concurrent race-other
 
 # The packages, tests and flags of `make stress`; test/stress/doc.go has examples.
 PKG         ?= $(QUICK)
@@ -107,12 +113,20 @@ HEAVY  := $(addprefix coordd.dev/,cmd/% coordtest/onetcd internal/node internal/
 TESTED  = $(shell $(GO) list -e -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...)
 QUICK   = ./test/cluster-sim/world ./test/sim ./test/differential $(filter-out $(HEAVY),$(TESTED))
 
+# Linking the quick tests takes almost as long as running them. With -o, Go keeps the binaries and relinks only those
+# that are out of date. All targets that use them must pass the same build flags.
+QUICKTEST := $(GO) test $(TESTFLAGS) -timeout 30m -o bin/test/quick/
+
+# The quick tests that cost most at full size. SKIPROUNDS=1 makes test-system leave them to test-rounds.
+ROUNDS := AgainstModel|DeadlocksAreExact|CostlyCases|CostlyEntries|InRandomHistories|SameAsGo
+ROUNDS := $(ROUNDS)|FlightLeavesNothing|ShardsMoveAsLittle|RunLeadsAgain|FormInAnyOrder|RivalsWithAConstantValue
+
 test stress: export RAPID_SEED = 1
 
 # Packages run in parallel, so more threads per package only add overhead. test-system and stress use several.
 test: build ## run the quick tests, which need only Go
 	$(info Compiling and running the quick tests.)
-	@$(GO) test $(TESTFLAGS) -cpu 1 -short -skip '^Example' -tags noetcd $(QUICK)
+	@$(QUICKTEST) -cpu 1 -short -skip '^Example' $(QUICK)
 	$(GOTEST) ./test/quickstart -args -bin '$(CURDIR)/bin'
 
 stress: ## repeat the quick tests to find flaky ones; PKG=./client and RUN=Flight select some
@@ -120,15 +134,23 @@ stress: ## repeat the quick tests to find flaky ones; PKG=./client and RUN=Fligh
 
 # The slowest packages come first.
 test-system: test-binaries ## run all Go tests at full size, including those with real processes, ports and time
-	$(GOTEST) $(OVERLAP) ./test/e2e ./test/docs ./cmd/... $(ALL)
+	@$(GOTEST) $(OVERLAP) ./test/e2e ./test/docs ./cmd/... $(call except,$(QUICK)); status=$$?; \
+		$(QUICKTEST) -count=1 $(OVERLAP) $(if $(SKIPROUNDS),-skip '$(ROUNDS)') $(QUICK) && exit $$status
 
+test-rounds: ## the part of test-system that repeats the most expensive quick tests with more rounds
+	@$(QUICKTEST) -count=1 -run '$(ROUNDS)' $(QUICK)
+
+ETCDTEST := COORDD_ENGINE=etcd $(GOTEST) -tags onetcd,$(TESTTAGS)
+
+# The client's other tests do not depend on COORDD_ENGINE.
 test-etcd: test-binaries ## run the tests with real processes or real time on the etcd engine
-	COORDD_ENGINE=etcd $(GOTEST) $(OVERLAP) -tags onetcd,$(TESTTAGS) ./test/e2e ./test/docs ./cmd/coordctl ./test/jepsen-lite/load \
-		./test/fence ./client ./internal/cli/bench ./internal/cli/inspect ./coordtest ./examples/...
+	$(ETCDTEST) $(OVERLAP) ./test/e2e ./test/docs ./cmd/coordctl ./test/jepsen-lite/load \
+		./test/fence ./internal/cli/bench ./internal/cli/inspect ./coordtest ./examples/...
+	$(ETCDTEST) ./client -run '^TestHammer' -skip WithFaults
 
 test-etcd-installed: export TEST_ETCD ?= etcd
 test-etcd-installed: test-binaries ## run the etcd engine's tests against the etcd in PATH, or the binary in TEST_ETCD
-	COORDD_ENGINE=etcd $(GOTEST) -tags onetcd,$(TESTTAGS) ./test/e2e -run 'EtcdWithPassword|EtcdDownAndBack|EtcdMemberPaused|NewEtcd|TwoEtcds|HistoryCannotFillEtcd'
+	$(ETCDTEST) ./test/e2e -run 'EtcdWithPassword|EtcdDownAndBack|EtcdMemberPaused|NewEtcd|TwoEtcds|HistoryCannotFillEtcd'
 	$(GOTEST) ./raftstore/etcdlog
 
 # The packages whose goroutines interact on the path of a call.
@@ -139,10 +161,10 @@ CONCURRENT := ./client ./internal/multistream ./internal/node/redis ./internal/s
 # other programs. cluster-sim would trigger the harmless race that raftstore/hraft/doc.go describes.
 PURE      := ./channel ./election ./latch ./limiter ./lock ./table ./internal/core/... ./test/sim ./test/jepsen-lite/report
 HARNESSES := ./internal/arch ./internal/buildinfo $(addprefix ./test/,cluster-sim/... compat crash differential docs drill e2e overlay planted quickstart stress)
-OTHER      = $$($(GO) list $(ALL) | grep -vxF "$$($(GO) list $(CONCURRENT) $(PURE) $(HARNESSES))")
+OTHER      = $(call except,$(CONCURRENT) $(PURE) $(HARNESSES))
 
 # Race builds share no packages with other builds, so they can use flags that compile faster.
-RACEFLAGS := -race -gcflags=all=-dwarf=false -gcflags='github.com/redis/...=-N -l -dwarf=false'
+RACEFLAGS = -race $(shell .ci/gcflags)
 
 # With more than one CPU, Go 1.26's race detector sometimes crashes when two timers of a testing/synctest bubble
 # fire at once. By default it also delays each exit by a second, and some tests start hundreds of processes.
@@ -259,7 +281,7 @@ planted: ## check that a test catches each known bug; PLANTED='lifo chan-*' sele
 
 ### Check the source
 
-.PHONY: lint lint-clients cross check
+.PHONY: lint lint-clients check-generated cross check
 
 # Cached findings contain absolute paths, so those from another checkout would not match the exclusions.
 lint: export GOLANGCI_LINT_CACHE = $(CURDIR)/bin/lint-cache
@@ -279,11 +301,17 @@ lint-clients: typescript ## run the linters and type checkers for Python and Typ
 	cd clients/python && $(PYTHON) -m mypy
 	cd clients/typescript && npm run lint -- test/hosts test/bench test/compat/samples test/compat/behavior
 
+# clients/python/tests/test_derive.py does the same for the Python client.
+check-generated: $(GENERATORS) ## check that the Go code of the protocol is current, without changing it
+	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && cp -R api "$$dir" && find "$$dir" -name '*.pb.go' -delete && \
+		(cd api && ../bin/tools/buf generate -o "$$dir/api") && \
+		{ diff -ru api "$$dir/api" || { echo "the generated code is out of date; run make generate" >&2; exit 1; }; }
+
 cross: ## type-check the client and coordtest for Windows and macOS, and the programs for macOS
 	$(GOTEST) -v ./internal/arch -run TestPlatforms -args -full
 
-check: generate lint lint-clients test test-system test-clients test-hosts race fuzz sim ## generate code, run the main checks, and verify that the tree is clean
-	@dirty=$$(git status --porcelain); if [ -n "$$dirty" ]; then echo "the tree is not clean:"; echo "$$dirty"; exit 1; fi
+check: ## run the checks that gate each submission, without installing system packages
+	+.ci/run local
 
 ### Measure
 
@@ -307,7 +335,7 @@ bench-console: ## measure how fast the console's pages load, and what an open pa
 
 # Prerequisites of the targets above.
 
-.PHONY: test-binaries typescript opentelemetry control-plane bench-libraries precompile
+.PHONY: test-binaries typescript opentelemetry control-plane bench-libraries precompile-gate precompile-slow
 
 # All tests share these programs; see daemons.Build.
 test-system test-etcd test-etcd-installed test-clients test-hosts drill: export TEST_BINARIES = $(CURDIR)/bin/test
@@ -347,8 +375,12 @@ control-plane:
 			kubernetes-server=$(KUBERNETES) kubernetes-client=$(KUBERNETES) etcd; \
 	fi
 
-# Fills the build cache for test-packages, compat and race-other. CI does this while other tests wait.
-precompile:
+# These fill the build cache for the last steps of each CI tier, while earlier tests wait.
+precompile-gate:
+	$(GO) list $(RACEFLAGS) -tags '$(TESTTAGS)' -export -test $(CONCURRENT) >/dev/null
+
+precompile-slow:
+	$(GO) list -tags onetcd,$(TESTTAGS) -export -test ./client >/dev/null
 	CGO_ENABLED=0 $(SOLO) list -export ./cmd/... >/dev/null
 	dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && for release in $(RELEASE); do \
 		git archive --prefix=$$release/ $$release | tar -x -C "$$dir" && \

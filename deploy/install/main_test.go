@@ -18,8 +18,9 @@ var full = flag.Bool("full", false, "build coordd, and install it in directories
 // commandTimeout is for one command of a test. It is longer than systemd waits for a service.
 const commandTimeout = 2 * time.Minute
 
-// goFlags are for each run of Go. Without -trimpath it would compile everything again that make build has compiled.
-const goFlags = "-trimpath -buildvcs=false"
+// goFlags are for each run of Go. Without -trimpath and the inherited flags, it would recompile everything that
+// make build has compiled.
+var goFlags = os.Getenv("GOFLAGS") + " -trimpath -buildvcs=false"
 
 // shared is the directory of everything that is made once for all tests.
 var shared string

@@ -6,6 +6,8 @@
 //
 //	COORDD_ENGINE=etcd go test -tags onetcd ./client
 //
+// If you use this package in another test, check that the Makefile's test-etcd target selects that test.
+//
 // Without the tag, the etcd server is left out of about twenty test binaries. This reduces their link
 // time by a third.
 package engine
