@@ -105,6 +105,9 @@ func (c *cluster) AddMember(ctx context.Context, req *coordv1.AddMemberRequest) 
 	if req.GetPeerAddress() == "" {
 		return nil, apierror.Invalid("member add", "peer_address is empty", "specify the host and port at which the other nodes can reach the new one")
 	}
+	if m := (raftstore.Member{ID: req.GetNodeId(), Address: req.GetPeerAddress()}); membership.AddressOf(m) != m.Address {
+		return c.vacate(ctx, m)
+	}
 	p, err := c.whoIs(ctx, req.GetPeerAddress())
 	if err != nil {
 		return nil, apierror.Unfit(action, fmt.Sprintf("no node responds at this address: %v", err),
@@ -124,6 +127,26 @@ func (c *cluster) AddMember(ctx context.Context, req *coordv1.AddMemberRequest) 
 	c.cfg.Logger.InfoContext(ctx, "member added or updated", "node", m.ID, "address", m.Address, "voter", m.Voter)
 	c.members.Hurry()
 	return &coordv1.AddMemberResponse{Member: &coordv1.Member{Id: m.ID, PeerAddress: m.Address, Voter: m.Voter}}, nil
+}
+
+// vacate marks a member's address as replaced, so that the new node at that address can be added before the member
+// is removed. It never fails with UNFIT, by which coordctl recognizes a leader that does not support this step.
+func (c *cluster) vacate(ctx context.Context, marked raftstore.Member) (*coordv1.AddMemberResponse, error) {
+	action, address := "member replace "+marked.ID, membership.AddressOf(marked)
+	members := c.cfg.Log.Engine().Members()
+	at := slices.IndexFunc(members, func(m raftstore.Member) bool { return m.ID == marked.ID && membership.AddressOf(m) == address })
+	if at < 0 {
+		return nil, apierror.NotFound(action, "there is no such member at this address", "see coordctl member ls")
+	}
+	if p, err := c.whoIs(ctx, address); err != nil || p.NodeID == marked.ID || p.ClusterID != c.cfg.ClusterID {
+		return nil, apierror.NotFound(action, "no new node is waiting at the member's address", "see coordctl status")
+	}
+	marked.Voter = members[at].Voter
+	if err := c.cfg.Log.Engine().SetMember(ctx, marked); err != nil {
+		return nil, c.changeFailed(ctx, action, err)
+	}
+	c.cfg.Logger.InfoContext(ctx, "member vacated its address for a replacement", "node", marked.ID, "address", address)
+	return &coordv1.AddMemberResponse{Member: &coordv1.Member{Id: marked.ID, PeerAddress: marked.Address, Voter: marked.Voter}}, nil
 }
 
 // whoIs asks what the node at an address is. This node cannot ask itself.

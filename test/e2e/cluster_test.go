@@ -104,9 +104,9 @@ func TestReplaceInPlace(t *testing.T) {
 		return ids
 	}
 	before := members()
-	expectRefusal := func(n *daemons.Node, reason string) {
+	expectRefusal := func(old string, n *daemons.Node, reason string) {
 		t.Helper()
-		out, err := coordctl(ctx, t, c, "member", "replace", n.Peer, n.Peer)
+		out, err := coordctl(ctx, t, c, "member", "replace", old, n.Peer)
 		if err == nil || !strings.Contains(out, reason) {
 			t.Errorf("member replace: %v, want %q:\n%s", err, reason, out)
 		}
@@ -115,11 +115,13 @@ func TestReplaceInPlace(t *testing.T) {
 		}
 	}
 	for _, n := range c.Nodes() { // one of them leads
-		expectRefusal(n, "the address still belongs to the running node")
+		st, err := n.AwaitStatus(ctx)
+		testenv.Must(t, err)
+		expectRefusal(st.GetNodeId(), n, "the address still belongs to the running node")
 	}
 	n := c.Nodes()[0] // coordctl asks this endpoint first, even when a new node waits there
 	testenv.Must(t, n.Kill())
-	expectRefusal(n, "no node responds at this address")
+	expectRefusal(n.Peer, n, "no node responds at this address")
 
 	testenv.Must(t, os.RemoveAll(n.Data))
 	testenv.Must(t, n.Start())

@@ -111,7 +111,9 @@ func memberRemoveCommand(a *app.App) *cobra.Command {
 		Short: "Permanently remove a node",
 		Long: `Permanently remove a node. If the node is the leader, it transfers leadership first. The
 request is rejected if too few of the other nodes are reachable. To bring a removed node
-back, empty its data directory and add it as a new node.`,
+back, empty its data directory and add it as a new node.
+
+If NODE is not a member, for example because it was already removed, the command exits with 3.`,
 		Example: `  coordctl member rm n3
   coordctl member rm 3f6a09c1d2e4b587
   coordctl member rm 10.0.0.3:7601`,
@@ -131,9 +133,11 @@ func memberReplaceCommand(a *app.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "replace [-w DUR] NODE PEER-ADDRESS",
 		Short: "Replace a node with a new one",
-		Long: `Add the node at PEER-ADDRESS, wait for it to become a voter, then remove NODE. If both
-nodes have the same address, as when a node is rebuilt after losing its data, NODE is
-removed first. If the command is interrupted, run it again.`,
+		Long: `Add the node at PEER-ADDRESS, wait for it to become a voter, then remove NODE. Both nodes
+can have the same address, as when a node is rebuilt after losing its data.
+
+If the command is interrupted, run it again. If NODE is not a member, nothing changes: the
+command exits with 3, or with 0 if the replacement is already complete.`,
 		Example: `  coordctl member replace n3 10.0.0.4:7601`,
 		Args:    app.ArgRange(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -178,9 +182,16 @@ func findMember(ctx context.Context, a *app.App, action, name, replacement strin
 	if err != nil {
 		return "", "", err
 	}
-	for _, m := range members {
-		if m.GetId() == name || m.GetPeerAddress() == name {
-			return m.GetId(), m.GetPeerAddress(), nil
+	// If two members share the address, the one that has vacated it is the one to replace.
+	addresses := []string{name, name + replacedMark}
+	if replacement != "" {
+		slices.Reverse(addresses)
+	}
+	for _, address := range addresses {
+		for _, m := range members {
+			if name != "" && (m.GetId() == name || m.GetPeerAddress() == address) {
+				return m.GetId(), m.GetPeerAddress(), nil
+			}
 		}
 	}
 	m, err := findMemberByName(ctx, a, action+" "+humanize.Quote(name), name, replacement)
@@ -190,17 +201,17 @@ func findMember(ctx context.Context, a *app.App, action, name, replacement strin
 // findMemberByName finds the only member with a name. It asks all members, because two can have the same
 // name, such as that of their host. A member whose name nobody knows could have the name too.
 func findMemberByName(ctx context.Context, a *app.App, action, name, replacement string) (*coordv1.Member, error) {
-	targets, err := a.Targets()
+	nodes, err := surveyMembers(ctx, a)
 	if err != nil {
-		return nil, err // fetchMembers would have failed
+		return nil, err
 	}
 	var named, nameless []*coordv1.Member
-	for _, v := range mergeEndpoints(surveyNodes(ctx, a, targets, a.ConnectTimeout(), memberWait, nil)) {
+	for _, v := range nodes {
 		switch {
-		case v.member == nil:
+		case name == "": // such as an unset shell variable, which must not match an unknown name
 		case v.Node == name:
 			named = append(named, v.member)
-		case v.Node == "":
+		case v.Node == "" && (v.member.GetPeerAddress() != replacement || v.member.GetVoter()): // a replacement may still be starting
 			nameless = append(nameless, v.member)
 		}
 	}
@@ -222,6 +233,16 @@ func findMemberByName(ctx context.Context, a *app.App, action, name, replacement
 		return nil, fail
 	}
 	return named[0], nil
+}
+
+// surveyMembers returns the state of each member.
+func surveyMembers(ctx context.Context, a *app.App) ([]nodeJSON, error) {
+	targets, err := a.Targets()
+	if err != nil {
+		return nil, err
+	}
+	nodes := mergeEndpoints(surveyNodes(ctx, a, targets, a.ConnectTimeout(), memberWait, nil))
+	return slices.DeleteFunc(nodes, func(v nodeJSON) bool { return v.member == nil }), nil
 }
 
 func memberIDs(members []*coordv1.Member) string {

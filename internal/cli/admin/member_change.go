@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -12,7 +11,6 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/operror"
 )
 
 // memberPollInterval is how often coordctl asks whether a new node has caught up.
@@ -21,15 +19,28 @@ const memberPollInterval = 250 * time.Millisecond
 // addMember adds the node at an address and waits for its vote.
 func addMember(ctx context.Context, a *app.App, address string, wait time.Duration) error {
 	action := "member add " + humanize.Quote(address)
-	var added *coordv1.Member
-	err := a.CallAnyNode(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
-		r, err := coordv1.NewClusterServiceClient(conn).AddMember(ctx, &coordv1.AddMemberRequest{PeerAddress: address})
+	added, err := requestAdd(ctx, a, action, address, "")
+	if err != nil {
+		return err
+	}
+	return finishAdd(ctx, a, action, added, wait)
+}
+
+// requestAdd calls AddMember, which is idempotent. If id is not empty, the cluster rejects any other node.
+func requestAdd(ctx context.Context, a *app.App, action, address, id string) (added *coordv1.Member, err error) {
+	err = a.RetryAnyNode(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		r, err := coordv1.NewClusterServiceClient(conn).AddMember(ctx, &coordv1.AddMemberRequest{PeerAddress: address, NodeId: id})
 		added = r.GetMember()
 		return err
 	})
 	if err != nil {
-		return app.WithOutcomeHint(err)
+		return nil, app.WithOutcomeHint(err)
 	}
+	return added, nil
+}
+
+// finishAdd waits for the vote of a member that was added, and prints the result.
+func finishAdd(ctx context.Context, a *app.App, action string, added *coordv1.Member, wait time.Duration) error {
 	id := added.GetId()
 	if !added.GetVoter() {
 		fmt.Fprintf(a.Stderr, "coordctl: %s: node %s was added and is catching up\n", action, id)
@@ -65,66 +76,22 @@ func awaitVote(ctx context.Context, a *app.App, action, id string, wait time.Dur
 }
 
 func removeMember(ctx context.Context, a *app.App, action, id string) error {
-	err := a.RetryAnyNode(ctx, action+" "+id, func(ctx context.Context, conn grpc.ClientConnInterface) error {
-		_, err := coordv1.NewClusterServiceClient(conn).RemoveMember(ctx, &coordv1.RemoveMemberRequest{NodeId: id})
+	if err := requestRemove(ctx, a, action+" "+id, id); err != nil {
 		return err
-	})
-	// An earlier attempt might have removed the member even though we received no response. In that
-	// case, treat "not found" as success.
-	if f, ok := errors.AsType[*app.Failure](err); ok && (f.Code != app.ExitNotFound || !f.MaybeDone) {
-		return app.WithOutcomeHint(err)
 	}
 	return a.PrintText("removed " + id + "\n")
 }
 
-func replaceMember(ctx context.Context, a *app.App, old, address string, wait time.Duration) error {
-	const action = "member replace"
-	id, at, err := findMember(ctx, a, action, old, address)
-	if f, ok := errors.AsType[*app.Failure](err); ok && f.Code == app.ExitNotFound {
-		// An earlier attempt may have removed the old node. What is left is to add the new one.
-		return addMember(ctx, a, address, wait)
-	}
-	if err != nil {
-		return err
-	}
-	if at == address {
-		if err := checkReplacementWaits(ctx, a, action, id, address); err != nil {
-			return err
-		}
-		if err := removeMember(ctx, a, action, id); err != nil {
-			return err
-		}
-		return addMember(ctx, a, address, wait)
-	}
-	if err := addMember(ctx, a, address, wait); err != nil {
-		return err
-	}
-	return removeMember(ctx, a, action, id)
-}
-
-// memberKey is the metadata key of an error that names the member with a given address.
-const memberKey = "member"
-
-// checkReplacementWaits returns an error if no new node waits at the address of a member. Without this
-// check the member would be removed, and no node would take its place. If a new node does wait there,
-// the cluster refuses to add it, and names the member that has its address.
-func checkReplacementWaits(ctx context.Context, a *app.App, action, id, address string) error {
-	action += " " + humanize.Quote(address)
-	waits := false
+func requestRemove(ctx context.Context, a *app.App, action, id string) error {
 	err := a.RetryAnyNode(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
-		_, err := coordv1.NewClusterServiceClient(conn).AddMember(ctx, &coordv1.AddMemberRequest{PeerAddress: address})
-		if waits = operror.Info(err).GetMetadata()[memberKey] == id; waits {
-			return nil
-		}
+		_, err := coordv1.NewClusterServiceClient(conn).RemoveMember(ctx, &coordv1.RemoveMemberRequest{NodeId: id})
 		return err
 	})
-	if err != nil || waits {
-		return err
+	// The caller has just seen the member. If it is gone, an earlier attempt or the leader has removed it.
+	if err != nil && app.AsFailure(err).Code != app.ExitNotFound {
+		return app.WithOutcomeHint(err)
 	}
-	return &app.Failure{
-		Action: action, Reason: "the address still belongs to the running node " + id, Code: app.ExitRefused,
-		Hint: "stop that node, empty its data directory and restart it with --join, or start the new node at another address",
-	}
+	return nil
 }
 
 func transferLeader(ctx context.Context, a *app.App, to []string) error {

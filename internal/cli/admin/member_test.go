@@ -34,6 +34,11 @@ func TestFindMemberByName(t *testing.T) {
 		{[]*coordv1.Member{n1, n2, member("id3", "n2", "c:1")}, "n2", "c:1", "id2", 0}, // an interrupted replacement
 		{[]*coordv1.Member{n1, n2, member("id3", "", "c:1")}, "n2", "", "", app.ExitRefused},
 		{[]*coordv1.Member{n1, n2, member("id3", "", "c:1")}, "n3", "", "", app.ExitRefused},
+		{[]*coordv1.Member{n1, n2, member("id3", "", "c:1")}, "", "", "", app.ExitNotFound},
+		{[]*coordv1.Member{n1, n2, member("id3", "", "c:1")}, "n2", "c:1", "id2", 0},
+		{[]*coordv1.Member{n1, n2, member("id3", "n2", "b:1#replaced")}, "b:1", "b:1", "id3", 0},
+		{[]*coordv1.Member{n1, n2, member("id3", "n2", "b:1#replaced")}, "b:1", "", "id2", 0},
+		{[]*coordv1.Member{n1, member("id3", "n2", "b:1#replaced")}, "b:1", "", "id3", 0},
 	} {
 		node := &clusterNode{status: &coordv1.StatusResponse{ClusterId: "aaa", NodeId: "id1", NodeName: "n1", Leading: true, Ready: true, Members: test.members}}
 		a := &app.App{Endpoints: clitest.Serve(t, func(s *grpc.Server) { coordv1.RegisterClusterServiceServer(s, node) }), Timeout: app.Duration(time.Minute)}

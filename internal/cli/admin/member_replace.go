@@ -1,0 +1,117 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/operror"
+	"coordd.dev/internal/shell"
+)
+
+const (
+	// memberKey is the metadata key of an error that names the member with a given address.
+	memberKey = "member"
+
+	// replacedMark follows the peer address of a member that has vacated this address for its replacement.
+	replacedMark = "#replaced"
+)
+
+// replaceMember replaces the member old with the node at an address.
+//
+// Each step is idempotent, and the old member is removed last. A rerun therefore finds either the old member or the
+// new one. If it finds neither, the arguments are wrong.
+func replaceMember(ctx context.Context, a *app.App, old, address string, wait time.Duration) error {
+	const command = "member replace"
+	action := command + " " + humanize.Quote(old)
+	id, oldAddress, err := findMember(ctx, a, command, old, address)
+	var added *coordv1.Member
+	switch {
+	case err == nil:
+		added, err = addReplacement(ctx, a, action, id, oldAddress, address)
+	case app.AsFailure(err).Code == app.ExitNotFound && old != "":
+		added, err = findReplacement(ctx, a, action, address)
+	}
+	switch {
+	case err != nil:
+		return err
+	case added.GetId() == old:
+		return &app.Failure{
+			Action: action, Reason: "the address still belongs to the running node " + old, Code: app.ExitRefused,
+			Hint: "a node cannot replace itself, so check both arguments against coordctl member ls",
+		}
+	case id == "" || id == added.GetId(): // a replacement can inherit the name and the address
+		if err := checkNoLeftover(ctx, a, action, added); err != nil {
+			return err
+		}
+		fmt.Fprintf(a.Stderr, "coordctl: %s: nothing to remove: node %s at %s is already a member, and no other member matches\n",
+			action, added.GetId(), added.GetPeerAddress())
+		return finishAdd(ctx, a, action, added, wait)
+	}
+	if err := finishAdd(ctx, a, action, added, wait); err != nil {
+		return err
+	}
+	return removeMember(ctx, a, command, id)
+}
+
+// addReplacement adds the node at an address. If the old member has that address, it vacates it first.
+func addReplacement(ctx context.Context, a *app.App, action, oldID, oldAddress, address string) (*coordv1.Member, error) {
+	added, err := requestAdd(ctx, a, action, address, "")
+	if err == nil || operror.Info(app.AsFailure(err).Err).GetMetadata()[memberKey] != oldID {
+		return added, err
+	}
+	_, err = requestAdd(ctx, a, action, oldAddress+replacedMark, oldID)
+	if isUnfit(err) { // a leader running 0.4.0 or earlier can free the address only by removing the member
+		err = requestRemove(ctx, a, action, oldID)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return requestAdd(ctx, a, action, address, "")
+}
+
+// findReplacement returns the member that runs at an address, and never adds one. It asks the leader, because the
+// address may be spelled differently in the member list.
+func findReplacement(ctx context.Context, a *app.App, action, address string) (*coordv1.Member, error) {
+	members, err := fetchMembers(ctx, a, action)
+	if err != nil {
+		return nil, err
+	}
+	for _, m := range members {
+		if found, err := requestAdd(ctx, a, action, address, m.GetId()); !isUnfit(err) {
+			return found, err
+		}
+	}
+	return nil, &app.Failure{
+		Action: action, Reason: "there is no such member", Code: app.ExitNotFound,
+		Hint: "use an ID, name or peer address from coordctl member ls. If the old node was already removed, run: coordctl member add " + shell.Operand(address),
+	}
+}
+
+// checkNoLeftover returns an error if a replacement seems to have left the old member behind. The cluster keeps no
+// record of former members, so a mistyped name looks like that of a removed member. However, an unfinished
+// replacement of a failed node leaves an even number of members, one of which is down.
+func checkNoLeftover(ctx context.Context, a *app.App, action string, added *coordv1.Member) error {
+	nodes, err := surveyMembers(ctx, a)
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(nodes, func(v nodeJSON) bool {
+		return v.response == nil && !v.heardByLeader && v.member.GetId() != added.GetId()
+	})
+	if i < 0 || len(nodes)%2 == 1 {
+		return nil
+	}
+	return &app.Failure{
+		Action: action, Reason: "there is no such member to remove, but member " + nodes[i].member.GetId() + " is not responding",
+		Hint: "if you meant that member, specify its ID; see coordctl member ls", Code: app.ExitNotFound,
+	}
+}
+
+func isUnfit(err error) bool {
+	return err != nil && app.ReasonOf(app.AsFailure(err).Err) == coordv1.Reason_REASON_UNFIT
+}
