@@ -5,10 +5,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io"
 	"log/slog"
 	"maps"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -51,9 +49,9 @@ func TestBehavior(t *testing.T) {
 		_, coordctl := daemons.BuildRelease(t, r.commit)
 		versions[r.name] = behaviorCommands(t, source(t, r.commit), coordctl)
 	}
-	never, cancel := context.WithCancel(t.Context())
-	cluster := daemons.StartForTest(t, 1, "--advertise-client", forward(never, t, "")) // or clients would bypass their partition
-	cancel()
+	unreachable := testenv.StartRelay(t, "")
+	unreachable.Disconnect()
+	cluster := daemons.StartForTest(t, 1, "--advertise-client", unreachable.Addr) // or clients would bypass their partition
 	b := &behavior{endpoint: cluster.Target(), coordctl: coordctl, protected: map[string]map[string]bool{}}
 	var runs sync.WaitGroup
 	for version, commands := range versions {
@@ -87,10 +85,7 @@ func behaviorCommands(t *testing.T, tree, coordctl string) map[string][]string {
 	if _, err := os.Stat(tree + "/clients"); err != nil {
 		return commands
 	}
-	// TestManualOfClients builds in the checkout at the same time, so this builds a copy.
-	run(t, tree+"/clients/typescript", "sh", "-c", `cp -R src *.json *.mjs "$0" && ln -s "$1" "$0"`, out, now+"/clients/typescript/node_modules")
-	run(t, out, "npm", "run", "build")
-	commands["typescript"] = []string{"node", dir + "/programs.mjs", out + "/dist/index.js"}
+	commands["typescript"] = []string{"node", dir + "/programs.mjs", buildTypeScript(t, tree) + "/dist/index.js"}
 	python := cmp.Or(os.Getenv("PYTHON"), "/usr/bin/python3")
 	commands["python"] = []string{"env", "PYTHONPATH=" + tree + "/clients/python/src", python, "-B", dir + "/programs.py"}
 	return commands
@@ -115,21 +110,20 @@ func (b *behavior) record(program, version string, protected bool) {
 func (b *behavior) run(t *testing.T, version, group, mode string, command []string) {
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
-	network, partition := context.WithCancel(ctx)
-	defer partition()
+	network := testenv.StartRelay(t, b.endpoint)
 	dir, prefix := t.TempDir(), version+"/"+group
 	cmd := exec.CommandContext(ctx, command[0], slices.Concat(command[1:], []string{mode, prefix, behaviorTTL})...)
-	cmd.Dir, cmd.Env = dir, append(os.Environ(), "COORD_ENDPOINTS="+forward(network, t, b.endpoint))
+	cmd.Dir, cmd.Env = dir, append(os.Environ(), "COORD_ENDPOINTS="+network.Addr)
 	lines := startGroup(t, cmd)
 	for mode == "mistakes" {
 		name, result, _ := strings.Cut(lines.Text(), " ")
 		if b.record(group+name, version, strings.EqualFold(result, "true")); !lines.Scan() {
-			check(t, cmd.Wait())
+			testenv.Must(t, cmd.Wait())
 			return
 		}
 	}
 	successor, err := client.Dial(ctx, b.endpoint, client.WithTTL(time.Hour), client.WithLogger(slog.New(slog.DiscardHandler)))
-	check(t, err)
+	testenv.Must(t, err)
 	defer successor.Close()
 	var successions sync.WaitGroup
 	defer successions.Wait()
@@ -150,16 +144,16 @@ func (b *behavior) run(t *testing.T, version, group, mode string, command []stri
 		})
 		testenv.Eventually(t, func() error {
 			d, err := successor.Describe(ctx, kind, prefix+name)
-			check(t, err)
+			testenv.Must(t, err)
 			sessions[d.Holders[0].Session] = true
 			return ifZero(int64(d.Waiting), "no successor waits for "+name)
 		})
 	}
 	switch mode {
 	case "partition":
-		partition()
+		network.Disconnect()
 	case "term":
-		check(t, cmd.Process.Signal(syscall.SIGTERM))
+		testenv.Must(t, cmd.Process.Signal(syscall.SIGTERM))
 	case "revoke":
 		for id := range sessions {
 			run(t, dir, b.coordctl, "--endpoints", b.endpoint, "--timeout", "60s", "session", "revoke", string(id))
@@ -170,45 +164,19 @@ func (b *behavior) run(t *testing.T, version, group, mode string, command []stri
 // startGroup starts a process group that ends with the test, and reads its first line.
 func startGroup(t *testing.T, cmd *exec.Cmd) *bufio.Scanner {
 	log, err := os.Create(filepath.Join(cmd.Dir, "stderr.log"))
-	check(t, err)
+	testenv.Must(t, err)
 	defer log.Close()
 	cmd.Stderr, cmd.SysProcAttr = log, &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	stdout, err := cmd.StdoutPipe()
-	check(t, err)
-	check(t, cmd.Start())
+	lines := testenv.Start(t, cmd).Out
 	t.Cleanup(func() {
 		_ = cmd.Wait() // its context has killed it
 		daemons.PrintLogsIfFailed(t, cmd.Dir)
 	})
-	lines := bufio.NewScanner(stdout)
 	if !lines.Scan() {
 		t.Fatal("the programs printed nothing")
 	}
 	return lines
-}
-
-// forward returns an address that leads to the target until ctx is cancelled. Then it closes each connection.
-func forward(ctx context.Context, t *testing.T, target string) string {
-	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", "127.0.0.1:0")
-	check(t, err)
-	t.Cleanup(func() { _ = listener.Close() })
-	pipe := func(to, from net.Conn) {
-		defer context.AfterFunc(ctx, func() { _ = from.Close() })()
-		_, _ = io.Copy(to, from) // the client sees the error
-		_ = to.Close()
-	}
-	go func() {
-		for near, err := listener.Accept(); err == nil; near, err = listener.Accept() {
-			if far, err := new(net.Dialer).DialContext(ctx, "tcp", target); err == nil {
-				go pipe(near, far)
-				go pipe(far, near)
-			} else {
-				_ = near.Close()
-			}
-		}
-	}()
-	return listener.Addr().String()
 }
 
 func fileSize(dir, name string) int64 {
@@ -223,11 +191,4 @@ func ifZero(n int64, problem string) error {
 		return errors.New(problem)
 	}
 	return nil
-}
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

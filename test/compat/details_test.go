@@ -13,6 +13,7 @@ import (
 	"coordd.dev/internal/backup"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -56,9 +57,7 @@ func (a *api) observeDetails(coordctl string, n *daemons.Node) details {
 func (d details) expect(t *testing.T, file string) {
 	t.Helper()
 	var recorded details
-	if err := json.Unmarshal(readFile(t, file), &recorded); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, json.Unmarshal(readFile(t, file), &recorded))
 	for key, want := range recorded {
 		if d[key] != want {
 			t.Errorf("%s is %q, want %q", key, d[key], want)
@@ -70,12 +69,8 @@ func (d details) expect(t *testing.T, file string) {
 func loadBackup(t *testing.T, file string) machine.Handle {
 	t.Helper()
 	r, err := backup.NewReader(bytes.NewReader(readFile(t, file)))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	m, err := machine.RestoreHandle(r)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return m
 }

@@ -3,25 +3,25 @@
 //
 // # Releases
 //
-// The tests cover releases 0.1.0, 0.2.0 and 0.3.0. `make compat` passes the -full flag, which builds
+// The tests cover releases 0.1.0, 0.2.0, 0.3.0 and 0.4.0. `make compat` passes the -full flag, which builds
 // each release from the git history. The tests then compare the release's Go API, commands, flags,
 // HTTP routes and messages with the current ones. They also perform a rolling upgrade while clients
 // hold locks, and test a rollback. In addition, `make compat` injects faults into a mixed-version
 // cluster. To test only some releases, run:
 //
-//	go test -trimpath ./test/compat -args -full -releases 'ca6b221 11a6ab38'
+//	go test -trimpath ./test/compat -args -full -releases '11a6ab38 0bf7213f'
 //
 // The Python and TypeScript samples in each release's manual must run unchanged against the current clients and
-// nodes. samples_test.go lists the code blocks. samples/COMMIT supplies the definitions that the samples omit,
+// nodes. samples_test.go lists the code blocks. The samples directory supplies the definitions that the samples omit,
 // including stubs for PostgreSQL and Vitest. The Django, FastAPI and Celery samples require those frameworks, but no
-// server or broker.
+// server or broker. A sample that several releases share runs only once.
 //
 // The behavior directory contains programs that use the Go, Python and TypeScript clients and
 // coordctl. Each program exercises one scenario, such as losing a lock, shutting down, or misusing the
 // API. TestBehavior checks that the programs behave at least as safely with the current clients as
 // with the released ones. $PYTHON selects the interpreter.
 //
-// TestErrorsAcrossReleases checks error reporting between the latest release and the current code. It
+// TestErrorsAcrossReleases checks error reporting between each release since 0.3.0 and the current code. It
 // runs both versions of coordctl against both versions of coordd. In each combination, coordctl must
 // exit with the same code and print the cause and hint that the node reported.
 //
@@ -41,6 +41,7 @@
 //	eeaa824   7                        8
 //	ca6b221   8                        8                     0.2.0
 //	11a6ab38  9                        9                     0.3.0
+//	0bf7213f  10                       9                     0.4.0
 //
 // A recording has these files:
 //
@@ -66,7 +67,8 @@
 //
 // Commit the new directory. Never rewrite an existing recording.
 //
-// When you make a release, add its commit to the list in release_test.go and to RELEASE in the
-// Makefile. List the code samples from the release's manual in samples_test.go. If its storage format
-// has no recording yet, create one.
+// When you make a release, add its heading to the changelog, and its commit to the list in release_test.go and to
+// RELEASE in the Makefile. Update internal/buildinfo/release.txt, the version table in docs/operations.md, and
+// oldRelease in test/drill. List the code samples from the release's manual in samples_test.go, and add programs for
+// its new guarantees to the behavior directory. If its storage format has no recording yet, create one.
 package compat

@@ -9,30 +9,26 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"coordd.dev/internal/testenv"
 )
 
 func readFile(t *testing.T, file string) []byte {
 	t.Helper()
 	data, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return data
 }
 
 func writeFile(t *testing.T, file string, data []byte) {
 	t.Helper()
-	if err := os.WriteFile(file, data, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(file, data, 0o600))
 }
 
 func writeJSON(t *testing.T, file string, value any) {
 	t.Helper()
 	text, err := json.MarshalIndent(value, "", "\t")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	writeFile(t, file, append(text, '\n'))
 }
 
@@ -40,17 +36,11 @@ func writeJSON(t *testing.T, file string, value any) {
 func pack(t *testing.T, dir, file string) {
 	t.Helper()
 	out, err := os.Create(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	zipped, err := gzip.NewWriterLevel(out, gzip.BestCompression)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	archive := tar.NewWriter(zipped)
-	if err := errors.Join(archive.AddFS(os.DirFS(dir)), archive.Close(), zipped.Close(), out.Close()); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, archive.AddFS(os.DirFS(dir)), archive.Close(), zipped.Close(), out.Close())
 }
 
 // unpack writes the files of an archive below dir. Long runs of zeros, which the files of a log
@@ -58,32 +48,24 @@ func pack(t *testing.T, dir, file string) {
 func unpack(t *testing.T, file, dir string) {
 	t.Helper()
 	in, err := os.Open(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	defer in.Close()
 	zipped, err := gzip.NewReader(in)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	archive := tar.NewReader(zipped)
 	for {
 		head, err := archive.Next()
 		if errors.Is(err, io.EOF) {
 			return
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		to := filepath.Join(dir, filepath.FromSlash(head.Name))
 		if head.FileInfo().IsDir() {
 			err = os.MkdirAll(to, 0o700)
 		} else {
 			err = errors.Join(os.MkdirAll(filepath.Dir(to), 0o700), writeSparse(to, archive, head.Size))
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 	}
 }
 

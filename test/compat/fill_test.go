@@ -13,7 +13,8 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
-	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -49,9 +50,7 @@ type api struct {
 func dial(t *testing.T, address string) *api {
 	t.Helper()
 	cc, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	t.Cleanup(func() { _ = cc.Close() })
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
@@ -74,9 +73,7 @@ func (a *api) dialClient(n *daemons.Node, name string) *client.Client {
 		options = append(options, client.WithCredentialsFile(a.tokenFile()))
 	}
 	c, err := client.Dial(a.ctx, n.Client, options...)
-	if err != nil {
-		a.t.Fatal(err)
-	}
+	testenv.Must(a.t, err)
 	a.t.Cleanup(func() { _ = c.Close() }) // after the data are recorded
 	return c
 }
@@ -125,11 +122,14 @@ func (a *api) fill(n *daemons.Node, version uint64) (first, second *coordv1.Leas
 	a.fillJobs(first, second)
 	a.fillKeys(n)
 	a.fillRevoked(n)
-	hasTeams, hasQuotas := version >= machine.VersionOfQuotas, a.credentialsFile != ""
+	hasTeams, hasQuotas := version >= core.VersionOfQuotas, a.credentialsFile != ""
 	if hasTeams {
 		must(a, a.maps.Update, storeRequest(first, "common", admin))
 		must(a, a.channels.Send, sendRequest(first, "common", admin))
 		a.fillTeam(n, teamA)
+	}
+	if version >= core.VersionOfNotify {
+		a.fillVersion10(n, first, teamA+"/")
 	}
 	if hasQuotas {
 		a.exhaustQuota(first, admin, adminMaps)
@@ -145,6 +145,9 @@ func (a *api) fill(n *daemons.Node, version uint64) (first, second *coordv1.Leas
 	a.fillMap(first)
 	if hasTeams {
 		a.fillTeam(n, teamB)
+	}
+	if version >= core.VersionOfNotify {
+		a.fillVersion10(n, first, teamB+"/")
 	}
 	if hasQuotas {
 		a.fillQuotas(first)

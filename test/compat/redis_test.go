@@ -13,6 +13,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/internal/testenv/ports"
 	"coordd.dev/test/daemons"
 )
@@ -28,9 +29,7 @@ func TestRollingUpgradeToRedis(t *testing.T) {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
 			block, err := ports.Reserve(3)
-			if err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, err)
 			t.Cleanup(func() { _ = block.Close() }) // after the nodes have stopped
 			u := startUpgrade(t, oldCoordd, oldCoordctl, flags)
 			checkHolds := u.takeHolds()
@@ -57,9 +56,7 @@ func TestRedisBesideOlderMembers(t *testing.T) {
 	coordd, _ := present(t)
 	oldCoordd, oldCoordctl := daemons.BuildRelease(t, releases[1].commit)
 	block, err := ports.Reserve(1)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	t.Cleanup(func() { _ = block.Close() }) // after the nodes have stopped
 	u := startUpgrade(t, oldCoordd, oldCoordctl, nil)
 	nodes, address, key := u.cluster.Nodes(), block.Addresses()[0], strings.Repeat("\xff", 1_000)
@@ -110,7 +107,7 @@ func (u *upgrade) wantRedis(addresses []string) {
 		want(refused, address, "SET", "by client", "v", "NX")
 	}
 	d, err := u.client.Describe(u.ctx, client.KindLock, "k")
-	u.check(err)
+	testenv.Must(u.t, err)
 	if len(d.Holders) != 1 {
 		u.t.Errorf("the lock of the key has the holders %v, want one", d.Holders)
 	}

@@ -3,6 +3,9 @@ package compat
 import (
 	"flag"
 	"fmt"
+	"log"
+	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -21,7 +24,7 @@ var releases = []release{
 	{"0.1.0", "b9daec5", 3, nil},
 	{"0.2.0", "ca6b221", 8, &manual020},
 	{"0.3.0", "11a6ab38", 9, &manual030},
-	{"0.4.0", "0bf7213f", 10, nil},
+	{"0.4.0", "0bf7213f", 10, &manual040},
 }
 
 var (
@@ -31,7 +34,28 @@ var (
 
 func TestMain(m *testing.M) {
 	flag.Var(&selected, "releases", "with -full, build and test only the releases with these space-separated `commits` (default all)")
+	var err error
+	if sharedDir, err = os.MkdirTemp("", "coordd-compat-"); err != nil {
+		log.Fatal(err)
+	}
+	defer os.RemoveAll(sharedDir)
 	m.Run()
+}
+
+// TestReleasesMatchChangelog fails if a release is missing from these tests, the Makefile or the changelog.
+func TestReleasesMatchChangelog(t *testing.T) {
+	var headings, commits []string
+	for _, r := range releases {
+		headings = append(headings, fmt.Sprintf("## %s (commit %s)", r.name, r.commit))
+		commits = append(commits, r.commit)
+	}
+	slices.Reverse(headings)
+	if got := regexp.MustCompile(`(?m)^## \d.*`).FindAllString(string(readFile(t, "../../CHANGELOG.md")), -1); !slices.Equal(got, headings) {
+		t.Errorf("the changelog has the releases %q, want %q", got, headings)
+	}
+	if line := "\nRELEASE ?= " + strings.Join(commits, " ") + "\n"; !strings.Contains(string(readFile(t, "../../Makefile")), line) {
+		t.Errorf("the Makefile lacks the line %q", line)
+	}
 }
 
 // A selection lists the commits of the releases to test. An empty selection includes all releases.
@@ -70,8 +94,7 @@ func needReleases(t *testing.T, candidates ...release) []release {
 	return candidates
 }
 
-// eachRelease runs a check with the source tree of each selected release and the current one. The checks run
-// sequentially, so that the first one fills the build cache for the others.
+// eachRelease runs a check with the source tree of each selected release and the current one.
 func eachRelease(t *testing.T, check func(t *testing.T, old, now string)) {
 	for _, r := range needReleases(t, releases...) {
 		t.Run(r.name, func(t *testing.T) { check(t, source(t, r.commit), checkout(t)) })

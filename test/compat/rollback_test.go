@@ -10,7 +10,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -35,7 +37,7 @@ func testUpgradeTakenBack(t *testing.T, r release, flags []string) {
 	u := startUpgrade(t, oldCoordd, oldCoordctl, slices.Concat(flags, []string{"--snapshot-entries", "8", "--snapshot-interval", "100ms"}))
 	u.awaitVersion(r.machine)
 	nodes := u.cluster.Nodes()
-	u.check(u.cluster.ListenRedis())
+	testenv.Must(u.t, u.cluster.ListenRedis())
 	u.cluster.Setenv("COORDD_MANUAL_UPGRADE=true") // 0.2.0 only warns of it
 	u.replace(nodes[0], oldCoordd)                 // for its Redis port
 	first, second := u.makeLeader(nodes[0]).fill(nodes[0], r.machine)
@@ -69,8 +71,12 @@ func testUpgradeTakenBack(t *testing.T, r release, flags []string) {
 	u.wantOldUsage()
 	checkHolds()
 	u.leaderAPI().useSessions(first, second)
-	if r.machine >= machine.VersionOfQuotas {
+	if r.machine >= core.VersionOfQuotas {
 		u.leaderAPI().useTeams(nodes[0], false)
+	}
+	if r.machine >= core.VersionOfNotify {
+		u.leaderAPI().useBatches()
+		u.leaderAPI().useWanted(coordctl, nodes[0], first)
 	}
 }
 

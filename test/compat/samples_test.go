@@ -1,5 +1,7 @@
 package compat
 
+import "slices"
+
 const (
 	importPython = "from surroundings import *"
 	importLocks  = `import { locks } from "coordd";`
@@ -9,9 +11,10 @@ const (
 )
 
 var manual020 = manual{
-	recipes: "docs/languages.md",
-	redis:   []block{{"README.md", 2}, {"docs/redis.md", 0}, {"docs/redis.md", 1}},
-	imports: "computeForAMinute, db, pay, publish, revokeLeader, send, source, train",
+	recipes:      "docs/languages.md",
+	redis:        []block{{"README.md", 2}, {"docs/redis.md", 0}, {"docs/redis.md", 1}},
+	surroundings: "ca6b221",
+	imports:      "computeForAMinute, db, pay, publish, revokeLeader, send, source, train",
 	samples: []sample{
 		{"README.md", 0, importPython, "", `paid 42 [1-9]`},
 		{"README.md", 1, "", "", `paid 42 [1-9]\d*n`},
@@ -33,9 +36,10 @@ for (const to of ["one", "two", "last"]) await client.queue("mail").put({ to });
 }
 
 var manual030 = manual{
-	recipes: "docs/recipes.md",
-	redis:   []block{{"docs/redis.md", 0}, {"docs/redis.md", 1}},
-	imports: "billing, computeForAMinute, db, loadRates, publish, schedule, send, show, source, stop, stopAfter, train, transfer",
+	recipes:      "docs/recipes.md",
+	redis:        []block{{"docs/redis.md", 0}, {"docs/redis.md", 1}},
+	surroundings: "11a6ab38",
+	imports:      "billing, computeForAMinute, db, loadRates, publish, schedule, send, show, source, stop, stopAfter, train, transfer",
 	samples: []sample{
 		{"clients/python/README.md", 0, "", "", `token is [1-9]`},
 		{"clients/typescript/README.md", 0, "", "", `token [1-9]\d*n`},
@@ -80,4 +84,26 @@ await client.locks.request("stolen", { steal: true }, () => {});`, `coordd:lost`
 });`, `printed 7 0\n200 7`},
 		{"docs/frameworks.md", 6, `import { Client } from "coordd"; import { expect, onTestFinished, test, vi } from "./vitest.js";`, "", `passed: a hold outlasts`},
 	},
+}
+
+var manual040 = manual030.withInserted(
+	sample{"docs/python.md", 1, "", `    print(client.queue("thumbnails").qsize())`, `^10000\n`},
+	sample{"docs/typescript.md", 9, newClient + `const before = await client.queue("thumbnails").size();`,
+		`show(await client.queue("thumbnails").size() - before);`, `^10000\n`},
+	sample{"docs/typescript.md", 11, newClient, `show("ready");`, `^ready\n`},
+)
+
+// withInserted returns the manual of a later release that has additional blocks. They must be in page order.
+func (m *manual) withInserted(samples ...sample) manual {
+	next := *m
+	next.samples = slices.Clone(m.samples)
+	for _, added := range samples {
+		for i, s := range next.samples {
+			if s.page == added.page && s.index >= added.index {
+				next.samples[i].index++
+			}
+		}
+		next.samples = append(next.samples, added)
+	}
+	return next
 }

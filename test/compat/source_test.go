@@ -1,69 +1,17 @@
 package compat
 
 import (
-	"bytes"
-	"fmt"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
-	"coordd.dev/test/overlay"
 )
-
-// checkout returns the root of the present source.
-func checkout(t *testing.T) string {
-	t.Helper()
-	root, err := overlay.Root(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	return root
-}
-
-// source writes the source of a commit into a new directory.
-func source(t *testing.T, commit string) string {
-	t.Helper()
-	dir := t.TempDir()
-	if err := overlay.Checkout(t.Context(), checkout(t), commit, dir); err != nil {
-		t.Fatal(err)
-	}
-	return dir
-}
-
-// present returns the programs of the present source.
-func present(t *testing.T) (coordd, coordctl string) {
-	t.Helper()
-	return daemons.BuildForTest(t, daemons.CoorddPackage), daemons.BuildForTest(t, daemons.CoordctlPackage)
-}
-
-// run returns what a command prints on its standard output, and fails the test if the command
-// fails.
-func run(t *testing.T, dir, name string, args ...string) string {
-	t.Helper()
-	out, err := output(t, dir, name, args...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return out
-}
-
-func output(t *testing.T, dir, name string, args ...string) (string, error) {
-	cmd := exec.CommandContext(t.Context(), name, args...)
-	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "GOWORK=off") // only the root module counts
-	var stdout, stderr bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &stdout, &stderr
-	if err := cmd.Run(); err != nil {
-		return stdout.String(), fmt.Errorf("%s %s: %w: %s", name, strings.Join(args, " "), err, &stderr)
-	}
-	return stdout.String(), nil
-}
 
 // notAPI matches changes that break no program. The gRPC generator may add methods to its interfaces,
 // because only its own types implement them.
@@ -79,28 +27,35 @@ func renamesInternal(change string) bool {
 
 // TestGoAPI compares the exported Go API.
 func TestGoAPI(t *testing.T) {
-	eachRelease(t, func(t *testing.T, old, now string) {
-		exported := filepath.Join(t.TempDir(), "api")
-		tool := strings.TrimSpace(run(t, now, "tools/build", "apidiff"))
-		for _, dir := range []string{"bench", "cmd", "examples", "test"} { // programs do not import these
-			if err := os.RemoveAll(filepath.Join(old, dir)); err != nil {
-				t.Fatal(err)
+	tested := needReleases(t, releases...)
+	now := exportAPI(t, checkout(t))
+	for _, r := range tested { // sequentially, so that each fills the build cache for the next
+		t.Run(r.name, func(t *testing.T) {
+			old := writeSource(t, r.commit, t.TempDir())
+			for _, dir := range []string{"bench", "cmd", "examples", "test"} { // programs do not import these
+				testenv.Must(t, os.RemoveAll(filepath.Join(old, dir)))
 			}
-		}
-		// With -trimpath, the releases share the compiled packages that have not changed.
-		run(t, old, "env", "GOFLAGS="+os.Getenv("GOFLAGS")+" -trimpath", tool, "-m", "-w", exported, "coordd.dev")
-		for line := range strings.Lines(run(t, now, tool, "-m", "-incompatible", exported, "coordd.dev")) {
-			if change, ok := strings.CutPrefix(strings.TrimSpace(line), "- "); ok && !notAPI.MatchString(change) && !renamesInternal(change) {
-				t.Errorf("the release had another Go API: %s", change)
+			for line := range strings.Lines(run(t, "", buildTool(t, "apidiff"), "-m", "-incompatible", exportAPI(t, old), now)) {
+				if change, ok := strings.CutPrefix(strings.TrimSpace(line), "- "); ok && !notAPI.MatchString(change) && !renamesInternal(change) {
+					t.Errorf("the release had another Go API: %s", change)
+				}
 			}
-		}
-	})
+		})
+	}
+}
+
+// exportAPI returns a file that describes the Go API of a source tree.
+func exportAPI(t *testing.T, tree string) string {
+	file := filepath.Join(t.TempDir(), "api")
+	// With -trimpath, the trees share the compiled packages that have not changed.
+	run(t, tree, "env", "GOFLAGS="+os.Getenv("GOFLAGS")+" -trimpath", buildTool(t, "apidiff"), "-m", "-w", file, "coordd.dev")
+	return file
 }
 
 // TestMessages compares the messages and services, as bytes and as JSON.
 func TestMessages(t *testing.T) {
 	eachRelease(t, func(t *testing.T, old, now string) {
-		buf := strings.TrimSpace(run(t, now, "tools/build", "buf"))
+		buf := buildTool(t, "buf")
 		if out, err := output(t, filepath.Join(now, "api"), buf, "breaking", "--against", filepath.Join(old, "api")); err != nil {
 			t.Errorf("the messages are not compatible with the release:\n%s%v", out, err)
 		}
@@ -123,9 +78,7 @@ func TestRoutes(t *testing.T) {
 func routes(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(dir, "api", "coord", "v1", "http.yaml"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	found := map[string]string{}
 	for _, m := range regexp.MustCompile(`\{selector: ([\w.]+), (.*)\}`).FindAllStringSubmatch(string(text), -1) {
 		found[m[1]] = m[2]

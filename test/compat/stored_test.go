@@ -17,7 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -27,9 +27,7 @@ var record = flag.String("record", "", "store data with the programs of a `commi
 func recordings(t *testing.T) (commits []string) {
 	t.Helper()
 	entries, err := os.ReadDir("testdata")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	for _, e := range entries {
 		if e.IsDir() {
 			commits = append(commits, e.Name())
@@ -94,9 +92,7 @@ func (s state) fields(t *testing.T) map[string]any {
 		if err == nil {
 			err = json.Unmarshal(text, &value)
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		fields[key] = value
 	}
 	if s.First != nil {
@@ -119,24 +115,18 @@ func (s state) fields(t *testing.T) map[string]any {
 func (s state) expect(t *testing.T, file string) (first, second *coordv1.Lease) {
 	t.Helper()
 	var want map[string]json.RawMessage
-	if err := json.Unmarshal(readFile(t, file), &want); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, json.Unmarshal(readFile(t, file), &want))
 	first, second = new(coordv1.Lease), new(coordv1.Lease)
 	for key, lease := range map[string]*coordv1.Lease{"first": first, "second": second} {
 		if raw, ok := want[key]; ok {
-			if err := protojson.Unmarshal(raw, lease); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, protojson.Unmarshal(raw, lease))
 			delete(want, key)
 		}
 	}
 	got := s.fields(t)
 	for key, raw := range want {
 		var value any
-		if err := json.Unmarshal(raw, &value); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, json.Unmarshal(raw, &value))
 		if diff := cmp.Diff(value, got[key]); diff != "" {
 			t.Errorf("%s differs (-recorded +now):\n%s", key, diff)
 		}
@@ -159,27 +149,11 @@ func start(t *testing.T, binary, data string, credentials []byte, flags ...strin
 		writeFile(t, file, credentials)
 		flags = slices.Concat(flags, []string{"--credentials-file", file})
 	}
-	c, err := daemons.New(binary, t.TempDir(), 1, flags...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := c.ListenRedis(); err != nil {
-		t.Fatal(err)
-	}
+	c := daemons.NewForTest(t, binary, 1, flags...)
+	testenv.Must(t, c.ListenRedis())
 	n := c.Nodes()[0]
 	n.Args[slices.Index(n.Args, "--data-dir")+1] = data
-	t.Cleanup(func() {
-		if err := c.Stop(); err != nil {
-			t.Error(err)
-		}
-		if t.Failed() {
-			log, _ := os.ReadFile(n.LogFile)
-			t.Logf("%s", log[max(0, len(log)-8<<10):])
-		}
-	})
-	if err := c.Start(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, c.Start(t.Context()))
 	a := dial(t, n.Client)
 	a.credentialsFile = file
 	return n, a.as(admin)
@@ -218,18 +192,26 @@ func TestStoredData(t *testing.T) {
 				if s.hasRevoked() {
 					a.useRevoked(second)
 				}
+				if s.hasVersion10() {
+					a.useBatches()
+					a.useWanted(coordctl, n, first)
+				}
 			})
 		}
 		t.Run(commit+"/backup", func(t *testing.T) {
 			t.Parallel()
 			n, a := start(t, coordd, t.TempDir(), principals)
 			a.snapshot(coordctl, n, "restore", filepath.Join(dir, "backup"))
-			a.observe().expect(t, filepath.Join(dir, "restored.json"))
+			s := a.observe()
+			s.expect(t, filepath.Join(dir, "restored.json"))
 			if principals != nil {
 				a.observeDetails(coordctl, n).expect(t, filepath.Join(dir, "restored.details.json"))
 				wantQuotasInBackup(t, filepath.Join(dir, "backup"))
 				must(a, a.cluster.SkipRestoreWait, &coordv1.SkipRestoreWaitRequest{})
 				a.useTeams(n, true)
+			}
+			if s.hasVersion10() {
+				a.useBatches()
 			}
 		})
 	}
@@ -289,7 +271,7 @@ func TestRecord(t *testing.T) {
 	for engine, flags := range engines {
 		data := t.TempDir()
 		n, a := start(t, coordd, data, credentials(adminMaps), append(flags, "--snapshot-entries", fmt.Sprint(snapshotEntries), "--snapshot-interval", "1s")...)
-		first, second := a.fill(n, machine.Version)
+		first, second := a.fill(n, must(a, a.cluster.Status, &coordv1.StatusRequest{}).GetLatestMachineVersion())
 		s := a.observe()
 		s.First, s.Second = first, second
 		writeJSON(t, filepath.Join(dir, engine+".json"), s.fields(t))
@@ -300,9 +282,7 @@ func TestRecord(t *testing.T) {
 		if st := must(a, a.cluster.Status, &coordv1.StatusRequest{}); st.GetAppliedIndex() >= 2*snapshotEntries {
 			t.Fatalf("a second snapshot may have replaced the log at entry %d: raise snapshotEntries", st.GetAppliedIndex())
 		}
-		if err := n.Kill(); err != nil { // a graceful shutdown would cancel the waits of open connections
-			t.Fatal(err)
-		}
+		testenv.Must(t, n.Kill()) // a graceful shutdown would cancel the waits of open connections
 		pack(t, data, filepath.Join(dir, engine+".tar.gz"))
 	}
 	principals := credentials(raisedAdminMaps)

@@ -111,9 +111,7 @@ func (a *api) fillRevokedSessions(principal string) {
 func (a *api) runFlight(c *client.Client, team, value string) string {
 	flight := client.NewFlight[string](c, team+"/flight", client.WithKeep(forever))
 	result, err := flight.Do(a.ctx, "key", func(context.Context, client.Token) (string, error) { return value, nil })
-	if err != nil {
-		a.t.Fatal(err)
-	}
+	testenv.Must(a.t, err)
 	return result
 }
 

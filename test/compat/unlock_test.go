@@ -8,6 +8,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -41,7 +42,7 @@ func TestRollingUpgradeToUnlock(t *testing.T) {
 			t.Fatalf("unlock %s: exit code %d: %s", args, code, out)
 		}
 		next, err := u.client.Mutex(args[0]).TryLockContext(u.ctx)
-		u.check(err)
+		testenv.Must(u.t, err)
 		if code := exitCodeOf(holders[args[0]]()); code != 79 {
 			t.Errorf("the old holder of %s exits with %d, want 79", args[0], code)
 		}

@@ -1,11 +1,9 @@
 package compat
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -17,8 +15,10 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -99,29 +99,13 @@ func startUpgrade(t *testing.T, oldCoordd, oldCoordctl string, flags []string) *
 	u := &upgrade{t: t, ctx: ctx, oldCoordd: oldCoordd, oldCoordctl: oldCoordctl}
 	var err error
 	u.cluster, err = daemons.Start(ctx, oldCoordd, t.TempDir(), 3, flags...)
-	u.check(err)
-	t.Cleanup(func() {
-		if err := u.cluster.Stop(); err != nil {
-			t.Error(err)
-		}
-		for _, n := range u.cluster.Nodes() {
-			if log, _ := os.ReadFile(n.LogFile); t.Failed() {
-				t.Logf("%s:\n%s", n.Name, log[max(0, len(log)-2<<10):])
-			}
-		}
-	})
+	testenv.Must(u.t, err)
+	u.cluster.StopAfter(t)
 	u.client, err = client.Dial(ctx, u.cluster.Target(), client.WithInsecure(), client.WithTTL(time.Minute))
-	u.check(err)
+	testenv.Must(u.t, err)
 	t.Cleanup(func() { _ = u.client.Close() })
 	u.lease = u.leaderAPI().open("unary")
 	return u
-}
-
-func (u *upgrade) check(err error) {
-	u.t.Helper()
-	if err != nil {
-		u.t.Fatal(err)
-	}
 }
 
 // await polls until done returns true. It ends the test if a node has stopped.
@@ -143,23 +127,23 @@ func (u *upgrade) await(what string, done func() bool) {
 func (u *upgrade) status(n *daemons.Node) *coordv1.StatusResponse {
 	u.t.Helper()
 	st, err := n.AwaitStatus(u.ctx)
-	u.check(err)
+	testenv.Must(u.t, err)
 	return st
 }
 
 func (u *upgrade) leaderAPI() *api {
 	u.t.Helper()
 	leader, err := u.cluster.Leader(u.ctx)
-	u.check(err)
+	testenv.Must(u.t, err)
 	return dial(u.t, leader.Client)
 }
 
 // replace restarts a node with another binary.
 func (u *upgrade) replace(n *daemons.Node, binary string) {
-	u.check(n.Terminate())
+	testenv.Must(u.t, n.Terminate())
 	n.Binary = binary
-	u.check(n.Start())
-	u.check(n.AwaitReady(u.ctx))
+	testenv.Must(u.t, n.Start())
+	testenv.Must(u.t, n.AwaitReady(u.ctx))
 }
 
 // makeLeader transfers the leadership to a node, and returns its services.
@@ -216,7 +200,7 @@ func (u *upgrade) cancelWait() {
 	go func() { _, _ = u.client.Mutex("by coordctl").LockContext(ctx) }()
 	waiting := func() int {
 		d, err := u.client.Describe(u.ctx, client.KindLock, "by coordctl")
-		u.check(err)
+		testenv.Must(u.t, err)
 		return len(d.Waiters)
 	}
 	u.await("the call waits", func() bool { return waiting() == 1 })
@@ -263,14 +247,14 @@ func (u *upgrade) wantFeatures() {
 func (u *upgrade) takeHolds() (check func()) {
 	endLock := u.holdWithOldCoordctl("lock", "by coordctl")
 	endPermits := u.holdWithOldCoordctl("sem", "--limit", "6", "gpus")
-	lock, err := u.client.Mutex("by client").LockContext(u.ctx)
-	u.check(err)
+	checkLock := u.holdWithClient()
 	permits, err := u.client.Semaphore("gpus", 6).AcquireHold(u.ctx, 2)
-	u.check(err)
+	testenv.Must(u.t, err)
 	acquire := &coordv1.AcquireRequest{Lease: u.lease, RequestId: "gpus", Name: "gpus", Count: 3}
 	a := u.leaderAPI()
 	must(a, a.semaphores.Acquire, acquire)
 	return func() {
+		checkLock()
 		a := u.leaderAPI()
 		if got := a.heldSlots(); !slices.Equal(got, []int64{0, 1, 2, 3, 4, 5}) {
 			u.t.Errorf("the holds have the slots %v, want each of 0 to 5 once", got)
@@ -282,9 +266,36 @@ func (u *upgrade) takeHolds() (check func()) {
 		if len(slices.Compact(slices.Sorted(slices.Values(told)))) != 5 {
 			u.t.Fatalf("the holders of 3 and 2 permits know the slots %v", told)
 		}
-		u.check(errors.Join(lock.Err(), permits.ReleaseSlots(u.ctx, permits.Slots()[0]), endLock(), endPermits()))
+		testenv.Must(u.t, permits.ReleaseSlots(u.ctx, permits.Slots()[0]), endLock(), endPermits())
 		if got := a.heldSlots(); len(got) != 4 {
 			u.t.Errorf("the slots %v are held after two were released, want four", got)
+		}
+	}
+}
+
+// holdWithClient takes a lock with the Go client. check verifies that the cluster still has the same hold, and that
+// a request for the lock notifies the holder if the cluster supported that from the start.
+func (u *upgrade) holdWithClient() (check func()) {
+	const name = "by client"
+	var options []client.HandleOption
+	if u.status(u.cluster.Nodes()[0]).GetMachineVersion() >= core.VersionOfNotify {
+		options = append(options, client.WithWanted())
+	}
+	hold, err := u.client.Mutex(name, options...).LockContext(u.ctx)
+	testenv.Must(u.t, err)
+	return func() {
+		d, err := u.client.Describe(u.ctx, client.KindLock, name)
+		testenv.Must(u.t, err, hold.Err())
+		if len(d.Holders) != 1 || d.Holders[0].Token != hold.Token() {
+			u.t.Errorf("the lock has the holders %v, want the token %v", d.Holders, hold.Token())
+		}
+		u.leaderAPI().wantHeld(u.lease, name)
+		if len(options) > 0 {
+			select {
+			case <-hold.Wanted():
+			case <-u.ctx.Done():
+				u.t.Error("the holder was not notified of the request")
+			}
 		}
 	}
 }
@@ -308,17 +319,9 @@ func (a *api) heldSlots() (slots []int64) {
 func (u *upgrade) holdWithOldCoordctl(args ...string) (end func() error) {
 	cmd := exec.CommandContext(u.ctx, u.oldCoordctl,
 		append(args, "--endpoints", u.cluster.Target(), "--ttl", "1m", "--", "sh", "-c", "echo held; cat")...)
-	cmd.Stderr = os.Stderr
-	in, err := cmd.StdinPipe()
-	u.check(err)
-	out, err := cmd.StdoutPipe()
-	u.check(err)
-	u.check(cmd.Start())
-	end = func() error { return errors.Join(in.Close(), cmd.Wait()) }
-	u.t.Cleanup(func() { _ = end() })
-	_, err = bufio.NewReader(out).ReadString('\n')
-	u.check(err)
-	return end
+	p := testenv.Start(u.t, cmd)
+	p.Expect("held")
+	return p.Close
 }
 
 // wantListed checks that a coordctl can show the objects of a cluster that has more or fewer kinds than it knows.

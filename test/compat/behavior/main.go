@@ -59,10 +59,28 @@ func reportMistakes(ctx context.Context, c *client.Client, prefix string) {
 	type result struct{ Err error }
 	fmt.Println("unexported_fields", client.NewChan[job](c, prefix+"jobs", 1).SendContext(ctx, job{"a"}) != nil)
 	fmt.Println("error_value", client.NewChan[result](c, prefix+"results", 1).SendContext(ctx, result{os.ErrClosed}) != nil)
+	fmt.Println("interface_type", client.NewChan[fmt.Stringer](c, prefix+"names", 1).SendContext(ctx, time.Second) != nil)
 	fmt.Println("done_without_add", c.WaitGroup(prefix+"group").AddContext(ctx, -1) != nil)
 	hold := must(c.Mutex(prefix + "lock").LockContext(ctx))
 	_, err := c.Mutex(prefix + "lock").LockContext(hold.Context()) //nolint:contextcheck // the lineage is in that of the hold
 	fmt.Println("reentry", errors.Is(err, client.ErrDeadlock))
+	fmt.Println("shutdown_without_wait", shutdownAwaitsTask(ctx, prefix+"tasks"))
+}
+
+// shutdownAwaitsTask reports whether Shutdown waits for the task of a wait group until its context expires.
+func shutdownAwaitsTask(ctx context.Context, name string) bool {
+	c := must(client.Dial(ctx, os.Getenv("COORD_ENDPOINTS"), client.WithTTL(time.Minute)))
+	graceful, ok := any(c).(interface {
+		Shutdown(ctx context.Context) error
+	}) // early releases lack it
+	if !ok {
+		return false
+	}
+	c.WaitGroup(name).Go(func() { time.Sleep(time.Hour) })
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	log.Println(graceful.Shutdown(ctx))
+	return ctx.Err() != nil
 }
 
 func must[T any](v T, err error) T {

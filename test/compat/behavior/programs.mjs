@@ -23,6 +23,7 @@ if (mode === "mistakes") {
   const queue = client.queue(`${prefix}values`);
   console.log("not_json", await rejects(queue.put(new Map([[1, 2]]))));
   console.log("error_value", await rejects(queue.put(new Error("disk full"))));
+  console.log("promise_value", await rejects(queue.put(Promise.resolve(1))));
   console.log("forgotten_ack", await forgottenAck());
   process.exit(0);
 }

@@ -7,6 +7,7 @@ import os
 import sched
 import signal
 import socketserver
+import subprocess
 import sys
 import threading
 import time
@@ -72,6 +73,13 @@ def except_clause(work):
         raise KeyError
     except KeyError:
         plain_loop(work)
+
+
+def failure_handler(work):
+    try:
+        plain_loop(work)
+    except Exception:  # a loss is not a failure of the job, so this must not run
+        other_thread(work)
 
 
 def finally_clause(work):
@@ -156,6 +164,18 @@ def leader(name, work):
             asyncio_run(work)
 
 
+def exit_on_overrun(name, work):
+    if mode != "child":  # the exit must not stop the other programs
+        subprocess.run([sys.executable, "-B", __file__, "child", prefix, ttl])
+        return
+    try:
+        strict = coordd.Client(ttl=int(ttl), exit_on_overrun=True)
+    except TypeError:  # before 0.4.0
+        strict = client
+    with strict.lock(name):
+        bare_except(work)
+
+
 def start(program):
     def work():
         time.sleep(0.1)
@@ -195,13 +215,20 @@ def report_mistakes():
 
 if mode == "mistakes":
     report_mistakes()
+if mode == "child":
+    start(exit_on_overrun)
+    time.sleep(3600)
 bodies = [
     plain_loop, retry_loop, serve_forever, asyncio_run, scheduler, executor_map, installed_package, except_clause,
-    finally_clause, special_method, comprehension, callback_from_c, log_handler, bare_except, other_thread,
+    failure_handler, finally_clause, special_method, comprehension, callback_from_c, log_handler, bare_except,
+    other_thread,
 ]
+programs = [*map(in_block, bodies), exit_stack, wrapper, generator_consumer, task, leader]
+if mode != "term":  # only this process gets the signal
+    programs.append(exit_on_overrun)
 terminated = []
 signal.signal(signal.SIGTERM, lambda *_: terminated.append(True))
-print(*map(start, [*map(in_block, bodies), exit_stack, wrapper, generator_consumer, task, leader]), flush=True)
+print(*map(start, programs), flush=True)
 while not terminated:
     time.sleep(0.1)
 client.close()
