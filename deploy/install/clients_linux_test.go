@@ -45,7 +45,7 @@ func TestInstallClients(t *testing.T) {
 		t.Parallel()
 		dir := t.TempDir()
 		command(t, dir, nil, python, "-m", "pip", "install", "--no-index", "--no-build-isolation", "--target", ".", checkout(t)+"/clients/python")
-		wantLastLine(t, command(t, dir, nil, python, "-c", "import coordd; print(coordd.__version__)"), "0.0.0")
+		wantLastLine(t, command(t, dir, nil, python, "-c", "import coordd; print(coordd.__version__)"), sourceVersion(t))
 	})
 	t.Run("python from git", func(t *testing.T) {
 		t.Parallel()
@@ -59,6 +59,11 @@ func TestInstallClients(t *testing.T) {
 			t.Errorf("the checksums are not those of two files:\n%s", sums)
 		}
 	})
+}
+
+// sourceVersion returns the version in the sources of the Python client.
+func sourceVersion(t *testing.T) string {
+	return regexp.MustCompile(`\nversion = "(.*)"`).FindStringSubmatch(read(t, checkout(t)+"/clients/python/pyproject.toml"))[1]
 }
 
 // useGit installs the Python client from the URL of the repository. pip builds it with the flit_core that
@@ -75,7 +80,7 @@ func useGit(t *testing.T, environ []string) {
 	_, install, _ := strings.Cut(lines, "\n")
 	upgrade := strings.NewReplacer("pip install", "pip install --force-reinstall", ".git#", ".git@example#").Replace(install)
 	shell(t, dir, environ, upgrade)
-	wantLastLine(t, shell(t, dir, environ, `grep -o '"requested_revision": "[^"]*"' .venv/lib/*/site-packages/coordd-0.0.0.dist-info/direct_url.json`),
+	wantLastLine(t, shell(t, dir, environ, `grep -o '"requested_revision": "[^"]*"' .venv/lib/*/site-packages/coordd-`+sourceVersion(t)+`.dist-info/direct_url.json`),
 		`"requested_revision": "example"`)
 }
 

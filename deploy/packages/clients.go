@@ -3,12 +3,13 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
+	"regexp"
 	"strings"
 )
 
@@ -27,12 +28,11 @@ func buildWheel(ctx context.Context, r *release) error {
 	if err != nil {
 		return err
 	}
-	const unset = `version = "0.0.0"`
-	before, after, found := strings.Cut(string(text), unset)
-	if !found {
-		return fmt.Errorf("set the version: pyproject.toml must have the line %s", unset)
+	line := regexp.MustCompile(`(?m)^version = ".*"$`)
+	if !line.Match(text) {
+		return errors.New("set the version: pyproject.toml has no version line")
 	}
-	if err := os.WriteFile(project, []byte(before+"version = "+strconv.Quote(pythonVersion(r.version))+after), 0o644); err != nil {
+	if err := os.WriteFile(project, line.ReplaceAllLiteral(text, fmt.Appendf(nil, "version = %q", pythonVersion(r.version))), 0o644); err != nil {
 		return err
 	}
 	return r.runTool(ctx, dir, python, "-m", "flit_core.wheel", "--outdir", r.out)

@@ -14,14 +14,14 @@
 //
 // # Make variables
 //
-//	VERSION=v1.2.0         the version; defaults to the commit's tag, or a Go pseudo-version
+//	VERSION=v1.2.0         the version; defaults to the commit's tag, or a Go pseudo-version after the latest release
 //	PLATFORMS=linux/amd64  any of linux/amd64, linux/arm64, darwin/amd64 and darwin/arm64
 //	ONLY=deb,image         build only these parts
 //	DIRTY=1                allow uncommitted changes; the version then ends in "dirty"
 //
 // # Tools
 //
-// Most parts require only Go and git, and none requires a container engine. The wheel requires Python
+// Most parts require only Go, and git in a checkout. None requires a container engine. The wheel requires Python
 // with flit_core. The npm package requires Node.js 20 and npm, which downloads the TypeScript
 // compiler. These two client packages are built in a copy of the source tree.
 //
@@ -35,6 +35,7 @@
 //	v1.2.0                                1.2.0
 //	v1.2.0-rc.1, -alpha.1, -beta.1        1.2.0rc1, 1.2.0a1, 1.2.0b1
 //	v1.2.1-0.20261225000000-0123456789ab  1.2.1.dev20261225000000+g0123456789ab (a commit after v1.2.0)
+//	v1.2.1-0                              1.2.1.dev0 (a source archive after v1.2.0)
 //	v1.2.0-dirty, other pre-releases      1.2.0.dev0+dirty, and so on
 //
 // # The manual

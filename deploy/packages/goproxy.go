@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"io"
 	"os"
 	"path/filepath"
 	"time"
@@ -55,30 +54,3 @@ func buildGoproxy(ctx context.Context, r *release) error {
 	err = zip.Create(f, module.Version{Path: modulePath, Version: r.version}, sources)
 	return errors.Join(err, f.Close())
 }
-
-// sources returns the files below a directory of the repository that git knows, or would add.
-func (r *release) sources(ctx context.Context, dir string) ([]zip.File, error) {
-	names, err := git(ctx, r.root, "-c", "core.quotePath=off", "ls-files", "--cached", "--others", "--exclude-standard", "--", dir)
-	if err != nil {
-		return nil, err
-	}
-	var sources []zip.File
-	for _, name := range names {
-		if _, err := os.Lstat(filepath.Join(r.root, name)); err == nil { // else it was deleted
-			sources = append(sources, source{r.root, name})
-		}
-	}
-	return sources, nil
-}
-
-// A source is a file of the module for package zip.
-type source struct{ root, name string }
-
-// Path implements zip.File.
-func (s source) Path() string { return s.name }
-
-// Lstat implements zip.File.
-func (s source) Lstat() (os.FileInfo, error) { return os.Lstat(filepath.Join(s.root, s.name)) }
-
-// Open implements zip.File.
-func (s source) Open() (io.ReadCloser, error) { return os.Open(filepath.Join(s.root, s.name)) }

@@ -6,8 +6,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -16,16 +19,20 @@ import (
 	"golang.org/x/mod/semver"
 )
 
-const modulePath = "coordd.dev"
+const (
+	modulePath  = "coordd.dev"
+	releaseFile = "internal/buildinfo/release.txt" // names the latest release
+)
 
-// A commit is what git knows about the sources.
+// A commit describes the sources.
 type commit struct {
-	root    string // directory of the repository
-	hash    string
-	time    time.Time
-	tags    []string // of this commit
-	lastTag string   // the latest version tag before this commit; empty if there is none
-	changed []string // files that differ from the commit
+	root          string // directory of the repository
+	latestRelease string
+	hash          string // empty in a source archive
+	time          time.Time
+	tags          []string // of this commit
+	lastTag       string   // the latest version tag before this commit; empty if there is none
+	changed       []string // files that differ from the commit
 }
 
 // git runs git in a directory and returns the lines of its output.
@@ -41,13 +48,44 @@ func git(ctx context.Context, dir string, args ...string) ([]string, error) {
 	return strings.FieldsFunc(string(out), func(r rune) bool { return r == '\n' }), nil
 }
 
-// readCommit describes the commit that is checked out in the repository of the working directory.
-func readCommit(ctx context.Context) (*commit, error) {
-	top, err := git(ctx, "", "rev-parse", "--show-toplevel")
+// findRoot returns the root of the source tree that contains the working directory.
+func findRoot() (string, error) {
+	dir, err := os.Getwd()
 	if err != nil {
-		return nil, fmt.Errorf("find the repository: %w", err)
+		return "", err
 	}
-	c := &commit{root: top[0]}
+	for ; !exists(filepath.Join(dir, releaseFile)); dir = filepath.Dir(dir) {
+		if dir == filepath.Dir(dir) {
+			return "", errors.New("the working directory is not in coordd's source tree")
+		}
+	}
+	return dir, nil
+}
+
+// isCheckout reports whether the tree has its own git repository. An archive may be unpacked inside an unrelated one.
+func (c *commit) isCheckout() bool { return exists(filepath.Join(c.root, ".git")) }
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}
+
+// readCommit describes the source tree that contains the working directory.
+func readCommit(ctx context.Context) (*commit, error) {
+	root, err := findRoot()
+	if err != nil {
+		return nil, fmt.Errorf("find the sources: %w", err)
+	}
+	text, readErr := os.ReadFile(filepath.Join(root, releaseFile))
+	info, statErr := os.Stat(filepath.Join(root, releaseFile))
+	if err := cmp.Or(readErr, statErr); err != nil {
+		return nil, fmt.Errorf("read the latest release: %w", err)
+	}
+	c := &commit{root: root, latestRelease: strings.TrimSpace(string(text))}
+	if !c.isCheckout() {
+		c.time = info.ModTime().UTC().Truncate(time.Second) // git archive gives each file the time of the commit
+		return c, nil
+	}
 	head, err := git(ctx, c.root, "log", "-1", "--format=%H%n%ct")
 	if err != nil {
 		return nil, err
@@ -68,19 +106,13 @@ func readCommit(ctx context.Context) (*commit, error) {
 }
 
 // releaseVersion returns the version of everything that is built, such as v1.2.0. It is wanted if that
-// is not empty, otherwise the tag of the commit, otherwise the pseudo-version by which Go knows it.
+// is not empty, otherwise the tag of the commit, otherwise a pseudo-version.
 func (c *commit) releaseVersion(wanted string, dirty bool) (string, error) {
 	if len(c.changed) > 0 && !dirty {
 		return "", fmt.Errorf("these files differ from the commit, so no version would name what is built:\n  %s\n"+
 			"commit them, or mark the version with DIRTY=1 (flag -dirty)", strings.Join(firstOf(c.changed, 10), "\n  "))
 	}
-	version := wanted
-	if version == "" {
-		version = c.tagged()
-	}
-	if version == "" {
-		version = module.PseudoVersion("v0", c.lastTag, c.time, c.hash[:12])
-	}
+	version := cmp.Or(wanted, c.tagged(), c.pseudoVersion())
 	if !strings.HasPrefix(version, "v") {
 		version = "v" + version
 	}
@@ -95,6 +127,17 @@ func (c *commit) releaseVersion(wanted string, dirty bool) (string, error) {
 		return "", fmt.Errorf("version %q: %w", cmp.Or(wanted, version), err)
 	}
 	return version, nil
+}
+
+// pseudoVersion returns the version that Go would give the commit if the latest release had a tag. If the commit is
+// unknown, it returns the prefix of all such versions, which sorts between them and the release.
+func (c *commit) pseudoVersion() string {
+	base := slices.MaxFunc([]string{c.latestRelease, c.lastTag}, semver.Compare)
+	version := module.PseudoVersion("v0", base, c.time, c.hash[:min(len(c.hash), 12)])
+	if c.hash == "" {
+		return strings.TrimSuffix(version, semver.Prerelease(version)) + "-0"
+	}
+	return version
 }
 
 // tagged returns the highest version among the tags of the commit, or "".
@@ -153,7 +196,7 @@ func pythonVersion(version string) string {
 	if hash != "" {
 		local = append([]string{"g" + hash}, local...) // Python would drop the leading zeros of a number
 	}
-	if len(local) == 0 {
+	if len(local) == 0 || phase == "" && hash == "" && rest == "-0" {
 		return public
 	}
 	return public + "+" + strings.Join(local, ".")

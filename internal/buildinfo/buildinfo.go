@@ -1,37 +1,70 @@
 package buildinfo
 
 import (
-	"cmp"
+	_ "embed"
+	"fmt"
+	"regexp"
 	"runtime/debug"
+	"slices"
+	"strings"
 )
 
-// Unknown is the version of a program that was built without any information about its source.
+// Unknown is the initial value of a program's version variable, which the linker or [Version] replaces.
 const Unknown = "devel"
+
+// latestRelease is the newest release in the changelog. deploy/packages reads the same file.
+//
+//go:embed release.txt
+var latestRelease string
 
 // linked is set by the linker, for releases and packages:
 //
 //	go build -ldflags "-X coordd.dev/internal/buildinfo.linked=v1.2.3" ./cmd/...
 var linked string //nolint:gochecknoglobals // the linker can only set variables of a package
 
-// Version returns the version that the linker has set, or else that of the module, or else the commit.
-// A plus sign and "dirty" follow if the files differed from the commit.
+// Version returns the version that the linker has set, or else the commit's tag, or else a pre-release version that
+// sorts after the latest release. It ends in "+dirty" if the files differed from the commit.
 func Version() string {
-	info, ok := debug.ReadBuildInfo()
-	if linked != "" || !ok {
-		return cmp.Or(linked, Unknown)
+	if linked != "" {
+		return linked
 	}
-	return fromBuild(info)
+	info, ok := debug.ReadBuildInfo()
+	if !ok {
+		info = new(debug.BuildInfo)
+	}
+	return fromBuild(info, latestRelease)
 }
 
-// fromBuild returns the version that Go has recorded. The module has one if it was downloaded, or built in
-// a git repository whose tags are known.
-func fromBuild(info *debug.BuildInfo) string {
-	if v := info.Main.Version; v != "" && v != "(devel)" {
-		return v
+// pseudoVersion matches the time and the commit at the end of a pseudo-version.
+var pseudoVersion = regexp.MustCompile(`\d{14}-[0-9a-f]{12}(\+dirty)?$`)
+
+// fromBuild returns the version that Go has recorded, or the one that it would have recorded if the release had a tag.
+func fromBuild(info *debug.BuildInfo, release string) string {
+	released, recorded := numbers(release), info.Main.Version
+	next := fmt.Sprintf("v%d.%d.%d-0", released[0], released[1], released[2]+1)
+	if !strings.HasPrefix(recorded, "v") {
+		return next + commitSuffix(info.Settings)
 	}
-	revision, dirty := "", ""
-	for _, s := range info.Settings {
+	if commit := pseudoVersion.FindString(recorded); commit != "" && slices.Compare(numbers(recorded), released) <= 0 {
+		return next + "." + commit
+	}
+	return recorded
+}
+
+// numbers returns the major, minor and patch number of a version.
+func numbers(version string) []int {
+	n := make([]int, 3)
+	_, _ = fmt.Sscanf(version, "v%d.%d.%d", &n[0], &n[1], &n[2]) // Go and the tests have validated the version
+	return n
+}
+
+// commitSuffix returns the end of a pseudo-version, or "" if Go has not recorded the commit.
+func commitSuffix(settings []debug.BuildSetting) string {
+	var committed, revision, dirty string
+	for _, s := range settings {
 		switch {
+		case s.Key == "vcs.time": // RFC 3339, in UTC
+			committed = strings.NewReplacer("-", "", "T", "", ":", "", "Z", "").Replace(s.Value)
 		case s.Key == "vcs.revision":
 			revision = s.Value
 		case s.Key == "vcs.modified" && s.Value == "true":
@@ -39,10 +72,7 @@ func fromBuild(info *debug.BuildInfo) string {
 		}
 	}
 	if revision == "" {
-		return Unknown
+		return ""
 	}
-	return revision[:min(len(revision), revisionDigits)] + dirty
+	return fmt.Sprintf(".%s-%.12s%s", committed, revision, dirty)
 }
-
-// revisionDigits is how much of a commit's hash is shown, as in the versions that Go makes.
-const revisionDigits = 12

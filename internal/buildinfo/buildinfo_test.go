@@ -47,22 +47,22 @@ func TestVersionByWayOfBuilding(t *testing.T) {
 		checkVersion(t, strings.Join(args, " "), runIn(t, dir, nil, "./program"), want)
 	}
 
-	build(`devel`)
+	build(`v1\.3\.1-0`)
 	build(`v1\.2\.3`, "-ldflags", "-X coordd.dev/internal/buildinfo.linked=v1.2.3")
 	build(`v1\.2\.3`, "-ldflags", "-X main.version=v1.2.3")
 
 	git("init", "--quiet")
 	git("add", "go.mod", "cmd", "internal")
 	git("commit", "--quiet", "--message", "test")
-	build(`v0\.0\.0-\d{14}-[0-9a-f]{12}\+dirty`) // the program itself is a new file
+	build(`v1\.3\.1-0\.\d{14}-[0-9a-f]{12}\+dirty`) // the program itself is a new file
 	git("tag", "v1.4.0")
 	writeFile(t, filepath.Join(dir, ".git", "info", "exclude"), "program\n")
 	build(`v1\.4\.0`)
-	build(`devel`, "-buildvcs=false")
+	build(`v1\.3\.1-0`, "-buildvcs=false")
 	build(`v1\.2\.3`, "-ldflags", "-X coordd.dev/internal/buildinfo.linked=v1.2.3")
 
 	got := runIn(t, dir, environ, "go", "run", "./cmd/program")
-	checkVersion(t, "go run", got, `v1\.4\.0|devel`) // Go 1.26 does not look at git here
+	checkVersion(t, "go run", got, `v1\.4\.0|v1\.3\.1-0`) // Go 1.26 does not look at git here
 }
 
 // go install gets the module from a proxy, here a directory.
@@ -83,16 +83,41 @@ func TestVersionOfInstalledModule(t *testing.T) {
 	checkVersion(t, "go install", runIn(t, bin, nil, "./program"), `v1\.5\.0`)
 }
 
-// Go records only the commit if it cannot tell the version of the module.
-func TestVersionFromCommit(t *testing.T) {
-	settings := []debug.BuildSetting{{Key: "vcs", Value: "git"}, {Key: "vcs.revision", Value: "0123456789abcdef0123"}, {Key: "vcs.modified", Value: "false"}}
-	info := &debug.BuildInfo{Main: debug.Module{Version: "(devel)"}, Settings: settings}
-	if got := fromBuild(info); got != "0123456789ab" {
-		t.Error(got)
+func TestVersionFollowsRelease(t *testing.T) {
+	const commit = "20261224193118-0123456789ab"
+	settings := []debug.BuildSetting{
+		{Key: "vcs.revision", Value: "0123456789abcdef0123"}, {Key: "vcs.time", Value: "2026-12-24T19:31:18Z"}, {Key: "vcs.modified", Value: "true"},
 	}
-	settings[2].Value = "true"
-	if got := fromBuild(info); got != "0123456789ab+dirty" {
-		t.Error(got)
+	for recorded, want := range map[string]string{
+		"(devel)":                       "v0.4.1-0." + commit + "+dirty",
+		"v0.0.0-" + commit:              "v0.4.1-0." + commit,
+		"v0.3.1-0." + commit + "+dirty": "v0.4.1-0." + commit + "+dirty",
+		"v0.4.0-rc.1.0." + commit:       "v0.4.1-0." + commit,
+		"v0.10.1-0." + commit:           "v0.10.1-0." + commit,
+		"v0.4.0":                        "v0.4.0",
+	} {
+		if got := fromBuild(&debug.BuildInfo{Main: debug.Module{Version: recorded}, Settings: settings}, "v0.4.0"); got != want {
+			t.Errorf("Go recorded %s: the version is %s, want %s", recorded, got, want)
+		}
+	}
+}
+
+// pip and npm can install the clients from a checkout, so their sources need literal versions.
+func TestSourcesAgreeOnRelease(t *testing.T) {
+	npm := strings.TrimPrefix(fromBuild(new(debug.BuildInfo), latestRelease), "v")
+	python := strings.Replace(npm, "-", ".dev", 1)
+	for _, c := range []struct{ file, pattern, want string }{
+		{"CHANGELOG.md", `\n## (\d\S*)`, strings.TrimSpace(latestRelease)[1:]},
+		{"clients/python/pyproject.toml", `\nversion = "(.*)"`, python},
+		{"clients/python/src/coordd/__init__.py", `__version__ = "(.*)"`, python},
+		{"clients/typescript/package.json", `"version": "(.*)"`, npm},
+		{"clients/typescript/package-lock.json", `"version": "(.*)"`, npm},
+	} {
+		text, err := os.ReadFile(filepath.Join("../..", c.file))
+		testenv.Must(t, err)
+		if m := regexp.MustCompile(c.pattern).FindStringSubmatch(string(text)); m == nil || m[1] != c.want {
+			t.Errorf("%s has %q, but release.txt requires %s", c.file, m, c.want)
+		}
 	}
 }
 
@@ -107,6 +132,7 @@ func writeModule(t *testing.T) string {
 		t.Fatal(err)
 	}
 	writeFile(t, filepath.Join(dir, "internal", "buildinfo", "buildinfo.go"), string(source))
+	writeFile(t, filepath.Join(dir, "internal", "buildinfo", "release.txt"), "v1.3.0\n")
 	return dir
 }
 
@@ -129,7 +155,7 @@ func zipModule(t *testing.T, path, dir, prefix string) {
 	}
 	defer f.Close()
 	w := zip.NewWriter(f)
-	for _, name := range []string{"go.mod", "cmd/program/main.go", "internal/buildinfo/buildinfo.go"} {
+	for _, name := range []string{"go.mod", "cmd/program/main.go", "internal/buildinfo/buildinfo.go", "internal/buildinfo/release.txt"} {
 		text, err := os.ReadFile(filepath.Join(dir, name))
 		if err != nil {
 			t.Fatal(err)
