@@ -40,21 +40,6 @@ const (
 	MaxBatchBytes = 256 << 10 // total size of those elements
 )
 
-// These constants give the state machine version that each feature requires. Versions that matter only
-// to the server are defined in package machine.
-const (
-	VersionOfLimiters   = 6  // rate limiters
-	VersionOfSlots      = 6  // numbered semaphore permits
-	VersionOfGroups     = 6  // groups of waiters that take turns
-	VersionOfMinHold    = 6  // minimum hold times
-	VersionOfOnceExpiry = 6  // once results that expire
-	VersionOfDelays     = 6  // delayed channel elements
-	VersionOfRetries    = 6  // retry policies, dead letters and unused deliveries
-	VersionOfQuotas     = 9  // quotas, idle timeouts and cleanup commands
-	VersionOfSendAll    = 10 // bulk sends
-	VersionOfNotify     = 10 // notifying a holder that its lock is wanted
-)
-
 // ValidName reports whether name is a valid object name: 1 to MaxName bytes of UTF-8 without control
 // characters.
 func ValidName(name string) bool {

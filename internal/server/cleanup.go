@@ -38,7 +38,7 @@ func (s *usageService) DeleteObjects(ctx context.Context, req *coordv1.DeleteObj
 	if !kind.Stored() {
 		return nil, apierror.Invalid(action, fmt.Sprintf("kind is %v", req.GetKind()), "choose semaphores, wait groups, onces, maps, channels or limiters")
 	}
-	if s.cfg.Replica.State().Version >= machine.VersionOfExactCleanup {
+	if s.cfg.Replica.State().Version >= core.VersionOfExactCleanup {
 		if req.GetPageToken() == "" {
 			return s.previewDeletion(ctx, kind, prefix, req.FromName)
 		}
@@ -88,7 +88,7 @@ func (s *usageService) PurgeChannel(ctx context.Context, req *coordv1.PurgeChann
 		fits: func(c machine.Command) bool {
 			step, ok := c.(*machine.Purge)
 			return ok && step.Name == req.GetName() && step.OnlyDelayed == req.GetOnlyDelayed() &&
-				(step.Keep == nil || s.cfg.Replica.State().Version >= machine.VersionOfExactCleanup)
+				(step.Keep == nil || s.cfg.Replica.State().Version >= core.VersionOfExactCleanup)
 		},
 	})
 	return &coordv1.PurgeChannelResponse{Progress: progress}, err
@@ -96,7 +96,7 @@ func (s *usageService) PurgeChannel(ctx context.Context, req *coordv1.PurgeChann
 
 // cleanUp plans a cleanup if it has no token, and otherwise takes its next steps.
 func (s *usageService) cleanUp(ctx context.Context, c cleanup) (*coordv1.CleanupProgress, error) {
-	if err := protocol.CheckVersion(c.action, machine.VersionOfQuotas, s.cfg.Replica.State().Version); err != nil {
+	if err := protocol.CheckVersion(c.action, core.VersionOfQuotas, s.cfg.Replica.State().Version); err != nil {
 		return nil, err
 	}
 	if c.token == "" {
@@ -156,7 +156,7 @@ func (s *usageService) RedriveDeadLetter(ctx context.Context, req *coordv1.Redri
 		return nil, apierror.Invalid(action, "id is invalid", "use an id from ListDeadLetters")
 	}
 	admission.SetDetail(ctx, fmt.Sprintf("id="+letterIDFormat, c.ID.Channel, c.ID.Send))
-	if err := protocol.CheckVersion(action, machine.VersionOfQuotas, s.cfg.Replica.State().Version); err != nil {
+	if err := protocol.CheckVersion(action, core.VersionOfQuotas, s.cfg.Replica.State().Version); err != nil {
 		return nil, err
 	}
 	result, err := s.proposeRepeatable(ctx, action, c)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/server"
@@ -136,7 +137,7 @@ func TestRedisSessionIsReplacedAfterRevocation(t *testing.T) {
 func TestKeysWaitForTheirVersion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startLeader(t)
-		n.useVersion(machine.VersionOfKeys - 1)
+		n.useVersion(core.VersionOfKeys - 1)
 		redis, entries := connectRedis(t, n.server), n.engine.numEntries()
 		redis.wantError(keys.ErrUnavailable, takeOp("k", "v", 0))
 		if n.engine.numEntries() != entries {

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core"
 )
 
 // A client without a stream loses its session with a hold, and its late Unlock tells it of the loss.
@@ -40,7 +40,7 @@ func TestRevokeHoldWithoutStream(t *testing.T) {
 func TestRevokeHoldWaitsForItsVersion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startLeader(t)
-		n.useVersion(machine.VersionOfRevokeHold - 1)
+		n.useVersion(core.VersionOfRevokeHold - 1)
 		c := n.newStreamClient(1)
 		c.mustLock("x")
 		objects := coordv1.NewObjectServiceClient(n.conn)

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/audit"
 )
@@ -148,7 +148,7 @@ func TestCleanupCalls(t *testing.T) {
 func TestCleanupNeedsItsVersion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startLeader(t)
-		n.useVersion(machine.VersionOfQuotas - 1)
+		n.useVersion(core.VersionOfQuotas - 1)
 		_, err := coordv1.NewUsageServiceClient(n.conn).PurgeChannel(t.Context(), &coordv1.PurgeChannelRequest{Name: "q"})
 		wantReason(t, err, coordv1.Reason_REASON_UNFIT)
 	})

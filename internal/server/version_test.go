@@ -8,6 +8,7 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/replica"
@@ -27,7 +28,7 @@ func (n *node) wantOldOpsOnly() {
 			case *machine.Call:
 				ops = []machine.Op{c.Op}
 			}
-			if err != nil || slices.ContainsFunc(ops, func(op machine.Op) bool { return op.Version() >= machine.VersionOfLimiters }) {
+			if err != nil || slices.ContainsFunc(ops, func(op machine.Op) bool { return op.Version() >= core.VersionOfLimiters }) {
 				n.t.Errorf("the log has %+v, %v", ops, err)
 			}
 		}
@@ -39,7 +40,7 @@ func TestNewOpsWaitForTheirVersion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const granted, done, invalid = coordv1.Code_CODE_GRANTED, coordv1.Code_CODE_DONE, coordv1.Code_CODE_INVALID
 		n := startSecuredWithOldMachine(t, admission.Quota{}, principalJSON("p", ruleJSON("*", "*", "read acquire", "")))
-		n.useVersion(machine.VersionOfLimiters - 1)
+		n.useVersion(core.VersionOfLimiters - 1)
 		c := n.newStreamClientAs("p", 1)
 		wantText(t, c.wantOp(`wait{arms{kind:KIND_SEMAPHORE name:"s" count:2 limit:3}}`, granted), `seq:1 code:CODE_GRANTED`)
 		c.wantOp(`wait{arms{kind:KIND_ONCE name:"o"}}`, granted)
@@ -78,7 +79,7 @@ func TestNewOpsWaitForTheirVersion(t *testing.T) {
 func TestNewCallsWaitForTheirVersion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startLeader(t)
-		n.useVersion(machine.VersionOfLimiters - 1)
+		n.useVersion(core.VersionOfLimiters - 1)
 		s, c := newScript(t, n.conn), n.newStreamClient(1)
 		calls := []string{
 			`TakeTokens request_id:"1" name:"l" bucket{burst:1}`,
@@ -91,7 +92,7 @@ func TestNewCallsWaitForTheirVersion(t *testing.T) {
 		n.wantOldOpsOnly()
 		before := c.reattach().GetVersion()
 		n.useLatestVersion()
-		if after := c.reattach().GetVersion(); before != machine.VersionOfLimiters-1 || after != machine.Version {
+		if after := c.reattach().GetVersion(); before != core.VersionOfLimiters-1 || after != machine.Version {
 			t.Errorf("Attached has version %d before the upgrade and %d after it", before, after)
 		}
 		for _, call := range calls {
@@ -111,7 +112,7 @@ func TestFirstCallOfNewCluster(t *testing.T) {
 	}
 	runEach(t, map[string]test{
 		"slow members": {time.Second, machine.Version, 2 * time.Second, `slots:0`},
-		"old members":  {0, machine.VersionOfLimiters - 1, time.Second, ``},
+		"old members":  {0, core.VersionOfLimiters - 1, time.Second, ``},
 		"members down": {time.Hour, machine.Version, 4 * time.Second, ``},
 	}, func(t *testing.T, test test) {
 		c := newManagedCluster(t, func(r *replica.Replica) raftstore.Machine { return r })

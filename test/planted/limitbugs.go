@@ -5,15 +5,15 @@ func limitBugs() []bug {
 	const machine, dir = "internal/core/machine ", "internal/core/machine/"
 	return []bug{
 		{"work-fills-session", "the elements that a worker holds leave no room for the calls of its jobs", machine + "TestHeldElementsLeaveRoomForWork", []edit{
-			{dir + "sessionlimits.go", "m.version < versionOfExactLimits && m.sessions.AtByteLimit(s)", "m.sessions.AtByteLimit(s)"},
-			{dir + "sessionlimits.go", "return m.version < versionOfExactLimits", "return true"},
-			{dir + "sessionlimits.go", "case m.version < versionOfExactLimits:", "case true:"},
+			{dir + "sessionlimits.go", "m.version < core.VersionOfExactLimits && m.sessions.AtByteLimit(s)", "m.sessions.AtByteLimit(s)"},
+			{dir + "sessionlimits.go", "return m.version < core.VersionOfExactLimits", "return true"},
+			{dir + "sessionlimits.go", "case m.version < core.VersionOfExactLimits:", "case true:"},
 		}},
 		{"waits-quota-before-park", "the waits quota rejects calls that would not wait", machine + "TestWaitQuotasApplyOnlyToCallsThatWait", []edit{{
 			dir + "admit.go", "if !exact && !op.Try {", "if !op.Try {",
 		}}},
 		{"delete-empties-channel", "a bulk deletion empties a channel in steps, and can leave it partly emptied", "internal/server TestChannelIsDeletedAtomically", []edit{{
-			"internal/server/cleanup.go", "Version >= machine.VersionOfExactCleanup {", "Version >= machine.VersionOfExactCleanup && kind != core.Channel {",
+			"internal/server/cleanup.go", "Version >= core.VersionOfExactCleanup {", "Version >= core.VersionOfExactCleanup && kind != core.Channel {",
 		}}},
 	}
 }
@@ -41,10 +41,10 @@ func quotaBugs() []bug {
 			admit, "code == core.Limit || code == core.Full", "code == core.Full",
 		}}},
 		{"quota-unlimited-waits", "a call parks without a check of the waits quota", quotaModel, []edit{{
-			admit, "case m.version < versionOfExactLimits: //", "case true: //",
+			admit, "case m.version < core.VersionOfExactLimits: //", "case true: //",
 		}}},
 		{"quota-before-upgrade", "the quota rules of version 10 apply in version 9", quotaModel, []edit{{
-			admit, "exact := m.version >= versionOfExactLimits", "exact := true",
+			admit, "exact := m.version >= core.VersionOfExactLimits", "exact := true",
 		}}},
 		{"quota-dead-letter-owner", "a dead letter is charged to the creator of its channel", quotaModel, []edit{{
 			"channel/deadletter.go", "owner: d.owner", "owner: c.owner",

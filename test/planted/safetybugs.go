@@ -4,10 +4,10 @@ package main
 func safetyBugs() []bug {
 	return []bug{
 		{"safety-shard-count", "the number of shards can change while one is held", "client TestShardCountStaysWhileAShardIsHeld", []edit{{
-			"internal/core/machine/semaphores.go", "m.version < versionOfShardGuard", "true",
+			"internal/core/machine/semaphores.go", "m.version < core.VersionOfShardGuard", "true",
 		}}},
 		{"safety-delete", "a bulk deletion exceeds its preview", "internal/server TestDeletionStaysWithinItsPreview", []edit{{
-			"internal/server/cleanup.go", "if s.cfg.Replica.State().Version >= machine.VersionOfExactCleanup {", "if false {",
+			"internal/server/cleanup.go", "if s.cfg.Replica.State().Version >= core.VersionOfExactCleanup {", "if false {",
 		}}},
 		{"safety-purge", "a purge exceeds its preview", "internal/core/machine TestPurgeLeavesWhatWasHeldAtItsPreview", []edit{{
 			"internal/core/machine/cleanup.go", "c.Last, c.Keep,", "c.Last, nil,",

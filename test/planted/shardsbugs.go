@@ -40,7 +40,7 @@ func flightBugs() []bug {
 			call, "h.completeOnce(ctx, encodeFlightError(failure), coordv1.OnceEnd_ONCE_END_RETURNED, shortestKeep)", "h.Err()",
 		}}},
 		{"flight-not-stored", "the result of a once that expires is not stored for a waiter that is out of reach", catcher, []edit{{
-			"internal/core/machine/grant.go", "return m.version >= versionOfOnceResults &&", "return false &&",
+			"internal/core/machine/grant.go", "return m.version >= core.VersionOfOnceResults &&", "return false &&",
 		}}},
 		{"flight-lost-result", "the callers in its process get the result of a run that was lost", catcher, []edit{{
 			call, "		run.lost = err\n", "",

@@ -26,7 +26,7 @@ func teamBugs() []bug {
 			"internal/server/cleanup.go", " && step.Prefix == prefix", "",
 		}}},
 		{"team-backup-too-large", "a restore takes less than a cluster holds", machine + "TestRestoreOfAnySize", []edit{{
-			"internal/core/machine/restore.go", "version >= versionOfLargeRestores || ", "",
+			"internal/core/machine/restore.go", "version >= core.VersionOfLargeRestores || ", "",
 		}}},
 		{"team-deny-literal", "a deny rule with a star inside denies nothing", "internal/server/rights TestDenyRulesDenyWhatWasMeant", []edit{{
 			"internal/server/rights/file.go", "r.pattern = newPattern(meant)", "",

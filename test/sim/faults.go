@@ -46,7 +46,7 @@ func (w *world) commonVersion() uint64 {
 	case w.Seed%4 == 0 && (early || !w.Version6 && w.Redis == 0):
 		return 1
 	case early:
-		return machine.VersionOfLimiters - 1
+		return core.VersionOfLimiters - 1
 	default:
 		return machine.Version
 	}

@@ -176,7 +176,7 @@ func (g generator) selectArms(arms []core.Arm) []core.Arm {
 func (g generator) mapOp(o *object) *request {
 	op := &table.Op{Verb: table.Load + table.Verb(g.r.IntN(int(table.Range)))}
 	if op.Verb < table.Clear {
-		if op.Key = fmt.Sprint("k", g.r.IntN(3)); op.Key == "k0" && g.w.model.version >= machine.VersionOfEmptyKeys {
+		if op.Key = fmt.Sprint("k", g.r.IntN(3)); op.Key == "k0" && g.w.model.version >= core.VersionOfEmptyKeys {
 			op.Key = ""
 		}
 	} else if !chance(g.r, 3) {

@@ -10,7 +10,7 @@ import (
 	"coordd.dev/internal/core/machine"
 )
 
-// The functions in this file generate calls that require machine.VersionOfLimiters. They choose each
+// The functions in this file generate calls that require core.VersionOfLimiters. They choose each
 // call based on the model's state, because purely random calls rarely produce situations such as a
 // full dead-letter channel.
 
@@ -18,7 +18,7 @@ import (
 // version 6. Rate limiters are an exception: the programs try to use them even before the upgrade, to
 // check that the cluster rejects those calls.
 func (w *world) usesVersion6() bool {
-	return w.Version6 && w.model.version >= machine.VersionOfLimiters
+	return w.Version6 && w.model.version >= core.VersionOfLimiters
 }
 
 // duration returns a random positive duration of up to d, in nanoseconds.

@@ -157,9 +157,9 @@ func (m *logModel) readOp(w *world, id core.ID, op *machine.Op) {
 // isTooNew reports whether an op uses a limiter or a key before the upgrade.
 func (m *logModel) isTooNew(op *machine.Op) bool {
 	if op.Type == machine.OpKey {
-		return m.version < machine.VersionOfKeys
+		return m.version < core.VersionOfKeys
 	}
-	return m.version < machine.VersionOfLimiters && (op.On.Kind == core.Limiter ||
+	return m.version < core.VersionOfLimiters && (op.On.Kind == core.Limiter ||
 		slices.ContainsFunc(op.Wait.Arms, func(a core.Arm) bool { return a.On.Kind == core.Limiter }))
 }
 

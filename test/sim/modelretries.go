@@ -29,7 +29,7 @@ func (m *logModel) endAttempt(w *world, on *objectState, id core.ID, why machine
 	el, policy := on.elementOf(w, id), on.policy
 	el.heldBy = core.ID{}
 	switch {
-	case m.attempt.unused && (m.version >= 9 || policy != core.RetryPolicy{}):
+	case m.attempt.unused && (m.version >= core.VersionOfRequeue || policy != core.RetryPolicy{}):
 		el.attempts--
 		w.coverage.hit(reachedUnusedElement)
 	case m.attempt.permanent || policy.MaxAttempts > 0 && el.attempts >= policy.MaxAttempts:
@@ -41,7 +41,7 @@ func (m *logModel) endAttempt(w *world, on *objectState, id core.ID, why machine
 		pause := min(policy.Backoff<<min(el.attempts-1, 30), cmp.Or(policy.MaxBackoff, int64(core.MaxDelay)))
 		el.delayedUntil, el.number = m.clock+core.Clock(pause), m.nextSend()
 		w.coverage.hitIf(pause > policy.Backoff, reachedBackoffGrown)
-	case el.attempts > 1 && m.version >= machine.VersionOfChannels: // it goes behind all others
+	case el.attempts > 1 && m.version >= core.VersionOfChannels: // it goes behind all others
 		for _, other := range on.buffer() {
 			el.priority = min(el.priority, other.priority)
 		}

@@ -36,7 +36,7 @@ func (m *logModel) readRevokeHold(w *world, c *machine.RevokeHold, r machine.Rev
 	}
 	key := m.key(c.Hold.Session)
 	switch {
-	case m.version < machine.VersionOfRevokeHold, key != nil && r.Code == core.Busy:
+	case m.version < core.VersionOfRevokeHold, key != nil && r.Code == core.Busy:
 		return // the ledger finds any effect
 	case (h != nil) != (r.Code == core.Done):
 		w.failf("revoke: the answer for hold %v is %q; does it exist: %v", c.Hold, codeText(r.Code), h != nil)

@@ -15,7 +15,7 @@ import (
 // returns 0 on success, or an error code and the limit that was exceeded.
 func (m *Machine) checkFeatures(id core.ID, op *Wait) (core.Code, int64) {
 	switch {
-	case m.version < versionOfExactLimits && slices.ContainsFunc(op.Arms, receives) && m.resultsFull(id.Session):
+	case m.version < core.VersionOfExactLimits && slices.ContainsFunc(op.Arms, receives) && m.resultsFull(id.Session):
 		return core.Full, session.MaxDataBytes
 	case !m.mayDelegate(id, op), !m.mayNotify(id, op):
 		return core.Invalid, 0
@@ -117,7 +117,7 @@ type rejection struct {
 // immediately (rule Q5).
 func (m *Machine) admit(id core.ID, op *Wait) (arms []core.Arm, r rejection) {
 	arms = op.Arms
-	exact := m.version >= versionOfExactLimits
+	exact := m.version >= core.VersionOfExactLimits
 	for i, a := range op.Arms {
 		if op.Commit == core.CommitAll && !AllowedInLockAll(a.On.Kind) {
 			return nil, rejection{core.Invalid, 0}
@@ -193,7 +193,7 @@ func (m *Machine) mayPark(id core.ID, op *Wait, released core.ID) bool {
 	}
 	var r rejection
 	switch {
-	case m.version < versionOfExactLimits: // admit has made these checks
+	case m.version < core.VersionOfExactLimits: // admit has made these checks
 	case slices.ContainsFunc(op.Arms, m.queueFull):
 		r = rejection{core.Limit, MaxWaiters}
 	default:

@@ -103,7 +103,7 @@ func (m *Machine) closeChannel(id core.ID, on core.Object, capacity int64, codec
 // returns false, and does nothing, if the object is not a channel or the cluster's version cannot
 // resize channels.
 func (m *Machine) resizeChannel(id core.ID, on core.Object, capacity int64) bool {
-	if on.Kind != core.Channel || m.version < VersionOfChannels {
+	if on.Kind != core.Channel || m.version < core.VersionOfChannels {
 		return false
 	}
 	if code, value := m.channels.Resize(on, capacity); code != core.Done {

@@ -19,7 +19,7 @@ const (
 )
 
 // DeleteObjects deletes the next objects of the kind of From whose names begin with Prefix. It leaves those that are in use.
-// It can exceed its preview, so DeleteListed replaces it from VersionOfExactCleanup on.
+// It can exceed its preview, so DeleteListed replaces it from core.VersionOfExactCleanup on.
 type DeleteObjects struct {
 	From   core.Object // the first one; its name is at least Prefix
 	Prefix string
@@ -55,7 +55,7 @@ func (*Purge) command() {}
 
 func (*RedriveLetter) command() {}
 
-// A StepResult is the result of DeleteObjects, DeleteListed, RevokeSessions and Purge. Before VersionOfQuotas it is zero.
+// A StepResult is the result of DeleteObjects, DeleteListed, RevokeSessions and Purge. Before core.VersionOfQuotas it is zero.
 type StepResult struct {
 	Removed int64   // objects, sessions or elements that are gone
 	Left    int64   // objects that are in use, or sessions that were only asked for their holds
@@ -63,7 +63,7 @@ type StepResult struct {
 }
 
 func (m *Machine) deleteObjects(c *DeleteObjects) (r StepResult) {
-	if m.version < VersionOfQuotas || !c.From.Kind.Stored() {
+	if m.version < core.VersionOfQuotas || !c.From.Kind.Stored() {
 		return r
 	}
 	objects, work := m.objects(c.From.Kind), int64(0)
@@ -102,7 +102,7 @@ func (m *Machine) deleteWork(on core.Object) int64 {
 }
 
 func (m *Machine) revokeSessions(c *RevokeSessions) (r StepResult) {
-	if m.version < VersionOfQuotas {
+	if m.version < core.VersionOfQuotas {
 		return r
 	}
 	work := int64(0)
@@ -141,7 +141,7 @@ func (m *Machine) isReliedOn(s core.SessionID) bool {
 }
 
 func (m *Machine) purge(c *Purge) (r StepResult) {
-	if m.version < VersionOfQuotas {
+	if m.version < core.VersionOfQuotas {
 		return r
 	}
 	n, bytes := m.purgeElements(c)
@@ -160,7 +160,7 @@ func (m *Machine) purgeElements(c *Purge) (n, bytes int64) {
 }
 
 func (m *Machine) redriveLetter(c *RedriveLetter) core.Code {
-	if m.version < VersionOfQuotas {
+	if m.version < core.VersionOfQuotas {
 		return core.Invalid
 	}
 	on := channel.Named(c.Name)

@@ -29,7 +29,7 @@ func (r *harness) cleanUp(p machine.Plan, removed, left int64) (steps int) {
 }
 
 func TestDeleteObjects(t *testing.T) {
-	r, a, _ := newTeamsAt(t, machine.VersionOfQuotas)
+	r, a, _ := newTeamsAt(t, core.VersionOfQuotas)
 	for i := range 600 {
 		r.frame(a, resizeTo(object(core.Semaphore, numbered("a/", i)), 1), chanOp(sendArm("a/large", "x", 600)))
 	}

@@ -40,7 +40,7 @@ type Attach struct {
 	Metadata       string         // client-supplied description, at most MaxMetadata bytes
 	Replaces       core.SessionID // the session that ends when the new one opens; 0 for none
 	ReplacesSecret Secret
-	Client         quota.Client // the client charged for a new session; empty before VersionOfQuotas
+	Client         quota.Client // the client charged for a new session; empty before core.VersionOfQuotas
 }
 
 // A Frame is a batch of calls from a session's stream, in seq order.
@@ -79,7 +79,7 @@ type Open struct {
 	Secret   Secret
 	TTL      int64        // nanoseconds
 	Metadata string       // client-supplied description, at most MaxMetadata bytes
-	Client   quota.Client // the client charged for the session; empty before VersionOfQuotas
+	Client   quota.Client // the client charged for the session; empty before core.VersionOfQuotas
 }
 
 // A Call is a single request from a session that has no stream. If two Calls have the same request ID,

@@ -140,7 +140,7 @@ func (m *Machine) mayBlockOthers(w *waitqueue.Waiter) bool {
 // searchLimit returns how many edges the next search may follow in each direction.
 func (m *Machine) searchLimit() int {
 	switch {
-	case m.searched < longEntryEdges || m.version < versionOfBounds:
+	case m.searched < longEntryEdges || m.version < core.VersionOfBounds:
 		return maxSearchEdges
 	case m.searched < maxEntryEdges:
 		return shortSearchEdges

@@ -51,7 +51,7 @@ func (v view) Deletable(from core.Object, prefix string) iter.Seq[Deletable] {
 func (m *Machine) deleteListed(c *DeleteListed) (r StepResult) {
 	for _, o := range c.Objects {
 		switch {
-		case m.version < VersionOfExactCleanup || !o.On.Kind.Stored() || !m.exists(o.On):
+		case m.version < core.VersionOfExactCleanup || !o.On.Kind.Stored() || !m.exists(o.On):
 		case o.Fingerprint == "" || o.Fingerprint != m.fingerprint(o.On):
 			r.Left++
 		default:

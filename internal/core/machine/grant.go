@@ -64,7 +64,7 @@ func (m *Machine) markWaiter(id core.ID, on core.Object) {
 		return
 	}
 	at := markOf(&w)
-	if len(w.Arms) > 1 && w.Commit != core.CommitAll && m.version >= versionOfBounds {
+	if len(w.Arms) > 1 && w.Commit != core.CommitAll && m.version >= core.VersionOfBounds {
 		at.on = on
 	}
 	m.runnable.Put(at, id)
@@ -178,7 +178,7 @@ func (m *Machine) deliver(id core.ID, w *waitqueue.Waiter, arm int, r core.Resul
 // original expires. It returns false if the session has reached its data limit. It also returns false
 // if the session has no stream, because such sessions already store every result.
 func (m *Machine) storesOnceResults(s core.SessionID) bool {
-	return m.version >= versionOfOnceResults && !m.sessions.Unary(s) && !m.resultsFull(s)
+	return m.version >= core.VersionOfOnceResults && !m.sessions.Unary(s) && !m.resultsFull(s)
 }
 
 // grant creates a call's hold, assigns a fencing token if the hold is exclusive, and notifies the

@@ -35,7 +35,7 @@ type KeyCheck struct {
 // since the last entry, in nanoseconds. The next entry will advance the cluster clock by about that
 // amount.
 func (m *Machine) CheckKeyOp(op *keyop.Op, elapsed int64) KeyCheck {
-	if m.version < VersionOfKeys || op.Verb == keyop.Read || op.Verb == keyop.Undo {
+	if m.version < core.VersionOfKeys || op.Verb == keyop.Read || op.Verb == keyop.Undo {
 		return KeyCheck{}
 	}
 	r := m.planKeyOp(op, elapsed)
@@ -107,14 +107,14 @@ func (m *Machine) planKeyOp(op *keyop.Op, elapsed int64) keyop.Result {
 func (m *Machine) checkKeyLimits(op *keyop.Op, n int64) keyop.Result {
 	client, status := quota.Client(op.Client), keyop.OverQuota
 	u, exceeds := m.ledger.Exceeds(client, quota.RedisKeys, n)
-	if !exceeds || m.version < VersionOfQuotas && u.Limit != keyop.MaxKeysPerClient { // it had no other limit for keys
+	if !exceeds || m.version < core.VersionOfQuotas && u.Limit != keyop.MaxKeysPerClient { // it had no other limit for keys
 		u, exceeds = m.ledger.Exceeds(client, quota.Holds, min(n, 1))
 		status = keyop.ClusterIsFull
 	}
 	switch {
 	case !exceeds:
 		return keyop.Result{Status: keyop.OK}
-	case m.version < VersionOfQuotas:
+	case m.version < core.VersionOfQuotas:
 		return keyop.Result{Status: status}
 	}
 	return keyop.Result{Status: status, Limit: u.Encode()}

@@ -113,7 +113,7 @@ func TestRestoreKeepsKeys(t *testing.T) {
 // newKeyHarness returns a machine of version 7 with one session.
 func newKeyHarness(tb testing.TB) (*harness, core.SessionID) {
 	r := newHarness(tb)
-	r.apply(0, &machine.Upgrade{Version: machine.VersionOfKeys})
+	r.apply(0, &machine.Upgrade{Version: core.VersionOfKeys})
 	return r, r.open(1, machine.MaxTTL)
 }
 

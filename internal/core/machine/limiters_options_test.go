@@ -123,7 +123,7 @@ func TestSnapshotOfVersion6(t *testing.T) {
 
 // Before version 6, each op that needs it is refused, and leaves the same snapshot as any invalid op.
 func TestOpsNeedVersion6(t *testing.T) {
-	for version := 1; version < machine.VersionOfLimiters; version++ {
+	for version := 1; version < core.VersionOfLimiters; version++ {
 		start := machineOf(t, fmt.Sprintf("upgrade %d; %s", version, baseSessions), baseHolds)
 		apply := func(c machine.Command) string {
 			m := restoreCopy(t, start)

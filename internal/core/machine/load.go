@@ -115,7 +115,7 @@ func (m *Machine) load(take func() (*wire.Decoder, error), version int) error {
 	if err := m.loadFormat7(take, version); err != nil {
 		return err
 	}
-	if m.version >= VersionOfRevokeHold {
+	if m.version >= core.VersionOfRevokeHold {
 		if err := m.sessions.RestoreRecalls(take); err != nil {
 			return fmt.Errorf("recalls: %w", err)
 		}
@@ -199,7 +199,7 @@ func (m *Machine) loadVersion(take func() (*wire.Decoder, error)) error {
 		return err
 	}
 	switch {
-	case m.version <= firstVersion:
+	case m.version <= core.FirstVersion:
 		return fmt.Errorf("version %d should not be stored", m.version)
 	case m.version > Version:
 		return fmt.Errorf("%w: it is of version %d of the machine, this coordd knows %d", ErrNewer, m.version, Version)
@@ -225,7 +225,7 @@ func (m *Machine) loadRestore(take func() (*wire.Decoder, error)) error {
 	if err != nil {
 		return err
 	}
-	if !m.hasRestoreState() && m.version == firstVersion || m.opensAt < 0 {
+	if !m.hasRestoreState() && m.version == core.FirstVersion || m.opensAt < 0 {
 		return fmt.Errorf("no restore is under way, but sessions open at %d", m.opensAt)
 	}
 	return m.checkStaged()
@@ -264,7 +264,7 @@ func (m *Machine) loadSources(take func() (*wire.Decoder, error)) error {
 	if err := d.Close(); err != nil {
 		return err
 	}
-	if m.version < versionOfSources || slices.ContainsFunc(m.sources, func(id string) bool { return id == "" || len(id) > core.MaxName }) {
+	if m.version < core.VersionOfSources || slices.ContainsFunc(m.sources, func(id string) bool { return id == "" || len(id) > core.MaxName }) {
 		return errors.New("invalid cluster id")
 	}
 	return nil
@@ -274,7 +274,7 @@ func (m *Machine) loadSources(take func() (*wire.Decoder, error)) error {
 func (m *Machine) loadFormat7(take func() (*wire.Decoder, error), format int) error {
 	keys, _ := m.sessions.NumKeys()
 	switch {
-	case (format >= 7) != (m.version >= VersionOfLimiters), (format >= 8) != (m.version >= VersionOfKeys), format < 8 && keys > 0:
+	case (format >= 7) != (m.version >= core.VersionOfLimiters), (format >= 8) != (m.version >= core.VersionOfKeys), format < 8 && keys > 0:
 		return fmt.Errorf("version %d of the machine does not have format %d", m.version, format)
 	case format < 7:
 		return nil
@@ -297,7 +297,7 @@ func (m *Machine) loadFormat7(take func() (*wire.Decoder, error), format int) er
 // loadFormat9 reads what saveFormat9 emitted.
 func (m *Machine) loadFormat9(take func() (*wire.Decoder, error), format int) error {
 	switch {
-	case (format >= 9) != (m.version >= VersionOfQuotas):
+	case (format >= 9) != (m.version >= core.VersionOfQuotas):
 		return fmt.Errorf("version %d of the machine does not have format %d", m.version, format)
 	case format < 9:
 		return nil

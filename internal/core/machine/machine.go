@@ -120,7 +120,7 @@ func New() *Machine {
 		runnable: cow.NewIndex[mark, core.ID](),
 		staged:   newStagedSnapshot(""),
 
-		version:       firstVersion,
+		version:       core.FirstVersion,
 		uncheckedArms: map[core.ID][]int{},
 
 		elections:  election.NewTable(),
@@ -301,7 +301,7 @@ func (m *Machine) renew(r *Renew, before core.Clock) []Renewal {
 func (m *Machine) expire() {
 	for n := 0; n < MaxEndsPerEntry; {
 		id, ok := m.sessions.Due(m.clock)
-		if !ok || len(m.changes) >= maxExpiryChanges && m.version >= versionOfExpiryBudget {
+		if !ok || len(m.changes) >= maxExpiryChanges && m.version >= core.VersionOfExpiryBudget {
 			break
 		}
 		if id.Seq != 0 {

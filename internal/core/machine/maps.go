@@ -75,7 +75,7 @@ func (m *Machine) Read(r *Read) ReadResult {
 
 // doMapOp executes an op on a map by the rules of the cluster's version.
 func (m *Machine) doMapOp(on core.Object, op table.Op) table.Result {
-	op.EmptyKey = m.version >= VersionOfEmptyKeys
+	op.EmptyKey = m.version >= core.VersionOfEmptyKeys
 	return m.maps.Do(on, op, m.nextRevision)
 }
 

@@ -17,7 +17,7 @@ type SetQuota struct {
 func (*SetQuota) command() {}
 
 func (m *Machine) setQuota(c *SetQuota) core.Code {
-	if m.version < VersionOfQuotas {
+	if m.version < core.VersionOfQuotas {
 		return core.Invalid
 	}
 	m.ledger.SetQuota(c.Client, c.Quota)
@@ -55,7 +55,7 @@ func (m *Machine) charges(add func(quota.Charge)) {
 // admitSession returns the client to which a new session counts. If it may not have one more, limit is the
 // encoded quota.Usage that is in the way.
 func (m *Machine) admitSession(c quota.Client) (_ quota.Client, limit string) {
-	if m.version < VersionOfQuotas {
+	if m.version < core.VersionOfQuotas {
 		c = quota.Nobody
 	}
 	if u, exceeds := m.ledger.Exceeds(c, quota.Sessions, 1); exceeds {
@@ -69,7 +69,7 @@ func (m *Machine) admitSession(c quota.Client) (_ quota.Client, limit string) {
 func (m *Machine) answerLimit(id core.ID, limit int64) {
 	r := session.StoredResult{Code: core.Limit, Value: limit}
 	usage := m.ledger.Refusal()
-	if m.version >= VersionOfQuotas {
+	if m.version >= core.VersionOfQuotas {
 		r.Data = usage
 	}
 	m.answerResult(id, r)

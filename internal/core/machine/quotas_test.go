@@ -149,7 +149,7 @@ func quotaCommands() []machine.Command {
 
 // Owners, quotas, idle timeouts and times are in snapshots. A restore keeps all of them except the quotas.
 func TestGoldenNinthSnapshot(t *testing.T) {
-	r, a, b := newTeamsAt(t, machine.VersionOfQuotas)
+	r, a, b := newTeamsAt(t, core.VersionOfQuotas)
 	r.apply(ms, &machine.WallTime{Now: restoreTime}, quotaCommands()[0])
 	for _, text := range []string{"acquire s 3/4", "send q/4 v codec=json", "recvack q", "do o", "lock x"} {
 		r.frame(a, opOf(t, text))

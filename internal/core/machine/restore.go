@@ -15,9 +15,8 @@ import (
 // Limits of a restore. They are constants of this version of the machine (rule H1).
 const (
 	// MaxSnapshotBytes limits the size of the snapshot that a restore brings, in bytes, before
-	// versionOfLargeRestores.
-	MaxSnapshotBytes       = int64(1) << 30
-	versionOfLargeRestores = 9
+	// core.VersionOfLargeRestores.
+	MaxSnapshotBytes = int64(1) << 30
 
 	// MaxPieceBytes limits the size of one piece of the snapshot, in bytes.
 	MaxPieceBytes = 256 << 10
@@ -177,7 +176,7 @@ func (r *pieceReader) Read(b []byte) (int, error) {
 
 // CanRestore reports whether a version of the machine accepts a snapshot of size bytes.
 func CanRestore(version uint64, size int64) bool {
-	return version >= versionOfLargeRestores || size <= MaxSnapshotBytes
+	return version >= core.VersionOfLargeRestores || size <= MaxSnapshotBytes
 }
 
 // Restoring reports whether the machine has pieces of a restore.
@@ -322,7 +321,7 @@ func (m *Machine) endAllSessions() (ended int64) {
 // continue above those of both. now is the wall clock in unix milliseconds.
 func (m *Machine) takeOver(from *Machine, now uint64, wait int64) {
 	numbers := now << numberShift
-	if m.version < versionOfNumbers {
+	if m.version < core.VersionOfNumbers {
 		numbers = 0
 	}
 	m.sessions.SkipTo(max(from.sessions.LastID()+restoredGap, core.SessionID(numbers)))
@@ -348,7 +347,7 @@ func (m *Machine) takeOver(from *Machine, now uint64, wait int64) {
 
 // addSources records that the state comes from another cluster.
 func (m *Machine) addSources(from *Machine) {
-	if m.version < versionOfSources {
+	if m.version < core.VersionOfSources {
 		return
 	}
 	sources := []string{from.cluster}
@@ -367,7 +366,7 @@ func (m *Machine) beginRestoreWait(wait int64) {
 		return
 	}
 	until := m.clock + core.Clock(wait)
-	if m.version >= versionOfSources {
+	if m.version >= core.VersionOfSources {
 		until = max(until, m.opensAt)
 	}
 	m.opensAt = until

@@ -29,9 +29,9 @@ type attempt struct {
 // dead letter.
 func (m *Machine) returnElement(id core.ID, a core.Arm, why Ending, how attempt) (dead bool) {
 	switch {
-	case m.version < VersionOfChannels:
+	case m.version < core.VersionOfChannels:
 		m.channels.Release(id, a, a.N)
-	case how.unused && (m.version >= versionOfRequeue || m.Traits(a.On).Policy != core.RetryPolicy{}):
+	case how.unused && (m.version >= core.VersionOfRequeue || m.Traits(a.On).Policy != core.RetryPolicy{}):
 		m.channels.Undeliver(id, a.On)
 	case m.channels.Fail(id, a.On, cmp.Or(how.reason, defaultReason(why)), how.permanent):
 		m.markChanged(channel.Named(m.Traits(a.On).Policy.DeadLetter))
@@ -116,7 +116,7 @@ func (m *Machine) redrive(id core.ID, on, from core.Object, n int64) {
 func (m *Machine) moveDeadLetters(to core.Object) {
 	channels := m.channels.Len()
 	move := m.channels.MoveDeadLettersQuickly
-	if m.version < versionOfBounds {
+	if m.version < core.VersionOfBounds {
 		move = m.channels.MoveDeadLetters
 	}
 	sources := move(to)

@@ -10,7 +10,7 @@ import (
 // RevokeHoldResult is the result of a RevokeHold.
 type RevokeHoldResult struct {
 	// Code is Done, NotFound if the call does not hold the object, Busy for a key without a TTL
-	// unless Now is set, or Invalid before VersionOfRevokeHold. Only Done changes anything.
+	// unless Now is set, or Invalid before core.VersionOfRevokeHold. Only Done changes anything.
 	Code core.Code
 
 	EndsWithin     int64 // nanoseconds after which the hold has ended at the latest; 0 if it has ended
@@ -20,7 +20,7 @@ type RevokeHoldResult struct {
 
 // revokeHold takes a hold away, at once or by asking its client for it.
 func (m *Machine) revokeHold(r *RevokeHold) RevokeHoldResult {
-	if m.version < VersionOfRevokeHold {
+	if m.version < core.VersionOfRevokeHold {
 		return RevokeHoldResult{Code: core.Invalid}
 	}
 	h, ok := m.sessions.Hold(r.Hold)

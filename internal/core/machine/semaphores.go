@@ -116,13 +116,13 @@ func (m *Machine) closeGaps() {
 	m.shortened = reuse(m.shortened)
 }
 
-// mayStayAhead reports whether a waiter that has moved up keeps its new place. Before versionOfBounds, it
+// mayStayAhead reports whether a waiter that has moved up keeps its new place. Before core.VersionOfBounds, it
 // also loses the place if the search for a deadlock is too large.
 func (m *Machine) mayStayAhead(id core.ID, w *waitqueue.Waiter) bool {
 	if m.queues.NumNamed() == 0 {
 		return true
 	}
-	if m.version < versionOfBounds {
+	if m.version < core.VersionOfBounds {
 		g, whole := m.search([]core.ID{id}, nil)
 		return whole && g.cycle(id) == nil
 	}
@@ -148,7 +148,7 @@ func (m *Machine) resize(id core.ID, on core.Object, limit int64) {
 		m.answer(id, code, value)
 		return
 	}
-	if m.version >= versionOfAnyLimit {
+	if m.version >= core.VersionOfAnyLimit {
 		m.locks.AcceptAnyLimit(on)
 	}
 	m.stopIdleTimer(on) // or the new limit would be forgotten
@@ -166,7 +166,7 @@ func (m *Machine) resize(id core.ID, on core.Object, limit int64) {
 
 // heldShards returns how many shards are held or in their lock-delay, if on is the semaphore of a set (rule E13).
 func (m *Machine) heldShards(on core.Object) (held int64) {
-	if on.Kind != core.Semaphore || m.version < versionOfShardGuard {
+	if on.Kind != core.Semaphore || m.version < core.VersionOfShardGuard {
 		return 0
 	}
 	prefix := core.Object{Kind: core.Election, Name: on.Name + "/"}

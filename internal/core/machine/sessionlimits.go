@@ -34,7 +34,7 @@ func (m *Machine) tooManyCalls(id core.ID, limit int32) bool {
 
 // maxCallsForResult returns the limit on open calls for a call that neither waits nor acquires a hold.
 func (m *Machine) maxCallsForResult() int32 {
-	if m.version < versionOfExactLimits {
+	if m.version < core.VersionOfExactLimits {
 		return session.MaxOpenCalls
 	}
 	return session.MaxCallsForResult
@@ -42,7 +42,7 @@ func (m *Machine) maxCallsForResult() int32 {
 
 // maxCallsForDelete returns the limit on open calls for a call that deletes something (rule H1).
 func (m *Machine) maxCallsForDelete() int32 {
-	if m.version < VersionOfQuotas {
+	if m.version < core.VersionOfQuotas {
 		return session.MaxOpenCalls
 	}
 	return 2 * session.MaxOpenCalls
@@ -55,11 +55,11 @@ func (m *Machine) acquiresHold(a *core.Arm) bool {
 
 // resultsFull reports whether a session has no room to store another result with data.
 func (m *Machine) resultsFull(s core.SessionID) bool {
-	if m.version < versionOfExactLimits && m.sessions.AtByteLimit(s) {
+	if m.version < core.VersionOfExactLimits && m.sessions.AtByteLimit(s) {
 		return true
 	}
 	st, _ := m.sessions.State(s)
-	return m.version >= versionOfReplaced && st.Epoch != 0 && st.ResultBytes()+replacedOverhead*int64(st.OpenCalls) > maxReplacedBytes
+	return m.version >= core.VersionOfReplaced && st.Epoch != 0 && st.ResultBytes()+replacedOverhead*int64(st.OpenCalls) > maxReplacedBytes
 }
 
 // needsResultSpace reports whether a map op is rejected while its session's results are full.
@@ -70,9 +70,9 @@ func (m *Machine) needsResultSpace(v table.Verb) bool {
 	case v == table.Load, v == table.Range:
 		return false
 	case v.Deletes():
-		return m.version < VersionOfQuotas
+		return m.version < core.VersionOfQuotas
 	}
-	return m.version < versionOfExactLimits
+	return m.version < core.VersionOfExactLimits
 }
 
 // cannotReceive reports whether an arm is a receive whose element does not fit in the session.
@@ -80,7 +80,7 @@ func (m *Machine) cannotReceive(s core.SessionID, a *core.Arm) bool {
 	switch {
 	case !receives(*a):
 		return false
-	case m.version < versionOfExactLimits:
+	case m.version < core.VersionOfExactLimits:
 		return m.resultsFull(s)
 	case a.Ack:
 		return m.sessions.AtHeldLimit(session.Source{Session: s, Channel: a.On.Name}) && m.mayDeliver(a)

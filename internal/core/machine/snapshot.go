@@ -101,15 +101,15 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	m := &s.m
 	first := magic3
 	switch {
-	case m.version >= VersionOfQuotas:
+	case m.version >= core.VersionOfQuotas:
 		first = magic9
-	case m.version >= VersionOfKeys:
+	case m.version >= core.VersionOfKeys:
 		first = magic8
-	case m.version >= VersionOfLimiters:
+	case m.version >= core.VersionOfLimiters:
 		first = magic7
-	case m.version >= versionOfSources:
+	case m.version >= core.VersionOfSources:
 		first = magic6
-	case m.version > firstVersion:
+	case m.version > core.FirstVersion:
 		first = magic5
 	case m.hasRestoreState():
 		first = magic4
@@ -137,7 +137,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 
 // saveVersion emits the version if the format has it.
 func (m *Machine) saveVersion(emit func([]byte) error) error {
-	if m.version == firstVersion {
+	if m.version == core.FirstVersion {
 		return nil
 	}
 	return emit(wire.AppendUint(nil, m.version))
@@ -151,7 +151,7 @@ func (m *Machine) restoreScalars(b []byte) []byte {
 
 // saveRestore emits the state of a restore if the format has it.
 func (m *Machine) saveRestore(emit func([]byte) error) error {
-	if !m.hasRestoreState() && m.version == firstVersion {
+	if !m.hasRestoreState() && m.version == core.FirstVersion {
 		return nil // the format has no such field
 	}
 	if err := emit(m.restoreScalars(nil)); err != nil {
@@ -170,7 +170,7 @@ func (m *Machine) appendSources(b []byte) []byte {
 
 // saveSources emits the sources if the format has them.
 func (m *Machine) saveSources(emit func([]byte) error) error {
-	if m.version < versionOfSources {
+	if m.version < core.VersionOfSources {
 		return nil
 	}
 	return emit(m.appendSources(nil))
@@ -178,7 +178,7 @@ func (m *Machine) saveSources(emit func([]byte) error) error {
 
 // saveFormat7 emits the tables that format 7 adds.
 func (m *Machine) saveFormat7(emit func([]byte) error) error {
-	if m.version < VersionOfLimiters {
+	if m.version < core.VersionOfLimiters {
 		return nil
 	}
 	return errors.Join(m.limiters.Save(emit), m.locks.SaveSlots(emit), m.queues.SaveRounds(emit), m.channels.SaveWithheld(emit))
@@ -187,7 +187,7 @@ func (m *Machine) saveFormat7(emit func([]byte) error) error {
 // saveRecalls emits the table that version 8 adds. It needs no new format, because an older coordd
 // stops at the version, which comes first.
 func (m *Machine) saveRecalls(emit func([]byte) error) error {
-	if m.version < VersionOfRevokeHold {
+	if m.version < core.VersionOfRevokeHold {
 		return nil
 	}
 	return m.sessions.SaveRecalls(emit)
@@ -195,7 +195,7 @@ func (m *Machine) saveRecalls(emit func([]byte) error) error {
 
 // saveFormat9 emits the tables that format 9 adds.
 func (m *Machine) saveFormat9(emit func([]byte) error) error {
-	if m.version < VersionOfQuotas {
+	if m.version < core.VersionOfQuotas {
 		return nil
 	}
 	return errors.Join(emit(wire.AppendInt(nil, m.wallOrigin)), m.ledger.Save(emit), m.idle.Save(emit))

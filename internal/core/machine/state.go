@@ -14,7 +14,7 @@ import (
 func (m *Machine) Hash() uint64 {
 	sum := xxhash.Sum64(m.scalars(nil)) + m.sessions.Sum() + 13*m.queues.Sum() + 17*m.locks.Sum() + 19*m.queues.LastTicket() +
 		29*m.revision + 31*m.waitGroups.Sum() + 37*m.onces.Sum() + 41*m.maps.Sum() + 43*m.channels.Sum() + 61*m.limiters.Sum()
-	sum += 53*(m.version-firstVersion) + 71*m.ledger.Sum() + 73*m.idle.Sum() + 79*uint64(m.wallOrigin)
+	sum += 53*(m.version-core.FirstVersion) + 71*m.ledger.Sum() + 73*m.idle.Sum() + 79*uint64(m.wallOrigin)
 	if m.hasRestoreState() {
 		sum += xxhash.Sum64(m.restoreScalars(nil)) + 47*m.staged.pieces.Sum()
 	}

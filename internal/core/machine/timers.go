@@ -146,7 +146,7 @@ func (m *Machine) wallTime() int64 {
 }
 
 func (m *Machine) setWallTime(now int64) core.Code {
-	if m.version >= VersionOfQuotas {
+	if m.version >= core.VersionOfQuotas {
 		m.wallOrigin = now - time.Duration(m.clock).Milliseconds()
 		m.shareClock()
 	}

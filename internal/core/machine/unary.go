@@ -63,7 +63,7 @@ func (m *Machine) applyCall(c *Call) CallResult {
 		m.answerRequestRetry(core.ID{Session: c.Session, Seq: was.Seq}, was, c.Op.Wait.Arms)
 		return CallResult{}
 	}
-	if c.Op.Type == OpWait && m.version >= versionOfIdleRevoked && m.isRevokedAndIdle(c.Session) {
+	if c.Op.Type == OpWait && m.version >= core.VersionOfIdleRevoked && m.isRevokedAndIdle(c.Session) {
 		return CallResult{Refusal: RefusedRevoked}
 	}
 	target, known := m.sessions.Request(c.Session, c.Target)

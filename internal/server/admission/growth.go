@@ -51,7 +51,7 @@ func (c *Controller) LimitGrowth(r *capacity.Reservation, s core.SessionID, requ
 	if d.Records == 0 {
 		return
 	}
-	if d.Bytes < largePayload && c.cfg.Capacity.Fits(d) || c.cfg.MachineVersion() < machine.VersionOfOpRefuse {
+	if d.Bytes < largePayload && c.cfg.Capacity.Fits(d) || c.cfg.MachineVersion() < core.VersionOfOpRefuse {
 		c.cfg.Capacity.Reserve(r, d)
 		return
 	}

@@ -55,7 +55,7 @@ func (c *Controller) PermitOps(caller *Caller, f *machine.Frame, refused func(co
 // normally OpRefuse. If some nodes do not support OpRefuse yet, refusedOp returns a deliberately
 // invalid op, which the state machine also rejects.
 func (c *Controller) refusedOp(seq core.Seq) machine.Op {
-	if c.cfg.MachineVersion() < machine.VersionOfOpRefuse {
+	if c.cfg.MachineVersion() < core.VersionOfOpRefuse {
 		return machine.Op{Seq: seq, Type: machine.OpResize}
 	}
 	return machine.Op{Seq: seq, Type: machine.OpRefuse}

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/operror"
 	"coordd.dev/internal/server/apierror"
@@ -32,7 +31,7 @@ const (
 // SessionClient returns the client to which a new session of the caller counts (rule Q1).
 func (c *Controller) SessionClient(ctx context.Context) quota.Client {
 	switch caller := CallerOf(ctx); {
-	case c.cfg.MachineVersion() < machine.VersionOfQuotas:
+	case c.cfg.MachineVersion() < core.VersionOfQuotas:
 		return quota.Nobody // an older node would stop at the field
 	case caller != nil && caller.isNode:
 		return quota.Nodes

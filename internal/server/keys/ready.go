@@ -6,6 +6,7 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/machine"
 )
@@ -22,8 +23,8 @@ func (s *Service) Ready() error {
 		return refuse(ErrUnavailable, "%v", err)
 	case s.unreached.Load():
 		return refuse(ErrUnavailable, "this node cannot reach the leader")
-	case s.cfg.Replica.State().Version < machine.VersionOfKeys:
-		return errTooOld(machine.VersionOfKeys)
+	case s.cfg.Replica.State().Version < core.VersionOfKeys:
+		return errTooOld(core.VersionOfKeys)
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/failpoint"
 	"coordd.dev/internal/server/replica"
@@ -216,7 +217,7 @@ func (t *leaderTerm) replace(ctx context.Context, m raftstore.Member, members []
 // compareStates has all members hash their state after the same entry, and commits the hashes, so
 // that a node whose state differs can stop (rule H3).
 func (t *leaderTerm) compareStates(ctx context.Context, members []raftstore.Member) {
-	if now := t.cfg.Replica.State(); now.Version < 2 || now.Index == t.index || len(members) < 2 {
+	if now := t.cfg.Replica.State(); now.Version < core.VersionOfCheckpoints || now.Index == t.index || len(members) < 2 {
 		return
 	}
 	index, err := t.propose(ctx, &machine.Checkpoint{})
@@ -271,7 +272,7 @@ func (t *leaderTerm) propose(ctx context.Context, c machine.Command) (index uint
 // proposeWallTime commits the time of the wall clock if something changed since the last time.
 func (t *leaderTerm) proposeWallTime(ctx context.Context) {
 	version, revision := t.cfg.Replica.State().Version, t.cfg.Replica.Journal.LastRevision()
-	if version < machine.VersionOfWallTime || version == t.version && revision == t.revision {
+	if version < core.VersionOfWallTime || version == t.version && revision == t.revision {
 		return
 	}
 	if _, err := t.propose(ctx, &machine.WallTime{Now: time.Now().UnixMilli()}); err == nil { // else it is tried again

@@ -16,7 +16,7 @@ import (
 func RestrictFrame(f *machine.Frame, version uint64) {
 	for i := range f.Ops {
 		op := &f.Ops[i]
-		if version < machine.VersionOfDelegation {
+		if version < core.VersionOfDelegation {
 			for k := range op.Wait.Arms {
 				op.Wait.Arms[k].Delegated = false
 			}
@@ -42,9 +42,7 @@ func NeededVersion(op *machine.Op) uint64 {
 	case op.Type == machine.OpNoop && op.N > 0:
 		return uint64(op.N)
 	case op.Type == machine.OpResize && op.On.Kind == core.Semaphore:
-		// A new cluster uses version 1 until its leader has reached every member. A semaphore resized
-		// during that time would permanently reject handles with other limits.
-		return max(op.Version(), 2)
+		return max(op.Version(), core.VersionOfResize)
 	}
 	return op.Version()
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/operror"
@@ -50,7 +51,7 @@ func (m Monitor) Run(ctx context.Context) {
 			m.proposeQuotas(ctx, l)
 			<-pause.Done()
 		} else {
-			m.Replica.AwaitVersion(pause, machine.VersionOfQuotas)
+			m.Replica.AwaitVersion(pause, core.VersionOfQuotas)
 		}
 		cancel()
 	}

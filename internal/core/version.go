@@ -1,0 +1,62 @@
+package core
+
+// These constants give the state machine version that introduced each feature or rule. A cluster
+// starts using a version when it applies the corresponding Upgrade command (rule H2). Stored logs
+// depend on the behaviour of every released version, so its branches can never be deleted.
+const (
+	FirstVersion = 1 // used until the first Upgrade
+
+	VersionOfOpRefuse    = 2 // adds OpRefuse
+	VersionOfCheckpoints = 2 // adds Checkpoint and HashReport
+	VersionOfRestores    = 2 // adds the commands that restore a backup
+
+	// VersionOfResize is the version from which nodes accept a semaphore resize. A new cluster might use
+	// FirstVersion until its leader has reached every member. A semaphore resized during that time would
+	// permanently reject handles with other limits.
+	VersionOfResize = 2
+
+	VersionOfNumbers = 3 // derives session IDs and revisions after a restore from the time of the restore
+
+	VersionOfSkipRestoreWait = 4 // adds SkipRestoreWait
+	VersionOfWallTime        = 4 // adds WallTime
+	VersionOfChannels        = 4 // adds channel resizing, and moves repeatedly returned elements to the back
+	VersionOfEmptyKeys       = 4 // allows the empty string as a map key
+	VersionOfAnyLimit        = 4 // accepts any limit for a semaphore after a resize
+	VersionOfSources         = 4 // remembers the clusters that the state comes from
+	VersionOfReplaced        = 4 // limits stored results so that they fit in the response to an Attach that replaces a session
+
+	VersionOfDelegation = 5 // adds delegated arms
+
+	VersionOfLimiters   = 6 // adds rate limiters
+	VersionOfSlots      = 6 // numbers semaphore permits
+	VersionOfGroups     = 6 // adds groups of waiters that take turns
+	VersionOfMinHold    = 6 // adds minimum hold times
+	VersionOfOnceExpiry = 6 // adds once results that expire
+	VersionOfDelays     = 6 // adds delayed channel elements
+	VersionOfRetries    = 6 // adds retry policies, dead letters and unused deliveries
+
+	VersionOfKeys = 7 // adds Redis keys: OpKey and EndPlaces
+
+	VersionOfRevokeHold = 8 // adds RevokeHold
+
+	VersionOfQuotas        = 9 // adds quotas, a reserve above the old limits, idle timeouts, cleanups and element timestamps
+	VersionOfStamps        = 9 // adds keyop.MatchStamp
+	VersionOfLargeRestores = 9 // removes the size limit on restored snapshots
+	VersionOfRequeue       = 9 // an unused hold does not count as an attempt, even without a retry policy
+	VersionOfIdleRevoked   = 9 // rejects new waits in an idle, revoked session without a stream
+	VersionOfOnceResults   = 9 // a waiter receives a once's result even if it expires before the client reattaches
+
+	// VersionOfBounds is the version that limits the work per log entry (rule H4). It makes four changes:
+	//   - All deadlock searches in an entry share one budget.
+	//   - If a search runs out of budget, a semaphore waiter may still move up in its queue (rule D6).
+	//   - A waiting select rechecks only the objects that changed.
+	//   - A dead-letter channel is treated as full shortly before it reaches its size limit.
+	VersionOfBounds = 9
+
+	VersionOfSendAll      = 10 // adds bulk sends
+	VersionOfNotify       = 10 // adds Arm.Notify
+	VersionOfExactCleanup = 10 // limits bulk deletions and purges to their previews: DeleteListed and Purge.Keep
+	VersionOfShardGuard   = 10 // protects a shard set's semaphore while a shard is held (rule E13)
+	VersionOfExpiryBudget = 10 // spreads the expiry of many holds over several entries (rule A2)
+	VersionOfExactLimits  = 10 // a limit rejects only calls that use its resource (rules B3 and Q5)
+)
