@@ -22,7 +22,6 @@ type caller struct {
 }
 
 func (r *harness) callers(n int) []caller {
-	r.apply(0, &machine.Upgrade{Version: machine.Version})
 	first := r.open(n, machine.MaxTTL)
 	callers := make([]caller, n)
 	for i := range callers {

@@ -199,11 +199,11 @@ func TestMaxValues(t *testing.T) {
 	restoreCopy(t, r.machine)
 }
 
-// fillResults gives a session results of MaxDataBytes, through a channel of its own.
+// fillResults gives a session as many results as it can store, through a channel of its own.
 func fillResults(r *harness, s core.SessionID) {
 	r.tb.Helper()
 	element := strings.Repeat("v", channel.MaxElement)
-	for range session.MaxDataBytes / channel.MaxElement {
+	for range session.MaxDataBytes/channel.MaxElement - 2 { // see maxReplacedBytes
 		events := r.frame(s, chanOp(sendArm("glut", element, 1)), chanOp(recvArm("glut", 1)))
 		if len(events) != 2 || events[1].Code != core.Done || len(events[1].Data) != channel.MaxElement {
 			r.tb.Fatalf("receives: %d events, %+v", len(events), events[0].Code)
@@ -223,7 +223,7 @@ func codes(events []machine.Event) (out []string) {
 // channel or go to the next receiver. The session can still send and lock, and can receive again
 // once it acknowledges results.
 func TestFullOfResults(t *testing.T) {
-	r := newHarness(t)
+	r := newHarnessAt(t, core.VersionOfExactLimits-1) // TestResultsLimitOnlyResultsWithData covers the current rules
 	s := r.open(2, minute)
 	waits := chanOp(recvArm("meet", 0), lockOp("none").Wait.Arms[0])
 	r.frame(s+1, lockOp("none"))
@@ -299,7 +299,7 @@ func TestFullWhileWaiting(t *testing.T) {
 // Elements that a session has not acknowledged count towards the limit as well, because an Attach
 // has them sent again.
 func TestFullOfDeliveries(t *testing.T) {
-	r := newHarness(t)
+	r := newHarnessAt(t, core.VersionOfExactLimits-1) // TestHeldElementsAreBounded covers the current rules
 	s := r.open(2, minute)
 	element := strings.Repeat("v", channel.MaxElement)
 	n := session.MaxDataBytes / channel.MaxElement

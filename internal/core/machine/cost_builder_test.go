@@ -50,9 +50,7 @@ type builder struct {
 }
 
 func newBuilder(tb testing.TB, version uint64) *builder {
-	b := &builder{newHarness(tb), true}
-	b.apply(0, &machine.Upgrade{Version: version})
-	return b
+	return &builder{newHarnessAt(tb, version), true}
 }
 
 func (b *builder) session() core.SessionID { return b.open(1, machine.MaxTTL) }

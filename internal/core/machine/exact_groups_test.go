@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/testenv"
 )
 
@@ -19,7 +18,6 @@ func TestDeadlocksAreExactWithGroups(t *testing.T) {
 	seen := map[string]int{}
 	for seed := range uint64(testenv.Size(200, *histories/4)) {
 		w := newSmallWorld(t, rand.New(rand.NewPCG(seed, 9)), seen)
-		w.apply(&machine.Upgrade{Version: machine.Version})
 		w.hasGroups, w.served = true, map[int32]int{}
 		w.run(seed)
 	}

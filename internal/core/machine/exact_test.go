@@ -46,7 +46,8 @@ func TestDeadlocksAreExactInACrowd(t *testing.T) {
 		}})
 	}
 	crowd.Apply(1, 0, []machine.Command{
-		&machine.Bootstrap{Cluster: "c"}, &machine.Attach{Instance: 9, Epoch: 1, TTL: machine.MaxTTL}, f,
+		&machine.Bootstrap{Cluster: "c"}, &machine.Upgrade{Version: machine.Version},
+		&machine.Attach{Instance: 9, Epoch: 1, TTL: machine.MaxTTL}, f,
 	})
 	snapshot := writeSnapshot(t, crowd)
 	seen := map[string]int{}
@@ -122,6 +123,7 @@ type worldCall struct {
 func newSmallWorld(t *testing.T, r *rand.Rand, seen map[string]int) *smallWorld {
 	w := &smallWorld{t: t, r: r, reached: seen, machine: machine.New(), first: 1, future: future{limit: 2 + r.Int64N(2)}}
 	w.apply(&machine.Bootstrap{Cluster: "c"})
+	w.apply(&machine.Upgrade{Version: machine.Version})
 	w.open()
 	return w
 }

@@ -39,14 +39,18 @@ type limitCase struct {
 }
 
 // checkAtLimit lets fill bring session a to a limit, and applies each case to a copy of that state,
-// with and without an upgrade to version 10.
+// at version 9 and after an upgrade to version 10 or the latest.
 func checkAtLimit(t *testing.T, fill func(r *harness, a, b core.SessionID), cases ...limitCase) {
 	t.Helper()
 	r, a, b := newTeamsAt(t, 9)
 	fill(r, a, b)
 	full, last := r.machine, r.last[a]
 	for _, c := range cases {
-		for version, want := range map[uint64]core.Code{9: c.before, 10: c.after} {
+		for _, version := range []uint64{9, 10, machine.Version} {
+			want := c.after
+			if version == 9 {
+				want = c.before
+			}
 			r.machine, r.last[a] = full.Copy(), last
 			r.apply(0, &machine.Upgrade{Version: version})
 			if got := r.ownCode(a, c.op); got != want {
@@ -90,6 +94,8 @@ func TestResultsLimitOnlyResultsWithData(t *testing.T) {
 		r.frame(b, chanOp(sendArm("q", "v", 1)), chanOp(sendArm("direct", "v", 0)), closeOp("closed", 0, ""), chanOp(sendArm("new", "v", core.AnyCapacity)))
 	},
 		limitCase{"store", tableOp(table.Store, "k", "v"), core.Full, core.Done},
+		limitCase{"delete", tableOp(table.Delete, "k", ""), core.Done, core.Done},
+		limitCase{"invalid receive", chanOp(recvArm("", 1)), core.Full, core.Invalid},
 		limitCase{"job", chanOp(ackArm("q", 1)), core.Full, core.Granted},
 		limitCase{"closed channel", chanOp(recvArm("closed", 0)), core.Full, core.Closed},
 		limitCase{"empty channel", chanOp(recvArm("empty", 1)), core.Full, stillWaiting},
@@ -156,12 +162,10 @@ func TestWaitQuotasApplyOnlyToCallsThatWait(t *testing.T) {
 }
 
 func TestFullQueueOfSendersAdmitsReceiver(t *testing.T) {
-	testenv.System(t)
 	send := chanOp(sendArm("q", "", 0))
-	checkAtLimit(t, func(r *harness, a, b core.SessionID) {
-		for _, s := range []core.SessionID{a, b} {
-			r.frame(s, slices.Repeat([]machine.Op{send}, machine.MaxWaiters/2)...)
-		}
+	checkAtLimit(t, func(r *harness, _, b core.SessionID) {
+		many := chanOp(slices.Repeat(send.Wait.Arms, 1_000)...)
+		r.frame(b, slices.Repeat([]machine.Op{many}, machine.MaxWaiters/1_000)...)
 	},
 		limitCase{"receive", chanOp(recvArm("q", 0)), core.Limit, core.Done},
 		limitCase{"send", send, core.Limit, core.Limit},

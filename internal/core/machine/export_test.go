@@ -28,3 +28,12 @@ func (m *Machine) Copy() *Machine {
 
 // Searched returns how many edges the searches for deadlocks have followed in the last entry.
 func (m *Machine) Searched() int64 { return int64(m.searched) }
+
+// HasRestoreState reports whether anything is left of a restore.
+func (m *Machine) HasRestoreState() bool { return m.hasRestoreState() }
+
+// Charge adds to a client's usage without creating anything. Check fails afterwards.
+func (m *Machine) Charge(c quota.Client, r quota.Resource, n int64) { m.ledger.Add(c, r, n) }
+
+// SetStagedSize pretends that a restore has received n bytes. Check fails afterwards.
+func (m *Machine) SetStagedSize(n int64) { m.staged.size = n }

@@ -44,7 +44,7 @@ func keyCommands() []machine.Command {
 // machineWithKeys returns a machine with every field that format 8 of snapshots adds: keys that are new,
 // confirmed, revoked and without TTL, a place that waits, and one whose turn it is.
 func machineWithKeys(t testing.TB) *machine.Machine {
-	return machineOf(t, "upgrade 7; "+baseSessions, baseHolds,
+	return machineOf(t, "new at version 7", baseSessions, baseHolds,
 		"+1ms b 1 key take p q value=v ttl=1m owner=ann client=c1 who=first, 2 key take forever value=1, 3 lock y",
 		"b 4 key take x value=w queue owner=ann client=c1, 5 key take y value=w queue, 6 key extendto q match=value:v ttl=1h owner=ann",
 		"+1ms b 7 end 3; revoke k2",
@@ -96,7 +96,7 @@ func TestRestoreKeepsKeys(t *testing.T) {
 	}
 	for i, old := range backups {
 		r := newHarness(t)
-		r.apply(minute, &machine.Upgrade{Version: machine.Version})
+		r.apply(minute)
 		out := runRestore(t, r, restoreCommands(writeSnapshot(t, old), machine.MaxPieceBytes))
 		want, oldSessions := keysOf(old)
 		got, sessions := keysOf(r.machine)
@@ -110,10 +110,9 @@ func TestRestoreKeepsKeys(t *testing.T) {
 	}
 }
 
-// newKeyHarness returns a machine of version 7 with one session.
+// newKeyHarness returns a machine with one session.
 func newKeyHarness(tb testing.TB) (*harness, core.SessionID) {
 	r := newHarness(tb)
-	r.apply(0, &machine.Upgrade{Version: core.VersionOfKeys})
 	return r, r.open(1, machine.MaxTTL)
 }
 

@@ -116,7 +116,7 @@ func TestDamagedLatches(t *testing.T) { checkDamageIsFound(t, writeSnapshot(t, m
 // A session with MaxOpenCalls calls cannot add to a wait group, read a once or delete anything. It
 // can settle and complete (rule H1), until it has twice as many.
 func TestMaxOpenOfLatches(t *testing.T) {
-	r := newHarness(t)
+	r := newHarnessAt(t, core.VersionOfQuotas-1) // TestOpenCallsLeaveRoomForWork covers the current rules
 	s := r.open(2, minute)
 	r.frame(s, latchOp(core.SideNone, onceOf("o")))
 	r.frame(s+1, addOp("g", 4*session.MaxOpenCalls))

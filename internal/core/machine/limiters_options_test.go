@@ -86,7 +86,7 @@ func version6Commands() []machine.Command {
 
 // machineOfVersion6 returns a machine with every record and field that format 7 of snapshots adds.
 func machineOfVersion6(t testing.TB) *machine.Machine {
-	return machineOf(t, "upgrade 6; "+baseSessions, baseHolds,
+	return machineOf(t, "new at version 6", baseSessions, baseHolds,
 		"+1ms b 1 take l/0.3/3 3, 2 reserve l 1, 3 take l/0.3/3 2, 4 set kept/1/1 rate=Inf",
 		"b 5 acquire t 3/3, 6 acquire t 1 group=g, 7 acquire t 1 group=g, 8 any lock x | acquire t 1, 9 releaseslots 5 1",
 		"b 10 lock m min=1m, 11 end 10, 12 lock m min=1s, 13 do p, 14 complete 13 v keep=1h",
@@ -124,7 +124,7 @@ func TestSnapshotOfVersion6(t *testing.T) {
 // Before version 6, each op that needs it is refused, and leaves the same snapshot as any invalid op.
 func TestOpsNeedVersion6(t *testing.T) {
 	for version := 1; version < core.VersionOfLimiters; version++ {
-		start := machineOf(t, fmt.Sprintf("upgrade %d; %s", version, baseSessions), baseHolds)
+		start := machineOf(t, fmt.Sprint("new at version ", version), baseSessions, baseHolds)
 		apply := func(c machine.Command) string {
 			m := restoreCopy(t, start)
 			_, events := m.Apply(m.Index()+1, 0, []machine.Command{c})
@@ -146,7 +146,7 @@ func TestOpsNeedVersion6(t *testing.T) {
 func TestUnusedNeedsAPolicyOrVersion9(t *testing.T) {
 	for setup, counts := range map[string]bool{"upgrade 5": false, "upgrade 8": false, "upgrade 9": true, "upgrade 6; call u p policy q/1 backoff=1s": true} {
 		after := func(end string) uint64 {
-			return machineOf(t, "caller u", setup, "call u s send q/1 v; call u r recvack q", end).Hash()
+			return machineOf(t, "new at version 5", "caller u", setup, "call u s send q/1 v; call u r recvack q", end).Hash()
 		}
 		if got := after("call u r end") != after("call u r end unused"); got != counts {
 			t.Errorf("after %s Unused has an effect: %v", setup, got)
@@ -157,7 +157,7 @@ func TestUnusedNeedsAPolicyOrVersion9(t *testing.T) {
 // Version 5 writes no slots, rounds or other new fields. The golden file comes from a build that does not
 // know version 6.
 func TestGoldenFifthVersion(t *testing.T) {
-	m := machineOf(t, "upgrade 5; "+baseSessions, baseHolds,
+	m := machineOf(t, "new at version 5", baseSessions, baseHolds,
 		"b 1 acquire s 2, 2 acquire s 1, 3 all lock x | acquire s 1, 4 acquire s 1 prio=-1, 5 dlock y",
 		"a 6 release 1 1, 7 complete 4 v, 8 end 3; b 6 end 2; dying 1 recvack q, 2 lock z delay=1m",
 		"+500ms call u r recvack q; call u o do o",
@@ -190,7 +190,7 @@ func TestRestoreAtAnyClock(t *testing.T) {
 	for i, backup := range backups {
 		future := func(clock int64) (states []string) {
 			r := newHarness(t)
-			r.apply(clock, &machine.Upgrade{Version: machine.Version})
+			r.apply(clock)
 			if out := runRestore(t, r, restoreCommands(backup, machine.MaxPieceBytes)); !out.Replaced {
 				t.Fatalf("backup %d: %+v", i, out)
 			}
@@ -210,7 +210,6 @@ func TestRestoreAtAnyClock(t *testing.T) {
 // Reservations and limiters that vanish count towards MaxTimersPerEntry, and none is forgotten.
 func TestManyTimersOfLimiters(t *testing.T) {
 	r := newHarness(t)
-	r.apply(0, &machine.Upgrade{Version: machine.Version})
 	s := r.open(1, machine.MaxTTL)
 	const n = machine.MaxTimersPerEntry + 10
 	reserve := opOf(t, "reserve busy/1000/1 1")
@@ -237,7 +236,7 @@ func TestManyTimersOfLimiters(t *testing.T) {
 func TestLimiterKeepsItsRate(t *testing.T) {
 	for _, rate := range []float64{1.0 / 60, 0.7, 3, 100, 999_983} {
 		r := newHarness(t)
-		r.apply(100*year, &machine.Upgrade{Version: machine.Version})
+		r.apply(100 * year)
 		s, start := r.open(1, machine.MaxTTL), r.machine.Clock()
 		r.frame(s, slices.Repeat([]machine.Op{opOf(t, fmt.Sprintf("take l/%v/2 1", rate))}, 502)...)
 		for n := 1.0; n <= 500; n++ {
@@ -257,7 +256,7 @@ func TestExtremeLimiters(t *testing.T) {
 		for _, burst := range []int64{0, 1, 1 << 40, 1<<63 - 1} {
 			tr := newTrace(t)
 			for _, entry := range []string{
-				"upgrade 6; open a ttl=24h",
+				"open a ttl=24h",
 				fmt.Sprintf("a 1 adjust l/%s/%d 1099511627776, 2 take l 1099511627776, 3 reserve l 1, 4 take l 1", rate, burst),
 				"+1ns a 5 reserve l 1, 6 adjust l -9223372036854775808, 7 take l 9223372036854775807",
 				"+1h a 8 set l rate=" + rates[(i+3)%len(rates)],
@@ -275,7 +274,6 @@ func TestExtremeLimiters(t *testing.T) {
 // A session with MaxCallsForResult calls can still release things, but cannot store other results.
 func TestMaxOpenOfVersion6(t *testing.T) {
 	r := newHarness(t)
-	r.apply(0, &machine.Upgrade{Version: machine.Version})
 	s := r.open(1, minute)
 	r.frame(s, permitsOp("s", 2, 2), chanOp(sendArm("q", "v", 1)), chanOp(ackArm("q", 1)))
 	r.frame(s, slices.Repeat([]machine.Op{opOf(t, "adjust l/1/1 0")}, session.MaxCallsForResult-3)...)

@@ -99,7 +99,7 @@ func TestRequestIDs(t *testing.T) {
 // A session without a stream has the same limit of open calls. Ends are never refused, and retries
 // of refused calls get the same answer.
 func TestMaxOpenUnary(t *testing.T) {
-	r := newHarness(t)
+	r := newHarnessAt(t, core.VersionOfExactLimits-1) // TestOpenCallsLeaveRoomForWork covers the current rules
 	s := r.openUnary()
 	for n := range session.MaxOpenCalls - 1 {
 		r.call(s, fmt.Sprint("r", n), lockOp(fmt.Sprint(n)))
@@ -194,7 +194,7 @@ func signalOp(cond string, n int64) machine.Op {
 // When a session has MaxDataBytes of results, it can read maps, but change them only after it
 // acknowledges some. A session without a stream forgets old results instead.
 func TestMapFull(t *testing.T) {
-	r := newHarness(t)
+	r := newHarnessAt(t, core.VersionOfReplaced-1) // TestResultsLimitOnlyResultsWithData covers the current rules
 	s := r.open(1, minute)
 	big := string(bytes.Repeat([]byte{'v'}, table.MaxValue))
 	r.frame(s, tableOp(table.Store, "k", big))
@@ -242,7 +242,7 @@ func TestMapFull(t *testing.T) {
 // A session with MaxOpenCalls calls cannot change maps, signal conds or delete objects. It can
 // read, and can wait for a cond, because it gives up a hold for it.
 func TestMaxOpenConds(t *testing.T) {
-	r := newHarness(t)
+	r := newHarnessAt(t, core.VersionOfQuotas-1) // TestOpenCallsLeaveRoomForWork covers the current rules
 	s := r.open(1, minute)
 	for range session.MaxOpenCalls - 1 {
 		r.frame(s, signalOp("c", 1))
@@ -271,6 +271,11 @@ func TestMaxOpenConds(t *testing.T) {
 	if d := r.machine.Describe(lockOp("x").Wait.Arms[0].On); len(d.Holders) != 1 {
 		t.Errorf("after the signal the lock is %+v", d)
 	}
+	r.apply(0, &machine.Upgrade{Version: core.VersionOfQuotas})
+	r.wantCode(s, deleteOp(onceOf("o")), core.NotFound)
+	r.wantCode(s, signalOp("c", 1), core.Full)
+	r.apply(0, &machine.Upgrade{Version: core.VersionOfExactLimits})
+	r.wantCode(s, signalOp("c", 1), core.Done)
 	r.check()
 }
 

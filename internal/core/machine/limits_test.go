@@ -18,9 +18,12 @@ type harness struct {
 	last    map[core.SessionID]core.Seq
 }
 
-func newHarness(tb testing.TB) *harness {
+func newHarness(tb testing.TB) *harness { return newHarnessAt(tb, machine.Version) }
+
+// newHarnessAt is for tests of legacy behaviour.
+func newHarnessAt(tb testing.TB, version uint64) *harness {
 	r := &harness{tb: tb, machine: machine.New(), last: map[core.SessionID]core.Seq{}}
-	r.apply(0, &machine.Bootstrap{Cluster: "c"})
+	r.apply(0, &machine.Bootstrap{Cluster: "c"}, &machine.Upgrade{Version: version})
 	return r
 }
 
@@ -119,7 +122,7 @@ func TestMaxSessions(t *testing.T) {
 // A session with MaxOpenCalls calls can acquire nothing more, but can always release something
 // (rule H1). Refused calls use up their seqs.
 func TestMaxOpen(t *testing.T) {
-	r := newHarness(t)
+	r := newHarnessAt(t, core.VersionOfExactLimits-1) // TestOpenCallsLeaveRoomForWork covers the current rules
 	s := r.open(1, minute)
 	for n := range session.MaxOpenCalls - 1 {
 		r.frame(s, lockOp(fmt.Sprint(n)))

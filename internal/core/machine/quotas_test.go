@@ -23,8 +23,7 @@ func newTeams(tb testing.TB) (r *harness, a, b core.SessionID) {
 }
 
 func newTeamsAt(tb testing.TB, version uint64) (r *harness, a, b core.SessionID) {
-	r = newHarness(tb)
-	r.apply(0, &machine.Upgrade{Version: version})
+	r = newHarnessAt(tb, version)
 	return r, r.openAs(teamA).Session, r.openAs(teamB).Session
 }
 
@@ -68,8 +67,7 @@ func withIdleTimeout(op machine.Op, nanos int64) machine.Op {
 func TestDefaultShare(t *testing.T) {
 	testenv.System(t)
 	for version, others := range map[uint64]core.Code{8: core.Limit, 9: core.Done} {
-		r := newHarness(t)
-		r.apply(0, &machine.Upgrade{Version: version})
+		r := newHarnessAt(t, version)
 		a := []core.SessionID{r.openAs(teamA).Session, r.openAs(teamA).Session}
 		for i := range table.MaxMaps {
 			r.wantCode(a[i%2], mapOp(fmt.Sprint(i), table.Store, "k", ""), core.Done)
@@ -149,7 +147,9 @@ func quotaCommands() []machine.Command {
 
 // Owners, quotas, idle timeouts and times are in snapshots. A restore keeps all of them except the quotas.
 func TestGoldenNinthSnapshot(t *testing.T) {
-	r, a, b := newTeamsAt(t, core.VersionOfQuotas)
+	r := newHarnessAt(t, core.FirstVersion)
+	r.apply(0, &machine.Upgrade{Version: core.VersionOfQuotas})
+	a, b := r.openAs(teamA).Session, r.openAs(teamB).Session
 	r.apply(ms, &machine.WallTime{Now: restoreTime}, quotaCommands()[0])
 	for _, text := range []string{"acquire s 3/4", "send q/4 v codec=json", "recvack q", "do o", "lock x"} {
 		r.frame(a, opOf(t, text))

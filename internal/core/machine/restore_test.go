@@ -109,10 +109,7 @@ func TestRestoreEndsSessionsAsExpiryDoes(t *testing.T) {
 	for name, m := range sampleMachines(t) {
 		t.Run(name, func(t *testing.T) {
 			backup := writeSnapshot(t, m)
-			first, second := newHarness(t), newHarness(t)
-			for _, r := range []*harness{first, second} {
-				r.apply(0, &machine.Upgrade{Version: m.Version()})
-			}
+			first, second := newHarnessAt(t, m.Version()), newHarnessAt(t, m.Version())
 			was := m.Counts()
 			out := runRestore(t, first, restoreCommands(backup, 100))
 			runRestore(t, second, restoreCommands(backup, 100))
@@ -176,7 +173,7 @@ func TestRestoreWaitsForOldLeases(t *testing.T) {
 		t.Errorf("the lock request is answered with %+v", got)
 	}
 	r.check()
-	if !bytes.HasPrefix(writeSnapshot(t, r.machine), []byte("coordd snapshot 3\n")) {
+	if r.machine.HasRestoreState() {
 		t.Error("the state still contains the restore")
 	}
 }
@@ -231,7 +228,6 @@ func TestRestoreTwice(t *testing.T) {
 	var sessions []core.SessionID
 	for later := range int64(2) {
 		r := newHarness(t)
-		r.apply(0, &machine.Upgrade{Version: machine.Version})
 		commands := restoreCommands(backup, 1<<16)
 		commands[len(commands)-1].(*machine.RestoreFinish).Now += later
 		out := runRestore(t, r, commands)
@@ -338,7 +334,7 @@ func TestRestoreUnderWay(t *testing.T) {
 		runRestore(t, r, all[:3])
 		r.apply(0, open)
 		r.check()
-		if !bytes.HasPrefix(writeSnapshot(t, r.machine), []byte("coordd snapshot 3\n")) {
+		if r.machine.HasRestoreState() {
 			t.Errorf("%s: the pieces are still there", name)
 		}
 		if out := runRestore(t, r, all[3:]); out.Code != machine.RestoreSuperseded {
@@ -385,7 +381,6 @@ func TestSkipRestoreWait(t *testing.T) {
 	old := newHarness(t)
 	old.open(1, machine.MaxTTL)
 	r := newHarness(t)
-	r.apply(0, &machine.Upgrade{Version: machine.Version})
 	if out := runRestore(t, r, restoreCommands(writeSnapshot(t, old.machine), 100)); out.OpensIn != machine.MaxTTL {
 		t.Fatalf("restored: %+v", out)
 	}
@@ -424,7 +419,6 @@ func TestSecondRestoreKeepsWait(t *testing.T) {
 	long.open(1, 60_000*ms)
 	short.open(1, 1_000*ms)
 	r := newHarness(t)
-	r.apply(0, &machine.Upgrade{Version: machine.Version})
 	runRestore(t, r, restoreCommands(writeSnapshot(t, long.machine), 100))
 	before := r.machine.OpensAt()
 	runRestore(t, r, restoreCommands(writeSnapshot(t, short.machine), 100))

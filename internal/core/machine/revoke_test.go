@@ -49,7 +49,7 @@ func revokeCommands() []machine.Command {
 
 // machineWithRecalls returns a machine with a recalled hold, and with the results of two that were taken away.
 func machineWithRecalls(t testing.TB) *machine.Machine {
-	return machineOf(t, "upgrade 8; open a; caller u", "a 1 lock x, 2 lock y; call u r lock z",
+	return machineOf(t, "new at version 8", "open a; caller u", "a 1 lock x, 2 lock y; call u r lock z",
 		"+1s revokehold a 1 lock x; revokehold a 2 lock y now; revokehold u 1 lock z now")
 }
 
@@ -76,7 +76,7 @@ func TestSnapshotOfRecalls(t *testing.T) {
 // A restore ends recalled holds like all others.
 func TestRestoreEndsRecalls(t *testing.T) {
 	r := newHarness(t)
-	r.apply(minute, &machine.Upgrade{Version: machine.Version})
+	r.apply(minute)
 	out := runRestore(t, r, restoreCommands(writeSnapshot(t, machineWithRecalls(t)), machine.MaxPieceBytes))
 	if err := r.machine.Check(); err != nil || !out.Replaced || r.machine.Counts() != (machine.Counts{}) {
 		t.Errorf("the restore gives %+v and leaves %+v; error %v", out, r.machine.Counts(), err)

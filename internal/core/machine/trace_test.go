@@ -26,7 +26,7 @@ var update = flag.Bool("update", false, "write the answers and golden files of t
 //
 //	open NAME [ttl=10s] [who=W] [instance=N] [epoch=N] [replaces=NAME [secret=NAME] wanted=1-3,5]
 //	attach NAME [epoch=N] [wanted=1-3,5] [secret=NAME] [instance=N]
-//	renew NAME...      revoke NAME [now]      sessions      bootstrap CLUSTER FLOOR      upgrade VERSION
+//	renew NAME...      revoke NAME [now]      sessions      bootstrap CLUSTER FLOOR      upgrade [VERSION]
 //	NAME[@EPOCH] [acks=1-3,5] OP, OP, ...      a frame of a session's stream
 //	caller NAME [ttl=10s] [who=W]              opens a session without a stream
 //	call NAME ID OP      call NAME ID end      call NAME leave      [secret=NAME]
@@ -61,7 +61,8 @@ var update = flag.Bool("update", false, "write the answers and golden files of t
 // seq or the id of another. NAME*N stands for N sessions, NAME1 to NAMEN, and ID*N for N
 // calls. Key sessions are called k1, k2 and so on. Other lines are no entries:
 //
-//	> new       begins anew: clock 0, floor of tokens 0
+//	> new       starts a new cluster at the latest version, with clock 0 and token floor 0
+//	> new at version 5    does the same for a case about legacy behaviour
 //	> changes   those of the last entry
 //	> counts    how many sessions live, hold and wait
 //	> due       when the next thing falls due

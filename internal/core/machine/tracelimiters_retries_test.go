@@ -69,8 +69,8 @@ func (w *parser) policy() *core.RetryPolicy {
 // clock shows the given time.
 func (tr *trace) restore(clock int64) string {
 	backup := writeSnapshot(tr.t, tr.machine)
-	tr.begin()
-	tr.apply(clock, []machine.Command{&machine.Upgrade{Version: machine.Version}})
+	tr.begin(tr.machine.Version())
+	tr.apply(clock, nil)
 	return tr.apply(0, restoreCommands(backup, machine.MaxPieceBytes))
 }
 

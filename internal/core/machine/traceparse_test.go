@@ -40,15 +40,15 @@ type traceSession struct {
 
 func newTrace(t testing.TB) *trace {
 	tr := &trace{t: t}
-	tr.begin()
+	tr.begin(machine.Version)
 	return tr
 }
 
-func (tr *trace) begin() {
+func (tr *trace) begin(version uint64) {
 	tr.machine, tr.twin, tr.index = machine.New(), machine.New(), 0
 	tr.sessions, tr.byID = map[string]*traceSession{}, map[core.SessionID]*traceSession{}
 	tr.keyOps = map[traceCall]*keyop.Op{}
-	tr.apply(0, []machine.Command{&machine.Bootstrap{Cluster: "c"}})
+	tr.apply(0, []machine.Command{&machine.Bootstrap{Cluster: "c"}, &machine.Upgrade{Version: version}})
 }
 
 // A parser reads the words of a line.
@@ -109,6 +109,14 @@ func (w *parser) duration(s string) int64 {
 
 func (w *parser) seq() core.Seq { return core.Seq(w.number(w.next())) }
 
+// version parses an optional state machine version. The default is the latest.
+func (w *parser) version() uint64 {
+	if len(w.rest) == 0 {
+		return machine.Version
+	}
+	return uint64(w.number(w.next()))
+}
+
 // ranges parses ranges such as 1-3,5.
 func (w *parser) ranges(s string) (out []machine.Range) {
 	if s == "" {
@@ -126,11 +134,12 @@ func (w *parser) ranges(s string) (out []machine.Range) {
 
 // run executes one line and returns the answers.
 func (tr *trace) run(line string) string {
-	switch line {
-	case "new":
-		tr.begin()
+	if version, ok := strings.CutPrefix(line+" ", "new "); ok {
+		tr.begin((&parser{tr.t, strings.Fields(strings.TrimPrefix(version, "at version"))}).version())
 		tr.numKeys = 0
 		return ""
+	}
+	switch line {
 	case "counts":
 		c := tr.machine.Counts()
 		if c.Keys > 0 {
@@ -205,7 +214,7 @@ func (tr *trace) commands(w *parser) (out []machine.Command) {
 	case "bootstrap":
 		return append(out, &machine.Bootstrap{Cluster: w.next(), Floor: core.Token(w.number(w.next()))})
 	case "upgrade":
-		return append(out, &machine.Upgrade{Version: uint64(w.number(w.next()))})
+		return append(out, &machine.Upgrade{Version: w.version()})
 	case "sessions":
 		return append(out, &machine.Sessions{})
 	case "renew":

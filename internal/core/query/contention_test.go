@@ -156,7 +156,6 @@ func TestCycles(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := newHarness(t)
-			r.apply(0, &machine.Upgrade{Version: machine.Version})
 			r.play(c.calls)
 			got := r.contention(query.Scope{})
 			if text := edgesText(got, inCycle); text != c.want || got.Cycles != c.cycles || got.Cut {

@@ -21,7 +21,7 @@ type harness struct {
 
 func newHarness(tb testing.TB) *harness {
 	r := &harness{tb: tb, machine: machine.New(), last: map[core.SessionID]core.Seq{}}
-	r.apply(0, &machine.Bootstrap{Cluster: "c"})
+	r.apply(0, &machine.Bootstrap{Cluster: "c"}, &machine.Upgrade{Version: machine.Version})
 	return r
 }
 
