@@ -59,4 +59,7 @@ const (
 	VersionOfShardGuard   = 10 // protects a shard set's semaphore while a shard is held (rule E13)
 	VersionOfExpiryBudget = 10 // spreads the expiry of many holds over several entries (rule A2)
 	VersionOfExactLimits  = 10 // a limit rejects only calls that use its resource (rules B3 and Q5)
+
+	VersionOfTokenGap   = 11 // a restore skips fencing tokens if they were ahead of the clock (rule C1)
+	VersionOfRetryCheck = 11 // rejects a different call with the request ID of a wait or hold (rule B6)
 )

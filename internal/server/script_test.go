@@ -107,9 +107,19 @@ func (s *script) refused(call, reason, text string) {
 // park begins a call that waits. Repeat it with its request id to get the result.
 func (s *script) park(call string) {
 	s.t.Helper()
-	invoke := s.prepare(call)
-	go func() { _, _ = invoke() }()
+	s.start(call)
+}
+
+// start makes a call in the background, and returns when it has completed or is blocked.
+func (s *script) start(call string) <-chan error {
+	s.t.Helper()
+	invoke, result := s.prepare(call), make(chan error, 1)
+	go func() {
+		_, err := invoke()
+		result <- err
+	}()
 	synctest.Wait()
+	return result
 }
 
 // wantOp sends an op in the text format, and checks the code of its outcome.

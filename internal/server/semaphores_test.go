@@ -119,7 +119,7 @@ func TestSlots(t *testing.T) {
 		wantText(s.t, &coordv1.Party{Slots: n.firstListed(coordv1.Kind_KIND_SEMAPHORE).GetHolder().GetSlots()}, `slots{count:1} slots{first:2 count:1}`)
 		s.want(`LockAll request_id:"all" arms{kind:KIND_SEMAPHORE name:"t" limit:1} arms{kind:KIND_SEMAPHORE name:"s" count:2} arms{kind:KIND_LOCK name:"x"}`,
 			`semaphores{name:"s" slots:[1,3]} semaphores{name:"t" slots:0}`)
-		s.want(`LockAll request_id:"all" arms{kind:KIND_LOCK name:"x"}`, ``) // a retry with other arms
+		s.refused(`LockAll request_id:"all" arms{kind:KIND_LOCK name:"x"}`, "INVALID", reusedID)
 		s.want(`Select arms{kind:KIND_LOCK name:"x"} arms{kind:KIND_SEMAPHORE name:"s"}`, `arm:1 slots:4`)
 		s.want(`Acquire name:"bytes" limit:1000000 count:5000`, ``)
 	})

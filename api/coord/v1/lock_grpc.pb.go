@@ -32,8 +32,11 @@ const (
 //
 // A call needs a request ID if it acquires or modifies something. The ID must be 1 to 128 bytes long
 // and unique within the session. A retry with the same ID gets the same result as the original call,
-// even if the other fields differ. If the original call is still waiting, the retry waits too.
+// even if its options differ. If the original call is still waiting, the retry waits too.
 // However, a retry that sets `try` returns BUSY and leaves the original call waiting.
+//
+// While the original call is waiting or has a hold, a retry must name the same objects in the same
+// mode. Otherwise it fails with INVALID, and the original call is unaffected.
 //
 // The cluster remembers each session's last 128 completed calls. It remembers fewer calls if their
 // results total more than 4 MiB.
@@ -99,8 +102,11 @@ func (c *lockServiceClient) Unlock(ctx context.Context, in *UnlockRequest, opts 
 //
 // A call needs a request ID if it acquires or modifies something. The ID must be 1 to 128 bytes long
 // and unique within the session. A retry with the same ID gets the same result as the original call,
-// even if the other fields differ. If the original call is still waiting, the retry waits too.
+// even if its options differ. If the original call is still waiting, the retry waits too.
 // However, a retry that sets `try` returns BUSY and leaves the original call waiting.
+//
+// While the original call is waiting or has a hold, a retry must name the same objects in the same
+// mode. Otherwise it fails with INVALID, and the original call is unaffected.
 //
 // The cluster remembers each session's last 128 completed calls. It remembers fewer calls if their
 // results total more than 4 MiB.

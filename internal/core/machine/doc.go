@@ -150,6 +150,9 @@
 // values must also exceed t<<12, where t is the current Unix time in milliseconds. As a result, two
 // clusters restored from the same backup do not issue the same IDs and revisions.
 //
+// If a backup's tokens are ahead of its timestamp, the floor might not exceed them. The restore then
+// skips 2^32 tokens, plus 2^12 for each millisecond since the backup was taken.
+//
 // C2. Only exclusive holds have fencing tokens. Mutexes, write locks, LockAll calls, elections,
 // running Once calls and unacknowledged elements all use exclusive holds. In an election, the token is
 // also the term. Read locks and semaphores can have several valid holders at the same time. Their
@@ -348,7 +351,8 @@
 // are exempt from load shedding.
 //
 // H2. A cluster uses new commands only after an Upgrade appears in the log. The Upgrade is proposed
-// once every member supports those commands, which makes rolling upgrades possible.
+// once every member supports those commands, which makes rolling upgrades possible. Released versions
+// never change: released_test.go replays command logs that were recorded with each release.
 //
 // H3. Records live in copy-on-write tables and refer to each other by ID rather than by pointer, so
 // taking a snapshot is O(1).

@@ -73,7 +73,7 @@ const (
 	EventEnded
 )
 
-// A Refusal is the reason why an Attach was rejected or a stream was closed.
+// A Refusal is the reason why an Attach or Call was rejected, or a stream was closed.
 type Refusal uint8
 
 const (
@@ -86,6 +86,7 @@ const (
 	RefusedRevoked                     // an operator has revoked the session
 	RefusedUnready                     // the cluster has not been bootstrapped
 	RefusedRestored                    // the cluster was restored, and old leases may not have expired yet
+	RefusedReusedID                    // a different call with the same request ID is waiting or has a hold
 )
 
 // A Change records something that happened to an object. All nodes record the same changes with the

@@ -44,6 +44,9 @@ func (h *history) drawCall() machine.Command {
 	case n == 10 && c.endedEarly == "":
 		c.endedEarly = fmt.Sprint("early ", len(c.calls))
 		out.Request, out.Op.Type = c.endedEarly, machine.OpEnd
+	case n == 12 && len(c.calls) > 0:
+		*out = c.recent(h, 8)
+		out.Request = c.recent(h, 8).Request // usually the ID of a different call
 	case n == 11 && h.intn(8) == 0:
 		out.Op.Type = machine.OpLeave
 	default:

@@ -32,6 +32,7 @@ type Handle interface {
 	AwaitsTime() bool
 	Cluster() string
 	Version() uint64
+	LastToken() core.Token
 	Sources() []string
 	OpensAt() core.Clock
 	Restored() bool

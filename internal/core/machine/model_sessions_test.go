@@ -345,6 +345,8 @@ func (m *model) applyCall(c *machine.Call) {
 	case c.Op.Type == machine.OpEnd:
 		m.record("called %+v", machine.CallResult{Code: core.Done})
 		m.endRequest(s, c.Request, r, c.Op.Unused && m.version >= 6)
+	case r != nil && !r.ended && m.version >= 11 && !m.repeats(m.call(s, r.seq), r.wait, c.Op.Wait):
+		m.record("called %+v", machine.CallResult{Refusal: machine.RefusedReusedID})
 	case r != nil:
 		m.record("called %+v", machine.CallResult{})
 		m.retryRequest(s, r, c.Op.Wait.Arms)
@@ -372,7 +374,32 @@ func (m *model) startRequest(s *modelSession, c *machine.Call) {
 		m.reached["target forgotten"]++
 	}
 	op.Seq = s.addRequest(c.Request)
+	s.request(c.Request).wait = machine.Wait{Arms: slices.Clone(op.Wait.Arms), Commit: op.Wait.Commit}
 	m.execute(s, &op)
+}
+
+// repeats reports whether a retry matches the request that started a call. Unlike the machine, the model
+// remembers that request.
+func (m *model) repeats(c *modelCall, first, retry machine.Wait) bool {
+	awaitsSignal := first.Arms[0].On.Kind == core.Cond && !c.woken
+	wants := func(w machine.Wait) (arms []core.Arm, all bool) {
+		all = w.Commit == core.CommitAll && len(w.Arms) > 1
+		for i, a := range w.Arms {
+			switch {
+			case c.state == held && !all && i != c.arm:
+			case a.On.Kind != core.Cond:
+				arms = append(arms, core.Arm{On: a.On, Side: a.Side, Shared: a.Shared})
+			case awaitsSignal:
+				arms = append(arms, core.Arm{On: a.On, Value: a.Value})
+			default:
+				arms = append(arms, core.Arm{On: core.Object{Kind: core.Lock, Name: a.Value}})
+			}
+		}
+		return arms, all
+	}
+	a, allOfA := wants(first)
+	b, allOfB := wants(retry)
+	return slices.Equal(a, b) && allOfA == allOfB
 }
 
 func (m *model) retryRequest(s *modelSession, r *modelRequest, arms []core.Arm) {

@@ -66,6 +66,7 @@ type modelSession struct {
 type modelRequest struct {
 	id    string
 	seq   core.Seq
+	wait  machine.Wait
 	ended bool
 	modelResult
 }

@@ -38,7 +38,7 @@ var mustReach = slices.Concat(
 		"end before its request", "end after its request's end", "unary wait cancelled",
 		"request forgotten", "forgotten request repeated", "target forgotten",
 		"unary proclaimed", "unary left", "unary recalled", "unary lock-delay", "unary ended with a parked call",
-		"call refused 0", "call refused 1", "call refused 2", "call refused 5", "call refused 7",
+		"call refused 0", "call refused 1", "call refused 2", "call refused 5", "call refused 7", "call refused 10",
 	},
 	[]string{ // changes and what reads
 		"change 1", "change 2", "change 3", "change 4", "change 5",

@@ -263,10 +263,27 @@ func (m *Machine) finishRestore(c *RestoreFinish) RestoreResult {
 	out := RestoreResult{Code: RestoreDone, From: from.cluster, OpensIn: from.LongestHold(), Replaced: true}
 	keys := from.savedKeys()
 	out.Sessions = from.endAllSessions()
+	if m.version >= core.VersionOfTokenGap {
+		from.lastToken += min(tokenGap(from.lastToken, c), maxToken-from.lastToken)
+	}
 	m.takeOver(from, uint64(c.Now), out.OpensIn)
 	m.restoreKeys(keys)
 	out.Token, out.Revision = m.lastToken, m.revision
 	return out
+}
+
+// tokenGap returns how many tokens a restore skips after the backup's last token, because the old
+// cluster might have issued them later. The new token floor normally covers those tokens, but not if a
+// fast clock had already pushed them into the future.
+//
+// The gap grows with the backup's age, so two restores of one backup issue different tokens. It grows
+// much more slowly than the floor, so the clock eventually catches up.
+func tokenGap(last core.Token, c *RestoreFinish) core.Token {
+	takenAt := max(c.TakenAt, 0)
+	if int64(last>>floorShift) <= takenAt {
+		return 0
+	}
+	return restoredGap + core.Token(c.Now-takenAt)<<numberShift
 }
 
 // LongestHold returns for how many nanoseconds from now a client may still rely on a hold: the longest

@@ -64,6 +64,9 @@ func (m *Machine) AwaitsTime() bool {
 // Cluster returns the id of the cluster, or "" before Bootstrap.
 func (m *Machine) Cluster() string { return m.cluster }
 
+// LastToken returns an upper bound on all fencing tokens issued so far.
+func (m *Machine) LastToken() core.Token { return m.lastToken }
+
 // Version returns the version of the machine that the cluster may use.
 func (m *Machine) Version() uint64 { return m.version }
 

@@ -146,7 +146,7 @@ func codeName(c core.Code) string {
 
 func refusalName(r machine.Refusal) string {
 	names := [...]string{
-		"none", "over", "not yours", "old epoch", "gap", "invalid", "limit", "revoked", "unready",
+		"none", "over", "not yours", "old epoch", "gap", "invalid", "limit", "revoked", "unready", "restored", "reused id",
 	}
 	return names[r]
 }

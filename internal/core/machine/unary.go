@@ -1,8 +1,11 @@
 package machine
 
 import (
+	"slices"
+
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
+	"coordd.dev/lock"
 )
 
 // Sessions without a stream make each call as one command under a request id (rule B6).
@@ -60,7 +63,11 @@ func (m *Machine) applyCall(c *Call) CallResult {
 		return CallResult{Code: core.Done}
 	}
 	if known {
-		m.answerRequestRetry(core.ID{Session: c.Session, Seq: was.Seq}, was, c.Op.Wait.Arms)
+		id := core.ID{Session: c.Session, Seq: was.Seq}
+		if m.version >= core.VersionOfRetryCheck && !m.isRetryOf(id, &c.Op) {
+			return CallResult{Refusal: RefusedReusedID}
+		}
+		m.answerRequestRetry(id, was, c.Op.Wait.Arms)
 		return CallResult{}
 	}
 	if c.Op.Type == OpWait && m.version >= core.VersionOfIdleRevoked && m.isRevokedAndIdle(c.Session) {
@@ -129,6 +136,37 @@ func (m *Machine) endRequest(c *Call, was session.RequestRecord, known bool) {
 		return
 	}
 	m.giveUp(id, c.Op.Unused)
+}
+
+// isRetryOf reports whether op can be a retry of the given call, judging by what the call is waiting for
+// or holds. A completed call leaves nothing to compare with, so any op counts as its retry.
+func (m *Machine) isRetryOf(id core.ID, op *Op) bool {
+	w, waits := m.queues.Get(id)
+	h, holds := m.activeHold(id)
+	if !waits && !holds {
+		return true
+	}
+	arms := op.Wait.Arms // empty unless the op can wait
+	all := op.Wait.Commit == core.CommitAll && len(arms) > 1
+	switch {
+	case waits:
+		return all == (w.Commit == core.CommitAll && len(w.Arms) > 1) && slices.EqualFunc(arms, w.Arms, asksFor)
+	case all:
+		return slices.EqualFunc(arms, h.Arms, asksFor)
+	}
+	return len(h.Arms) == 1 && int(h.ArmIndex) < len(arms) && asksFor(arms[h.ArmIndex], h.Arms[0])
+}
+
+// asksFor reports whether a retry's arm requests the same object as a stored arm, in the same mode. It
+// ignores permits and values, which can change during a hold.
+func asksFor(retry, stored core.Arm) bool {
+	if isCond(retry) {
+		if isCond(stored) {
+			return retry.On == stored.On && retry.Value == stored.Value // Value is the lock's name
+		}
+		retry = lock.Woken(retry) // a signal has moved the call to the lock
+	}
+	return retry.On == stored.On && retry.Side == stored.Side && retry.Shared == stored.Shared
 }
 
 // answerRequestRetry responds to a retry with the current state of the original request. If that

@@ -116,6 +116,10 @@
 // executed. Later calls with that ID are retries and get the same result, even if it is a rejection.
 // If the original call is still waiting, the retry waits too.
 //
+// While a call is waiting or has a hold, a retry must request the same objects in the same mode.
+// Otherwise it is rejected, and the original call is unaffected. Completed calls are not compared,
+// because the session does not store their objects.
+//
 // An End op identifies its target call by request ID. If the target is waiting, it is cancelled and
 // returns Over. If the target has a hold, the hold is released. An End can also arrive before its
 // target. In that case the session marks the ID as used, and the target returns Over when it arrives.

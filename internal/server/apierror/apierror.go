@@ -239,6 +239,9 @@ func Refused(action string, r machine.Refusal) error {
 		return NoLeader(action, "")
 	case machine.RefusedRestored:
 		return Restored(action, 0) // callers that know how long use Restored
+	case machine.RefusedReusedID:
+		return Invalid(action, "this request_id belongs to a different call, which is still waiting or holding an object",
+			"use a new request_id for each call")
 	}
 	return status.Errorf(codes.Internal, "%s: rejected for unknown reason %d", action, r)
 }

@@ -76,6 +76,8 @@ type leaderTerm struct {
 	version   uint64    // of the machine when the wall time of this term was committed; 0 before
 	revision  uint64    // of the last change before the wall time was committed
 	announced bool      // this node has logged that a switch of the version waits for an operator
+
+	tokensAhead bool // the fencing tokens were ahead of the clock at the last check
 }
 
 // Run checks the members again and again until ctx ends. Call it when this node begins to lead.
@@ -103,6 +105,7 @@ func (r *Reconciler) Run(ctx context.Context) {
 func (t *leaderTerm) reconcile(ctx context.Context) (settled bool) {
 	members := t.cfg.Log.Engine().Members()
 	applied := t.cfg.Replica.Index()
+	t.checkTokens()
 	t.proposeWallTime(ctx)
 	views := t.askAll(ctx, members)
 	settled = true

@@ -18,6 +18,7 @@ type State struct {
 	Cluster string // "" before the cluster is founded
 	Version uint64 // of the machine, as the cluster uses it
 	Counts  machine.Counts
+	Token   core.Token // the last fencing token
 
 	Restoring bool // a part of a backup has arrived
 	Restored  bool // a backup was restored into the cluster

@@ -2,6 +2,7 @@ package stream
 
 import (
 	"slices"
+	"sync"
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
@@ -15,6 +16,10 @@ type Caller struct {
 	request string
 	term    uint64      // leadership term in which the call was made
 	Answers chan Answer // buffers the first Answer
+
+	mu       sync.Mutex
+	accepted bool
+	early    Answer // what arrived before Accept; zero if nothing did
 }
 
 // An Answer is the outcome of a call, or an error if this node cannot learn the outcome.
@@ -35,6 +40,32 @@ func (c *Caller) Deliver(a Answer) {
 	default:
 	}
 }
+
+// Accept reports that the state machine has accepted the call. Until then, outcomes are withheld,
+// because they might belong to a different call with the same request ID.
+func (c *Caller) Accept() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.accepted = true
+	if !c.early.isZero() {
+		c.Deliver(c.early)
+	}
+}
+
+// offer delivers an Answer from the log, or keeps the first one until Accept. A later outcome replaces a
+// grant if the hold has ended, because the state machine might then have accepted a different call.
+func (c *Caller) offer(a Answer) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case c.accepted:
+		c.Deliver(a)
+	case c.early.isZero(), c.early.Code == core.Granted && a.Code != core.Granted:
+		c.early = a
+	}
+}
+
+func (a *Answer) isZero() bool { return a.Code == 0 && a.Err == nil }
 
 // callers indexes the waiting callers by session and request id.
 type callers map[core.SessionID]map[string][]*Caller
@@ -84,7 +115,7 @@ func (h *Hub) answerCallers(events []machine.Event) {
 			continue // the hold continues; the client learns of the recall when it renews
 		}
 		for _, c := range of[e.Request] {
-			c.Deliver(Answer{Outcome: protocol.NewOutcome(e)})
+			c.offer(Answer{Outcome: protocol.NewOutcome(e)})
 		}
 	}
 }
@@ -95,7 +126,7 @@ func (h *Hub) endCallers(e *machine.Event) {
 	// order-free: all get the same answer
 	for _, waiting := range h.callers[session] {
 		for _, c := range waiting {
-			c.Deliver(Answer{Err: func() error { return apierror.CallRefused(session, why) }})
+			c.offer(Answer{Err: func() error { return apierror.CallRefused(session, why) }})
 		}
 	}
 }

@@ -9,13 +9,14 @@ import (
 	"coordd.dev/internal/server/apierror"
 )
 
-// newTestCaller adds a caller to the hub.
+// newTestCaller adds an accepted caller to the hub.
 func newTestCaller(t *testing.T, h *Hub, session core.SessionID, request string, term uint64) *Caller {
 	t.Helper()
 	c := NewCaller(&machine.Call{Session: session, Request: request}, term)
 	if !h.AddCaller(c) {
 		t.Fatal("the hub is closed")
 	}
+	c.Accept()
 	return c
 }
 
@@ -81,5 +82,24 @@ func TestCallersOfOtherTermsAreReleased(t *testing.T) {
 	}
 	if h.AddCaller(NewCaller(&machine.Call{}, 6)) {
 		t.Error("a closed hub accepts a caller")
+	}
+}
+
+func TestOutcomesAreWithheldUntilAccept(t *testing.T) {
+	for first, want := range map[core.Code]core.Code{core.Done: core.Done, core.Granted: core.Over} {
+		h, c := NewHub(0), NewCaller(&machine.Call{Session: 1, Request: "a"}, 5)
+		h.AddCaller(c)
+		h.Dispatch([]machine.Event{
+			{Type: machine.EventOutcome, Session: 1, Request: "a", Code: first},
+			{Type: machine.EventOutcome, Session: 1, Request: "a", Code: core.Over},
+			{Type: machine.EventEnded, Session: 1, Refusal: machine.RefusedOver},
+		})
+		if a, ok := c.answered(); ok {
+			t.Errorf("before Accept, the caller got %+v", a)
+		}
+		c.Accept()
+		if a, _ := c.answered(); a.Code != want {
+			t.Errorf("after code %d, the caller got %+v, want code %d", first, a, want)
+		}
 	}
 }

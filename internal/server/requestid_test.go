@@ -1,0 +1,96 @@
+package server_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/server/capacity"
+)
+
+const reusedID = "this request_id belongs to a different call"
+
+// Every method that can wait or acquire a hold accepts a retry, and rejects its ID for another object.
+func TestReusedRequestID(t *testing.T) {
+	type call struct{ setup, text string }
+	runEach(t, map[string]call{
+		"lock":       {text: `Lock names:%q`},
+		"locks":      {text: `Lock names:"z" names:%q`},
+		"semaphore":  {text: `Acquire name:%q limit:1`},
+		"election":   {text: `Campaign name:%q`},
+		"once":       {text: `Begin name:%q`},
+		"select":     {text: `Select arms{kind:KIND_CHAN name:"c" side:SIDE_RECEIVE} arms{kind:KIND_LOCK name:%q}`},
+		"lock all":   {text: `LockAll arms{kind:KIND_ELECTION name:"e"} arms{kind:KIND_LOCK name:%q}`},
+		"send":       {text: `Send name:%q capacity:0`},
+		"receive":    {`Send name:"x" capacity:1`, `Receive name:%q capacity:1 acknowledge:true`},
+		"wait group": {`Add name:"x" delta:1`, `Wait name:%q`},
+		"limiter":    {`TakeTokens name:"x" bucket{rate:1 burst:1}`, `TakeTokens name:%q bucket{rate:1 burst:1}`},
+		"cond":       {`Lock request_id:"l" names:"l"`, `AwaitSignal name:%q hold:"l" lock:"l"`},
+	}, func(t *testing.T, c call) {
+		n := startLeader(t)
+		n.useLatestVersion()
+		s := newScript(t, n.conn)
+		if c.setup != "" {
+			s.do(c.setup)
+		}
+		for _, id := range []string{"first", "second"} { // the second call waits behind the first
+			format := c.text + ` request_id:"` + id + `"`
+			s.park(fmt.Sprintf(format, "x"))
+			before, retry := n.replica.State().Counts, s.start(fmt.Sprintf(format, "x"))
+			s.refused(fmt.Sprintf(format, "y"), "INVALID", reusedID)
+			s.refused(`Signal name:"x" request_id:"`+id+`"`, "INVALID", reusedID)
+			synctest.Wait()
+			n.wantCounts(before.Holds, before.Waiters)
+			if before.Waiters > 0 {
+				if len(retry) > 0 {
+					t.Errorf("the retry stopped waiting: %v", <-retry)
+				}
+				break
+			}
+			if err := <-retry; err != nil {
+				t.Errorf("retry: %v", err)
+			}
+		}
+	})
+}
+
+// Outcomes are routed by request ID, so the first call's grant also reaches the second caller.
+func TestConcurrentCallsWithOneRequestID(t *testing.T) {
+	runScript(t, func(n *node, s *script) {
+		unblock := n.engine.block()
+		first, second := s.start(`Lock request_id:"1" names:"x"`), s.start(`Lock request_id:"1" names:"y"`)
+		unblock()
+		if err := <-first; err != nil {
+			n.t.Error(err)
+		}
+		wantReason(n.t, <-second, coordv1.Reason_REASON_INVALID)
+	})
+}
+
+// A full node replaces the op of a retry if the original is not committed yet. That must not look like a reused ID.
+func TestRetryOfUncommittedCallAtCapacity(t *testing.T) {
+	runScript(t, func(n *node, s *script) {
+		send := fmt.Sprintf(`Send request_id:"1" name:"c" capacity:0 element:%q`, strings.Repeat("v", 60_000))
+		n.setCapacity(capacity.Disk, 100_000, 0)
+		unblock := n.engine.block()
+		s.park(send)
+		retry := s.start(send)
+		unblock()
+		wantReason(n.t, <-retry, coordv1.Reason_REASON_NO_LEADER)
+		s.refused(send+" try:true", "BUSY", "")
+	})
+}
+
+// At older versions, an outcome can refer to arms that the retry does not have.
+func TestReusedRequestIDBeforeUpgrade(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startLeader(t)
+		n.useVersion(core.VersionOfRetryCheck - 1)
+		s := newScript(t, n.conn)
+		s.do(`LockAll request_id:"1" arms{kind:KIND_SEMAPHORE name:"s" limit:1} arms{kind:KIND_LOCK name:"x"}`)
+		s.want(`LockAll request_id:"1" arms{kind:KIND_LOCK name:"x"}`, ``)
+	})
+}
