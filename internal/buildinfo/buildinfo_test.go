@@ -33,10 +33,13 @@ func main() {
 `
 )
 
+// goFlags keeps the inherited compiler flags, so that the builds reuse the compiled standard library.
+var goFlags = "GOFLAGS=" + os.Getenv("GOFLAGS") + " -trimpath -buildvcs=auto"
+
 func TestVersionByWayOfBuilding(t *testing.T) {
 	testenv.System(t)
 	dir := writeModule(t)
-	environ := []string{"GOENV=off", "GOFLAGS=-trimpath", "GOWORK=off", "GIT_CONFIG_GLOBAL=/dev/null", "GIT_CONFIG_SYSTEM=/dev/null"}
+	environ := []string{"GOENV=off", goFlags, "GOWORK=off", "GIT_CONFIG_GLOBAL=/dev/null", "GIT_CONFIG_SYSTEM=/dev/null"}
 	git := func(args ...string) {
 		t.Helper()
 		runIn(t, dir, environ, "git", append([]string{"-c", "user.name=test", "-c", "user.email=test@example.com"}, args...)...)
@@ -77,7 +80,7 @@ func TestVersionOfInstalledModule(t *testing.T) {
 
 	environ := []string{
 		"GOENV=off", "GOPROXY=file://" + proxy, "GONOPROXY=none", "GOPRIVATE=", "GOSUMDB=off", "GOWORK=off",
-		"GOFLAGS=-trimpath -modcacherw", "GOMODCACHE=" + t.TempDir(), "GOBIN=" + bin,
+		goFlags + " -modcacherw", "GOMODCACHE=" + t.TempDir(), "GOBIN=" + bin,
 	}
 	runIn(t, t.TempDir(), environ, "go", "install", "coordd.dev/cmd/program@latest")
 	checkVersion(t, "go install", runIn(t, bin, nil, "./program"), `v1\.5\.0`)
