@@ -26,6 +26,7 @@ type testCluster struct {
 	t         *testing.T
 	net       *network
 	dirs      map[string]string                        // by address
+	versions  map[string]uint64                        // the state machine versions, by address
 	decisions map[string]map[string][]raftstore.Member // by cluster id and by the node that decided it
 	logs      *testenv.Log
 }
@@ -63,7 +64,7 @@ func (w *testCluster) start(at string, join []string, expect int) *process {
 		Listener: w.net.listen(w.t, at), Dial: w.net.dial,
 		Identity: r.id, Address: at, Join: join,
 		SelfInfo: func() NodeInfo {
-			return NodeInfo{Name: "node at " + at, ProcessID: "process at " + at, ClientAddress: "client-" + at}
+			return NodeInfo{Name: "node at " + at, ProcessID: "process at " + at, ClientAddress: "client-" + at, MachineVersion: w.versions[at]}
 		},
 		Logger: logger,
 	})

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"time"
 
@@ -108,16 +107,9 @@ func (id *Identity) contact(nodeID string) Contact {
 }
 
 func (id *Identity) setContacts(contacts map[string]Contact) error {
-	id.writing.Lock()
-	defer id.writing.Unlock()
-	if id.reset || len(contacts) == 0 || maps.Equal(contacts, id.record.Contacts) {
-		return nil
-	}
-	next := id.record
-	next.Contacts = contacts
-	if err := writeRecord(id.dir, next); err != nil {
-		return fmt.Errorf("store names of other members: %w", err)
-	}
-	id.publish(next)
-	return nil
+	return id.update(func(r *record) bool {
+		changed := len(contacts) > 0 && !maps.Equal(contacts, r.Contacts)
+		r.Contacts = contacts
+		return changed
+	})
 }

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -160,7 +161,10 @@ func (f *formation) ask(ctx context.Context) []reply {
 	for i, address := range f.Join {
 		replies[i].address = address
 		if address == f.Address {
-			replies[i].info = NodeInfo{NodeID: f.Identity.NodeID(), ProcessID: f.Mux.cfg.SelfInfo().ProcessID, PeerAddress: f.Address, Join: f.Join}
+			self := f.Mux.cfg.SelfInfo()
+			replies[i].info = NodeInfo{
+				NodeID: f.Identity.NodeID(), ProcessID: self.ProcessID, MachineVersion: self.MachineVersion, PeerAddress: f.Address, Join: f.Join,
+			}
 			replies[i].info.ClusterID, replies[i].info.Phase = f.Identity.clusterAndPhase()
 			continue
 		}
@@ -171,7 +175,7 @@ func (f *formation) ask(ctx context.Context) []reply {
 }
 
 // step does what the replies of a round allow. It returns again = true after this node has created
-// a cluster id, because the other nodes adopt it in the next round.
+// a cluster id or changed the initial version, because the other nodes store both in the next round.
 func (f *formation) step(replies []reply) (again bool, err error) {
 	if f.Identity.Phase() == PhaseFresh {
 		candidates := slices.DeleteFunc(slices.Clone(replies), f.singleCluster)
@@ -191,6 +195,9 @@ func (f *formation) step(replies []reply) (again bool, err error) {
 	}
 	switch {
 	case f.Identity.Phase() == PhaseForming:
+		if changed, err := f.Identity.limitInitialVersion(commonVersion(replies)); changed || err != nil {
+			return changed, err
+		}
 		return false, f.decide(replies)
 	case f.Expect == 0:
 		f.report("no cluster at " + strings.Join(f.Join, ", ") + " yet; without --bootstrap-expect this node only joins an existing cluster")
@@ -204,6 +211,12 @@ func (f *formation) step(replies []reply) (again bool, err error) {
 		return false, nil // a node of a cluster has asked this node in the meantime
 	}
 	return true, err
+}
+
+// commonVersion returns the highest state machine version that every node supports.
+func commonVersion(replies []reply) uint64 {
+	oldest := slices.MinFunc(replies, func(a, b reply) int { return cmp.Compare(a.info.MachineVersion, b.info.MachineVersion) })
+	return max(oldest.info.MachineVersion, 1)
 }
 
 // formed reports whether the node that answered belongs to a cluster that has a configuration.

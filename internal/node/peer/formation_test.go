@@ -43,6 +43,26 @@ func TestFormInAnyOrder(t *testing.T) {
 	}
 }
 
+// Any member might become the first leader, so each must have stored the version by the time of the decision.
+func TestAllMembersKnowTheInitialVersion(t *testing.T) {
+	for _, oldest := range threeAddresses() {
+		synctest.Test(t, func(t *testing.T) {
+			w := newTestCluster(t)
+			w.versions = map[string]uint64{"a:1": 11, "b:1": 11, "c:1": 11}
+			w.versions[oldest] = 9
+			b, c := w.start("b:1", threeAddresses(), 3), w.start("c:1", threeAddresses(), 3)
+			a := w.start("a:1", threeAddresses(), 3)
+			<-a.done
+			for _, p := range []*process{a, b, c} {
+				p.stop()
+				if r, err := readRecord(p.id.Dir()); err != nil || r.InitialVersion != 9 {
+					t.Errorf("%s is the oldest node: %s has stored %+v, %v", oldest, p.mux.cfg.Address, r, err)
+				}
+			}
+		})
+	}
+}
+
 // Invariant 5: when a node decides, every node in the configuration has the cluster id on disk.
 func TestFormDecidesAfterAllAdopted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

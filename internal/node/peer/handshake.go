@@ -30,7 +30,11 @@ func (m *Mux) dial(ctx context.Context, p purpose, address, target string) (net.
 
 func (m *Mux) newRequest(p purpose, target string) handshakeRequest {
 	id := m.cfg.Identity
-	return handshakeRequest{Purpose: p, Cluster: id.ClusterID(), Target: target, LastSeen: id.LastSeen(target)}
+	req := handshakeRequest{Purpose: p, Cluster: id.ClusterID(), Target: target, LastSeen: id.LastSeen(target)}
+	if target == "" && id.Phase() == PhaseForming {
+		req.InitialVersion = id.InitialVersion()
+	}
+	return req
 }
 
 // connect opens a connection and makes the handshake. The connection that it returns has no
@@ -120,6 +124,15 @@ func (m *Mux) checkRequest(req handshakeRequest, cert *peerCert) (responseCode, 
 	code, text := cert.checkAddress(req)
 	if code == accepted {
 		code, text = m.checkCluster(req)
+	}
+	if code == refusedWrongNode && req.Cluster != m.cfg.Identity.ClusterID() {
+		m.noteClaim(Claim{Cluster: req.Cluster, Address: req.Address})
+	}
+	if code == accepted && req.InitialVersion != 0 && req.Cluster != "" {
+		if _, err := m.cfg.Identity.limitInitialVersion(req.InitialVersion); err != nil {
+			m.cfg.Logger.Error("cannot store the initial state machine version", "err", err)
+			return refusedInternal, "this node cannot write to its data directory"
+		}
 	}
 	if code != accepted || req.Purpose == purposeInfo {
 		return code, text

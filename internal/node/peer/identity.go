@@ -183,6 +183,25 @@ func (id *Identity) InitialMembers() []raftstore.Member {
 	return slices.Clone(id.record.InitialMembers)
 }
 
+// InitialVersion returns the state machine version that all initial members of the cluster support, or 0 if
+// this node does not know it.
+func (id *Identity) InitialVersion() uint64 {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	return id.record.InitialVersion
+}
+
+// limitInitialVersion sets or lowers InitialVersion, and reports whether it has changed. It never raises the
+// version, because announcements can arrive out of order.
+func (id *Identity) limitInitialVersion(version uint64) (changed bool, err error) {
+	err = id.update(func(r *record) bool {
+		changed = r.InitialVersion == 0 || version < r.InitialVersion
+		r.InitialVersion = version
+		return changed
+	})
+	return changed, err
+}
+
 // knownMembers returns the configuration that SetMembers stored last.
 func (id *Identity) knownMembers() []raftstore.Member {
 	id.mu.Lock()
@@ -302,13 +321,22 @@ func (id *Identity) publish(next record) {
 // members before starting raft. If the node has to discard its data, it also uses the list to rejoin
 // the cluster.
 func (id *Identity) SetMembers(members []raftstore.Member) error {
+	return id.update(func(r *record) bool {
+		changed := !slices.Equal(r.Members, members)
+		r.Members = slices.Clone(members)
+		return changed
+	})
+}
+
+// update calls change with a copy of the record, and stores the copy if change returns true. It does nothing
+// after a reset.
+func (id *Identity) update(change func(*record) bool) error {
 	id.writing.Lock()
 	defer id.writing.Unlock()
-	if id.reset || slices.Equal(id.record.Members, members) {
+	next := id.record
+	if id.reset || !change(&next) {
 		return nil
 	}
-	next := id.record
-	next.Members = slices.Clone(members)
 	if err := writeRecord(id.dir, next); err != nil {
 		return err
 	}

@@ -74,18 +74,11 @@ func (id *Identity) LogIndex() uint64 {
 
 // SetLogIndex stores an index that a log outside the data directory has reached. It never lowers the stored one.
 func (id *Identity) SetLogIndex(index uint64) error {
-	id.writing.Lock()
-	defer id.writing.Unlock()
-	if id.reset || index <= id.record.LogIndex {
-		return nil
-	}
-	next := id.record
-	next.LogIndex = index
-	if err := writeRecord(id.dir, next); err != nil {
-		return err
-	}
-	id.publish(next)
-	return nil
+	return id.update(func(r *record) bool {
+		changed := index > r.LogIndex
+		r.LogIndex = index
+		return changed
+	})
 }
 
 // TrackLastSeen asks the other members regularly for their applied index and stores it, until ctx
@@ -103,7 +96,7 @@ func (m *Mux) TrackLastSeen(ctx context.Context) error {
 		} else if err := m.storeContacts(members); err != nil {
 			m.cfg.Logger.Warn("cannot store the names of the other members; retrying", "err", err)
 		}
-		m.contactLeader(ctx)
+		m.ContactLeader(ctx)
 		select {
 		case <-ctx.Done():
 			return nil

@@ -104,10 +104,10 @@ func (c prefixedConn) Read(b []byte) (int, error) { return c.reader.Read(b) }
 
 // peekEtcd reports whether a connection is from a member of etcd. It looks at as many bytes as the
 // magic string has. Members of etcd send each other HTTP requests, with GET or POST.
-func peekEtcd(conn net.Conn) (peeked net.Conn, isEtcd bool, err error) {
+func peekEtcd(conn net.Conn) (peeked prefixedConn, isEtcd bool, err error) {
 	var head [len(magic)]byte
 	if _, err := io.ReadFull(conn, head[:]); err != nil {
-		return conn, false, err
+		return prefixedConn{conn, conn}, false, err
 	}
 	start := string(head[:])
 	peeked = prefixedConn{conn, io.MultiReader(bytes.NewReader(head[:]), conn)}

@@ -107,11 +107,12 @@ func (m *Mux) knownAddresses() []raftstore.Member {
 	return all
 }
 
-// contactLeader connects to the leader that other nodes name, if this node knows none. The handshake
+// ContactLeader connects to the leader that other nodes name, if this node knows none. The handshake
 // tells the leader this node's address. Without it, the two would never meet if this node has moved,
-// and has missed that the leader was added or has moved too.
-func (m *Mux) contactLeader(ctx context.Context) {
+// and has missed that the leader was added or has moved too. The response tells whether this node was removed.
+func (m *Mux) ContactLeader(ctx context.Context) {
 	if m.cfg.SelfInfo().LeaderID != "" || len(m.cfg.Members()) == 1 { // see FindConflicts for the only member
+		m.removed.Store(false)
 		return
 	}
 	ask := func(nodes []raftstore.Member, received func(NodeInfo)) {
@@ -119,14 +120,26 @@ func (m *Mux) contactLeader(ctx context.Context) {
 		defer cancel()
 		m.askAll(ctx, nodes, received)
 	}
+	_, wasMember := memberByID(m.cfg.Members(), m.cfg.Identity.NodeID())
+	wasMember = wasMember || m.cfg.Identity.Phase() == PhaseMember
 	var leaders []raftstore.Member
 	ask(m.knownAddresses(), func(info NodeInfo) {
 		if leader, ok := memberByID(info.Members, info.LeaderID); ok && !slices.Contains(leaders, leader) {
 			leaders = append(leaders, leader)
 		}
 	})
-	ask(leaders, func(NodeInfo) {})
+	ask(leaders, func(info NodeInfo) {
+		// A follower or a deposed leader might not know yet that this node was added.
+		if info.LeaderID == info.NodeID && info.NotReady == "" && info.Applied >= m.cfg.SelfInfo().Applied {
+			_, isMember := memberByID(info.Members, m.cfg.Identity.NodeID())
+			m.removed.Store(wasMember && !isMember)
+		}
+	})
 }
+
+// Removed reports whether the leader's configuration lacked this node when it was last asked, although the node had
+// been a member. A node that was removed while it was down cannot learn that from the log.
+func (m *Mux) Removed() bool { return m.removed.Load() }
 
 // conflictTimeout limits FindConflicts. It is long enough for a slow DNS lookup, because the first round
 // decides whether the node serves clients, and runs before any setup time has been measured.

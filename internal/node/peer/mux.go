@@ -100,6 +100,8 @@ type Mux struct {
 	failed chan struct{} // closed when err is set
 
 	unreachableTerm atomic.Uint64 // see NodeInfo.UnreachableTerm
+	removed         atomic.Bool   // see Removed
+	claims          chan Claim    // see Claims
 
 	mu                sync.Mutex
 	closed            bool
@@ -120,6 +122,7 @@ func NewMux(cfg MuxConfig) *Mux {
 		cfg:               cfg.withDefaults(),
 		stop:              make(chan struct{}),
 		failed:            make(chan struct{}),
+		claims:            make(chan Claim, 1),
 		conns:             make(map[net.Conn]struct{}),
 		refusalLogged:     make(map[responseCode]time.Time),
 		reportedAddresses: make(map[string]string),
@@ -255,6 +258,9 @@ func (m *Mux) route(conn net.Conn, cert *peerCert) (_ net.Conn, _ *connListener,
 			return peeked, nil, req, err
 		}
 		if isEtcd {
+			if m.cfg.Identity.IsOnlyMember() && (cert == nil || cert.problem == "") {
+				peeked.reader = m.noteEtcdClaim(peeked.reader)
+			}
 			m.mu.Lock()
 			etcd := m.etcd
 			m.mu.Unlock()

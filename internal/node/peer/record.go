@@ -84,6 +84,12 @@ type record struct {
 	LogIndex uint64 `json:"log_index,omitempty"`
 	// Contacts has the names of the other members, by id. Releases before it ignore it.
 	Contacts map[string]Contact `json:"contacts,omitempty"`
+	// InitialVersion is the state machine version that all initial members support, or 0 if it is unknown.
+	// Releases up to 0.4.0 ignore it.
+	InitialVersion uint64 `json:"initial_version,omitempty"`
+	// ClaimedBy is the address of a node that has shown this node's cluster to be a second one (see claim.go).
+	// Releases up to 0.4.0 ignore it.
+	ClaimedBy string `json:"claimed_by,omitempty"`
 	// Replaces is the node that this one replaces after a reset, until PhaseMember.
 	Replaces string `json:"replaces,omitempty"`
 	// Aside is the new name for the directory with the engine's old data, until that is renamed. It

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -43,6 +44,10 @@ type handshakeRequest struct {
 	Target   string // id of the node that is meant; empty for any
 	Address  string // peer address of the dialing node
 	LastSeen uint64 // last seen index of the target; 0 if it is not known
+
+	// InitialVersion is set by a forming node, in requests without a Target. On the wire, it takes the place
+	// of LastSeen, which all releases ignore in such requests.
+	InitialVersion uint64
 }
 
 // A handshakeResponse is the answer to a handshakeRequest.
@@ -125,7 +130,7 @@ func (e *RefusedError) Unwrap() error {
 
 func (r handshakeRequest) encode() []byte {
 	b := append([]byte(magic), version, byte(r.Purpose))
-	return binary.BigEndian.AppendUint64(appendStrings(b, r.Cluster, r.Node, r.Target, r.Address), r.LastSeen)
+	return binary.BigEndian.AppendUint64(appendStrings(b, r.Cluster, r.Node, r.Target, r.Address), cmp.Or(r.LastSeen, r.InitialVersion))
 }
 
 func (r handshakeResponse) encode() []byte {
@@ -143,7 +148,12 @@ func readRequest(r io.Reader) (handshakeRequest, error) {
 	if err := readStrings(r, &req.Cluster, &req.Node, &req.Target, &req.Address); err != nil {
 		return req, err
 	}
-	return req, binary.Read(r, binary.BigEndian, &req.LastSeen)
+	last := &req.LastSeen
+	if req.Purpose == purposeInfo && req.Target == "" {
+		last = &req.InitialVersion
+	}
+	err = binary.Read(r, binary.BigEndian, last)
+	return req, err
 }
 
 func readResponse(r io.Reader) (handshakeResponse, error) {

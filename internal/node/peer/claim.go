@@ -1,0 +1,70 @@
+package peer
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"strings"
+)
+
+// ErrAddressClaimed means that this node has bootstrapped a cluster at the address of another cluster's member.
+var ErrAddressClaimed = errors.New("another cluster expects a member at this node's address")
+
+// A Claim is a connection attempt by a node that expects a member of its own cluster at this node's address. With
+// TLS, that node has presented a valid node certificate.
+type Claim struct {
+	Cluster string // the caller's cluster id, or that of its embedded etcd
+	Address string // the caller's peer address
+}
+
+// Claims returns a channel that buffers one claim. Further claims are dropped, because their senders keep
+// retrying. The receiver must ignore claims by this node's own etcd cluster, whose id the Mux does not know.
+func (m *Mux) Claims() <-chan Claim { return m.claims }
+
+func (m *Mux) noteClaim(c Claim) {
+	if c.Cluster == "" || CheckAddress(c.Address) != nil {
+		return
+	}
+	select {
+	case m.claims <- c:
+	default:
+	}
+}
+
+// noteEtcdClaim reports the sender of an etcd request, and returns a reader that starts at the request again. etcd
+// redials a missing member ten times per second, whereas coordd's own polls are up to ten seconds apart.
+func (m *Mux) noteEtcdClaim(r io.Reader) io.Reader {
+	const maxHeaderBytes = 4 << 10
+	var consumed bytes.Buffer
+	if req, err := http.ReadRequest(bufio.NewReader(io.TeeReader(io.LimitReader(r, maxHeaderBytes), &consumed))); err == nil {
+		_, address, _ := strings.Cut(req.Header.Get("X-PeerURLs"), "@") // scheme://id@address
+		m.noteClaim(Claim{Cluster: req.Header.Get("X-Etcd-Cluster-ID"), Address: address})
+	}
+	return io.MultiReader(&consumed, r)
+}
+
+// HasLeader reports whether the claim comes from a working cluster, as opposed to a stale or unreachable node.
+func (m *Mux) HasLeader(ctx context.Context, c Claim) bool {
+	ctx, cancel := m.withTimeout(ctx, conflictTimeout)
+	defer cancel()
+	info, err := m.fetchInfo(ctx, handshakeRequest{Purpose: purposeInfo}, c.Address) // any cluster answers a request without an id
+	return err == nil && info.LeaderID != "" && info.NotReady == ""
+}
+
+// ClaimedBy returns the address that was passed to SetClaimedBy, or "".
+func (id *Identity) ClaimedBy() string {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	return id.record.ClaimedBy
+}
+
+// SetClaimedBy records that this node has yielded to a claim from the given address.
+func (id *Identity) SetClaimedBy(address string) error {
+	return id.update(func(r *record) bool {
+		r.ClaimedBy = address
+		return true
+	})
+}
