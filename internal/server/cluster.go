@@ -55,6 +55,8 @@ func (c *cluster) Status(ctx context.Context, _ *coordv1.StatusRequest) (*coordv
 		MachineVersion:       state.Version,
 		LatestMachineVersion: machine.Version,
 		ManualUpgrade:        c.cfg.ManualUpgrade,
+		AccessControl:        c.describeAccess(),
+		BootstrapsAlone:      c.cfg.BootstrapsAlone,
 	}
 	details := c.cfg.Details()
 	out.ScheduledBackups, out.Certificates, out.Issuers = details.GetScheduledBackups(), details.GetCertificates(), details.GetIssuers()
@@ -72,6 +74,9 @@ func (c *cluster) Status(ctx context.Context, _ *coordv1.StatusRequest) (*coordv
 	}
 	if err := c.Ready(); err != nil {
 		out.Ready, out.NotReadyReason = false, err.Error()
+	}
+	if c.cfg.Removed() {
+		return out, nil // its member list is out of date
 	}
 	for _, m := range engine.Members() {
 		out.Members = append(out.Members, c.describeMember(ctx, m, leadership.LeaderID))

@@ -40,7 +40,8 @@ func TestStatus(t *testing.T) {
 			t.Fatal(err)
 		}
 		want := &coordv1.StatusResponse{
-			ClusterId: "c1", NodeId: "n1", NodeName: "one", ProcessId: "p1", Version: "test", Engine: "fake",
+			AccessControl: "no credentials file",
+			ClusterId:     "c1", NodeId: "n1", NodeName: "one", ProcessId: "p1", Version: "test", Engine: "fake",
 			Term: 1, LeaderId: "n1", LeaderAddress: "addr-n1", Leading: true, Ready: true, LatestMachineVersion: machine.Version, MachineVersion: 1,
 			AppliedIndex: n.replica.Index(), Clock: got.GetClock(), StateHash: n.replica.Hash().Hash,
 			Members: []*coordv1.Member{{Id: "n1", Name: "one", PeerAddress: "peer1", ClientAddress: "addr-n1", Voter: true, Leader: true}},

@@ -62,6 +62,14 @@ type Config struct {
 	// ManualUpgrade keeps the cluster at its version of the machine until FinishUpgrade, unless it is new.
 	ManualUpgrade bool
 
+	// InitialVersion returns the state machine version that all initial members of the cluster support,
+	// or 0 if it is unknown. It may be nil.
+	InitialVersion func() uint64
+
+	// Removed reports whether the node is known not to be a member, although its own configuration
+	// lists it. It does not block, and may be nil.
+	Removed func() bool
+
 	// Closed returns an error while the node must refuse sessions and changes. The channel is closed
 	// when that may have changed. A nil function never closes the node.
 	Closed func() (changed <-chan struct{}, why error)
@@ -71,6 +79,8 @@ type Config struct {
 
 	// Rights say who may do what. Nil allows everything to everybody.
 	Rights *rights.Rights
+	// ClientCertAuth and BootstrapsAlone describe the node's settings, for Status.
+	ClientCertAuth, BootstrapsAlone bool
 	// Audit records who did what. It may be nil.
 	Audit *audit.Log
 
@@ -126,6 +136,12 @@ func (c Config) validate() error {
 }
 
 func (c Config) withDefaults() Config {
+	if c.InitialVersion == nil {
+		c.InitialVersion = func() uint64 { return 0 }
+	}
+	if c.Removed == nil {
+		c.Removed = func() bool { return false }
+	}
 	if c.NodeName == "" {
 		c.NodeName = c.NodeID
 	}

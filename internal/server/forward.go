@@ -39,7 +39,7 @@ type forwarder struct {
 
 	mu     sync.Mutex
 	closed bool
-	conns  map[route]*grpc.ClientConn // one per use for each node that has led
+	conns  map[route]*nodeConn // one per use for each node that has led
 	calls  map[*forwardedCall]struct{}
 }
 
@@ -67,11 +67,18 @@ func useOf(req any) use {
 	return useBrief
 }
 
+func useOfStream(method string) use {
+	if method == coordv1.InspectService_Watch_FullMethodName {
+		return useWatch
+	}
+	return useStream
+}
+
 // A forwardedCall is one call in progress.
 type forwardedCall struct {
 	f      *forwarder
 	to     route
-	conn   *grpc.ClientConn
+	conn   *nodeConn
 	cancel context.CancelCauseFunc
 
 	// handsOver is set if the call makes the node give up leadership. It must not be cut off because of
@@ -84,7 +91,7 @@ type forwardedCall struct {
 func newForwarder(cfg Config) *forwarder {
 	return &forwarder{
 		cfg:   cfg,
-		conns: make(map[route]*grpc.ClientConn),
+		conns: make(map[route]*nodeConn),
 		calls: make(map[*forwardedCall]struct{}),
 	}
 }
@@ -115,11 +122,7 @@ func (f *forwarder) unary(ctx context.Context, leader, method string, req any) (
 
 // stream forwards a stream. It returns when the leader ends the stream or the client leaves.
 func (f *forwarder) stream(ss grpc.ServerStream, leader string, info *grpc.StreamServerInfo) error {
-	to := route{leader, useStream}
-	if info.FullMethod == coordv1.InspectService_Watch_FullMethodName {
-		to.use = useWatch
-	}
-	ctx, c, err := f.begin(ss.Context(), to, info.FullMethod)
+	ctx, c, err := f.begin(ss.Context(), route{leader, useOfStream(info.FullMethod)}, info.FullMethod)
 	if err != nil {
 		return err
 	}
@@ -247,11 +250,17 @@ func reserved(key string) bool {
 
 // connect returns the connection of a route. It is dialled by the id of the node, wherever that
 // runs. connect requires mu and does not block.
-func (f *forwarder) connect(to route) (*grpc.ClientConn, error) {
+func (f *forwarder) connect(to route) (*nodeConn, error) {
 	if conn, ok := f.conns[to]; ok {
 		return conn, nil
 	}
-	conn, err := grpc.NewClient("passthrough:///"+to.node, f.dialOptions(to.use)...)
+	conn := &nodeConn{probing: make(chan struct{}, 1)}
+	dialer := grpc.WithContextDialer(func(ctx context.Context, node string) (net.Conn, error) {
+		conn.hasRights.Store(nil) // the node might have restarted with other settings
+		return f.dial(ctx, node)
+	})
+	var err error
+	conn.ClientConn, err = grpc.NewClient("passthrough:///"+to.node, append(f.dialOptions(to.use), dialer)...)
 	if err != nil {
 		return nil, err
 	}
@@ -281,7 +290,6 @@ func (f *forwarder) dialOptions(u use) []grpc.DialOption {
 	}
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(f.dial),
 		grpc.WithInitialWindowSize(window),
 		grpc.WithInitialConnWindowSize(windowBytes),
 		// The leader is trusted, and the machine limits the size of its answers.

@@ -6,7 +6,9 @@ import (
 	"google.golang.org/grpc"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/keys"
+	"coordd.dev/internal/server/protocol"
 )
 
 // Keys returns the service for the Redis port of this node. Close the port before you call Stop.
@@ -14,7 +16,17 @@ func (s *Server) Keys() *keys.Service { return s.keys }
 
 // CheckKeys implements coordv1.SessionServiceServer.
 func (s *sessions) CheckKeys(ctx context.Context, req *coordv1.CheckKeysRequest) (*coordv1.CheckKeysResponse, error) {
-	return s.keyChecker.Serve(ctx, req)
+	response, err := s.keyChecker.Serve(ctx, req)
+	if err != nil || !s.admission.HasRights() {
+		return response, err
+	}
+	for i, data := range req.GetOps() {
+		op, _ := protocol.ParseKeyOp(data) // Serve has rejected invalid ops
+		if _, why := s.admission.PermitKeyOp(admission.CallerOf(ctx), op); why != "" {
+			response.Checks[i].Reset() // the follower then submits the op, which is rejected and audited
+		}
+	}
+	return response, nil
 }
 
 // A leaderLink implements keys.Leader. It routes the calls of this node as those of a client are routed: it

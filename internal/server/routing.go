@@ -152,6 +152,12 @@ func (s *Server) serveUnary(ctx context.Context, req any, info *grpc.UnaryServer
 	if leader == "" {
 		return s.admission.Serve(ctx, req, info.FullMethod, rule, handler)
 	}
+	if err := s.admission.PermitForwarding(ctx, info.FullMethod, rule, req); err != nil {
+		return nil, err
+	}
+	if err := s.checkLeaderAccess(ctx, route{leader, useOf(req)}, info.FullMethod, rule); err != nil {
+		return nil, err
+	}
 	return s.forward.unary(ctx, leader, info.FullMethod, req)
 }
 
@@ -181,7 +187,13 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	case leader == "":
 		return s.admission.ServeStream(g, rule, func(ss grpc.ServerStream) error { return handler(srv, ss) })
 	}
-	return s.forward.stream(g, leader, info)
+	if err := s.admission.PermitForwardingStream(g, rule); err != nil {
+		return err
+	}
+	if err := s.checkLeaderAccess(ctx, route{leader, useOfStream(info.FullMethod)}, info.FullMethod, rule); err != nil {
+		return err
+	}
+	return s.forward.stream(s.streams.AuthorizeOps(g), leader, info)
 }
 
 // serveUntilDrained serves a stream of this node until Stop drains the server, because a watch of

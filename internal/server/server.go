@@ -130,6 +130,7 @@ func New(cfg Config) (*Server, error) {
 	s.members = membership.New(membership.Config{
 		Log: cfg.Log, Replica: cfg.Replica, Leader: s.leadership, NodeID: cfg.NodeID, ClusterID: cfg.ClusterID,
 		Ask: cfg.Ask, Heard: cfg.Heard, SetupAllowance: s.cfg.SetupAllowance, ManualUpgrade: cfg.ManualUpgrade, Logger: s.cfg.Logger,
+		InitialVersion: s.cfg.InitialVersion,
 	})
 	s.forward = newForwarder(s.cfg)
 	s.telemetry = telemetry.NewServer(s.cfg.TracerProvider, s.cfg.MeterProvider, s.gauges)
@@ -239,6 +240,9 @@ func (s *Server) Ready() error {
 	}
 	if stopped {
 		return errors.New("shutting down")
+	}
+	if s.cfg.Removed() {
+		return errors.New("not a member of the cluster: this node was removed")
 	}
 	engine := s.cfg.Log.Engine()
 	if err := engine.Trouble(); err != nil {

@@ -23,8 +23,8 @@ func (s *Server) firstUpgradeWait() time.Duration {
 // machine, so that even the first call can use all that the members know. This concerns a new cluster,
 // which begins with version 1, and a single node that was started with a newer coordd.
 //
-// A cluster in a rolling or manual upgrade never waits. If a member of a new cluster is down, calls wait only
-// until firstUpgradeWait after the first one, and then get the old version.
+// A cluster in a rolling or manual upgrade never waits. If a member of a new cluster is down and
+// Config.InitialVersion is unknown, calls wait only until firstUpgradeWait after the first one, and then get the old version.
 func (s *Server) awaitFirstUpgrade(ctx context.Context) {
 	state := s.cfg.Replica.State()
 	if state.Version >= machine.Version || s.cfg.Ask == nil {

@@ -10,6 +10,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/server"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/raftstore"
@@ -144,6 +145,33 @@ func TestFirstCallAfterFounderFails(t *testing.T) {
 		newScript(t, c.conns[successor]).do(`CloseSession`)
 		if took := time.Since(began); took > 2*time.Second {
 			t.Errorf("the first calls took %v, want at most 2s", took)
+		}
+	})
+}
+
+func TestNewClusterUsesItsInitialVersion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newManagedCluster(t, func(r *replica.Replica) raftstore.Machine { return r })
+		initial := uint64(machine.Version - 1)
+		c.configure = func(cfg *server.Config, log *raftstore.Config) {
+			c.configureNode(cfg, log)
+			version := initial
+			cfg.InitialVersion = func() uint64 { return version }
+		}
+		clear(c.peers) // no member responds
+		c.start()
+		newScript(t, c.conns[c.leader()]).want(`Acquire name:"s" limit:1`, `slots:0`)
+
+		initial = machine.Version // it must not count after a cold start
+		for i := range c.nodes {
+			c.crash(i)
+		}
+		for i, n := range c.nodes {
+			c.nodes[i] = c.startNode(n.id, n.disk)
+		}
+		time.Sleep(5 * time.Second)
+		if got := c.nodes[c.leader()].replica.State().Version; got != machine.Version-1 {
+			t.Errorf("the cluster uses version %d, want %d", got, machine.Version-1)
 		}
 	})
 }

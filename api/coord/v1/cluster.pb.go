@@ -107,9 +107,15 @@ type StatusResponse struct {
 	// The node's own certificates. Empty without TLS, or if the node is too old to report them.
 	Certificates []*CertificateStatus `protobuf:"bytes,26,rep,name=certificates,proto3" json:"certificates,omitempty"`
 	// The token issuers in the node's credentials file.
-	Issuers       []*IssuerStatus `protobuf:"bytes,27,rep,name=issuers,proto3" json:"issuers,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Issuers []*IssuerStatus `protobuf:"bytes,27,rep,name=issuers,proto3" json:"issuers,omitempty"`
+	// A description of the node's access control, which is the same on all nodes that are configured
+	// alike. Its format may change. Empty if the node is too old to report it.
+	AccessControl string `protobuf:"bytes,28,opt,name=access_control,json=accessControl,proto3" json:"access_control,omitempty"`
+	// True if the node would bootstrap a new cluster after losing its data directory, because its
+	// --join lists no other node.
+	BootstrapsAlone bool `protobuf:"varint,29,opt,name=bootstraps_alone,json=bootstrapsAlone,proto3" json:"bootstraps_alone,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -329,6 +335,20 @@ func (x *StatusResponse) GetIssuers() []*IssuerStatus {
 		return x.Issuers
 	}
 	return nil
+}
+
+func (x *StatusResponse) GetAccessControl() string {
+	if x != nil {
+		return x.AccessControl
+	}
+	return ""
+}
+
+func (x *StatusResponse) GetBootstrapsAlone() bool {
+	if x != nil {
+		return x.BootstrapsAlone
+	}
+	return false
 }
 
 // CertificateStatus describes a certificate that a node presents.
@@ -1660,7 +1680,7 @@ var File_coord_v1_cluster_proto protoreflect.FileDescriptor
 const file_coord_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x16coord/v1/cluster.proto\x12\bcoord.v1\x1a\x1egoogle/protobuf/duration.proto\"\x0f\n" +
-	"\rStatusRequest\"\xac\b\n" +
+	"\rStatusRequest\"\xfe\b\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -1692,7 +1712,9 @@ const file_coord_v1_cluster_proto_rawDesc = "" +
 	"\x0emanual_upgrade\x18\x18 \x01(\bR\rmanualUpgrade\x12G\n" +
 	"\x11scheduled_backups\x18\x19 \x01(\v2\x1a.coord.v1.ScheduledBackupsR\x10scheduledBackups\x12?\n" +
 	"\fcertificates\x18\x1a \x03(\v2\x1b.coord.v1.CertificateStatusR\fcertificates\x120\n" +
-	"\aissuers\x18\x1b \x03(\v2\x16.coord.v1.IssuerStatusR\aissuers\"\x8a\x01\n" +
+	"\aissuers\x18\x1b \x03(\v2\x16.coord.v1.IssuerStatusR\aissuers\x12%\n" +
+	"\x0eaccess_control\x18\x1c \x01(\tR\raccessControl\x12)\n" +
+	"\x10bootstraps_alone\x18\x1d \x01(\bR\x0fbootstrapsAlone\"\x8a\x01\n" +
 	"\x11CertificateStatus\x12\x12\n" +
 	"\x04port\x18\x01 \x01(\tR\x04port\x128\n" +
 	"\n" +

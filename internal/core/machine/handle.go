@@ -36,6 +36,7 @@ type Handle interface {
 	Sources() []string
 	OpensAt() core.Clock
 	Restored() bool
+	Used() bool
 	Lease(s core.SessionID) (secret Secret, ttl int64, ok bool)
 	Counts() Counts
 	Size() Size

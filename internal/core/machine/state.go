@@ -123,3 +123,6 @@ func (m *Machine) Revision() uint64 { return m.revision }
 // without knowing whether they cause a deadlock, because the search was too large. It is not part of the
 // replicated state.
 func (m *Machine) Unsearched() uint64 { return m.unsearched }
+
+// Used reports whether a session has ever been opened.
+func (m *Machine) Used() bool { return m.sessions.LastID() != 0 }

@@ -84,7 +84,9 @@ var errNoCredentials = errors.New("no credentials")
 // unauthenticated records an authentication failure in the audit log and returns the error for the
 // client.
 func (c *Controller) unauthenticated(caller *Caller, method string, cause error) error {
-	c.record(caller, method, Permission{}, audit.Unauthenticated, cause.Error(), 0)
+	if !caller.isNode || method != coordv1.ClusterService_Status_FullMethodName { // followers probe for access control this way
+		c.record(caller, method, Permission{}, audit.Unauthenticated, cause.Error(), 0)
+	}
 	hint := "use a token or certificate listed in the credentials file"
 	switch _, isJWT := errors.AsType[*oidc.Error](cause); {
 	case errors.Is(cause, oidc.ErrUnavailable):
@@ -97,8 +99,7 @@ func (c *Controller) unauthenticated(caller *Caller, method string, cause error)
 	return apierror.New(coordv1.Reason_REASON_UNAUTHENTICATED, path.Base(method), cause.Error(), hint, nil)
 }
 
-// permit checks that the caller has the required permissions, and returns an error if not. It runs on
-// the node that serves the call.
+// permit checks that the caller has the required permissions, and returns an error if not.
 func (c *Controller) permit(ctx context.Context, method string, rule MethodRule, req any) ([]Permission, error) {
 	if c.isAboutCaller(ctx, req) {
 		return nil, nil
@@ -117,6 +118,16 @@ func (c *Controller) permit(ctx context.Context, method string, rule MethodRule,
 		return permissions, c.forbidden(caller, method, *n, why)
 	}
 	return permissions, nil
+}
+
+// PermitForwarding applies this node's rules to a call that the leader will serve. It audits only denials, because
+// the leader audits the calls that reach it.
+func (c *Controller) PermitForwarding(ctx context.Context, method string, rule MethodRule, req any) error {
+	if c.cfg.Rights == nil {
+		return nil
+	}
+	_, err := c.permit(ctx, method, rule, req)
+	return err
 }
 
 // forbidden records a permission denial in the audit log and returns the error for the client.

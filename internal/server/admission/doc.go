@@ -12,10 +12,10 @@
 //
 //   - A call is rejected if its method has no permission rule. Unknown operations (ops) are also
 //     rejected.
-//   - A client is authenticated by the node that it connects to. Its permissions are checked by the
-//     node that serves the call. Only cluster nodes may make a call on behalf of another caller.
-//   - A Redis client is both authenticated and authorized by the node that it is connected to
-//     (redis.go). Operations on Redis keys are accepted only from cluster nodes.
+//   - A client is authenticated by the node that it connects to. Its permissions are checked both
+//     there and by the node that serves the call, so the stricter rules apply.
+//   - Only cluster nodes may make a call on behalf of another caller, or send operations on Redis keys
+//     (redis.go).
 //   - Quotas never prevent a client from releasing a hold, renewing a lease, cancelling a call or
 //     deleting data.
 //   - On a stream, a rejected op is replaced in the log by a no-op placeholder with the same sequence

@@ -42,6 +42,11 @@ func anyPrincipal() MethodRule { return MethodRule{} }
 // neverLimited is anyPrincipal for methods that no quota limits.
 func neverLimited() MethodRule { return MethodRule{neverLimited: true} }
 
+// RenewsOrReleases reports whether a method only maintains or gives up what the caller's session already has.
+func (r MethodRule) RenewsOrReleases() bool {
+	return r.neverLimited && r.permissions == nil && r.permissionsFor == nil
+}
+
 // exempt returns the rule for a method that no quota limits.
 func (r MethodRule) exempt() MethodRule {
 	r.neverLimited = true
@@ -338,7 +343,7 @@ func opPermissions(to []Permission, op *machine.Op) []Permission {
 		machine.OpReleaseSlots, machine.OpNack, machine.OpNoop, machine.OpLeave, machine.OpRefuse:
 		return to // these concern the session's own calls only
 	case machine.OpKey:
-		return to // only a node may send it, which has checked the rights of its Redis client
+		return to // see PermitKeyOp
 	case machine.OpWait, machine.OpCondWait:
 		for i := range op.Wait.Arms {
 			to = on(rights.Acquire, op.Wait.Arms[i].On)

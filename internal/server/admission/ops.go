@@ -34,7 +34,11 @@ func (c *Controller) PermitOps(caller *Caller, f *machine.Frame, refused func(co
 	for i := range f.Ops {
 		op := &f.Ops[i]
 		permissions := c.appendDeadLettersOfOp(opPermissions(room[:0], op), op)
-		if n, why := c.missingPermission(caller, permissions); why != "" {
+		n, why := c.missingPermission(caller, permissions)
+		if op.Type == machine.OpKey {
+			n, why = c.PermitKeyOp(caller, op.KeyOp)
+		}
+		if why != "" {
 			c.record(caller, coordv1.SessionService_Attach_FullMethodName, *n, audit.Refused, why, 0)
 			refused(op.Seq, why)
 			*op = c.refusedOp(op.Seq)

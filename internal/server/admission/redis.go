@@ -99,6 +99,17 @@ func (c *Controller) AdmitKeyOp(caller *Caller, method string, op *keyop.Op, key
 	return c.countCall(method, client)
 }
 
+// PermitKeyOp applies the leader's rules to an op that another node has admitted. It returns the permission that
+// the caller lacks and the reason, or "". If the caller is not an administrator here, the op matches only its own keys.
+func (c *Controller) PermitKeyOp(caller *Caller, op *keyop.Op) (*Permission, string) {
+	if op.Match == keyop.MatchAnyOwner {
+		if _, why := c.missingPermission(caller, keyPermissions(rights.Admin, op.Names)); why != "" {
+			op.Match = keyop.MatchOwner
+		}
+	}
+	return c.missingPermission(caller, keyPermissions(keyVerb(op), op.Names))
+}
+
 // missingKeyPermission is missingPermission for locks and their keys. A rule may deny a part of a key that the name
 // of its lock leaves out (rule R1). The reason never quotes such a key, which may be large or binary.
 func (c *Controller) missingKeyPermission(caller *Caller, v rights.Verb, names, keys []string) (*Permission, string) {

@@ -160,8 +160,9 @@ type Stream struct {
 	controller     *Controller
 	usage          *streamUsage
 	method         string
-	permissionsFor func(req any) []Permission // applied to the first message; nil if the method needs none or is forwarded
+	permissionsFor func(req any) []Permission // applied to the first message; nil if the method needs none
 	permissions    []Permission
+	forwarding     bool // the leader serves and audits the stream
 
 	mu      sync.Mutex // the reader of a forwarded stream can outlive the handler
 	refunds []func()
@@ -185,7 +186,9 @@ func (s *Stream) RecvMsg(m any) error {
 			return err
 		}
 		s.permissions = permissions
-		s.controller.RecordAllowed(CallerOf(s.ctx), s.method, s.controller.audited(permissions), "", 0)
+		if !s.forwarding {
+			s.controller.RecordAllowed(CallerOf(s.ctx), s.method, s.controller.audited(permissions), "", 0)
+		}
 	}
 	if req, ok := m.(*coordv1.WatchRequest); ok {
 		if err := s.admitWatch(protocol.ParseFilter(req)); err != nil {
@@ -235,13 +238,23 @@ func (c *Controller) ServeStream(s *Stream, rule MethodRule, serve func(grpc.Ser
 	if rule.public {
 		return serve(s)
 	}
-	if rule.permissionsFor == nil {
-		if _, err := c.permit(s.ctx, s.method, rule, nil); err != nil {
-			return err
-		}
+	if err := c.permitStream(s, rule); err != nil {
+		return err
 	}
-	s.permissionsFor = rule.permissionsFor
 	err := serve(s)
 	c.served(s.ctx, s.method, rule, rule.permissions, nil, err)
+	return err
+}
+
+// PermitForwardingStream is like PermitForwarding, but for a stream.
+func (c *Controller) PermitForwardingStream(s *Stream, rule MethodRule) error {
+	s.forwarding = true
+	return c.permitStream(s, rule)
+}
+
+func (c *Controller) permitStream(s *Stream, rule MethodRule) (err error) {
+	if s.permissionsFor = rule.permissionsFor; s.permissionsFor == nil {
+		_, err = c.permit(s.ctx, s.method, rule, nil)
+	}
 	return err
 }

@@ -209,6 +209,17 @@ func NoLeader(action, leader string) error {
 	return New(coordv1.Reason_REASON_NO_LEADER, action, "this node does not lead", "try "+leader, map[string]string{metaLeader: leader})
 }
 
+// AccessControlDiffers is the error of a follower that cannot safely forward a call. Its reason is NO_LEADER, so that
+// clients of all releases retry at another node.
+func AccessControlDiffers(action, leader string) error {
+	var meta map[string]string
+	if leader != "" {
+		meta = map[string]string{metaLeader: leader}
+	}
+	return New(coordv1.Reason_REASON_NO_LEADER, action, "this node and the leader disagree about access control",
+		"connect to the leader, or start every node with the same --credentials-file", meta)
+}
+
 // SessionRefused returns the error to send when the state machine rejects a session, either during
 // Attach or on an open stream.
 func SessionRefused(session core.SessionID, r machine.Refusal) error {

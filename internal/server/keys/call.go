@@ -60,6 +60,9 @@ func (c *call) outcome() (outcome, error) {
 	case clientsession.Ended:
 		return outcome{}, c.session.whyUnavailable()
 	case clientsession.Refused:
+		if answer.GetCode() == coordv1.Code_CODE_FORBIDDEN {
+			return outcome{}, refuse(ErrForbidden, "the leader denied the command: %s", answer.GetData())
+		}
 		if answer.GetCode() == coordv1.Code_CODE_LIMIT {
 			return outcome{}, refuse(ErrLimit, "%s", answer.GetData())
 		}

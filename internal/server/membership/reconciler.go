@@ -40,7 +40,8 @@ type Config struct {
 
 	SetupAllowance func() time.Duration // the time to add to the timeout of Ask
 
-	ManualUpgrade bool // this node leaves the switch to a new version of the machine to an operator
+	ManualUpgrade  bool          // this node leaves the switch to a new version of the machine to an operator
+	InitialVersion func() uint64 // the version that all initial members support, or 0 if it is unknown
 }
 
 // A Reconciler looks after the members of the cluster while this node leads.
@@ -84,6 +85,7 @@ type leaderTerm struct {
 func (r *Reconciler) Run(ctx context.Context) {
 	t := &leaderTerm{Reconciler: r, compared: time.Now(), index: r.cfg.Replica.Index()}
 	defer r.unreachable.Store(0)
+	t.useInitialVersion(ctx)
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {

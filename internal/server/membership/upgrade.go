@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/operror"
 	"coordd.dev/internal/shell"
@@ -34,6 +35,15 @@ func (r *Reconciler) versionsOf(members []raftstore.Member, views map[string]rep
 		}
 	}
 	return v
+}
+
+// useInitialVersion switches a new cluster to the version that its members reported when they formed it, even if
+// some of them have failed since. A leader has applied the whole log, so an established cluster never looks new.
+func (t *leaderTerm) useInitialVersion(ctx context.Context) {
+	now, initial := t.cfg.Replica.State().Version, min(t.cfg.InitialVersion(), machine.Version)
+	if now == core.FirstVersion && initial > now {
+		_, _ = t.propose(ctx, &machine.Upgrade{Version: initial}) // after an error, the next leader retries
+	}
 }
 
 // upgrade has the cluster use the newest version of the machine that all members know (rule H2), unless one of

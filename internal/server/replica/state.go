@@ -20,6 +20,7 @@ type State struct {
 	Counts  machine.Counts
 	Token   core.Token // the last fencing token
 
+	Used      bool // a session has been opened at some point
 	Restoring bool // a part of a backup has arrived
 	Restored  bool // a backup was restored into the cluster
 

@@ -66,6 +66,7 @@ type policy struct {
 	numRules     int
 	quotas       map[quota.Client]quota.Quota // without zero values
 	warnings     []string
+	fingerprint  string
 	cronUsers    []*ruleSet // of the principals that have a rule for names with cronPrefix
 
 	issuers   []oidc.Issuer
@@ -109,7 +110,7 @@ func parse(data []byte, dir string) (*policy, error) {
 	}
 	p := &parser{dir: dir, policy: &policy{
 		principals: make(map[string]*ruleSet), tokens: make(map[hash]tokenOwner), certificates: make(map[string]string),
-		mappings: make(map[string][]*mapping),
+		mappings: make(map[string][]*mapping), fingerprint: in.fingerprint(),
 	}}
 	p.file(place{node: doc.Root}, &in)
 	return p.policy, p.err()
