@@ -21,6 +21,9 @@ const logIndexInterval = 10 * time.Second
 // openEngine opens the engine once this node belongs to a cluster. storage is what the engine uses;
 // close it after the engine. Both are nil after an error, and if ctx ends first.
 func (n *Node) openEngine(ctx context.Context) (engine raftstore.Engine, storage io.Closer, err error) {
+	if by := n.identity.ClaimedBy(); by != "" {
+		return nil, nil, n.claimedError(by)
+	}
 	if n.cfg.Engine == EngineEtcd {
 		engine, storage, err = n.openEtcd(ctx)
 	} else {

@@ -50,9 +50,8 @@ func (n *Node) openEmbeddedEtcd(ctx context.Context) (raftstore.Engine, io.Close
 		if errors.Is(err, errInvalidSetting) {
 			return nil, nil, errors.Join(err, member.Close())
 		}
-		n.health.setEngine(fmt.Errorf("waiting for etcd quorum: %w", err))
 		select {
-		case <-time.After(unreadyInterval):
+		case <-time.After(n.reportEtcdWait(ctx, err)):
 		case <-member.Failed():
 			return nil, nil, errors.Join(member.Err(), member.Close())
 		case <-ctx.Done():
@@ -64,6 +63,21 @@ func (n *Node) openEmbeddedEtcd(ctx context.Context) (raftstore.Engine, io.Close
 		return nil, nil, errors.Join(err, member.Close())
 	}
 	return engine, member, nil
+}
+
+// reportEtcdWait reports why the embedded etcd is unusable, and returns the time until the next attempt. A removed
+// etcd member stops as soon as it reaches the others, usually before the engine is open.
+func (n *Node) reportEtcdWait(ctx context.Context, err error) time.Duration {
+	if n.identity.Phase() == peer.PhaseMember {
+		n.mux.ContactLeader(ctx)
+	}
+	if !n.mux.Removed() {
+		n.health.setEngine(fmt.Errorf("waiting for etcd quorum: %w", err))
+		return unreadyInterval
+	}
+	n.health.setEngine(errors.New(removedHint))
+	n.logger.Warn("not ready: "+removedHint, "cluster", n.identity.ClusterID())
+	return repeatAfter
 }
 
 // startEtcdMember starts this node's member of etcd, from its data if there are any. A new member

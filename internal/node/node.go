@@ -83,6 +83,9 @@ type Node struct {
 	memory        atomic.Pointer[coordv1.MemoryUsage] // as last measured
 	server        atomic.Pointer[server.Server]
 
+	peerPortOpened time.Time
+	bootstrapped   time.Time // when this process bootstrapped a single-node cluster, or zero
+
 	alwaysSingle bool            // the cluster never had another member
 	conflicts    []peer.Conflict // with nodes that should be in the same cluster
 	blocked      *blockReason    // why the node accepts no clients, although its cluster works
@@ -234,14 +237,16 @@ func (n *Node) runParts(ctx context.Context) (err error) {
 	defer closing("log", log.Close)
 
 	n.checkConflicts(ctx, storage)
+	acceptClients() // new connections now wait for the server
+	acceptRedis()
+	if err := n.awaitClaims(ctx); err != nil || ctx.Err() != nil {
+		return err
+	}
 	srv, err := server.New(n.serverConfig(log, access, telemetry))
 	if err != nil {
 		return err
 	}
 	n.server.Store(srv)
-	acceptClients()
-	acceptRedis()
-	// The ports accept connections first, so that a client can connect once /readyz reports on the server.
 	n.health.setServer(srv.Ready)
 	redis := n.openRedis(srv, telemetry)
 	defer redis.wait()
@@ -269,7 +274,8 @@ func (n *Node) serverConfig(log *raftstore.Log, access *access, telemetry *expor
 		NodeID: n.identity.NodeID(), NodeName: n.cfg.Name, ClusterID: n.identity.ClusterID(), ProcessID: n.processID, Version: n.cfg.Version,
 		EngineClusterID: n.etcdClusterID, ManualUpgrade: n.cfg.ManualUpgrade, Details: n.details, CheckRoom: n.checkRoom,
 		Replica: n.replica, Log: log, Capacity: n.capacity, BacklogBytes: n.cfg.Memory.share(16, stream.MaxBacklogBytes),
-		Rights: access.rights, Audit: access.audit, TLS: n.tls.client,
+		Rights: access.rights, Audit: access.audit, TLS: n.tls.client, ClientCertAuth: n.cfg.ClientCertAuth,
+		BootstrapsAlone: n.bootstrapsAlone(), InitialVersion: n.identity.InitialVersion, Removed: n.wasRemoved,
 		AwaitRestore: n.cfg.AwaitRestore, Closed: n.blocked.get, MaxTTL: n.cfg.MaxTTL, Keys: n.cfg.Redis,
 		PerClient: admission.Quota{Streams: n.cfg.MaxStreamsPerClient, Calls: n.cfg.MaxCallsPerClient},
 		Locate:    n.mux.ClientAddress, Dial: n.mux.DialCalls, Ask: n.askPeer, Heard: n.mux.ReportedAddress, Contact: n.contact,
@@ -286,9 +292,10 @@ func (n *Node) serve(ctx context.Context, srv *server.Server, redis *redisPort, 
 	defer n.storeLogIndex()
 	watching, stopWatching := context.WithCancel(ctx)
 	defer stopWatching()
-	watched := make(chan error, 2)
+	watched := make(chan error, 3)
 	running.Go(func() { watched <- n.watchReadiness(watching, log) })
 	running.Go(func() { watched <- n.mux.TrackLastSeen(watching) })
+	running.Go(func() { watched <- n.watchClaims(watching, log) })
 	running.Go(func() { n.watchConflicts(watching, log.Engine()) })
 	running.Go(func() { n.trackLogIndex(watching) })
 	running.Go(func() { n.replaceLostLeaders(watching, log.Engine()) })

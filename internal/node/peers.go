@@ -19,6 +19,7 @@ const maxDetailsBytes = 16 << 10
 
 // openPeerPort begins to serve the peer port. The audit log records the nodes that it refuses.
 func (n *Node) openPeerPort(log *audit.Log) {
+	n.peerPortOpened = time.Now()
 	n.mux = peer.NewMux(peer.MuxConfig{
 		Listener:  n.ports.Peer,
 		Dial:      n.ports.DialPeer,

@@ -187,6 +187,16 @@ func isMember(engine raftstore.Engine, identity *peer.Identity) bool {
 	return slices.ContainsFunc(engine.Members(), func(m raftstore.Member) bool { return m.ID == identity.NodeID() })
 }
 
+// wasRemoved reports whether the leader has said that this node is not a member. With an external etcd, a removed
+// node rejoins when it starts.
+func (n *Node) wasRemoved() bool {
+	if !n.mux.Removed() || n.cfg.usesExternalEtcd() {
+		return false
+	}
+	state, _ := (*n.engine.Load()).State()
+	return state.LeaderID == "" // a node that never became a voter can be added again
+}
+
 // A statusLog decides when to log the state of the node.
 type statusLog struct {
 	last  string // state that was logged last
@@ -226,21 +236,23 @@ func (n *Node) logReadiness(ctx context.Context, level slog.Level, state string,
 	switch {
 	case state == stateReady:
 		n.logger.Info("ready", "node", n.identity.NodeID(), "cluster", n.identity.ClusterID())
-	case len(engine.Members()) == 0 && n.identity.Phase() == peer.PhaseMember:
+	case len(engine.Members()) == 0 && n.identity.Phase() == peer.PhaseMember && !n.wasRemoved():
 		n.logger.Log(ctx, level, "not ready", "why", "the members of the cluster are not known yet")
-	case !isMember(engine, n.identity) && !n.cfg.usesExternalEtcd():
+	case !isMember(engine, n.identity) && !n.cfg.usesExternalEtcd(), n.wasRemoved():
 		n.logger.Log(ctx, level, "not ready: "+n.membershipHint(func() string { return n.mux.JoinCommand(ctx) }), "cluster", n.identity.ClusterID())
 	default:
 		n.logger.Log(ctx, level, "not ready", "why", state)
 	}
 }
 
+const removedHint = "this node was removed from its cluster: stop it. To use this machine again, empty the data directory, start the node with --join, and add it as a new member"
+
 // membershipHint describes what a non-member node is waiting for. The joinCommand callback returns the
 // command that an operator must run to add the node, or "" if none is needed.
 func (n *Node) membershipHint(joinCommand func() string) string {
 	switch {
 	case n.identity.Phase() == peer.PhaseMember:
-		return "this node was removed from its cluster: stop it. To use this machine again, empty the data directory, start the node with --join, and add it as a new member"
+		return removedHint
 	case n.identity.Replaces() != "":
 		return "this node has set its damaged data aside and is replacing node " + n.identity.Replaces() + ": waiting for the leader to add it. If " +
 			"that takes too long, run: coordctl member add " + shell.Operand(n.peerAddress)

@@ -62,7 +62,7 @@ func TestRemovedNodeIsTold(t *testing.T) {
 		{[]raftstore.Member{{ID: "another"}}, true},
 	} {
 		var log bytes.Buffer
-		n := &Node{identity: identity, logger: slog.New(slog.NewTextHandler(&log, nil))}
+		n := &Node{mux: new(peer.Mux), identity: identity, logger: slog.New(slog.NewTextHandler(&log, nil))}
 		n.logReadiness(t.Context(), slog.LevelWarn, "not yet", memberList{members: c.members})
 		if removed := strings.Contains(log.String(), "was removed"); removed != c.removed {
 			t.Errorf("with members %v the log is: %s", c.members, &log)

@@ -170,8 +170,8 @@ func TestMoveBetweenEngines(t *testing.T) {
 	checkStored(ctx, t, dial(ctx, t, from))
 }
 
-// Two of three nodes are lost with their data. The commands of docs/recovery.md make a new cluster
-// from the data of the third.
+// Two of three nodes are lost. The commands of docs/recovery.md make a new cluster from the data of
+// the third, at the same peer address. One of the lost nodes comes back, and keeps calling that address.
 func TestOneSurvivor(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -190,16 +190,16 @@ func TestOneSurvivor(t *testing.T) {
 		return err
 	})
 	for _, n := range old.Nodes()[1:] {
-		testenv.Must(t, n.Kill(), os.RemoveAll(n.Data))
+		testenv.Must(t, n.Kill())
 	}
-	testenv.Must(t, survivor.Terminate())
-	restored := recoverFrom(ctx, t, survivor.Data)
+	testenv.Must(t, survivor.Terminate(), old.Nodes()[1].Start())
+	restored := recoverFrom(ctx, t, survivor.Data, survivor.Peer)
 	checkRestored(ctx, t, restored, dial(ctx, t, restored), leader.GetClusterId(), last)
 }
 
 // recoverFrom runs the three commands of docs/recovery.md on the data of a node. Only directories and
 // ports differ.
-func recoverFrom(ctx context.Context, t *testing.T, data string) *daemons.Cluster {
+func recoverFrom(ctx context.Context, t *testing.T, data, peer string) *daemons.Cluster {
 	t.Helper()
 	commands := markdown.Read(t, "../../docs/recovery.md").Section(t, "Recover from quorum loss").Code("sh")
 	if len(commands) != 3 {
@@ -223,13 +223,14 @@ func recoverFrom(ctx context.Context, t *testing.T, data string) *daemons.Cluste
 	c := daemons.NewForTest(t, coorddBinary(t), 1)
 	n := c.Nodes()[0]
 	n.Launch = func(cmd *exec.Cmd) error {
-		from := command(1, "COORDD_LISTEN_CLIENT="+n.Client, "COORDD_LISTEN_PEER="+n.Peer, "COORDD_LISTEN_ADMIN="+n.Admin)
+		from := command(1, "COORDD_LISTEN_CLIENT="+n.Client, "COORDD_LISTEN_PEER="+peer, "COORDD_LISTEN_ADMIN="+n.Admin)
 		cmd.Path, cmd.Args, cmd.Env, cmd.Dir = from.Path, from.Args, from.Env, from.Dir
 		return cmd.Start()
 	}
 	testenv.Must(t, n.Start())
 	_, err := c.Leader(ctx)
 	testenv.Must(t, err)
+	waitForLog(t, n, "peer refused")
 	if out, err := command(2, "COORD_ENDPOINTS="+n.Client).CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v: %s", commands[2], err, out)
 	}

@@ -98,7 +98,11 @@ Exit codes:
 		Example: `  coordctl member add 10.0.0.4:7601`,
 		Args:    app.ArgRange(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return addMember(cmd.Context(), a, args[0], time.Duration(wait))
+			if err := addMember(cmd.Context(), a, args[0], time.Duration(wait)); err != nil {
+				return err
+			}
+			warnOfBootstrap(cmd.Context(), a)
+			return nil
 		},
 	}
 	cmd.Flags().VarP(&wait, "wait", "w", "how long to wait for the node to become a voter; 0 disables waiting")

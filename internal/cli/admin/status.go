@@ -43,6 +43,7 @@ suggests a command to run. See "coordctl usage" for details.
 
 The status is also DEGRADED if a node's certificate is about to expire, or if the node has
 no recent keys for a token issuer. If there are issuers, a third table shows their keys' age.
+Nodes that disagree about access control make the status DEGRADED too.
 
 With -w, refresh the status until interrupted. Add -o json to get one line per update.
 

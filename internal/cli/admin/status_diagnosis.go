@@ -52,12 +52,8 @@ func diagnose(nodes []nodeJSON) (result statusJSON) {
 		}
 		result.Problems = append(result.Problems, credentials...)
 	}
-	if versions := versionsOf(nodes); len(versions) > 1 {
-		result.Problems = append(result.Problems, "the nodes are running different versions ("+strings.Join(versions, " and ")+"); finish the upgrade")
-	}
-	if pending := pendingUpgrade(nodes); pending != "" {
-		result.Problems = append(result.Problems, pending)
-	}
+	unfinished, affectsClients := unfinishedProcedures(nodes)
+	result.Problems, degraded = append(result.Problems, unfinished...), degraded || affectsClients
 	count := fmt.Sprintf("%d of %s", ready, humanize.Plural(max(members, ready), "node"))
 	spare := working - (voters/2 + 1) // voters that may fail
 	switch {
@@ -124,6 +120,8 @@ func (v *nodeJSON) problem() string {
 	case v.response == nil:
 		return fmt.Sprintf("%s is not responding: start coordd there, and check its log if it exits. If its data is lost, run: coordctl member replace %s NEW-PEER-ADDRESS",
 			v.label(), shell.Operand(v.NodeID))
+	case !v.Ready && v.member == nil:
+		return v.label() + " is not ready: " + v.NotReady + "; its log says what to do"
 	case !v.Ready:
 		return v.label() + " is not ready: " + v.NotReady
 	case v.member != nil && !v.member.GetVoter():

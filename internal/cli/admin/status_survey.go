@@ -214,13 +214,14 @@ func (s *survey) knownMembers() (members []knownMember) {
 	})
 	clusters := make(map[string]bool)
 	for _, v := range answers {
-		if clusters[v.Cluster] || len(v.response.GetMembers()) == 0 {
+		// A node that has not applied its log reports no cluster id, and its member list may be out of date.
+		if clusters[v.Cluster] || len(v.response.GetMembers()) == 0 || v.Cluster == "" && len(members) > 0 {
 			continue
 		}
 		clusters[v.Cluster] = true
 		for _, m := range v.response.GetMembers() {
 			same := func(known knownMember) bool { return known.GetId() == m.GetId() }
-			if !slices.ContainsFunc(members, same) { // a node that starts does not know its cluster yet
+			if !slices.ContainsFunc(members, same) {
 				members = append(members, combineMember(m, v.Cluster, answers))
 			}
 		}

@@ -1,0 +1,125 @@
+package node
+
+import (
+	"errors"
+	"os"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"coordd.dev/internal/node/peer"
+	"coordd.dev/internal/testenv"
+	"coordd.dev/raftstore/hraft/hrafttest"
+)
+
+// growInMemory grows a cluster from one node, which has no --join, to three voters.
+func growInMemory(t *testing.T, memory *hrafttest.Network) []*process {
+	t.Helper()
+	first := startInMemory(t, memory, memoryConfig(t, 1))
+	first.awaitReady(t)
+	nodes := []*process{first}
+	for number := 2; number <= 3; number++ {
+		cfg := memoryConfig(t, number)
+		cfg.Join = []string{first.peerAddress}
+		nodes = append(nodes, startInMemory(t, memory, cfg))
+		first.addMember(t, cfg.ListenPeer)
+		time.Sleep(3 * time.Second) // until it is promoted
+	}
+	return nodes
+}
+
+// yields reports whether the node exits because of a claim within half a minute of virtual time.
+func (p *process) yields(t *testing.T) bool {
+	t.Helper()
+	select {
+	case err := <-p.ended:
+		close(p.ended)
+		if !errors.Is(err, peer.ErrAddressClaimed) {
+			t.Fatalf("the node exited with %v", err)
+		}
+		return true
+	case <-time.After(30 * time.Second):
+		return false
+	}
+}
+
+// The first node loses its disk, and is partitioned from its former peers while its new cluster reaches some state.
+func TestWhenSingleNodeYields(t *testing.T) {
+	for name, test := range map[string]struct {
+		quorum, awaitRestore, used, restarted bool
+		partition                             time.Duration
+		yields                                bool
+	}{
+		"at once":                        {quorum: true, yields: true},
+		"at once, without a quorum":      {yields: true},
+		"unused for long":                {partition: 2 * time.Minute, yields: true},
+		"unused, restarted":              {partition: time.Second, restarted: true, yields: true},
+		"just used":                      {quorum: true, used: true, partition: time.Second, yields: true},
+		"just used, stale node":          {used: true, partition: time.Second},
+		"established":                    {quorum: true, used: true, partition: 2 * time.Minute},
+		"established, restarted":         {quorum: true, used: true, partition: 2 * time.Minute, restarted: true},
+		"awaiting a restore":             {quorum: true, awaitRestore: true, yields: true},
+		"awaiting a restore, stale node": {awaitRestore: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				memory := hrafttest.NewNetwork()
+				nodes := growInMemory(t, memory)
+				partition := func() { memory.Partition([]string{"127.0.0.1"}, []string{"127.0.0.2", "127.0.0.3"}) }
+				nodes[0].stop(t)
+				if !test.quorum {
+					nodes[1].stop(t)
+				}
+				time.Sleep(10 * time.Second)
+				cfg := nodes[0].cfg
+				cfg.AwaitRestore = test.awaitRestore
+				testenv.Must(t, os.RemoveAll(cfg.DataDir))
+				if test.partition > 0 {
+					partition()
+				}
+				p := startInMemory(t, memory, cfg)
+				if test.used {
+					p.wantSession(t)
+				}
+				time.Sleep(test.partition)
+				if test.restarted {
+					p.stop(t)
+					p = startInMemory(t, memory, cfg)
+				}
+				memory.Heal()
+				if got := p.yields(t); got != test.yields {
+					t.Fatalf("the node yields: %t, want %t", got, test.yields)
+				}
+				if !test.yields {
+					p.log.Await(t, "peer refused") // so it has been called
+					return
+				}
+				if test.partition == 0 && !test.awaitRestore && p.server.Load() != nil {
+					t.Error("the node served clients before it yielded")
+				}
+				partition()
+				if !startInMemory(t, memory, cfg).yields(t) {
+					t.Error("the node forgot the claim when it restarted")
+				}
+				memory.Heal()
+			})
+		})
+	}
+}
+
+// A member that has merely lost contact must never be told to erase its data.
+func TestPartitionedMemberIsNotRemoved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		memory := hrafttest.NewNetwork()
+		nodes := growInMemory(t, memory)
+		memory.Partition([]string{"127.0.0.1"}, []string{"127.0.0.3"})
+		time.Sleep(time.Minute)
+		memory.Heal()
+		time.Sleep(time.Minute)
+		for _, p := range nodes {
+			if p.log.Count("removed") > 0 || p.health.ready() != nil {
+				t.Errorf("%s: %v", p.cfg.Name, p.health.ready())
+			}
+		}
+	})
+}
