@@ -190,7 +190,7 @@ func isMember(engine raftstore.Engine, identity *peer.Identity) bool {
 // wasRemoved reports whether the leader has said that this node is not a member. With an external etcd, a removed
 // node rejoins when it starts.
 func (n *Node) wasRemoved() bool {
-	if !n.mux.Removed() || n.cfg.usesExternalEtcd() {
+	if n.cfg.usesExternalEtcd() || !n.mux.Removed() {
 		return false
 	}
 	state, _ := (*n.engine.Load()).State()
