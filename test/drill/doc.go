@@ -12,7 +12,7 @@
 //
 // TestOperations runs every long-running call of every client against three nodes with TLS and access
 // control, behind the nginx configuration from docs/proxies.md. An operator upgrades the nodes from
-// release 0.3.0, restores a backup, rotates tokens and the CA, sets a quota and revokes the sessions.
+// the latest release, restores a backup, rotates tokens and the CA, sets a quota and revokes the sessions.
 // After each operation, every call must do new work. Only the restore and the revocation may end holds,
 // and no process may leak memory, goroutines, threads or file descriptors. The test needs nginx and the
 // Git history.

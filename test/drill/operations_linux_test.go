@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	oldRelease = "11a6ab38" // 0.3.0
-	oldVersion = 9          // its state machine version
+	oldRelease = "0bf7213f" // 0.4.0
+	oldVersion = 10         // its state machine version
 
 	leaseTTL      = 20 * time.Second // of all programs; with the default, a busy machine can make them lose their holds
 	rejectionTime = 3 * time.Second  // how long the cluster rejects calls; enough for several retries
@@ -46,7 +46,7 @@ func TestOperations(t *testing.T) {
 		name string
 		run  func()
 	}{
-		{"token rotation on 0.3.0", w.rotateToken},
+		{"token rotation before the upgrade", w.rotateToken},
 		{"rolling upgrade", w.upgrade},
 		{"restore", w.restore},
 		{"token rotation", w.rotateToken},
