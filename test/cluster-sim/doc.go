@@ -5,6 +5,7 @@
 //	make cluster-sim ENGINE=etcd                      search on embedded etcd; or ENGINE=etcd-external
 //	make cluster-sim CLUSTERFLAGS='-steps 1000000'    search until this many faults have been injected
 //	make cluster-sim CLUSTERFLAGS='-workload shards'  search with one workload
+//	make cluster-sim CLUSTERFLAGS='-workload grow'    search with one procedure, or with all "procedures"
 //	make cluster-sim CLUSTERFLAGS='-with slow-disk'   search under one condition (see world/conditions.go)
 //	make cluster-sim CLUSTERFLAGS='-cover sim.out'    report statement coverage, and write a profile
 //	make cluster-sim CASE='seed=7 steps=0-3,17'       repeat one run, and print its trace

@@ -48,7 +48,7 @@ func main() {
 	flag.DurationVar(&s.duration, "duration", time.Minute, "search at least this long")
 	flag.IntVar(&s.steps, "steps", 0, "search for at least this many fault steps")
 	flag.DurationVar(&s.shrink, "shrink", 2*time.Minute, "shrink a failure for at most this long")
-	flag.StringVar(&s.workload, "workload", "", "search with only this workload, such as shards")
+	flag.StringVar(&s.workload, "workload", "", "search with only this workload or procedure, such as shards or grow")
 	flag.StringVar(&s.with, "with", "", "search under these comma-separated conditions, such as secure,slow-disk")
 	flag.StringVar(&s.only, "case", "", "run only this case, such as 'seed=7 steps=0-3,17', and print its trace")
 	flag.IntVar(&s.repeat, "repeat", 1, "with -case: run it this often, and count the runs that were the same")

@@ -79,7 +79,7 @@ func (r *runner) search(ctx context.Context, number int, first trial.Case, enoug
 		}
 	}
 	res.caught = true
-	res.message = fmt.Sprintf("seed=%d (%d/%d reruns): %s: %s", failed.Case.Seed, repeated, reruns, failed.Violation.Check, failed.Violation.Text)
+	res.message = fmt.Sprintf("%s (%d/%d reruns): %s: %s", failed.Case, repeated, reruns, failed.Violation.Check, failed.Violation.Text)
 	return res, err
 }
 

@@ -48,13 +48,18 @@ func (p Program) RunAll(ctx context.Context, cases iter.Seq[trial.Case]) iter.Se
 // Totals are the sums of the runs of a search.
 type Totals struct {
 	Seeds, Steps, Entries, Operations int
+	Procedures                        int // runs of trial.AnyProcedure, which Seeds does not count
 	Virtual, CPU                      time.Duration
 	Reached                           map[string]int // see trial.Result
 }
 
 // Add adds a run.
 func (t *Totals) Add(r *Run) {
-	t.Seeds++
+	if r.Case.Only == trial.AnyProcedure {
+		t.Procedures++
+	} else {
+		t.Seeds++
+	}
 	t.Steps += len(r.Taken)
 	t.Entries += r.Entries
 	t.Operations += r.Operations
@@ -69,15 +74,20 @@ func (t *Totals) Add(r *Run) {
 }
 
 func (t *Totals) String() string {
-	return fmt.Sprintf("%d seeds, %d fault steps, %d entries, %d operations, %v of virtual time, %v of CPU time",
-		t.Seeds, t.Steps, t.Entries, t.Operations, t.Virtual.Round(time.Second), t.CPU.Round(time.Second))
+	return fmt.Sprintf("%d seeds, %d procedures, %d fault steps, %d entries, %d operations, %v of virtual time, %v of CPU time",
+		t.Seeds, t.Procedures, t.Steps, t.Entries, t.Operations, t.Virtual.Round(time.Second), t.CPU.Round(time.Second))
 }
 
 // Search runs first, and then the same case with the following seeds, until one fails or enough returns true.
-// It returns the run that has failed, or nil.
+// Unless first names a workload or conditions, some seeds also run a procedure. It returns the run that has failed, or nil.
 func (p Program) Search(ctx context.Context, first trial.Case, t *Totals, enough func() bool) (*Run, error) {
 	seeds := func(yield func(trial.Case) bool) {
 		for c := first; !enough() && yield(c); c.Seed++ {
+			procedure := c
+			procedure.Only = trial.AnyProcedure
+			if c.Only == "" && len(c.With) == 0 && c.Seed%trial.ProcedureInterval == 0 && !yield(procedure) {
+				return
+			}
 		}
 	}
 	for r, err := range p.RunAll(ctx, seeds) {

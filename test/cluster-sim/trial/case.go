@@ -11,6 +11,13 @@ import (
 // DefaultSteps is the number of steps in a case that names none.
 const DefaultSteps = 300
 
+// AnyProcedure, as the value of [Case.Only], runs the operating procedure that the seed selects.
+const AnyProcedure = "procedures"
+
+// ProcedureInterval is the number of seeds after which a search adds a run of a procedure. It must be coprime to the
+// number of procedures, so that the search takes them in turn.
+const ProcedureInterval = 5
+
 // An Engine stores the cluster's log. The zero value is Raft.
 type Engine string
 
@@ -38,7 +45,7 @@ type Case struct {
 	Engine   Engine
 	Seed     uint64   // chooses the settings, the workloads and the steps
 	Steps    []int    // the numbers of the steps that are taken, in rising order
-	Only     string   // a workload that runs in place of those of the seed
+	Only     string   // a workload or procedure that runs in place of the seed's workloads
 	Without  []string // workloads that are left out
 	With     []string // conditions that apply in place of those of the seed, such as "slow-disk" or "none"
 	Schedule uint64   // chooses latencies and the order of goroutines, together with Seed

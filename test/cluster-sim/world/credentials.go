@@ -91,13 +91,15 @@ func (w *world) newCA() *certs.Authority {
 }
 
 func (w *world) issueCertificates(ca *certs.Authority) {
-	issue := func(file, name string, hosts []string) {
-		pair, err := ca.Issue(certs.Subject{Name: name, Hosts: hosts, NotBefore: w.began, NotAfter: w.began.AddDate(1, 0, 0)})
-		w.must(err)
-		w.deploy(file, pair.Cert, pair.Key)
-	}
-	issue(nodeCertFile, "node", w.hosts)
-	issue(adminCertFile, adminPrincipal, nil)
+	w.deploy(nodeCertFile, w.issue(ca, "node", w.hosts...))
+	w.deploy(adminCertFile, w.issue(ca, adminPrincipal))
+}
+
+// issue returns a certificate followed by its key.
+func (w *world) issue(ca *certs.Authority, name string, hosts ...string) []byte {
+	pair, err := ca.Issue(certs.Subject{Name: name, Hosts: hosts, NotBefore: w.began, NotAfter: w.began.AddDate(1, 0, 0)})
+	w.must(err)
+	return slices.Concat(pair.Cert, pair.Key)
 }
 
 // changeGrant edits the credentials file.
@@ -126,10 +128,25 @@ func (w *world) changeGrant(edit func(*grant)) {
 	w.deploy(credentialsFile, data)
 }
 
-func (w *world) secureNode(cfg *node.Config) {
-	cfg.CertFile, cfg.KeyFile, cfg.TrustedCAFile = w.path(nodeCertFile), w.path(nodeCertFile), w.path(caFile)
-	cfg.PeerCertFile, cfg.PeerKeyFile, cfg.PeerTrustedCAFile = cfg.CertFile, cfg.KeyFile, cfg.TrustedCAFile
-	cfg.CredentialsFile, cfg.AuditLog = w.path(credentialsFile), filepath.Join(cfg.DataDir, "audit.log")
+// security describes a node's security flags.
+type security struct {
+	clientTLS, peerTLS bool
+	certAuth           bool   // --client-cert-auth
+	rights             bool   // --credentials-file
+	filePrefix         string // of its own certificate and CA files; empty for the shared ones
+}
+
+func (w *world) secureNode(cfg *node.Config, s security) {
+	cert, ca := w.path(s.filePrefix+nodeCertFile), w.path(s.filePrefix+caFile)
+	if s.clientTLS {
+		cfg.CertFile, cfg.KeyFile, cfg.TrustedCAFile, cfg.ClientCertAuth = cert, cert, ca, s.certAuth
+	}
+	if s.peerTLS {
+		cfg.PeerCertFile, cfg.PeerKeyFile, cfg.PeerTrustedCAFile = cert, cert, ca
+	}
+	if s.rights {
+		cfg.CredentialsFile, cfg.AuditLog = w.path(credentialsFile), filepath.Join(cfg.DataDir, "audit.log")
+	}
 }
 
 // asAdmin returns the option with which a Go client connects as an administrator.
@@ -149,12 +166,17 @@ func (w *world) adminDialer(p *process) dialFunc {
 		if err != nil || !w.plan.secure || address == registerAddress {
 			return conn, err
 		}
-		// A lazy handshake would block a reader on a mutex, which stops virtual time without the runtime overlay.
-		secured := tls.Client(conn, w.credentials.admin.ClientConfig(hostOf(address)))
-		if err := secured.HandshakeContext(ctx); err != nil {
-			_ = conn.Close()
-			return nil, err
-		}
-		return secured, nil
+		return handshake(ctx, conn, w.credentials.admin.ClientConfig(hostOf(address)))
 	}
+}
+
+// handshake starts TLS at once. A lazy handshake would block a reader on a mutex, which stops virtual time without the
+// runtime overlay.
+func handshake(ctx context.Context, conn net.Conn, cfg *tls.Config) (net.Conn, error) {
+	secured := tls.Client(conn, cfg)
+	if err := secured.HandshakeContext(ctx); err != nil {
+		_ = conn.Close()
+		return nil, err
+	}
+	return secured, nil
 }

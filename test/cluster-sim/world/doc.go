@@ -36,6 +36,26 @@
 // replica crash, hang or shut down. The operations affect only the service, because the workloads'
 // checkers assume that nobody revokes a hold or deletes data.
 //
+// # Procedures
+//
+// Instead of workloads, a case can name a procedure from the manual (procedure.go). A search adds such a run to every
+// fifth seed, and takes the procedures in turn:
+//
+//	enable-tls     restart each node with mutual TLS (rollouts.go)
+//	enable-rights  restart each node with a credentials file
+//	replace-ca     change each node's CA file and certificate
+//	upgrade        restart each node, and switch the state machine version
+//	grow           add two nodes to one without --join (lifecycle.go)
+//	replace        replace a failed node, which then boots again
+//	recover        restore a survivor's state at the old addresses, while an old node comes back
+//
+// The last three end with a node that returns with an empty disk and its original flags. A node from another cluster
+// has its own ledger. In most runs, a member also fails just after formation, which must not hold back the version.
+//
+// The operator stops at a checkpoint after each instruction. After a few faults, each node leads in turn. Callers
+// that know only one address then try every node, including non-members (witness.go, callers.go). They must never get
+// a held lock, or anything that the receiving node or the leader forbids. Only the receiving node authenticates them.
+//
 // # What is checked
 //
 //   - The five safety properties from Figure 3 of the Raft paper must hold. They are checked whenever

@@ -93,8 +93,12 @@ func (c *etcdCluster) sync() {
 func (c *etcdCluster) reconfigured(s *etcdserver.EtcdServer, index uint64) {
 	self, members := membersOf(s)
 	if p := c.caller(); p.alive() {
+		n, embedded := c.nodes.Load(p)
+		if embedded && n.(*nodeProcess).ledger != c.w.ledger {
+			return // a member of another cluster
+		}
 		c.membership.update(c.w.ledger, self, index, members)
-		if n, ok := c.nodes.Load(p); ok {
+		if embedded {
 			n.(*nodeProcess).server.newMember.Store(false)
 		}
 		c.announce(eventMembers, p)
@@ -103,22 +107,22 @@ func (c *etcdCluster) reconfigured(s *etcdserver.EtcdServer, index uint64) {
 
 // openLog opens a node's engine, and reports what it applies to the ledger.
 func (c *etcdCluster) openLog(p *nodeProcess, cfg etcdlog.Config) (engine *etcdlog.Engine, err error) {
-	w, d, opened := c.w, c.w.diskOf(cfg.Self.ID, p.host), make(chan struct{})
+	w, d, opened := c.w, p.ledger.diskOf(cfg.Self.ID, p.host), make(chan struct{})
 	defer close(opened)
 	cfg.Machine = watchedMachine{
 		node: p,
 		applied: func(index uint64, e raftstore.Entry, state uint64) {
-			w.appliedFromEtcd(d, index, e, state)
+			p.ledger.appliedFromEtcd(d, index, e, state)
 			<-opened
 			if s, _ := engine.State(); s.Leader && s.Term == e.Term && p.alive() {
-				if w.leading(d, position{index, e.Term}) {
+				if p.ledger.leading(d, position{index, e.Term}) {
 					w.announce(eventElected, p)
 				}
 				w.announce(eventWrite, p)
 			}
 		},
 		restored: func(from, to, state uint64) {
-			if w.restored(d, from, to, state); from > 0 {
+			if p.ledger.restored(d, from, to, state); from > 0 {
 				w.reach(snapshotInstalled)
 			}
 			w.announce(eventInstall, p)

@@ -24,20 +24,29 @@ const (
 	equalStates        = "equal states"
 )
 
-// A ledger knows every entry that any node has stored or applied. It checks Raft's safety properties before each
+// A ledger knows every entry that a cluster has stored or applied. It checks Raft's safety properties before each
 // write to a disk, and after each entry that a node applies. It sees only disks and state machines, and trusts
 // nothing that raft says about itself.
 type ledger struct {
 	*record
 
-	mu        sync.Mutex
+	mu     sync.Mutex
+	digest uint64 // see trial.Result
+	clusterLog
+}
+
+// A clusterLog is the part of a ledger that starts over when a backup is restored.
+type clusterLog struct {
 	disks     []*disk // of all nodes that ever ran
 	entries   map[position]*entry
 	committed []*entry         // entry i is at i-1
 	leaders   map[uint64]*disk // by term
 	term      uint64           // the highest one with a leader
-	digest    uint64           // see trial.Result
 	shadow    *shadow          // nil until a node has applied an entry
+}
+
+func newLedger(r *record) *ledger {
+	return &ledger{record: r, clusterLog: clusterLog{entries: map[position]*entry{}, leaders: map[uint64]*disk{}}}
 }
 
 type position struct{ index, term uint64 }

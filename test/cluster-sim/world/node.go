@@ -9,12 +9,14 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
 
 	"coordd.dev/internal/node"
+	"coordd.dev/internal/node/peer"
 	"coordd.dev/internal/server/capacity"
 	"coordd.dev/internal/server/keys"
 	"coordd.dev/internal/server/replica"
@@ -34,15 +36,23 @@ const (
 
 // A server is a machine on which an operator runs a node. Only the driver uses the fields that are not atomic.
 type server struct {
-	host      string
-	join      []string
-	expect    int
-	dir       string       // of the latest process; raft's data are not there, but in a disk
-	process   *nodeProcess // nil while none runs
-	down      int          // number of faults that keep the node from starting
-	restartAt time.Time    // after the process has ended by itself
-	damaged   bool         // the next process finds its data damaged
-	unwanted  bool         // the operator is removing it
+	host string
+
+	// The node's flags.
+	join          []string
+	expect        int
+	awaitRestore  bool
+	manualUpgrade bool
+	security      security
+
+	ledger        *ledger      // of the cluster that the node's data belong to
+	secondCluster bool         // the node has lost its disk and has no --join, so it bootstraps next to its former cluster
+	dir           string       // of the latest process; raft's data are not there, but in a disk
+	process       *nodeProcess // nil while none runs
+	down          int          // number of faults that keep the node from starting
+	restartAt     time.Time    // after the process has ended by itself
+	damaged       bool         // the next process finds its data damaged
+	unwanted      bool         // the operator is removing it
 
 	newMember atomic.Bool                    // see joining
 	limit     atomic.Pointer[capacity.Limit] // nil for none; see capacity.go
@@ -52,6 +62,7 @@ type server struct {
 type nodeProcess struct {
 	process
 	server *server
+	ledger *ledger
 	older  bool // see olderMachine
 
 	disk    atomic.Pointer[disk]   // identifies the node in the ledger
@@ -74,8 +85,9 @@ type openEngine struct{ raftstore.Engine }
 
 // An identity has the fields of node.json that the simulation reads.
 type identity struct {
-	ID       string `json:"node_id"`
-	Replaces string `json:"replaces"`
+	ID       string     `json:"node_id"`
+	Replaces string     `json:"replaces"`
+	Phase    peer.Phase `json:"phase"`
 }
 
 // readIdentity returns the zero value if the directory has no node yet.
@@ -88,19 +100,16 @@ func readIdentity(dir string) (id identity) {
 
 // startNode starts a process on a server.
 func (w *world) startNode(s *server) {
-	p := &nodeProcess{process: process{host: s.host}, server: s, badData: s.damaged}
+	p := &nodeProcess{process: process{host: s.host}, server: s, ledger: s.ledger, badData: s.damaged}
 	s.process, s.damaged = p, false
-	restored := w.operator.restores.Load() > 0
-	p.older = w.plan.oldVersion && !restored
+	p.older = w.plan.oldVersion && w.operator.restores.Load() == 0
 	cfg := node.Config{
 		Name: s.host, DataDir: s.dir, Version: "simulated", Join: s.join, BootstrapExpect: s.expect,
 		ListenClient: s.host + clientPort, ListenPeer: s.host + peerPort, ListenAdmin: s.host + adminPort, ListenRedis: s.host + redisPort,
 		SnapshotEntries: w.plan.snapshotEntries, SnapshotInterval: w.plan.snapshotInterval,
-		Redis: keys.Options{Queue: w.plan.redisQueue}, NoConsole: true, AwaitRestore: restored, ManualUpgrade: p.older,
+		Redis: keys.Options{Queue: w.plan.redisQueue}, NoConsole: true, AwaitRestore: s.awaitRestore, ManualUpgrade: s.manualUpgrade,
 	}
-	if w.plan.secure {
-		w.secureNode(&cfg)
-	}
+	w.secureNode(&cfg, s.security)
 	ports := &node.Ports{
 		Client: w.listen(cfg.ListenClient), Peer: w.listen(cfg.ListenPeer), Admin: w.listen(cfg.ListenAdmin), Redis: w.listen(cfg.ListenRedis),
 		DialPeer: w.dialer(&p.process),
@@ -153,9 +162,12 @@ func (w *world) nodeEnded(p *nodeProcess) {
 		return // it was killed meanwhile
 	}
 	w.notef(s.host, "has ended: %v", err)
+	delay := restartDelay
 	switch text := fmt.Sprint(err); {
 	case err == nil && p.stopping:
 	case p.stopping && p.wasPaused && strings.Contains(text, "did not stop in time"):
+	case s.secondCluster && errors.Is(err, peer.ErrAddressClaimed):
+		delay = time.Second // it exits at every start
 	case p.badData && errors.Is(err, hraft.ErrDamaged):
 		p.badData = false
 		w.reach(memberReplaced)
@@ -167,12 +179,14 @@ func (w *world) nodeEnded(p *nodeProcess) {
 		w.failf("nodes keep running", "%s has ended without a reason: %v", s.host, err)
 	}
 	w.killNode(s, true, w.choices)
-	s.restartAt = time.Now().Add(restartDelay)
+	s.restartAt = time.Now().Add(delay)
 }
+
+func (w *world) allServers() []*server { return slices.Concat(w.servers, w.outsiders) }
 
 // superviseNodes starts the nodes that should run.
 func (w *world) superviseNodes() {
-	for _, s := range w.servers {
+	for _, s := range w.allServers() {
 		if s.process == nil && s.down == 0 && !time.Now().Before(s.restartAt) {
 			w.startNode(s)
 		}

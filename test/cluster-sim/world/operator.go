@@ -61,11 +61,15 @@ func (w *world) call(calls func(context.Context, grpc.ClientConnInterface)) bool
 	w.must(err)
 	w.inBackground(func() {
 		defer conn.Close()
-		ctx, cancel := context.WithTimeout(context.Background(), callTimeout+w.allow(0)/3)
+		ctx, cancel := w.callContext()
 		defer cancel()
 		calls(ctx, conn)
 	})
 	return true
+}
+
+func (w *world) callContext() (context.Context, context.CancelFunc) {
+	return context.WithTimeout(context.Background(), callTimeout+w.allow(0)/3)
 }
 
 // transfer asks to move the leadership to a node, which may be down. After an error it may ask again, as the
@@ -93,19 +97,29 @@ func (w *world) transfer(s *step, at *server) effect {
 
 // newServer adds a server with an empty directory. Its node joins the others, or forms a cluster with them if
 // expect is not 0.
-func (w *world) newServer(host string, join []string, expect int) {
-	s := &server{host: host, join: join, expect: expect}
+func (w *world) newServer(host string, join []string, expect int) *server {
+	restored, secure := w.operator.restores.Load() > 0, w.plan.secure
+	s := &server{
+		host: host, join: join, expect: expect, ledger: w.ledger, awaitRestore: restored, manualUpgrade: w.plan.oldVersion && !restored,
+		security: security{clientTLS: secure, peerTLS: secure, rights: secure},
+	}
 	w.moveData(s, false)
 	w.servers = append(w.servers, s)
+	return s
 }
 
 // formCluster starts the nodes of a new cluster.
 func (w *world) formCluster() {
+	w.newCluster()
+	w.superviseNodes()
+}
+
+// newCluster replaces the servers with those of a new cluster. Their nodes start as soon as time passes.
+func (w *world) newCluster() {
 	w.servers = nil
 	for _, host := range w.hosts[:w.plan.nodes] {
 		w.newServer(host, w.endpoints(peerPort)[:w.plan.nodes], w.plan.nodes)
 	}
-	w.superviseNodes()
 }
 
 func (w *world) peerAddresses() (addresses []string) {

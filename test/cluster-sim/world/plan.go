@@ -31,6 +31,8 @@ type plan struct {
 	drills     []drill
 	spaceDrill string // trafficDrill, backlogDrill or empty
 
+	procedure *procedure // if not nil, it replaces the workloads and takes some of the steps
+
 	network, disk latency
 	snapshotTime  latency // to create, close or open a snapshot
 
@@ -107,6 +109,9 @@ func newPlan(c trial.Case) (*plan, error) {
 		p.spaceDrill, p.snapshotEntries, p.trailingEntries = c.Only, 0, 0
 		return p, nil
 	}
+	if p.procedure = chooseProcedure(c); p.procedure != nil {
+		return p, p.prepareProcedure(c, r)
+	}
 	p.crowd = c.Seed%8 == 1
 	p.logBytes = [...]int64{0, 0, 0, 0, 0, 2 << 10, 32 << 10}[c.Seed%7]
 	all := workloads()
@@ -143,7 +148,7 @@ func (p *plan) chooseEnvironment(c trial.Case, m *mix) (err error) {
 	r := rand.New(rand.NewPCG(c.Seed, math.MaxUint64))
 	chosen := r.IntN(5) == 0 && c.Only == "" || c.Only == serviceName
 	if len(p.workloads) == 0 && !chosen {
-		return fmt.Errorf("no workload is called %q; use %s, or one that go run ./test/jepsen-lite -list names", c.Only, serviceName)
+		return fmt.Errorf("no workload is called %q; use %s, a procedure, or one that go run ./test/jepsen-lite -list names", c.Only, serviceName)
 	}
 	secureOneIn := 30 // TLS handshakes are expensive
 	if chosen {

@@ -48,7 +48,7 @@ func (w *world) canTalk(a, b *server) bool {
 		p := s.process
 		return p != nil && p.pauses == 0 && !p.stopping && !p.badData && w.broken[link{s.host, w.operator.host}] == 0
 	}
-	return runs(a) && runs(b) && w.linked(a.host, b.host)
+	return runs(a) && runs(b) && w.linked(a.host, b.host) && a.security.peerTLS == b.security.peerTLS
 }
 
 func (w *world) linked(a, b string) bool {

@@ -32,7 +32,7 @@ func (w *world) openDisk(p *nodeProcess, dir string) (*hraft.Disk, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("open disk: %w", err)
 	}
-	s := &stores{w: w, node: p, disk: w.diskOf(readIdentity(filepath.Dir(dir)).ID, p.host)}
+	s := &stores{w: w, node: p, disk: p.ledger.diskOf(readIdentity(filepath.Dir(dir)).ID, p.host)}
 	w.opening.Lock()
 	if !p.alive() {
 		w.opening.Unlock()
@@ -47,13 +47,13 @@ func (w *world) openDisk(p *nodeProcess, dir string) (*hraft.Disk, error) {
 
 func (w *world) openRaft(p *nodeProcess, cfg hraft.Config) (*hraft.Engine, error) {
 	s := p.stores.Load()
-	cfg.StableStore = watchedStable{cfg.StableStore, w.ledger, s.disk}
+	cfg.StableStore = watchedStable{cfg.StableStore, p.ledger, s.disk}
 	cfg.Machine = watchedMachine{
 		node:    p,
-		applied: func(index uint64, e raftstore.Entry, state uint64) { w.applied(s.disk, index, e, state) },
+		applied: func(index uint64, e raftstore.Entry, state uint64) { p.ledger.applied(s.disk, index, e, state) },
 		restored: func(from, to, state uint64) {
 			s.restored.Store(to)
-			w.restored(s.disk, from, to, state)
+			p.ledger.restored(s.disk, from, to, state)
 		},
 	}.wrap(cfg.Machine)
 	cfg.TrailingEntries = w.plan.trailingEntries

@@ -55,6 +55,7 @@ const (
 	backupRestored      situation = "a backup is restored"
 	jwtsOutlived        situation = "a session outlives 30 JWTs, a key rotation and an issuer outage"
 	rejectedForCapacity situation = "a bulk send is rejected for capacity"
+	founderFailed       situation = "features are checked after a member of a new cluster has failed"
 
 	etcdSnapshotInstalled situation = "an etcd member installs a snapshot"
 	largeMessageAnswered  situation = "a message above etcd's request limit is answered"
@@ -75,7 +76,7 @@ func situations(e trial.Engine) []situation {
 		memberPromoted, memberRemoved, progressOfMajority, progressAfterMinute, expiryTimed,
 		holdLost, outcomeUnknown, lateWriteRefused, updateLost, lockedLocally, requestRepeated, lateRedisRelease,
 		shardsJoined, shardsLeft, shardsRecovered, flightErrorShared, flightResultLate, flightTakenOver,
-		failedFast, versionSwitched, backupRestored, rejectedForCapacity, jwtsOutlived,
+		failedFast, versionSwitched, backupRestored, rejectedForCapacity, jwtsOutlived, founderFailed,
 	)
 }
 
@@ -103,6 +104,9 @@ func newRecord(e trial.Engine) *record {
 	}
 	for _, d := range drills() {
 		r.reached["drill: "+d.name] = 0
+	}
+	for _, p := range procedures(e) {
+		r.reached["procedure: "+p.name] = 0
 	}
 	for _, f := range slices.Concat(faults(e), serviceFaults()) {
 		r.reached["fault: "+f.name] = 0

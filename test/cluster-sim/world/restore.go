@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math/rand/v2"
 	"slices"
 	"testing/synctest"
 	"time"
@@ -47,26 +48,27 @@ func (w *world) backUpOrRestore(s *step, _ *server) effect {
 		})
 	}
 	w.endFaults(func(*activeFault) bool { return true })
-	for _, old := range w.servers {
-		w.killNode(old, true, s.rand)
-	}
-	o.restores.Add(1)
-	time.Sleep(time.Second) // for goroutines of the old nodes that are stalled on their way to the ledger
-	synctest.Wait()
-	w.forgetCluster()
+	w.abandonCluster(s.rand)
 	w.service.WriteOff()
 	o.restore.Store(&restore{file: b.file, truncated: s.rand.IntN(2) == 0, safeAt: time.Now().Add(w.plan.serviceTTL)})
 	w.formCluster()
 	return effect{text: "all nodes are destroyed, and new ones wait for the backup"}
 }
 
-// forgetCluster prepares the ledger for a new cluster.
-func (l *ledger) forgetCluster() {
+// abandonCluster kills all nodes, and empties the world's ledger for a new cluster. The old servers keep its content.
+func (w *world) abandonCluster(r *rand.Rand) {
+	l, old := w.ledger, newLedger(w.record)
+	for _, s := range w.servers {
+		w.killNode(s, true, r)
+		s.ledger = old
+	}
+	w.servers = nil
+	w.operator.restores.Add(1)
+	time.Sleep(time.Second) // for goroutines of the old nodes that are stalled on their way to the ledger
+	synctest.Wait()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.disks, l.committed, l.shadow, l.term = nil, nil, nil, 0
-	clear(l.entries)
-	clear(l.leaders)
+	l.clusterLog, old.clusterLog = old.clusterLog, l.clusterLog
 }
 
 // continueRestore takes the next step of a restore. Faults continue meanwhile, so each step may need several attempts.

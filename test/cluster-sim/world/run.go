@@ -46,7 +46,11 @@ func Run(t *testing.T, c trial.Case, dir string, report func(trial.Result)) {
 	synctest.Test(t, func(*testing.T) {
 		w = newWorld(p, c.Seed, schedule, dir)
 		stopRegister, stopIssuer := w.serveRegister(), w.serveIssuer()
-		w.run()
+		if p.procedure != nil {
+			w.runProcedure()
+		} else {
+			w.run()
+		}
 		if result = w.result(); result.Violation != nil {
 			report(result)
 		}
@@ -69,7 +73,7 @@ func Run(t *testing.T, c trial.Case, dir string, report func(trial.Result)) {
 
 func newWorld(p *plan, seed uint64, schedule *rand.Rand, dir string) *world {
 	w := &world{
-		ledger: &ledger{record: newRecord(p.engine), entries: map[position]*entry{}, leaders: map[uint64]*disk{}},
+		ledger: newLedger(newRecord(p.engine)),
 		plan:   p, seed: seed, dir: dir, network: hrafttest.NewNetwork(),
 		exits: make(chan *nodeProcess, 100), events: make(chan announcement),
 		timeRand: rand.New(rand.NewPCG(schedule.Uint64(), 0)), choices: rand.New(rand.NewPCG(schedule.Uint64(), 0)),
@@ -79,7 +83,7 @@ func newWorld(p *plan, seed uint64, schedule *rand.Rand, dir string) *world {
 	for i := range p.nodes + p.spareHosts {
 		w.hosts = append(w.hosts, fmt.Sprint("n", i+1))
 	}
-	if p.secure {
+	if p.secure || p.procedure != nil {
 		w.createCredentials()
 	}
 	w.engine = raftEngine{replicated{w}}
@@ -169,7 +173,7 @@ func (w *world) stop() {
 	if w.probe.client != nil {
 		_ = w.probe.client.Close()
 	}
-	for _, s := range w.servers {
+	for _, s := range w.allServers() {
 		w.killNode(s, true, w.choices)
 	}
 	w.engine.stop()

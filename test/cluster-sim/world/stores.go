@@ -94,7 +94,7 @@ func (s *stores) StoreLogs(logs []*raft.Log) error {
 		return syscall.EIO
 	}
 	e := eventWrite
-	if elected, configures := s.w.storing(s.disk, logs); elected {
+	if elected, configures := s.node.ledger.storing(s.disk, logs); elected {
 		e = eventElected
 	} else if configures {
 		e = eventMembers
@@ -109,9 +109,9 @@ func (s *stores) DeleteRange(first, last uint64) error {
 	if !s.node.alive() {
 		return syscall.EIO
 	}
-	s.w.deleting(s.disk, first, last)
+	s.node.ledger.deleting(s.disk, first, last)
 	return s.write(eventDelete, s.w.plan.disk, &write{do: atomically(func() error {
-		defer s.w.deleted(s.disk)
+		defer s.node.ledger.deleted(s.disk)
 		return s.Stores.DeleteRange(first, last)
 	})})
 }
@@ -135,7 +135,7 @@ func (s *stores) Create(v raft.SnapshotVersion, index, term uint64, c raft.Confi
 	}
 	k := &sink{SnapshotSink: inner, stores: s, at: position{index, term}, members: c.Servers, open: &s.installing}
 	e := eventInstall
-	if s.w.has(s.disk, k.at) {
+	if s.node.ledger.has(s.disk, k.at) {
 		k.open, e = &s.own, eventSnapshot
 	}
 	s.mu.Lock()
@@ -187,7 +187,7 @@ func (k *sink) Close() error {
 		if restored := k.restored.Load(); k.at.index < restored {
 			k.w.failf("snapshots get newer", "%s completes a snapshot at entry %d after it has restored one at entry %d.", k.node.host, k.at.index, restored)
 		}
-		k.w.snapshotting(k.disk, k.at, k.members)
+		k.node.ledger.snapshotting(k.disk, k.at, k.members)
 		k.w.notef(k.node.host, "%s at entry %d", verb, k.at.index)
 		return k.SnapshotSink.Close()
 	})})

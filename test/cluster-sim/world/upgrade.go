@@ -30,11 +30,23 @@ func (m olderMachine) Apply(index uint64, e raftstore.Entry) ([]any, error) {
 	return m.watchedMachine.Apply(index, e)
 }
 
+// firstVersion returns the state machine version of the run's first cluster.
+func (p *plan) firstVersion() uint64 {
+	if p.oldVersion {
+		return machine.Version - 1
+	}
+	return machine.Version
+}
+
 // checkUpgraded returns an error unless the cluster uses the latest state machine version.
 func checkUpgraded(ctx context.Context, conn grpc.ClientConnInterface) error {
+	return checkVersion(ctx, conn, machine.Version)
+}
+
+func checkVersion(ctx context.Context, conn grpc.ClientConnInterface, want uint64) error {
 	status, err := coordv1.NewClusterServiceClient(conn).Status(ctx, &coordv1.StatusRequest{})
-	if err == nil && status.GetMachineVersion() < machine.Version {
-		return fmt.Errorf("the cluster uses version %d", status.GetMachineVersion())
+	if err == nil && status.GetMachineVersion() != want {
+		return fmt.Errorf("the cluster uses version %d instead of %d", status.GetMachineVersion(), want)
 	}
 	return err
 }

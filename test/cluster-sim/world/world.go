@@ -45,6 +45,8 @@ type world struct {
 	// Only the driver uses these.
 	choices     *rand.Rand
 	servers     []*server
+	outsiders   []*server // that run a node although the operator does not want them as members, or not yet
+	witness     witness
 	clients     []*clientProcess // that run
 	allClients  []*clientProcess
 	operator    operator

@@ -68,6 +68,18 @@ func limitProcessorTime(t *testing.T) {
 	}()
 }
 
+func TestSearchTakesEveryProcedure(t *testing.T) {
+	for _, engine := range []trial.Engine{trial.Raft, trial.EmbeddedEtcd, trial.ExternalEtcd} {
+		want, taken := len(procedures(engine)), map[string]bool{}
+		for i := range uint64(want) {
+			taken[chooseProcedure(trial.Case{Engine: engine, Seed: i * trial.ProcedureInterval, Only: trial.AnyProcedure}).name] = true
+		}
+		if len(taken) != want {
+			t.Errorf("With engine %q, a search takes only %d of %d procedures; change trial.ProcedureInterval.", engine, len(taken), want)
+		}
+	}
+}
+
 // Some seeds run with Go's own runtime, so that they need no second build.
 func TestSeeds(t *testing.T) {
 	for seed := range uint64(testenv.Size(6, 10)) {
