@@ -132,7 +132,7 @@ func (f *finder) checkSameCluster(ctx context.Context, slow bool) error {
 	if slow {
 		timeout = connectTimeout
 	}
-	err := endpoint.CheckSameCluster(f.inOrder(f.answers), func(addr string) (*coordv1.StatusResponse, error) {
+	err := endpoint.CheckSameCluster(endpoint.WithoutLeftovers(f.inOrder(f.answers)), func(addr string) (*coordv1.StatusResponse, error) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		return f.conn.network.statusAt(ctx, cmp.Or(f.names[addr], addr), addr)

@@ -77,6 +77,20 @@ type NodeStatus struct {
 	Status   *coordv1.StatusResponse
 }
 
+// WithoutLeftovers returns the nodes except those left over from a recovery. Such a node has no leader, and a cluster
+// that was restored from its own has taken over a member's peer address. A trial restore at other addresses therefore
+// never replaces a cluster that is merely holding an election.
+func WithoutLeftovers(nodes []NodeStatus) []NodeStatus {
+	return slices.DeleteFunc(slices.Clone(nodes), func(old NodeStatus) bool {
+		reusesAddress := func(m *coordv1.Member) bool {
+			return slices.ContainsFunc(old.Status.GetMembers(), func(o *coordv1.Member) bool { return o.GetPeerAddress() == m.GetPeerAddress() })
+		}
+		return old.Status.GetLeaderId() == "" && slices.ContainsFunc(nodes, func(n NodeStatus) bool {
+			return slices.Contains(n.Status.GetRestoredFrom(), old.Status.GetClusterId()) && slices.ContainsFunc(n.Status.GetMembers(), reusesAddress)
+		})
+	})
+}
+
 // CheckSameCluster returns an error if the nodes belong to several clusters, or if two of them are
 // copies of one data directory. The error names the endpoints and says what to do.
 //

@@ -87,3 +87,22 @@ func TestSuccessor(t *testing.T) {
 		}
 	}
 }
+
+func TestWithoutLeftovers(t *testing.T) {
+	for name, tc := range map[string]struct {
+		oldLeader, source, address string
+		want                       int
+	}{
+		"recovered at an old address":      {"", "a", "n1:7601", 1},
+		"old cluster has a leader":         {"z", "a", "n1:7601", 2},
+		"trial restore during an election": {"", "a", "n9:7601", 2},
+		"unrelated cluster":                {"", "c", "n1:7601", 2},
+	} {
+		old, restored := node("n2", "a", "x", "p1"), node("n1", "b", "y", "p2")
+		old.Status.LeaderId, old.Status.Members = tc.oldLeader, []*coordv1.Member{{PeerAddress: "n1:7601"}, {PeerAddress: "n2:7601"}}
+		restored.Status.RestoredFrom, restored.Status.Members = []string{tc.source}, []*coordv1.Member{{PeerAddress: tc.address}}
+		if got := endpoint.WithoutLeftovers([]endpoint.NodeStatus{old, restored}); len(got) != tc.want || got[len(got)-1] != restored {
+			t.Errorf("%s: WithoutLeftovers returned %v, want the last %d nodes", name, got, tc.want)
+		}
+	}
+}

@@ -14,7 +14,8 @@
 //   - Before opening its first session, the client queries the status of every endpoint. If a DNS name
 //     resolves to several addresses, the client queries them all. The check fails if the responding
 //     nodes belong to different clusters. It also fails if two running processes report the same node
-//     ID, which indicates that a data directory was copied.
+//     ID, which indicates that a data directory was copied. It ignores a leaderless node whose cluster
+//     has been restored at one of its members' addresses.
 //   - Once a leader responds, the client gives the remaining endpoints another 100 ms. On a slow
 //     network, it extends this timeout to match the leader's response time, up to one second.
 //     Endpoints that do not respond in time are not checked.

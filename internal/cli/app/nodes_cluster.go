@@ -57,7 +57,11 @@ func (n *Nodes) selectAmong(ctx context.Context, conns map[string]*grpc.ClientCo
 		return nil
 	}
 	all := n.askStatusOfAll(ctx, conns)
-	answers, err := n.app.AnswersOfCluster(ctx, own, all, len(n.targets))
+	candidates := all
+	if own.ID == "" {
+		candidates = endpoint.WithoutLeftovers(all)
+	}
+	answers, err := n.app.AnswersOfCluster(ctx, own, candidates, len(n.targets))
 	if err != nil {
 		return err
 	}
@@ -65,7 +69,7 @@ func (n *Nodes) selectAmong(ctx context.Context, conns map[string]*grpc.ClientCo
 		at := func(x endpoint.NodeStatus) bool { return x.Endpoint == target }
 		return slices.ContainsFunc(all, at) && !slices.ContainsFunc(answers, at)
 	})
-	n.cluster, n.current, n.excludedSome = own, 0, len(answers) < len(all)
+	n.cluster, n.current, n.excludedSome = own, 0, len(answers) < len(candidates)
 	for _, x := range answers {
 		if cluster := endpoint.ClusterOf(x.Status); cluster.ID != "" {
 			n.cluster, n.current, n.lastResponse = cluster, slices.Index(n.targets, x.Endpoint), time.Now()
