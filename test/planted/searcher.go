@@ -79,7 +79,8 @@ func (r *runner) search(ctx context.Context, number int, first trial.Case, enoug
 		}
 	}
 	res.caught = true
-	res.message = fmt.Sprintf("%s (%d/%d reruns): %s: %s", failed.Case, repeated, reruns, failed.Violation.Check, failed.Violation.Text)
+	res.message = fmt.Sprintf("%s (%d seeds, CPU %v, %d/%d reruns): %s: %s",
+		failed.Case, failed.Case.Seed-first.Seed+1, totals.CPU.Round(time.Second), repeated, reruns, failed.Violation.Check, failed.Violation.Text)
 	return res, err
 }
 
