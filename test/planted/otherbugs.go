@@ -90,7 +90,7 @@ func serverBugs() []bug {
 func memberBugs() []bug {
 	return []bug{
 		{"lost-mover", "a node that has moved never finds a leader that is new to it", "internal/node/peer TestMovedNodeContactsUnknownLeader", []edit{{
-			"internal/node/peer/membership.go", "	ask(leaders, func(NodeInfo) {})\n", "	ask(leaders[:0], func(NodeInfo) {})\n",
+			"internal/node/peer/membership.go", "ask(leaders, ", "ask(leaders[:0], ",
 		}}},
 		{"drain-leads", "a node that stops keeps the leadership until its clients have left", "internal/server TestStoppingNodeThatLeadsEndsSoon", []edit{{
 			"internal/server/server.go", "time.After(leaderDrainLimit)", "time.After(time.Hour)",
