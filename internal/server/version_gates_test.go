@@ -14,6 +14,7 @@ import (
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/server"
+	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/capacity"
 	"coordd.dev/internal/server/membership"
 	"coordd.dev/internal/server/replica"
@@ -41,14 +42,17 @@ func startLeaderWithPeer(t *testing.T, version uint64) (*node, *testenv.Log) {
 func TestFeaturesAreProposedFromTheirVersion(t *testing.T) {
 	since := map[string]uint64{
 		"Checkpoint": 2, "refusal": 2, "WallTime": 4, "SkipRestoreWait": 4, "channel resize": 4, "empty key": 4,
-		"delegation": 5, "unused": 6, "Purge": 9, "RedriveLetter": 9, "Purge.Keep": 10,
+		"delegation": 5, "unused": 6, "unused on a stream": 6, "Purge": 9, "RedriveLetter": 9, "Purge.Keep": 10, "DeleteListed": 10,
 	}
 	versions := map[string]uint64{}
-	for version := range uint64(machine.Version) {
+	for version := range uint64(machine.Version + 1) { // the last peer is newer than the leader
 		versions[fmt.Sprint(version+1)] = version + 1
 	}
 	runEach(t, versions, func(t *testing.T, version uint64) {
 		n, _ := startLeaderWithPeer(t, version)
+		if err := n.server.Keys().Ready(); (err == nil) != (version >= 7) {
+			t.Errorf("Redis keys need version 7, but Ready returned %v", err)
+		}
 		n.requestFeatures()
 		logged := n.loggedFeatures()
 		for feature, first := range since {
@@ -59,19 +63,50 @@ func TestFeaturesAreProposedFromTheirVersion(t *testing.T) {
 	})
 }
 
+func TestSessionsNameTheirClientFromVersion9(t *testing.T) {
+	runEach(t, map[string]uint64{"before": 8, "after": 9}, func(t *testing.T, version uint64) {
+		n := startSecuredWithOldMachine(t, admission.Quota{}, principalJSON("p", allRights()))
+		n.useVersion(version)
+		n.newStreamClientAs("p", 1)
+		if got := n.loggedFeatures()["client"]; got != (version >= 9) {
+			t.Errorf("the log names the client: %t", got)
+		}
+	})
+}
+
+func TestOldVersionRejectsLargeBackupUpFront(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		file, n := saveBackup(t, startLeader(t).conn), startLeader(t)
+		n.useVersion(8)
+		stream, err := n.cluster.RestoreSnapshot(t.Context())
+		testenv.Must(t, err)
+		testenv.Must(t, stream.Send(&coordv1.RestoreSnapshotRequest{Data: file, FileSize: machine.MaxSnapshotBytes + 1}))
+		_, err = stream.CloseAndRecv()
+		wantReason(t, err, coordv1.Reason_REASON_LIMIT)
+		if n.loggedFeatures()["RestoreBegin"] {
+			t.Error("the restore reached the log")
+		}
+	})
+}
+
 // requestFeatures ignores errors, because only the effect on the log matters.
 func (n *node) requestFeatures() {
 	ctx, s, usage := n.t.Context(), newScript(n.t, n.conn), coordv1.NewUsageServiceClient(n.conn)
 	s.park(`ResizeChannel name:"c" capacity:2`)
 	s.park(`Update op{name:"m" verb:MAP_VERB_STORE}`)
-	s.park(`GiveBack delivery:"d" unused:true`)
-	n.newStreamClient(1).wantOp(`wait{arms{kind:KIND_LOCK name:"x" delegated:true}}`, coordv1.Code_CODE_GRANTED)
+	s.do(`GiveBack delivery:"d" unused:true`)
+	c := n.newStreamClient(1)
+	c.wantOp(`wait{arms{kind:KIND_LOCK name:"x" delegated:true}}`, coordv1.Code_CODE_GRANTED)
+	c.wantOp(`end{target:1 unused:true}`, coordv1.Code_CODE_DONE)
 	_, _ = coordv1.NewClusterServiceClient(n.conn).SkipRestoreWait(ctx, &coordv1.SkipRestoreWaitRequest{})
 	_, _ = usage.RedriveDeadLetter(ctx, &coordv1.RedriveDeadLetterRequest{Name: "c", Id: "1-1"})
 	for _, keep := range [][]uint64{nil, {1}} {
 		token := base64.RawURLEncoding.EncodeToString(machine.AppendCommand(nil, &machine.Purge{Name: "c", Keep: keep}))
 		_, _ = usage.PurgeChannel(ctx, &coordv1.PurgeChannelRequest{Name: "c", PageToken: token})
 	}
+	s.do(`Update op{name:"m" verb:MAP_VERB_STORE key:"k"}`)
+	preview, _ := usage.DeleteObjects(ctx, &coordv1.DeleteObjectsRequest{Kind: coordv1.Kind_KIND_MAP})
+	_, _ = usage.DeleteObjects(ctx, &coordv1.DeleteObjectsRequest{Kind: coordv1.Kind_KIND_MAP, PageToken: preview.GetProgress().GetNextPageToken()})
 	n.setCapacity(capacity.Disk, 1, 0)
 	s.park(`Send name:"full" capacity:1 element:"v"`)
 	time.Sleep(3 * membership.Interval) // until the leader compares the members' states
@@ -87,10 +122,15 @@ func (n *node) loggedFeatures() map[string]bool {
 			testenv.Must(n.t, err)
 			note(strings.TrimPrefix(fmt.Sprintf("%T", command), "*machine."), true)
 			switch c := command.(type) {
+			case *machine.Attach:
+				note("client", c.Client != "")
 			case *machine.Purge:
 				note("Purge.Keep", c.Keep != nil)
 			case *machine.Frame:
-				note("delegation", c.Ops[0].Wait.Arms[0].Delegated)
+				for _, op := range c.Ops {
+					note("delegation", op.Type == machine.OpWait && op.Wait.Arms[0].Delegated)
+					note("unused on a stream", op.Unused)
+				}
 			case *machine.Call:
 				note("refusal", c.Op.Type == machine.OpRefuse)
 				note("channel resize", c.Op.Type == machine.OpResize && c.Op.On.Kind == core.Channel)

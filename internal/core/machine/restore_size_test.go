@@ -5,23 +5,26 @@ import (
 	"strings"
 	"testing"
 
-	"coordd.dev/internal/testenv"
+	"coordd.dev/internal/core"
 )
 
 // A cluster can store more than MaxSnapshotBytes, so only the versions that have always had this limit keep it.
 func TestRestoreOfAnySize(t *testing.T) {
-	testenv.System(t) // it hashes two gigabytes
-	data := strings.Repeat("x", MaxPieceBytes)
-	for version, want := range map[uint64]RestoreCode{8: RestoreTooLarge, Version: RestoreDone} {
-		m := New()
-		m.Apply(1, 0, []Command{&Bootstrap{Cluster: "c"}, &Upgrade{Version: version}, &RestoreBegin{ID: "r"}})
-		var last RestoreResult
-		for n := range uint64(MaxSnapshotBytes/MaxPieceBytes + 1) {
-			last = m.stagePiece(&RestorePiece{ID: "r", N: n, Data: data})
-		}
-		if err := m.checkStaged(); last.Code != want || err != nil {
-			t.Errorf("version %d: the piece above the limit got %v, %v, want %v", version, last.Code, err, want)
-		}
+	m, data := New(), strings.Repeat("x", MaxPieceBytes)
+	m.Apply(1, 0, []Command{&Bootstrap{Cluster: "c"}, &Upgrade{Version: Version}, &RestoreBegin{ID: "r"}})
+	var last RestoreResult
+	for n := range uint64(MaxSnapshotBytes/MaxPieceBytes + 1) {
+		last = m.stagePiece(&RestorePiece{ID: "r", N: n, Data: data})
+	}
+	if err := m.checkStaged(); last.Code != RestoreDone || err != nil {
+		t.Errorf("the piece above the old limit got %v, %v", last.Code, err)
+	}
+	m.version = core.VersionOfLargeRestores - 1
+	if got := m.stagePiece(&RestorePiece{ID: "r", N: uint64(m.staged.next()), Data: data}); got.Code != RestoreTooLarge {
+		t.Errorf("at version %d, another piece got %v", m.version, got.Code)
+	}
+	if m.checkStaged() == nil {
+		t.Errorf("version %d would load a snapshot with these pieces", m.version)
 	}
 }
 
