@@ -15,23 +15,23 @@ import (
 
 func TestVersion10AgainstModel(t *testing.T) {
 	seen, histories := map[string]int{}, *seeds/2
-	if testing.Short() {
-		histories = 4
+	missing := []string{
+		"batch sent", "batch cut by a full channel", "batch cut by a rejection", "batch rejected", "batch met a receiver",
+		"notified", "wanted at the grant", "notification refused",
 	}
-	for seed := range histories {
+	if testing.Short() {
+		histories, missing = 4, nil
+	}
+	for seed := uint64(0); seed < histories || seed < 3000 && len(missing) > 0; seed++ { // some states are rare
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := newHistory(t, rand.New(rand.NewPCG(seed, 10)).IntN, seen)
 			h.version10, h.focus = true, []focus{0, onQuotas, 0, onRetries, 0, onTimes, 0, onKeys}[seed%8]
 			h.run(150)
 		})
+		missing = slices.DeleteFunc(missing, func(state string) bool { return seen[state] > 0 })
 	}
-	for _, state := range []string{
-		"batch sent", "batch cut by a full channel", "batch cut by a rejection", "batch rejected", "batch met a receiver",
-		"notified", "wanted at the grant", "notification refused",
-	} {
-		if seen[state] == 0 && !testing.Short() {
-			t.Errorf("no history has reached the state %q", state)
-		}
+	if len(missing) > 0 {
+		t.Errorf("no history has reached these states: %q", missing)
 	}
 }
 
