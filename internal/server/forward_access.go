@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"path"
+	"strings"
 	"sync/atomic"
 
 	"google.golang.org/grpc"
@@ -11,23 +12,30 @@ import (
 	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/apierror"
 )
 
-// checkLeaderAccess rejects a call if only one of this node and the leader has a credentials file, as happens while
-// access control is rolled out. Checking this node's rules is not enough in either case:
+// checkLeaderAccess rejects the calls that are unsafe to forward if only one of this node and the leader has a
+// credentials file, as happens while access control is rolled out:
 //
-//   - A leader without a file would not hide other teams' names and usage in its responses.
-//   - A follower without a file forwards the name in a certificate, which the leader would mistake for a principal.
+//   - A leader without a file does not hide other teams' names and usage in its responses.
+//   - A follower without a file forwards the name in a certificate. Leaders up to 0.4.0 mistake it for a principal.
 //
-// The error sends the client to the leader, which decides for itself. Renewals and releases are always forwarded.
+// The error names the leader, which decides for itself. Renewals and releases are always forwarded.
 func (s *Server) checkLeaderAccess(ctx context.Context, to route, method string, rule admission.MethodRule) error {
-	if admission.PrincipalOf(ctx) == "" || rule.RenewsOrReleases() {
-		return nil // a leader with a credentials file rejects anonymous callers itself
+	hasRights := s.admission.HasRights()
+	switch {
+	case admission.PrincipalOf(ctx) == "", rule.RenewsOrReleases(): // a leader with a file rejects anonymous callers
+		return nil
+	case !hasRights && s.cfg.Replica.State().Version >= core.VersionOfRawCertificates:
+		return nil
+	case hasRights && strings.HasPrefix(method, protocolPrefix+"ClusterService/"): // its responses hide nothing
+		return nil
 	}
 	leaderHas, err := s.forward.hasRights(ctx, to)
-	if err != nil || leaderHas == s.admission.HasRights() {
+	if err != nil || leaderHas == hasRights || hasRights && s.admission.SeesEverything(ctx) {
 		return err
 	}
 	return apierror.AccessControlDiffers(path.Base(method), s.leadership.LeaderAddress())

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/server"
@@ -38,6 +39,11 @@ type mixedCluster struct {
 
 func startMixedCluster(t *testing.T, leader, followers string) *mixedCluster {
 	t.Helper()
+	return startMixedClusterAt(t, machine.Version, leader, followers)
+}
+
+func startMixedClusterAt(t *testing.T, version uint64, leader, followers string) *mixedCluster {
+	t.Helper()
 	c := &mixedCluster{rules: map[string]string{"n1": leader, "n2": followers, "n3": followers}}
 	logger := slog.New(slog.DiscardHandler)
 	log, err := audit.Open(audit.Stderr, &c.audited, false, logger)
@@ -48,15 +54,15 @@ func startMixedCluster(t *testing.T, leader, followers string) *mixedCluster {
 			return
 		}
 		path := filepath.Join(t.TempDir(), "credentials.json")
-		principals := principalJSON("p", c.rules[cfg.NodeID]) + "," + principalJSON("root", allRights())
+		principals := principalJSON("p", c.rules[cfg.NodeID]) + "," + `{"certificates":["alice"],` + principalJSON("root", allRights())[1:]
 		testenv.Must(t, os.WriteFile(path, []byte(`{"principals":[`+principals+`]}`), 0o600))
 		cfg.Rights, err = rights.Open(path, nil, logger)
 		testenv.Must(t, err)
 	})
 	c.electFirst()
-	_, _, err = c.nodes[0].log.Propose(t.Context(), machine.AppendCommand(nil, &machine.Upgrade{Version: machine.Version}))
+	_, _, err = c.nodes[0].log.Propose(t.Context(), machine.AppendCommand(nil, &machine.Upgrade{Version: version}))
 	testenv.Must(t, err)
-	c.nodes[1].replica.AwaitVersion(t.Context(), machine.Version)
+	c.nodes[1].replica.AwaitVersion(t.Context(), version)
 	c.follower = metadataConn{c.conns[1], []string{"authorization", "Bearer p"}}
 	return c
 }
@@ -139,24 +145,38 @@ func TestFollowerNoticesLeadersAccessControl(t *testing.T) {
 			} else {
 				testenv.Must(t, err)
 			}
+			root := metadataConn{c.conns[1], []string{"authorization", "Bearer root"}}
+			_, err = coordv1.NewUsageServiceClient(root).GetUsage(t.Context(), &coordv1.GetUsageRequest{})
+			testenv.Must(t, err)
 			_, err = coordv1.NewSessionServiceClient(c.follower).Renew(t.Context(), &coordv1.RenewRequest{})
 			testenv.Must(t, err)
 		}
 	})
 }
 
-// The principal root has only a token, so a certificate with that name must not get its permissions.
+// The follower has no credentials file. In the leader's file, the principal root has the certificate alice.
 func TestCertificateNameIsNotMistakenForPrincipal(t *testing.T) {
-	runEach(t, map[string]string{"leader with a file": shopRights(), "no files": ""}, func(t *testing.T, leader string) {
-		c := startMixedCluster(t, leader, "")
-		chain := []*x509.Certificate{{Subject: pkix.Name{CommonName: "root"}}}
+	type test struct {
+		version      uint64
+		leader, name string
+		want         coordv1.Reason
+	}
+	const old = core.VersionOfRawCertificates - 1
+	runEach(t, map[string]test{
+		"listed":              {machine.Version, shopRights(), "alice", 0},
+		"not listed":          {machine.Version, shopRights(), "root", coordv1.Reason_REASON_UNAUTHENTICATED},
+		"leader might be old": {old, shopRights(), "root", coordv1.Reason_REASON_NO_LEADER},
+		"no files":            {old, "", "root", 0},
+	}, func(t *testing.T, test test) {
+		c := startMixedClusterAt(t, test.version, test.leader, "")
+		chain := []*x509.Certificate{{Subject: pkix.Name{CommonName: test.name}}}
 		state := tls.ConnectionState{PeerCertificates: chain, VerifiedChains: [][]*x509.Certificate{chain}}
 		ctx := peer.NewContext(t.Context(), &peer.Peer{AuthInfo: credentials.TLSInfo{State: state}})
 		_, err := c.nodes[1].server.Call(ctx, coordv1.SessionService_ListSessions_FullMethodName, &coordv1.ListSessionsRequest{})
-		if leader == "" {
+		if test.want == 0 {
 			testenv.Must(t, err)
 		} else {
-			wantMessage(t, err, coordv1.Reason_REASON_NO_LEADER, "ListSessions"+accessDiffers)
+			wantReason(t, err, test.want)
 		}
 	})
 }

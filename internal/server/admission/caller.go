@@ -24,12 +24,13 @@ import (
 
 // Metadata keys. All except authorizationKey are accepted only from other nodes.
 const (
-	principalKey     = "coordd-principal" // of the client whose call another node forwards
-	addressKey       = "coordd-address"   // of that client
-	workloadKey      = "coordd-workload"  // of that client, if it presented a JWT
-	mappingKey       = "coordd-mapping"   // see Caller.mapping
-	nodeKey          = "coordd-node"      // the node that forwards the call
-	ownCallKey       = "coordd-own-call"  // set if that node makes the call itself, for its Redis clients
+	principalKey     = "coordd-principal"   // of the client whose call another node forwards
+	addressKey       = "coordd-address"     // of that client
+	workloadKey      = "coordd-workload"    // of that client, if it presented a JWT
+	mappingKey       = "coordd-mapping"     // see Caller.mapping
+	certificateKey   = "coordd-certificate" // see Caller.rawCertificate
+	nodeKey          = "coordd-node"        // the node that forwards the call
+	ownCallKey       = "coordd-own-call"    // set if that node makes the call itself, for its Redis clients
 	authorizationKey = "authorization"
 )
 
@@ -40,6 +41,8 @@ type Caller struct {
 	via      string // the node that forwarded the call, or ""
 	isNode   bool   // see WithNodeCaller
 	mapping  string // the entry that the JWT matched; set only for CheckRight
+
+	rawCertificate bool // the principal is just the name in a certificate, because the node has no credentials file
 
 	clientOnce sync.Once
 	client     quota.Client // see clientOf
@@ -135,7 +138,7 @@ func (c *Controller) identify(ctx context.Context) (caller *Caller, known bool, 
 	case err != nil || name == "":
 		return caller, false, err
 	case c.cfg.Rights == nil:
-		caller.identity.Principal = name
+		caller.identity.Principal, caller.rawCertificate = name, true
 		return caller, true, nil
 	}
 	caller.identity, err = c.cfg.Rights.AuthenticateCertificate(name)
@@ -159,6 +162,13 @@ func (c *Controller) identifyForwarded(ctx context.Context, caller *Caller) erro
 	caller.isNode = value(ownCallKey) != ""
 	if from := value(addressKey); from != "" {
 		caller.address = from
+	}
+	if raw := value(certificateKey) != ""; c.cfg.Rights == nil {
+		caller.rawCertificate = raw
+	} else if raw {
+		var err error
+		caller.identity, err = c.cfg.Rights.AuthenticateCertificate(caller.identity.Principal)
+		return err
 	}
 	if c.cfg.Rights != nil && caller.identity.Principal != "" && !c.cfg.Rights.HasPrincipal(caller.identity.Principal) {
 		return fmt.Errorf("%s (forwarded by node %s): %w", caller.identity.Principal, caller.via, rights.ErrUnknown)
@@ -190,7 +200,7 @@ func certificateName(p *peer.Peer) (string, error) {
 // what the client may have sent under these keys. The token stays here, because the other node does
 // not need it.
 func ForwardIdentity(ctx context.Context, out metadata.MD, nodeID string) {
-	for _, key := range []string{principalKey, addressKey, workloadKey, mappingKey, nodeKey, ownCallKey, authorizationKey} {
+	for _, key := range []string{principalKey, addressKey, workloadKey, mappingKey, certificateKey, nodeKey, ownCallKey, authorizationKey} {
 		out.Delete(key)
 	}
 	if caller := CallerOf(ctx); caller != nil {
@@ -202,6 +212,9 @@ func ForwardIdentity(ctx context.Context, out metadata.MD, nodeID string) {
 		}
 		if caller.mapping != "" {
 			out.Set(mappingKey, url.PathEscape(caller.mapping))
+		}
+		if caller.rawCertificate {
+			out.Set(certificateKey, "true")
 		}
 		if caller.isNode {
 			out.Set(ownCallKey, "true")

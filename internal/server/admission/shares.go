@@ -48,6 +48,11 @@ func (c *Controller) seesAllClients(caller *Caller) bool {
 	return why == ""
 }
 
+// SeesEverything reports whether no response needs to hide anything from the caller.
+func (c *Controller) SeesEverything(ctx context.Context) bool {
+	return c.SeesAllClients(ctx) && len(c.ReadableKinds(ctx, "")) == core.NumKinds
+}
+
 func readCluster() []Permission {
 	return []Permission{{rights.Read, rights.Resource{Kind: rights.Cluster}}}
 }
