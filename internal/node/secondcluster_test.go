@@ -123,3 +123,21 @@ func TestPartitionedMemberIsNotRemoved(t *testing.T) {
 		}
 	})
 }
+
+// A node without a leader polls all addresses that it knows. An empty node there must remain free to join another cluster.
+func TestStaleNodeRecruitsNobody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		memory := hrafttest.NewNetwork()
+		nodes := growInMemory(t, memory)
+		nodes[0].stop(t)
+		nodes[1].stop(t)
+		first, second := memoryConfig(t, 1), memoryConfig(t, 2)
+		first.AwaitRestore, second.Join = true, []string{first.ListenPeer, nodes[2].peerAddress}
+		time.Sleep(5 * time.Second)
+		restored := startInMemory(t, memory, first)
+		time.Sleep(5 * time.Second)
+		empty := startInMemory(t, memory, second)
+		time.Sleep(time.Minute)
+		restored.addMember(t, empty.peerAddress)
+	})
+}

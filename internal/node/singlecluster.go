@@ -188,21 +188,26 @@ func (n *Node) watchConflicts(ctx context.Context, engine raftstore.Engine) {
 		if len(engine.Members()) > 1 {
 			n.conflicts = nil
 		} else {
-			n.conflicts = n.mux.FindConflicts(ctx, n.conflicts)
+			n.conflicts = slices.DeleteFunc(n.mux.FindConflicts(ctx, n.conflicts), n.isLeftover)
 		}
 		n.blocked.set(n.conflictError())
 	}
 }
 
+// isLeftover reports whether the other node is a stale member of a cluster from which this one was restored.
+func (n *Node) isLeftover(c peer.Conflict) bool {
+	return !c.HasLeader && slices.Contains(n.replica.Sources(), c.Cluster)
+}
+
 // conflictError describes the conflicts and how to end them. It returns nil if there are none.
 func (n *Node) conflictError() error {
 	var others, copies, waiting, addCommands []string
-	formed := false // another cluster has several members
+	formed := false // another cluster has several members, and works
 	for _, c := range n.conflicts {
 		switch c.Kind {
 		case peer.ConflictCluster:
 			others = append(others, c.Address)
-			formed = formed || c.Members > 1
+			formed = formed || c.Members > 1 && c.HasLeader
 		case peer.ConflictCopy:
 			copies = append(copies, c.Address)
 		case peer.ConflictWaiting:

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -195,6 +196,11 @@ func TestOneSurvivor(t *testing.T) {
 	testenv.Must(t, survivor.Terminate(), old.Nodes()[1].Start())
 	restored := recoverFrom(ctx, t, survivor.Data, survivor.Peer)
 	checkRestored(ctx, t, restored, dial(ctx, t, restored), leader.GetClusterId(), last)
+
+	// The lost node does not stop the new cluster even if --join lists it.
+	n := restored.Nodes()[0]
+	n.Env = append(n.Env, "COORDD_JOIN="+old.Nodes()[1].Peer)
+	testenv.Must(t, n.Terminate(), n.Start(), n.AwaitReady(ctx))
 }
 
 // recoverFrom runs the three commands of docs/recovery.md on the data of a node. Only directories and
@@ -224,7 +230,7 @@ func recoverFrom(ctx context.Context, t *testing.T, data, peer string) *daemons.
 	n := c.Nodes()[0]
 	n.Launch = func(cmd *exec.Cmd) error {
 		from := command(1, "COORDD_LISTEN_CLIENT="+n.Client, "COORDD_LISTEN_PEER="+peer, "COORDD_LISTEN_ADMIN="+n.Admin)
-		cmd.Path, cmd.Args, cmd.Env, cmd.Dir = from.Path, from.Args, from.Env, from.Dir
+		cmd.Path, cmd.Args, cmd.Env, cmd.Dir = from.Path, from.Args, slices.Concat(from.Env, n.Env), from.Dir
 		return cmd.Start()
 	}
 	testenv.Must(t, n.Start())

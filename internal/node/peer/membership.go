@@ -147,9 +147,11 @@ const conflictTimeout = 8 * time.Second
 
 // A Conflict is a node in the join list that should be in one cluster with this node, but is not.
 type Conflict struct {
-	Address string
-	Kind    ConflictKind
-	Members int // number of members of the other node's cluster, as far as it reported them
+	Address   string
+	Kind      ConflictKind
+	Members   int    // number of members of the other node's cluster, as far as it reported them
+	Cluster   string // the other node's cluster id
+	HasLeader bool   // the other node knows a leader
 }
 
 // A ConflictKind says why two nodes conflict.
@@ -215,7 +217,7 @@ func (m *Mux) findConflict(ctx context.Context, address string) (*Conflict, erro
 	}
 	self, cluster := m.cfg.Identity.NodeID(), m.cfg.Identity.ClusterID()
 	_, isMember := memberByID(m.cfg.Members(), info.NodeID)
-	c := &Conflict{Address: address, Members: len(info.Members)}
+	c := &Conflict{Address: address, Members: len(info.Members), Cluster: info.ClusterID, HasLeader: info.LeaderID != ""}
 	switch {
 	case info.NodeID == self && info.ProcessID == m.cfg.SelfInfo().ProcessID:
 		return nil, nil // this process, at another address of its host

@@ -148,8 +148,12 @@ func (m *Mux) askAll(ctx context.Context, members []raftstore.Member, received f
 			continue
 		}
 		asking.Go(func() {
-			info, err := m.NodeInfo(ctx, member.Address, member.ID)
-			if err != nil {
+			req := m.newRequest(purposeInfo, member.ID)
+			if member.ID == "" {
+				req.Cluster = "" // a fresh node at the address would adopt it, even if this node is stale
+			}
+			info, err := m.fetchInfo(ctx, req, member.Address)
+			if err != nil || member.ID == "" && info.ClusterID != m.cfg.Identity.ClusterID() {
 				return
 			}
 			// The handshake has proved this id. The one in the answer is only a claim.
