@@ -16,6 +16,7 @@
 //	node.go               lifecycle: start, serve, shut down
 //	service.go            running as a standalone process, systemd integration
 //	readiness.go          readiness, for /readyz and the log
+//	secondcluster.go      keeps a member without --join from forming a second cluster after losing its data
 //	singlecluster.go      nodes that formed a single-node cluster before they were configured
 //	engine.go             engine selection; raft.go and etcd*.go open the engines (build tag noetcd omits etcd)
 //	ports.go, tls.go      listeners; clientport.go, peers.go, admin.go and redis.go serve one port each

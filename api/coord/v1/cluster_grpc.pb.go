@@ -52,6 +52,9 @@ type ClusterServiceClient interface {
 	// --join and must not belong to another cluster. It becomes a voter once it has caught up with the
 	// log. Use Status to check its progress. If the node is already a member, the call only updates its
 	// address.
+	//
+	// If `node_id` is a member and `peer_address` is its address followed by "#replaced", that member
+	// vacates the address, so that a new node waiting there can be added before the member is removed.
 	AddMember(ctx context.Context, in *AddMemberRequest, opts ...grpc.CallOption) (*AddMemberResponse, error)
 	// RemoveMember permanently removes a node. The node can rejoin only as a new member, with an empty
 	// data directory. If the node is the leader, it transfers leadership first. The call is rejected if
@@ -238,6 +241,9 @@ type ClusterServiceServer interface {
 	// --join and must not belong to another cluster. It becomes a voter once it has caught up with the
 	// log. Use Status to check its progress. If the node is already a member, the call only updates its
 	// address.
+	//
+	// If `node_id` is a member and `peer_address` is its address followed by "#replaced", that member
+	// vacates the address, so that a new node waiting there can be added before the member is removed.
 	AddMember(context.Context, *AddMemberRequest) (*AddMemberResponse, error)
 	// RemoveMember permanently removes a node. The node can rejoin only as a new member, with an empty
 	// data directory. If the node is the leader, it transfers leadership first. The call is rejected if
