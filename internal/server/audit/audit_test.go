@@ -121,7 +121,7 @@ func TestRecordDoesNotWaitForTheDisk(t *testing.T) {
 		if err := l.Close(); err != nil {
 			t.Fatal(err)
 		}
-		got := parseLines(t, []byte(out.String()))
+		got := parseLines(t, out.Bytes())
 		if last := got[len(got)-1]; len(got) != queueLength+2 || last.Count != more || last.Method != "audit" {
 			t.Errorf("the log has %d lines, the last is %+v", len(got), last)
 		}
