@@ -51,6 +51,7 @@ func (n *Node) openAccess() (*access, error) {
 			return nil, fmt.Errorf("--audit-log: %w", err)
 		}
 	}
+	n.rights = a.rights
 	a.running.Go(func() {
 		for {
 			select {

@@ -207,7 +207,6 @@ func (n *Node) runParts(ctx context.Context) (err error) {
 		return err
 	}
 	defer closing("audit log", access.close)
-	n.rights = access.rights
 	defer closing("gauges", telemetry.observe(n.metricState).Close)
 	api, err := gateway.New(func() gateway.Server { return n.server.Load() }, n.apiHosts())
 	if err != nil {

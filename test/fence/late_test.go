@@ -76,7 +76,7 @@ func testLateWrite(ctx context.Context, t *testing.T, cluster *coordtest.Cluster
 			t.Errorf("after the late %s write the state is that of %q, want %q", test.command, got, test.state)
 		}
 	}
-	testenv.Must(t, s.write(h.Context(), "holder", true)) // the holder can go on
+	testenv.Must(t, s.write(h.Context(), "holder", true)) // the holder can continue
 	testenv.Must(t, h.Unlock(ctx), late.Close())
 }
 
