@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/go-git/go-git/v5/plumbing/format/gitignore"
 	"golang.org/x/mod/zip"
 )
 
@@ -36,14 +37,18 @@ func (r *release) sources(ctx context.Context, dir string) (sources []zip.File, 
 // listArchive lists the files below dir without git. It applies the .gitignore files, so that no build output or node
 // data ends up in a package.
 func listArchive(tree fs.FS, dir string) (names []string, err error) {
-	var rules []ignoreRule
+	var patterns []gitignore.Pattern
 	err = fs.WalkDir(tree, ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
-		ignored := slices.ContainsFunc(rules, func(r ignoreRule) bool { return r.matches(name, d.IsDir()) })
+		var elements []string
+		if name != "." {
+			elements = strings.Split(name, "/")
+		}
+		ignored := gitignore.NewMatcher(patterns).Match(elements, d.IsDir())
 		if !d.IsDir() {
-			if !ignored && isWithin(name, dir) {
+			if !ignored && (dir == "." || strings.HasPrefix(name+"/", dir+"/")) {
 				names = append(names, name)
 			}
 			return nil
@@ -57,32 +62,13 @@ func listArchive(tree fs.FS, dir string) (names []string, err error) {
 		}
 		for line := range strings.Lines(string(text)) {
 			if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
-				rules = append(rules, ignoreRule{name, line})
+				patterns = append(patterns, gitignore.ParsePattern(line, elements))
 			}
 		}
 		return err
 	})
 	slices.Sort(names)
 	return names, err
-}
-
-func isWithin(name, dir string) bool { return dir == "." || strings.HasPrefix(name+"/", dir+"/") }
-
-// An ignoreRule is a line of the .gitignore file in a directory. Negation and ** are not supported.
-type ignoreRule struct{ dir, pattern string }
-
-func (r ignoreRule) matches(name string, isDir bool) bool {
-	pattern, onlyDirs := strings.CutSuffix(r.pattern, "/")
-	if onlyDirs && !isDir || !isWithin(name, r.dir) {
-		return false
-	}
-	if strings.Contains(pattern, "/") {
-		pattern = path.Join(r.dir, pattern)
-	} else {
-		name = path.Base(name)
-	}
-	matched, _ := path.Match(pattern, name) // as in git, a malformed pattern matches nothing
-	return matched
 }
 
 // A source is a file of the module for package zip.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"golang.org/x/mod/semver"
 )
@@ -45,6 +46,24 @@ func TestSourceArchive(t *testing.T) {
 		want := slices.DeleteFunc(slices.Clone(tracked), func(name string) bool { return !strings.HasPrefix(name, prefix) })
 		if err != nil || !slices.Equal(got, want) {
 			t.Errorf("%s has %d sources, %v, want the %d files of the commit", dir, len(got), err, len(want))
+		}
+	}
+}
+
+func TestListArchiveOmitsIgnoredFiles(t *testing.T) {
+	tree := fstest.MapFS{
+		".gitignore":     {Data: []byte("# output\n/bin/\r\n\ncoordd-data/\n*.out\n!golden.out\n")},
+		"web/.gitignore": {Data: []byte("/dist/\n")},
+	}
+	for _, name := range []string{"bin/a", "cpu.out", "dist/a", "golden.out", "web/bin/a", "web/coordd-data/a", "web/dist/a", "website/a"} {
+		tree[name] = &fstest.MapFile{}
+	}
+	for dir, want := range map[string][]string{
+		".":   {".gitignore", "dist/a", "golden.out", "web/.gitignore", "web/bin/a", "website/a"},
+		"web": {"web/.gitignore", "web/bin/a"},
+	} {
+		if got, err := listArchive(tree, dir); err != nil || !slices.Equal(got, want) {
+			t.Errorf("listArchive(%q) = %q, %v; want %q", dir, got, err, want)
 		}
 	}
 }
