@@ -164,7 +164,7 @@ HARNESSES := ./internal/arch ./internal/buildinfo $(addprefix ./test/,cluster-si
 OTHER      = $(call except,$(CONCURRENT) $(PURE) $(HARNESSES))
 
 # Race builds share no packages with other builds, so they can use flags that compile faster.
-RACEFLAGS = -race $(shell .ci/gcflags)
+RACEFLAGS = -race -gcflags=all=-dwarf=false -toolexec='"$(CURDIR)/.ci/toolexec"'
 
 # With more than one CPU, Go 1.26's race detector sometimes crashes when two timers of a testing/synctest bubble
 # fire at once. By default it also delays each exit by a second, and some tests start hundreds of processes.
