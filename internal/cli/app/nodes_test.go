@@ -93,3 +93,37 @@ func TestEndpointsHint(t *testing.T) {
 		t.Errorf("%s, want %s", f, want)
 	}
 }
+
+type nodeWithStatus struct {
+	coordv1.UnimplementedClusterServiceServer
+	status *coordv1.StatusResponse
+	before func()
+}
+
+func (n nodeWithStatus) Status(context.Context, *coordv1.StatusRequest) (*coordv1.StatusResponse, error) {
+	n.before()
+	return n.status, nil
+}
+
+// After a recovery from quorum loss, the endpoints may still include a node of the old cluster.
+func TestLeftoverNodeIsIgnored(t *testing.T) {
+	serve := func(st *coordv1.StatusResponse, before func()) string {
+		st.Members = []*coordv1.Member{{Id: st.GetNodeId(), PeerAddress: "n1:7601"}}
+		return clitest.Serve(t, func(s *grpc.Server) {
+			coordv1.RegisterClusterServiceServer(s, nodeWithStatus{status: st, before: before})
+		})
+	}
+	asked, markAsked := context.WithCancel(t.Context()) // coordctl waits only briefly after the first response
+	defer markAsked()
+	old := serve(&coordv1.StatusResponse{ClusterId: "old", NodeId: "a"}, func() { <-asked.Done() })
+	restored := serve(&coordv1.StatusResponse{ClusterId: "new", NodeId: "b", LeaderId: "b", RestoredFrom: []string{"old"}}, markAsked)
+	a := &App{Endpoints: old + "," + restored, Timeout: Duration(time.Minute)}
+	var got *coordv1.StatusResponse
+	err := a.CallAnyNode(t.Context(), "status", func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+		got, err = coordv1.NewClusterServiceClient(conn).Status(ctx, &coordv1.StatusRequest{})
+		return err
+	})
+	if err != nil || got.GetClusterId() != "new" {
+		t.Errorf("the call reached cluster %q, %v; want the restored one", got.GetClusterId(), err)
+	}
+}
