@@ -219,7 +219,7 @@ def test_waits_leave_files_to_renewals_and_to_the_program(start):
     """))
 
 
-def test_a_waiting_thread_does_not_wake(start, client, name):
+def test_a_waiting_thread_does_not_poll(start, client, name):
     with client.lock(name):
         program = start("""
             calls = []

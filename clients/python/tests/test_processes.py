@@ -2,6 +2,8 @@
 
 import signal
 
+import pytest
+
 from support import PATIENCE, Job, assert_blocked, assert_ends_quietly, results, until
 
 
@@ -18,6 +20,29 @@ def test_ctrl_c_ends_a_wait_and_the_program_can_go_on(start, client, operator, n
         program.send_signal(signal.SIGINT)
         until(lambda: not operator.waiters("lock", name))
     assert_ends_quietly(program)
+
+
+@pytest.mark.parametrize("wait", ["hold.sleep(3600)", "client.flight(name).do('k', lambda _: time.sleep(3600))"])
+def test_ctrl_c_ends_a_wait_even_if_it_interrupts_no_system_call(start, wait):
+    """A signal that another thread receives has the same effect as one that arrives just before the system call."""
+    assert_ends_quietly(start(f"""
+        from coordd._core import native
+
+        def interrupt(main):
+            seen = 0
+            while seen < 10:
+                time.sleep(0.01)
+                seen = seen + 1 if main.frames()[0].f_code.co_filename == native.__file__ else 0
+            signal.pthread_kill(threading.get_ident(), signal.SIGINT)
+
+        with client.lock(name) as hold:
+            threading.Thread(target=interrupt, args=[native.Stack()]).start()
+            try:
+                {wait}
+            except KeyboardInterrupt:
+                os._exit(0)
+        sys.exit("the wait returned")
+    """))
 
 
 def test_ctrl_c_in_a_block_releases_the_lock(start, operator, name):

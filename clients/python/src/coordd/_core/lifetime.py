@@ -10,7 +10,7 @@ from . import exits
 from .calls import RELEASE_WAIT, Link
 from .sessions import CLOSED
 from .settings import Settings
-from .waiting import Deadline, Flag, Job, sleep
+from .waiting import Deadline, Flag, sleep
 
 # Seconds.
 _BLOCK_WAIT = 2.0  # after which `close` returns although a block still runs
@@ -84,7 +84,7 @@ class Lifetime:
     def _close_at_exit(self, others_run: bool) -> None:
         # Without other threads, a block that is open now will never continue.
         if closing := self.close(threading.current_thread(), blocks_can_run=others_run):
-            Job(closing.wait()).run()
+            closing.block()
 
 
 async def _close(link: Link, caller: object, grace: Deadline) -> None:

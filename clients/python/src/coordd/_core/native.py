@@ -24,6 +24,7 @@ READ, WRITE = 1, 4  # POLLIN and POLLOUT
 THREAD_NAME = "coordd"
 
 LONGEST_SLEEP = 0.5 if os.name == "nt" else 86_400.0  # seconds; on Windows, Ctrl-C cannot interrupt a wait
+_SIGNAL_INTERVAL = 1.0  # seconds
 
 # Leases expire in real time, so these clocks must keep working even if the application's tests mock `time`.
 monotonic: Callable[[], float] = partial(time.monotonic)
@@ -128,6 +129,17 @@ def starter(function: Callable[[], object], name: str) -> Callable[[], object]:
             threading.Thread(target=function, name=name, daemon=True).start()
 
     return start
+
+
+def limit_sleep(seconds: float) -> float:
+    """Return how much of that time the caller may sleep at once.
+
+    Python runs signal handlers only in the main thread. A signal does not wake that thread if it arrives just before
+    the system call, or in another thread, so the main thread must wake regularly.
+    """
+    if seconds > _SIGNAL_INTERVAL and threading.get_ident() == threading.main_thread().ident:
+        return _SIGNAL_INTERVAL
+    return seconds
 
 
 def sleeper() -> tuple[Callable[[float], object], Callable[[], object]]:

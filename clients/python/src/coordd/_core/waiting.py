@@ -74,6 +74,17 @@ class Flag:
             await Wait(until=until, flags=(self,))
         return self.is_set
 
+    def block(self, seconds: float = math.inf, *stops: Flag) -> None:
+        """Like `wait`, but sleep in this thread. Raise Stopped if a stop is set first.
+
+        It uses no coroutine, because Python prints a warning if Ctrl-C arrives before a coroutine has started.
+        """
+        wait = Wait(until=native.monotonic() + seconds, flags=(self, *stops))
+        while not self.is_set and native.monotonic() < wait.until:
+            wait.block()
+            if _any_set(stops) and not self.is_set:
+                raise Stopped
+
 
 class Wait:
     """Suspends a coroutine until the socket is ready, the monotonic time has come or a flag is set, or less long."""
@@ -96,6 +107,19 @@ class Wait:
         """Return how long to sleep."""
         left = self.until - native.monotonic()
         return 0 if left < 0 else left if left < native.LONGEST_SLEEP else native.LONGEST_SLEEP
+
+    def block(self) -> None:
+        """Sleep in this thread. It can return early."""
+        doze, wake = (None, self.socket.abort) if self.socket else native.sleeper()
+        try:
+            self.listen(wake)
+            seconds = native.limit_sleep(self.seconds())
+            if self.socket:
+                native.await_socket(self.socket, self.event, seconds)
+            elif doze:
+                doze(seconds)
+        finally:
+            self.forget(wake)
 
     def listen(self, wake: Callable[[], object]) -> None:
         """Listen to all flags."""
@@ -185,17 +209,9 @@ class Job(Generic[T]):
         return None
 
     def run(self) -> T:
-        """Run the job to its end in this thread, which sleeps without waking while the job waits."""
+        """Run the job to its end in this thread, which sleeps while the job waits."""
         while wait := self.step():
-            doze, wake = (None, wait.socket.abort) if wait.socket else native.sleeper()
-            try:
-                wait.listen(wake)
-                if wait.socket:
-                    native.await_socket(wait.socket, wait.event, wait.seconds())
-                elif doze:
-                    doze(wait.seconds())
-            finally:
-                wait.forget(wake)
+            wait.block()
         return self.result()
 
     def is_resumable(self) -> bool:

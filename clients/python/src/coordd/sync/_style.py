@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 from .._core import native
 from .._core.runner import Runner, Work, open_blocks
 from .._core.spans import Subject
-from .._core.waiting import Flag, Job
+from .._core.waiting import Flag
 from ._interrupt import Interrupted, interruptible
 
 T = TypeVar("T")
@@ -35,7 +35,7 @@ def run(runner: Runner, work: Work[T], subject: Subject | None = None, *, to_the
 
 def wait(flag: Flag, seconds: float = math.inf) -> None:
     """Wait until the flag is set, but at most that long."""
-    interruptible(lambda losses: Job(flag.wait(seconds), *losses).run())
+    interruptible(lambda losses: flag.block(seconds, *losses))
 
 
 def starter(function: Callable[[], object]) -> Callable[[], object]:
