@@ -142,10 +142,10 @@ test-rounds: ## the part of test-system that repeats the most expensive quick te
 
 ETCDTEST := COORDD_ENGINE=etcd $(GOTEST) -tags onetcd,$(TESTTAGS)
 
-# The client's other tests do not depend on COORDD_ENGINE.
+# The client's other tests do not depend on COORDD_ENGINE, and neither do the skipped tests of the manual's text.
 test-etcd: test-binaries ## run the tests with real processes or real time on the etcd engine
-	$(ETCDTEST) $(OVERLAP) ./test/e2e ./test/docs ./cmd/coordctl ./test/jepsen-lite/load \
-		./test/fence ./internal/cli/bench ./internal/cli/inspect ./coordtest ./examples/...
+	$(ETCDTEST) $(OVERLAP) -skip '^Test(Links|CitedDocuments)$$' ./test/e2e ./test/docs ./cmd/coordctl \
+		./test/jepsen-lite/load ./test/fence ./internal/cli/bench ./internal/cli/inspect ./coordtest ./examples/...
 	$(ETCDTEST) ./client -run '^TestHammer' -skip WithFaults
 
 test-etcd-installed: export TEST_ETCD ?= etcd
@@ -159,8 +159,9 @@ CONCURRENT := ./client ./internal/multistream ./internal/node/redis ./internal/s
 
 # The race detector has nothing to find in packages without goroutines, or in tests that mainly read source or run
 # other programs. cluster-sim would trigger the harmless race that raftstore/hraft/doc.go describes.
-PURE      := ./channel ./election ./latch ./limiter ./lock ./table ./internal/core/... ./test/sim ./test/jepsen-lite/report
-HARNESSES := ./internal/arch ./internal/buildinfo $(addprefix ./test/,cluster-sim/... compat crash differential docs drill e2e overlay planted quickstart stress)
+PURE      := ./channel ./election ./latch ./limiter ./lock ./table ./internal/core/... ./test/sim ./test/jepsen-lite/report \
+	$(addprefix ./internal/,cli/schedule durable node/redis/script operror server/apierror server/protocol server/redact)
+HARNESSES := ./internal/arch ./internal/buildinfo $(addprefix ./test/,cluster-sim/... compat crash differential docs drill e2e monitoring overlay planted quickstart stress)
 OTHER      = $(call except,$(CONCURRENT) $(PURE) $(HARNESSES))
 
 # Race builds share no packages with other builds, so they can use flags that compile faster.
@@ -175,8 +176,9 @@ race: race-concurrent race-other ## run the tests under the race detector, with 
 race-concurrent: ## the part of race that covers the client, the server and the log
 	$(RACETEST) $(CONCURRENT)
 
+# TestNodes, in test/jepsen-lite/disk, mainly runs nodes that are built without the race detector.
 race-other: ## the rest of race
-	$(RACETEST) $(OTHER)
+	$(RACETEST) -skip '^TestNodes$$' $(OTHER)
 	$(RACETEST) ./internal/core/machine -run TestSnapshotWhileApplying
 
 ### Test with other software
@@ -217,7 +219,8 @@ test-packages: clients/typescript/node_modules ## install the packages in small 
 test-kubernetes: control-plane typescript ## test the manifests and their manual against a real Kubernetes control plane; needs root
 	cd deploy && $(CONTROLPLANE) PYTHON='$(PYTHON)' GOWORK=off $(GOTEST) -v ./kubernetes -run TestControlPlane -args -control-plane
 
-# In 75 seconds, a mixed cluster meets each of these faults, is upgraded, and runs for another half minute.
+# In 75 seconds, a mixed cluster meets each of these faults, is upgraded, and runs for another half minute. The
+# clusters run one at a time: with less CPU, the upgrade comes too late for the workloads that need it.
 compat: clients/typescript/node_modules ## check that the data, API, commands, nodes and clients of the releases still work
 	$(GOTEST) ./test/compat -parallel 4 -args -full -releases '$(RELEASE)'
 	for release in $(RELEASE); do \
@@ -338,7 +341,7 @@ bench-console: ## measure how fast the console's pages load, and what an open pa
 .PHONY: test-binaries typescript opentelemetry control-plane bench-libraries precompile-gate precompile-slow
 
 # All tests share these programs; see daemons.Build.
-test-system test-etcd test-etcd-installed test-clients test-hosts drill: export TEST_BINARIES = $(CURDIR)/bin/test
+test-system test-etcd test-etcd-installed test-clients test-hosts drill compat: export TEST_BINARIES = $(CURDIR)/bin/test
 test-clients test-hosts: export COORDD_BINARY = $(CURDIR)/bin/test/coordd
 test-binaries:
 	$(GO) build -ldflags=-s -o bin/test/ ./cmd/coordd ./cmd/coordctl
