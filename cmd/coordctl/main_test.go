@@ -7,7 +7,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -56,17 +55,11 @@ func patient(args []string) []string {
 	return append([]string{"--timeout", "60"}, args...)
 }
 
-// signalResettingTests lets the commands of the tests begin with no signal ignored, even if the tests
-// were started under nohup or in the background of a script. A signal that the parent catches has its
-// default in the child.
+// signalResettingTests resets signals only when the binary runs the tests, not when it runs as coordctl.
 type signalResettingTests struct{ *testing.M }
 
 func (m signalResettingTests) Run() int {
-	for _, sig := range []os.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT} {
-		if signal.Ignored(sig) {
-			signal.Notify(make(chan os.Signal, 1), sig)
-		}
-	}
+	testenv.ResetSignals()
 	return m.M.Run()
 }
 

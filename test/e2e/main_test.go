@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"os/signal"
 	"runtime"
 	"strconv"
 	"strings"
@@ -41,11 +40,7 @@ func TestMain(m *testing.M) {
 		exitOnError(play(role))
 		return
 	}
-	// A shell starts background jobs with SIGINT ignored. Programs would inherit that, and tests could not
-	// interrupt them. They do not inherit a handler.
-	if signal.Ignored(os.Interrupt) {
-		signal.Notify(make(chan os.Signal, 1), os.Interrupt)
-	}
+	testenv.ResetSignals()
 	// The tests mostly wait, so more of them can run at once than there are processors. The flag
 	// -parallel still overrides this.
 	exitOnError(flag.Set("test.parallel", strconv.Itoa(2*runtime.NumCPU())))

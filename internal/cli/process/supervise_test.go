@@ -17,6 +17,7 @@ import (
 
 func TestMain(m *testing.M) {
 	RunHelper()
+	testenv.ResetSignals()
 	m.Run()
 }
 
