@@ -114,8 +114,7 @@ func useNPM(t *testing.T, dir string, environ []string, version string) {
 	write(t, dir, "first.mjs", markdown.Read(t, "../../docs/typescript.md").First(t, "js", "ts"))
 	wantToken(t, command(t, dir, environ, "node", "first.mjs"))
 
-	tools := withCopy(t, "../../clients/typescript", "package.json", "package-lock.json")
-	command(t, tools, nil, "npm", "ci", "--prefer-offline", "--include=dev", "--ignore-scripts", "--no-audit", "--no-fund")
+	tools := checkout(t) + "/clients/typescript" // make test-packages installs its node_modules
 	write(t, dir, "typed.mts", read(t, "testdata/typed.mts"))
 	command(t, dir, nil, tools+"/node_modules/.bin/tsc", "--strict", "--target", "es2022", "--module", "nodenext",
 		"--typeRoots", tools+"/node_modules/@types", "typed.mts")

@@ -21,6 +21,8 @@ func gitServer(t *testing.T) (environ []string) {
 		repository := filepath.Join(dir, "coordd.git")
 		write(t, dir, "config", `[url "file://`+dir+`/"]
 	insteadOf = https://git.example.com/team/
+[core]
+	compression = 0
 [protocol]
 	allow = never
 [protocol "file"]
