@@ -142,9 +142,9 @@ test-rounds: ## the part of test-system that repeats the most expensive quick te
 
 ETCDTEST := COORDD_ENGINE=etcd $(GOTEST) -tags onetcd,$(TESTTAGS)
 
-# The client's other tests do not depend on COORDD_ENGINE, and neither do the skipped tests of the manual's text.
+# The client's other tests do not depend on COORDD_ENGINE, and neither do the skipped tests, which start no cluster.
 test-etcd: test-binaries ## run the tests with real processes or real time on the etcd engine
-	$(ETCDTEST) $(OVERLAP) -skip '^Test(Links|CitedDocuments)$$' ./test/e2e ./test/docs ./cmd/coordctl \
+	$(ETCDTEST) $(OVERLAP) -skip '^Test(Links|CitedDocuments|Usage|ManualPages)$$' ./test/e2e ./test/docs ./cmd/coordctl \
 		./test/jepsen-lite/load ./test/fence ./internal/cli/bench ./internal/cli/inspect ./coordtest ./examples/...
 	$(ETCDTEST) ./client -run '^TestHammer' -skip WithFaults
 
@@ -353,8 +353,10 @@ tool-%:
 	cd $* && npm ci --ignore-scripts --no-audit --no-fund
 	touch $@
 
-typescript: clients/typescript/node_modules
-	cd clients/typescript && npm run build
+# The build writes index.mjs last.
+typescript: clients/typescript/dist/index.mjs
+clients/typescript/dist/index.mjs: clients/typescript/node_modules $(wildcard $(addprefix clients/typescript/,src src/* *.json bundle.mjs))
+	cd clients/typescript && rm -f dist/index.mjs && npm run build
 
 bench-libraries: typescript test/redis/testdata/clients/node_modules
 
@@ -382,10 +384,11 @@ control-plane:
 precompile-gate:
 	$(GO) list $(RACEFLAGS) -tags '$(TESTTAGS)' -export -test $(CONCURRENT) >/dev/null
 
+# Release 0.1.0 is built with the dependencies of 0.2.0; see overlay.Checkout.
 precompile-slow:
 	$(GO) list -tags onetcd,$(TESTTAGS) -export -test ./client >/dev/null
 	CGO_ENABLED=0 $(SOLO) list -export ./cmd/... >/dev/null
-	dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && for release in $(RELEASE); do \
+	dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && for release in $(filter-out b9daec5,$(RELEASE)); do \
 		git archive --prefix=$$release/ $$release | tar -x -C "$$dir" && \
 		$(GO) list -C "$$dir/$$release" -export ./cmd/... ./client/... ./coordtest ./test/jepsen-lite >/dev/null || exit; \
 	done
