@@ -6,7 +6,8 @@ GO ?= go
 PYTHON ?= $(firstword $(wildcard /usr/bin/python3) python3)
 
 # Two test packages use SQLite. Linking the system's library, if there is one, saves a minute of compiling.
-TESTTAGS := $(if $(wildcard /usr/include/sqlite3.h),libsqlite3)
+# A -tags flag replaces the tags in GOFLAGS, so TESTTAGS repeats them.
+TESTTAGS := $(patsubst -tags=%,%,$(lastword $(filter -tags=%,$(GOFLAGS)))),$(if $(wildcard /usr/include/sqlite3.h),libsqlite3)
 
 # All targets compile with the same flags, so that they share Go's build cache.
 export GOFLAGS := $(GOFLAGS) -trimpath
@@ -191,7 +192,7 @@ CONSOLEFLAGS ?=
 # The commits of the releases that `make compat` checks.
 RELEASE ?= b9daec5 ca6b221 11a6ab38 0bf7213f
 
-CONSOLETEST = $(GOTEST) ./test/console -tags chromium
+CONSOLETEST = $(GOTEST) ./test/console -tags chromium,$(TESTTAGS)
 
 test-clients: test-binaries clients/typescript/node_modules opentelemetry ## test the Python and TypeScript clients, including under faults
 	cd clients/python && $(OPENTELEMETRY) $(PYTHON) -m pytest -q
@@ -295,7 +296,7 @@ lint: tool-golangci-lint tool-buf ## run gofmt, golangci-lint and buf
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then echo "not formatted; run gofmt -w:"; echo "$$unformatted"; exit 1; fi
 	for module in . test examples; do $(SOLO) list -C $$module -deps -test ./... >/dev/null || exit; done
 	bin/tools/golangci-lint run --build-tags 'chromium,$(TESTTAGS)' $(ALL)
-	cd deploy && GOWORK=off ../bin/tools/golangci-lint run ./...
+	cd deploy && GOWORK=off ../bin/tools/golangci-lint run --build-tags '$(TESTTAGS)' ./...
 	cd api && ../bin/tools/buf lint
 
 lint-clients: typescript ## run the linters and type checkers for Python and TypeScript
@@ -387,7 +388,6 @@ precompile-gate:
 # Release 0.1.0 is built with the dependencies of 0.2.0; see overlay.Checkout.
 precompile-slow:
 	$(GO) list -tags onetcd,$(TESTTAGS) -export -test ./client >/dev/null
-	CGO_ENABLED=0 $(SOLO) list -export ./cmd/... >/dev/null
 	dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && for release in $(filter-out b9daec5,$(RELEASE)); do \
 		git archive --prefix=$$release/ $$release | tar -x -C "$$dir" && \
 		$(GO) list -C "$$dir/$$release" -export ./cmd/... ./client/... ./coordtest ./test/jepsen-lite >/dev/null || exit; \

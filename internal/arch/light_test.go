@@ -53,7 +53,7 @@ func TestWithoutEtcd(t *testing.T) {
 	testenv.System(t) // it compiles coordd once more
 	const etcd = "go.etcd.io/etcd/"
 	has := func(m string) bool { return strings.HasPrefix(m, etcd) }
-	if m := modulesOf(t, "-export", "-tags=noetcd", "./cmd/coordd"); slices.ContainsFunc(m, has) {
+	if m := modulesOf(t, "-export", testenv.TagsFlag("noetcd"), "./cmd/coordd"); slices.ContainsFunc(m, has) {
 		t.Errorf("with the tag noetcd, coordd still depends on etcd: %v", m)
 	}
 	if !slices.ContainsFunc(modulesOf(t, "./cmd/coordd"), has) {

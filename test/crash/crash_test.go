@@ -31,7 +31,7 @@ func build(ctx context.Context, dir string) (binary string, err error) {
 	if err != nil {
 		return "", err
 	}
-	return daemons.Build(ctx, daemons.CoorddPackage, dir, "-tags", "failpoints", "-overlay", list)
+	return daemons.Build(ctx, daemons.CoorddPackage, dir, testenv.TagsFlag("failpoints"), "-overlay", list)
 }
 
 // A crash kills a node when it reaches a point for the nth time.

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 	"coordd.dev/test/jepsen-lite/rig"
 	"coordd.dev/test/overlay"
@@ -44,7 +45,7 @@ func build(ctx context.Context, dir string, s settings) (binaries, error) {
 	if err != nil {
 		return b, err
 	}
-	failpoints := []string{"-tags", "failpoints"}
+	failpoints := []string{testenv.TagsFlag("failpoints")}
 	all := []program{
 		{&b.coordd, "coordd.dev/cmd/coordd", edits, failpoints},
 		{&b.older, "coordd.dev/cmd/coordd", append(slices.Clip(edits), olderVersion), failpoints},
@@ -104,7 +105,7 @@ func (b *binaries) buildRelease(ctx context.Context, root, dir string, s setting
 		}
 	}
 	b.older, b.released = filepath.Join(tree, "bin", "coordd"), filepath.Join(tree, "bin", "jepsen-lite")
-	build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-ldflags", "-w", "-tags", tags,
+	build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-ldflags", "-w", testenv.TagsFlag(tags),
 		"-o", filepath.Join(tree, "bin")+string(filepath.Separator), "./cmd/coordd", "./test/jepsen-lite")
 	build.Dir = tree
 	if out, err := build.CombinedOutput(); err != nil {
