@@ -3,6 +3,7 @@
 //   - TestVectors replays the scripts in clients/vectors against mock nodes.
 //   - TestFaults, TestLeaderFails, TestBulkSend, TestTLS and TestCertificateExpires run a client against real
 //     coordd processes.
+//   - TestRandomFaults runs all clients together under random network faults.
 //   - TestOneLock and TestOneQueue run the Go client together with all other clients while leaders are killed.
 //   - TestRestoredCluster replaces a client's cluster with one restored from a backup.
 //   - TestDeadlockOfThreeLanguages, TestSharedValues, TestOneFlight and TestRouting run the testdata/together.*
@@ -36,6 +37,7 @@
 //	check     hold: the id of the command that got it       ok, or lost
 //	proclaim  hold, value                                   ok
 //	block     seconds                                       ok, after blocking the event loop or the main thread
+//	sockets                                                 ok, with value: the number of open network sockets
 //	close                                                   ok, after closing the client
 //
 // Without a timeout, a call blocks indefinitely. With a timeout of 0, it does not block.
@@ -54,6 +56,30 @@
 //	unavailable  the client gave up
 //	unknown      the outcome is unknown
 //	error        anything else, such as an invalid setting
+//
+// # Random faults
+//
+// TestRandomFaults runs all clients with their default settings against three nodes. Each client makes 24 concurrent
+// calls on shared locks, semaphores, elections and queues. An acquisition and its release count as one call.
+//
+//	go test ./test/clients -v -timeout 0 -run RandomFaults -args -full -calls 100000 -seed 0
+//	go test ./test/clients -v -timeout 0 -run RandomPlanted -args -planted
+//
+// Proxies disturb one request in 20: they drop or delay the request or its response, close or reset the connection,
+// truncate the response, or deliver the request after a reset. At least once per 2,500 of a client's calls, its current
+// node goes silent, and the client is then partitioned until its leases expire. The test checks that:
+//
+//   - No two holds of a lock, election or element are valid at the same time, and their tokens increase.
+//   - No semaphore has more valid holds than permits.
+//   - An element that was reported as sent is delivered until it is acknowledged, and never afterwards.
+//   - A failed send or acknowledgement has no effect, unless its outcome was reported as unknown.
+//   - Every call returns. A client makes progress while one node is silent, and after the faults.
+//   - No session has more than one hold or waiter, and a client that is idle but still open ends up without sessions.
+//   - A closed client has no connections. From 10,000 calls, an idle client must also get down to one per node.
+//   - Each client has seen every kind of fault, a lost hold, an unknown outcome and an unavailable cluster.
+//
+// The seed determines the sequences of calls and faults, but not their interleaving, so reproducing a failure can take
+// several runs. The second command checks that planted bugs are caught; an overloaded host can hide some of them.
 //
 // # Vectors
 //

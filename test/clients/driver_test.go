@@ -43,6 +43,7 @@ var (
 		"install Node.js 20 and npm, and run make test-clients")
 
 	pythonSync = language{"python", python + " test/clients/testdata/driver_sync.py", missingPython}
+	typeScript = language{"typescript", "node test/clients/testdata/driver.mjs", missingNode}
 )
 
 func languages() []language {
@@ -52,7 +53,7 @@ func languages() []language {
 	return []language{
 		pythonSync,
 		{"asyncio", python + " test/clients/testdata/driver_async.py", missingPython},
-		{"typescript", "node test/clients/testdata/driver.mjs", missingNode},
+		typeScript,
 	}
 }
 
@@ -110,6 +111,14 @@ type result struct {
 }
 
 func (r result) String() string { return encode(r.fields) }
+
+func (r result) outcome() string { return fmt.Sprint(r.fields["result"]) }
+
+// number returns a numeric field, or 0 if the result lacks it.
+func (r result) number(field string) int {
+	n, _ := r.fields[field].(float64)
+	return int(n)
+}
 
 func (r result) token() uint64 {
 	token, _ := strconv.ParseUint(fmt.Sprint(r.fields["token"]), 10, 64) // 0 is less than any token

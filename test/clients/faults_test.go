@@ -170,7 +170,18 @@ func testLongCut(s scene) {
 func testSilentNode(s scene) {
 	d := s.connect(3, object{"ttl": shortTTL})
 	held := d.must(lock(s.name), "held")
-	s.proxies[0].always(swallow)
+	var silent atomic.Pointer[proxy] // the node that the client uses for its next call
+	for _, p := range s.proxies {
+		p.decide(func(m message) verdict {
+			if m.method == http.MethodPost && m.path != renewPath {
+				silent.CompareAndSwap(nil, p)
+			}
+			if silent.Load() == p {
+				return swallow
+			}
+			return pass
+		})
+	}
 	d.must(put(s.name, 7), "ok")
 	s.expectOneElement()
 	testenv.Must(s.t, pause(s.ctx, time.Until(held.at.Add(seconds(1.5*shortTTL)))))

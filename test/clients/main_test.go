@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"sync"
@@ -15,6 +16,9 @@ import (
 var (
 	full        = flag.Bool("full", false, "run all tests, also those with real processes")
 	otherDriver = flag.String("driver", "", "test the client of this shell `command`, which runs in the root of the repository")
+	randomSeed  = flag.Uint64("seed", 1, "the seed for random calls and faults; 0 picks a random seed")
+	randomCalls = flag.Int("calls", 600, "the minimum `number` of calls under random faults, for all clients together")
+	plantBugs   = flag.Bool("planted", false, "check that random faults expose the bugs in testdata/planted.*")
 )
 
 const (
@@ -73,6 +77,27 @@ func pause(ctx context.Context, d time.Duration) error {
 }
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
+
+// A tally counts events from several goroutines. The zero value is empty.
+type tally[K comparable] struct {
+	mu     sync.Mutex
+	counts map[K]int
+}
+
+func (t *tally[K]) add(event K) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.counts == nil {
+		t.counts = map[K]int{}
+	}
+	t.counts[event]++
+}
+
+func (t *tally[K]) all() map[K]int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return maps.Clone(t.counts)
+}
 
 // An inbox keeps results or requests until the test takes them. The zero value is empty.
 type inbox[T any] struct {

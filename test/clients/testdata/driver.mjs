@@ -1,5 +1,6 @@
 // The driver for the TypeScript client. ../doc.go describes the protocol.
 
+import { readdirSync, statSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
 import { createInterface } from "node:readline";
 import * as coordd from "../../../clients/typescript/dist/index.js";
@@ -78,6 +79,9 @@ const commands = {
   proclaim: ({ hold, value }) => works.get(hold).hold.proclaim(value),
   block({ seconds }) {
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, milliseconds(seconds));
+  },
+  sockets() {
+    return { value: readdirSync("/dev/fd").filter((fd) => statSync(`/dev/fd/${fd}`, { throwIfNoEntry: false })?.isSocket()).length };
   },
   close: () => client.close(),
 };

@@ -93,6 +93,9 @@ class Driver:
     async def _do_block(self, command):
         time.sleep(command["seconds"])
 
+    async def _do_sockets(self, command):
+        return {"value": protocol.count_sockets()}
+
     async def _do_close(self, command):
         await self._client.close()
 

@@ -93,6 +93,9 @@ class Driver:
     def _do_block(self, command):
         time.sleep(command["seconds"])
 
+    def _do_sockets(self, command):
+        return {"value": protocol.count_sockets()}
+
     def _do_close(self, command):
         self._client.close()
 

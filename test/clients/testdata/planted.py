@@ -1,10 +1,11 @@
 """Runs driver_sync.py with the bug that the argument names.
 
-Each bug replaces a function of the standard library, so that it does not depend on the client's source text.
+Each bug replaces a function of the standard library or a public class, so it does not depend on the client's source.
 """
 
 import itertools
 import json
+import re
 import runpy
 import socket
 import sys
@@ -41,6 +42,44 @@ def slow_clocks():
     """Notice a deadline late."""
     read = time.clock_gettime
     time.clock_gettime = lambda clock: read(clock) / 10
+
+
+def duplicate_send():
+    """Give each attempt to send an element a new request ID of the same length."""
+    send, letters = socket.socket.send, itertools.cycle(b"abcdefghijklmnopqrstuvwxyz")
+
+    def renumber(data):
+        return re.sub(rb'(?s)(channels:send .*"request_id": ?").', lambda m: m[1] + bytes([next(letters)]), data)
+
+    socket.socket.send = lambda self, data: send(self, renumber(bytes(data)))
+
+
+def short_lease():
+    """Request a shorter lease than the client's deadline assumes."""
+    dumps = json.dumps
+
+    def shorten(fields):
+        return {**fields, "ttl": "5s"} if isinstance(fields, dict) and "ttl" in fields else fields
+
+    json.dumps = lambda fields, **options: dumps(shorten(fields), **options)
+
+
+def hidden_doubt():
+    """Report an unknown outcome as unavailable."""
+    import coordd
+    coordd.OutcomeUnknown.__new__ = lambda cls, *args: coordd.Unavailable(*args)
+
+
+def leaked_hold():
+    """Cancel the wrong call to release a hold."""
+    send = socket.socket.send
+    request_id = re.compile(rb'(?s)(calls:cancel .*"request_id": ?").')
+    socket.socket.send = lambda self, data: send(self, request_id.sub(rb"\1x", bytes(data)))
+
+
+def leaked_socket():
+    """Never close a socket."""
+    socket.socket.close = socket.socket.detach
 
 
 globals()[sys.argv[1]]()

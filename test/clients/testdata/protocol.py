@@ -1,9 +1,11 @@
 """What the two drivers for Python share. ../doc.go describes the protocol."""
 
 import asyncio
+import contextlib
 import json
 import os
 import queue
+import socket
 
 import coordd
 
@@ -40,6 +42,17 @@ def write_failure(command, error):
 def settings(command):
     """Return the arguments of a client."""
     return {name: value for name, value in command.items() if name not in ("do", "id")}
+
+
+def count_sockets():
+    """Return the number of open network sockets. Event loops also have Unix sockets, which do not count."""
+    count = 0
+    for name in os.listdir("/dev/fd"):
+        with contextlib.suppress(OSError):  # it is closed, or is not a socket
+            borrowed = socket.socket(fileno=int(name))
+            count += borrowed.family != socket.AF_UNIX
+            borrowed.detach()
+    return count
 
 
 def increment(file):
