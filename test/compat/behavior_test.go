@@ -29,7 +29,7 @@ const (
 
 // unstoppable reports whether a program ignores a loss in a way that no client can prevent.
 func unstoppable(program string) bool {
-	return slices.Contains([]string{"bare_except", "other_thread", "ignores_loss"}, filepath.Base(program))
+	return slices.Contains([]string{"other_thread", "ignores_loss"}, filepath.Base(program))
 }
 
 // TestBehavior runs the programs in the directory behavior with the clients of each release and with the current ones,

@@ -30,10 +30,9 @@ def missing():
 
 
 @contextlib.contextmanager
-def server():
+def server(driver_name="psycopg2"):
     """Run a server, and yield a function that opens a connection to it."""
-    import psycopg2
-
+    driver = importlib.import_module(driver_name)
     with tempfile.TemporaryDirectory(prefix="coordd-postgres-") as directory:
         options = {"cwd": directory, "env": {"LC_ALL": "C"}}
         if os.geteuid() == 0:  # PostgreSQL refuses to run as root
@@ -41,13 +40,13 @@ def server():
             options.update(user="postgres", group="postgres")
         initdb = [programs() / "initdb", "-D", "data", "-U", "postgres", "-A", "trust", "-E", "UTF8", "--no-sync"]
         subprocess.run(initdb, check=True, **options)
-        connect = functools.partial(psycopg2.connect, host=directory, port=5432, user="postgres", dbname="postgres")
+        connect = functools.partial(driver.connect, host=directory, port=5432, user="postgres", dbname="postgres")
         command = [programs() / "postgres", "-D", "data", "-k", directory, "-F", "-c", "listen_addresses="]
         process = subprocess.Popen(command, **options)
 
         def ready():
             assert process.poll() is None, "PostgreSQL ended; see the captured output"
-            with contextlib.suppress(psycopg2.OperationalError):
+            with contextlib.suppress(driver.OperationalError):
                 connect().close()
                 return True
 

@@ -14,6 +14,7 @@ import threading
 import time
 import weakref
 from concurrent.futures import ThreadPoolExecutor
+from wsgiref.handlers import SimpleHandler
 
 import pytest
 
@@ -105,6 +106,22 @@ def bare_except(step):
     work()
 
 
+def swallowing_loop(step):
+    while True:
+        try:
+            while True:
+                step()
+        except BaseException:
+            pass
+
+
+def busy_server(step):
+    """Serve requests with the standard WSGI handler, which catches every exception."""
+    while True:
+        SimpleHandler(io.BytesIO(), io.BytesIO(), io.StringIO(), {"SERVER_PROTOCOL": "HTTP/1.0"}).run(
+            lambda *_: except_clause(step))
+
+
 def one_line(step):
     step()
     [0 for number in itertools.count() if number < 0]
@@ -113,7 +130,7 @@ def one_line(step):
 library = installed("shop", "def library(step):\n    step()\n    while True: pass")["library"]
 
 PROGRAMS = [serve_forever, background_task, event_loop, scheduler, executor, except_clause, finally_clause, bare_except,
-            one_line, library]
+            swallowing_loop, busy_server, one_line, library]
 
 
 @pytest.mark.parametrize("frozen", [False, True], ids=["source", "frozen"])
@@ -124,7 +141,7 @@ def test_a_program_is_stopped(client, name, program, frozen, monkeypatch):
             program(lambda: holds.put(hold) or time.sleep(0.001))
 
     if frozen:
-        monkeypatch.setattr(_scope, "_STANDARD_DIRECTORY", "")
+        monkeypatch.setattr("coordd._tracing.frames._STANDARD_DIRECTORY", "")
     if program is bare_except:  # it must get the first stage first
         monkeypatch.setattr(grant, "_MAX_FORCE_DELAY", PATIENCE)
     holds = queue.SimpleQueue()
@@ -191,7 +208,7 @@ def test_a_thread_of_a_pool_is_not_forced_in_other_work(client, name):
 def test_a_block_that_is_never_exited_does_not_slow_its_thread_forever(client, name):
     with ThreadPoolExecutor(1) as pool:
         expire(hold := pool.submit(client.lock(name).__enter__).result())
-        assert not pool.submit(_interrupt.Tracer.current).result().checks
+        assert not pool.submit(_interrupt.Tracer.current).result().watchers
     with pytest.raises(coordd.HoldLost):
         hold.release()
 
@@ -225,16 +242,40 @@ def test_a_cleanup_that_is_unwinding_is_not_forced(client, name, error):
     assert done == [True]
 
 
-def test_the_interrupt_is_forced_only_once(client, name):
-    caught = []
+def test_a_swallowed_interrupt_is_repeated_after_the_cleanup(client, name):
+    done = []
     with pytest.raises(coordd.HoldLost), client.lock(name) as hold:
-        for _ in range(3):
-            try:
-                expire(hold)
-                time.sleep(BRIEF)
-            except BaseException as error:
-                caught.append(error)
-    assert len(caught) == 1
+        try:
+            expire(hold)
+            work()
+        except BaseException:
+            done.append("handled")
+        finally:
+            time.sleep(BRIEF)
+            done.append(client.lock(f"{name}/other").locked())
+        done.append("late")
+    assert done == ["handled", False]
+
+
+def test_check_does_not_disarm_the_interrupt(client, name, no_first_stage):
+    with pytest.raises(coordd.HoldLost), client.lock(name) as hold:
+        with contextlib.suppress(coordd.HoldLost):
+            lose(hold)
+            hold.check()
+        work()
+
+
+def test_a_failed_wait_does_not_disarm_the_interrupt(client, operator, name):
+    condition, handled = client.condition(name), []
+    job = Job(lambda: operator.await_waiters("cond", name) and client.close())
+    with pytest.raises(coordd.HoldLost), condition:
+        try:
+            condition.wait()
+        except coordd.Error:
+            handled.append(True)
+        work()
+    job.result()
+    assert handled
 
 
 def test_an_interrupt_that_python_discards_does_not_count(client, name, monkeypatch):

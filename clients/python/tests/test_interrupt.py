@@ -214,6 +214,14 @@ def test_only_the_package_with_the_statement_is_interrupted(client, name, packag
     assert seen == steps
 
 
+def test_the_standard_library_is_recognized_by_a_path_with_dots(client, name):
+    done = []
+    code = compile("lose(hold)\ndone.append(True)", f"/opt/..{textwrap.__file__}", "exec")
+    with pytest.raises(coordd.HoldLost), client.lock(name) as hold:
+        exec(code, {"lose": lose, "hold": hold, "done": done})
+    assert done
+
+
 def test_a_function_is_interrupted_through_the_decorator_of_a_library(client, name):
     library = installed("library", "def retry(hold, function):\n    lose(hold)\n    function()")
     with pytest.raises(coordd.HoldLost), client.lock(name) as hold:

@@ -7,10 +7,12 @@ import os
 import sched
 import signal
 import socketserver
+import sqlite3
 import subprocess
 import sys
 import threading
 import time
+import types
 from concurrent.futures import ThreadPoolExecutor
 
 import coordd
@@ -113,6 +115,30 @@ def bare_except(work):
             plain_loop(work)
 
 
+def endless_cleanup(work):
+    try:
+        plain_loop(work)
+    finally:
+        plain_loop(work)
+
+
+def compensation(work):
+    release = types.SimpleNamespace(rollback=lambda: other_thread(work))
+    try:
+        plain_loop(work)
+    except Exception:  # this is not a transaction, so its rollback needs the lock
+        release.rollback()
+
+
+def failure_after_rollback(work):
+    db = sqlite3.connect(":memory:")
+    try:
+        plain_loop(work)
+    except Exception:
+        db.rollback()
+        other_thread(work)
+
+
 def other_thread(work):
     threading.Thread(target=plain_loop, args=[work]).start()
     plain_loop(lambda: time.sleep(0.1))
@@ -173,7 +199,7 @@ def exit_on_overrun(name, work):
     except TypeError:  # before 0.4.0
         strict = client
     with strict.lock(name):
-        bare_except(work)
+        endless_cleanup(work)
 
 
 def start(program):
@@ -221,7 +247,7 @@ if mode == "child":
 bodies = [
     plain_loop, retry_loop, serve_forever, asyncio_run, scheduler, executor_map, installed_package, except_clause,
     failure_handler, finally_clause, special_method, comprehension, callback_from_c, log_handler, bare_except,
-    other_thread,
+    compensation, failure_after_rollback, other_thread,
 ]
 programs = [*map(in_block, bodies), exit_stack, wrapper, generator_consumer, task, leader]
 if mode != "term":  # only this process gets the signal

@@ -6,8 +6,9 @@ import asyncio
 from collections.abc import AsyncIterable, AsyncIterator, Iterable, Iterator
 from typing import Union
 
+from .._core.runner import call_in_loop
 from .._core.waiting import Flag
-from ._interrupt import Guard
+from ._interrupt import Canceller
 from ._scope import Scope
 
 Items = Union[Iterable[object], AsyncIterable[object]]
@@ -20,8 +21,9 @@ class Input:
 
     def __init__(self, items: Items, failed: Flag) -> None:
         """Start the iteration."""
-        self.lost = failed
-        self._guard = Guard(Scope())
+        self._failed = failed
+        self._canceller = Canceller(Scope())
+        self._armed = True
         self._async_iterator: AsyncIterator[object] | None = None
         if isinstance(items, AsyncIterable):
             self._async_iterator = items.__aiter__()
@@ -30,12 +32,14 @@ class Input:
 
     def __enter__(self) -> Input:
         """Cancel the task if sending fails."""
-        self._guard.arm(self)
+        self._failed.listen(self._cancel_soon)
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, _: object) -> bool:
         """Suppress that cancellation."""
-        return self._guard.leave(error)
+        self._armed = False
+        self._failed.forget(self._cancel_soon)
+        return self._canceller.leave(error)
 
     async def read(self) -> object:
         """Return the next item, or END."""
@@ -49,3 +53,11 @@ class Input:
     async def pause(self) -> None:
         """Let other tasks run, even if the iterator never awaits anything."""
         await asyncio.sleep(0)
+
+    def _cancel_soon(self) -> None:
+        call_in_loop(self._canceller.task.get_loop(), self._cancel)
+
+    def _cancel(self) -> None:
+        if self._armed:
+            self._armed = False
+            self._canceller.cancel()

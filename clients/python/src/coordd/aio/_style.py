@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import inspect
 import math
+import sys
 import threading
 from collections.abc import Awaitable, Callable
 from typing import Any
 
 from .._core.runner import Runner, await_flag, call_in_loop
 from .._core.waiting import Flag
+from ._interrupt import cancelling, is_cancelled_by_client
 
 BrokenBarrierError: type[RuntimeError] = getattr(asyncio, "BrokenBarrierError", threading.BrokenBarrierError)
 """The error of asyncio, or that of threading before Python 3.11."""
@@ -66,8 +68,9 @@ def failure(error: BaseException) -> BaseException:
     return error
 
 
-def _is_cancelled() -> bool:
-    return bool(getattr(asyncio.current_task(), "cancelling", lambda: True)())  # unknown before Python 3.11
+def _is_cancelled(earlier: int = 0) -> bool:
+    """Report whether the task may have been cancelled since Task.cancelling had this value."""
+    return sys.version_info < (3, 11) or is_cancelled_by_client() or cancelling(asyncio.current_task()) > earlier
 
 
 def check_function(function: object) -> None:
@@ -84,10 +87,11 @@ async def call_program(function: Callable[..., object], *arguments: object) -> A
 
 async def run_job(function: Callable[..., object], job: object) -> None:
     """Run one job. Treat a CancelledError as a job failure, unless the worker itself was cancelled."""
+    earlier = cancelling(asyncio.current_task())  # the TaskGroup of an earlier job can leave this raised
     try:
         await call_program(function, job)
     except asyncio.CancelledError as error:
-        if _is_cancelled():
+        if _is_cancelled(earlier):
             raise
         raise RuntimeError("the job awaited something that was cancelled") from error
 

@@ -221,6 +221,7 @@ class Condition(_signatures.Lock):
                 with contextlib.suppress(Error):
                     grant = await run(self._runner, lambda calls: operations.lock_again(calls, target, held))
                     hold._replace(grant)
+            hold._stop_if_lost(error)
             raise
         hold._replace(grant)
         hold.check()

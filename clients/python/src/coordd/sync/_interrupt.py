@@ -1,13 +1,18 @@
-"""Interrupts the thread that works under a lost hold, in two stages that each happen at most once.
+"""Interrupts the thread that works under a lost hold, in two stages.
 
 An exception at an arbitrary instruction can leave a library's lock held. So the first stage waits for a safe point:
-a line of the program's own code inside the block, outside all handlers. If the block still runs when the grant is
-overdue, the second stage forces the interrupt in any code. A call of the client from such a place ends with it.
+a line of the program's own code inside the block, outside all handlers and standard library callbacks. The program's
+own code is the package with the `with` statement, and all code outside the standard library and site-packages.
+
+If the block still runs when the grant is overdue, the second stage forces the interrupt in other code too, and repeats
+it until the block exits. It still spares what `Scope.is_shielded` and `is_fragile` describe, and the cleanup that an
+exception has started. In both stages, a call of the client from a place that can be interrupted ends at once.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 import threading
 from collections.abc import Callable
 from types import FrameType
@@ -17,10 +22,12 @@ from .._core import native
 from .._core.grant import Grant
 from .._core.runner import open_blocks
 from .._core.waiting import Deadline, Flag, Stopped
+from .._tracing.bytecode import analyse
+from .._tracing.frames import is_database, package
+from .._tracing.rollbacks import Rollbacks
+from .._tracing.tracer import Tracer, Watcher
 from ..errors import ClientClosed
-from ._bytecode import analyse
 from ._scope import Scope, cleans_up, is_fragile
-from ._tracer import Tracer
 
 T = TypeVar("T")
 
@@ -28,7 +35,7 @@ _CLEANUP_TIME = 0.02  # seconds for which the second stage spares an ordinary `f
 
 
 class Interrupted(BaseException):
-    """A hold is lost. `except Exception` does not catch this, and the hold's `with` block turns it into HoldLost."""
+    """A hold is lost. The hold's `with` block turns it into HoldLost."""
 
     guard: Guard
 
@@ -37,17 +44,17 @@ class _LoopInterrupted(Interrupted, SystemExit):
     """An event loop would survive any other exception in a callback or a background task."""
 
 
-class Guard:
+class Guard(Watcher):
     """Interrupts the thread that made it when a grant is lost."""
 
     def __init__(self, scope: Scope) -> None:
         """Prepare to guard the block that begins."""
         self._scope, self._tracer, self._stack = scope, Tracer.current(), native.Stack()
+        self._thread = threading.get_ident()  # under gevent, it identifies the greenlet
         self._grant: Grant | None = None  # while it is armed
-        self._raised: BaseException | None = None
-        self._forced = False  # `_raised` is that of the second stage
-        self._patience: Deadline | None = None  # set when the second stage begins
-        self._traced = False
+        self._raised: BaseException | None = None  # the latest interrupt
+        self._patience: Deadline | None = None  # until then, the second stage spares cleanup code
+        self._rollbacks: Rollbacks | None = None  # from the first interrupt to the end of the block
 
     def guards_caller(self) -> bool:
         """Report whether the caller runs inside the block."""
@@ -55,80 +62,89 @@ class Guard:
 
     def arm(self, grant: Grant) -> None:
         """Allow the interrupt."""
-        self._grant, self._patience, self._forced = grant, None, False
+        self._grant, self._patience = grant, None
         grant.lost.listen(self._trace)
-        grant.overdue.listen(self._begin_second_stage)
+        grant.overdue.listen(self._trace)
+
+    def spare(self, error: BaseException) -> None:
+        """Count an error that tells the block about the loss as its first interrupt."""
+        self._raised = self._raised or error
 
     def disarm(self) -> None:
-        """Prevent the interrupt."""
+        """Prevent further interrupts."""
         grant, self._grant, self._raised = self._grant, None, None
         if grant:
             grant.lost.forget(self._trace)
-            grant.overdue.forget(self._begin_second_stage)
-        if self._traced:
-            self._tracer.checks.pop(self._check, None)
+            grant.overdue.forget(self._trace)
+        self._tracer.watchers.pop(self, None)
 
     def leave(self, error: BaseException | None) -> bool:
         """End the block. Report whether its error is an interrupt that ends here, and concerns no outer block."""
         self.disarm()
-        if self._traced:
+        if rollbacks := self._rollbacks:
+            self._rollbacks = self._tracer.watchers.pop(rollbacks, None)
             self._tracer.update()
         if not isinstance(error, Interrupted) or error.guard is not self:
             return False
         for outer, grant in _armed_guards():
             anchor = outer._scope.safe_exit(outer._scope.caller()) if grant.lost.is_set else None
             if anchor and anchor.is_block and not outer._raised:
-                error.guard, outer._raised = outer, error
+                outer._adopt(error)
                 return False
         return True
 
+    def wants(self, frame: FrameType, called: bool) -> bool:
+        """Do not slow down code that cannot be interrupted, such as a query or a cleanup."""
+        scope = self._scope
+        if self._is_exempt(frame):
+            return False
+        if called and self._raised and (self._thread != threading.get_ident() or self._is_handling_interrupt()):
+            return False
+        return not called or not scope.is_shielded(*scope.path(frame))
+
+    def check(self, frame: FrameType) -> None:
+        """Raise the interrupt if this is a place and time for it."""
+        grant = self._grant
+        if not grant or not grant.lost.is_set:
+            self._tracer.watchers.pop(self, None)
+        elif self._is_handling_interrupt() or self._is_exempt(frame):
+            return
+        elif grant.overdue.is_set and (forced := self._force_at(frame, grant)):
+            raise forced
+        elif not self._raised and (anchor := self._scope.interrupt_at_line(frame)):
+            raise self._interrupt(grant, public=not anchor.is_block)
+
     def _trace(self) -> None:
         if grant := self._grant:
-            self._traced, self._tracer.checks[self._check] = True, None
+            self._tracer.watchers[self] = None
             try:
                 self._tracer.start(self._stack.frames)
             except ReferenceError:
                 pass  # the thread has exited
             except Exception as error:
-                self._tracer.checks.pop(self._check, None)
-                self._traced = False
+                self._tracer.watchers.clear()
+                self._rollbacks = None
                 grant.watchdog.log.report("error", error, reason=f"the block of {grant.what} cannot be interrupted")
 
-    def _begin_second_stage(self) -> None:
-        self._patience = self._patience or Deadline(_CLEANUP_TIME)
-        self._trace()
+    def _is_exempt(self, frame: FrameType) -> bool:
+        return package(frame) == "coordd" or is_database(frame) and not self._scope.is_own(frame)
 
-    def _check(self, frame: FrameType) -> None:
-        grant, scope = self._grant, self._scope
-        if not grant or not grant.lost.is_set or self._raised and self._raised in scope.errors():
-            self._pause()
-        elif self._raised and self._was_discarded(self._raised):
-            self._raised, self._forced = None, False
-        elif self._forced:
-            self.disarm()
-        elif self._patience and (forced := self._force_at(frame, grant, self._patience.left() > 0)):
-            raise forced
-        elif not self._raised and (anchor := scope.interrupt_at_line(frame)):
-            raise self._interrupt(grant, public=not anchor.is_block)
+    def _is_handling_interrupt(self) -> bool:
+        return any(error is self._raised or isinstance(error, Interrupted) for error in self._scope.errors())
 
-    def _was_discarded(self, error: BaseException) -> bool:
-        """Report whether no handler has caught the error, because Python ignores those of finalizers."""
-        last = error.__traceback__
-        return bool(last and last.tb_frame.f_lasti == last.tb_lasti and last.tb_frame not in self._stack.frames())
-
-    def _pause(self) -> None:
-        """Let a cleanup run at full speed. The second stage keeps checking whether it has ended."""
-        self._tracer.checks.pop(self._check, None)
-        if (grant := self._grant) and self._patience:
-            grant.watchdog.schedule(self._trace, 0)
-
-    def _force_at(self, frame: FrameType, grant: Grant, patient: bool) -> BaseException | None:
+    def _force_at(self, frame: FrameType, grant: Grant) -> BaseException | None:
         points = analyse(frame.f_code)
-        if frame.f_lasti not in points.starts and frame.f_lasti not in points.calls:
+        if frame.f_lasti not in points.starts and frame.f_lasti not in points.forced:
             return None
         anchor, frames = self._scope.path(frame)
-        if is_fragile(frames) or self._is_unwinding(frame) or patient and cleans_up(anchor, frames):
+        if is_fragile(frames) or self._scope.is_shielded(anchor, frames) or self._is_unwinding(frame):
             return None
+        if cleans_up(anchor, frames):
+            self._patience = self._patience or Deadline(_CLEANUP_TIME)
+            if self._patience.left() > 0:
+                return None
+        elif anchor:
+            self._patience = Deadline(None)  # if the program swallows the interrupt, its cleanup may follow
         if anchor:
             return self._interrupt(grant, forced=True)
         # The block is in a suspended generator, or a hook has entered it. A pool's thread may have other work by now.
@@ -137,7 +153,7 @@ class Guard:
         if owns and not self._raised and (self, grant) in _armed_guards():
             return self._interrupt(grant, public=True) if self._scope.is_own(frame) else None
         if not self._scope.can_resume(self._stack.frames()):
-            self.disarm()  # tracing would only slow down unrelated work
+            self.leave(None)  # tracing would only slow down unrelated work
         return None
 
     def _is_unwinding(self, frame: FrameType | None) -> bool:
@@ -150,19 +166,26 @@ class Guard:
         scope, caller = self._scope, self._scope.caller()
         if not (self._raised or scope.errors()) and (anchor := scope.safe_exit(caller, grant.lost.is_set)):
             return grant.lost, not anchor.is_block
-        can_force = not self._forced and scope.path(caller)[0] and not self._is_unwinding(caller)
-        return (grant.overdue, False) if can_force else None
+        anchor, frames = scope.path(caller)
+        if not anchor or self._is_unwinding(caller) or scope.is_shielded(anchor, frames):
+            return None
+        spared = self._patience and self._patience.left() == math.inf and cleans_up(anchor, frames)
+        return None if spared else (grant.overdue, False)
 
     def _interrupt(self, grant: Grant, *, forced: bool = False, public: bool = False) -> BaseException:
         """Return the exception to raise. It must be `public` unless a `with` statement will turn it into HoldLost."""
-        grant.lost.forget(self._trace)
         grant.lost.set()  # starts the `on_lost` callbacks, if the thread that found the loss has not got to them yet
-        interrupt = (_LoopInterrupted if forced and asyncio._get_running_loop() else Interrupted)(grant.error())
-        interrupt.guard = self
-        self._raised = error = grant.error() if public else interrupt
-        self._forced = forced
-        self._pause()
-        return error
+        if public:
+            self._raised = grant.error()
+            return self._raised
+        return self._adopt((_LoopInterrupted if forced and asyncio._get_running_loop() else Interrupted)(grant.error()))
+
+    def _adopt(self, interrupt: Interrupted) -> Interrupted:
+        interrupt.guard, self._raised = self, interrupt
+        self._rollbacks = self._rollbacks or Rollbacks(lambda e: isinstance(e, Interrupted) and e.guard is self)
+        self._tracer.watchers[self._rollbacks] = None
+        self._trace()
+        return interrupt
 
 
 def interruptible(call: Callable[[list[Flag]], T]) -> T:

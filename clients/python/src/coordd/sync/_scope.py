@@ -3,23 +3,20 @@
 from __future__ import annotations
 
 import inspect
-import os
 import sys
 from types import FrameType
 
 from .._core.blocks import RESUMABLE, enters_block
 from .._core.native import stack
-from ._bytecode import analyse
+from .._tracing.bytecode import analyse
+from .._tracing.frames import (
+    CONTEXT_METHODS, LOCKING_PACKAGES, handled_errors, in_finally, is_database, is_installed, is_standard, line_of,
+    package, rolls_back)
 
-_STANDARD_DIRECTORY = os.path.dirname(inspect.unwrap.__code__.co_filename)  # empty in a frozen executable
 _INTERMEDIARIES = ("coordd", "contextlib")  # between a statement of the program and the call that it makes
 _DECORATORS = ("contextlib", "functools")
 _ORDINARY_METHODS = ("__init__", "__call__", "__iter__", "__next__")  # other special methods may be part of a cleanup
-
-# Even a forced interrupt waits until these return or call other code. They manage locks, and do no other work.
-_FRAGILE_PACKAGES = (
-    "threading", "queue", "logging", "asyncio", "gevent", "contextlib", "importlib", "weakref", "_weakrefset")
-_FRAGILE_FUNCTIONS = ("acquire", "release", "__enter__", "__exit__")
+_LOCKING_FUNCTIONS = ("acquire", "release")
 
 
 class _Mark:
@@ -35,7 +32,7 @@ class Anchor:
     def __init__(self, frame: FrameType, is_block: bool) -> None:
         """Note the frame. If `is_block`, it runs a `with` statement whose end is that of the hold."""
         self.is_block = is_block
-        self.line = frame.f_lineno
+        self.line = line_of(frame)
         self.resumable = bool(frame.f_code.co_flags & RESUMABLE)
         self._id, self._code = id(frame), frame.f_code
         if not is_block:
@@ -64,11 +61,11 @@ class Scope:
         self._consumers: list[Anchor] = []  # of a generator with the statement; it owns the hold, but ends no block
         self._error = sys.exc_info()[1]
         for frame in stack(sys._getframe(1).f_back):
-            package, enters = _package(frame), enters_block(frame)
-            if package in _INTERMEDIARIES and not enters:
+            name, enters = package(frame), enters_block(frame)
+            if name in _INTERMEDIARIES and not enters:
                 continue
             if enters or not self._packages:
-                self._packages.add(package)
+                self._packages.add(name)
             if enters:
                 self._anchors.append(Anchor(frame, is_block=True))
             if not _wraps_block(frame):
@@ -92,23 +89,24 @@ class Scope:
 
     def is_own(self, frame: FrameType) -> bool:
         """Report whether the frame runs the program's own code, rather than a library or generated code."""
-        package, path = _package(frame), frame.f_code.co_filename
-        return package != "coordd" and not _is_standard(frame) and (
-            package in self._packages or bool(_STANDARD_DIRECTORY) and "-packages" not in path and path[:1] != "<")
+        name = package(frame)
+        return name != "coordd" and not is_standard(frame) and (
+            name in self._packages or not (is_installed(frame) or is_database(frame)))
+
+    def is_shielded(self, anchor: Anchor | None, frames: list[FrameType]) -> bool:
+        """Report whether an exception on this path could leave a transaction open or a connection unusable."""
+        return (
+            any(frame.f_code.co_name in CONTEXT_METHODS for frame in frames[:-1]) or self._is_in_database(frames)
+            or any(rolls_back(frame, anchor.line if anchor and frame is frames[-1] else 0) for frame in frames))
 
     def errors(self) -> list[BaseException]:
         """Return the exceptions that the thread has begun to handle inside the block, the latest first."""
-        errors: list[BaseException] = []
-        error = sys.exc_info()[1]
-        while error is not None and error is not self._error and len(errors) < 100:
-            errors.append(error)
-            error = error.__context__
-        return errors
+        return handled_errors(self._error)
 
     def caller(self) -> FrameType | None:
         """Return the frame that has made the current call of the client."""
         return next((frame for frame in stack(sys._getframe()) if self._anchor_of(frame) or not (
-            _package(frame) in _INTERMEDIARIES or _wraps_block(frame))), None)
+            package(frame) in _INTERMEDIARIES or _wraps_block(frame))), None)
 
     def interrupt_at_line(self, frame: FrameType) -> Anchor | None:
         """Return where an interrupt would end if the frame is at a safe point, and otherwise None."""
@@ -119,7 +117,9 @@ class Scope:
         """Return where an exception in this frame would end, unless it would cut short a handler or a callback."""
         anchor, frames = self.path(top)
         called = frames[:-1]
-        if not anchor or any(_is_standard(frame) and _package(frame) not in _DECORATORS for frame in called):
+        if not anchor or any(is_standard(frame) and package(frame) not in _DECORATORS for frame in called):
+            return None
+        if self._is_in_database(called):
             return None
         return None if cleans_up(anchor, frames) or lost and any(map(_handles_signal, called)) else anchor
 
@@ -132,6 +132,13 @@ class Scope:
                 return anchor, frames
         return None, frames
 
+    def _is_in_database(self, frames: list[FrameType]) -> bool:
+        """Include the program's callbacks, except for generators: one that supplies rows may never end."""
+        for called, frame in zip([None, *frames], frames):
+            if is_database(frame) and not self.is_own(frame):
+                return not (called and called.f_code.co_flags & inspect.CO_GENERATOR and self.is_own(called))
+        return False
+
     def _anchor_of(self, frame: FrameType) -> Anchor | None:
         return next((anchor for anchor in self._anchors if anchor.is_frame(frame)), None)
 
@@ -140,7 +147,7 @@ class Scope:
         for frame in stack(top):
             if self.is_own(frame):
                 found = frame
-            elif _package(frame) not in _DECORATORS:
+            elif package(frame) not in _DECORATORS:
                 break
         return [Anchor(found, is_block=False)] if found else []
 
@@ -151,30 +158,18 @@ def cleans_up(anchor: Anchor | None, frames: list[FrameType]) -> bool:
         name, block = frame.f_code.co_name, anchor.line if anchor and frame is frames[-1] else 0
         if not block and name.startswith("__") and name.endswith("__") and name not in _ORDINARY_METHODS:
             return True
-        if any(frame.f_lineno in lines and block not in lines for lines in analyse(frame.f_code).finally_clauses):
+        if in_finally(frame, block):
             return True
     return False
 
 
 def is_fragile(frames: list[FrameType]) -> bool:
     """Report whether a path ends in the client, in code that manages locks, or in a finalizer, which drops errors."""
-    client = next((frame for frame in frames if _package(frame) == "coordd"), None)
+    client = next((frame for frame in frames if package(frame) == "coordd"), None)
     if client and (client is frames[0] or client.f_code.co_name != "call_program"):
         return True
     names = [frame.f_code.co_name for frame in frames]
-    return _package(frames[0]) in _FRAGILE_PACKAGES or names[0] in _FRAGILE_FUNCTIONS or "__del__" in names[:-1]
-
-
-def _package(frame: FrameType) -> str:
-    name = frame.f_globals.get("__name__")
-    return str(name == "__main__" and frame.f_globals.get("__package__") or name).partition(".")[0]
-
-
-def _is_standard(frame: FrameType) -> bool:
-    if not _STANDARD_DIRECTORY:
-        return _package(frame) in getattr(sys, "stdlib_module_names", ("concurrent", *_FRAGILE_PACKAGES))
-    path = frame.f_code.co_filename
-    return path.startswith((_STANDARD_DIRECTORY + os.sep, "<frozen ")) and "-packages" not in path
+    return package(frames[0]) in LOCKING_PACKAGES or names[0] in _LOCKING_FUNCTIONS or "__del__" in names[:-1]
 
 
 def _wraps_block(frame: FrameType) -> bool:

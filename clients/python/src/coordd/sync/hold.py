@@ -108,7 +108,8 @@ class Hold:
     def check(self) -> None:
         """Raise HoldLost if the hold is lost or released. Call this just before an action that requires the hold."""
         if self.lost and self._guard and self._guard.guards_caller():
-            self._guard.disarm()  # the error ends the work, and an interrupt would hit its clean-up
+            self._guard.spare(error := self._grant.error())
+            raise error
         self._grant.check()
 
     def sleep(self, seconds: float) -> None:
@@ -149,6 +150,14 @@ class Hold:
             grant.begin_work(self._thread)
             if self._guard:
                 self._guard.arm(grant)
+
+    def _stop_if_lost(self, error: BaseException) -> None:
+        """Interrupt the block if it swallows the error of a wait that has left it without the lock."""
+        if self._entered and self._guard and self.lost:
+            self._guard.spare(error)
+            self._grant.lost.set()
+            self._grant.overdue.set()
+            self._guard.arm(self._grant)
 
     def _release(self, requeue: bool = False) -> None:
         grant = self._grant

@@ -1,4 +1,4 @@
-"""Makes another thread call a function before each instruction, as a debugger does when it attaches.
+"""Makes a thread call a function before each instruction, as a debugger does when it attaches.
 
 Unlike PyThreadState_SetAsyncExc, this controls exactly where an exception is raised. Python 3.12 and later have
 `sys.monitoring` for it. Earlier versions have only `sys.settrace`, which the thread itself must call, and the C
@@ -17,6 +17,8 @@ from typing import Any
 
 from .._core import native
 
+_CALLS = ("PY_START", "PY_RESUME", "PY_THROW")
+
 _monitoring: Any = getattr(sys, "monitoring", None)
 _local = native.original("_thread", "_local")()
 _monitored: weakref.WeakSet[Tracer] = weakref.WeakSet()
@@ -24,6 +26,7 @@ _monitored: weakref.WeakSet[Tracer] = weakref.WeakSet()
 
 def _settrace(*_: object) -> int:
     sys.settrace(_trace)
+    _trace(sys._getframe(1), "attach", None)  # this call takes the place of an event, which may be the frame's first
     return 0
 
 
@@ -43,12 +46,26 @@ class _ThreadState:
         self._as_parameter_ = _call_settrace and ctypes.c_void_p(_thread_state())
 
 
+class Watcher:
+    """Receives the events of a traced thread."""
+
+    def wants(self, frame: FrameType, called: bool) -> bool:
+        """Report whether the frame needs `check`, which is slow. Unless it was just `called`, any thread may ask."""
+        raise NotImplementedError
+
+    def check(self, frame: FrameType) -> None:
+        """Run before an instruction, possibly also in unwanted frames. An exception is raised in the frame."""
+
+    def unwinds(self, frame: FrameType, error: BaseException) -> None:
+        """Run when an exception reaches a frame. Python 3.12 and later do not call this."""
+
+
 class Tracer:
     """The tracer of one OS thread."""
 
     def __init__(self) -> None:
         """Prepare the tracer of the calling thread. Use `current` instead."""
-        self.checks: dict[Callable[[FrameType], None], None] = {}  # they may raise an exception in the frame
+        self.watchers: dict[Watcher, None] = {}
         self._displaced: Any = None  # the trace function of a debugger or of coverage
         _local.state = _ThreadState()
         self._state = weakref.proxy(_local.state)
@@ -57,58 +74,90 @@ class Tracer:
     def current() -> Tracer:
         """Return the tracer of the calling thread."""
         tracer: Tracer = vars(_local).get("tracer") or vars(_local).setdefault("tracer", Tracer())
-        if (function := sys.gettrace()) is not _trace and not tracer.checks:
+        if (function := sys.gettrace()) is not _trace and not tracer.watchers:
             tracer._displaced = function
         return tracer
 
     def start(self, frames: Callable[[], list[FrameType]]) -> None:
-        """Run the checks in these frames and in all new ones. Any thread may call this."""
+        """Run the watchers in these frames and in all new ones. Any thread may call this."""
         if _monitoring and _tool():
             _monitored.add(self)
             _monitor_calls()
-            for frame in frames():
-                _monitoring.set_local_events(_tool(), frame.f_code, 0)  # another tool can silence earlier events
-                _monitoring.set_local_events(_tool(), frame.f_code, _monitoring.events.INSTRUCTION)
+        elif _call_settrace and vars(_local).get("tracer") is self:
+            sys.settrace(_trace)
         elif _call_settrace:
             ctypes.pythonapi._PyEval_SetTrace(self._state, _call_settrace, None)
-            for frame in frames():
-                frame.f_trace, frame.f_trace_opcodes = _trace, True
         else:
             raise RuntimeError("interrupts require CPython with ctypes")
+        for frame in frames():
+            if self.wants(frame, called=False):
+                _attach(frame)
+
+    def wants(self, frame: FrameType, called: bool) -> bool:
+        """Report whether any watcher needs the frame."""
+        for watcher in list(self.watchers):
+            if watcher.wants(frame, called):
+                return True
+        return not self.watchers  # the next instruction then stops the tracing
 
     def update(self) -> None:
-        """Stop tracing if no check is left. Otherwise resume it, since an exception from a check turns it off."""
+        """Stop tracing if no watcher is left. Otherwise resume it, since an exception from a check turns it off."""
         if vars(_local).get("tracer") is not self:
             return
-        if self in _monitored and not self.checks:
+        if self in _monitored and not self.watchers:
             _monitored.discard(self)
             _monitor_calls()
-        elif not (_monitoring or self.checks) and sys.gettrace() in (None, _trace):
+        elif not (_monitoring or self.watchers) and sys.gettrace() in (None, _trace):
             sys.settrace(self._displaced)
-        if self.checks:  # including one that another thread has just added
+        if self.watchers:  # including one that another thread has just added
             self.start(native.Stack().frames)
+
+
+class _Restart:
+    """After an exception from a trace function, Python stops tracing and then drops `f_trace`. This resumes it."""
+
+    def __del__(self) -> None:
+        sys.settrace(_trace)
+        _attach(sys._getframe(1))
+
+
+def _attach(frame: FrameType) -> None:
+    if _monitoring:
+        # Another tool can silence earlier events, so reset them. With `map`, no thread runs between the two calls.
+        set_events = functools.partial(_monitoring.set_local_events, _tool(), frame.f_code)
+        list(map(set_events, (0, _monitoring.events.INSTRUCTION)))
+    elif not isinstance(frame.f_trace, _Restart):
+        frame.f_trace, frame.f_trace_opcodes = _trace, True
 
 
 def _run_checks(frame: FrameType) -> None:
     tracer = _local.tracer
-    if not tracer.checks:
+    if not tracer.watchers:
         tracer.update()
-    for check in list(tracer.checks):
-        check(frame)
+    for watcher in list(tracer.watchers):
+        watcher.check(frame)
 
 
-def _trace(frame: FrameType, event: str, _: object) -> Any:
+def _trace(frame: FrameType, event: str, argument: Any) -> None:
     try:
-        frame.f_trace_opcodes = True
-        if event == "opcode" and hasattr(_local, "tracer"):
+        if not (tracer := vars(_local).get("tracer")):
+            return
+        if event == "opcode":
             _run_checks(frame)
+        elif event in ("call", "attach") and tracer.wants(frame, called=event == "call"):
+            _attach(frame)
+        elif event == "exception":
+            for watcher in list(tracer.watchers):
+                watcher.unwinds(frame, argument[1])
+    except BaseException:
+        frame.f_trace = _Restart()  # type: ignore[assignment]
+        raise
     finally:
         frame.f_locals  # Python writes its copy back, which would undo what other threads stored in cells
-    return _trace
 
 
 def _on_call(code: CodeType, *_: object) -> None:
-    if vars(_local).get("tracer") in _monitored:
+    if vars(_local).get("tracer") in _monitored and _local.tracer.wants(sys._getframe(1), called=True):
         _monitoring.set_local_events(_tool(), code, _monitoring.events.INSTRUCTION)
 
 
@@ -125,7 +174,7 @@ def _monitor_calls() -> None:
     if not _monitored:
         _monitoring.set_events(_tool(), 0)
     if _monitored:  # another thread may just have started a tracer
-        _monitoring.set_events(_tool(), _monitoring.events.PY_START | _monitoring.events.PY_RESUME)
+        _monitoring.set_events(_tool(), sum(getattr(_monitoring.events, event) for event in _CALLS))
 
 
 @functools.cache
@@ -134,7 +183,8 @@ def _tool() -> int:
         with contextlib.suppress(ValueError):
             _monitoring.use_tool_id(tool, "coordd")
         if _monitoring.get_tool(tool) == "coordd":
-            for event, callback in ("PY_START", _on_call), ("PY_RESUME", _on_call), ("INSTRUCTION", _on_instruction):
-                _monitoring.register_callback(tool, getattr(_monitoring.events, event), callback)
+            _monitoring.register_callback(tool, _monitoring.events.INSTRUCTION, _on_instruction)
+            for event in _CALLS:
+                _monitoring.register_callback(tool, getattr(_monitoring.events, event), _on_call)
             return tool
     raise RuntimeError("sys.monitoring tool IDs 3 and 4 are already in use")

@@ -1,0 +1,188 @@
+"""Finds the instructions of a function at which an exception skips no cleanup, and the handlers that roll back."""
+
+from __future__ import annotations
+
+import functools
+import re
+from collections.abc import Iterator
+from types import CodeType
+
+from .flow import Flow, closure
+
+_MATCHES = {"CHECK_EXC_MATCH", "CHECK_EG_MATCH", "JUMP_IF_NOT_EXC_MATCH"}
+_VARIABLES = ("LOAD_FAST", "LOAD_GLOBAL", "LOAD_NAME", "LOAD_DEREF")
+_ATTRIBUTES = ("LOAD_ATTR", "LOAD_METHOD")
+_FALLIBLE = ("LOAD_", "STORE_", "PRECALL", "CALL", "FOR_ITER")
+_STATEMENT_ENDS = ("POP_TOP", "STORE_", "POP_JUMP", "POP_BLOCK")
+_ROLLBACK_SQL = re.compile(r"\s*rollback\b", re.IGNORECASE)
+
+
+class Analysis:
+    """The interrupt points of a function, as offsets, and its handlers."""
+
+    def __init__(self, code: CodeType) -> None:
+        """Read the bytecode. `analyse` caches the result."""
+        self.starts: set[int] = set()  # a line has only loaded values so far, or a loop repeats
+        self.forced: set[int] = set()  # more points for a forced interrupt: calls, and the end of a `with` body
+        self.finally_clauses: list[set[int]] = []  # their lines, which all of the compiler's copies share
+        self.rollbacks: list[Rollback] = []
+        flow = Flow(code)
+        self._find_points(flow)
+        for index, name in enumerate(flow.names):
+            if name == "PUSH_EXC_INFO":
+                self._read_handler(flow, index, index + 1)
+            elif name in ("SETUP_FINALLY", "SETUP_WITH"):
+                handler = flow.index[flow.steps[index].argval]
+                self._read_handler(flow, handler, handler)
+
+    def _find_points(self, flow: Flow) -> None:
+        loops = {step.argval for step in flow.steps if "JUMP" in step.opname and step.argval <= step.offset}
+        loading = works = manages = enters = False
+        for index, step in enumerate(flow.steps):
+            name = step.opname
+            if index in flow.line_starts or step.offset in loops:
+                loading, works, enters = True, False, False
+            works = works or name.startswith((*_VARIABLES, "FOR_ITER"))  # unlike `try:` and the end of a `with` block
+            repeats = name in ("JUMP_ABSOLUTE", "JUMP_BACKWARD") and step.argval <= step.offset
+            if loading and works and name.startswith(_FALLIBLE):
+                self.starts.add(step.offset)
+            elif repeats and flow.handlers[index] == flow.handlers[flow.index[step.argval]]:
+                self.starts.add(step.offset)
+            elif name.startswith("CALL") and "INTRINSIC" not in name and not (manages or enters):
+                self.forced.add(step.offset)
+            loading = loading and name.startswith(("LOAD_", "PUSH_NULL", "BUILD_", "EXTENDED_ARG", "NOP"))
+            # The next call may be that of `__exit__` or `__enter__`. SQLAlchemy's transactions begin before the latter.
+            manages = step.argrepr == "None" or name == "LOAD_SPECIAL" or manages and name in ("DUP_TOP", "PRECALL")
+            enters = enters or _attribute(flow, index) == "enter_context"
+
+    def _read_handler(self, flow: Flow, handler: int, start: int) -> None:
+        if flow.names[start] == "WITH_EXCEPT_START":
+            self.forced |= _last_chances(flow, handler)  # a normal `__exit__` may commit
+            return
+        clauses = list(_clauses(flow, start))
+        test, body = clauses[0]
+        unbinds = len(body) == 3 and flow.names[max(body)].startswith("DELETE_")  # the end of `except ... as name`
+        if not test and flow.names[start] != "POP_TOP" and not unbinds:
+            self.finally_clauses.append({flow.lines[index] for index in body})
+        caught = any(not test or _tests_for(flow, test, "BaseException") for test, _ in clauses)
+        for test, body in clauses:
+            if calls := [index for index in sorted(body) if _is_rollback(flow, index)]:
+                skipped = not caught and _tests_for(flow, test, "Exception")
+                self.rollbacks.append(Rollback(flow, test if skipped else range(0), body, calls))
+                self._protect_commit(flow, handler)
+
+    def _protect_commit(self, flow: Flow, handler: int) -> None:
+        """Move the interrupt points of `else: commit()` to the end of the `try` body, whose handler rolls back."""
+        following = {flow.lines[first] for _, first in flow.exits(handler)}
+        unprotected = [
+            index for index, line in enumerate(flow.lines) if line in following and handler not in flow.handlers[index]]
+        if any(re.search(r"\bcommit\b", flow.steps[index].argrepr, re.IGNORECASE) for index in unprotected):
+            offsets = {flow.steps[index].offset for index in unprotected}
+            self.starts = self.starts - offsets | _last_chances(flow, handler)
+            self.forced -= offsets
+
+
+class Rollback:
+    """An `except` or `finally` clause that calls a `rollback` method or executes a ROLLBACK statement."""
+
+    def __init__(self, flow: Flow, test: range, body: set[int], calls: list[int]) -> None:
+        """Describe the clause. `test` is empty unless an interrupt skips it only because it is not an Exception."""
+        def offsets(indexes: set[int]) -> set[int]:
+            return {flow.steps[index].offset for index in indexes}
+
+        ends = {_statement_end(flow, call) for call in calls}
+        pending = closure([before for end in ends for before in flow.predecessors[end]], flow.predecessors.__getitem__)
+        leaves = {index + 1 for index in body if flow.names[index + 1:index + 2] == ["POP_EXCEPT"]
+                  and not flow.names[index].startswith(("SWAP", "ROT_"))}  # otherwise the stack is out of order
+        leaves |= {index for index in body if flow.names[index] == "RAISE_VARARGS"}
+        self.test = offsets(set(test))
+        self.pending = offsets(pending)  # a rollback can still follow
+        self.lines = {flow.lines[index] for index in pending if flow.names[index].startswith(_VARIABLES)}
+        self.ends = offsets({end for end in ends if flow.names[end] == "POP_TOP"} | leaves)  # safe to raise at
+        self.uses_sql = any(flow.names[call] == "LOAD_CONST" for call in calls)
+        assigned = {name for index in body if flow.names[index].startswith("STORE_") for name in _operands(flow, index)}
+        self.receivers = [_receiver(flow, call, assigned) for call in calls]
+
+
+def analyse(code: CodeType) -> Analysis:
+    """Return the analysis of a function."""
+    return _analyse(code, id(code))  # functions that differ only in their line numbers can be equal
+
+
+def rollbacks(code: CodeType) -> list[Rollback]:
+    """Return the clauses of a function that roll back. For most functions, this is much faster than `analyse`."""
+    return analyse(code).rollbacks if _mentions_rollback(code) else []
+
+
+@functools.lru_cache(maxsize=1_024)
+def _analyse(code: CodeType, _: int) -> Analysis:
+    return Analysis(code)
+
+
+@functools.lru_cache(maxsize=1_024)
+def _mentions_rollback(code: CodeType) -> bool:
+    return "rollback" in code.co_names or any(map(_is_rollback_sql, code.co_consts))
+
+
+def _clauses(flow: Flow, start: int) -> Iterator[tuple[range, set[int]]]:
+    """Yield the test and the body of each clause of a handler. The test of `except:` and `finally:` is empty."""
+    body = flow.handler_body(start)
+    match = min((index for index in body if flow.names[index] in _MATCHES), default=None)
+    if match is None:
+        yield range(0), body
+        return
+    jump = min(index for index in body if index >= match and len(flow.successors[index]) == 2)
+    matched, unmatched = flow.successors[jump]
+    yield range(start, match + 1), flow.handler_body(matched)
+    if flow.names[unmatched] != "RERAISE":
+        yield from _clauses(flow, unmatched)
+
+
+def _last_chances(flow: Flow, handler: int) -> set[int]:
+    """Return the offsets of the last instructions that a handler protects, unless a lock has just been acquired."""
+    acquiring = {line for index, line in enumerate(flow.lines) if _attribute(flow, index) == "acquire"}
+    return {flow.steps[last].offset for last, _ in flow.exits(handler)
+            if flow.names[last].startswith(_STATEMENT_ENDS + _ATTRIBUTES) and flow.lines[last] not in acquiring}
+
+
+def _tests_for(flow: Flow, test: range, name: str) -> bool:
+    return any(flow.names[index].startswith(_VARIABLES) and flow.steps[index].argval == name for index in test)
+
+
+def _is_rollback(flow: Flow, index: int) -> bool:
+    if flow.names[index] == "LOAD_CONST" and _is_rollback_sql(flow.steps[index].argval):
+        return any(_attribute(flow, before).startswith("exec") for before in range(max(index - 4, 0), index))
+    return _attribute(flow, index) == "rollback"
+
+
+def _is_rollback_sql(value: object) -> bool:
+    return isinstance(value, str) and bool(_ROLLBACK_SQL.match(value))
+
+
+def _statement_end(flow: Flow, index: int) -> int:
+    while flow.successors[index] and not flow.names[index].startswith((*_STATEMENT_ENDS, "POP_EXCEPT")):
+        index += 1
+    return index
+
+
+def _receiver(flow: Flow, call: int, assigned: set[str]) -> list[str]:
+    """Return the names before `.rollback`, such as ["self", "db"], or [] if the clause computes the object."""
+    path: list[str] = []
+    for index in range(call - 1, -1, -1):
+        if name := _attribute(flow, index):
+            path.insert(0, name)
+        elif flow.names[index] != "EXTENDED_ARG":
+            if flow.names[index].startswith(_VARIABLES):
+                path.insert(0, _operands(flow, index)[-1])
+                return path if assigned.isdisjoint(path) else []
+            break
+    return []
+
+
+def _attribute(flow: Flow, index: int) -> str:
+    return str(flow.steps[index].argval) if flow.names[index] in _ATTRIBUTES else ""
+
+
+def _operands(flow: Flow, index: int) -> tuple[str, ...]:
+    value = flow.steps[index].argval
+    return value if isinstance(value, tuple) else (value,)  # one instruction can access two variables
