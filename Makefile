@@ -184,7 +184,7 @@ race-other: ## the rest of race
 
 ### Test with other software
 
-.PHONY: test-clients test-hosts test-redis test-console screenshots test-packages test-kubernetes compat
+.PHONY: test-clients test-python test-hosts test-redis test-console screenshots test-packages test-kubernetes compat
 
 # Flags for `make screenshots` and `make bench-console`; test/console/doc.go has examples.
 CONSOLEFLAGS ?=
@@ -192,12 +192,23 @@ CONSOLEFLAGS ?=
 # The commits of the releases that `make compat` checks.
 RELEASE ?= b9daec5 ca6b221 11a6ab38 0bf7213f
 
+# The versions of Python for `make test-python`: the oldest, the last without sys.monitoring, and the newest.
+PYTHONS ?= 3.9 3.11 3.15
+
 CONSOLETEST = $(GOTEST) ./test/console -tags chromium,$(TESTTAGS)
 
 test-clients: test-binaries clients/typescript/node_modules opentelemetry ## test the Python and TypeScript clients, including under faults
 	cd clients/python && $(OPENTELEMETRY) $(PYTHON) -m pytest -q
 	cd clients/typescript && npm test
 	$(GOTEST) ./test/clients ./examples/recipes/go -args -full
+
+# test-clients runs the skipped tests, which take long or need gevent. Only one version runs all of tests/libraries.
+test-python: test-binaries $(PYTHONS:%=bin/python-%/requirements.txt) ## test Python's interrupts with current libraries on PYTHONS='3.9 3.11 3.15'
+	cd clients/python && for version in $(PYTHONS); do \
+		../../bin/python-$$version/bin/python -m pytest -q --show-capture=no -k 'not (1000_losses or 300_forced or greenlet)' \
+			$$([ $$version = 3.11 ] && echo tests/libraries || echo tests/libraries/test_databases.py tests/test_*interrupt.py tests/test_force.py) \
+			tests/test_transactions.py || exit; \
+	done
 
 test-hosts: test-binaries typescript test/hosts/testdata/node/node_modules ## test these clients in frameworks and behind proxies
 	$(GOTEST) -v ./test/hosts -args -full -python '$(PYTHON)'
@@ -343,7 +354,7 @@ bench-console: ## measure how fast the console's pages load, and what an open pa
 
 # All tests share these programs; see daemons.Build.
 test-system test-etcd test-etcd-installed test-clients test-hosts drill compat: export TEST_BINARIES = $(CURDIR)/bin/test
-test-clients test-hosts: export COORDD_BINARY = $(CURDIR)/bin/test/coordd
+test-clients test-python test-hosts: export COORDD_BINARY = $(CURDIR)/bin/test/coordd
 test-binaries:
 	$(GO) build -ldflags=-s -o bin/test/ ./cmd/coordd ./cmd/coordctl
 
@@ -371,6 +382,14 @@ opentelemetry:
 		echo "The tests of Python's spans cannot run: install opentelemetry-sdk for $(PYTHON), or install micromamba so that make can fetch it." >&2; \
 		[ -z "$$CI" ]; \
 	fi
+
+bin/python-%/requirements.txt: clients/python/tests/libraries/requirements.txt
+	rm -rf $(@D)
+	@if python$* -c '' 2>/dev/null; then python$* -m venv $(@D); \
+	elif command -v micromamba >/dev/null; then micromamba create -q -y --no-pyc -p '$(CURDIR)/$(@D)' --override-channels -c conda-forge python=$* pip; \
+	else echo "Install python$*, or install micromamba so that make can fetch it, or choose other versions with PYTHONS." >&2; exit 1; fi
+	$(@D)/bin/python -m pip install -q --no-compile --disable-pip-version-check -r $<
+	cp $< $@
 
 # Debian lacks the Kubernetes servers. Without micromamba, the tests look in PATH and report what is missing.
 KUBERNETES   := 1.34
