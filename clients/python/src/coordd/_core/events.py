@@ -24,6 +24,11 @@ _EVENTS = {
 }
 
 
+def write(event: str, error: BaseException | None = None, **fields: str) -> None:
+    """Log an event in the calling thread, which a handler may block."""
+    _logger.log(*_EVENTS[event], fields, exc_info=error, extra={"coordd": {"event": event, **fields}})
+
+
 class Throttle:
     """Limits how often a recurring event is logged."""
 
@@ -47,12 +52,18 @@ class Log:
         self._unwritten: deque[tuple[str, dict[str, str], BaseException | None]] = deque(maxlen=_MAX_UNWRITTEN)
         self._writing = native.original("_thread", "allocate_lock")()  # nobody waits for it
         self._start = native.starter(self._write, native.THREAD_NAME)
+        self._warnings: dict[str, Throttle] = {}  # by reason
 
     def report(self, event: str, error: BaseException | None = None, **fields: str) -> None:
         """Log an event, with the traceback of the error."""
         if _EVENTS[event][0] >= _logger.getEffectiveLevel():  # isEnabledFor would take the mutex of logging
             self._unwritten.append((event, fields, error))
             self._wake()
+
+    def warn(self, what: str, reason: str) -> None:
+        """Log a likely mistake in the program, at most once a minute. `reason` must be a constant."""
+        if self._warnings.setdefault(reason, Throttle()).allow():
+            self.report("failed", object=what, reason=reason)
 
     def is_busy(self) -> bool:
         """Report whether an event has yet to be written."""
@@ -74,7 +85,7 @@ class Log:
                 event, fields, error = self._unwritten.popleft()
                 if event == "failover" and not _logger.hasHandlers():  # routine, so not worth printing by default
                     continue
-                _logger.log(*_EVENTS[event], fields, exc_info=error, extra={"coordd": {"event": event, **fields}})
+                write(event, error, **fields)
         finally:
             self._writing.release()
             self._wake()

@@ -12,6 +12,7 @@ from ..errors import ReentrantUse
 from .blocks import Block
 from .grant import Grant
 from .operations import Holdable
+from .runner import open_blocks
 
 
 class _Hold(Protocol):
@@ -36,6 +37,28 @@ class Origin:
     def paired(self) -> bool:
         """Whether one method `__exit__` is known to end the hold."""
         return self.block is not None and self.block.paired
+
+    def differs(self, handle: object, owner: object) -> bool:
+        """Report whether the hold was acquired both through another handle and by another thread or task."""
+        return self.handle is not handle and self.owner is not owner
+
+    def can_end_at(self, end: Block, owner: object) -> bool:
+        """Report whether the end of a block, in this thread or task, may release the hold."""
+        if self.block is None or self.block is end:
+            return True
+        return not (self.paired and end.paired) if self.owner is owner else not (self.paired or end.paired)
+
+
+def encloses_caller(hold: object) -> bool:
+    """Report whether the caller runs in the hold's `with` block, or has inherited its context."""
+    return hold in open_blocks.get()
+
+
+def warn_of_release(hold: _Hold) -> None:
+    """Log that the caller is releasing a hold that does not seem to be its own."""
+    hold._grant.watchdog.log.warn(hold._grant.what, (
+        "released although another thread or task acquired it and may still be using it; release only after a "
+        "successful acquire, or call hold.release() if this is deliberate"))
 
 
 class Holdings(Generic[H]):
@@ -70,6 +93,35 @@ class Holdings(Generic[H]):
         return sorted((hold for hold in holds if not hold._grant.ended or hold._grant.loss()), key=lambda hold: (
             holds[hold].handle is not handle, holds[hold].owner is not owner, hold._entered, bool(hold._grant.loss())))
 
+    def releasable(self, target: Holdable, handle: object, owner: object) -> list[H]:
+        """Like `find`, but omit the holds that `release` must leave to the blocks of other threads or tasks.
+
+        A block's own handle can still release its hold from a task that the block has started, as `asyncio.shield`
+        does, or if the program has called `__enter__` itself.
+        """
+        free, last_resort = [], []
+        for hold in self.find(target, handle, owner):
+            if not self.is_in_other_block(hold, owner):
+                free.append(hold)
+            elif (origin := self._origins.get(hold)) and origin.handle is handle and (
+                    not origin.paired or encloses_caller(hold)):
+                last_resort.append(hold)
+        return free + last_resort
+
+    def take(self, hold: H, handle: object, owner: object) -> None:
+        """Forget a hold that the owner is about to release, and warn if someone else may be using it."""
+        if self.is_in_other_block(hold, owner) or (origin := self._origins.get(hold)) and origin.differs(handle, owner):
+            warn_of_release(hold)
+        self.remove(hold)
+
+    def is_in_other_block(self, hold: H, owner: object) -> bool:
+        """Report whether the hold belongs to a `with` block that the calling thread or task is not running."""
+        origin, worker = self._origins.get(hold), hold._grant.session.worker
+        if not origin or not (origin.block or worker):
+            return False
+        # A pool thread may have entered the block and moved on to another request.
+        return (worker or origin.owner) is not owner or not (encloses_caller(hold) or origin.is_running())
+
     def claim(self, target: Holdable, handle: object, owner: object, end: Block) -> H | None:
         """Return the hold that the end of a block releases, whether it is lost or not.
 
@@ -88,9 +140,11 @@ class Holdings(Generic[H]):
 
         with self._mutex:
             holds = {hold: origin for hold, origin in self._latest_first(target).items()
-                     if origin.block is end or not (origin.paired and end.paired)}
+                     if origin.can_end_at(end, owner)}
             hold = max(holds, key=fit, default=None)
             if hold:
+                if holds[hold].differs(handle, owner):
+                    warn_of_release(hold)
                 end.pair()
                 holds[hold].block = end  # so that an end in another thread prefers another hold
             return hold

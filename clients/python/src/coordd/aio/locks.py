@@ -12,7 +12,7 @@ from .._core import arguments, blocks, operations
 from .._core.blocks import Block
 from .._core.calls import Calls
 from .._core.grant import Grant
-from .._core.holdings import Holdings, Origin
+from .._core.holdings import Holdings, Origin, encloses_caller, warn_of_release
 from .._core.operations import Holdable
 from .._core.runner import Runner
 from .._core.waiting import Deadline
@@ -80,7 +80,9 @@ class _Acquirable:
         that case, the property prefers the hold that the calling task acquired through this handle. If the client
         does not hold the object, the property raises the same exception as `release`.
         """
-        return self._find(1)[0]
+        if not (holds := self._holdings.find(self._target, self, _style.current())):
+            raise self._NOT_HELD(f"{self._target.what}: this client does not hold it; acquire it first")
+        return holds[0]
 
     async def holders(self) -> list[Holder]:
         """Return up to 100 of the object's current holders."""
@@ -93,6 +95,10 @@ class _Acquirable:
     async def _acquire(self, timeout: float | None) -> bool:
         if timeout is None or timeout > 0:
             self._holdings.refuse_reentry(self._target, _style.current(), "task")
+        if timeout is None and self._timeout is not None:
+            self._runner.link().log.warn(self._target.what, (
+                "acquire() can wait forever, because the object's timeout applies only to `async with`; "
+                "call acquire(timeout=...) and check its result"))
         deadline = Deadline(timeout)
         grant = await run(self._runner, lambda calls: self._target.acquire(calls, deadline), self._target)
         return bool(grant and self._keep(grant, Scope()))
@@ -111,11 +117,12 @@ class _Acquirable:
         if hold._guard:
             hold._guard.disarm()
 
-    def _find(self, count: int) -> list[Hold]:
-        holds = self._holdings.find(self._target, self, _style.current())
+    def _releasable(self, count: int) -> list[Hold]:
+        holds = self._holdings.releasable(self._target, self, _style.current())
         if len(holds) < count:
             raise self._NOT_HELD(f"{self._target.what}: cannot release {count} hold(s) when holding {len(holds)}; "
-                                 "a client can release only what it has acquired")
+                                 "a client can release only what it has acquired, and not the hold of "
+                                 "another task's `async with` block")
         return holds[:count]
 
     async def _end(
@@ -137,12 +144,13 @@ class Lock(_Acquirable, _signatures.Lock):
     """An `asyncio.Lock` shared by all processes that use the same name. Create one with `AsyncClient.lock`."""
 
     async def release(self) -> None:
-        """Release the lock. This can be called from any task.
+        """Release the lock. After a plain `acquire`, this can be called from any task.
 
-        Raises RuntimeError if this client does not hold the lock, or HoldLost if the lock was lost.
+        Raises RuntimeError if this client does not hold the lock, or if another task holds it in an `async with` block.
+        Raises HoldLost if the lock was lost.
         """
-        hold = self.hold
-        self._holdings.remove(hold)
+        [hold] = self._releasable(1)
+        self._holdings.take(hold, self, _style.current())
         await hold.release()
 
 
@@ -157,12 +165,12 @@ class Semaphore(_Acquirable, _signatures.Semaphore):
     async def release(self, n: int = 1) -> None:
         """Release the permits taken by `n` earlier `acquire` calls. This method can be called from any task.
 
-        Raises ValueError if this client has fewer than `n` acquisitions left to release. Raises HoldLost if any of the
-        permits was lost.
+        Raises ValueError if this client has fewer than `n` acquisitions left to release, not counting those of other
+        tasks' `async with` blocks. Raises HoldLost if any of the permits was lost.
         """
         async with contextlib.AsyncExitStack() as releases:
-            for hold in self._find(arguments.check_count("n", n)):
-                self._holdings.remove(hold)
+            for hold in self._releasable(arguments.check_count("n", n)):
+                self._holdings.take(hold, self, _style.current())
                 releases.push_async_callback(hold.release)
 
 
@@ -210,6 +218,8 @@ class Condition(_signatures.Lock):
         """
         deadline, hold, target = Deadline(timeout), self._own_hold(), self._lock._target
         held = hold._grant
+        if not encloses_caller(hold) and self._lock._holdings.is_in_other_block(hold, _style.current()):
+            warn_of_release(hold)
         if hold._guard:
             hold._guard.disarm()
         try:

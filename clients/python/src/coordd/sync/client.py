@@ -74,7 +74,7 @@ class Client(BaseClient[Hold]):
     ) -> Lock:
         """Return the named lock. If `shared` is true, it is a read lock, which several readers can hold at once.
 
-        timeout: how many seconds `with` waits for the lock. None waits forever.
+        timeout: how many seconds `with` waits for the lock. None waits forever. `acquire` ignores it.
         note: a description that other clients see next to this holder or waiter.
         min_hold: keep the lock held for at least this many seconds after it is granted, even if it is released sooner.
         lock_delay: keep the lock unavailable for this many seconds if the holder's lease expires.

@@ -13,7 +13,7 @@ from .._core import arguments, blocks, operations
 from .._core.blocks import Block
 from .._core.calls import Calls
 from .._core.grant import Grant
-from .._core.holdings import Holdings, Origin
+from .._core.holdings import Holdings, Origin, encloses_caller, warn_of_release
 from .._core.operations import Holdable
 from .._core.runner import Runner
 from .._core.waiting import Deadline
@@ -81,7 +81,9 @@ class _Acquirable:
         that case, the property prefers the hold that the calling thread acquired through this handle. If the client
         does not hold the object, the property raises the same exception as `release`.
         """
-        return self._find(1)[0]
+        if not (holds := self._holdings.find(self._target, self, _style.current())):
+            raise self._NOT_HELD(f"{self._target.what}: this client does not hold it; acquire it first")
+        return holds[0]
 
     def holders(self) -> list[Holder]:
         """Return up to 100 of the object's current holders."""
@@ -94,6 +96,10 @@ class _Acquirable:
     def _acquire(self, timeout: float | None) -> bool:
         if timeout is None or timeout > 0:
             self._holdings.refuse_reentry(self._target, _style.current(), "thread")
+        if timeout is None and self._timeout is not None:
+            self._runner.link().log.warn(self._target.what, (
+                "acquire() can wait forever, because the object's timeout applies only to `with`; "
+                "call acquire(timeout=...) and check its result"))
         deadline = Deadline(timeout)
         grant = run(self._runner, lambda calls: self._target.acquire(calls, deadline), self._target)
         return bool(grant and self._keep(grant, Scope()))
@@ -112,11 +118,12 @@ class _Acquirable:
         if hold._guard:
             hold._guard.disarm()
 
-    def _find(self, count: int) -> list[Hold]:
-        holds = self._holdings.find(self._target, self, _style.current())
+    def _releasable(self, count: int) -> list[Hold]:
+        holds = self._holdings.releasable(self._target, self, _style.current())
         if len(holds) < count:
             raise self._NOT_HELD(f"{self._target.what}: cannot release {count} hold(s) when holding {len(holds)}; "
-                                 "a client can release only what it has acquired")
+                                 "a client can release only what it has acquired, and not the hold of "
+                                 "another thread's `with` block")
         return holds[:count]
 
     def _end(
@@ -138,12 +145,13 @@ class Lock(_Acquirable, _signatures.Lock):
     """A `threading.Lock` shared by all processes that use the same name. Create one with `Client.lock`."""
 
     def release(self) -> None:
-        """Release the lock. This can be called from any thread.
+        """Release the lock. After a plain `acquire`, this can be called from any thread.
 
-        Raises RuntimeError if this client does not hold the lock, or HoldLost if the lock was lost.
+        Raises RuntimeError if this client does not hold the lock, or if another thread holds it in a `with` block.
+        Raises HoldLost if the lock was lost.
         """
-        hold = self.hold
-        self._holdings.remove(hold)
+        [hold] = self._releasable(1)
+        self._holdings.take(hold, self, _style.current())
         hold.release()
 
 
@@ -158,12 +166,12 @@ class Semaphore(_Acquirable, _signatures.Semaphore):
     def release(self, n: int = 1) -> None:
         """Release the permits taken by `n` earlier `acquire` calls. This method can be called from any thread.
 
-        Raises ValueError if this client has fewer than `n` acquisitions left to release. Raises HoldLost if any of the
-        permits was lost.
+        Raises ValueError if this client has fewer than `n` acquisitions left to release, not counting those of other
+        threads' `with` blocks. Raises HoldLost if any of the permits was lost.
         """
         with contextlib.ExitStack() as releases:
-            for hold in self._find(arguments.check_count("n", n)):
-                self._holdings.remove(hold)
+            for hold in self._releasable(arguments.check_count("n", n)):
+                self._holdings.take(hold, self, _style.current())
                 releases.callback(hold.release)
 
 
@@ -211,6 +219,8 @@ class Condition(_signatures.Lock):
         """
         deadline, hold, target = Deadline(timeout), self._own_hold(), self._lock._target
         held = hold._grant
+        if not encloses_caller(hold) and self._lock._holdings.is_in_other_block(hold, _style.current()):
+            warn_of_release(hold)
         if hold._guard:
             hold._guard.disarm()
         try:
