@@ -157,6 +157,18 @@ async def test_the_progress_survives_wait_for(aclient, operator, name):
 
 
 @in_event_loop
+async def test_the_progress_survives_a_timeout_that_has_no_cause(aclient, operator, name):
+    sending = asyncio.ensure_future(aclient.queue(name, 3).send_all(itertools.count()))
+    await async_until(lambda: operator.waiters("chan", name))
+    sending.cancel()
+    with fails(asyncio.TimeoutError, 3, 1):
+        try:
+            await sending
+        except asyncio.CancelledError:
+            raise asyncio.TimeoutError  # as asyncio.timeout does in Python 3.11.2
+
+
+@in_event_loop
 async def test_a_synchronous_iterable_can_be_cancelled(aclient, name):
     jobs = aclient.queue(name)
     sending = asyncio.ensure_future(jobs.send_all(time.sleep(0.001) for _ in itertools.count()))

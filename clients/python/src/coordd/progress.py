@@ -7,6 +7,10 @@ from typing import NamedTuple
 
 _ATTRIBUTE = "_coordd_send_progress"
 
+# These can replace a CancelledError without naming it as their cause: when a cancelled task is awaited before
+# Python 3.11, in `asyncio.timeout` before 3.11.3, and in timeout libraries.
+_REPLACEMENTS = (asyncio.CancelledError, asyncio.TimeoutError, TimeoutError)
+
 
 class SendProgress(NamedTuple):
     """The first `sent` items were sent. A prefix of the next `unknown` items may have been sent. The rest were not."""
@@ -27,9 +31,8 @@ def send_progress(error: BaseException) -> SendProgress | None:
         seen.add(id(current))
         if isinstance(progress := vars(current).get(_ATTRIBUTE), SendProgress):
             return progress
-        # Before Python 3.11, awaiting a cancelled task raises a new exception whose context is the original one.
-        replaced = all(isinstance(each, asyncio.CancelledError) for each in (current, current.__context__))
-        current = current.__context__ if replaced else current.__cause__
+        replaced = isinstance(current, _REPLACEMENTS) and isinstance(current.__context__, asyncio.CancelledError)
+        current = current.__cause__ or (current.__context__ if replaced else None)
     return None
 
 

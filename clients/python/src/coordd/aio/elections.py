@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from typing import TypeVar
 
 from .._core import arguments, operations
@@ -62,7 +62,7 @@ class Election(_signatures.Election):
         """Return the current leader, or None if there is no leader."""
         return await run(self._runner, lambda calls: operations.leader(calls, self.name))
 
-    async def observe(self) -> AsyncIterator[Holder | None]:
+    async def observe(self) -> AsyncGenerator[Holder | None, None]:
         """Yield the current leader, and yield again whenever the leader or its value changes.
 
         None means that there is no leader. The iterator reconnects after outages. If the consumer falls far behind, the

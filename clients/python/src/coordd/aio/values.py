@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncGenerator, Callable
 from typing import Any
 
 from .._core import arguments, operations
@@ -110,7 +110,7 @@ class Map:
         """Remove all entries."""
         await self._update("CLEAR")
 
-    async def watch(self) -> AsyncIterator[Change]:
+    async def watch(self) -> AsyncGenerator[Change, None]:
         """Yield a "stored" event for each existing entry, then "synced", then an event for each change, in order.
 
         The iterator reconnects after outages. If the consumer falls far behind, intermediate changes are skipped. The

@@ -4,7 +4,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator, Callable
+from collections.abc import Generator, Callable
 from typing import TypeVar
 
 from .._core import arguments, operations
@@ -63,7 +63,7 @@ class Election(_signatures.Election):
         """Return the current leader, or None if there is no leader."""
         return run(self._runner, lambda calls: operations.leader(calls, self.name))
 
-    def observe(self) -> Iterator[Holder | None]:
+    def observe(self) -> Generator[Holder | None, None, None]:
         """Yield the current leader, and yield again whenever the leader or its value changes.
 
         None means that there is no leader. The iterator reconnects after outages. If the consumer falls far behind, the

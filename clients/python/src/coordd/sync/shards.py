@@ -6,7 +6,7 @@ from __future__ import annotations
 import contextlib
 import operator
 import zlib
-from collections.abc import Iterator
+from collections.abc import Generator
 
 from .._core import arguments
 from .._core.runner import Runner
@@ -44,7 +44,7 @@ class Shards:
             raise ValueError(f"shard is {shard}, but must be between 0 and {self.n - 1}")
         return run(self._runner, lambda calls: self._shards.owner(calls, int(shard)))
 
-    def observe(self) -> Iterator[list[Holder | None]]:
+    def observe(self) -> Generator[list[Holder | None], None, None]:
         """Yield the list of shard owners, then a new list when owners change. Unassigned shards are None.
 
         The iterator reconnects after outages. If the consumer falls far behind, the iterator skips to the current

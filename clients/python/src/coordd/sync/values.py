@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import contextlib
 import json
-from collections.abc import Iterator, Callable
+from collections.abc import Generator, Callable
 from typing import Any
 
 from .._core import arguments, operations
@@ -111,7 +111,7 @@ class Map:
         """Remove all entries."""
         self._update("CLEAR")
 
-    def watch(self) -> Iterator[Change]:
+    def watch(self) -> Generator[Change, None, None]:
         """Yield a "stored" event for each existing entry, then "synced", then an event for each change, in order.
 
         The iterator reconnects after outages. If the consumer falls far behind, intermediate changes are skipped. The
