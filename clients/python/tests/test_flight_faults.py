@@ -222,7 +222,8 @@ def test_ctrl_c_while_a_caller_leaves_does_not_block_the_key(client, connect, na
 
 def test_a_forked_child_waits_for_the_run_of_its_parent(start, operator, name):
     program = start("""
-        import warnings
+        import logging, warnings
+        logging.disable(logging.WARNING)  # about a fork under a hold
         warnings.simplefilter("ignore", DeprecationWarning)  # about a fork with threads
         flight = client.flight(name)
 

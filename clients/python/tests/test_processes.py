@@ -114,7 +114,8 @@ def test_exit_leaves_a_hold_to_the_block_of_a_daemon_thread(start, operator, nam
 
 def test_a_forked_child_has_its_own_holds_and_leaves_those_of_its_parent(start, operator, name):
     assert_ends_quietly(start("""
-        import warnings
+        import logging, warnings
+        logging.disable(logging.WARNING)  # about a fork under a hold
         warnings.simplefilter("ignore", DeprecationWarning)  # Python 3.12 warns of a fork with threads
         lock = client.lock(name)
         try:
@@ -132,6 +133,31 @@ def test_a_forked_child_has_its_own_holds_and_leaves_those_of_its_parent(start, 
             assert child != 0
     """))
     until(lambda: not operator.holders("lock", f"{name}/child"))
+
+
+@pytest.mark.parametrize("method", ["__enter__", "acquire"])
+def test_a_program_that_daemonizes_with_a_lock_gets_one_warning(start, method):
+    _, errors = start(f"""
+        client.lock(name).{method}()
+        for _ in range(2):
+            if os.fork():
+                os._exit(0)
+    """).communicate(timeout=PATIENCE)
+    assert errors.count("a daemon must acquire its locks after it forks") == 1, errors
+
+
+def test_ordinary_child_processes_cause_no_warning(start):
+    assert_ends_quietly(start("""
+        import multiprocessing, subprocess, warnings
+        warnings.simplefilter("ignore", DeprecationWarning)
+        with client.lock(name), multiprocessing.get_context("fork").Pool(1):
+            subprocess.run("true", preexec_fn=os.setsid)
+            other = threading.Thread(target=lambda: os.fork() or os._exit(0))
+            other.start()
+            other.join()
+        if not os.fork():
+            os._exit(0)
+    """))
 
 
 def test_another_party_takes_the_place_of_one_that_was_killed(start, client, operator, name):

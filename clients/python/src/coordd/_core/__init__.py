@@ -2,7 +2,7 @@
 
     base, holdings, blocks    the constructor of the clients; which hold a release or a `with` block means
     runner, spans             runs a call for a thread or a task, and records it (K12)
-    lifetime, exits           starts and closes the client
+    lifetime, exits, hosts    starts and closes the client; warns about eventlet and forks
     loops, watch, maps        workers and leaders (K13, K14); watches (K15); maps (K17)
     policy                    which errors end those loops (K24)
     flights, shards           the call that the callers of a key share (K20, K21); the owners of shards (K22, K23)

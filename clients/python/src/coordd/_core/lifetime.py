@@ -6,7 +6,7 @@ import os
 import threading
 
 from ..errors import ClientClosed
-from . import exits
+from . import exits, hosts
 from .calls import RELEASE_WAIT, Link
 from .sessions import CLOSED
 from .settings import Settings
@@ -41,6 +41,7 @@ class Lifetime:
             link = self._links.setdefault(os.getpid(), new)
             if link is new and not self._closed:
                 exits.register(self._close_at_exit)
+                hosts.register(link.sessions)
             else:
                 new.sessions.close(False)
         if link is None or link.sessions.closed.is_set and not even_if_closed:

@@ -25,12 +25,26 @@ THREAD_NAME = "coordd"
 
 LONGEST_SLEEP = 0.5 if os.name == "nt" else 86_400.0  # seconds; on Windows, Ctrl-C cannot interrupt a wait
 _SIGNAL_INTERVAL = 1.0  # seconds
+_MAX_READING_GAP = 0.1  # seconds
 
 # Leases expire in real time, so these clocks must keep working even if the application's tests mock `time`.
 monotonic: Callable[[], float] = partial(time.monotonic)
-wall: Callable[[], float] = partial(time.time)
+_wall: Callable[[], float] = partial(time.time)
 if hasattr(time, "clock_gettime"):  # freezegun never patches this function, even if it is already active
-    monotonic, wall = (partial(time.clock_gettime, clock) for clock in (time.CLOCK_MONOTONIC, time.CLOCK_REALTIME))
+    monotonic, _wall = (partial(time.clock_gettime, clock) for clock in (time.CLOCK_MONOTONIC, time.CLOCK_REALTIME))
+
+
+def wall() -> float:
+    """Return the real wall-clock time, even under time-machine, which patches the C functions of `time`."""
+    while hatch := getattr(sys.modules.get("time_machine"), "escape_hatch", None):
+        # If another thread starts or stops travelling meanwhile, a clock raises or the two readings differ.
+        with contextlib.suppress(ValueError, IndexError):
+            before = _wall()
+            if hatch.is_travelling():
+                return float(hatch.time.time())
+            if abs(_wall() - before) < _MAX_READING_GAP:
+                return before
+    return _wall()
 
 
 class Socket(Protocol):
@@ -115,7 +129,10 @@ def start_thread(function: Callable[[], object]) -> None:
     if gevent():
         original("_thread", "start_new_thread")(function, ())
     else:
-        threading.Thread(target=function, name=THREAD_NAME, daemon=True).start()
+        thread = threading.Thread(target=function, name=THREAD_NAME, daemon=True)
+        # At a breakpoint, pydevd (the debugger of VS Code and PyCharm) suspends all threads without these attributes.
+        vars(thread).update(pydev_do_not_trace=True, is_pydev_daemon_thread=True)
+        thread.start()
 
 
 def starter(function: Callable[[], object], name: str) -> Callable[[], object]:
