@@ -127,7 +127,10 @@ func (s *consumer[T]) run(job *Delivery[T]) {
 		return
 	}
 	s.pace.succeeded()
-	ended := job.hold.endError()
+	cancelled, ended := ctx.Err() != nil, job.hold.endError()
+	if cancelled && (ended == nil || endedByClose(ended)) && s.cancelWarnings.ShouldLog() {
+		s.logger(job).Warn("acknowledging a job that returned nil after its context was cancelled; to requeue an unfinished job, return ctx.Err()")
+	}
 	if !errors.Is(ended, ErrReleased) {
 		s.finished = job
 	}

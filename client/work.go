@@ -43,8 +43,9 @@ const (
 //
 // When ctx is done, Work shuts down gracefully. It stops receiving and gives running jobs a grace
 // period to finish ([WithGrace], 20 s by default). It then cancels their contexts and waits for them
-// to return. Successful jobs are acknowledged. The rest are requeued, which does not count as a failed
-// attempt.
+// to return. Jobs that return an error are requeued, which does not count as a failed attempt. A job
+// that stops early must therefore return an error, such as ctx.Err(). If it returns nil, Work logs a
+// warning but still acknowledges it.
 //
 // Work returns nil after a graceful shutdown, or once ch is closed and drained. Work also shuts down
 // if the client is closed or the cluster reports a permanent error, such as [ErrForbidden] at startup.
@@ -95,6 +96,8 @@ type worker[T any] struct {
 	channel atomic.Pointer[Chan[T]] // a handle with the capacity that the cluster last accepted
 	pace    *pacer
 	loop    *loop
+
+	cancelWarnings retry.LogLimit // for jobs that return nil after a cancellation
 
 	// A graceful shutdown cancels these contexts in order.
 	taking, working, answering context.Context    //nolint:containedctx // scoped to one Work call

@@ -2,8 +2,14 @@
 
 import * as check from "./check.js";
 import { CoorddError } from "./errors.js";
+import { Throttle } from "./loops.js";
 
 export const MAX_VALUE_BYTES = 65_536;
+
+/** Matches the strings and numbers in valid JSON. */
+const LITERALS = /"(?:[^"\\]|\\.)*"|\d[\d.eE+-]*/g;
+
+const roundingWarnings = new Throttle();
 
 /** A stored value is not JSON. */
 export class Undecodable extends CoorddError {}
@@ -41,11 +47,22 @@ export function textOf(base64: string): string {
   return Buffer.from(base64, "base64").toString();
 }
 
-/** Returns the value, or throws an Undecodable with the message. */
-export function decode(base64: string, message: string): unknown {
+/** Returns the value, or throws an Undecodable that names the object and the problem. */
+export function decode(what: string, base64: string, problem: string): unknown {
+  const json = textOf(base64);
   try {
-    return JSON.parse(textOf(base64));
+    const value: unknown = JSON.parse(json);
+    warnIfRounded(what, json);
+    return value;
   } catch (cause) {
-    throw new Undecodable(message, { cause });
+    throw new Undecodable(`${what}: ${problem}`, { cause });
+  }
+}
+
+/** Warns if valid JSON contains an integer that parsing changes. Numbers that JavaScript wrote never change. */
+export function warnIfRounded(what: string, json: string): void {
+  const changes = (literal: string): boolean => /^\d+$/.test(literal) && String(Number(literal)) !== literal;
+  if (/\d{16}/.test(json) && json.match(LITERALS)?.some(changes) && roundingWarnings.allow()) {
+    process.emitWarning(`${what}: an integer in the value is too large for JavaScript and was rounded; store it as a string`, "CoorddWarning");
   }
 }

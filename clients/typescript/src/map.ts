@@ -142,7 +142,7 @@ export class SharedMap<V = unknown> {
   }
 
   #decode(key: string, value: string): V {
-    return decode(value, `${this.#what}: the value of ${JSON.stringify(key)} is not JSON; replace or delete it`) as V;
+    return decode(this.#what, value, `the value of ${JSON.stringify(key)} is not JSON; replace or delete it`) as V;
   }
 
   async #load(key: string): Promise<string | undefined> {

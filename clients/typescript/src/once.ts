@@ -81,7 +81,7 @@ export class Once<T = unknown> {
     const { end, result = "" } = begun instanceof Run ? await begun.run(() => work(begun), signal) : begun;
     const advice = "delete the object to run the function again";
     if (end === "ONCE_END_PANICKED") throw new CoorddError(`${call.what}: the function panicked in a Go program (${textOf(result)}); ${advice}`);
-    return result === "" ? null : decode(result, `${call.what}: the stored value is not JSON; ${advice}`);
+    return result === "" ? null : decode(call.what, result, `the stored value is not JSON; ${advice}`);
   }
 }
 

@@ -238,9 +238,9 @@ export class Queue<T = unknown> {
       subject: { kind: "chan", name, mode: "receive" },
       ...wait,
     };
-    const undecodable = `${call.what}: the element is not JSON and was returned to the queue; set a retry policy to dead-letter it`;
+    const undecodable = "the element is not JSON and was returned to the queue; set a retry policy to dead-letter it";
     return this.#calls
-      .acquire(call, (received: Received, grant) => new Delivery(grant, received, decode(received.element, undecodable) as T))
+      .acquire(call, (received: Received, grant) => new Delivery(grant, received, decode(call.what, received.element, undecodable) as T))
       .catch(rethrow);
   }
 

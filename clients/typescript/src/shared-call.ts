@@ -5,7 +5,7 @@ import { parseObject } from "./answers.js";
 import { type Call, type Calls, Timeout } from "./calls.js";
 import { Cancellation, onAbort } from "./cancellation.js";
 import { DeadlockError, FlightError, isRefusal, messageOf, RefusedError, UnavailableError } from "./errors.js";
-import { base64Of, MAX_VALUE_BYTES, stringify, textOf } from "./json.js";
+import { base64Of, MAX_VALUE_BYTES, stringify, textOf, warnIfRounded } from "./json.js";
 import { reportFailure, Throttle } from "./loops.js";
 import { type Begun, type OnceRun, Run, runOrResult } from "./once.js";
 import type { Session } from "./session.js";
@@ -205,6 +205,7 @@ async function execute(run: Run, { callback, keep = SHORTEST_KEEP }: Caller, bef
 function decodeResult(what: string, { end, result = "" }: Begun): unknown {
   const { value, error } = (end === "ONCE_END_PANICKED" ? undefined : parseObject(textOf(result))) ?? {};
   if (typeof error === "string") throw new FlightError(`${what} failed in another client: ${error}`, error);
+  if (value !== undefined) warnIfRounded(what, textOf(result));
   if (error === undefined && value !== undefined) return value;
   throw new RefusedError(`${what}: the name is already in use by a Once object; use another name or delete the object`, "MISMATCH");
 }

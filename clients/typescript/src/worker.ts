@@ -29,6 +29,7 @@ export interface Work<T> {
 export class Worker<T> {
   readonly #pacer: Pacer;
   readonly #backoffReports = new Throttle();
+  readonly #abortWarnings = new Throttle();
   readonly #jobs = new Set<Promise<void>>();
   /** Wakes the loop that takes elements. */
   readonly #wakeup = new Waiters<undefined>();
@@ -124,6 +125,13 @@ export class Worker<T> {
     reportFailure(what, new CoorddError(message));
   }
 
+  /** The worker cannot tell whether a job that returns after its grace period has finished or has given up. */
+  #warnIfAborted(job: Delivery<T>): void {
+    if (!this.#stop.aborted || job.released || job.lost || !job.signal.aborted || !this.#abortWarnings.allow()) return;
+    const advice = "to requeue an unfinished job, call job.signal.throwIfAborted()";
+    process.emitWarning(`${this.work.what}: acknowledging a job that returned after its signal was aborted; ${advice}`, "CoorddWarning");
+  }
+
   /** Runs one job, and ends its delivery. It never rejects. */
   async #process(job: Delivery<T>): Promise<void> {
     const { what, grace, callback } = this.work;
@@ -131,6 +139,7 @@ export class Worker<T> {
       await runWithGrace(job, this.#stop, grace, callback);
       if (job.failed) this.#failed(job.attempt);
       else this.#pacer.succeeded();
+      this.#warnIfAborted(job);
       if (!job.released) await job.ack().catch((error: unknown) => reportFailure(what, error));
     } catch (error) {
       if (this.#stop.aborted || this.calls.stopping) {
