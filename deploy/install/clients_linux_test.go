@@ -37,6 +37,14 @@ func TestInstallClients(t *testing.T) {
 		t.Parallel()
 		useNPM(t, withCopy(t, dist, "coordd-"+npmVersion+".tgz"), environ, npmVersion)
 	})
+	t.Run("typescript from a clone", func(t *testing.T) {
+		t.Parallel()
+		dir := t.TempDir()
+		shell(t, checkout(t), nil, "git ls-files clients/typescript | xargs cp --parents -t "+dir)
+		shell(t, dir, []string{"npm_config_prefer_offline=true", "npm_config_audit=false"}, block(t, "cd clients/typescript"))
+		shell(t, dir, environ, "mv clients/typescript/*.tgz . && mkdir node_modules\n"+block(t, "npm install"))
+		command(t, dir, environ, "node", "--eval", `require("coordd")`)
+	})
 	t.Run("python", func(t *testing.T) {
 		t.Parallel()
 		useWheel(t, withCopy(t, dist, "coordd-"+pythonVersion+"-py3-none-any.whl"), environ, pythonVersion)
