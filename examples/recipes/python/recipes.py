@@ -31,7 +31,8 @@ def wait_with_timeout(client: coordd.Client, seconds: float) -> None:
 
 
 def fenced_write(client: coordd.Client, url: str) -> None:
-    with client.lock("orders/42") as hold:
+    with client.lock("orders/42", interrupt=False) as hold:
+        hold.check()
         request = urllib.request.Request(url, b"paid", {"Fencing-Token": str(hold.token)}, method="PUT")
         urllib.request.urlopen(request, timeout=30).close()
 

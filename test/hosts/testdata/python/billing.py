@@ -17,8 +17,9 @@ def hold_until_exit(client):
     _check_hold()
 
 
-def next_number():
-    """Count so slowly that two callers without a lock get the same number."""
+def next_number(token):
+    """Count so slowly that two callers without a lock get the same number. Fencing would hide that failure."""
+    assert token > 0
     _check_hold()
     number = _add_one(int(Path("counter").read_text()))
     time.sleep(random.uniform(0, 0.5))

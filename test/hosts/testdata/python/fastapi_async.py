@@ -17,8 +17,9 @@ async def printer(shop: str):
 
 @app.post("/{shop}")
 async def invoice(shop: str, permit=Depends(printer)):
-    async with client.lock(f"numbers/{shop}"):
-        number = await asyncio.to_thread(billing.next_number)
+    async with client.lock(f"numbers/{shop}", interrupt=False) as hold:
+        hold.check()
+        number = await asyncio.to_thread(billing.next_number, hold.token)
     await asyncio.to_thread(billing.print_invoice, number, permit.slot)
     return number
 # The sample ends.

@@ -17,7 +17,7 @@ def numbers(shop: str):
 @app.post("/{shop}")
 def invoice(shop: str, hold=Depends(numbers)):
     hold.check()
-    return RedirectResponse(f"/{shop}/print/{billing.next_number()}")
+    return RedirectResponse(f"/{shop}/print/{billing.next_number(hold.token)}")
 # The sample ends.
 
 

@@ -10,8 +10,9 @@ client = coordd.Client(ttl=30)
 
 
 def invoice(request, shop):
-    with client.lock(f"numbers/{shop}"):
-        number = billing.next_number()
+    with client.lock(f"numbers/{shop}", interrupt=False) as hold:
+        hold.check()
+        number = billing.next_number(hold.token)
     with client.semaphore(f"printers/{shop}", 4) as permit:
         billing.print_invoice(number, permit.slot)
     return HttpResponse(number)
