@@ -1,6 +1,10 @@
 package clients_test
 
 import (
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
 	"fmt"
 	"log/slog"
 	"os"
@@ -72,6 +76,35 @@ func TestTLS(t *testing.T) {
 		}
 		copyFile(t, ca, changing)
 		d.must(lock(l.name), "held")
+	})
+}
+
+// The CA file contains only the intermediate CA that issued the node's certificate (rule K1).
+func TestIntermediateCA(t *testing.T) {
+	needFull(t)
+	t.Parallel()
+	dir := t.TempDir()
+	file := func(name string) string { return filepath.Join(dir, name) }
+	coordctl(t, dir, "cert", "init", "--dir", ".")
+	issuer, err := tls.LoadX509KeyPair(file("ca.pem"), file("ca-key.pem"))
+	testenv.Must(t, err)
+	authority, err := certs.NewAuthority("root", issuer.Leaf.NotBefore, issuer.Leaf.NotAfter)
+	testenv.Must(t, err)
+	parent, err := tls.X509KeyPair(authority.Cert, authority.Key)
+	testenv.Must(t, err)
+	signed, err := x509.CreateCertificate(rand.Reader, issuer.Leaf, parent.Leaf, issuer.Leaf.PublicKey, parent.PrivateKey)
+	testenv.Must(t, err)
+	ca := file("intermediate.pem")
+	testenv.Must(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: signed}), 0o600))
+
+	cluster := daemons.NewForTest(t, daemons.BuildForTest(t, daemons.CoorddPackage), 1, "--cert-file", file("node.pem"), "--key-file", file("node-key.pem"))
+	source, err := certs.Open(certs.Files{CA: ca}, slog.New(slog.DiscardHandler))
+	testenv.Must(t, err)
+	cluster.UseTLS(source.ClientConfig("localhost"))
+	testenv.Must(t, cluster.Start(testContext(t)))
+
+	forEachLanguage(t, func(t *testing.T, l language) {
+		l.connect(testContext(t), t, cluster.Target(), nil, "COORD_CACERT="+ca).must(lock(l.name), "held")
 	})
 }
 

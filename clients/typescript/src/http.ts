@@ -74,7 +74,8 @@ export class Connections {
     });
     this.#secureContext = fromFiles([caFile, certFile, keyFile], lastValid, ([ca, cert, key]) => {
       if (ca?.includes("-----BEGIN") === false) throw new Error("the CA file contains no PEM certificate");
-      return secure ? loaded(tls.createSecureContext({ ca: ca ?? unlessDefault(defaultCAs), cert, key })) : undefined;
+      const trust = ca ? { ca, allowPartialTrustChain: true } : { ca: unlessDefault(defaultCAs) };
+      return secure ? loaded(tls.createSecureContext({ ...trust, cert, key })) : undefined;
     });
   }
 

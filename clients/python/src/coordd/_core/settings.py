@@ -19,6 +19,7 @@ File = Union[str, "os.PathLike[str]", None]
 _ENDPOINT = re.compile(r"(?:\[([0-9A-Fa-f:.]+)\]|([A-Za-z0-9_.-]+)):([0-9]{1,5})")
 _HEADER_VALUE = re.compile(r"[!-~]{1,8192}")
 _JWT = re.compile(r"eyJ.*\.eyJ")
+_PARTIAL_CHAIN = 0x80000  # ssl.VERIFY_X509_PARTIAL_CHAIN, which Python 3.9 does not name
 _MAX_TOKEN_FILE = 64 << 10  # bytes; allows for UTF-16 and whitespace
 
 
@@ -104,6 +105,7 @@ def tls_source(
 
     def load() -> ssl.SSLContext:
         context = ssl.create_default_context(cafile=ca)
+        context.verify_flags |= _PARTIAL_CHAIN
         context.set_alpn_protocols(["http/1.1"])
         if cert:
             context.load_cert_chain(cert, key)
