@@ -3,6 +3,7 @@ package clients_test
 import (
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -210,6 +211,12 @@ func (s *script) serveReplaced(r *request) (cluster string, answered bool) {
 	status := s.replaced[r.node]
 	if status == nil {
 		return "c1", false
+	}
+	if len(status) == 0 { // the node is silent
+		if r.path != "status" && r.path != "leader" {
+			r.fault = errors.New("the client should have avoided this silent node")
+		}
+		return "", true
 	}
 	cluster = status["cluster_id"].(string)
 	if engine, ok := status["engine_cluster_id"].(string); ok {

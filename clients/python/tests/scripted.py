@@ -13,7 +13,9 @@ FREE = {"description": {"holders": []}}
 
 
 class Node:
-    """Lets the test answer each request."""
+    """Lets the test answer each request. Status requests fail automatically, unless `serves_status` is set."""
+
+    serves_status = False
 
     def __init__(self, stack):
         self._stack, self._requests = stack, queue.Queue()
@@ -34,12 +36,15 @@ class Node:
 
     def _read(self, connection):
         while request := connection.recv(1 << 16):
-            self._requests.put((request.decode(), connection))
+            if request.startswith(b"GET /v1/status") and not self.serves_status:
+                refuse(connection, "NOT_FOUND", 404)
+            else:
+                self._requests.put((request.decode(), connection))
 
 
-def answer(connection, body, status=200):
+def answer(connection, body, status=200, headers=""):
     text = json.dumps(body)
-    connection.sendall(f"HTTP/1.1 {status} X\r\nContent-Length: {len(text)}\r\n\r\n{text}".encode())
+    connection.sendall(f"HTTP/1.1 {status} X\r\n{headers}Content-Length: {len(text)}\r\n\r\n{text}".encode())
 
 
 def refuse(connection, reason, status=400):

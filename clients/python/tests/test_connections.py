@@ -69,6 +69,7 @@ def test_timeouts_grow_until_a_slow_connection_succeeds(nodes, monkeypatch, coun
     monkeypatch.setattr(http, "_MAX_IDLE_SECONDS", 0)
     monkeypatch.setattr(Pool, "connect", connect_slowly)
     with coordd.Client([node.address for node in nodes[:count]], cluster="") as client, monkeypatch.context() as patch:
+        client._runner.link().nodes.discovered = True  # this clock cannot time parallel connections
         patch.setattr(native, "monotonic", lambda: now[0])
         for _ in range(2):
             describe(client, nodes[count - 1])

@@ -16,6 +16,7 @@ def test_retries_failovers_and_losses_are_logged(coordd_endpoints, operator, nam
         unused.bind(("127.0.0.1", 0))
         down = f"127.0.0.1:{unused.getsockname()[1]}"
         with coordd.Client([down, coordd_endpoints], cluster="") as client:
+            client._runner.link().nodes.discovered = True  # a survey would avoid the first node
             client.lock(name).acquire()
             client.lock(f"{name}/until the close").acquire()
             operator.take_away(client, "lock", name)

@@ -27,6 +27,8 @@ export function failureOf(status: number, text: string): Failure {
   const { reason, message = reason } = error;
   if (reason === "WRONG_CLUSTER") return { kind: "fault", reason: message, cluster: "other", inDoubt: false };
   if (reason === "WAITING") return { kind: "later", reason, pause: 0, inDoubt: true };
+  // The cluster remembers that a quota has rejected a request ID, so a retry could never succeed.
+  if (reason === "LIMIT" && error.metadata?.resource) return { kind: "refusal", error: new RefusedError(message, reason, error.metadata) };
   if (status === 429 && error.repeat) {
     return { kind: "later", reason: message, pause: parseFloat(error.retry_after ?? "") * 1000 || backoff(0), inDoubt: false };
   }

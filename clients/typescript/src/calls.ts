@@ -5,6 +5,7 @@ import * as check from "./check.js";
 import { clearTimeout, monotonic, setTimeout } from "./clock.js";
 import { ClientClosedError, isRefusal, messageOf, OutcomeUnknownError, RefusedError, UnavailableError } from "./errors.js";
 import { publish } from "./events.js";
+import { ExtraReaders, inTime, LocalQueue, Turn } from "./local-queue.js";
 import { Pool } from "./pool.js";
 import { type Description, duration, type Granted, type NamedHold, type ObjectPage } from "./protocol.js";
 import { type Scope, Scopes } from "./scopes.js";
@@ -12,11 +13,14 @@ import { type Session, SessionLost } from "./session.js";
 import type { Settings } from "./settings.js";
 import { type Subject, Trace } from "./tracing.js";
 import { Transport } from "./transport.js";
-import { Gate, ignore, keepAlive, within } from "./waiting.js";
+import { ignore, keepAlive, within } from "./waiting.js";
 
 const LONGEST_WAIT = 366 * check.DAY;
 const TIMEOUT_GRACE = 5000;
 const MAX_WAITING = 1000;
+
+/** With this many blocked calls, a reader no longer lets the next one join it in the cluster. */
+const MANY_WAITING = 100;
 
 /** The refusals that are the result of a call, even if an earlier attempt was in doubt (rule K10). */
 export const RESULTS = ["BUSY", "TIMED_OUT", "CLOSED", "MISMATCH", "NOT_FOUND"];
@@ -33,6 +37,8 @@ export interface Call {
   signal?: Signal | undefined;
   /** Keeps a call that only tries in order with the other calls of its queue, instead of letting it go ahead. */
   ordered?: boolean;
+  /** The call may wait in the cluster together with adjacent readers in its queue. */
+  reader?: boolean;
   /** Called before the call is sent in a session. */
   onSession?: (session: Session, requestId: string) => void;
   /** Called when the cluster accepts the call, or the call ahead of it in its local queue (rule K24). */
@@ -86,12 +92,6 @@ interface Run<T> {
   queue?: LocalQueue;
 }
 
-/** The calls that wait for the same thing, of which only the first is in the cluster (rule K9). */
-class LocalQueue extends Gate {
-  /** Whether the cluster has accepted any of these calls. */
-  accepted = false;
-}
-
 export class Calls {
   readonly transport: Transport;
   readonly scopes: Scopes;
@@ -99,6 +99,7 @@ export class Calls {
   readonly #closed = new Cancellation();
   readonly #pool: Pool;
   readonly #queues = new Map<string, LocalQueue>();
+  readonly #extraReaders = new ExtraReaders();
   readonly #preferredWait: number;
   #waiting = 0;
 
@@ -227,9 +228,13 @@ export class Calls {
     const key = JSON.stringify([run.call.path, run.call.queue]);
     const gate = (run.queue = this.#queues.get(key) ?? new LocalQueue(1));
     this.#queues.set(key, gate);
-    if (!gate.tryEnter() && !(await enterInTime(gate, run))) return this.#runInSessions(run);
+    const { call, signal } = run;
+    const end = call.timeout === 0 ? Infinity : run.end;
+    if (!gate.tryEnter() && !(await inTime((limit) => gate.waiters.wait(limit), end, signal))) return this.#runInSessions(run);
+    const turn = new Turn(gate);
     try {
-      return await this.#runInSessions(run);
+      if (call.reader) return await turn.read((limit) => this.#runInSessions(run, limit, turn), end, signal, this.#extraReaders);
+      return await turn.alone(() => this.#runInSessions(run), end, signal);
     } catch (error) {
       // Otherwise each of the calls behind this one would wait for the outage limit in turn.
       const cause = error instanceof OutcomeUnknownError ? error.cause : error;
@@ -237,8 +242,8 @@ export class Calls {
       throw error;
     } finally {
       const leave = (): void => {
-        gate.leave();
-        if (gate.empty) this.#queues.delete(key);
+        turn.end();
+        if (gate.empty && gate.readers.size === 0) this.#queues.delete(key);
       };
       if (run.cleanup) void run.cleanup.then(leave);
       else leave();
@@ -246,10 +251,11 @@ export class Calls {
   }
 
   /** Sends the call, again in a new session if that is safe, until it has an end (rule K10). */
-  async #runInSessions<T>(run: Run<T>): Promise<T> {
-    const { call, hold, signal } = run;
+  async #runInSessions<T>(run: Run<T>, signal = run.signal, readerTurn?: Turn): Promise<T> {
+    const { call, hold } = run;
     for (;;) {
-      const session = await this.#pool.take(signal);
+      const session = await this.#pool.take(signal).catch((error: unknown) => this.#extraReaders.makeRoom(error, signal));
+      if (!session) continue;
       const requestId = session.nextRequestId();
       session.persistent = call.shared ?? false;
       // The mark comes first, because the close of the client reaches the session before this call has noticed it.
@@ -258,7 +264,8 @@ export class Calls {
       const forget = hold ? onAbort(this.draining, markUnused) : ignore;
       try {
         call.onSession?.(session, requestId);
-        const answer = await this.#send(run, session, requestId);
+        const sent = this.#send(run, session, requestId, signal);
+        const answer = await (readerTurn?.passDuring(sent, this.#waiting <= MANY_WAITING) ?? sent);
         if (!hold) {
           this.#pool.put(session);
           run.trace?.end();
@@ -279,7 +286,7 @@ export class Calls {
         if (unknown) throw outcomeUnknown(call.what, error);
         const again = revoked || error instanceof SessionLost || (run.end === Infinity && isRefusal(error, "TIMED_OUT"));
         if (run.outer.length > 0 && isRefusal(error, "INVALID")) run.outer = []; // an older node knows no lineage
-        else if (!again) throw error;
+        else if (!again) await this.#extraReaders.makeRoom(error, signal);
       } finally {
         forget();
       }
@@ -297,7 +304,7 @@ export class Calls {
   }
 
   /** Sends the call in one session, with what is left of its timeout (rule K8). */
-  async #send({ call, end, signal, outer, trace, queue }: Run<unknown>, session: Session, requestId: string): Promise<never> {
+  async #send({ call, end, outer, trace, queue }: Run<unknown>, session: Session, requestId: string, signal: Signal): Promise<never> {
     const { path } = call;
     const traceparent = trace?.traceparent ?? call.traceparent;
     const body: Record<string, unknown> = Object.assign({ request_id: requestId }, call.body); // much faster than a spread
@@ -329,24 +336,6 @@ export class Timeout extends DOMException {
   constructor(message: string) {
     super(message, "TimeoutError");
   }
-}
-
-/** Waits for a place in the gate, or returns false if the timeout of the call passes first. */
-async function enterInTime(gate: Gate, { call, signal }: Run<unknown>): Promise<boolean> {
-  const { timeout = Infinity } = call;
-  if (timeout === 0 || timeout === Infinity) return gate.waiters.wait(signal).then(() => true);
-  return withSignals([signal], async (cancellation) => {
-    const timer = setTimeout(() => cancellation.abort(), Math.ceil(timeout) + 1);
-    try {
-      await gate.waiters.wait(cancellation);
-      return true;
-    } catch (error) {
-      if (signal.aborted || !cancellation.aborted) throw error;
-      return false;
-    } finally {
-      clearTimeout(timer);
-    }
-  });
 }
 
 export function outcomeUnknown(what: string, cause: unknown): OutcomeUnknownError {

@@ -140,6 +140,7 @@ export class LockManager {
       timeout: request.timeout,
       signal: request.signal,
       ordered: ifAvailable && earlier.every((other) => other.ifAvailable && other.mode === "exclusive"),
+      reader: mode === "shared" && request.timeout > 0,
       onSession: ({ id }) => (local.sessionId = id),
       subject: { kind: "lock", name, mode },
       site,

@@ -26,6 +26,10 @@ export class Node {
   fault: Fault | undefined;
   /** When a request failed last, on the monotonic clock. */
   failedAt = -Infinity;
+  /** When a survey ended without a usable status from it (rule K28). */
+  missedAt = -Infinity;
+  /** The start of the first request that was cancelled since its last response. */
+  silentSince = Infinity;
   #lookedUpAt: number;
   #lookup: Promise<void> | undefined;
 

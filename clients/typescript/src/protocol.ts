@@ -39,6 +39,11 @@ export interface Status {
   cluster_id?: string;
   engine_cluster_id?: string;
   restored_from?: string[];
+  node_id?: string;
+  process_id?: string;
+  leader_id?: string;
+  leading?: boolean;
+  members?: { peer_address: string }[];
 }
 
 export interface Caller {

@@ -2,16 +2,16 @@
 // restored cluster (rule K18) and a new leader (rule K19).
 
 import { type Failure, failureOf, parseObject } from "./answers.js";
-import { Cancellation, type Signal } from "./cancellation.js";
+import { Cancellation, type Signal, withSignals } from "./cancellation.js";
 import { clearTimeout, type Instant, monotonic, now, setTimeout } from "./clock.js";
 import type { HttpResult, Lines } from "./connection.js";
 import { MAX_SHORT_REQUESTS, waitingRequests } from "./descriptors.js";
+import { sameCluster, statusOf, survey } from "./discovery.js";
 import { isRefusal, type RefusedError, UnavailableError, WrongCluster } from "./errors.js";
 import type { publish } from "./events.js";
 import { Connections, header, MAX_TIMEOUT, MIN_TIMEOUT } from "./http.js";
 import { followLeaders } from "./leader.js";
 import { type Fault, Node } from "./node.js";
-import type { Status } from "./protocol.js";
 import type { Settings } from "./settings.js";
 import { abortable, backoff, Gate, ignore, sleep } from "./waiting.js";
 
@@ -93,6 +93,9 @@ export class Transport {
   #everAnswered = false;
   #draining: NodeJS.Timeout | undefined;
   #search: Promise<void> | undefined;
+  /** Set once no survey is needed (rule K28). */
+  #discovered: boolean;
+  #survey: Promise<void> | undefined;
 
   constructor(
     private readonly settings: Settings,
@@ -102,6 +105,7 @@ export class Transport {
     this.cluster = settings.cluster;
     this.#nodes = settings.endpoints.map((endpoint) => new Node(endpoint));
     this.current = this.#nodes[0] as Node;
+    this.#discovered = this.#nodes.length === 1;
     this.#connections = new Connections(settings);
   }
 
@@ -127,6 +131,7 @@ export class Transport {
     let failures = 0;
     let outage = 0; // a sum of bounded steps, so that a blocked event loop does not count as an outage
     for (;;) {
+      if (!this.#discovered && failures % this.#nodes.length === 0) outage += await this.#awaitSurvey(this.#timeout(request, outage), signal);
       const { cluster } = this;
       const timeout = this.#timeout(request, outage);
       const attempt = await this.#attemptAtCurrent(request, timeout);
@@ -138,6 +143,7 @@ export class Transport {
         throw attempt.error;
       }
       if (attempt.inDoubt) request.onDoubt?.();
+      if (signal?.aborted && wait === 0) this.#cancelled(attempt, timeout);
       signal?.throwIfAborted();
       if (attempt.kind === "later") {
         failures = outage = 0;
@@ -181,6 +187,7 @@ export class Transport {
     const began = now();
     const request = { path: `/v1/${path}`, headers, body, timeout, wait, signal, stream };
     const result = await this.#connections.exchange(node, request);
+    if ("status" in result) node.silentSince = Infinity;
     const outcome = this.#classify(result, began);
     if (outcome.kind !== "answer" && "rest" in result) result.rest?.close();
     if (outcome.kind === "fault") {
@@ -200,14 +207,15 @@ export class Transport {
     const failedBefore = node.fault !== undefined;
     node.fault = fault;
     node.failedAt = monotonic();
+    node.silentSince = Infinity;
     node.avoid(address);
-    if (this.current === node) this.current = this.#nodes[(this.#nodes.indexOf(node) + 1) % this.#nodes.length] as Node;
+    if (this.current === node) this.current = this.#after(node);
     if (!failedBefore) this.report("failover", { node: node.endpoint.address, next: this.current.endpoint.address, reason: fault.reason });
   }
 
   /** Returns the node with this address, unless it has failed lately. */
   trusted(address: unknown): Node | undefined {
-    return this.#nodes.find(({ endpoint, failedAt }) => endpoint.address === address && monotonic() - failedAt > FAILURE_MEMORY);
+    return this.#nodes.find(({ endpoint, failedAt, missedAt }) => endpoint.address === address && monotonic() - Math.max(failedAt, missedAt) > FAILURE_MEMORY);
   }
 
   /** Makes a node the current one, and repeats there the requests that are under way at others. */
@@ -240,6 +248,40 @@ export class Transport {
   close(): void {
     this.#closed.abort();
     this.#connections.close();
+  }
+
+  /** Joins the running survey or starts one, and returns how long it took. A caller's signal does not cancel the survey. */
+  async #awaitSurvey(timeout: number, signal: Signal | undefined): Promise<number> {
+    signal?.throwIfAborted();
+    const began = monotonic();
+    this.#survey ??= this.#discover(timeout).finally(() => (this.#survey = undefined));
+    await abortable(this.#survey, signal);
+    return Math.min(monotonic() - began, timeout);
+  }
+
+  async #discover(timeout: number): Promise<void> {
+    const statuses = await withSignals([this.#closed], (ended) => survey(this.#nodes, this.#connections, this.cluster, timeout, ended));
+    const best = statuses.find((status) => status.leading) ?? statuses.find((status) => status.leader_id) ?? statuses[0];
+    if (!best || this.#discovered) return;
+    for (const node of this.#nodes) node.missedAt = statuses.some((status) => status.node === node) ? -Infinity : monotonic();
+    if (best.leader_id || !best.node.fault) this.current = best.node;
+    if (!best.leader_id) return;
+    this.cluster ??= best.cluster;
+    this.#discovered = true;
+  }
+
+  /** Returns the next node in the order of the endpoints, preferring those that have not just missed a survey. */
+  #after(node: Node): Node {
+    const index = this.#nodes.indexOf(node);
+    const others = [...this.#nodes.slice(index + 1), ...this.#nodes.slice(0, index)];
+    return others.find(({ missedAt }) => monotonic() - missedAt >= MIN_TIMEOUT) ?? others[0] ?? node;
+  }
+
+  /** Leaves a silent node even if every caller gives up before the attempt timeout. */
+  #cancelled(attempt: Attempt, timeout: number): void {
+    const { node, began } = attempt;
+    node.silentSince = Math.min(node.silentSince, began.monotonic);
+    if (monotonic() - node.silentSince >= timeout && !this.movedSince(began)) this.leave(attempt, { reason: `no response in ${Math.round(timeout)} ms` });
   }
 
   /** Grows with the outage, so that the first failover is fast, but a slow network cannot prevent progress. */
@@ -303,6 +345,7 @@ export class Transport {
     if (cluster !== undefined && !sameCluster(cluster, this.cluster ?? cluster)) {
       return { kind: "fault", reason: `the node belongs to another cluster, ${cluster}`, cluster: "other", inDoubt: true };
     }
+    this.#discovered = true;
     if (!this.movedSince(began)) this.current = this.trusted(headers.get("coord-leader")) ?? this.current;
     return { kind: "answer", body, rest };
   }
@@ -316,9 +359,9 @@ export class Transport {
   async #followSuccessor(outage: number): Promise<void> {
     const [own = ""] = this.cluster?.split("/") ?? [];
     const others = this.#nodes.filter(({ fault }) => fault?.cluster === "other");
-    const answers = (await Promise.all(others.map((node) => this.#clusterOf(node)))).filter((answer) => answer !== undefined);
+    const answers = (await Promise.all(others.map((node) => statusOf(node, this.#connections, MIN_TIMEOUT)))).filter((answer) => answer !== undefined);
     if (!this.#mayBeRestored() || answers.some(({ cluster }) => cluster === this.cluster)) return;
-    const restored = answers.filter(({ ids }) => ids.includes(own));
+    const restored = answers.filter((status) => status.cluster_id === own || status.restored_from?.includes(own));
     const replaced = this.settings.followsAnyCluster && answers.length === this.#nodes.length && outage >= REPLACED_AFTER;
     const [next, ...further] = restored.length === 0 && replaced ? answers : restored;
     if (!next || further.some(({ cluster }) => cluster !== next.cluster)) return;
@@ -329,17 +372,4 @@ export class Transport {
     if (restored.length > 0) this.report("restored", { node: next.node.endpoint.address, cluster: next.cluster });
     else process.emitWarning(`coordd: the cluster ${own} was replaced by ${next.cluster}, whose fencing tokens may be lower`);
   }
-
-  /** Returns the cluster of a node, with its own id and those of the clusters from which it was restored. */
-  async #clusterOf(node: Node): Promise<{ node: Node; cluster: string; ids: string[] } | undefined> {
-    const result = await this.#connections.exchange(node, { path: "/v1/status", headers: "", timeout: MIN_TIMEOUT });
-    if ("fault" in result || result.status !== 200) return undefined;
-    const { cluster_id: id, engine_cluster_id: engine, restored_from: origins = [] }: Status = parseObject(result.body) ?? {};
-    return id ? { node, cluster: engine ? `${id}/${engine}` : id, ids: [id, ...origins] } : undefined;
-  }
-}
-
-/** Compares ids of clusters. A program may leave out the engine's id, which follows a slash. */
-function sameCluster(a: string, b: string): boolean {
-  return a === b || a.startsWith(`${b}/`) || b.startsWith(`${a}/`);
 }

@@ -18,6 +18,9 @@ const exec = promisify(execFile);
 const linux = { skip: process.platform !== "linux" && "it needs Linux" };
 const portOf = (address) => Number(address.split(":")[1]);
 
+/** Keeps a survey from choosing another endpoint than the first (rule K28). */
+const noStatus = { "/v1/status": (answer) => answer.writeHead(404).end() };
+
 describe("a client", { concurrency: 4, timeout: 240_000 }, () => {
   test("renews by host name and with a token file while the thread pool is blocked", async (t) => {
     const directory = mkdtempSync(join(tmpdir(), "coordd-test-"));
@@ -84,9 +87,9 @@ describe("a client", { concurrency: 4, timeout: 240_000 }, () => {
       const serve = (_, forward, request) => (served.push(request.headers.host), forward());
       const poll = (answer, _, { url }) => (url.endsWith("=0") ? answer.end('{"term":"7"}') : url.endsWith("=7") && polled.resolve(answer));
       const endpoints = await Promise.all([
-        startProxy(t, { "/v1/locks:lock": stuck.resolve, "/v1/leader": (answer) => answer.end('{"term":"7","leading":true}') }),
-        startProxy(t, { "/v1/locks:lock": serve, "/v1/leader": poll }),
-        startProxy(t, { "/v1/locks:lock": serve, "/v1/leader": (answer) => answer.writeHead(404).end() }),
+        startProxy(t, { ...noStatus, "/v1/locks:lock": stuck.resolve, "/v1/leader": (answer) => answer.end('{"term":"7","leading":true}') }),
+        startProxy(t, { ...noStatus, "/v1/locks:lock": serve, "/v1/leader": poll }),
+        startProxy(t, { ...noStatus, "/v1/locks:lock": serve, "/v1/leader": (answer) => answer.writeHead(404).end() }),
       ]);
       const client = connect(t, { endpoints, ttl: 600_000 });
       const map = client.map(`moved/${named}`);
@@ -108,8 +111,8 @@ describe("a client", { concurrency: 4, timeout: 240_000 }, () => {
   test("stays at a new leader although a request that it had forwarded fails", async (t) => {
     const [first, second, stuck] = [deferred(), deferred(), deferred()];
     const poll = (answer, _, { url }) => (url.endsWith("=0") ? answer.end('{"term":"1"}') : (url.endsWith("=1") ? first : second).resolve(answer));
-    const handlers = { "/v1/locks:lock": stuck.resolve };
-    const endpoints = [await startProxy(t, handlers), await startProxy(t, { "/v1/leader": poll })];
+    const handlers = { ...noStatus, "/v1/locks:lock": stuck.resolve };
+    const endpoints = [await startProxy(t, handlers), await startProxy(t, { ...noStatus, "/v1/leader": poll })];
     const failovers = events(t, "failover");
     const hold = connect(t, { endpoints, ttl: 600_000 }).locks.acquire("forwarded");
     const [forwarded, news] = await Promise.all([stuck.promise, first.promise]);
@@ -124,7 +127,7 @@ describe("a client", { concurrency: 4, timeout: 240_000 }, () => {
   test("asks for news of a leader no more when it is not in use", async (t) => {
     const [polled, polls] = [deferred(), []];
     const poll = (answer) => (polls.push(answer), polled.resolve(answer));
-    const endpoints = [endpoint, await startProxy(t, { "/v1/leader": poll })];
+    const endpoints = [endpoint, await startProxy(t, { ...noStatus, "/v1/leader": poll })];
     const { child, line } = run(t, `let skipped = 0;
       const { uptime } = process;
       process.uptime = () => uptime() + skipped;
@@ -142,7 +145,7 @@ describe("a client", { concurrency: 4, timeout: 240_000 }, () => {
 
   test("lets the program end while it waits for news of a leader", async (t) => {
     const polled = deferred();
-    const endpoints = [endpoint, await startProxy(t, { "/v1/leader": polled.resolve })];
+    const endpoints = [endpoint, await startProxy(t, { ...noStatus, "/v1/leader": polled.resolve })];
     const { child, exit } = run(t, `import { Client } from "coordd";
       await new Client({ endpoints: "${endpoints}" }).locks.query();
       process.stdin.resume();`);

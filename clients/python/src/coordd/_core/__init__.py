@@ -8,9 +8,9 @@
     flights, shards           the call that the callers of a key share (K20, K21); the owners of shards (K22, K23)
     sender                    bulk sends (K27)
     operations, barrier       the calls of the other primitives
-    calls, grant              one call and its end (K8 to K10, K16); what a call holds
+    calls, lines, grant       one call, its turn and its end (K8 to K10, K16); what a call holds
     sessions                  opens, renews and loses sessions (K4 to K7)
-    leaders                   learns of a new leader (K19)
+    discovery, leaders        chooses the first node (K28); learns of a new leader (K19)
     nodes, pool, http         repeats a request until a node answers it (K2, K3, K18, K25)
     timeouts                  how long each attempt may take (K3)
     keeper, watchdog, events  the client's own thread; the timers of lost blocks; its log (K11)

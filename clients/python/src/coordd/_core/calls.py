@@ -12,15 +12,17 @@ from weakref import ref
 
 from ..errors import ClientClosed, Error, OutcomeUnknown, Refused, Unavailable
 from . import native
+from .discovery import discover
 from .events import Log
 from .grant import Grant
 from .keeper import Keeper
 from .leaders import follow_leaders
+from .lines import ExtraReaders, Line
 from .messages import Json, format_duration
-from .nodes import Nodes, Request
+from .nodes import MANY_WAITS, Nodes, Request
 from .sessions import Session, Sessions
 from .settings import Settings
-from .waiting import Deadline, Flag, Stopped, Turns, within
+from .waiting import Deadline, Flag, Stopped, within
 from .watchdog import Watchdog
 
 # Seconds.
@@ -58,14 +60,6 @@ class SessionLost(Exception):
     """The session of a call is lost, and the call has left nothing behind."""
 
 
-class _Line(Turns):
-    """The local queue of calls that wait for the same thing (rule K9)."""
-
-    def __init__(self) -> None:
-        super().__init__(1)
-        self.parked = Flag()  # the cluster has parked one of the calls
-
-
 class Link:
     """What the calls of one client share within one process."""
 
@@ -78,15 +72,17 @@ class Link:
         self.sessions = Sessions(self.nodes, self.keeper, settings)
         self.poll = min(max(settings.ttl / 3, 1), 10)
         self.flights: dict[str, Any] = {}  # the flights.SharedCall for each once
-        self._queues: dict[Hashable, ref[_Line]] = {}  # a WeakValueDictionary takes several times as long
+        self.extra_readers = ExtraReaders()
+        self._queues: dict[Hashable, ref[Line]] = {}  # a WeakValueDictionary takes several times as long
         for node in self.nodes.all:
             self.keeper.spawn(node.pool.maintain(), self.sessions.closed)
         if len(settings.endpoints) > 1:
+            self.keeper.spawn(discover(self.nodes, self.keeper))
             self.keeper.spawn(follow_leaders(self.nodes), self.sessions.closed)
 
-    def turns(self, queue: Hashable) -> _Line:
+    def turns(self, queue: Hashable) -> Line:
         """Return the line of the calls for a queue. It is forgotten with its last reference."""
-        new = _Line()
+        new = Line()
         forget = partial(self._queues.pop, queue)  # only a stored reference calls it, and is the default of pop
         return self._queues.setdefault(queue, ref(new, forget))() or new
 
@@ -243,9 +239,15 @@ class Calls:
         exempt = call.queue is None or not self.takes_turns or self._lineage(call)
         if exempt or call.deadline is None or call.deadline.left() <= 0:
             return self._make(call, changes)
-        line = self.link.turns(call.queue)
+        line, deadline, extras = self.link.turns(call.queue), call.deadline, self.link.extra_readers
         self.parked = line.parked
-        return line.run(lambda: self._make(call, changes), call.deadline)
+        if call.fields.get("shared"):
+            return line.run(lambda: line.read(partial(self._make_shared, call), deadline, extras), deadline)
+        return line.run(lambda: line.alone(lambda: self._make(call, changes), deadline), deadline)
+
+    async def _make_shared(self, call: Call, pass_turn: Callable[[], None]) -> Json | None:
+        call.on_send = lambda *_: pass_turn() if len(self.nodes.waiting) < MANY_WAITS else None
+        return await self._make(call, changes=False)
 
     async def _make(self, call: Call, changes: bool) -> Json | None:
         """Make a call in a session of its own, and in a new one if that is lost. A hold is added to the grants."""
@@ -264,6 +266,8 @@ class Calls:
                     self.sessions.put(session)
                 if refusal.reason == "INVALID" and self._lineage(call):  # the node may be too old for it
                     call.can_deadlock = False
+                elif await self.link.extra_readers.make_room(refusal):
+                    continue
                 elif refusal.reason not in _NOT_GRANTED:
                     raise
                 elif refusal.reason == "BUSY" or not call.deadline or call.deadline.left() < LONGEST_WAIT:
@@ -282,6 +286,10 @@ class Calls:
             raise self._no_answer(call) from None
         except Unavailable as error:
             raise Unavailable(f"{call.what}: {error}") from None
+        except Refused as refusal:
+            if not await self.link.extra_readers.make_room(refusal):
+                raise
+        return await self._take_session(call)
 
     def _lineage(self, call: Call) -> list[Json]:
         if not (self._site and call.can_deadlock):

@@ -5,27 +5,26 @@ from __future__ import annotations
 import functools
 import json
 import math
-import os
 from dataclasses import dataclass, field
 
 from ..errors import Refused, Unavailable
 from . import http, native
 from .events import Log
 from .messages import Json, parse_answer, parse_duration, parse_refusal
-from .pool import Pool
+from .pool import Pool, check_files
 from .settings import Endpoint, Settings
 from .timeouts import Timeouts, clamp
 from .waiting import Flag, Instant, Stopped, Turns, within
 
 _MAX_SHORT_REQUESTS = 64  # each has a connection, so a burst of releases would otherwise open thousands
-_FEW_WAITS, _MANY_WAITS = 16, 100
-_SPARE_FILES = 64  # that more than a few waits leave to renewals and to the program
+_FEW_WAITS, MANY_WAITS = 16, 100
 _REPEATS_PER_SECOND = 10  # of many waits together
 
 # Seconds.
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 1.0
 _LONGEST_POLL = 50.0  # most proxies allow a minute
 _FIRST_CONTACT_LIMIT, _SLOW_FIRST_CONTACT_LIMIT = 5.0, 15.0
+_SKIP = 3.0  # for so long after a node has missed a survey, failover prefers the others
 _DISTRUST = 60.0  # for so long after a failure, a node is not followed as the leader, and gets no longer polls
 
 RESTORED = "the cluster was restored from a backup"
@@ -56,6 +55,15 @@ class Request:
     connection: http.Connection | None = None
 
 
+@dataclass
+class Survey:
+    """One round of status requests to all endpoints, which concurrent requests share (rule K28)."""
+
+    wanted: Flag = field(default_factory=Flag)
+    done: Flag = field(default_factory=Flag)
+    timeout: float = 0
+
+
 class Repeat(Exception):
     """The request must be sent again: to the same node after `delay` seconds, or to the next one if that is None."""
 
@@ -83,13 +91,15 @@ class Node:
         self.fault = ""  # of the last attempt
         self.reason: str | None = None  # of that fault, if coordd has answered
         self.failed_at = -math.inf
+        self.missed_at = -math.inf  # when a survey ended without a usable status from it
+        self.silent_since = math.inf  # the start of the first request that was cancelled since its last response
         self.timed_out = False  # its last connection failure was a timeout, so it may only be slow
         self.fails = Flag()  # set and replaced by the next failure
         self.moved = Flag()  # set and replaced when the client moves to a new leader at another node
 
     def is_trusted(self) -> bool:
         """Report whether the node has not failed lately."""
-        return native.monotonic() - self.failed_at > _DISTRUST
+        return native.monotonic() - max(self.failed_at, self.missed_at) > _DISTRUST
 
 
 class Nodes:
@@ -102,6 +112,9 @@ class Nodes:
         self.all = [Node(endpoint, settings) for endpoint in settings.endpoints]
         self.current = self.all[0]
         self.cluster = settings.cluster
+        self.discovered = len(self.all) == 1  # no survey is needed
+        self.survey = Survey()  # the running or next one
+        self.conflict = ""  # why the last survey rejected the endpoints
         self.waiting: set[Request] = set()  # the calls that may wait in the cluster
         self.answered = Flag()  # by any node
         self.timeouts = Timeouts()
@@ -114,6 +127,8 @@ class Nodes:
         began, failures, pause = native.monotonic(), 0, FIRST_PAUSE
         least_timeout = request.timeout
         while True:
+            if not self.discovered and failures % len(self.all) == 0:
+                await self._await_survey(max(least_timeout, self._timeout(request, native.monotonic() - began)))
             new_leader = self._new_leader
             request.timeout = max(least_timeout, self._timeout(request, native.monotonic() - began))
             try:
@@ -163,6 +178,10 @@ class Nodes:
         except (Stopped, *http.FAILURES) as error:
             node.timed_out = isinstance(error, Stopped)
             raise self.failed(request, fault_of(error)) from None
+        except GeneratorExit:
+            self._cancelled(request)
+            raise
+        node.silent_since = math.inf
         body = parse_answer(head.status, content)
         if body is None:
             raise self.failed(request, f"the response (status {head.status}) is not from a coordd server")
@@ -183,14 +202,15 @@ class Nodes:
         following = self.move_on(request)
         if not node.fault:
             self._log.report("failover", node=node.address, next=following.address, reason=fault)
-        node.fault, node.reason, node.failed_at = fault, reason, now
+        node.fault, node.reason, node.failed_at, node.silent_since = fault, reason, now, math.inf
         fails, node.fails = node.fails, Flag()
         fails.set()
         return Repeat(fault)
 
     def after(self, node: Node) -> Node:
-        """Return the next node in the order of the endpoints."""
-        return self.all[(self.all.index(node) + 1) % len(self.all)]
+        """Return the next node in the order of the endpoints, preferring those that have not just missed a survey."""
+        index, now = self.all.index(node), native.monotonic()
+        return min(self.all[index + 1:] + self.all[:index], key=lambda n: now - n.missed_at < _SKIP, default=node)
 
     def trusted(self, address: object) -> Node | None:
         """Return the node with this address, unless it has failed lately."""
@@ -219,9 +239,11 @@ class Nodes:
         new_leader, self._new_leader = self._new_leader, Flag()
         new_leader.set()
 
-    async def inquire(self, node: Node, path: str, cluster: str, seconds: float = 0) -> tuple[str, Json]:
+    async def inquire(
+        self, node: Node, path: str, cluster: str, seconds: float = 0, timeout: float = 0
+    ) -> tuple[str, Json]:
         """GET from a node that may wait so long, and record no fault. Return its cluster and answer, or empty ones."""
-        request = Request(path, delay=seconds, timeout=self.timeouts.outage())
+        request = Request(path, delay=seconds, timeout=max(timeout, self.timeouts.outage()))
         request.moved = Flag()
         with native.suppress(Stopped, *http.FAILURES):
             head, content = await self._exchange(node, request, cluster)
@@ -234,13 +256,29 @@ class Nodes:
         return f" ({faults})" if faults else ""
 
     def are_of_another_cluster(self) -> bool:
-        """Report whether every node has failed because it belongs to another cluster."""
-        return all(node.fault and node.reason == "WRONG_CLUSTER" for node in self.all)
+        """Report whether the endpoints conflict, or every node has failed because it belongs to another cluster."""
+        return bool(self.conflict) or all(node.fault and node.reason == "WRONG_CLUSTER" for node in self.all)
 
     def close(self) -> None:
         """Close the idle connections."""
         for node in self.all:
             node.pool.close()
+
+    async def _await_survey(self, timeout: float) -> None:
+        survey = self.survey
+        survey.timeout = timeout
+        survey.wanted.set()
+        await survey.done.wait()
+        if conflict := self.conflict:
+            raise Unavailable(conflict)
+
+    def _cancelled(self, request: Request) -> None:
+        """Leave a silent node even if every caller gives up before the attempt timeout."""
+        if not (request.wait or request.renewal):
+            node = request.node
+            node.silent_since = min(node.silent_since, request.sent.monotonic)
+            if native.monotonic() - node.silent_since >= clamp(request.timeout):
+                self.failed(request, fault_of(Stopped()))
 
     def _outage_limit(self, request: Request) -> float:
         limit = math.inf if request.outlasts_outage else self._settings.outage_limit
@@ -265,10 +303,12 @@ class Nodes:
             self._served(node)
             request.parked = True
             return _Waiting(message)
-        if status == 429 and refusal.get("repeat"):
+        # The cluster remembers that a quota has rejected a request ID, so a retry could never succeed.
+        repeat = refusal.get("repeat") and not (reason == "LIMIT" and "resource" in (refusal.get("metadata") or {}))
+        if status == 429 and repeat:
             request.in_doubt, node.fault, node.reason = was_in_doubt, message, reason
             return Repeat(message, max(parse_duration(refusal.get("retry_after")), FIRST_PAUSE))
-        if status == 503 or refusal.get("repeat"):
+        if status == 503 or repeat:
             if status == 503 and reason == "OVERLOADED":  # it has not fetched the key that signed the token
                 request.in_doubt = was_in_doubt
             return self.failed(request, message, reason)
@@ -289,7 +329,7 @@ class Nodes:
 
     async def _exchange(self, node: Node, request: Request, cluster: str) -> tuple[http.Head, bytearray]:
         wait, stops = request.wait, []
-        if wait and len(self.waiting) > _MANY_WAITS and node.is_trusted():  # rule K8
+        if wait and len(self.waiting) > MANY_WAITS and node.is_trusted():  # rule K8
             wait, stops = max(wait, min(len(self.waiting) / _REPEATS_PER_SECOND, _LONGEST_POLL)), [node.fails]
         headers = self._headers(node, request, cluster, wait)
         body = None if request.body is None else json.dumps(request.body)
@@ -299,7 +339,7 @@ class Nodes:
             connection = await within(node.pool.connect(timeout), math.inf, request.moved)
         try:
             if wait and len(self.waiting) > _FEW_WAITS:
-                _check_files(connection)
+                check_files(connection)
             if dialed:
                 request.sent = Instant()  # connection setup does not count against a lease
             request.connection, request.in_doubt = connection, True
@@ -312,8 +352,8 @@ class Nodes:
             raise
         if dialed and head.status == 200 and not (wait or request.delay):
             self.timeouts.connected(native.monotonic() - dialed)
-            if self.timeouts.new_connection and request.path == "sessions:open":
-                reserve = True  # the lease could expire before its renewal has opened another connection
+        if self.timeouts.new_connection and request.path == "sessions:open":
+            reserve = True  # the lease could expire before its renewal has opened another connection
         if not request.stream:
             node.pool.put(connection, reserve)
         elif head.status != 200:
@@ -337,9 +377,9 @@ class Nodes:
         """Learn the cluster and its leader from a successful answer."""
         if head.cluster and head.cluster != self.cluster:
             self.cluster = self.cluster or head.cluster
-            # An id may have a second part, which the program need not name.
-            if any(ours != its for ours, its in zip(self.cluster.split("/"), head.cluster.split("/"))):
+            if not same_cluster(self.cluster, head.cluster):
                 raise self.failed(request, f"it belongs to cluster {head.cluster}, not {self.cluster}", "WRONG_CLUSTER")
+        self.discovered, self.conflict = True, ""
         if not self.answered.is_set:
             self.answered.set()
         self._served(request.node)
@@ -372,6 +412,11 @@ class Nodes:
         return "check that coordd is running and the endpoints (COORD_ENDPOINTS) are correct"
 
 
+def same_cluster(a: str, b: str) -> bool:
+    """Compare two cluster IDs. An ID may have a second part, which the program need not name."""
+    return all(ours == its for ours, its in zip(a.split("/"), b.split("/")))
+
+
 def fault_of(error: BaseException) -> str:
     """Say what an error of a connection means, or raise it if it is an alarm of the program."""
     native.raise_if_alarm(error)
@@ -382,11 +427,3 @@ def fault_of(error: BaseException) -> str:
 @functools.lru_cache(maxsize=16)
 def _prefer(wait: float) -> str:
     return f"Prefer: wait={round(wait, 3):g}\r\n"
-
-
-def _check_files(connection: http.Connection) -> None:
-    """Refuse a wait on one of the last files. A new file gets the lowest free number, so the number tells."""
-    limit = os.sysconf("SC_OPEN_MAX") if hasattr(os, "sysconf") else -1
-    if 0 < limit <= connection.fileno + min(_SPARE_FILES, limit // 4):
-        raise Refused(f"too many blocked calls for this process's limit of {limit:,} open files; raise the limit "
-                      "(ulimit -n), or wait for fewer objects at a time", reason="LIMIT", metadata={"limit": "files"})

@@ -5,16 +5,19 @@ from __future__ import annotations
 import contextlib
 import ipaddress
 import math
+import os
 import socket
 import ssl
 from collections.abc import Callable
 
+from ..errors import Refused
 from . import native
 from .http import Address, Connection
 from .settings import Endpoint
 from .waiting import Deadline, Flag, Instant, Stopped, sleep, within
 
 _MAX_IDLE_CONNECTIONS = 64
+_SPARE_FILES = 64  # that more than a few waits leave to renewals and to the program
 _ADDRESS_SHARE = 1 / 6  # of the timeout, to connect to an address if there is another one to try
 
 # Seconds.
@@ -155,6 +158,14 @@ class Pool:
         finally:
             self._next_lookup = native.monotonic() + _LOOKUP_INTERVAL
             done.set()
+
+
+def check_files(connection: Connection) -> None:
+    """Refuse a wait on one of the last files. A new file gets the lowest free number, so the number tells."""
+    limit = os.sysconf("SC_OPEN_MAX") if hasattr(os, "sysconf") else -1
+    if 0 < limit <= connection.fileno + min(_SPARE_FILES, limit // 4):
+        raise Refused(f"too many blocked calls for this process's limit of {limit:,} open files; raise the limit "
+                      "(ulimit -n), or wait for fewer objects at a time", reason="LIMIT", metadata={"limit": "files"})
 
 
 def _close_expired(connections: list[Connection]) -> None:
