@@ -48,6 +48,9 @@ func errorf(format string, args ...any) errorReply { return errorReply(fmt.Sprin
 // shorten returns at most n bytes of s, as valid UTF-8: some clients fail on an error that is not.
 func shorten(s string, n int) string { return strings.ToValidUTF8(s[:min(len(s), n)], "?") }
 
+// pubSubAdvice is for libraries that announce a release to their waiters, such as Spring's PUB_SUB_LOCK.
+const pubSubAdvice = "pub/sub is not supported, so clients must poll; with Spring's RedisLockRegistry, use SPIN_LOCK"
+
 func unknownCommand(name string) errorReply {
 	advice := "coordd supports only the lock subset of Redis"
 	switch upper(name) {
@@ -55,8 +58,18 @@ func unknownCommand(name string) errorReply {
 		advice = "storing a deadline as the value does not make a lock expire; release the lock with DEL and acquire it with SET NX EX"
 	case "SENTINEL":
 		advice = "Sentinel is not needed; connect to coordd as a standalone server"
+	case "SUBSCRIBE", "PSUBSCRIBE":
+		advice = pubSubAdvice
 	}
 	return errorf("ERR unknown command '%s': %s; see docs/redis.md", shorten(name, maxQuoted), advice)
+}
+
+func unknownScript(text, sum string) errorReply {
+	advice := "coordd supports only known scripts that acquire, extend, read or release a lock"
+	if strings.Contains(upper(text), "PUBLISH") {
+		advice = pubSubAdvice
+	}
+	return errorf("ERR unknown script %s: %s; see docs/redis.md", sum, advice)
 }
 
 func unknownSubcommand(name string) errorReply {

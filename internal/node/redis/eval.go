@@ -37,7 +37,7 @@ func (sc *scriptCache) find(sum string) *script.Script {
 func (sc *scriptCache) load(text string) (*script.Script, string, error) {
 	s, sum, ok := script.ByText(text)
 	if !ok {
-		return nil, "", errorf("ERR unknown script %s: coordd supports only known scripts that acquire, extend, read or release a lock; see docs/redis.md", sum)
+		return nil, "", unknownScript(text, sum)
 	}
 	if sc.find(sum) == nil {
 		sc.remember(sum, s)
