@@ -29,26 +29,44 @@ const (
 // testOneLock lets all kinds of clients compete for one lock while the leader is killed and restarted. Each of
 // them must get the lock before, during and after that, except while its own node is down.
 func testOneLock(t *testing.T, b testbed) {
+	awaitRounds, stop := startCompeting(t, b, b.cluster.Nodes(), sharedTTL)
+	defer stop()
+	awaitRounds(nil)
+	for range leaderKills {
+		leader, err := b.cluster.Leader(b.ctx)
+		testenv.Must(t, err)
+		testenv.Must(t, leader.Kill())
+		awaitRounds(leader)
+		testenv.Must(t, leader.Start())
+		testenv.Must(t, leader.AwaitReady(b.ctx))
+		awaitRounds(nil)
+	}
+}
+
+// startCompeting spreads the testbed's clients over nodes, and lets them compete for one lock. ttl must be at least
+// sharedTTL. awaitRounds waits until every client has held the lock again, except those whose node is down.
+// stop stops the clients and reports any violations.
+func startCompeting(t *testing.T, b testbed, nodes []*daemons.Node, ttl time.Duration) (awaitRounds func(down *daemons.Node), stop func()) {
 	var l ledger
 	nodeOf := map[string]*daemons.Node{}
-	ctx, stop := context.WithCancel(b.ctx)
+	ctx, cancel := context.WithCancel(b.ctx)
 	var clients sync.WaitGroup
-	defer func() {
-		stop()
+	stop = func() {
+		cancel()
 		clients.Wait()
 		for _, fault := range l.faults {
 			t.Error(fault)
 		}
 		t.Logf("rounds: %v; errors of clients: %d", l.rounds, l.numErrors)
-	}()
+	}
 	for i, k := range b.kinds {
-		node := b.cluster.Nodes()[i%3]
-		lock := k.start(t, target{testbed: b, node: node, name: "jobs/nightly", ttl: sharedTTL})
+		node := nodes[i%len(nodes)]
+		lock := k.start(t, target{testbed: b, node: node, name: keyPrefix + "nightly", ttl: ttl})
 		nodeOf[k.name] = node
 		clients.Go(func() { compete(ctx, b.ctx, &l, k.name, lock) })
 	}
 	// Of two rounds, at least one has begun after the call.
-	awaitRounds := func(down *daemons.Node) {
+	awaitRounds = func(down *daemons.Node) {
 		t.Helper()
 		before := l.numRounds()
 		for name, node := range nodeOf {
@@ -60,17 +78,7 @@ func testOneLock(t *testing.T, b testbed) {
 			})
 		}
 	}
-
-	awaitRounds(nil)
-	for range leaderKills {
-		leader, err := b.cluster.Leader(b.ctx)
-		testenv.Must(t, err)
-		testenv.Must(t, leader.Kill())
-		awaitRounds(leader)
-		testenv.Must(t, leader.Start())
-		testenv.Must(t, leader.AwaitReady(b.ctx))
-		awaitRounds(nil)
-	}
+	return awaitRounds, stop
 }
 
 // compete does rounds until running ends. ctx is for the steps, so that the last round is finished.

@@ -13,7 +13,13 @@ import (
 	"coordd.dev/test/daemons"
 )
 
-var full = flag.Bool("full", false, "also run the tests with real processes and client libraries")
+var (
+	full = flag.Bool("full", false, "also run the tests with real processes and client libraries")
+	java = flag.Bool("java", false, "with -full, also test the Java libraries; requires JDK 17 or later and Maven")
+)
+
+// keyPrefix begins the name of any lock that a Java library might use, because ShedLock adds it to every key.
+const keyPrefix = "job-lock:default:"
 
 // A locker uses one lock through one kind of client. It does a step and answers yes or no; the step token answers
 // the fencing token or no. After take has said yes, the caller ends with release. An error is an unknown outcome.
@@ -84,15 +90,29 @@ func TestClients(t *testing.T) {
 	}
 	coordd, coordctl := daemons.BuildForTest(t, daemons.CoorddPackage), daemons.BuildForTest(t, daemons.CoordctlPackage)
 
+	timeout := 3 * time.Minute
+	if *java {
+		timeout = 10 * time.Minute // on a busy machine, the JVMs can take minutes to start
+	}
 	run := func(name string, test func(*testing.T, testbed)) {
 		t.Run(name, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
 			cluster := daemons.NewForTest(t, coordd, 3)
 			testenv.Must(t, cluster.ListenRedis())
 			testenv.Must(t, cluster.Start(ctx))
 			test(t, testbed{ctx: ctx, cluster: cluster, coordctl: coordctl, kinds: installed})
 		})
+	}
+	if *java {
+		j := buildJava(t)
+		installed = append(installed, j.kinds("Jedis", "Spring", "Spring Jedis", "ShedLock safeUpdate", "ShedLock safeUpdate Jedis")...)
+		run("Java example", j.testExample)
+		run("Java without safeUpdate", j.testWithoutSafeUpdate)
+		run("Java lost lock", j.testLostLock)
+		run("Java lockAtLeastFor", j.testLockAtLeastFor)
+		run("Java renewal", j.testRenewal)
+		run("Java PUB_SUB_LOCK", j.testPubSubLock)
 	}
 	run("one lock", testOneLock)
 	run("locks outlive the leader", testLocksOutliveLeader)
@@ -111,7 +131,7 @@ func testLocksOutliveLeader(t *testing.T, b testbed) {
 		}
 	}
 	for i, k := range b.kinds {
-		l := k.start(t, target{testbed: b, node: nodes[i%len(nodes)], name: k.name, ttl: 5 * time.Minute})
+		l := k.start(t, target{testbed: b, node: nodes[i%len(nodes)], name: keyPrefix + k.name, ttl: 5 * time.Minute})
 		lockers[k.name] = l
 		expect(k.name, take, yes)
 		answer, err := l(b.ctx, token)
@@ -130,7 +150,7 @@ func testLocksOutliveLeader(t *testing.T, b testbed) {
 
 	rival := dialRedis(t, leader.Redis)
 	rivalTakes := func(name string) bool {
-		taken, err := rival.SetNX(b.ctx, name, "rival", time.Minute).Result()
+		taken, err := rival.SetNX(b.ctx, keyPrefix+name, "rival", time.Minute).Result()
 		testenv.Must(t, err)
 		return taken
 	}

@@ -6,4 +6,13 @@
 //     nodes behind HAProxy. It requires the -full flag and some npm packages; `make test-redis` provides both.
 //
 // If a required program is missing, the test is skipped. When $CI is set, it fails instead.
+//
+// # Java
+//
+// The -java flag adds Jedis, Spring's RedisLockRegistry and ShedLock to TestClients. CI does not set it. The test
+// then requires JDK 17 or later and Maven, which downloads the libraries:
+//
+//	go test -count=1 -timeout=30m -v ./test/redis -run TestClients -args -full -java
+//
+// To try another release, change its version in testdata/clients/java/pom.xml.
 package redis
