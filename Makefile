@@ -195,6 +195,9 @@ RELEASE ?= b9daec5 ca6b221 11a6ab38 0bf7213f
 # The versions of Python for `make test-python`: the oldest, the last without sys.monitoring, and the newest.
 PYTHONS ?= 3.9 3.11 3.15
 
+# JAVA=1 adds Jedis, Spring and ShedLock to `make test-redis`. It needs JDK 17 and Maven.
+JAVA ?=
+
 CONSOLETEST = $(GOTEST) ./test/console -tags chromium,$(TESTTAGS)
 
 test-clients: test-binaries clients/typescript/node_modules opentelemetry ## test the Python and TypeScript clients, including under faults
@@ -216,7 +219,7 @@ test-hosts: test-binaries typescript test/hosts/testdata/node/node_modules ## te
 # Without npm, the tests of the Node.js libraries report that these are missing.
 test-redis: ## run Redis client libraries against a cluster whose leader is killed
 	if command -v npm >/dev/null; then $(MAKE) test/redis/testdata/clients/node_modules; fi
-	$(GOTEST) -v ./test/redis -run TestClients -args -full
+	$(GOTEST) -v ./test/redis -run TestClients -args -full $(if $(filter 1,$(JAVA)),-java)
 
 test-console: test/console/testdata/axe/node_modules ## test the console in headless Chromium
 	$(CONSOLETEST) -v

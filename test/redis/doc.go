@@ -12,7 +12,7 @@
 // The -java flag adds Jedis, Spring's RedisLockRegistry and ShedLock to TestClients. CI does not set it. The test
 // then requires JDK 17 or later and Maven, which downloads the libraries:
 //
-//	go test -count=1 -timeout=30m -v ./test/redis -run TestClients -args -full -java
+//	make test-redis JAVA=1
 //
 // To try another release, change its version in testdata/clients/java/pom.xml.
 package redis

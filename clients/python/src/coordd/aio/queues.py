@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import warnings
 import weakref
-from collections.abc import AsyncIterator, Callable, Coroutine
+from collections.abc import AsyncGenerator, Callable, Coroutine
 from typing import Any
 
 from .._core import arguments
@@ -42,7 +42,7 @@ class Queue(_signatures.Queue):
         self.name = name
         self.maxsize = self._channel.capacity
 
-    async def __aiter__(self) -> AsyncIterator[Delivery]:
+    async def __aiter__(self) -> AsyncGenerator[Delivery, None]:
         """Yield deliveries until the queue is closed and empty. Most programs should use `work` instead.
 
         Wrap each delivery in an `async with` block. If you drop a delivery without acknowledging or rejecting it,

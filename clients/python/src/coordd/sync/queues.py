@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import warnings
 import weakref
-from collections.abc import Iterator, Callable, Coroutine
+from collections.abc import Generator, Callable, Coroutine
 from typing import Any
 
 from .._core import arguments
@@ -43,7 +43,7 @@ class Queue(_signatures.Queue):
         self.name = name
         self.maxsize = self._channel.capacity
 
-    def __iter__(self) -> Iterator[Delivery]:
+    def __iter__(self) -> Generator[Delivery, None, None]:
         """Yield deliveries until the queue is closed and empty. Most programs should use `work` instead.
 
         Wrap each delivery in a `with` block. If you drop a delivery without acknowledging or rejecting it,
