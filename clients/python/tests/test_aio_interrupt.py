@@ -126,6 +126,22 @@ async def test_a_block_inside_a_cleanup_is_stopped(aclient, name):
                 await swallows_always(hold)
 
 
+@pytest.mark.parametrize("patience, expected", [(3600, ["flushed"]), (0, [])])
+@in_event_loop
+async def test_a_stopped_leader_gets_time_after_swallowing(aclient, name, monkeypatch, patience, expected):
+    async def lead(leadership):
+        stop.set()
+        with contextlib.suppress(asyncio.CancelledError):
+            await forever()
+        leadership._grant.overdue.set()
+        done.append(await asyncio.sleep(3 * BRIEF if patience else 3600, "flushed"))
+
+    monkeypatch.setattr("coordd.aio._interrupt._SHUTDOWN_PATIENCE", patience)
+    stop, done = asyncio.Event(), []
+    await aclient.election(name).run(lead, stop=stop)
+    assert done == expected
+
+
 async def handle_failed_subtask():
     async def fail():
         raise KeyError
@@ -200,10 +216,13 @@ Connection = installed("asyncpg", """
             self.append(await asyncio.sleep(0.05, statement))
 
         async def __aenter__(self):
-            await self.run("begin")
+            await self.begin()
 
         async def __aexit__(self, kind, *_):
             await (self.rollback() if kind else self.commit())
+
+        async def begin(self):
+            await self.run("begin")
 
         async def commit(self):
             await self.run("commit")
@@ -228,7 +247,8 @@ async def rolls_back(db):
     try:
         try:
             await db.run("late")
-        except Exception:
+        except Exception as error:
+            assert "lost" in error.args[0]
             await db.rollback()
             db.append("late")
     except Exception:
@@ -245,6 +265,16 @@ async def test_a_transaction_is_not_left_open(aclient, name, program, expected):
             expire(hold)
             await program(db)
     assert db == expected
+
+
+@in_event_loop
+async def test_a_wait_for_a_pooled_connection_is_cancelled(aclient, name):
+    db = Connection()
+    db.begin = forever
+    with pytest.raises(coordd.HoldLost):
+        async with aclient.lock(name) as hold:
+            expire(hold)
+            await transactions(db)
 
 
 @in_event_loop

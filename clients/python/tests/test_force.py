@@ -257,6 +257,37 @@ def test_a_swallowed_interrupt_is_repeated_after_the_cleanup(client, name):
     assert done == ["handled", False]
 
 
+def test_the_cleanup_of_a_task_in_the_blocks_event_loop_runs_to_its_end(client, name):
+    async def main():
+        try:
+            expire(hold)
+            work()
+        finally:
+            done.append(await asyncio.sleep(BRIEF, True))
+
+    done = []
+    with pytest.raises(coordd.HoldLost), client.lock(name) as hold:
+        asyncio.run(main())
+    assert done
+
+
+def test_a_long_cleanup_is_not_traced_and_the_block_is_still_stopped(client, name, monkeypatch):
+    checks, check = itertools.count(), _interrupt.Guard.check
+    monkeypatch.setattr(_interrupt.Guard, "check", lambda *arguments: (next(checks), check(*arguments)))
+    monkeypatch.setattr(_interrupt, "_PAUSE", 3600)
+    with pytest.raises(coordd.HoldLost), client.lock(name) as hold:
+        try:
+            expire(hold)
+            work()
+        except BaseException:
+            for _ in range(100_000):
+                pass
+            assert next(checks) < 10_000
+            assert hold._guard._trace in hold._grant.watchdog._timers
+            hold._grant.watchdog.schedule(hold._guard._trace, BRIEF)
+        work()
+
+
 def test_check_does_not_disarm_the_interrupt(client, name, no_first_stage):
     with pytest.raises(coordd.HoldLost), client.lock(name) as hold:
         with contextlib.suppress(coordd.HoldLost):

@@ -71,6 +71,32 @@ def test_a_clause_runs_up_to_its_last_rollback(client, name):
     assert done == [False, "rollback", "rollback", "rollback"]
 
 
+def failed_rollback(db, done, lose_hold):
+    db.close()
+    try:
+        lose_hold()
+    except Exception:
+        db.rollback()
+
+
+def other_branch(db, done, lose_hold):
+    try:
+        lose_hold()
+    except Exception as error:
+        db.rollback() if isinstance(error, sqlite3.Error) else done.append("failed")
+
+
+@pytest.mark.parametrize("job", [failed_rollback, other_branch])
+def test_no_failure_is_recorded_if_the_rollback_does_not_happen(client, name, ledger, job):
+    done = []
+    with pytest.raises(coordd.HoldLost), client.lock(name) as hold:
+        try:
+            job(ledger[0], done, lambda: lose(hold) or work())
+        except Exception:
+            done.append("failed")
+    assert not done
+
+
 def test_clauses_that_end_no_transaction_are_skipped(client, name):
     done = []
     release = recorder(done, "rollback", "run")

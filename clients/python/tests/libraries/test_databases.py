@@ -77,6 +77,14 @@ def test_a_slow_query_is_finished_and_rolled_back(server, client, name):
         assert db.execute("SELECT to_regclass('late')").fetchone() == (None,)
 
 
+def test_a_wait_for_notifications_is_interrupted(server, client, name):
+    with server(autocommit=True) as db:
+        with pytest.raises(coordd.HoldLost), client.lock(name) as hold:
+            Job(lambda: until(db.lock.locked) and expire(hold))
+            list(db.notifies())
+        db.execute("SELECT 1")
+
+
 class Entry(orm.declarative_base()):
     __tablename__ = "ledger"
     id = orm.mapped_column(sqlalchemy.Integer, primary_key=True)
@@ -96,11 +104,22 @@ def unit_of_work(session, job):
         session.add(Entry(job=job))
 
 
-@pytest.mark.parametrize("idiom", [idioms.rollback, idioms.records_failure, idioms.exit_stack, unit_of_work])
+@pytest.mark.parametrize(
+    "idiom", [idioms.rollback, idioms.records_failure, idioms.exit_stack, idioms.commit_in_else, unit_of_work])
 def test_sqlalchemy(server, check, idiom):
     engine = sqlalchemy.create_engine(URL, connect_args=server.keywords, pool_size=1, max_overflow=0)
     with orm.Session(engine) as session:
         check(idiom, session if idiom is unit_of_work else like_a_connection(session))
+    engine.dispose()
+
+
+def test_sqlalchemy_does_not_commit_after_an_expiry_during_its_flush(server, client, name):
+    engine = sqlalchemy.create_engine(URL, connect_args=server.keywords)
+    with orm.Session(engine) as session:
+        sqlalchemy.event.listen(session, "after_flush", lambda *_: expire(hold))
+        with pytest.raises(coordd.HoldLost), client.lock(name) as hold, session.begin():
+            session.add(Entry(id=-1))
+        assert not session.get(Entry, -1)
     engine.dispose()
 
 

@@ -2,6 +2,7 @@
 
     flow, bytecode    the control flow of a function; the instructions at which it can be interrupted
     frames            which library a frame belongs to, and whether it is running cleanup code
+    coroutines        what a suspended coroutine awaits, and which exceptions it is handling
     tracer            runs a function before each instruction of a thread
     rollbacks         lets `except Exception` clauses roll back, although an interrupt is not an Exception
 

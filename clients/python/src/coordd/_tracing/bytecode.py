@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 from types import CodeType
 
-from .flow import Flow, closure
+from .flow import SETUPS, Flow, closure
 
 _MATCHES = {"CHECK_EXC_MATCH", "CHECK_EG_MATCH", "JUMP_IF_NOT_EXC_MATCH"}
 _VARIABLES = ("LOAD_FAST", "LOAD_GLOBAL", "LOAD_NAME", "LOAD_DEREF")
@@ -26,6 +26,7 @@ class Analysis:
         self.forced: set[int] = set()  # more points for a forced interrupt: calls, and the end of a `with` body
         self.finally_clauses: list[set[int]] = []  # their lines, which all of the compiler's copies share
         self.rollbacks: list[Rollback] = []
+        self.unprotected_commits: set[int] = set()  # the lines of `else: commit()`, where nothing would roll back
         flow = Flow(code)
         self._find_points(flow)
         for index, name in enumerate(flow.names):
@@ -61,8 +62,7 @@ class Analysis:
             return
         clauses = list(_clauses(flow, start))
         test, body = clauses[0]
-        unbinds = len(body) == 3 and flow.names[max(body)].startswith("DELETE_")  # the end of `except ... as name`
-        if not test and flow.names[start] != "POP_TOP" and not unbinds:
+        if not test and flow.names[start] != "POP_TOP" and not _unbinds(flow, body):
             self.finally_clauses.append({flow.lines[index] for index in body})
         caught = any(not test or _tests_for(flow, test, "BaseException") for test, _ in clauses)
         for test, body in clauses:
@@ -80,6 +80,7 @@ class Analysis:
             offsets = {flow.steps[index].offset for index in unprotected}
             self.starts = self.starts - offsets | _last_chances(flow, handler)
             self.forced -= offsets
+            self.unprotected_commits |= following
 
 
 class Rollback:
@@ -90,13 +91,21 @@ class Rollback:
         def offsets(indexes: set[int]) -> set[int]:
             return {flow.steps[index].offset for index in indexes}
 
-        ends = {_statement_end(flow, call) for call in calls}
-        pending = closure([before for end in ends for before in flow.predecessors[end]], flow.predecessors.__getitem__)
+        def ends_statement(index: int) -> bool:
+            return flow.names[index].startswith((*_STATEMENT_ENDS, "POP_EXCEPT"))
+
+        statements = closure(calls, lambda index: [] if ends_statement(index) else flow.successors[index])
+        ends = set(filter(ends_statement, statements))
+        pending = closure(calls, flow.predecessors.__getitem__) | statements - ends
         leaves = {index + 1 for index in body if flow.names[index + 1:index + 2] == ["POP_EXCEPT"]
                   and not flow.names[index].startswith(("SWAP", "ROT_"))}  # otherwise the stack is out of order
         leaves |= {index for index in body if flow.names[index] == "RAISE_VARARGS"}
+        leaves |= {index for index, name in enumerate(flow.names) if name == "RERAISE"}  # the clause has failed
         self.test = offsets(set(test))
         self.pending = offsets(pending)  # a rollback can still follow
+        nested = {flow.index[flow.steps[index].argval] for index in body if flow.names[index] in SETUPS}
+        nested = {handler for handler in nested if not _unbinds(flow, flow.handler_body(handler))}
+        self.unhandled = offsets({index for index in body if nested.isdisjoint(flow.handlers[index])})  # up to 3.10
         self.lines = {flow.lines[index] for index in pending if flow.names[index].startswith(_VARIABLES)}
         self.ends = offsets({end for end in ends if flow.names[end] == "POP_TOP"} | leaves)  # safe to raise at
         self.uses_sql = any(flow.names[call] == "LOAD_CONST" for call in calls)
@@ -111,7 +120,7 @@ def analyse(code: CodeType) -> Analysis:
 
 def rollbacks(code: CodeType) -> list[Rollback]:
     """Return the clauses of a function that roll back. For most functions, this is much faster than `analyse`."""
-    return analyse(code).rollbacks if _mentions_rollback(code) else []
+    return analyse(code).rollbacks if "rollback" in code.co_names or _has_rollback_sql(code) else []
 
 
 @functools.lru_cache(maxsize=1_024)
@@ -120,8 +129,8 @@ def _analyse(code: CodeType, _: int) -> Analysis:
 
 
 @functools.lru_cache(maxsize=1_024)
-def _mentions_rollback(code: CodeType) -> bool:
-    return "rollback" in code.co_names or any(map(_is_rollback_sql, code.co_consts))
+def _has_rollback_sql(code: CodeType) -> bool:
+    return any(map(_is_rollback_sql, code.co_consts))
 
 
 def _clauses(flow: Flow, start: int) -> Iterator[tuple[range, set[int]]]:
@@ -145,6 +154,11 @@ def _last_chances(flow: Flow, handler: int) -> set[int]:
             if flow.names[last].startswith(_STATEMENT_ENDS + _ATTRIBUTES) and flow.lines[last] not in acquiring}
 
 
+def _unbinds(flow: Flow, body: set[int]) -> bool:
+    """Report whether this is the implicit `finally` clause of `except ... as name`."""
+    return len(body) == 3 and flow.names[max(body)].startswith("DELETE_")
+
+
 def _tests_for(flow: Flow, test: range, name: str) -> bool:
     return any(flow.names[index].startswith(_VARIABLES) and flow.steps[index].argval == name for index in test)
 
@@ -157,12 +171,6 @@ def _is_rollback(flow: Flow, index: int) -> bool:
 
 def _is_rollback_sql(value: object) -> bool:
     return isinstance(value, str) and bool(_ROLLBACK_SQL.match(value))
-
-
-def _statement_end(flow: Flow, index: int) -> int:
-    while flow.successors[index] and not flow.names[index].startswith((*_STATEMENT_ENDS, "POP_EXCEPT")):
-        index += 1
-    return index
 
 
 def _receiver(flow: Flow, call: int, assigned: set[str]) -> list[str]:

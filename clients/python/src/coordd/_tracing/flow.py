@@ -9,7 +9,7 @@ from types import CodeType
 _GOTOS = {"JUMP_ABSOLUTE", "JUMP_FORWARD", "JUMP_BACKWARD", "JUMP_BACKWARD_NO_INTERRUPT"}
 _NO_OPS = {"NOP", "NOT_TAKEN", "EXTENDED_ARG", *_GOTOS}
 _EXITS = {"RETURN_VALUE", "RETURN_CONST", "RAISE_VARARGS", "RERAISE"}
-_SETUPS = {"SETUP_FINALLY", "SETUP_WITH", "SETUP_ASYNC_WITH"}  # before Python 3.11
+SETUPS = {"SETUP_FINALLY", "SETUP_WITH", "SETUP_ASYNC_WITH"}  # before Python 3.11
 _HANDLER_ENDS = {"POP_EXCEPT", "RERAISE", "END_ASYNC_FOR", "WITH_EXCEPT_START"}
 _JUMPS = {*dis.hasjrel, *dis.hasjabs}
 
@@ -31,7 +31,7 @@ class Flow:
             self.lines.append(line := self.line_starts.get(index, line))
             if step.opname not in _GOTOS and step.opname not in _EXITS:
                 self.successors[index].append(index + 1)
-            if step.opcode in _JUMPS and step.opname not in _SETUPS and step.opname != "END_ASYNC_FOR":
+            if step.opcode in _JUMPS and step.opname not in SETUPS and step.opname != "END_ASYNC_FOR":
                 self.successors[index].append(self.index[step.argval])
             for successor in self.successors[index]:
                 self.predecessors[successor].append(index)
@@ -73,7 +73,7 @@ class Flow:
     def _follow_block_stack(self) -> None:
         def visit(index: int) -> list[int]:
             after, entered = self.handlers[index], []
-            if self.names[index] in _SETUPS:
+            if self.names[index] in SETUPS:
                 handler = self.index[self.steps[index].argval]
                 self.handlers[handler], after, entered = after, (handler, *after), [handler]
             elif self.names[index] == "POP_BLOCK":

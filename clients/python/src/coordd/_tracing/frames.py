@@ -7,8 +7,10 @@ import functools
 import inspect
 import os
 import sys
+from itertools import islice
 from types import FrameType
 
+from .._core.native import stack
 from .bytecode import Rollback, analyse, rollbacks
 
 _STANDARD_DIRECTORY = os.path.dirname(inspect.unwrap.__code__.co_filename)  # empty in a frozen executable
@@ -50,8 +52,14 @@ def is_installed(frame: FrameType) -> bool:
 
 
 def is_database(frame: FrameType) -> bool:
-    """Report whether the frame belongs to a database library."""
-    return _is_database_module(str(frame.f_globals.get("__name__")))
+    """Report whether the frame belongs to a database library. psycopg's `notifies` is excluded: it waits forever."""
+    return _is_database_module(str(frame.f_globals.get("__name__"))) and not (
+        package(frame) == "psycopg" and any(each.f_code.co_name == "notifies" for each in islice(stack(frame), 3)))
+
+
+def starts_commit(frame: FrameType) -> bool:
+    """Report whether SQLAlchemy is about to commit, perhaps after a long flush. It expects any exception there."""
+    return frame.f_code.co_name == "do_commit" and package(frame) == "sqlalchemy"
 
 
 def handled_errors(outer: BaseException | None) -> list[BaseException]:

@@ -2,7 +2,7 @@
 
 An ordinary exception would also run clauses such as `except Exception: mark_failed()` without the hold. So an interrupt
 is an Exception only while Python tests it against a clause that rolls back. It is raised again right after the
-rollback, so that the clause can neither swallow it nor go on to write.
+rollback, even a failed one, so that the clause can neither swallow it nor continue to write.
 """
 
 from __future__ import annotations
@@ -26,12 +26,17 @@ class Rollbacks(Watcher):
 
     def wants(self, frame: FrameType, called: bool) -> bool:
         """Trace only functions that roll back. Database libraries handle BaseException themselves."""
-        return not is_database(frame) and bool(rollbacks(frame.f_code))
+        return bool(rollbacks(frame.f_code)) and not is_database(frame)
 
     def unwinds(self, frame: FrameType, error: BaseException) -> None:
-        """Set the private class early, because Python 3.9 and 3.10 read the class before they enter a handler."""
-        if sys.version_info < (3, 11) and self.wants(frame, False) and self._is_interrupt(error):
+        """Act early on Python 3.9 and 3.10. They read the class before a handler, and run nothing after it fails."""
+        if sys.version_info >= (3, 11) or not self.wants(frame, False):
+            return
+        if self._is_interrupt(error):
             _private_class(error)
+        elif frame in self._running and frame.f_lasti in self._running[frame][0].unhandled:
+            if isinstance(error, Exception) and not isinstance(error, StopIteration):  # that ends each `await`
+                raise self._running.pop(frame)[1]
 
     def check(self, frame: FrameType) -> None:
         """Let an interrupt enter a clause that rolls back, or raise it again after the rollback."""
@@ -52,7 +57,8 @@ class Rollbacks(Watcher):
             kind.__bases__ = kind.__bases__[:1]
             if sys.version_info >= (3, 11):  # asyncio compares the class of a cancellation by identity
                 error.__class__ = kind.__bases__[0]
-        if offset not in clause.pending and (offset in clause.ends or offset in analyse(frame.f_code).starts):
+        points = analyse(frame.f_code)
+        if offset not in clause.pending and any(offset in each for each in (clause.ends, points.starts, points.forced)):
             if not in_finally(frame, min(clause.lines)):
                 del self._running[frame]
                 raise error

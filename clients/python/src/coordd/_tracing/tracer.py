@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import inspect
 import sys
 import weakref
 from collections.abc import Callable
@@ -18,6 +19,10 @@ from typing import Any
 from .._core import native
 
 _CALLS = ("PY_START", "PY_RESUME", "PY_THROW")
+_AWAITABLE = inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
+
+# After so many checks in cleanup code, a watcher should stop wanting the frame, which runs about 100 times slower.
+LONG_CLEANUP = 1_000
 
 _monitoring: Any = getattr(sys, "monitoring", None)
 _local = native.original("_thread", "_local")()
@@ -25,7 +30,7 @@ _monitored: weakref.WeakSet[Tracer] = weakref.WeakSet()
 
 
 def _settrace(*_: object) -> int:
-    sys.settrace(_trace)
+    sys.settrace(_trace_call)
     _trace(sys._getframe(1), "attach", None)  # this call takes the place of an event, which may be the frame's first
     return 0
 
@@ -66,6 +71,7 @@ class Tracer:
     def __init__(self) -> None:
         """Prepare the tracer of the calling thread. Use `current` instead."""
         self.watchers: dict[Watcher, None] = {}
+        self.followers: set[Watcher] = set()  # the watchers that need to see every call
         self._displaced: Any = None  # the trace function of a debugger or of coverage
         _local.state = _ThreadState()
         self._state = weakref.proxy(_local.state)
@@ -74,9 +80,22 @@ class Tracer:
     def current() -> Tracer:
         """Return the tracer of the calling thread."""
         tracer: Tracer = vars(_local).get("tracer") or vars(_local).setdefault("tracer", Tracer())
-        if (function := sys.gettrace()) is not _trace and not tracer.watchers:
+        if (function := sys.gettrace()) is not _trace_call and not tracer.watchers:
             tracer._displaced = function
         return tracer
+
+    def add(self, watcher: Watcher, *, follows_calls: bool = False) -> None:
+        """Add a watcher. Unless it follows calls, its only new frames are coroutines and the callees of `__exit__`."""
+        self.watchers[watcher] = None
+        if follows_calls:
+            self.followers.add(watcher)
+        else:
+            self.followers.discard(watcher)
+
+    def remove(self, watcher: Watcher) -> None:
+        """Undo `add`."""
+        self.followers.discard(watcher)
+        self.watchers.pop(watcher, None)
 
     def start(self, frames: Callable[[], list[FrameType]]) -> None:
         """Run the watchers in these frames and in all new ones. Any thread may call this."""
@@ -84,7 +103,7 @@ class Tracer:
             _monitored.add(self)
             _monitor_calls()
         elif _call_settrace and vars(_local).get("tracer") is self:
-            sys.settrace(_trace)
+            sys.settrace(_trace_call)
         elif _call_settrace:
             ctypes.pythonapi._PyEval_SetTrace(self._state, _call_settrace, None)
         else:
@@ -107,7 +126,7 @@ class Tracer:
         if self in _monitored and not self.watchers:
             _monitored.discard(self)
             _monitor_calls()
-        elif not (_monitoring or self.watchers) and sys.gettrace() in (None, _trace):
+        elif not (_monitoring or self.watchers) and sys.gettrace() in (None, _trace_call):
             sys.settrace(self._displaced)
         if self.watchers:  # including one that another thread has just added
             self.start(native.Stack().frames)
@@ -117,7 +136,7 @@ class _Restart:
     """After an exception from a trace function, Python stops tracing and then drops `f_trace`. This resumes it."""
 
     def __del__(self) -> None:
-        sys.settrace(_trace)
+        sys.settrace(_trace_call)
         _attach(sys._getframe(1))
 
 
@@ -130,12 +149,40 @@ def _attach(frame: FrameType) -> None:
         frame.f_trace, frame.f_trace_opcodes = _trace, True
 
 
+def _detach(frame: FrameType) -> None:
+    if not _monitoring:
+        frame.f_trace = None
+    elif len(_monitored) == 1:  # the events of a function apply to all threads
+        _monitoring.set_local_events(_tool(), frame.f_code, 0)
+        if len(_monitored) > 1:  # another thread has just started a tracer
+            _attach(frame)
+    if _local.tracer.followers:  # another thread has just added one
+        _attach(frame)
+
+
 def _run_checks(frame: FrameType) -> None:
     tracer = _local.tracer
     if not tracer.watchers:
         tracer.update()
+    elif not tracer.followers and not tracer.wants(frame, called=False):
+        _detach(frame)
+        return
     for watcher in list(tracer.watchers):
         watcher.check(frame)
+
+
+def _may_be_wanted(frame: FrameType) -> bool:
+    """Filter new frames as cheaply as possible."""
+    tracer, caller = getattr(_local, "tracer", None), frame.f_back
+    return bool(tracer and (tracer.followers or not tracer.watchers or frame.f_code.co_flags & _AWAITABLE
+                            or caller and caller.f_code.co_name == "__exit__"))
+
+
+def _trace_call(frame: FrameType, event: str, _: object) -> None:
+    if _may_be_wanted(frame):
+        _trace(frame, event, None)
+    elif sys.version_info < (3, 11) and (frame.f_code.co_freevars or frame.f_code.co_cellvars):
+        frame.f_locals  # see _trace; later versions make no copy unless it is read
 
 
 def _trace(frame: FrameType, event: str, argument: Any) -> None:
@@ -157,7 +204,8 @@ def _trace(frame: FrameType, event: str, argument: Any) -> None:
 
 
 def _on_call(code: CodeType, *_: object) -> None:
-    if vars(_local).get("tracer") in _monitored and _local.tracer.wants(sys._getframe(1), called=True):
+    frame = sys._getframe(1)
+    if _may_be_wanted(frame) and _local.tracer in _monitored and _local.tracer.wants(frame, called=True):
         _monitoring.set_local_events(_tool(), code, _monitoring.events.INSTRUCTION)
 
 

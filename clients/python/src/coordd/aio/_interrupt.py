@@ -9,6 +9,7 @@ cancellation is also raised directly, at the next line of one of the waiting cor
 from __future__ import annotations
 
 import asyncio
+import itertools
 import sys
 from dataclasses import dataclass
 from types import FrameType
@@ -17,13 +18,18 @@ from weakref import WeakKeyDictionary
 
 from .._core.grant import Grant
 from .._core.runner import call_in_loop, open_blocks
+from .._core.waiting import Deadline
 from .._tracing.bytecode import analyse
 from .._tracing.frames import handled_errors
 from .._tracing.rollbacks import Rollbacks
-from .._tracing.tracer import Tracer, Watcher
+from .._tracing.tracer import LONG_CLEANUP, Tracer, Watcher
 from ._scope import Scope, Suspension
 
+_MESSAGE = "a coordd hold was lost"
 _INTERVAL = 0.02  # seconds between two inspections of a block that has lost its hold
+
+# After a grace period, the hold is still valid. A task that swallows its cancellation gets this many seconds to finish.
+_SHUTDOWN_PATIENCE = 10.0
 
 
 @dataclass
@@ -69,10 +75,10 @@ class Canceller:
         if sys.version_info < (3, 13) and count.cancellers == 1 and cancelling(self.task) > self._earlier:
             count.stale = 0 if Suspension(self.task, self._scope).is_being_cancelled() else cancelling(self.task)
 
-    def cancel(self) -> None:
+    def cancel(self, message: str | None = None) -> None:
         """Cancel the suspended task."""
         self.begin()
-        self._requests += self.task.cancel()
+        self._requests += self.task.cancel(message)
 
     def leave(self, error: BaseException | None) -> bool:
         """End the block. Report whether its error is this cancellation, and nobody else has requested one."""
@@ -100,8 +106,10 @@ class Guard(Watcher):
         self._grant: Grant | None = None  # while it is armed
         self._notified = False  # the block has been cancelled, or has got `_spared`
         self._spared: BaseException | None = None
+        self._patience: Deadline | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._stoppable: set[FrameType] = set()
+        self._cleanup_events = itertools.count(1)
         self._tracing: tuple[Tracer, Rollbacks] | None = None
 
     def guards_caller(self) -> bool:
@@ -143,7 +151,9 @@ class Guard(Watcher):
             if not self._is_unwinding(handled_errors(self._outer_error)) and not self._scope.cleans_up(frame):
                 if not self._notified:
                     self._notified, self._stoppable = True, set()
-                raise asyncio.CancelledError
+                raise asyncio.CancelledError(_MESSAGE)
+            if next(self._cleanup_events) % LONG_CLEANUP == 0:
+                self._stoppable.discard(frame)  # until the next inspection
 
     def _inspect_soon(self) -> None:
         call_in_loop(self._task.get_loop(), self._inspect)
@@ -167,7 +177,8 @@ class Guard(Watcher):
 
     def _stop(self, grant: Grant) -> None:
         if self._notified:
-            if grant.overdue.is_set:
+            self._patience = self._patience or Deadline(_SHUTDOWN_PATIENCE)
+            if grant.overdue.is_set and (grant.ended or grant.session.loss() or self._patience.left() <= 0):
                 self._canceller.begin()
                 self._repeat(self._task)
         elif (state := Suspension(self._task, self._scope)).is_shielded():
@@ -179,7 +190,7 @@ class Guard(Watcher):
     def _cancel_once(self) -> None:
         if not self._notified:
             self._notified = True
-            self._canceller.cancel()
+            self._canceller.cancel(_MESSAGE)
 
     def _repeat(self, task: asyncio.Task[Any]) -> None:
         """Cancel the innermost tasks that this one awaits. During a cleanup, skip those that nobody has cancelled."""
@@ -193,9 +204,9 @@ class Guard(Watcher):
         if spared or children:
             return
         if task is self._task:
-            self._canceller.cancel()
+            self._canceller.cancel(_MESSAGE)
         else:
-            task.cancel()
+            task.cancel(_MESSAGE)
 
     def _is_unwinding(self, errors: list[BaseException]) -> bool:
         return any(
@@ -209,11 +220,12 @@ class Guard(Watcher):
     def _start_tracing(self) -> None:
         if not self._tracing:
             tracer, rollbacks = self._tracing = Tracer.current(), Rollbacks(self._is_interrupt)
-            tracer.watchers.update({self: None, rollbacks: None})
+            tracer.add(self)
+            tracer.add(rollbacks)
             tracer.start(list)
 
     def _stop_tracing(self) -> None:
         if self._tracing:
             (tracer, rollbacks), self._tracing = self._tracing, None
-            tracer.watchers.pop(self, None)
-            tracer.watchers.pop(rollbacks, None)
+            tracer.remove(self)
+            tracer.remove(rollbacks)

@@ -3,20 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-import gc
 import itertools
 import sys
 from collections.abc import Iterator
-from types import AsyncGeneratorType, CodeType, CoroutineType, FrameType, GeneratorType
+from types import CodeType, FrameType
 from typing import Any
 
 from .._core.blocks import RESUMABLE
+from .._tracing.coroutines import chain, errors_in
 from .._tracing.frames import CONTEXT_METHODS, in_finally, is_database, is_standard, line_of, package, rolls_back
 
-_LINKS: dict[type, tuple[str, str]] = {
-    CoroutineType: ("cr_frame", "cr_await"), AsyncGeneratorType: ("ag_frame", "ag_await"),
-    GeneratorType: ("gi_frame", "gi_yieldfrom")}
-_TRANSACTION_METHODS = ("begin", "start", "commit", "rollback")
+_TRANSACTION_METHODS = ("begin", "commit", "rollback")
 
 
 class Scope:
@@ -50,24 +47,16 @@ class Suspension:
         """Look at the coroutines that the task has entered or advanced since the block began."""
         self._task: Any = task
         self._scope = scope
-        inside = itertools.dropwhile(lambda each: scope.line(each[0]) == line_of(each[0]), _chain(task.get_coro()))
+        inside = itertools.dropwhile(lambda each: scope.line(each[0]) == line_of(each[0]), chain(task.get_coro()))
         self._coroutines = dict(inside)  # by their frames, the outermost first
 
     def errors(self) -> list[BaseException]:
         """Return the exceptions that the coroutines are handling or keep in variables."""
-        referents = gc.get_referents(*self._coroutines, *self._coroutines.values())
-        return [each for each in referents if issubclass(type(each), BaseException)]  # `isinstance` evaluates proxies
+        return errors_in(self._coroutines)
 
     def is_shielded(self) -> bool:
         """Report whether a transaction is beginning or ending, so that a cancellation could leave it open."""
-        managed = False
-        for frame in self._coroutines:
-            managed = managed or frame.f_code.co_name in CONTEXT_METHODS
-            if is_database(frame) and (managed or frame.f_code.co_name in _TRANSACTION_METHODS):
-                return True
-            if rolls_back(frame, self._scope.line(frame)):
-                return True
-        return False
+        return any(_manages_transaction(each) or rolls_back(each, self._scope.line(each)) for each in self._coroutines)
 
     def cleans_up(self) -> bool:
         """Report whether the task is running a `finally` clause or exiting a context manager."""
@@ -76,7 +65,7 @@ class Suspension:
 
     def stoppable(self) -> Iterator[FrameType]:
         """Yield the frames in which an exception cuts short no cleanup of their callers."""
-        for frame, _ in _chain(self._task.get_coro()):
+        for frame, _ in chain(self._task.get_coro()):
             inside = frame in self._coroutines
             if inside and (frame.f_code.co_name in CONTEXT_METHODS or is_database(frame)):
                 return
@@ -115,11 +104,7 @@ class Suspension:
             isinstance(waiter, asyncio.Task) and Suspension(waiter, self._scope).is_being_cancelled())
 
 
-def _chain(awaited: object) -> Iterator[tuple[FrameType, object]]:
-    while awaited is not None:
-        if link := _LINKS.get(type(awaited)):
-            if frame := getattr(awaited, link[0]):
-                yield frame, awaited
-            awaited = getattr(awaited, link[1])
-        else:  # a wrapper, such as the result of `__anext__`
-            awaited = next((each for each in gc.get_referents(awaited) if type(each) in _LINKS), None)
+def _manages_transaction(frame: FrameType) -> bool:
+    """Exclude SQLAlchemy, which recovers from any cancellation, and whose commit can begin with a long flush."""
+    return is_database(frame) and package(frame) != "sqlalchemy" and (
+        frame.f_code.co_name in _TRANSACTION_METHODS or frame.f_globals["__name__"].endswith(".transaction"))

@@ -12,6 +12,7 @@ exception has started. In both stages, a call of the client from a place that ca
 from __future__ import annotations
 
 import asyncio
+import itertools
 import math
 import threading
 from collections.abc import Callable
@@ -23,15 +24,17 @@ from .._core.grant import Grant
 from .._core.runner import open_blocks
 from .._core.waiting import Deadline, Flag, Stopped
 from .._tracing.bytecode import analyse
-from .._tracing.frames import is_database, package
+from .._tracing.coroutines import chain, errors_in
+from .._tracing.frames import is_database, line_of, package, starts_commit
 from .._tracing.rollbacks import Rollbacks
-from .._tracing.tracer import Tracer, Watcher
+from .._tracing.tracer import LONG_CLEANUP, Tracer, Watcher
 from ..errors import ClientClosed
 from ._scope import Scope, cleans_up, is_fragile
 
 T = TypeVar("T")
 
 _CLEANUP_TIME = 0.02  # seconds for which the second stage spares an ordinary `finally` clause
+_PAUSE = 0.05  # seconds between two checks of whether a cleanup has ended
 
 
 class Interrupted(BaseException):
@@ -53,6 +56,10 @@ class Guard(Watcher):
         self._thread = threading.get_ident()  # under gevent, it identifies the greenlet
         self._grant: Grant | None = None  # while it is armed
         self._raised: BaseException | None = None  # the latest interrupt
+        self._coroutine: object = None  # of the task that got it, if the block runs an event loop
+        self._interrupts = 0
+        self._outer_frames: set[int] = set()  # the ids of the frames around the cleanup of the latest interrupt
+        self._cleanup_events = itertools.count(1)
         self._patience: Deadline | None = None  # until then, the second stage spares cleanup code
         self._rollbacks: Rollbacks | None = None  # from the first interrupt to the end of the block
 
@@ -72,17 +79,18 @@ class Guard(Watcher):
 
     def disarm(self) -> None:
         """Prevent further interrupts."""
-        grant, self._grant, self._raised = self._grant, None, None
+        grant, self._grant, self._raised, self._coroutine = self._grant, None, None, None
         if grant:
             grant.lost.forget(self._trace)
             grant.overdue.forget(self._trace)
-        self._tracer.watchers.pop(self, None)
+        self._tracer.remove(self)
 
     def leave(self, error: BaseException | None) -> bool:
         """End the block. Report whether its error is an interrupt that ends here, and concerns no outer block."""
         self.disarm()
         if rollbacks := self._rollbacks:
-            self._rollbacks = self._tracer.watchers.pop(rollbacks, None)
+            self._rollbacks = None
+            self._tracer.remove(rollbacks)
             self._tracer.update()
         if not isinstance(error, Interrupted) or error.guard is not self:
             return False
@@ -95,20 +103,27 @@ class Guard(Watcher):
 
     def wants(self, frame: FrameType, called: bool) -> bool:
         """Do not slow down code that cannot be interrupted, such as a query or a cleanup."""
-        scope = self._scope
-        if self._is_exempt(frame):
-            return False
+        if self not in self._tracer.followers:
+            return id(frame) in self._outer_frames
         if called and self._raised and (self._thread != threading.get_ident() or self._is_handling_interrupt()):
             return False
-        return not called or not scope.is_shielded(*scope.path(frame))
+        return starts_commit(frame) or not (
+            self._is_exempt(frame) or called and self._scope.is_shielded(*self._scope.path(frame)))
 
     def check(self, frame: FrameType) -> None:
         """Raise the interrupt if this is a place and time for it."""
         grant = self._grant
         if not grant or not grant.lost.is_set:
-            self._tracer.watchers.pop(self, None)
-        elif self._is_handling_interrupt() or self._is_exempt(frame):
+            self._tracer.remove(self)
             return
+        if self._is_handling_interrupt():
+            self._pause(frame, grant)
+            return
+        if self not in self._tracer.followers:
+            self._trace()
+        if self._is_exempt(frame):
+            if grant.overdue.is_set and starts_commit(frame) and self._can_fail_commit(frame):
+                raise self._interrupt(grant, forced=True)
         elif grant.overdue.is_set and (forced := self._force_at(frame, grant)):
             raise forced
         elif not self._raised and (anchor := self._scope.interrupt_at_line(frame)):
@@ -116,13 +131,14 @@ class Guard(Watcher):
 
     def _trace(self) -> None:
         if grant := self._grant:
-            self._tracer.watchers[self] = None
+            self._tracer.add(self, follows_calls=True)
             try:
                 self._tracer.start(self._stack.frames)
             except ReferenceError:
                 pass  # the thread has exited
             except Exception as error:
-                self._tracer.watchers.clear()
+                for watcher in list(self._tracer.watchers):
+                    self._tracer.remove(watcher)
                 self._rollbacks = None
                 grant.watchdog.log.report("error", error, reason=f"the block of {grant.what} cannot be interrupted")
 
@@ -130,7 +146,29 @@ class Guard(Watcher):
         return package(frame) == "coordd" or is_database(frame) and not self._scope.is_own(frame)
 
     def _is_handling_interrupt(self) -> bool:
-        return any(error is self._raised or isinstance(error, Interrupted) for error in self._scope.errors())
+        errors = self._scope.errors() + errors_in(dict(chain(self._coroutine)))
+        return any(error is self._raised or isinstance(error, Interrupted) for error in errors)
+
+    def _pause(self, frame: FrameType, grant: Grant) -> None:
+        """Let a cleanup run fast. Only the frames around it stay traced, to notice at once if it swallows the error.
+
+        If such a frame itself runs for long, a timer takes over, unless the block keeps swallowing interrupts.
+        """
+        if self._thread != threading.get_ident():
+            return
+        if self in self._tracer.followers:
+            self._outer_frames = self._outer_frames or set(map(id, native.stack(frame)))
+            self._tracer.add(self, follows_calls=False)
+            grant.watchdog.schedule(self._trace, _PAUSE)
+        if next(self._cleanup_events) % LONG_CLEANUP == 0 and self._interrupts <= 2:
+            self._outer_frames.discard(id(frame))
+
+    def _can_fail_commit(self, frame: FrameType) -> bool:
+        anchor, frames = self._scope.path(frame)
+        if not anchor or frame.f_lasti not in analyse(frame.f_code).starts or self._is_unwinding(frame):
+            return False
+        return not any(line_of(each) in analyse(each.f_code).unprotected_commits
+                       for each in frames if self._scope.is_own(each))
 
     def _force_at(self, frame: FrameType, grant: Grant) -> BaseException | None:
         points = analyse(frame.f_code)
@@ -178,12 +216,15 @@ class Guard(Watcher):
         if public:
             self._raised = grant.error()
             return self._raised
-        return self._adopt((_LoopInterrupted if forced and asyncio._get_running_loop() else Interrupted)(grant.error()))
+        loop = asyncio._get_running_loop() if forced else None
+        self._coroutine = task.get_coro() if loop and (task := asyncio.current_task(loop)) else None
+        return self._adopt((_LoopInterrupted if loop else Interrupted)(grant.error()))
 
     def _adopt(self, interrupt: Interrupted) -> Interrupted:
         interrupt.guard, self._raised = self, interrupt
+        self._interrupts, self._outer_frames = self._interrupts + 1, set()
         self._rollbacks = self._rollbacks or Rollbacks(lambda e: isinstance(e, Interrupted) and e.guard is self)
-        self._tracer.watchers[self._rollbacks] = None
+        self._tracer.add(self._rollbacks)
         self._trace()
         return interrupt
 
