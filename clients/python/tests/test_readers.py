@@ -60,3 +60,11 @@ def test_readers_give_way_when_a_quota_runs_out(tmp_path, monkeypatch, quota):
             other = client.lock_all(["a", "b"])
             until(lambda: not Job(lambda: other.acquire(timeout=BRIEF)).result() and len(link.nodes.waiting) == 1)
         results(readers)
+
+
+def test_a_call_is_not_retried_when_the_holds_quota_runs_out(client):
+    extras = client._runner.link().extra_readers
+    refusal = coordd.Refused("too many holds", reason="LIMIT", metadata={"resource": "holds"})
+    assert extras.admit()
+    assert not client._runner.run(lambda _: extras.make_room(refusal))
+    assert not extras.admit()

@@ -32,7 +32,7 @@ export class ExtraReaders {
     this.#recalled?.abort(error);
     this.#recalled = undefined;
     const elapsed = monotonic() - this.#recalledAt;
-    if (elapsed >= RETRY_WINDOW) throw error;
+    if (elapsed >= RETRY_WINDOW || error.metadata.resource === "holds") throw error; // a recall frees no holds
     await sleep(Math.min(backoff(0) + elapsed, backoff(Infinity)), signal);
   }
 }

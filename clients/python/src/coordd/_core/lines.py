@@ -46,7 +46,8 @@ class ExtraReaders:
             self._recalled_at, self._admitted = native.monotonic(), False
             recalled, self._recalled = self._recalled, Flag()
             recalled.set()
-        if (elapsed := native.monotonic() - self._recalled_at) >= _RETRY_WINDOW:
+        elapsed = native.monotonic() - self._recalled_at
+        if elapsed >= _RETRY_WINDOW or refusal.metadata.get("resource") == "holds":  # a recall frees no holds
             return False
         await sleep(min(FIRST_PAUSE + elapsed, LONGEST_PAUSE))
         return True

@@ -96,7 +96,8 @@ class Scope:
     def is_shielded(self, anchor: Anchor | None, frames: list[FrameType]) -> bool:
         """Report whether an exception on this path could leave a transaction open or a connection unusable."""
         return (
-            any(frame.f_code.co_name in CONTEXT_METHODS for frame in frames[:-1]) or self._is_in_database(frames)
+            any(frame.f_code.co_name in CONTEXT_METHODS for frame in frames[:-1])
+            or self._is_in_database(frames)
             or any(rolls_back(frame, anchor.line if anchor and frame is frames[-1] else 0) for frame in frames))
 
     def errors(self) -> list[BaseException]:
