@@ -1,8 +1,8 @@
 // Package clients is the conformance suite for clients that implement clients/README.md, in any language:
 //
 //   - TestVectors replays the scripts in clients/vectors against mock nodes.
-//   - TestFaults, TestLeaderFails, TestBulkSend, TestTLS and TestCertificateExpires run a client against real
-//     coordd processes.
+//   - TestFaults, TestLeaderFails, TestBulkSend, TestTLS, TestIntermediateCA and TestCertificateExpires run a
+//     client against real coordd processes.
 //   - TestRandomFaults runs all clients together under random network faults.
 //   - TestOneLock and TestOneQueue run the Go client together with all other clients while leaders are killed.
 //   - TestRestoredCluster replaces a client's cluster with one restored from a backup.
@@ -110,7 +110,8 @@
 //	           They are always closed automatically, but a step can wait for that request.
 //	replace    Move these nodes from cluster c1 to other clusters, with the given status.
 //	           They serve status requests and return WRONG_CLUSTER automatically. Requests
-//	           from earlier sessions must not get past that check.
+//	           from earlier sessions must not get past that check. An empty status makes
+//	           the node silent; it must receive only status and leader requests.
 //	quiet      Expect no results and no requests that need a step for this many seconds.
 //	           If "of" is set, expect no requests for that path instead.
 //	wait       Wait until the stopwatch reaches this many seconds.
