@@ -178,16 +178,19 @@ def _may_be_wanted(frame: FrameType) -> bool:
                             or caller and caller.f_code.co_name == "__exit__"))
 
 
-def _trace_call(frame: FrameType, event: str, _: object) -> None:
+# While the interpreter exits, it clears the modules' globals. So these callbacks keep `exiting` as an argument.
+def _trace_call(frame: FrameType, event: str, _: object, exiting: Callable[[], bool] = sys.is_finalizing) -> None:
+    if exiting():
+        return
     if _may_be_wanted(frame):
         _trace(frame, event, None)
     elif sys.version_info < (3, 11) and (frame.f_code.co_freevars or frame.f_code.co_cellvars):
         frame.f_locals  # see _trace; later versions make no copy unless it is read
 
 
-def _trace(frame: FrameType, event: str, argument: Any) -> None:
+def _trace(frame: FrameType, event: str, argument: Any, exiting: Callable[[], bool] = sys.is_finalizing) -> None:
     try:
-        if not (tracer := vars(_local).get("tracer")):
+        if exiting() or not (tracer := vars(_local).get("tracer")):
             return
         if event == "opcode":
             _run_checks(frame)
@@ -203,13 +206,17 @@ def _trace(frame: FrameType, event: str, argument: Any) -> None:
         frame.f_locals  # Python writes its copy back, which would undo what other threads stored in cells
 
 
-def _on_call(code: CodeType, *_: object) -> None:
+def _on_call(code: CodeType, *_: object, exiting: Callable[[], bool] = sys.is_finalizing) -> None:
+    if exiting():
+        return
     frame = sys._getframe(1)
     if _may_be_wanted(frame) and _local.tracer in _monitored and _local.tracer.wants(frame, called=True):
         _monitoring.set_local_events(_tool(), code, _monitoring.events.INSTRUCTION)
 
 
-def _on_instruction(code: CodeType, _: int) -> None:
+def _on_instruction(code: CodeType, _: int, exiting: Callable[[], bool] = sys.is_finalizing) -> None:
+    if exiting():
+        return
     if vars(_local).get("tracer") in _monitored:
         _run_checks(sys._getframe(1))
     elif not _monitored:
