@@ -209,7 +209,7 @@ test-clients: test-binaries clients/typescript/node_modules opentelemetry ## tes
 test-python: test-binaries $(PYTHONS:%=bin/python-%/requirements.txt) ## test Python's interrupts with current libraries on PYTHONS='3.9 3.11 3.15'
 	cd clients/python && for version in $(PYTHONS); do \
 		../../bin/python-$$version/bin/python -m pytest -q --show-capture=no -k 'not (1000_losses or 300_forced or greenlet)' \
-			$$([ $$version = 3.11 ] && echo tests/libraries || echo tests/libraries/test_databases.py tests/test_*interrupt.py tests/test_force.py) \
+			$$([ $$version = 3.11 ] && echo tests/libraries || echo tests/libraries/test_databases.py tests/test_*interrupt.py tests/test_force.py tests/test_blocks.py) \
 			tests/test_transactions.py || exit; \
 	done
 

@@ -31,7 +31,10 @@ _Traceback = Optional[TracebackType]
 _ENTERS = {dis.opmap.get(name) for name in ("SETUP_WITH", "BEFORE_WITH")}
 _LOAD_SPECIAL = dis.opmap.get("LOAD_SPECIAL")  # from Python 3.14 on, an ordinary call of `__enter__` follows this
 RESUMABLE = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
-_WRAPPERS = {"__enter__", "__exit__", "__aenter__", "__aexit__", "enter_context", "enter_async_context"}
+_WRAPPERS = {
+    "__enter__", "__exit__", "__aenter__", "__aexit__", "enter_context", "enter_async_context",
+    "_lookup_special", "_descriptor_get",  # the exit stacks of Python 3.15 find `__exit__` with these
+}
 
 
 def enters_block(frame: FrameType) -> bool:
