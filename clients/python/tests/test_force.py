@@ -288,6 +288,19 @@ def test_a_long_cleanup_is_not_traced_and_the_block_is_still_stopped(client, nam
         work()
 
 
+def test_a_swallowing_loop_directly_in_the_block_is_stopped(client, name):
+    def run():
+        with client.lock(name) as hold:
+            while True:
+                try:
+                    expire(hold)
+                    work()
+                except BaseException:
+                    time.sleep(0.001)
+
+    assert type(Job(run).exception(PATIENCE)) is coordd.HoldLost
+
+
 def test_check_does_not_disarm_the_interrupt(client, name, no_first_stage):
     with pytest.raises(coordd.HoldLost), client.lock(name) as hold:
         with contextlib.suppress(coordd.HoldLost):

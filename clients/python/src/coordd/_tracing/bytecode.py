@@ -47,7 +47,7 @@ class Analysis:
             repeats = name in ("JUMP_ABSOLUTE", "JUMP_BACKWARD") and step.argval <= step.offset
             if loading and works and name.startswith(_FALLIBLE):
                 self.starts.add(step.offset)
-            elif repeats and flow.handlers[index] == flow.handlers[flow.index[step.argval]]:
+            elif repeats and _is_protected_jump(flow, index):
                 self.starts.add(step.offset)
             elif name.startswith("CALL") and "INTRINSIC" not in name and not (manages or enters):
                 self.forced.add(step.offset)
@@ -145,6 +145,15 @@ def _clauses(flow: Flow, start: int) -> Iterator[tuple[range, set[int]]]:
     yield range(start, match + 1), flow.handler_body(matched)
     if flow.names[unmatched] != "RERAISE":
         yield from _clauses(flow, unmatched)
+
+
+def _is_protected_jump(flow: Flow, jump: int) -> bool:
+    """Report whether a loop's handlers cover its jump. The compiler omits them for some jumps, and for `try:`."""
+    first = target = flow.successors[jump][-1]
+    while flow.names[first] == "NOP":
+        first += 1
+    blocks = [handler for handler in flow.handlers[first] if "WITH_EXCEPT_START" in flow.names[handler:handler + 2]]
+    return {*flow.handlers[target], *blocks} <= set(flow.handlers[jump])
 
 
 def _last_chances(flow: Flow, handler: int) -> set[int]:

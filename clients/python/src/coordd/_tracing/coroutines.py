@@ -12,7 +12,9 @@ _LINKS: dict[type, tuple[str, str]] = {
 
 
 def chain(awaited: object) -> Iterator[tuple[FrameType, object]]:
-    """Yield a coroutine and those that it awaits, each with its frame."""
+    """Yield a suspended coroutine and those that it awaits, each with its frame."""
+    if getattr(awaited, "cr_running", False):  # reading its `cr_await` can crash Python 3.12
+        return
     while awaited is not None:
         if link := _LINKS.get(type(awaited)):
             if frame := getattr(awaited, link[0]):
