@@ -1,6 +1,6 @@
 // Package certs provides the TLS configuration for all ports and clients. It loads certificates and CAs from
-// files and reloads them when they change. It also maps certificates to principals, diagnoses failed
-// handshakes, and includes a small CA for development.
+// files and reloads them when they change. It also maps certificates to principals, limits the CPU
+// that handshakes use, diagnoses failed ones, and includes a small CA for development.
 //
 // Invariants:
 //

@@ -44,8 +44,8 @@ func validityOf(chains [][]*x509.Certificate) (v Validity) {
 // CloseOnExpiry returns a listener that closes each connection when the client's certificate or one of
 // its CAs expires. TLS itself checks certificates only during the handshake.
 //
-// The connections must be passed to [tls.Server] without further wrapping, together with a configuration
-// from [Source.ServerConfig]. Connections without a client certificate are not affected.
+// The connections must be passed to [tls.Server] or a [Handshaker] without further wrapping, together with a
+// configuration from [Source.ServerConfig]. Connections without a client certificate are not affected.
 func CloseOnExpiry(l net.Listener) net.Listener { return expiringListener{l} }
 
 type expiringListener struct{ net.Listener }

@@ -15,7 +15,7 @@ import (
 // gRPC connections. Closing that listener closes the port.
 func (n *Node) openClientPort(api http.Handler, refusals *telemetry.Refusals) (net.Listener, *httpServer) {
 	limited := admission.LimitConnections(n.ports.Client, n.connectionLimits(capacity.ConnectionCost+capacity.TransportCost, refusals))
-	port := clientport.Split(certs.CloseOnExpiry(limited), n.tls.client)
+	port := clientport.Split(certs.CloseOnExpiry(limited), n.tls.client, n.tls.handshaker)
 	s := n.newHTTPServer(whenServing(n.health, api))
 	clientport.Configure(s.http)
 	s.start(port.HTTP())

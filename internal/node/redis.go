@@ -28,7 +28,7 @@ func (n *Node) openRedis(srv *server.Server, telemetry *exporter) *redisPort {
 		return r
 	}
 	r.port = redis.New(redis.Config{
-		Keys: srv.Keys(), Credentials: n.cfg.CredentialsFile != "", TLS: n.tls.redis, Version: n.cfg.Version,
+		Keys: srv.Keys(), Credentials: n.cfg.CredentialsFile != "", TLS: n.tls.redis, Handshaker: n.tls.handshaker, Version: n.cfg.Version,
 		Logger: n.logger, MeterProvider: telemetry.meters,
 	})
 	limits := n.connectionLimits(capacity.ConnectionCost, telemetry.refusals)

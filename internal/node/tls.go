@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"runtime"
 
 	"coordd.dev/internal/certs"
 	"coordd.dev/internal/node/peer"
@@ -17,6 +18,9 @@ type portTLS struct {
 	client, admin, redis *tls.Config
 	peer                 *peer.TLS
 
+	// handshaker is shared by the client and Redis ports. Peers and health checks must not queue behind clients.
+	handshaker *certs.Handshaker
+
 	certificates map[telemetry.Port]*certs.Source
 }
 
@@ -25,6 +29,7 @@ type portTLS struct {
 // others reach this node.
 func (c *Config) openTLS(clientAddress, peerAddress string, logger *slog.Logger) (t portTLS, err error) {
 	t.certificates = make(map[telemetry.Port]*certs.Source)
+	t.handshaker = certs.NewHandshaker(max(1, runtime.GOMAXPROCS(0)*3/4))
 	var errs []error
 	if c.CertFile != "" {
 		source, err := certs.Open(certs.Files{Cert: c.CertFile, Key: c.KeyFile, CA: c.TrustedCAFile, Host: hostOf(clientAddress)}, logger)

@@ -96,7 +96,7 @@ var limitSources = map[string]string{
 	"concurrent backups":                  "server.maxSaves",
 	"backup to restore, before version 9": "machine.MaxSnapshotBytes",
 	"connections to the client":           "admission.MaxConnections",
-	"TLS handshake":                       "server.handshakeLimit",
+	"TLS handshake":                       "certs.handshakeTimeout certs.maxQueueTime",
 	"gRPC message":                        "server.maxMessage",
 	"JSON body":                           "gateway.maxBodySize",
 	"history for watches":                 "replica.maxChanges replica.maxTextBytes",

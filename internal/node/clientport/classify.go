@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	stepTimeout = 5 * time.Second // of the TLS handshake, and then of the decision
+	detectTimeout = 5 * time.Second // begins after the TLS handshake
 
 	// maxAhead bounds what is read of an HTTP/2 connection. Before it knows the settings of the server, a
 	// client may send headers and 64 KiB of data.
@@ -37,16 +37,16 @@ const tlsRequired = "HTTP/1.1 400 Bad Request\r\nContent-Type: application/json\
 	`{"error": {"code": 3, "status": "INVALID_ARGUMENT", "reason": "INVALID", ` +
 	`"message": "request: received plain text, but this port requires TLS; use https with the cluster's CA certificate"}}` + "\n"
 
-// classify does the TLS handshake unless conf is nil, and finds out which server the client wants.
-func classify(ctx context.Context, raw net.Conn, conf *tls.Config) (c *conn, isHTTP bool, err error) {
+// classify does the TLS handshake if the port has TLS, and finds out which server the client wants.
+func (p *Port) classify(ctx context.Context, raw net.Conn) (c *conn, isHTTP bool, err error) {
 	c = &conn{Conn: raw}
 	var offered []string
-	if conf != nil {
-		if offered, err = c.handshake(ctx, conf); err != nil {
+	if p.tls != nil {
+		if offered, err = c.handshake(ctx, p.handshaker, p.tls); err != nil {
 			return nil, false, err
 		}
 	}
-	if err := raw.SetDeadline(time.Now().Add(stepTimeout)); err != nil {
+	if err := raw.SetDeadline(time.Now().Add(detectTimeout)); err != nil {
 		return nil, false, err
 	}
 	switch h1, h2 := slices.Contains(offered, "http/1.1"), slices.Contains(offered, "h2"); {
@@ -69,20 +69,10 @@ func beginsHTTP1(first []byte) bool {
 
 // handshake puts TLS on the connection, and returns the protocols that the client offers. If it fails,
 // it gives the client time to read why.
-func (c *conn) handshake(ctx context.Context, conf *tls.Config) (offered []string, err error) {
-	raw, recording := c.Conn, conf.Clone()
-	recording.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		offered = hello.SupportedProtos
-		if conf.GetConfigForClient == nil {
-			return conf, nil
-		}
-		return conf.GetConfigForClient(hello)
-	}
-	if err := raw.SetDeadline(time.Now().Add(stepTimeout)); err != nil {
-		return nil, err
-	}
-	secured := tls.Server(raw, recording)
-	if err := secured.HandshakeContext(ctx); err != nil {
+func (c *conn) handshake(ctx context.Context, h *certs.Handshaker, conf *tls.Config) (offered []string, err error) {
+	raw := c.Conn
+	secured, offered, err := h.Handshake(ctx, raw, conf)
+	if err != nil {
 		if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && plain.Conn != nil && beginsHTTP1(plain.RecordHeader[:]) {
 			_, _ = io.WriteString(raw, tlsRequired) // fails if the client has gone
 		}

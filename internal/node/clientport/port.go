@@ -6,12 +6,15 @@ import (
 	"errors"
 	"net"
 	"sync"
+
+	"coordd.dev/internal/certs"
 )
 
 // A Port is the listener of the gRPC server. Its method HTTP returns that of the HTTP server.
 type Port struct {
 	listener   net.Listener
 	tls        *tls.Config
+	handshaker *certs.Handshaker
 	grpc, http *queue
 	cancel     context.CancelFunc
 	running    sync.WaitGroup
@@ -22,9 +25,9 @@ type Port struct {
 //
 // With TLS, the connections of the gRPC server have the method ConnectionState of a tls.Conn. The HTTP
 // server must be prepared by Configure.
-func Split(l net.Listener, conf *tls.Config) *Port {
+func Split(l net.Listener, conf *tls.Config, h *certs.Handshaker) *Port {
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &Port{listener: l, tls: conf, grpc: newQueue(l.Addr()), http: newQueue(l.Addr()), cancel: cancel}
+	p := &Port{listener: l, tls: conf, handshaker: h, grpc: newQueue(l.Addr()), http: newQueue(l.Addr()), cancel: cancel}
 	p.running.Go(func() { p.accept(ctx) })
 	return p
 }
@@ -63,7 +66,7 @@ func (p *Port) accept(ctx context.Context) {
 // dispatch gives a new connection to its server, or closes it.
 func (p *Port) dispatch(ctx context.Context, raw net.Conn) {
 	keepOpen := context.AfterFunc(ctx, func() { _ = raw.Close() })
-	c, isHTTP, err := classify(ctx, raw, p.tls)
+	c, isHTTP, err := p.classify(ctx, raw)
 	if !keepOpen() || err != nil {
 		_ = raw.Close()
 		return

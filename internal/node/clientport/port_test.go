@@ -46,7 +46,7 @@ func start(t *testing.T, withTLS bool) *fixture {
 	if withTLS {
 		conf, f.client = newTLS(t)
 	}
-	port := clientport.Split(socketListener{f.listener}, conf)
+	port := clientport.Split(socketListener{f.listener}, conf, certs.NewHandshaker(1))
 	rpc := grpc.NewServer()
 	healthv1.RegisterHealthServer(rpc, health.NewServer())
 	web := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -302,7 +302,7 @@ func (l failingListener) Accept() (net.Conn, error) { return nil, l.err }
 
 func TestErrorsOfTheListenerReachTheGRPCServer(t *testing.T) {
 	want := errors.New("too many open files")
-	port := clientport.Split(failingListener{bufconn.Listen(1), want}, nil)
+	port := clientport.Split(failingListener{bufconn.Listen(1), want}, nil, nil)
 	for range 2 {
 		if _, err := port.Accept(); !errors.Is(err, want) {
 			t.Errorf("Accept returned %v", err)

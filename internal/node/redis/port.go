@@ -19,10 +19,9 @@ import (
 )
 
 const (
-	handshakeTimeout = 5 * time.Second
-	acceptPause      = 50 * time.Millisecond // after a failure, such as a lack of file descriptors
-	stopGrace        = time.Second           // in which a command that is under way may still be answered
-	warnInterval     = time.Minute           // between warnings about HTTP requests
+	acceptPause  = 50 * time.Millisecond // after a failure, such as a lack of file descriptors
+	stopGrace    = time.Second           // in which a command that is under way may still be answered
+	warnInterval = time.Minute           // between warnings about HTTP requests
 )
 
 // Config configures a Port.
@@ -33,8 +32,9 @@ type Config struct {
 	// port then gives it little memory and time.
 	Credentials bool
 
-	TLS     *tls.Config // nil: plain text
-	Version string      // of coordd, for INFO
+	TLS        *tls.Config       // nil: plain text
+	Handshaker *certs.Handshaker // default: one handshake at a time
+	Version    string            // of coordd, for INFO
 
 	Logger        *slog.Logger         // default slog.Default
 	MeterProvider metric.MeterProvider // default OpenTelemetry's global one
@@ -66,6 +66,9 @@ type Port struct {
 func New(cfg Config) *Port {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
+	}
+	if cfg.Handshaker == nil {
+		cfg.Handshaker = certs.NewHandshaker(1)
 	}
 	p := &Port{cfg: cfg, commands: newCommandTable(), metrics: telemetry.NewRedis(cfg.MeterProvider), started: time.Now()}
 	p.stopping, p.stop = context.WithCancel(context.Background())
@@ -135,10 +138,7 @@ func (p *Port) serveConn(raw net.Conn) {
 		newConn(p, raw, raw, nil).serve()
 		return
 	}
-	secured := tls.Server(raw, p.cfg.TLS)
-	ctx, cancel := context.WithTimeout(p.stopping, handshakeTimeout)
-	err := secured.HandshakeContext(ctx)
-	cancel()
+	secured, _, err := p.cfg.Handshaker.Handshake(p.stopping, raw, p.cfg.TLS)
 	if err != nil {
 		p.refuseHandshake(raw, err)
 		return
@@ -151,7 +151,7 @@ func (p *Port) serveConn(raw net.Conn) {
 func (p *Port) refuseHandshake(raw net.Conn, err error) {
 	p.cfg.Logger.Debug("the TLS handshake of a Redis client failed", "client", raw.RemoteAddr(), "err", err)
 	if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && plain.Conn != nil {
-		_ = raw.SetWriteDeadline(time.Now().Add(handshakeTimeout))
+		_ = raw.SetWriteDeadline(time.Now().Add(writeTimeout))
 		_, _ = raw.Write([]byte("-" + errNeedsTLS + "\r\n")) // the connection is closed in any case
 	}
 	certs.Linger(raw)

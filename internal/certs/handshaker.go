@@ -1,0 +1,194 @@
+package certs
+
+import (
+	"container/list"
+	"context"
+	"crypto/tls"
+	"fmt"
+	"net"
+	"os"
+	"sync"
+	"time"
+)
+
+const (
+	// handshakeTimeout is the time that a client has for its part of a handshake.
+	handshakeTimeout = 5 * time.Second
+
+	// maxQueueTime is how long a handshake may wait for a slot. gRPC clients give up after 20 s.
+	maxQueueTime = 15 * time.Second
+)
+
+// A Handshaker performs the server side of TLS handshakes on a limited number of CPUs. Go's scheduler has no
+// priorities, so thousands of runnable handshakes would delay Raft's heartbeats by seconds.
+//
+// A handshake holds a slot only while it computes, so slow and idle clients occupy none:
+//
+//	read ClientHello │ queue │ key exchange, signature │ write, read │ queue │ verify the client
+//	                         └───────── slot ──────────┘                     └───── slot ──────┘
+//
+// Handshakes in progress take precedence. New ones are taken alternately from both ends of their queue. Under
+// overload, FIFO order alone would serve only clients that are about to time out, and LIFO order would starve some.
+type Handshaker struct {
+	mu             sync.Mutex
+	free           int       // slots; 0 unless both queues are empty
+	started, fresh list.List // of chan struct{}, which is closed to grant a slot
+	newestNext     bool
+}
+
+// NewHandshaker returns a Handshaker that computes at most the given number of handshakes at a time.
+func NewHandshaker(slots int) *Handshaker { return &Handshaker{free: slots} }
+
+// Handshake secures a new connection. It also returns the ALPN protocols that the client offered. It replaces the
+// connection's deadlines, and closes the connection if ctx is cancelled.
+func (h *Handshaker) Handshake(ctx context.Context, raw net.Conn, conf *tls.Config) (_ *tls.Conn, offered []string, err error) {
+	c := &slotConn{Conn: raw, handshaker: h, deadline: time.Now().Add(handshakeTimeout)}
+	if err := raw.SetDeadline(c.deadline); err != nil {
+		return nil, nil, err
+	}
+	secured := tls.Server(c, &tls.Config{
+		SessionTicketsDisabled: true,
+		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+			if err := c.begin(ctx); err != nil {
+				_ = raw.Close() // an alert would look like a configuration error, which clients do not retry
+				return nil, err
+			}
+			offered, hello.Conn = hello.SupportedProtos, raw // CloseOnExpiry needs its own connection
+			if conf.GetConfigForClient == nil {
+				return conf, nil
+			}
+			return conf.GetConfigForClient(hello)
+		},
+	})
+	err = secured.HandshakeContext(ctx)
+	if c.holding {
+		c.holding = false
+		h.release()
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	return secured, offered, raw.SetDeadline(time.Time{})
+}
+
+// request takes a free slot and returns nil, or else joins a queue and returns the place in it.
+func (h *Handshaker) request(queue *list.List) *list.Element {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.free > 0 {
+		h.free--
+		return nil
+	}
+	return queue.PushBack(make(chan struct{}))
+}
+
+func granted(place *list.Element) chan struct{} { return place.Value.(chan struct{}) }
+
+// withdraw gives up a place in the queue of new handshakes, or the slot that it was granted.
+func (h *Handshaker) withdraw(place *list.Element) {
+	h.mu.Lock()
+	h.fresh.Remove(place)
+	h.mu.Unlock()
+	select {
+	case <-granted(place):
+		h.release()
+	default:
+	}
+}
+
+// release passes a slot to the next handshake.
+func (h *Handshaker) release() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	queue, next := &h.started, h.started.Front()
+	if next == nil {
+		if queue, next = &h.fresh, h.fresh.Front(); next == nil {
+			h.free++
+			return
+		}
+		if h.newestNext {
+			next = h.fresh.Back()
+		}
+		h.newestNext = !h.newestNext
+	}
+	queue.Remove(next)
+	close(granted(next))
+}
+
+// A slotConn gives up its handshake's slot during each read and write. Its fields do not change after the handshake.
+type slotConn struct {
+	net.Conn
+	handshaker *Handshaker
+	deadline   time.Time // moves back by the time spent in queues
+	holding    bool
+	ahead      []byte // read while queued
+}
+
+// begin waits for the first slot. It reads from the connection meanwhile, to notice if the client leaves.
+func (c *slotConn) begin(ctx context.Context) error {
+	place := c.handshaker.request(&c.handshaker.fresh)
+	if place == nil {
+		c.holding = true
+		return nil
+	}
+	defer c.extendDeadline(time.Now())
+	ctx, cancel := context.WithTimeout(ctx, maxQueueTime)
+	defer cancel()
+	_ = c.SetReadDeadline(time.Time{}) // fails only if the connection is closed, which Read reports too
+	var reading sync.WaitGroup
+	reading.Go(func() {
+		first := make([]byte, 1)
+		n, err := c.Conn.Read(first)
+		if c.ahead = first[:n]; err != nil && !os.IsTimeout(err) {
+			cancel()
+		}
+	})
+	select {
+	case <-granted(place):
+	case <-ctx.Done():
+	}
+	_ = c.SetReadDeadline(time.Now())
+	reading.Wait()
+	if err := ctx.Err(); err != nil {
+		c.handshaker.withdraw(place)
+		return fmt.Errorf("wait for other TLS handshakes: %w", err)
+	}
+	c.holding = true
+	return nil
+}
+
+// resume waits for a slot after a read or write. The wait is short, because no new handshake begins meanwhile.
+func (c *slotConn) resume() {
+	if place := c.handshaker.request(&c.handshaker.started); place != nil {
+		defer c.extendDeadline(time.Now())
+		<-granted(place)
+	}
+}
+
+func (c *slotConn) extendDeadline(queued time.Time) {
+	c.deadline = c.deadline.Add(time.Since(queued))
+	_ = c.SetDeadline(c.deadline) // the next read or write reports a closed connection
+}
+
+// Read implements net.Conn.
+func (c *slotConn) Read(p []byte) (int, error) {
+	if len(c.ahead) > 0 {
+		n := copy(p, c.ahead)
+		c.ahead = c.ahead[n:]
+		return n, nil
+	}
+	if c.holding {
+		c.handshaker.release()
+		defer c.resume()
+	}
+	return c.Conn.Read(p)
+}
+
+// Write implements net.Conn.
+func (c *slotConn) Write(p []byte) (int, error) {
+	if c.holding {
+		c.handshaker.release()
+		defer c.resume()
+	}
+	return c.Conn.Write(p)
+}
