@@ -2,8 +2,11 @@ package node
 
 import (
 	"context"
+	"math"
 	"slices"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/capacity"
@@ -77,9 +80,29 @@ func (n *Node) reportedLimits() (limits []capacity.Limit) {
 // connectionLimits returns the limits for a port whose connections cost up to maxCost. Their number does
 // not depend on the current usage, so that clients can reconnect to a full node and release what they hold.
 func (n *Node) connectionLimits(maxCost int64, refusals *telemetry.Refusals) admission.ConnectionLimits {
+	files := unix.Rlimit{Cur: math.MaxInt32}
+	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &files) // on failure, only memory counts
 	return admission.ConnectionLimits{
-		Total:  int(n.cfg.Memory.share(4*maxCost, admission.MaxConnections)),
+		Total:  n.cfg.maxConnections(maxCost, int64(min(files.Cur, math.MaxInt32))),
 		Logger: n.logger, Refusals: refusals,
 		Count: func(opened int64) { n.capacity.ChargeNode(opened * capacity.ConnectionCost) },
 	}
+}
+
+// maxConnections returns how many connections to one port fit in the memory budget and the open file limit.
+func (c *Config) maxConnections(maxCost, files int64) int {
+	const withoutBudget = 10_000
+	files -= files / 8 // for the log, the peers and the admin port
+	if c.ListenRedis != "" {
+		files /= 2
+	}
+	if c.Memory.Bytes == 0 {
+		return int(min(files, withoutBudget))
+	}
+	return int(c.Memory.share(4*maxCost, files))
+}
+
+// perClient returns the limits of one client at this node.
+func (c *Config) perClient() admission.Quota {
+	return admission.Quota{Streams: c.MaxStreamsPerClient, Calls: c.MaxCallsPerClient, Room: int(c.memoryLimit().Bytes / capacity.StreamCost)}
 }

@@ -11,7 +11,6 @@ import (
 
 	"coordd.dev/internal/input"
 	"coordd.dev/internal/server"
-	"coordd.dev/internal/server/admission"
 )
 
 // AddFlags adds the flags of all settings to f, and sets c to their defaults.
@@ -55,9 +54,9 @@ func (c *Config) AddFlags(f *pflag.FlagSet) {
 	f.BoolVar(&c.MetricsAuth, "metrics-auth", false, "serve /metrics and /debug/pprof only to principals with the read permission on cluster. Metrics contain the names of principals and channels")
 	f.StringVar(&c.AuditLog, "audit-log", "", "write an audit log of denied calls, administrative changes and new sessions to this `file`, or to stderr. SIGHUP reopens the file")
 	f.BoolVar(&c.AuditAll, "audit-all", false, "also write allowed reads and acquisitions to the audit log")
-	f.IntVar(&c.MaxStreamsPerClient, "max-streams-per-client", admission.StreamsPerClient,
-		"maximum `number` of streaming sessions (Go client and coordctl) per client identity on this node. Without --credentials-file, the limit applies per remote host")
-	f.IntVar(&c.MaxCallsPerClient, "max-calls-per-client", admission.CallsPerClient, "maximum `number` of concurrent unary calls per client identity on this node. Without --credentials-file, the limit applies per remote host")
+	f.IntVar(&c.MaxStreamsPerClient, "max-streams-per-client", 0,
+		"maximum `number` of streaming sessions (Go client and coordctl) per client identity on this node; 0 chooses it by the memory budget. Without --credentials-file, the limit applies per remote host")
+	f.IntVar(&c.MaxCallsPerClient, "max-calls-per-client", 0, "maximum `number` of concurrent unary calls per client identity on this node; 0 chooses it by the memory budget. Without --credentials-file, the limit applies per remote host")
 	f.Var((*input.ListFlag)(&c.ConsoleHosts), "console-hosts", "additional host `names` that browsers may use to reach the console. IP addresses, localhost, the node's own addresses and the names in --cert-file are always allowed")
 	f.Var((*input.ListFlag)(&c.APIHosts), "api-hosts", "additional host `names` that JSON clients and proxies may use to reach the node over loopback without TLS. IP addresses, localhost, the machine's host name and the node's own addresses are always allowed")
 	f.BoolVar(&c.NoConsole, "no-console", false, "do not serve the console on the admin port")

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
+
+	"coordd.dev/internal/server/capacity"
 )
 
 func TestMemoryBudgetIsTheLowestLimit(t *testing.T) {
@@ -43,6 +45,20 @@ func TestGCPercent(t *testing.T) {
 	}{"startup": {0, 0, 200}, "locks": {400, 350, 200}, "payloads": {500, 10, 50}, "both": {900, 300, 100}} {
 		if got := gcPercent(test.liveMiB<<20, test.scannableMiB<<20); got != test.want {
 			t.Errorf("%s: got %d, want %d", name, got, test.want)
+		}
+	}
+}
+
+func TestOnlyMemoryAndFilesLimitAFleet(t *testing.T) {
+	const connection = capacity.ConnectionCost + capacity.TransportCost
+	for bytes := int64(256 << 20); bytes <= 8<<30; bytes *= 2 {
+		c := Config{Memory: MemoryBudget{Bytes: bytes}}
+		fleet := int(c.memoryLimit().Bytes / (connection + capacity.StreamCost + capacity.SubstreamCost))
+		if perHost := c.maxConnections(connection, 1<<20) * 7 / 8; min(perHost, c.perClient().Room) < fleet {
+			t.Errorf("%d clients fit in %d MiB, but a host may have %d connections and %+v", fleet, bytes>>20, perHost, c.perClient())
+		}
+		if c.ListenRedis = ":0"; 2*c.maxConnections(connection, 1024) > 900 {
+			t.Error("the clients of both ports can use up the file descriptors")
 		}
 	}
 }

@@ -276,7 +276,7 @@ func (n *Node) serverConfig(log *raftstore.Log, access *access, telemetry *expor
 		Rights: access.rights, Audit: access.audit, TLS: n.tls.client, ClientCertAuth: n.cfg.ClientCertAuth,
 		BootstrapsAlone: n.bootstrapsAlone(), InitialVersion: n.identity.InitialVersion, Removed: n.wasRemoved,
 		AwaitRestore: n.cfg.AwaitRestore, Closed: n.blocked.get, MaxTTL: n.cfg.MaxTTL, Keys: n.cfg.Redis,
-		PerClient: admission.Quota{Streams: n.cfg.MaxStreamsPerClient, Calls: n.cfg.MaxCallsPerClient},
+		PerClient: n.cfg.perClient(),
 		Locate:    n.mux.ClientAddress, Dial: n.mux.DialCalls, Ask: n.askPeer, Heard: n.mux.ReportedAddress, Contact: n.contact,
 		SetupAllowance: n.mux.SetupAllowance,
 		TracerProvider: telemetry.tracers, MeterProvider: telemetry.meters, Propagator: telemetry.propagator,

@@ -85,9 +85,9 @@ func TestPrecedence(t *testing.T) {
 	want := Config{
 		Name: "flag", DataDir: "env", ListenClient: "127.0.0.1:7600", ListenPeer: "file:1", ListenAdmin: "127.0.0.1:7602",
 		Join: []string{"a:1", "b:1"}, BootstrapExpect: 2, Engine: "raft", LogFormat: "text", LogLevel: slog.LevelWarn, Pprof: true,
-		MaxTTL:              24 * time.Hour,
-		Etcd:                EtcdConfig{Prefix: DefaultEtcdPrefix},
-		MaxStreamsPerClient: 8_192, MaxCallsPerClient: 4_096,
+		MaxTTL: 24 * time.Hour,
+		Etcd:   EtcdConfig{Prefix: DefaultEtcdPrefix},
+
 		SnapshotEntries: 7, SnapshotInterval: 30 * time.Second, BackupInterval: 24 * time.Hour, BackupKeep: 7, DiskStallLimit: 2 * time.Second,
 		ElectionTimeout: 300 * time.Millisecond,
 	}

@@ -42,7 +42,7 @@ const (
 	maxResponse = 4 << 20 // clients do not accept more
 
 	// maxStreams is the number of streams on one connection. Each session has one, all sessions of a
-	// process share a connection, and so do the calls that another node forwards.
+	// process share a connection, and so do the calls that another node forwards. Higher per-client limits raise it.
 	maxStreams = 16_384
 
 	windowBytes = 1 << 20 // initial window of a stream and of a connection
@@ -181,7 +181,7 @@ func (s *Server) options() []grpc.ServerOption {
 		grpc.Creds(admission.NewCredentials(s.cfg.TLS)),
 		grpc.MaxRecvMsgSize(maxMessage),
 		grpc.MaxSendMsgSize(maxResponse),
-		grpc.MaxConcurrentStreams(maxStreams),
+		grpc.MaxConcurrentStreams(uint32(max(maxStreams, 2*min(s.cfg.PerClient.MaxOpen(), 1<<29)))),
 		grpc.MaxHeaderListSize(headerBytes),
 		grpc.InitialWindowSize(windowBytes),
 		grpc.InitialConnWindowSize(windowBytes),

@@ -23,7 +23,7 @@ import (
 // Limits of calls that wait. Each of them needs a goroutine.
 const (
 	maxWaitingCalls = 200    // of one connection, including calls that are forwarded to the leader
-	maxGatewayCalls = 10_000 // the same for all direct calls of the gateway together
+	maxGatewayCalls = 10_000 // the same for all direct calls of the gateway together, unless Quota.Calls needs more
 )
 
 // A connection is what this node knows of a connection of a client or another node.

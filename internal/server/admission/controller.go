@@ -49,7 +49,7 @@ func New(cfg Config) *Controller {
 	cfg.Quota = cfg.Quota.withDefaults()
 	return &Controller{
 		cfg: cfg, methods: methodRules(), quotas: newQuotaTable(cfg.Quota, cfg.Logger, cfg.Refusals),
-		gateway: &connection{maxWaiting: maxGatewayCalls},
+		gateway: &connection{maxWaiting: max(maxGatewayCalls, 2*int64(cfg.Quota.Calls))},
 	}
 }
 

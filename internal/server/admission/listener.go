@@ -10,13 +10,10 @@ import (
 	"coordd.dev/internal/telemetry"
 )
 
-// MaxConnections is the default for ConnectionLimits.Total.
-const MaxConnections = 10_000
-
 // ConnectionLimits are how many connections a listener may have open.
 type ConnectionLimits struct {
 	Total   int
-	PerHost int // from one host, except the node's own; default 2,000
+	PerHost int // from one host, except the node's own; default 7/8 of Total, because a fleet may be behind one proxy
 	Logger  *slog.Logger
 
 	Refusals *telemetry.Refusals
@@ -24,11 +21,8 @@ type ConnectionLimits struct {
 }
 
 func (b ConnectionLimits) withDefaults() ConnectionLimits {
-	if b.Total <= 0 {
-		b.Total = MaxConnections
-	}
 	if b.PerHost <= 0 {
-		b.PerHost = 2_000
+		b.PerHost = b.Total - b.Total/8
 	}
 	if b.Logger == nil {
 		b.Logger = slog.Default()
@@ -91,7 +85,7 @@ func (l *limitedListener) add(host string) bool {
 		l.refused++
 		l.limits.Refusals.Add(telemetry.LimitConnections, 1)
 		if now := time.Now(); now.Sub(l.warned) >= warnInterval {
-			l.limits.Logger.Warn("too many client connections; closing new ones",
+			l.limits.Logger.Warn("too many client connections; closing new ones. To accept more, raise the memory budget or the open file limit",
 				"open", l.open, "from", host, "of_it", l.perHost[host], "refused", l.refused)
 			l.warned, l.refused = now, 0
 		}

@@ -14,31 +14,34 @@ import (
 	"coordd.dev/internal/telemetry"
 )
 
-// Defaults of a Quota.
-const (
-	StreamsPerClient = 8_192
-	CallsPerClient   = 4_096
-)
-
 // A Quota limits how much of a node one client may use. A client is a principal if the node has
 // rights, otherwise a host. Programs on the node's own host are not counted.
 //
-// The limits are fixed, well below what a node can serve in total. They do not depend on what is
-// free, so a client is always refused at the same point, and never loses what it has when others
-// come.
+// The limits do not depend on what is free, so a client is always refused at the same point, and never
+// loses what it has when others come. Package capacity limits all clients together.
 //
 // A node counts the clients that are connected to it. The leader does not count forwarded calls
 // again, so a client of n nodes can have n times as much at the leader. The state machine applies
 // the quotas that hold for the whole cluster.
 type Quota struct {
-	Streams int // streams of sessions, and as many calls of AwaitLeader; default StreamsPerClient
-	Calls   int // unary calls, including those that wait; default CallsPerClient
+	Streams int // streams of sessions, and as many calls of AwaitLeader; default 8,192
+	Calls   int // unary calls, including those that wait; default 4,096
 	Watches int // watches and other streams; default 1,024
 	Wide    int // watches of more than one object; default 24
 
 	// Opens is how many sessions it may open in a second, and Burst how many at once after a pause.
-	// The defaults, 500 and 2,000, do not slow down a thousand processes that start together.
+	// The defaults are 500 and 2,000.
 	Opens, Burst int
+
+	// Room is how many streams fit in the node's memory. It raises the defaults of Streams, Calls, Watches
+	// and Burst, because a whole fleet usually shares one principal.
+	Room int
+}
+
+// MaxOpen returns the highest of the limits on open streams and calls.
+func (q Quota) MaxOpen() int {
+	q = q.withDefaults()
+	return max(q.Streams, q.Calls, q.Watches)
 }
 
 func (q Quota) withDefaults() Quota {
@@ -46,11 +49,15 @@ func (q Quota) withDefaults() Quota {
 		of        *int
 		otherwise int
 	}{
-		{&q.Streams, StreamsPerClient}, {&q.Calls, CallsPerClient},
+		{&q.Streams, 8_192}, {&q.Calls, 4_096},
 		{&q.Watches, 1_024}, {&q.Wide, 24}, {&q.Opens, 500}, {&q.Burst, 2_000},
 	} {
-		if *d.of <= 0 {
+		switch {
+		case *d.of > 0:
+		case d.of == &q.Wide, d.of == &q.Opens: // these limit CPU time
 			*d.of = d.otherwise
+		default:
+			*d.of = max(d.otherwise, min(q.Room, quota.SessionShare))
 		}
 	}
 	return q

@@ -34,7 +34,7 @@ const (
 
 	// MaxWatches limits the watches of a node, and MaxWideWatches those with a wide filter: each
 	// change has to be compared with all of these while the log waits.
-	MaxWatches     = 10_000
+	MaxWatches     = 200_000
 	MaxWideWatches = 256
 
 	// maxScannedChanges is how many changes are searched while Apply may have to wait for the mutex.
