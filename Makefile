@@ -333,9 +333,9 @@ check: ## run the checks that gate each submission, without installing system pa
 
 ### Measure
 
-.PHONY: bench bench-quick bench-scale bench-console
+.PHONY: bench bench-quick bench-fleet bench-scale bench-console
 
-# Flags for `make bench` and `make bench-quick`, such as BENCHFLAGS='-parts builds -release 11a6ab38'; see test/bench/doc.go.
+# Flags for `make bench`, `bench-quick` and `bench-fleet`, such as BENCHFLAGS='-parts builds -release 11a6ab38'; see test/bench/doc.go.
 BENCHFLAGS ?=
 
 bench: ## measure everything in about half an hour, and compare with other systems; results in bench-results/
@@ -344,6 +344,10 @@ bench: ## measure everything in about half an hour, and compare with other syste
 
 bench-quick: ## compare only Lock and Unlock with the locks of other systems
 	$(GO) run ./test/bench -parts pairs -settings local $(BENCHFLAGS)
+
+bench-fleet: ## check that 1,000 separate clients keep their locks through failovers, next to etcd
+	if command -v npm >/dev/null; then $(MAKE) typescript; fi
+	$(GO) run ./test/bench -fleet $(or $(FLEET),1000) -python '$(PYTHON)' $(BENCHFLAGS)
 
 bench-scale: ## measure a million locks, snapshots, a restart, and 100,000 sessions
 	$(GO) run ./test/bench -scale

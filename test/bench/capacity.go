@@ -26,19 +26,17 @@ import (
 type filler struct {
 	add     func(*fillRun, context.Context) error
 	cleanup string // the coordctl command that frees the space; empty if team A has to disconnect
-	workers int
 }
 
 func fillers() map[string]filler {
 	take := func(resource string) filler {
-		return filler{func(r *fillRun, ctx context.Context) error { return r.take(ctx, "a", resource) }, cleanups[resource], leakWorkers}
+		return filler{func(r *fillRun, ctx context.Context) error { return r.take(ctx, "a", resource) }, cleanups[resource]}
 	}
 	return map[string]filler{
 		"payloads": take("channel_bytes"),
 		"objects":  take("channels"),
-		"sessions": {(*fillRun).openSession, cleanups["sessions"], leakWorkers},
-		"clients":  {(*fillRun).dial, "", 8},
-		"watches":  {(*fillRun).watch, "", leakWorkers},
+		"sessions": {(*fillRun).openSession, cleanups["sessions"]},
+		"watches":  {(*fillRun).watch, ""},
 	}
 }
 
@@ -156,17 +154,6 @@ func (r *fillRun) openSession(ctx context.Context) error {
 	return err
 }
 
-// dial connects a Go client, which stays connected until ctx is cancelled.
-func (r *fillRun) dial(ctx context.Context) error {
-	dialing, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
-	c, err := client.Dial(dialing, r.cluster.Target(), client.WithInsecure(), client.WithTTL(time.Minute), client.WithCredentialsFile(r.principals["a"].TokenFile))
-	if err == nil {
-		context.AfterFunc(ctx, func() { _ = c.Close() })
-	}
-	return err
-}
-
 // watch starts a watch on a map and then stops reading it, so that the node has to buffer the changes.
 // In the worst case, which is measured here, a single follower forwards all watches.
 func (r *fillRun) watch(ctx context.Context) error {
@@ -194,7 +181,7 @@ func (r *fillRun) topUp(ctx context.Context) error {
 			r.relay = r.conns[i]
 		}
 	}
-	err = inParallel(r.workers, func(int) error {
+	err = inParallel(leakWorkers, func(int) error {
 		for {
 			switch err := r.add(r, ctx); {
 			case err == nil:

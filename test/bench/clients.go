@@ -115,19 +115,23 @@ func (b *bench) startClients(ctx context.Context, s *system) (subjects []*subjec
 	return subjects, nil
 }
 
-// goDriver and the next two functions return the command of a driver, or a notInstalledError.
+// goDriver and the following functions return the command of a driver, or a notInstalledError.
 func goDriver(ctx context.Context, of build, kind, address string) (*exec.Cmd, error) {
 	return exec.CommandContext(ctx, of.driver, kind, address), nil
 }
 
 func (b *bench) pythonDriver(ctx context.Context, of build, kind, address string) (*exec.Cmd, error) {
-	if _, err := exec.LookPath(b.python); err != nil {
-		return nil, &notInstalledError{err.Error()}
-	}
 	if strings.HasPrefix(kind, "redis") && runIn(ctx, b.dir, b.python, "-c", "import redis.asyncio") != nil {
 		return nil, &notInstalledError{b.python + " lacks the package redis"}
 	}
-	cmd := exec.CommandContext(ctx, b.python, filepath.Join(b.root, driverDir, "driver.py"), kind, address)
+	return b.pythonScript(ctx, of, "driver.py", kind, address)
+}
+
+func (b *bench) pythonScript(ctx context.Context, of build, script string, args ...string) (*exec.Cmd, error) {
+	if _, err := exec.LookPath(b.python); err != nil {
+		return nil, &notInstalledError{err.Error()}
+	}
+	cmd := exec.CommandContext(ctx, b.python, append([]string{filepath.Join(b.root, driverDir, script)}, args...)...)
 	cmd.Env = append(os.Environ(), "PYTHONPATH="+filepath.Join(of.source, "clients/python/src"))
 	return cmd, nil
 }
@@ -137,10 +141,14 @@ func (b *bench) nodeDriver(ctx context.Context, of build, kind, address string) 
 	if kind == "ioredis" {
 		library = filepath.Join(b.root, "test/redis/testdata/clients/node_modules/ioredis")
 	}
+	return b.nodeScript(ctx, library, "driver.mjs", kind, address)
+}
+
+func (b *bench) nodeScript(ctx context.Context, library, script string, args ...string) (*exec.Cmd, error) {
 	if !exists(library) {
 		return nil, &notInstalledError{library + " is missing; make bench creates it if npm is installed"}
 	}
-	return exec.CommandContext(ctx, "node", filepath.Join(b.root, driverDir, "driver.mjs"), kind, address, library), nil
+	return exec.CommandContext(ctx, "node", slices.Concat([]string{filepath.Join(b.root, driverDir, script)}, args, []string{library})...), nil
 }
 
 // ratioOfCost compares a row's CPU time with that of the cheapest alternative.

@@ -9,6 +9,7 @@
 //	go run ./test/bench -settings production -parts pairs -only 'etcd, uncontended, \d+ callers?$'
 //	go run ./test/bench -settings local -parts failover -only 'coordd.*killed' -engine etcd-external
 //	go run ./test/bench -settings local -parts etcd-faults -fault-time 5m
+//	go run ./test/bench -fleet 1000,3000,5000 -fleet-scenarios kill,rolling
 //	go run ./test/bench -scale                     # about six minutes, 6 GB of memory and 1 GB of disk
 //	go run ./test/bench -backup 2048               # 10 GB of memory and 30 GB of disk
 //
@@ -81,6 +82,27 @@
 // real uncertainty is larger, because even two clusters of the same build perform differently. To
 // confirm a difference of a few percent, increase -rounds. Every benchmark except "clients" starts new
 // clusters for each round.
+//
+// # Fleets
+//
+// With -fleet, bench connects separate clients to three nodes over mTLS. Each client has its own connections and holds
+// one lock, and a tenth of them also wait in queues. The clients run in worker processes; see package fleet. Select
+// their libraries with -fleet-clients, and these scenarios with -fleet-scenarios:
+//
+//   - idle: does nothing for 1.5 TTLs, and then measures the nodes' memory.
+//   - kill: kills the leader, and waits for 1.5 TTLs.
+//   - pause: stops the leader with SIGSTOP for 1.2 TTLs.
+//   - rolling: gracefully restarts the followers, and then the leader.
+//   - surge: starts with a third of the fleet, and connects the rest at once.
+//   - restart: kills all nodes, and starts them when every client has lost its lock. All must acquire a new one.
+//
+// A fleet fails if a client loses its lock or cannot acquire one, or if a waiter is not granted its lock in order. Each
+// scenario runs with growing fleets until one fails; repeat a size to repeat the run. Use -coordd to choose the nodes'
+// binary, and -release to use a release's clients.
+//
+// In the report, "elections" is the increase of the Raft term. "lag" is the longest delay of a timer in a worker; if it
+// reaches seconds, the clients lacked CPU time. For Go and Redis clients, "least lease left" shows how close a holder
+// came to a loss, and "before renewal" counts the handshakes before a client's first renewal in the scenario.
 //
 // # Other measurements
 //

@@ -34,6 +34,7 @@ type options struct {
 	python        string
 	release       string
 	scale         scaleConfig
+	fleet         fleetConfig
 	backupMiB     int
 	teams         string
 	engine        string
@@ -70,11 +71,12 @@ func parse(args []string) (options, error) {
 	f.IntVar(&s.backupMiB, "backup", 0, "instead save, restore and compare a cluster with this many MiB of values")
 	f.StringVar(&s.engine, "engine", "raft", "with -backup or the part failover: raft or etcd (embedded); failover also accepts "+externalEtcd)
 	f.StringVar(&s.teams, "teams", "", "instead let one team use up its share of these resources: sessions,maps,map_bytes,channels,channel_bytes")
-	f.StringVar(&s.fill, "fill", "", "instead let one team fill small nodes with each of these: payloads,objects,sessions,clients,watches")
+	f.StringVar(&s.fill, "fill", "", "instead let one team fill small nodes with each of these: payloads,objects,sessions,watches")
 	f.IntVar(&s.memoryMiB, "memory", 512, "with -fill: the memory budget of a node in MiB, or 0 for the default")
 	f.IntVar(&s.diskMiB, "disk", 0, "with -fill: give each node a file system of this many MiB; requires root")
 	f.BoolVar(&s.footprint, "footprint", false, "instead measure the resident memory of a node that stores large values")
 	s.scale.addFlags(f)
+	s.fleet.addFlags(f)
 	if err := f.Parse(args); err != nil {
 		return s, err
 	}
@@ -84,10 +86,13 @@ func parse(args []string) (options, error) {
 	if s.rounds < 1 || s.kills < 1 || s.sendSample < 1 || s.measure <= 0 {
 		return s, errors.New("-rounds, -kills, -send-sample and -measure have to be positive")
 	}
+	if s.fleet.ttl < time.Second || s.fleet.perWorker < 0 {
+		return s, errors.New("-fleet-ttl must be at least 1s, and -fleet-per-process must not be negative")
+	}
 	if s.faultTime <= recoveryLimit {
 		return s, fmt.Errorf("-fault-time must exceed %v", recoveryLimit)
 	}
-	if s.teams != "" || s.fill != "" || s.footprint || s.backupMiB > 0 || s.scale.enabled {
+	if s.teams != "" || s.fill != "" || s.footprint || s.backupMiB > 0 || s.scale.enabled || s.fleet.enabled() {
 		s.parts = nil
 	}
 	var err error

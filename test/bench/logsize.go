@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -17,7 +18,7 @@ type logSize struct{ entries, commands int64 }
 
 // logSizeOf reads the metrics of a leader. Entries alone could hide growth, because one has many commands.
 func logSizeOf(ctx context.Context, leader *daemons.Node) (size logSize, err error) {
-	text, err := fetch(ctx, "http://"+leader.Admin+"/metrics")
+	text, err := fetch(ctx, http.DefaultClient, "http://"+leader.Admin+"/metrics")
 	if err != nil {
 		return size, err
 	}

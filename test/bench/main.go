@@ -77,6 +77,8 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 			return runHolder(ctx, args[1:], os.Stdin, out)
 		case productionCommand:
 			setting, args = production, args[1:]
+		case fleetCommand:
+			return runFleetWorker(ctx, args[1:], os.Stdin, out)
 		case userCommand:
 			return runUser(ctx, args[1:], os.Stdin, out)
 		}
@@ -95,6 +97,9 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	}
 	if err := b.prepare(ctx); err != nil || s.onlyPrepare {
 		return err
+	}
+	if s.fleet.enabled() {
+		return b.measureFleets(ctx)
 	}
 	if s.teams != "" {
 		return b.measureTeams(ctx)

@@ -66,13 +66,29 @@ func (m memory) minus(before memory) memory {
 	return memory{m.Heap - before.Heap, m.Stack - before.Stack, m.RSS - before.RSS}
 }
 
-// memoryOf reads the memory of a node from /proc and from its pprof handler.
-func memoryOf(ctx context.Context, n *daemons.Node) (m memory, err error) {
-	if m.RSS, err = rssOf(n.PID()); err != nil {
+// A profiler reads the pprof handlers of a process.
+type profiler struct {
+	client *http.Client
+	origin string // such as http://127.0.0.1:7602
+}
+
+func profilerOf(n *daemons.Node) profiler { return profiler{http.DefaultClient, "http://" + n.Admin} }
+
+func (p profiler) fetch(ctx context.Context, profile string) (string, error) {
+	return fetch(ctx, p.client, p.origin+"/debug/pprof/"+profile)
+}
+
+func memoryOf(ctx context.Context, n *daemons.Node) (memory, error) {
+	return profilerOf(n).memory(ctx, n.PID())
+}
+
+// memory reads the memory of the process from /proc and from its heap profile.
+func (p profiler) memory(ctx context.Context, pid int) (m memory, err error) {
+	if m.RSS, err = rssOf(pid); err != nil {
 		return m, err
 	}
 	for range 2 { // the second collection frees what finalizers and pools released in the first
-		text, err := fetch(ctx, "http://"+n.Admin+"/debug/pprof/heap?gc=1&debug=1")
+		text, err := p.fetch(ctx, "heap?gc=1&debug=1")
 		if err != nil {
 			return m, err
 		}
@@ -104,9 +120,8 @@ func rssOf(pid int) (int64, error) {
 	return 0, fmt.Errorf("read memory: /proc/%d/status has no VmRSS", pid)
 }
 
-// goroutinesOf returns the number of goroutines of a node.
-func goroutinesOf(ctx context.Context, n *daemons.Node) (int, error) {
-	text, err := fetch(ctx, "http://"+n.Admin+"/debug/pprof/goroutine?debug=1")
+func (p profiler) goroutines(ctx context.Context) (int, error) {
+	text, err := p.fetch(ctx, "goroutine?debug=1")
 	if err != nil {
 		return 0, err
 	}
@@ -117,12 +132,12 @@ func goroutinesOf(ctx context.Context, n *daemons.Node) (int, error) {
 	return total, nil
 }
 
-func fetch(ctx context.Context, url string) (string, error) {
+func fetch(ctx context.Context, client *http.Client, url string) (string, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return "", fmt.Errorf("get %s: %w", url, err)
 	}
-	res, err := http.DefaultClient.Do(req)
+	res, err := client.Do(req)
 	if err != nil {
 		return "", err
 	}

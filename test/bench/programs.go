@@ -46,7 +46,7 @@ func (b *bench) prepare(ctx context.Context) (err error) {
 	if b.coordd == "" {
 		b.coordd = program("coordd", daemons.CoorddPackage)
 	}
-	if b.hasPart("pairs", "failover", "etcd-faults") {
+	if b.hasPart("pairs", "failover", "etcd-faults") || b.fleet.uses(etcdFleet) {
 		b.etcd = program("etcd", daemons.EtcdPackage)
 	}
 	b.builds = append([]build{{name: presentBuild, coordd: b.coordd}}, b.otherNodes...)
@@ -67,7 +67,7 @@ func (b *bench) prepare(ctx context.Context) (err error) {
 			b.progress("building release %s", b.release)
 			errs = append(errs, buildRelease(ctx, b.root, b.release, dir))
 		}
-		if b.hasPart("clients") {
+		if b.hasPart("clients") || b.fleet.uses(typeScriptFleet) {
 			errs = append(errs, buildTypeScript(ctx, b.root, dir))
 		}
 		b.builds = append(b.builds, r)
@@ -89,7 +89,7 @@ func buildRelease(ctx context.Context, root, commit, dir string) error {
 		return err
 	}
 	err := os.RemoveAll(filepath.Join(dir, "test")) // with its go.mod, so that the driver joins the module of the client
-	for _, pkg := range []string{"test/bench/loop", driverDir} {
+	for _, pkg := range []string{"test/bench/loop", "test/bench/fleet", driverDir} {
 		err = errors.Join(err, os.CopyFS(filepath.Join(dir, pkg), os.DirFS(filepath.Join(root, pkg))))
 	}
 	if err != nil {

@@ -20,7 +20,7 @@ import (
 
 // The holder process runs this test binary, which then behaves like the command.
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && os.Args[1] == holderCommand {
+	if len(os.Args) > 1 && (os.Args[1] == holderCommand || os.Args[1] == fleetCommand) {
 		if err := run(context.Background(), os.Args[1:], os.Stdout); err != nil {
 			fmt.Fprintln(os.Stderr, "bench:", err)
 			os.Exit(1)

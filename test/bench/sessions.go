@@ -114,7 +114,7 @@ func (f *sessionReport) killClients(ctx context.Context, node *daemons.Node, p *
 		case f.FirstExpired == 0 && counts.GetSessions() < int64(f.N):
 			f.FirstExpired = since
 		case f.FirstExpired == 0 && !measured && since > time.Second:
-			n, err := goroutinesOf(ctx, node)
+			n, err := profilerOf(node).goroutines(ctx)
 			if err != nil {
 				return err
 			}

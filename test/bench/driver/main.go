@@ -2,10 +2,11 @@
 // a separate program lets the benchmark build it against a released client and measure its CPU time.
 //
 //	driver awaited|not-awaited ENDPOINTS
+//	driver fleet
 //
 // The driver reads one [loop.Request] per line from standard input and responds with a [loop.Sample], both encoded as
 // JSON. driver.py and driver.mjs do the same for the other clients, but always use one lock per caller and never
-// pause.
+// pause. With the argument "fleet", the driver is a worker of package [fleet] instead.
 package main
 
 import (
@@ -17,6 +18,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/test/bench/fleet"
 	"coordd.dev/test/bench/loop"
 )
 
@@ -35,6 +37,9 @@ func main() {
 }
 
 func run(ctx context.Context, args []string) error {
+	if len(args) == 1 && args[0] == "fleet" {
+		return fleet.Serve(ctx, fleet.NewCoordd, os.Stdin, os.Stdout)
+	}
 	kinds := map[string]func(*client.Mutex) loop.Mutex{"awaited": loop.Awaited, "not-awaited": loop.NotAwaited}
 	if len(args) != 2 || kinds[args[0]] == nil {
 		return errors.New("usage: driver awaited|not-awaited ENDPOINTS")
