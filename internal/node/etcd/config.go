@@ -142,7 +142,7 @@ func (c Config) embedConfig(logger *zap.Logger) (*embed.Config, error) {
 		if m.ID != c.NodeID {
 			continue
 		}
-		own, err := url.Parse(c.peerURL(m))
+		own, err := url.Parse(c.advertisedURL(m))
 		if err != nil {
 			return nil, fmt.Errorf("read peer address: %w", err)
 		}

@@ -37,6 +37,7 @@ type testCluster struct {
 	tls           *certs.Source // of all members; nil is plain text
 	quota         int64         // of each member; 0 is the default
 	probe         func(context.Context, raftstore.Member) error
+	wrap          func(net.Listener) net.Listener // if not nil, wraps new peer ports
 }
 
 // listen opens a node's peer port.
@@ -45,6 +46,9 @@ func (w *testCluster) listen(address string) net.Listener {
 	l, err := net.Listen("tcp", address)
 	if err != nil {
 		w.t.Fatal(err)
+	}
+	if w.wrap != nil {
+		l = w.wrap(l)
 	}
 	if w.tls == nil {
 		return l

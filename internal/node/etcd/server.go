@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/api/v3/version"
+	"go.etcd.io/etcd/client/pkg/v3/types"
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.etcd.io/etcd/server/v3/etcdserver"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/etcdhttp"
@@ -95,7 +96,8 @@ func (m *Member) startServer() error {
 	if err := syncDirs(m.cfg.Dir); err != nil {
 		return err
 	}
-	m.peers.setMember(m.checkJoins(etcdhttp.NewPeerHandler(m.logger, e.Server)))
+	isMember := func(id types.ID) bool { return e.Server.Cluster().Member(id) != nil }
+	m.peers.setMember(abandonLostSnapshots(m.checkJoins(etcdhttp.NewPeerHandler(m.logger, e.Server)), isMember, e.Server.ReportSnapshot))
 
 	// A removed member stops by itself, and closes its database once the attached goroutines have returned.
 	disconnect := sync.OnceFunc(func() {

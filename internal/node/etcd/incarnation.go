@@ -1,0 +1,44 @@
+package etcd
+
+import (
+	"crypto/rand"
+	"net/http"
+	"sync"
+
+	"go.etcd.io/etcd/client/pkg/v3/types"
+	"go.etcd.io/raft/v3"
+
+	"coordd.dev/raftstore"
+)
+
+// After sending a snapshot, etcd's leader stops replicating to the member until it gets a response, and the
+// request has no timeout. If the member loses power first, only a TCP keepalive would fail the request, 30 s later.
+//
+// The leader therefore abandons the snapshot as soon as it sees that the member has restarted. A timeout or a
+// reopened stream would be the wrong signal, because the leader would then resend large snapshots over slow links.
+//
+// Every Raft request carries its sender's advertised URL, so a member puts a random incarnation ID in that URL's
+// password. The URLs in the cluster's configuration are not affected.
+
+// advertisedURL returns the URL with which one run of this member identifies itself.
+func (c Config) advertisedURL(self raftstore.Member) string {
+	if c.Join || HasData(c.Dir) { // to found a cluster, etcd requires the URL from the configuration
+		self.ID += ":" + rand.Text()
+	}
+	return c.peerURL(self)
+}
+
+// abandonLostSnapshots wraps etcd's peer handler. It reports a failed snapshot before next sees the first request
+// of a restarted member. Raft ignores the report unless it is waiting for that member to receive a snapshot.
+func abandonLostSnapshots(next http.Handler, isMember func(types.ID) bool, report func(uint64, raft.SnapshotStatus)) http.Handler {
+	var urls sync.Map // the latest advertised URL by types.ID
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if from, err := types.IDFromString(r.Header.Get("X-Server-From")); err == nil && isMember(from) {
+			url := r.Header.Get("X-PeerURLs")
+			if previous, known := urls.Swap(from, url); known && previous != url {
+				report(uint64(from), raft.SnapshotFailure)
+			}
+		}
+		next.ServeHTTP(w, r)
+	})
+}
