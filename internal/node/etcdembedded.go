@@ -87,7 +87,7 @@ func (n *Node) startEtcdMember(ctx context.Context, initial []raftstore.Member) 
 	cfg := etcd.Config{
 		Dir: n.identity.EtcdDir(), NodeID: n.identity.NodeID(), ClusterID: n.identity.ClusterID(), Members: initial,
 		Quota: n.cfg.Etcd.QuotaBytes, LogMemory: n.cfg.Memory.etcdLog(), Logger: n.engineLogger,
-		TLS: n.tls.certificates[telemetry.PeerPort],
+		TLS: n.tls.certificates[telemetry.PeerPort], ElectionTimeout: n.cfg.ElectionTimeout,
 		Probe: func(ctx context.Context, m raftstore.Member) error {
 			_, err := n.mux.NodeInfo(ctx, m.Address, m.ID)
 			return err

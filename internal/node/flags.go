@@ -34,7 +34,7 @@ func (c *Config) AddFlags(f *pflag.FlagSet) {
 	f.Var((*input.DurationFlag)(&c.SnapshotInterval), "snapshot-interval", "minimum `time` between checks for whether a snapshot is due; the actual interval can be up to twice as long")
 	f.Var((*input.DurationFlag)(&c.DiskStallLimit), "disk-stall-limit", "maximum `time` for a disk write (--engine raft only). If a write takes longer, this node exits so that another can become leader. In a cluster of one or two nodes, the stall is only logged. On a consistently slow disk, the limit is up to three times as long. A higher value tolerates slow disks, but lets a leader with a hung disk block the cluster for longer")
 	c.ElectionTimeout = 300 * time.Millisecond
-	f.Var((*input.DurationFlag)(&c.ElectionTimeout), "election-timeout", "minimum `time` without contact with the leader before this node starts an election (--engine raft only); use the same value on every node. It is extended automatically while disks or the network are slow. A higher value tolerates longer pauses, but delays failover")
+	f.Var((*input.DurationFlag)(&c.ElectionTimeout), "election-timeout", "minimum `time` without contact with the leader before this node starts an election; use the same value on every node. --engine raft extends it while disks or the network are slow, embedded etcd uses at least 500ms, and an external etcd ignores it. A higher value tolerates longer pauses, but delays failover")
 	c.BackupInterval = 24 * time.Hour
 	f.StringVar(&c.BackupDir, "backup-dir", "", "`directory` for scheduled, verified backups, preferably on a different disk from --data-dir (default: none)")
 	f.Var((*input.DurationFlag)(&c.BackupInterval), "backup-interval", "`time` between scheduled backups to --backup-dir")

@@ -21,10 +21,13 @@ import (
 )
 
 const (
-	// etcd grants no lease shorter than one and a half election timeouts, rounded up to seconds.
-	// With these values that is one second.
+	// The heartbeat interval is also the unit in which etcd randomizes its election timeout. It does not grow
+	// with the timeout, because members that draw the same value split the vote.
 	heartbeatMS = 50
-	electionMS  = 500
+
+	// etcd grants no lease shorter than one and a half election timeouts, rounded up to seconds.
+	// With this value that is one second.
+	minElectionTimeout = 500 * time.Millisecond
 
 	// DefaultQuota is the largest quota that etcd recommends, in bytes.
 	DefaultQuota = 8 << 30
@@ -72,6 +75,9 @@ type Config struct {
 	// CaughtUp, if not nil, reports whether this node could serve as the leader without delay. Such nodes
 	// campaign first after a failed Probe.
 	CaughtUp func() bool
+
+	// ElectionTimeout is the shortest time that a member waits for the leader. The default and minimum is 500 ms.
+	ElectionTimeout time.Duration
 
 	// Quota is the maximal size of the database in bytes. At this size the cluster accepts no
 	// writes. The default is DefaultQuota.
@@ -151,7 +157,7 @@ func (c Config) embedConfig(logger *zap.Logger) (*embed.Config, error) {
 	e.InitialCluster = strings.Join(initial, ",")
 	e.ListenPeerUrls, e.ListenClientUrls, e.AdvertiseClientUrls = nil, nil, nil // no ports
 	e.EnableGRPCGateway, e.AuthToken = false, ""
-	e.TickMs, e.ElectionMs = heartbeatMS, electionMS
+	e.TickMs, e.ElectionMs = heartbeatMS, uint(c.ElectionTimeout.Milliseconds())
 	e.SnapshotCount, e.SnapshotCatchUpEntries = snapshotCount, uint64(max(c.LogMemory/largeEntry-trimInterval, minLogEntries))
 	e.CompactionBatchLimit, e.CompactionSleepInterval = compactionBatch, compactionPause
 	e.QuotaBackendBytes, e.MaxLearners = c.Quota, maxLearners

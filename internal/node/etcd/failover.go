@@ -23,9 +23,7 @@ import (
 // links and lost packets never trigger one.
 
 const (
-	// An exiting process may still accept connections and then reset them, so a follower repeats its
-	// probe for up to probeTimeout.
-	probeTimeout  = 300 * time.Millisecond
+	// An exiting process may still accept connections and then reset them, so a follower repeats its probe.
 	probeInterval = 5 * time.Millisecond
 
 	// campaignStagger separates the campaigns of different voters, to avoid split votes. The duration of
@@ -52,9 +50,10 @@ func (m *Member) replaceDeadLeaders(ctx context.Context) {
 	}
 }
 
-// probe reports whether a node's peer port refuses connections, and how long the refusal took.
+// probe reports whether a node's peer port refuses connections, and how long the refusal took. It gives up
+// when a regular election is almost due.
 func (m *Member) probe(ctx context.Context, node raftstore.Member) (roundTrip time.Duration, refused bool) {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, m.cfg.ElectionTimeout*3/5)
 	defer cancel()
 	for {
 		began := time.Now()

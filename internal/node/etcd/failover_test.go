@@ -19,7 +19,7 @@ func TestOnlyARefusalMeansThatTheLeaderHasExited(t *testing.T) {
 	for _, last := range []error{nil, syscall.ECONNREFUSED, syscall.ECONNRESET, syscall.EHOSTUNREACH, os.ErrDeadlineExceeded} {
 		synctest.Test(t, func(t *testing.T) {
 			var next error = syscall.ECONNRESET
-			m := &Member{cfg: Config{Probe: func(context.Context, raftstore.Member) (err error) {
+			m := &Member{cfg: Config{ElectionTimeout: minElectionTimeout, Probe: func(context.Context, raftstore.Member) (err error) {
 				err, next = next, last
 				return err
 			}}}

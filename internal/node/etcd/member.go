@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	// transferTimeout bounds a change of etcd's leader. etcd itself would wait for longer than an
-	// election takes, and in vain if all members stop.
-	transferTimeout = 500 * time.Millisecond
+	// Raft aborts a leadership transfer after one election timeout. etcd itself would wait longer, and in vain if
+	// all members stop. maxTransferTime keeps a long election timeout from delaying a shutdown.
+	maxTransferTime = 3 * time.Second
 
 	// closeTimeout bounds how long Close waits for a member that has failed. The goroutine that
 	// reported the failure may have ended with a lock that others need. The process ends anyway.
@@ -54,7 +54,7 @@ func Start(cfg Config) (*Member, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	cfg.Quota = cmp.Or(cfg.Quota, DefaultQuota)
+	cfg.Quota, cfg.ElectionTimeout = cmp.Or(cfg.Quota, DefaultQuota), max(cfg.ElectionTimeout, minElectionTimeout)
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("start etcd: %w", err)
 	}

@@ -134,9 +134,9 @@ func (m *Member) Leads() (bool, <-chan struct{}) {
 
 // Transfer makes the member of another node the leader of etcd, if this one leads. An empty nodeID
 // means any other. It returns once this member no longer leads, or with an error after
-// transferTimeout.
+// one election timeout, or maxTransferTime if that is shorter.
 func (m *Member) Transfer(ctx context.Context, nodeID string) error {
-	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
+	ctx, cancel := context.WithTimeout(ctx, min(m.cfg.ElectionTimeout, maxTransferTime))
 	defer cancel()
 	s := m.etcd()
 	move := s.TryTransferLeadershipOnShutdown // chooses the best member, but may wait longer than ctx

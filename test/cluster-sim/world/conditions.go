@@ -5,8 +5,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
-
-	"coordd.dev/test/cluster-sim/trial"
 )
 
 // conditions describe the environment of a run. Unlike faults, they remain in effect while progress is checked.
@@ -69,9 +67,5 @@ func (w *world) slow() slowness {
 // allow extends a time limit in a slow environment, which may delay progress but must not prevent it.
 func (w *world) allow(limit time.Duration) time.Duration {
 	s := w.plan.slowness
-	if w.plan.engine == trial.EmbeddedEtcd {
-		// etcd's fixed election timeout is only two or three slow round trips, so a bare majority often splits its votes.
-		s.roundTrip *= 2
-	}
 	return limit + 60*(s.sync+s.roundTrip) + 15*s.connect
 }
