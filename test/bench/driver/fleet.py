@@ -103,6 +103,8 @@ def _spawn(function: Callable[..., None], *args: object) -> None:
 
 if __name__ == "__main__":
     logging.getLogger("coordd").setLevel(logging.CRITICAL)
+    # Each thread that waits for the GIL wakes up once per interval. With hundreds of them, that uses all the CPU time.
+    sys.setswitchinterval(1)
     worker = Worker()
     for line in sys.stdin:
         print(json.dumps(worker.handle(json.loads(line))), flush=True)
