@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"slices"
 
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
 
 	"coordd.dev/internal/certs"
 	"coordd.dev/internal/endpoint"
@@ -56,6 +58,29 @@ func (n *network) tlsConfig() *tls.Config {
 		return n.certs.ClientConfig(n.files.ServerName)
 	}
 }
+
+func (n *network) hasCertificate() bool {
+	return n.tls != nil && (len(n.tls.Certificates) > 0 || n.tls.GetClientCertificate != nil)
+}
+
+func (n *network) transportCredentials() credentials.TransportCredentials {
+	if n.tls == nil {
+		return insecure.NewCredentials()
+	}
+	return reloadingTLS{credentials.NewTLS(n.tls), n}
+}
+
+// reloadingTLS uses the current certificates for each handshake, because a link can outlive them.
+type reloadingTLS struct {
+	credentials.TransportCredentials
+	network *network
+}
+
+func (r reloadingTLS) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	return credentials.NewTLS(r.network.tlsConfig()).ClientHandshake(ctx, authority, raw)
+}
+
+func (r reloadingTLS) Clone() credentials.TransportCredentials { return r }
 
 // credentialsFault describes a token or certificate error. It returns "" for other errors.
 func credentialsFault(err error) string {

@@ -9,90 +9,70 @@ import (
 
 	"go.opentelemetry.io/contrib/instrumentation/google.golang.org/grpc/otelgrpc"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/stats"
-	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/endpoint"
-	"coordd.dev/internal/multistream"
 )
 
 const (
 	// windowBytes is large enough that gRPC's flow control does not slow down a busy stream.
 	windowBytes = 1 << 20
 
-	// probeTimeout applies to calls that should return immediately, such as Status. It is also how long
-	// a search waits for a connection; see connector.
-	probeTimeout = time.Second
+	// connectTimeout limits a Status call, including the time to connect. It matches gRPC's own limit.
+	connectTimeout = 20 * time.Second
 
-	// Keepalives detect a dead peer: an unacknowledged write fails after keepaliveTimeout. An idle
-	// connection sends a ping every keepaliveInterval, which is the minimum that gRPC allows.
-	keepaliveInterval = 10 * time.Second
-	keepaliveTimeout  = 3 * time.Second
+	// An unacknowledged TCP write or ping fails after keepaliveTimeout. The pool's links have probes
+	// and almost never ping, because gRPC would close the connection to a node that is merely slow.
+	keepaliveTimeout = 3 * time.Second
+	pooledKeepalive  = time.Minute
 )
 
-// A link is a gRPC connection to one node. When a link fails, the client does not simply reconnect,
-// because the leader might have changed. Instead, it searches for the leader again.
+// A link is a gRPC connection to one address. If the peer closes the connection, gRPC reconnects for
+// the next call. If that fails, the pool closes the link.
 type link struct {
-	addr              string
-	cc                *grpc.ClientConn
-	created           time.Time
-	slow              bool // a caller timed out while the link was connecting
-	streams           streamPool
-	activity          activityCounter
-	lastDialError     atomic.Pointer[error]
-	leads             bool              // the node was the leader when the link was chosen
-	term              uint64            // the leader's Raft term; 0 for a follower or a single-node cluster
-	stopAwaiting      func()            // stops dropWhenReplaced; may be nil
-	unreachableLeader string            // for a link to a follower, the leader address that was unreachable
-	shared            *multistream.Link // multiplexes session streams; may be nil; guarded by conn.mu
-	notShared         bool              // the node does not support AttachMany; guarded by conn.mu
-	cluster           endpoint.Cluster  // sent with every call except Status; set before first use
+	linkState
+	addr          string
+	cc            *grpc.ClientConn
+	streams       streamPool
+	activity      activity
+	accepted      atomic.Pointer[acceptance] // nil while dialling
+	lastDialError atomic.Pointer[error]
+
+	// The pool sets these fields before it uses the link.
+	cluster   *atomic.Pointer[string] // sent with every call except Status
+	connected func()                  // called after accepted is set
 }
 
-// stale reports whether the client should replace this link because the node's status has changed.
-func (l *link) stale(st *coordv1.StatusResponse) bool {
-	if !l.cluster.Matches(endpoint.ClusterOf(st)) { // gRPC reconnected to a different node at the same address
-		return true
-	}
-	if l.leads {
-		return !isElected(st)
-	}
-	return st.GetLeaderAddress() != l.unreachableLeader
+// An acceptance describes a TCP connection, whose handshakes might still be pending.
+type acceptance struct {
+	at     time.Time
+	remote string
 }
 
-// isElected reports whether the node is the leader. The node might not be able to serve calls yet,
-// because a new leader must commit a log entry first.
-func isElected(st *coordv1.StatusResponse) bool {
-	return st.GetLeading() || st.GetLeaderId() != "" && st.GetLeaderId() == st.GetNodeId()
-}
-
-func (n network) link(addr string) (*link, error) {
+// link returns a link that connects on first use, and pings its peer after the given idle time.
+func (n network) link(addr string, idle time.Duration) (*link, error) {
 	if err := n.checkTransport(addr); err != nil {
 		return nil, err
 	}
-	creds := insecure.NewCredentials()
-	if n.tls != nil {
-		creds = credentials.NewTLS(n.tlsConfig())
-	}
-	l := &link{addr: addr, created: time.Now(), streams: streamPool{network: n, overflow: make(map[*link]int64)}}
+	l := &link{addr: addr, connected: func() {}, streams: streamPool{network: n, overflow: make(map[*link]int64)}}
+	l.activity.created = time.Now()
 	options := []grpc.DialOption{
-		grpc.WithTransportCredentials(limitCredentials{creds, &l.streams.limit}),
+		grpc.WithTransportCredentials(limitCredentials{n.transportCredentials(), l}),
 		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
+			l.accepted.Store(nil)
 			conn, err := n.dial(ctx, addr)
-			if err != nil {
-				l.lastDialError.Store(&err)
+			if l.lastDialError.Store(&err); err == nil {
+				l.accepted.Store(&acceptance{time.Now(), fmt.Sprint(conn.RemoteAddr())})
+				l.connected()
 			}
 			return conn, err
 		}),
 		grpc.WithInitialWindowSize(windowBytes),
 		grpc.WithInitialConnWindowSize(windowBytes),
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveInterval, Timeout: keepaliveTimeout}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: idle, Timeout: keepaliveTimeout}),
 		grpc.WithDisableServiceConfig(),
 		grpc.WithDisableRetry(),
 		grpc.WithIdleTimeout(0),
@@ -123,38 +103,23 @@ func (l *link) unaryInterceptor(ctx context.Context, method string, req, reply a
 }
 
 func (l *link) withCluster(ctx context.Context, method string) context.Context {
-	if method == coordv1.ClusterService_Status_FullMethodName || l.cluster.ID == "" {
+	if method == coordv1.ClusterService_Status_FullMethodName || *l.cluster.Load() == "" {
 		return ctx
 	}
-	return metadata.AppendToOutgoingContext(ctx, endpoint.MetadataKey, l.cluster.String())
+	return metadata.AppendToOutgoingContext(ctx, endpoint.MetadataKey, *l.cluster.Load())
 }
 
-// status asks the node for its status.
-func (l *link) status(ctx context.Context) (*coordv1.StatusResponse, error) {
-	return l.statusWithin(ctx, probeTimeout)
-}
-
-func (l *link) statusWithin(ctx context.Context, timeout time.Duration) (*coordv1.StatusResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+func (l *link) getStatus(ctx context.Context) (*coordv1.StatusResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	return coordv1.NewClusterServiceClient(l.cc).Status(ctx, &coordv1.StatusRequest{})
 }
 
 // awaitLeader blocks until the node is the leader or learns of a leader in a later term.
-func (l *link) awaitLeader(ctx context.Context, after uint64, timeout time.Duration) (*coordv1.AwaitLeaderResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+func (l *link) awaitLeader(ctx context.Context, after uint64) (*coordv1.AwaitLeaderResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, awaitLeaderTimeout)
 	defer cancel()
 	return coordv1.NewClusterServiceClient(l.cc).AwaitLeader(ctx, &coordv1.AwaitLeaderRequest{AfterTerm: after})
-}
-
-// askUntilAnswered requests the node's status, retrying on timeout until ctx is done.
-func (l *link) askUntilAnswered(ctx context.Context) (*coordv1.StatusResponse, error) {
-	for {
-		st, err := l.status(ctx)
-		if status.Code(err) != codes.DeadlineExceeded || ctx.Err() != nil {
-			return st, err
-		}
-	}
 }
 
 // fault returns a short description of an error from a call on l.
@@ -168,9 +133,27 @@ func (l *link) fault(err error) error {
 
 // close closes the link. It is idempotent, and ignores gRPC's error for an already closed connection.
 func (l *link) close() {
-	if l.stopAwaiting != nil {
-		l.stopAwaiting()
-	}
 	_ = l.cc.Close()
 	l.streams.close()
 }
+
+// An activity is a [stats.Handler] that records when a link last received a message, in any call. It
+// distinguishes a slow node from a dead one.
+type activity struct {
+	created time.Time
+	latest  atomic.Int64 // nanoseconds since created
+}
+
+func (a *activity) touch()          { a.latest.Store(int64(time.Since(a.created))) }
+func (a *activity) last() time.Time { return a.created.Add(time.Duration(a.latest.Load())) }
+
+func (a *activity) HandleRPC(_ context.Context, s stats.RPCStats) {
+	switch s.(type) {
+	case *stats.InHeader, *stats.InPayload, *stats.InTrailer:
+		a.touch()
+	}
+}
+
+func (*activity) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context   { return ctx }
+func (*activity) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context { return ctx }
+func (*activity) HandleConn(context.Context, stats.ConnStats)                       {}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime"
+	"sync"
 
 	"coordd.dev/internal/core/clientsession"
 	"coordd.dev/internal/logqueue"
@@ -66,4 +67,29 @@ func (s *session) warnOfOtherSettings(ref Ref, own string, difference *MismatchE
 // sync.
 func panicZero(name, maker string) {
 	panic(fmt.Sprintf("client: a zero %s is not usable; get one from %s", name, maker))
+}
+
+// loggedLines deduplicates log messages.
+type loggedLines struct {
+	mu    sync.Mutex
+	lines map[string]struct{}
+}
+
+// maxLoggedLines limits how many distinct messages are remembered for deduplication. Once the limit is
+// reached, new messages are dropped.
+const maxLoggedLines = 4 * maxEndpoints
+
+// isNew records a message and reports whether it should be logged.
+func (n *loggedLines) isNew(message string, args []any) bool {
+	line := message + fmt.Sprint(args...)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if _, done := n.lines[line]; done || len(n.lines) >= maxLoggedLines {
+		return false
+	}
+	if n.lines == nil {
+		n.lines = make(map[string]struct{})
+	}
+	n.lines[line] = struct{}{}
+	return true
 }

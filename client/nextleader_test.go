@@ -1,9 +1,7 @@
 package client_test
 
 import (
-	"net"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -44,25 +42,6 @@ func TestVanishedLeader(t *testing.T) {
 				t.Errorf("after %v without calls, the clients went on %v after the election", idle, took)
 			}
 			cluster.Heal()
-		}
-	})
-}
-
-// A client connects to one follower while the leader lives, and once to each node when it has died.
-func TestConnectionsOfAFailover(t *testing.T) {
-	inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
-		var dials atomic.Int64
-		c := cluster.Dial(client.WrapConns(func(conn net.Conn) net.Conn {
-			dials.Add(1)
-			return conn
-		}))
-		dials.Store(0)
-		time.Sleep(40 * time.Second)
-		wantEqual(t, "connections to followers", dials.Swap(0), 1)
-		cluster.KillLeader()
-		pass(c.Mutex("m"))
-		if n := dials.Load(); n > 2 {
-			t.Errorf("the client connected %d times to two nodes", n)
 		}
 	})
 }

@@ -3,7 +3,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"net"
 	"net/netip"
 	"slices"
@@ -16,12 +15,20 @@ import (
 
 // This file makes sure that a client talks to one cluster only (rule B9, see package endpoint).
 
-// An ownCluster identifies the cluster that a conn belongs to. If the user does not specify a cluster,
-// the conn uses the cluster ID of the first leader it finds.
+// After a new client finds the leader, it gives the remaining endpoints at least minCompareTime to
+// respond. It uses their responses to verify that all endpoints belong to the same cluster.
+const minCompareTime = 100 * time.Millisecond
+
+// An ownCluster identifies the cluster that a pool belongs to. If the user does not specify a cluster,
+// the pool uses the cluster ID of the first leader it finds.
 type ownCluster struct {
 	endpoint.Cluster
-	pinned bool // specified by the user, so never switch to a restored cluster
-	found  bool // a leader was found
+	pinned bool      // specified by the user, so never switch to a restored cluster
+	found  time.Time // when the first route was opened
+
+	candidate           time.Time        // when a node was first able to serve
+	comparing, compared bool             // see compareEndpoints
+	successor           endpoint.Cluster // see followRestore
 }
 
 // A clusterError reports that the endpoints belong to the wrong cluster. It is a configuration error,
@@ -31,27 +38,40 @@ type clusterError struct{ err error }
 func (e *clusterError) Error() string   { return ErrWrongCluster.Error() + ": " + e.err.Error() }
 func (e *clusterError) Unwrap() []error { return []error{ErrWrongCluster, e.err} }
 
-// classify stores the status of a node, and reports whether the node belongs to the client's
-// cluster.
-func (f *finder) classify(p probe) bool {
-	isEndpoint := f.isEndpoint(p.addr)
-	node := endpoint.NodeStatus{Endpoint: p.addr, Status: p.status}
-	cluster := endpoint.ClusterOf(p.status)
-	if p.want.Matches(cluster) {
-		if isEndpoint {
-			f.answers = withAnswer(f.answers, node)
+func (p *pool) setCluster(c endpoint.Cluster) {
+	p.own.Cluster = c
+	p.header.Store(new(c.String()))
+}
+
+// cluster returns the id of the cluster, or "" if it is not known yet.
+func (p *pool) cluster() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.own.ID
+}
+
+// isOwn reports whether t's link leads to the client's cluster. A discovered address might lead to an
+// unrelated machine on the client's network. Until the cluster is known, an endpoint must therefore
+// vouch for it.
+func (p *pool) isOwn(t *target) bool {
+	cluster := endpoint.ClusterOf(t.link.status)
+	vouches := func(e *target) bool {
+		return e.endpoint && e.link.leader.addr == t.addr && cluster.Matches(endpoint.ClusterOf(e.link.status))
+	}
+	return !t.link.closed && t.link.status != nil && p.own.Matches(cluster) &&
+		(t.endpoint || p.route != nil || slices.ContainsFunc(p.targets, vouches))
+}
+
+// foreignNodes returns the endpoints that belong to other clusters, and the members that might have
+// been restored from a backup.
+func (p *pool) foreignNodes() (nodes []endpoint.NodeStatus) {
+	for _, t := range p.targets {
+		node := endpoint.NodeStatus{Endpoint: t.addr, Status: t.link.status}
+		if p.responds(t) && !p.own.Matches(endpoint.ClusterOf(node.Status)) && (t.endpoint || p.mayReplaceOwn(node)) {
+			nodes = append(nodes, node)
 		}
-		return true
 	}
-	f.faults[p.addr] = fmt.Errorf("it belongs to cluster %s, not %s", cluster, p.want)
-	if isEndpoint || f.mayReplaceOwn(node) {
-		f.foreign = withAnswer(f.foreign, node)
-	}
-	if isEndpoint && f.own.found {
-		f.conn.warnOnce("endpoint ignored: it belongs to another cluster",
-			"endpoint", p.addr, "cluster", cluster.String(), "own", f.own.String())
-	}
-	return false
+	return nodes
 }
 
 // mayReplaceOwn reports whether the node's cluster might have been restored from a backup of the
@@ -61,147 +81,146 @@ func (f *finder) classify(p probe) bool {
 // report neither that cluster nor a process ID. The client assumes that such a node was restored if it
 // has the same address as a member of the original cluster. Matching a configured endpoint is not
 // enough, because the user might have listed an unrelated cluster by mistake.
-func (f *finder) mayReplaceOwn(node endpoint.NodeStatus) bool {
-	return endpoint.RestoredFrom(node.Status, f.own.Cluster) ||
-		node.Status.GetProcessId() == "" && slices.Contains(f.members, node.Endpoint)
+func (p *pool) mayReplaceOwn(node endpoint.NodeStatus) bool {
+	return endpoint.RestoredFrom(node.Status, p.own.Cluster) ||
+		node.Status.GetProcessId() == "" && slices.Contains(p.members, node.Endpoint)
 }
 
-// withAnswer adds a node's response to the list, replacing any earlier response from the same
-// endpoint.
-func withAnswer(answers []endpoint.NodeStatus, node endpoint.NodeStatus) []endpoint.NodeStatus {
-	same := func(other endpoint.NodeStatus) bool { return other.Endpoint == node.Endpoint }
-	return append(slices.DeleteFunc(answers, same), node)
-}
-
-// askAllAddresses finds the endpoints that resolve to multiple IP addresses, and probes each address.
-// Because a new client might connect to any of these addresses, it must verify that they all belong to
-// the same cluster. Responses that arrive after the timeout are ignored.
-func (f *finder) askAllAddresses(ctx context.Context, timeout time.Duration) {
-	lookup := f.conn.network.lookup
-	if lookup == nil {
-		return
+// followRestore is called when only other clusters respond. It reports whether one of them was restored
+// from a backup of the client's cluster. The client switches to it once a second round of probes agrees,
+// because the other results might be old. followRestore returns an error if switching would be unsafe.
+func (p *pool) followRestore() (restored bool, err error) {
+	var next endpoint.Cluster
+	switch nodes := p.foreignNodes(); {
+	case !p.own.pinned:
+		next, err = endpoint.Successor(p.own.Cluster, slices.DeleteFunc(nodes, func(n endpoint.NodeStatus) bool { return !p.mayReplaceOwn(n) }))
+	case len(nodes) >= len(p.endpoints): // otherwise an unresponsive endpoint may still belong to the client's cluster
+		err = endpoint.MismatchError(p.own.Cluster, nodes)
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	if err != nil {
+		err = &clusterError{err}
+		if p.route != nil {
+			p.warnOnce("the endpoints no longer belong to this client's cluster", "err", err)
+		}
+	}
+	if next.ID != "" && next == p.own.successor {
+		p.warnOnce("the cluster was restored from a backup: switching to the restored cluster", "old", p.own.String(), "new", next.String())
+		p.setCluster(next)
+	}
+	if p.own.successor = next; next.ID != "" {
+		p.probeAll()
+	}
+	return next.ID != "", err
+}
+
+// compareEndpoints reports whether the endpoints of a new client are known to belong to one cluster.
+// If not, it compares them in the background. Dead nodes delay that only by about as long as the
+// best target took to respond.
+func (p *pool) compareEndpoints(best *target) bool {
+	if p.own.compared || p.own.comparing {
+		return p.own.compared
+	}
+	if p.own.candidate.IsZero() {
+		p.own.candidate = p.now
+		for _, t := range p.targets { // nodes that started together have all been unreachable so far
+			stale := t.link.checked.Before(best.link.activity.created) && t.link.closed
+			t.due, t.unsure = stale, t.unsure || stale
+		}
+	}
+	patience := min(max(minCompareTime, p.own.candidate.Sub(best.link.activity.created)), slowAfter)
+	var nodes []endpoint.NodeStatus
+	for _, t := range p.targets[:len(p.endpoints)] {
+		if (t.unsure || !t.link.asked.IsZero()) && !p.elapsed(p.own.candidate, patience) {
+			return false
+		}
+		if p.isOwn(t) {
+			nodes = append(nodes, endpoint.NodeStatus{Endpoint: t.addr, Status: t.link.status})
+		}
+	}
+	p.own.comparing = true
+	p.wg.Go(func() {
+		err := p.checkSameCluster(p.running, nodes, patience)
+		if err != nil {
+			p.update(func() { p.conclude(nil, &clusterError{err}) })
+			sleep(p.running, maxRetryDelay)
+		}
+		p.update(func() {
+			if p.own.comparing, p.own.compared = false, err == nil; err != nil {
+				p.own.candidate = time.Time{}
+				for _, t := range p.targets { // the fix might be a change in DNS or in a load balancer
+					p.discard(t.link)
+					t.link.linkState = linkState{closed: true}
+				}
+				p.probeAll()
+			}
+		})
+	})
+	return false
+}
+
+// checkSameCluster returns an error if the nodes belong to different clusters. If an endpoint resolves
+// to several IP addresses, the client might connect to any of them, so those that respond in time are
+// compared too.
+func (p *pool) checkSameCluster(ctx context.Context, nodes []endpoint.NodeStatus, timeout time.Duration) error {
+	brief, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var mu sync.Mutex
+	var resolved []endpoint.NodeStatus
+	names := make(map[string]string) // maps resolved addresses back to their endpoints
 	var asking sync.WaitGroup
-	for _, name := range f.conn.endpoints {
-		host, port, err := net.SplitHostPort(name)
-		if _, notIP := netip.ParseAddr(host); err != nil || notIP == nil {
-			continue
-		}
+	for _, name := range p.endpoints {
 		asking.Go(func() {
-			ips, err := lookup(ctx, host)
-			if err != nil || len(ips) < 2 {
+			addrs := p.network.resolve(brief, name)
+			if len(addrs) < 2 {
 				return // already probed by host name
 			}
-			for _, ip := range ips[:min(len(ips), maxEndpoints)] {
-				addr := net.JoinHostPort(ip, port)
+			for _, addr := range addrs[:min(len(addrs), maxEndpoints)] {
 				asking.Go(func() {
-					node, err := f.conn.network.statusAt(ctx, name, addr)
+					st, err := p.statusAt(brief, name, addr)
 					mu.Lock()
 					defer mu.Unlock()
-					if err == nil && f.own.Matches(endpoint.ClusterOf(node)) {
-						f.answers = withAnswer(f.answers, endpoint.NodeStatus{Endpoint: addr, Status: node})
-						f.names[addr] = name
+					if err == nil && p.network.cluster.Matches(endpoint.ClusterOf(st)) {
+						resolved, names[addr] = append(resolved, endpoint.NodeStatus{Endpoint: addr, Status: st}), name
 					}
 				})
 			}
 		})
 	}
 	asking.Wait()
+	slices.SortFunc(resolved, func(a, b endpoint.NodeStatus) int { return cmp.Compare(a.Endpoint, b.Endpoint) })
+	return endpoint.CheckSameCluster(endpoint.WithoutLeftovers(append(resolved, nodes...)), func(addr string) (*coordv1.StatusResponse, error) {
+		return p.statusAt(ctx, cmp.Or(names[addr], addr), addr)
+	})
 }
 
-// statusAt requests the status of the node at addr. The node's TLS certificate must be valid for the
-// given server name.
-func (n network) statusAt(ctx context.Context, name, addr string) (*coordv1.StatusResponse, error) {
-	dial := n.dial
-	n.dial = func(ctx context.Context, _ string) (net.Conn, error) { return dial(ctx, addr) }
-	l, err := n.link(name)
+// statusAt requests the status of the node at addr, over a temporary connection if the pool has none.
+// The node's TLS certificate must be valid for the given name.
+func (p *pool) statusAt(ctx context.Context, name, addr string) (*coordv1.StatusResponse, error) {
+	for _, l := range p.links() {
+		if a := l.accepted.Load(); l.addr == addr || a != nil && a.remote == addr {
+			return l.getStatus(ctx)
+		}
+	}
+	n := p.network
+	n.dial = func(ctx context.Context, _ string) (net.Conn, error) { return p.network.dial(ctx, addr) }
+	l, err := n.link(name, probeInterval)
 	if err != nil {
 		return nil, err
 	}
 	defer l.close()
-	return coordv1.NewClusterServiceClient(l.cc).Status(ctx, &coordv1.StatusRequest{})
+	return l.getStatus(ctx)
 }
 
-// checkSameCluster returns an error if the responding endpoints belong to different clusters. It might
-// have to reconnect to them, and allows more time for that if connections are slow.
-func (f *finder) checkSameCluster(ctx context.Context, slow bool) error {
-	timeout := 2 * probeTimeout
-	if slow {
-		timeout = connectTimeout
+// resolve returns the addresses of a host name and port. It returns nil if they are unknown, or if the
+// host is an IP address.
+func (n network) resolve(ctx context.Context, name string) (addrs []string) {
+	host, port, err := net.SplitHostPort(name)
+	if _, notIP := netip.ParseAddr(host); err != nil || notIP == nil || n.lookup == nil {
+		return nil
 	}
-	err := endpoint.CheckSameCluster(endpoint.WithoutLeftovers(f.inOrder(f.answers)), func(addr string) (*coordv1.StatusResponse, error) {
-		ctx, cancel := context.WithTimeout(ctx, timeout)
-		defer cancel()
-		return f.conn.network.statusAt(ctx, cmp.Or(f.names[addr], addr), addr)
-	})
-	if err != nil {
-		return &clusterError{err}
+	ips, _ := n.lookup(ctx, host) // the dialer reports errors
+	for _, ip := range ips {
+		addrs = append(addrs, net.JoinHostPort(ip, port))
 	}
-	return nil
-}
-
-// inOrder sorts responses for an error message. Resolved IP addresses come first, followed by the
-// endpoints in their configured order.
-func (f *finder) inOrder(answers []endpoint.NodeStatus) []endpoint.NodeStatus {
-	place := func(a endpoint.NodeStatus) int { return slices.Index(f.conn.endpoints, a.Endpoint) }
-	slices.SortFunc(answers, func(a, b endpoint.NodeStatus) int {
-		return cmp.Or(cmp.Compare(place(a), place(b)), cmp.Compare(a.Endpoint, b.Endpoint))
-	})
-	return answers
-}
-
-// successor is called when the client's cluster stops responding. It looks for a replacement cluster
-// that was restored from a backup, and returns the zero Cluster if there is none. It returns an error
-// if switching automatically would be unsafe.
-func (f *finder) successor() (endpoint.Cluster, error) {
-	switch {
-	case f.answered || len(f.foreign) == 0:
-		return endpoint.Cluster{}, nil
-	case !f.own.pinned:
-		others := slices.DeleteFunc(slices.Clone(f.foreign), func(a endpoint.NodeStatus) bool { return !f.mayReplaceOwn(a) })
-		next, err := endpoint.Successor(f.own.Cluster, f.inOrder(others))
-		if err != nil {
-			return next, &clusterError{err}
-		}
-		return next, nil
-	case len(f.foreign) == len(f.conn.endpoints):
-		return endpoint.Cluster{}, &clusterError{endpoint.MismatchError(f.own.Cluster, f.inOrder(f.foreign))}
-	}
-	return endpoint.Cluster{}, nil // an unresponsive endpoint may still belong to the client's cluster
-}
-
-// loggedLines deduplicates log messages.
-type loggedLines struct {
-	mu    sync.Mutex
-	lines map[string]struct{}
-}
-
-// maxLoggedLines limits how many distinct messages are remembered for deduplication. Once the limit is
-// reached, new messages are dropped.
-const maxLoggedLines = 4 * maxEndpoints
-
-// isNew records a message and reports whether it should be logged.
-func (n *loggedLines) isNew(message string, args []any) bool {
-	line := message + fmt.Sprint(args...)
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if _, done := n.lines[line]; done || len(n.lines) >= maxLoggedLines {
-		return false
-	}
-	if n.lines == nil {
-		n.lines = make(map[string]struct{})
-	}
-	n.lines[line] = struct{}{}
-	return true
-}
-
-// warnOnce logs a warning about the cluster, once per connection. It uses a new goroutine because the
-// logger might call back into the client.
-func (c *conn) warnOnce(message string, args ...any) {
-	if c.findings.isNew(message, args) {
-		c.wg.Go(func() { c.network.logger.Warn(message, args...) })
-	}
+	return addrs
 }

@@ -51,12 +51,19 @@ func (c *Client) Ping(ctx context.Context) error {
 }
 
 // ping renews a session that cannot exist. The leader commits that renewal like any other, which
-// proves that it has a quorum. If the link turns out to be stale, ping retries once.
+// proves that it has a quorum. If the route turns out to be stale, ping retries once.
 func (c *conn) ping(ctx context.Context) error {
 	c.detectFreeze()
+	c.pool.refresh()
 	req := &coordv1.RenewRequest{Leases: []*coordv1.Lease{{SessionId: math.MaxUint64}}}
 	for retried := false; ; retried = true {
-		_, err := c.callRenew(ctx, req, stallTimeout)
+		via, err := c.pool.awaitRoute(ctx)
+		if err != nil {
+			return err
+		}
+		attempt, cancel := via.bind(ctx)
+		_, err = c.callRenew(attempt, via.link, via, req, stallTimeout)
+		cancel()
 		switch r, ok := errors.AsType[*callError](err); {
 		case !ok, r.permanent():
 			return err

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"net"
 	"sync/atomic"
 	"testing"
@@ -52,16 +53,14 @@ func TestFoundingLeaderIsWaitedFor(t *testing.T) {
 			defer srv.Stop()
 		}
 		dial := func(ctx context.Context, addr string) (net.Conn, error) { return at[addr].DialContext(ctx) }
-		c := newConn(network{dial: dial}, []string{leader, follower})
-		defer c.wg.Wait()
-		defer c.stop()
-		l, err := c.find(t.Context(), searchHint{})
+		p := newPool(network{logger: slog.Default(), dial: dial}, []string{leader, follower})
+		defer p.close()
+		r, err := p.awaitRoute(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer l.close()
-		if l.addr != leader || !l.leads {
-			t.Errorf("the client found %s; whether that leads is %v", l.addr, l.leads)
+		if r.link.addr != leader || !r.leads {
+			t.Errorf("the client found %s; whether that leads is %v", r.link.addr, r.leads)
 		}
 	})
 }
@@ -103,16 +102,12 @@ func TestAddressesOfANameAreCompared(t *testing.T) {
 				lookup := func(context.Context, string) ([]string, error) {
 					return []string{"127.0.0.3", "127.0.0.1", "127.0.0.2"}, nil
 				}
-				c := newConn(network{dial: dial, lookup: lookup, insecure: true}, []string{"nodes:1"})
-				defer c.wg.Wait()
-				defer c.stop()
+				p := newPool(network{logger: slog.Default(), dial: dial, lookup: lookup, insecure: true}, []string{"nodes:1"})
+				defer p.close()
 				began := time.Now()
-				l, err := c.find(t.Context(), searchHint{})
+				_, err := p.awaitRoute(t.Context())
 				if !errors.Is(err, tc.want) {
 					t.Errorf("got %v, want %v", err, tc.want)
-				}
-				if l != nil {
-					l.close()
 				}
 				if took := time.Since(began); took > minCompareTime {
 					t.Errorf("it took %v", took)

@@ -36,17 +36,18 @@ type opStream interface {
 }
 
 // openStream opens a stream for one session. Cancelling ctx closes it.
-func (c *conn) openStream(ctx context.Context, l *link) (opStream, error) {
+func (c *conn) openStream(ctx context.Context, r *route) (opStream, error) {
 	c.mu.Lock()
-	shares := l.leads && !l.notShared
-	if shares && l.shared == nil {
-		l.shared = multistream.New()
-		c.wg.Go(func() { c.runShared(l, l.shared) })
+	shares := r.leads && !r.notShared
+	if shares && r.shared == nil {
+		r.shared = multistream.New()
+		shared := r.shared
+		c.wg.Go(func() { c.runShared(r, shared) })
 	}
-	shared := l.shared
+	shared := r.shared
 	c.mu.Unlock()
 	if !shares {
-		stream, err := coordv1.NewSessionServiceClient(l.cc).Attach(ctx)
+		stream, err := coordv1.NewSessionServiceClient(r.link.cc).Attach(ctx)
 		return ownStream{stream}, err
 	}
 	stream, err := shared.Open()
@@ -59,11 +60,11 @@ func (c *conn) openStream(ctx context.Context, l *link) (opStream, error) {
 }
 
 // runShared relays messages between the multiplexer and the node. It returns when one of them fails or
-// the conn closes.
-func (c *conn) runShared(l *link, shared *multistream.Link) {
-	ctx, cancel := context.WithCancel(c.running)
+// the route ends.
+func (c *conn) runShared(r *route, shared *multistream.Link) {
+	ctx, cancel := context.WithCancel(r.ctx)
 	defer cancel()
-	stream, err := coordv1.NewSessionServiceClient(l.cc).AttachMany(ctx)
+	stream, err := coordv1.NewSessionServiceClient(r.link.cc).AttachMany(ctx)
 	if err == nil {
 		c.wg.Go(func() {
 			defer cancel()                                             // unblocks Recv
@@ -80,11 +81,11 @@ func (c *conn) runShared(l *link, shared *multistream.Link) {
 	}
 	c.mu.Lock()
 	if status.Code(err) == codes.Unimplemented {
-		l.notShared = true
+		r.notShared = true
 		err = errNotShared
 	}
-	if l.shared == shared {
-		l.shared = nil // the next session opens another one, unless the link is dropped
+	if r.shared == shared {
+		r.shared = nil // the next session opens another one, unless the route has ended
 	}
 	c.mu.Unlock()
 	shared.Close(err)

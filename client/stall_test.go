@@ -68,7 +68,7 @@ func TestSilenceAfterAnAnswer(t *testing.T) {
 		if n := times() - before; n != 0 {
 			t.Errorf("the client asked for the status %d times too early", n)
 		}
-		time.Sleep(20 * time.Second) // less than the interval at which the client asks for the members
+		time.Sleep(9 * time.Second) // less than the interval at which the client checks an idle link
 		if n := times() - before; n != 1 {
 			t.Errorf("the client asked for the status %d times, not once", n)
 		}

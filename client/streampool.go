@@ -42,7 +42,7 @@ func (l *link) streamInterceptor(ctx context.Context, desc *grpc.StreamDesc, _ *
 	}
 	context.AfterFunc(ctx, func() { l.streams.release(l, carrier) })
 	stream, err := open(l.withCluster(ctx, method), desc, carrier.cc, method, opts...)
-	if carrier != l && status.Code(err) == codes.Unavailable { // that code would make the caller drop l
+	if carrier != l && status.Code(err) == codes.Unavailable { // that code would end the route
 		return nil, status.Errorf(codes.ResourceExhausted, "open another connection to %s: %v", l.addr, carrier.fault(err))
 	}
 	return stream, err
@@ -67,12 +67,15 @@ func (p *streamPool) reserve(owner *link, method string) (*link, error) {
 			return l, nil
 		}
 	}
-	l, err := p.network.link(owner.addr) // does not block
+	l, err := p.network.link(owner.addr, probeInterval) // does not block
 	if err == nil {
 		p.overflow[l] = 1
 	}
 	return l, err
 }
+
+// hasRoomForPoll reports whether a long poll leaves a stream for other calls.
+func (p *streamPool) hasRoomForPoll() bool { return p.limit.get() > 2 }
 
 // release undoes reserve.
 func (p *streamPool) release(owner, carrier *link) {
@@ -137,7 +140,7 @@ func (s *streamLimit) parse(b []byte) bool {
 // are the only hook that sees a connection's decrypted bytes.
 type limitCredentials struct {
 	credentials.TransportCredentials
-	limit *streamLimit
+	link *link
 }
 
 func (c limitCredentials) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
@@ -145,25 +148,27 @@ func (c limitCredentials) ClientHandshake(ctx context.Context, authority string,
 	if err != nil {
 		return nil, nil, err
 	}
-	return &limitConn{Conn: conn, limit: c.limit}, info, nil
+	return &limitConn{Conn: conn, link: c.link}, info, nil
 }
 
 func (c limitCredentials) Clone() credentials.TransportCredentials {
-	return limitCredentials{c.TransportCredentials.Clone(), c.limit}
+	return limitCredentials{c.TransportCredentials.Clone(), c.link}
 }
 
-// A limitConn passes the first frame that it reads to a streamLimit.
+// A limitConn passes the first frame that it reads to a link's streamLimit. That frame completes the
+// handshake, so it also counts as activity.
 type limitConn struct {
 	net.Conn
-	limit    *streamLimit // nil after the first frame
+	link     *link // nil after the first frame
 	received []byte
 }
 
 func (c *limitConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if c.limit != nil {
-		if c.received = append(c.received, b[:n]...); c.limit.parse(c.received) {
-			c.limit, c.received = nil, nil
+	if c.link != nil {
+		if c.received = append(c.received, b[:n]...); c.link.streams.limit.parse(c.received) {
+			c.link.activity.touch()
+			c.link, c.received = nil, nil
 		}
 	}
 	return n, err

@@ -8,6 +8,7 @@ import (
 const (
 	maxClockInterval = time.Second           // maximum delay in detecting a clock jump
 	minClockJump     = 10 * time.Millisecond // smaller than any lease safety margin
+	minFreeze        = 3 * maxClockInterval  // shortest gap between two calls of detectFreeze that counts as a freeze
 )
 
 // watchClock makes every session recheck its lease when the machine resumes from suspend. Timers alone
@@ -38,6 +39,14 @@ func (c *conn) watchClock(ctx context.Context) {
 			notify(s.mayBeDue)
 		}
 		c.mu.Unlock()
+	}
+}
+
+// detectFreeze tells the pool if the process has just resumed after being frozen.
+func (c *conn) detectFreeze() {
+	now := c.clock.now()
+	if now-time.Duration(c.lastAwake.Swap(int64(now))) >= minFreeze {
+		c.pool.thaw()
 	}
 }
 
@@ -92,9 +101,13 @@ func (s *session) renewNow() {
 }
 
 // sleep returns after d, or when ctx is done.
-func sleep(ctx context.Context, d time.Duration) {
+func sleep(ctx context.Context, d time.Duration) { sleepUntil(ctx, nil, d) }
+
+// sleepUntil is like sleep, but also returns when event is closed.
+func sleepUntil(ctx context.Context, event <-chan struct{}, d time.Duration) {
 	select {
 	case <-time.After(d):
+	case <-event:
 	case <-ctx.Done():
 	}
 }

@@ -164,11 +164,13 @@ func (wg *WaitGroup) endRound(r *round, result error) error {
 // tookBackTasks reports whether r's session ended with unfinished tasks. It reads the cluster's change
 // history, because another process might already have reset the wait group by starting a new round.
 func (wg *WaitGroup) tookBackTasks(ctx context.Context, r *round) (bool, error) {
-	l, err := wg.session.conn.leader(ctx)
+	via, err := wg.session.conn.pool.awaitRoute(ctx)
 	if err != nil {
 		return false, err
 	}
-	history, err := coordv1.NewInspectServiceClient(l.cc).GetHistory(ctx, &coordv1.GetHistoryRequest{
+	ctx, cancel := via.bind(ctx)
+	defer cancel()
+	history, err := coordv1.NewInspectServiceClient(via.link.cc).GetHistory(ctx, &coordv1.GetHistoryRequest{
 		Kind: coordv1.Kind_KIND_WAIT_GROUP, Name: wg.ref.Name, Limit: 1_000,
 	})
 	if err != nil {

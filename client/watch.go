@@ -84,7 +84,7 @@ type watcher struct {
 	isPrefix bool // watch all objects whose names start with ref.Name
 	conn     *conn
 	loop     *loop
-	link     *link // used by the most recent stream
+	route    *route // used by the most recent stream
 	outage   outageLog
 
 	revision    uint64 // last revision handled
@@ -115,6 +115,7 @@ func (w *watcher) startOver() error {
 // run watches until the error policy ends the call. It returns nil if the user breaks out of the loop.
 func (w *watcher) run(ctx context.Context) error {
 	defer w.outage.stop()
+	w.conn.pool.refresh()
 	for b := new(backOff); ; {
 		received, err := w.watchOnce(ctx)
 		if received {
@@ -151,12 +152,12 @@ func (w *watcher) run(ctx context.Context) error {
 // watchOnce opens a stream and handles its responses until it ends. It reports whether it handled any
 // response successfully.
 func (w *watcher) watchOnce(ctx context.Context) (received bool, err error) {
-	l, err := w.conn.leader(ctx)
+	via, err := w.conn.pool.awaitRoute(ctx)
 	if err != nil {
 		return false, err
 	}
-	w.link = l
-	ctx, cancel := context.WithCancel(ctx)
+	w.route = via
+	ctx, cancel := via.bind(ctx)
 	defer cancel()
 	req := &coordv1.WatchRequest{Kind: coordv1.Kind(w.ref.Kind), Name: w.ref.Name}
 	if w.isPrefix {
@@ -165,7 +166,7 @@ func (w *watcher) watchOnce(ctx context.Context) (received bool, err error) {
 	if w.hasRevision {
 		req.After = new(w.revision)
 	}
-	stream, err := coordv1.NewInspectServiceClient(l.cc).Watch(ctx, req)
+	stream, err := coordv1.NewInspectServiceClient(via.link.cc).Watch(ctx, req)
 	for err == nil && !w.stopped {
 		var resp *coordv1.WatchResponse
 		if resp, err = stream.Recv(); err == nil {
@@ -181,12 +182,8 @@ func (w *watcher) watchOnce(ctx context.Context) (received bool, err error) {
 		return received, nil
 	}
 	r := newCallError(err)
-	switch {
-	case ctx.Err() != nil, r.permanent():
-	case r.isLinkFault():
-		w.conn.linkRefused(l, r)
-	case r.isStreamFault():
-		w.conn.suspect(l)
+	if ctx.Err() == nil && !r.permanent() {
+		w.conn.pool.callFailed(via.link, via, r)
 	}
 	return received, r
 }

@@ -1,0 +1,184 @@
+package client
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// The client keeps one connection to every node, so that a failover needs no handshake:
+//
+//	sessions, watches          renewals, stale reads
+//	        │                            │
+//	      route (route.go)               │ the route's link if it responds, or any other
+//	        ▼                            ▼
+//	┌──────────────┐   ┌──────────────┐   ┌──────────────┐
+//	│ target: link │   │ target: link │   │ target: link │  one per address (target.go)
+//	└──────┬───────┘   └──────┬───────┘   └──────┬───────┘
+//	    Status           AwaitLeader        AwaitLeader     probes (probe.go)
+//	       ▼                  ▼                  ▼
+//	    leader            follower           follower
+//
+// Probes and failed calls only record what they have observed. [pool.reconcile] then makes all
+// decisions: which link is the route, what to dial, and what to probe. It follows three rules, so that
+// thousands of clients do not overwhelm a cluster that is already slow:
+//
+//   - Changing the route ends streams, but never closes a connection.
+//   - A link has at most one probe in flight, and a slow probe is awaited rather than repeated.
+//   - Everything that is repeated has a jittered backoff.
+
+const (
+	// A link is slow, and then unresponsive, once it has received nothing for this long although a
+	// response to Status is outstanding. Renewals avoid a slow link, and sessions leave an
+	// unresponsive one. It is closed only after connectTimeout.
+	slowAfter         = time.Second
+	unresponsiveAfter = 3 * time.Second
+
+	// stableAfter is how long something must work before its next failure resets the backoff.
+	stableAfter = 2 * time.Second
+)
+
+// A pool maintains the links to a cluster's nodes, and chooses the route to the leader.
+type pool struct {
+	network   network
+	endpoints []string
+	findings  loggedLines            // warnings already logged about the cluster
+	header    atomic.Pointer[string] // the text of own.Cluster, which links send with their calls
+
+	running context.Context //nolint:containedctx // cancelled, with mu held, when the pool closes
+	stop    context.CancelFunc
+	wg      sync.WaitGroup // all goroutines of the pool
+
+	mu      sync.Mutex
+	own     ownCluster
+	members []string  // the nodes' client addresses, as reported by the leader
+	targets []*target // the endpoints in their configured order, then the discovered addresses
+	leader  leadership
+	route   *route        // the latest route, which might have ended; nil before the first
+	search  *search       // the result for callers that need a route
+	found   chan struct{} // closed and replaced when there is a new route
+
+	healthySince time.Time // zero during an outage, that is, while the route is missing or slow
+	outageSince  time.Time // start of the latest outage, ignoring recoveries that were not stable
+
+	now, next time.Time   // when reconcile last ran, and when it must run again
+	timer     *time.Timer // fires at next
+}
+
+func newPool(n network, endpoints []string) *pool {
+	p := &pool{network: n, endpoints: endpoints, search: newSearch(), found: make(chan struct{}), outageSince: time.Now()}
+	p.running, p.stop = context.WithCancel(context.Background())
+	p.own.pinned = n.cluster.ID != ""
+	p.setCluster(n.cluster)
+	p.update(func() { p.timer = time.AfterFunc(time.Hour, func() { p.update(func() {}) }) })
+	return p
+}
+
+// close closes all links, and waits for the pool's goroutines.
+func (p *pool) close() {
+	p.mu.Lock()
+	p.stop()
+	p.timer.Stop()
+	for _, t := range p.targets {
+		p.discard(t.link, t.spare)
+	}
+	p.conclude(nil, ErrClientClosed)
+	p.mu.Unlock()
+	p.wg.Wait()
+}
+
+// update calls record with mu held, and then acts on the new state. It does nothing after close.
+func (p *pool) update(record func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.running.Err() != nil {
+		return
+	}
+	p.now = time.Now()
+	p.next = p.now.Add(time.Hour)
+	record()
+	p.reconcile()
+	p.timer.Reset(p.next.Sub(p.now))
+}
+
+// reconcile makes all decisions that are due. Neither it nor the methods that it calls may block.
+func (p *pool) reconcile() {
+	for _, t := range p.targets {
+		p.resolveSpare(t)
+	}
+	p.trackLeader()
+	p.checkRoute()
+	p.updateTargets()
+	p.chooseRoute()
+	for _, t := range p.targets {
+		p.maintain(t)
+	}
+}
+
+// elapsed reports whether d has passed since start. If not, reconcile runs again when it has.
+func (p *pool) elapsed(start time.Time, d time.Duration) bool {
+	at := start.Add(d)
+	if at.After(p.now) && at.Before(p.next) {
+		p.next = at
+	}
+	return !at.After(p.now)
+}
+
+func (p *pool) inOutage() bool { return p.healthySince.IsZero() }
+
+// updateTargets adds a target for each address that needs a link, and removes the others.
+func (p *pool) updateTargets() {
+	discovered := map[string]bool{p.leader.addr: true}
+	if p.route != nil && (p.inOutage() || p.elapsed(p.own.found, time.Second)) { // short-lived programs need no followers
+		for _, addr := range p.members {
+			discovered[addr] = true
+		}
+	}
+	for _, t := range p.targets { // an endpoint might be another address of a member
+		if t.endpoint && (p.route.isDirect() || p.isOwn(t) && !p.silentFor(t.link, unresponsiveAfter)) {
+			delete(discovered, t.advertised)
+		}
+	}
+	delete(discovered, "")
+	p.targets = slices.DeleteFunc(p.targets, func(t *target) bool {
+		unneeded := !t.endpoint && !discovered[t.addr] && !p.route.uses(t)
+		if unneeded {
+			p.discard(t.link, t.spare)
+		}
+		return unneeded
+	})
+	for i, addr := range slices.Concat(p.endpoints, slices.Sorted(maps.Keys(discovered))) {
+		if !slices.ContainsFunc(p.targets, func(t *target) bool { return t.addr == addr }) {
+			p.addTarget(addr, i < len(p.endpoints))
+		}
+	}
+}
+
+// discard closes links in the background. It ignores those that are nil or already closed.
+func (p *pool) discard(links ...*link) {
+	for _, l := range links {
+		if l != nil && !l.closed {
+			l.closed = true
+			l.stopProbe()
+			p.wg.Go(l.close)
+		}
+	}
+}
+
+// warnOnce logs a warning about the cluster, once per pool. It uses a new goroutine because the logger
+// might call back into the client.
+func (p *pool) warnOnce(message string, args ...any) {
+	if p.findings.isNew(message, args) {
+		p.wg.Go(func() { p.network.logger.Warn(message, args...) })
+	}
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}

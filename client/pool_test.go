@@ -1,0 +1,182 @@
+package client_test
+
+import (
+	"context"
+	"net"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"coordd.dev/client"
+	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
+)
+
+// countConns counts the connections that a client establishes.
+func countConns(n *atomic.Int64) client.Option {
+	return client.WrapConns(func(conn net.Conn) net.Conn {
+		n.Add(1)
+		return conn
+	})
+}
+
+// dialThrough dials the endpoints, and lets choose decide which node each connection reaches, if any.
+func dialThrough(t *testing.T, cluster *coordtest.Cluster, endpoints string, choose func(addr string) *coordtest.Node, opts ...client.Option) *client.Client {
+	t.Helper()
+	dial, port := cluster.Dial(client.WithTTL(time.Hour)).Dialer()
+	opts = append([]client.Option{client.WithInsecure(), new(logBook).option(), client.WithDialer(func(ctx context.Context, addr string) (net.Conn, error) {
+		if n := choose(addr); n != nil {
+			return dial(ctx, net.JoinHostPort(n.Name(), port))
+		}
+		return nil, syscall.EHOSTUNREACH
+	})}, opts...)
+	c := must(client.Dial(t.Context(), endpoints, opts...))(t)
+	t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+// roundRobin is a load balancer at "lb:1" without health checks. The nodes are not reachable directly.
+func roundRobin(cluster *coordtest.Cluster, first int) func(string) *coordtest.Node {
+	var turn atomic.Int64
+	return func(addr string) *coordtest.Node {
+		if addr != "lb:1" {
+			return nil
+		}
+		return cluster.Node((first + int(turn.Add(1)) - 1) % 3)
+	}
+}
+
+// partitionFromPeers leaves n reachable for clients only.
+func partitionFromPeers(cluster *coordtest.Cluster, n *coordtest.Node) {
+	var others []*coordtest.Node
+	for i := range 3 {
+		if cluster.Node(i) != n {
+			others = append(others, cluster.Node(i))
+		}
+	}
+	cluster.Partition([]*coordtest.Node{n}, others)
+}
+
+func TestFaultsNeedNoNewConnections(t *testing.T) {
+	for name, fault := range map[string]func(*coordtest.Cluster){
+		"leader killed":      func(c *coordtest.Cluster) { c.KillLeader() },
+		"leader paused":      func(c *coordtest.Cluster) { c.Leader().Pause() },
+		"leader partitioned": func(c *coordtest.Cluster) { partitionFromPeers(c, c.Leader()) },
+		"no quorum":          func(c *coordtest.Cluster) { c.Partition() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
+				var conns atomic.Int64
+				c := cluster.Dial(countConns(&conns), client.WithTTL(30*time.Second))
+				h := must(c.Mutex("m").LockContext(t.Context()))(t)
+				_, stop := observeMany(t, c, 1)
+				defer stop()
+				fault(cluster)
+				for range 6 {
+					_ = c.Ping(within(t, time.Second)) // fails without a quorum
+					_, _, err := c.Election("e").LeaderStale(t.Context())
+					testenv.Must(t, err)
+					time.Sleep(time.Second)
+				}
+				cluster.Heal()
+				testenv.Must(t, h.Unlock(t.Context()))
+				wantEqual(t, "connections", conns.Load(), 3)
+			})
+		})
+	}
+}
+
+func TestOneConnectionPerNode(t *testing.T) {
+	for _, endpoints := range []string{"alias-0:1", "alias-0:1,alias-1:1,alias-2:1"} {
+		inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
+			var open atomic.Int64
+			dialThrough(t, cluster, endpoints, func(addr string) *coordtest.Node {
+				for i, alias := range []string{"alias-0:1", "alias-1:1", "alias-2:1"} {
+					if n := cluster.Node(i); addr == alias || strings.HasPrefix(addr, n.Name()+":") {
+						return n
+					}
+				}
+				return nil
+			}, limitStreams(0, &open))
+			time.Sleep(2 * time.Second)
+			wantEqual(t, "connections to "+endpoints, open.Load(), 3)
+			cluster.KillLeader().Restart()
+			time.Sleep(5 * time.Second)
+			wantEqual(t, "connections after a restart", open.Load(), 3)
+		})
+	}
+}
+
+// The lease would expire before the session gives up on the leader's link.
+func TestRenewalsBypassASilentLink(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
+		var d dam
+		leader := cluster.Leader().Name()
+		c := cluster.Dial(client.WithTTL(4*time.Second), client.WrapConns(func(conn net.Conn) net.Conn {
+			if strings.HasPrefix(conn.RemoteAddr().String(), leader) {
+				return d.wrap(conn)
+			}
+			return conn
+		}))
+		h := must(c.Mutex("m").LockContext(t.Context()))(t)
+		synctest.Wait()
+		wantEqual(t, "connections to the leader", len(d.conns), 1)
+		d.close()
+		time.Sleep(6 * time.Second)
+		testenv.Must(t, h.Unlock(within(t, time.Second)))
+	})
+}
+
+func TestSlowHandshakesAreNotRepeated(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
+		var conns atomic.Int64
+		cluster.Dial(countConns(&conns), client.WrapConns(func(conn net.Conn) net.Conn {
+			d := new(dam)
+			defer d.close()
+			time.AfterFunc(8*time.Second, d.lift)
+			return d.wrap(conn)
+		}))
+		wantEqual(t, "connections", conns.Load(), 3)
+	})
+}
+
+func TestClientBehindLoadBalancerLeavesAFailedNode(t *testing.T) {
+	for name, fault := range map[string]func(*coordtest.Cluster, *coordtest.Node){
+		"killed":      func(_ *coordtest.Cluster, n *coordtest.Node) { n.Kill() },
+		"paused":      func(_ *coordtest.Cluster, n *coordtest.Node) { n.Pause() },
+		"partitioned": partitionFromPeers,
+	} {
+		t.Run(name, func(t *testing.T) {
+			for first := range 3 { // the leader, and each follower
+				inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
+					c := dialThrough(t, cluster, "lb:1", roundRobin(cluster, first))
+					h := must(c.Mutex("m").LockContext(t.Context()))(t)
+					fault(cluster, cluster.Node(first))
+					time.Sleep(10 * time.Second)
+					testenv.Must(t, h.Unlock(within(t, time.Second)))
+					dialThrough(t, cluster, "lb:1", roundRobin(cluster, first))
+				})
+			}
+		})
+	}
+}
+
+func TestLoadBalancerIsRedialledWithBackoff(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
+		var conns, open atomic.Int64
+		c := dialThrough(t, cluster, "lb:1", roundRobin(cluster, 0), countConns(&conns), limitStreams(0, &open))
+		cluster.Partition()
+		time.Sleep(20 * time.Second)
+		synctest.Wait()
+		if n := conns.Load(); n < 3 || n > 14 { // at least 2 s apart after the first four
+			t.Errorf("the client connected %d times", n)
+		}
+		wantEqual(t, "open connections", open.Load(), 1)
+		cluster.Heal()
+		cluster.Leader()
+		testenv.Must(t, must(c.Mutex("m").LockContext(within(t, 2*time.Second)))(t).Unlock(t.Context()))
+	})
+}

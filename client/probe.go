@@ -1,0 +1,179 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/connectivity"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/endpoint"
+)
+
+// awaitLeaderTimeout is slightly longer than the server's AwaitLeader timeout.
+const awaitLeaderTimeout = 33 * time.Second
+
+// A linkState is what the pool knows about a link and its node. It is guarded by pool.mu.
+type linkState struct {
+	status *coordv1.StatusResponse // the latest response, or nil
+	err    error                   // why the latest Status call failed, or nil
+	leader leadership              // from status, or from a later response to AwaitLeader
+
+	asked     time.Time // when the outstanding Status call began; zero if there is none
+	checked   time.Time // when the latest Status call ended
+	awaiting  bool      // an AwaitLeader call is in flight
+	resolving bool      // a call of hasMoved is in flight
+	moved     bool      // the result of hasMoved
+	thawed    bool      // the process has been frozen since the latest Status call ended
+	stopProbe context.CancelFunc
+	closed    bool
+}
+
+// A leadership is a node's knowledge of the leader. It is zero if the node knows none.
+type leadership struct {
+	known bool
+	self  bool // the node has been elected, although it might not have committed an entry yet
+	term  uint64
+	addr  string
+}
+
+func newLeadership(self bool, term uint64, addr string) leadership {
+	if !self && addr == "" {
+		return leadership{}
+	}
+	return leadership{known: true, self: self, term: term, addr: addr}
+}
+
+// silentFor reports whether l owes a response to Status, and has received nothing at all for d.
+func (p *pool) silentFor(l *link, d time.Duration) bool {
+	return !l.asked.IsZero() && p.elapsed(later(l.asked, l.activity.last()), d)
+}
+
+// suspect probes l's node because a response is overdue, or a call has failed for an unclear reason.
+func (p *pool) suspect(l *link) {
+	p.update(func() {
+		for _, t := range p.targets {
+			t.due = t.due || t.link == l
+		}
+	})
+}
+
+// thaw probes all nodes after the process was frozen.
+func (p *pool) thaw() {
+	p.update(func() {
+		for _, t := range p.targets {
+			t.due, t.link.thawed = true, true
+		}
+	})
+}
+
+// startProbe replaces the probe of l, which is t's link or its spare.
+func (p *pool) startProbe(t *target, l *link) {
+	if l.stopProbe != nil {
+		l.stopProbe()
+	}
+	ctx, cancel := context.WithCancel(p.running)
+	l.asked, l.awaiting, l.stopProbe, t.jitter = p.now, false, cancel, newJitter()
+	p.elapsed(p.now, slowAfter) // schedules reconcile in case there is no response
+	p.wg.Go(func() { p.probe(ctx, t, l) })
+}
+
+// probe requests a node's status. If the node is a follower, probe then long-polls it for a new
+// leader. A client cannot tell a dead leader from a slow one, but the followers can.
+func (p *pool) probe(ctx context.Context, t *target, l *link) {
+	var term uint64
+	record := func(f func()) (awaiting bool) {
+		p.update(func() {
+			if ctx.Err() == nil {
+				f()
+				awaiting, term = l.awaiting, l.leader.term
+			}
+		})
+		return awaiting
+	}
+	st, err := l.getStatus(ctx)
+	for awaiting := record(func() { p.recordStatus(t, l, st, err) }); awaiting; {
+		r, err := l.awaitLeader(ctx, term)
+		awaiting = record(func() { p.recordLeader(t, l, r, err) })
+	}
+}
+
+func (p *pool) recordStatus(t *target, l *link, st *coordv1.StatusResponse, err error) {
+	dead := p.silentFor(l, connectTimeout)
+	l.asked, l.checked, l.err, l.thawed = time.Time{}, p.now, nil, false
+	t.unsure = t.unsure && l != t.link
+	if err != nil {
+		r := newCallError(err)
+		if l.err = r; r.reason == coordv1.Reason_REASON_UNSPECIFIED {
+			l.err = l.fault(err)
+		}
+		// Each call sends the current token, but only a new connection presents the current certificate.
+		badCertificate := r.reason == coordv1.Reason_REASON_UNAUTHENTICATED && p.network.hasCertificate()
+		if dead || badCertificate || l.cc.GetState() != connectivity.Ready {
+			p.discard(l)
+		}
+		return
+	}
+	elected := st.GetLeading() || st.GetLeaderId() != "" && st.GetLeaderId() == st.GetNodeId()
+	l.status, l.leader = st, newLeadership(elected, st.GetTerm(), st.GetLeaderAddress())
+	own := p.own.Matches(endpoint.ClusterOf(st))
+	l.awaiting = own && !elected && st.GetClusterId() != "" && l.streams.hasRoomForPoll()
+	if l == t.link {
+		p.identify(t)
+	}
+	if !l.leader.known && !p.isBalanced(t) && !l.resolving {
+		l.resolving = true
+		p.wg.Go(func() {
+			moved := p.network.hasMoved(p.running, l)
+			p.update(func() { l.resolving, l.moved = false, moved })
+		})
+	}
+}
+
+func (p *pool) recordLeader(t *target, l *link, r *coordv1.AwaitLeaderResponse, err error) {
+	if err == nil {
+		l.leader = newLeadership(r.GetLeading(), r.GetTerm(), r.GetLeaderAddress())
+	}
+	if l.awaiting = err == nil && l.leader.known && !l.leader.self; !l.awaiting {
+		p.noteFailure(t, l.checked)
+	}
+}
+
+// identify updates what the pool knows about t and the members from the status of t's link.
+func (p *pool) identify(t *target) {
+	st := t.link.status
+	if st == nil {
+		return
+	}
+	var self string
+	var others []string
+	for _, m := range st.GetMembers() {
+		if m.GetId() == st.GetNodeId() {
+			self = m.GetClientAddress()
+		} else {
+			others = append(others, m.GetClientAddress())
+		}
+	}
+	t.unsure, t.advertised, t.last = false, "", st
+	switch cluster := endpoint.ClusterOf(st); {
+	case p.isOwn(t):
+		if !slices.Contains(others, self) {
+			t.advertised = self
+		}
+		if t.link.leader.self { // a follower's list might be incomplete
+			p.setMembers(append(others, self))
+		}
+	case t.endpoint && p.route != nil:
+		p.warnOnce("endpoint ignored: it belongs to another cluster", "endpoint", t.addr, "cluster", cluster.String(), "own", p.own.String())
+	}
+}
+
+func (p *pool) setMembers(addrs []string) {
+	p.members = nil
+	for _, addr := range addrs {
+		if addr != "" && len(p.members) < maxEndpoints && !slices.Contains(p.members, addr) {
+			p.members = append(p.members, addr)
+		}
+	}
+}

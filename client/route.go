@@ -1,0 +1,194 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/multistream"
+)
+
+// electionWait is how long the client expects a new leader after losing the old one. Only then does it
+// report an error, or assume that the followers can still reach the old leader.
+const electionWait = 300 * time.Millisecond
+
+// A route is the use of a link for calls to the leader. If the client cannot reach the leader, the link
+// leads to a follower, which forwards the calls.
+type route struct {
+	link    *link
+	target  *target
+	leads   bool // the link's node is the leader
+	term    uint64
+	created time.Time
+
+	ctx context.Context //nolint:containedctx // cancelled, with pool.mu held, when the route ends
+	end context.CancelFunc
+
+	shared    *multistream.Link // multiplexes session streams; may be nil; guarded by conn.mu
+	notShared bool              // the node does not support AttachMany; guarded by conn.mu
+}
+
+func (r *route) isOpen() bool        { return r != nil && r.ctx.Err() == nil }
+func (r *route) isDirect() bool      { return r.isOpen() && r.leads }
+func (r *route) uses(t *target) bool { return r.isOpen() && r.link == t.link }
+
+// bind returns a context that is also cancelled when the route ends.
+func (r *route) bind(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	stop := context.AfterFunc(r.ctx, cancel)
+	return ctx, func() { stop(); cancel() }
+}
+
+// trackLeader finds the newest leader that any node reports.
+func (p *pool) trackLeader() {
+	var newest leadership
+	for _, t := range p.targets {
+		if l := t.link.leader; p.isUsable(t) && l.known && (!newest.known || l.term > newest.term) {
+			newest = l
+		}
+	}
+	for _, t := range p.targets {
+		if newest.term > p.leader.term && t.link.closed && (t.addr == newest.addr || t.advertised == newest.addr) {
+			t.due, t.unsure = true, !errors.Is(t.link.err, errSilentEndpoint)
+		}
+	}
+	p.leader = newest
+}
+
+// isUsable reports whether t's link leads to a node of the client's cluster that might serve calls.
+func (p *pool) isUsable(t *target) bool {
+	// An overloaded node, or one that is fetching the key for a token, is still better than none.
+	r, _ := errors.AsType[*callError](t.link.err)
+	busy := r != nil && (r.reason == coordv1.Reason_REASON_OVERLOADED || r.reason == coordv1.Reason_REASON_LIMIT)
+	return p.isOwn(t) && (t.link.err == nil || busy) && !p.silentFor(t.link, unresponsiveAfter)
+}
+
+// leads reports whether t's node is the newest leader. A follower might report that first.
+func (p *pool) leads(t *target) bool {
+	if l := t.link.leader; l.term >= p.leader.term {
+		return l.self
+	}
+	return t.link.awaiting && t.advertised != "" && t.advertised == p.leader.addr && t.link.status.GetTerm() < p.leader.term
+}
+
+// reachesLeader reports whether t's node is the newest leader or follows it.
+func (p *pool) reachesLeader(t *target) bool {
+	return p.isUsable(t) && (p.leads(t) || t.link.leader.known && t.link.leader.term >= p.leader.term)
+}
+
+// canServe reports whether t is fit for a new route.
+func (p *pool) canServe(t *target) bool {
+	l := t.link
+	identified := l.status.GetClusterId() != "" || p.own.ID != "" && !l.leader.self
+	return p.reachesLeader(t) && identified && !t.unsure && l.err == nil && !p.silentFor(l, slowAfter)
+}
+
+func (p *pool) isAnyServing() bool { return slices.ContainsFunc(p.targets, p.canServe) }
+
+// ranked returns the usable targets, best first. Targets that reject calls take turns.
+func (p *pool) ranked() []*target {
+	rank := func(t *target) int {
+		serves := p.canServe(t)
+		return slices.Index([]bool{serves && p.leads(t), serves, !p.silentFor(t.link, slowAfter), true}, true)
+	}
+	usable := slices.DeleteFunc(slices.Clone(p.targets), func(t *target) bool { return !p.isUsable(t) })
+	slices.SortFunc(usable, func(a, b *target) int {
+		return cmp.Or(rank(a)-rank(b), a.rejected.Compare(b.rejected), cmp.Compare(a.jitter, b.jitter))
+	})
+	return usable
+}
+
+// checkRoute ends the route if it no longer reaches the leader, or if there is a better one. Sessions
+// stay with a leader that is merely slow, because moving them would give it more work.
+func (p *pool) checkRoute() {
+	if r := p.route; r.isOpen() {
+		t := r.target
+		better := func(other *target) bool {
+			return other != t && p.canServe(other) && (t.link.err != nil || !r.leads && (p.leads(other) && !p.leads(t) || !p.canServe(t)))
+		}
+		if !r.uses(t) || t.unsure || !p.reachesLeader(t) || r.leads && r.term < p.leader.term || slices.ContainsFunc(p.targets, better) {
+			r.end()
+			p.noteFailure(t, r.created)
+			p.search = newSearch()
+		}
+	}
+	switch healthy := p.route.isOpen() && p.canServe(p.route.target); {
+	case healthy && p.inOutage():
+		p.healthySince = p.now
+	case !healthy && !p.inOutage():
+		if p.now.Sub(p.healthySince) >= stableAfter || p.healthySince.Equal(p.own.found) {
+			p.outageSince = p.now
+			for _, t := range p.targets {
+				t.spares = 0
+			}
+		}
+		p.healthySince = time.Time{}
+	}
+}
+
+// chooseRoute opens a route if there is none. It settles for a follower, or for an error, only when
+// every target has responded, has failed, or is slow.
+func (p *pool) chooseRoute() {
+	if p.route.isOpen() {
+		return
+	}
+	var best *target
+	ranked := p.ranked()
+	if len(ranked) > 0 && p.canServe(ranked[0]) {
+		best = ranked[0]
+	}
+	if best == nil || !p.leads(best) {
+		pending := slices.ContainsFunc(p.targets, func(t *target) bool {
+			founding := t.link.leader.self && t.link.status.GetClusterId() == "" && !p.elapsed(t.failing, stableAfter)
+			return founding || t.unsure && !p.silentFor(t.link, slowAfter)
+		})
+		electing := len(ranked) > 0 && p.route != nil && p.route.leads && p.leader.term <= p.route.term
+		if pending || electing && !p.elapsed(p.outageSince, electionWait) {
+			return
+		}
+	}
+	switch {
+	case best == nil:
+		p.failSearch()
+	case p.route != nil || p.compareEndpoints(best):
+		p.openRoute(best)
+	}
+}
+
+func (p *pool) openRoute(t *target) {
+	if p.route == nil {
+		p.own.found = p.now
+	}
+	r := &route{link: t.link, target: t, leads: p.leads(t), term: p.leader.term, created: p.now}
+	r.ctx, r.end = context.WithCancel(p.running)
+	p.route, p.healthySince, p.own.successor = r, p.now, endpoint.Cluster{}
+	p.setCluster(endpoint.ClusterOf(t.link.status).Or(p.own.Cluster)) // the node might not know its cluster ID yet
+	p.conclude(r, nil)
+	close(p.found)
+	p.found = make(chan struct{})
+	p.updateTargets()
+	p.wg.Go(func() { p.network.logger.Debug("connected to the cluster", "node", t.addr, "leading", r.leads) }) // see warnOnce
+}
+
+// callFailed records that a call on l has failed. The route r is the one that the call used, or nil.
+// If the node cannot serve, r ends, so that all of its sessions and watches move together.
+func (p *pool) callFailed(l *link, r *route, e *callError) {
+	if e.isStreamFault() || e.isAboutCredentials() {
+		p.suspect(l)
+	}
+	if !e.isLinkFault() {
+		return
+	}
+	p.update(func() {
+		p.setMembers(slices.Concat([]string{e.leader()}, e.members(), p.members)) // the node may not know all members
+		for _, t := range p.targets {
+			if t.link == l && (r == nil || r.isOpen()) {
+				t.rejected, t.unsure = p.now, t.unsure || r != nil
+			}
+		}
+	})
+}

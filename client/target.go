@@ -1,0 +1,229 @@
+package client
+
+import (
+	"context"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/connectivity"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/endpoint"
+)
+
+const (
+	// membersInterval is how often the client refreshes the member list. Nodes are replaced one at a
+	// time, and each replacement takes longer than this interval. The client therefore learns the new
+	// addresses before all of the old ones stop working.
+	membersInterval = 30 * time.Second
+
+	// probeInterval is how long a connection with open streams can be idle before it is checked.
+	probeInterval = 10 * time.Second
+
+	// thawTimeout is how long a link can be silent after the process was frozen, as on a serverless
+	// platform. Meanwhile, a load balancer or NAT gateway might have forgotten the connection.
+	thawTimeout = 100 * time.Millisecond
+
+	// minSpareDelay is the initial backoff between spare links. It doubles up to four times.
+	minSpareDelay = 250 * time.Millisecond
+)
+
+// A target is an address to which the pool keeps a link. It is guarded by pool.mu.
+type target struct {
+	addr       string
+	endpoint   bool                    // configured rather than discovered
+	last       *coordv1.StatusResponse // from the node that last responded, or nil
+	advertised string                  // its client address, if it is a member and does not share that address
+
+	link     *link     // never nil; a closed link remains until it is redialled
+	due      bool      // probe or redial without backoff
+	unsure   bool      // what the link knows is out of date, so the search waits for its next probe
+	failing  time.Time // start of the current series of failures
+	rejected time.Time // when a call last failed here
+	jitter   float64   // from 0.5 to 1; drawn for each probe
+
+	spare     *link // a second connection that might replace link, or nil
+	spares    int   // number of spare links in the current outage
+	lastSpare time.Time
+}
+
+func (p *pool) addTarget(addr string, endpoint bool) {
+	t := &target{addr: addr, endpoint: endpoint, unsure: true, failing: p.now}
+	t.link = p.connect(t)
+	p.targets = append(p.targets, t)
+}
+
+// connect opens a link to t and begins to probe it.
+func (p *pool) connect(t *target) *link {
+	n := p.network
+	n.dial = p.dialHedged
+	l, err := n.link(t.addr, pooledKeepalive)
+	if err != nil {
+		t.unsure, t.jitter = false, 1
+		return &link{addr: t.addr, linkState: linkState{closed: true, err: err, checked: p.now}}
+	}
+	l.cluster, l.connected = &p.header, func() { p.update(func() {}) }
+	p.startProbe(t, l)
+	return l
+}
+
+// noteFailure records the failure of something that had worked since the given time.
+func (p *pool) noteFailure(t *target, workedSince time.Time) {
+	if p.now.Sub(workedSince) >= stableAfter {
+		t.failing = p.now
+	}
+}
+
+// maintain redials or probes t when that is due.
+func (p *pool) maintain(t *target) {
+	switch l := t.link; {
+	case !l.asked.IsZero(), !t.due && !p.isProbeDue(t):
+	case l.closed:
+		t.link = p.connect(t)
+		t.link.err = l.err
+	default:
+		p.startProbe(t, l)
+	}
+	t.due = false
+	if t.spare == nil && p.needsSpare(t) && p.elapsed(t.lastSpare, t.jittered(minSpareDelay<<min(t.spares, 4))) {
+		t.spare, t.lastSpare = p.connect(t), p.now
+		t.spares++
+	}
+}
+
+func (p *pool) isProbeDue(t *target) bool {
+	l, failing := t.link, t.failing
+	if p.inOutage() {
+		failing = later(failing, p.outageSince)
+	}
+	// A delay that is proportional to the duration of the failure grows exponentially.
+	backoff := func(least, most time.Duration) time.Duration {
+		return t.jittered(min(max(least, l.checked.Sub(failing)/2), most))
+	}
+	switch routed := p.route.uses(t) && l.err == nil; {
+	case routed && l.checked.Before(p.route.created) && p.route.created.After(p.own.found):
+		return p.elapsed(p.route.created, t.jittered(probeInterval)) // ask a new leader for the members once it is less busy
+	case routed:
+		return p.elapsed(l.checked, membersInterval) || p.elapsed(l.activity.last(), probeInterval)
+	case l.awaiting && !t.unsure: // the node reports news by itself, unless the connection is dead
+		return p.inOutage() && p.elapsed(later(l.checked, p.outageSince), backoff(slowAfter, unresponsiveAfter))
+	case !p.inOutage():
+		return p.elapsed(l.checked, backoff(stableAfter, probeInterval))
+	case l.closed && p.leader.known: // the other nodes report if this one is elected
+		return p.elapsed(l.checked, backoff(maxRetryDelay/2, maxRetryDelay))
+	}
+	return p.elapsed(l.checked, backoff(4*minRetryDelay, maxRetryDelay))
+}
+
+func (t *target) jittered(d time.Duration) time.Duration { return time.Duration(t.jitter * float64(d)) }
+
+func newJitter() float64 { return (1 + rand.Float64()) / 2 }
+
+// needsSpare reports whether a second connection to t might work where its link does not.
+func (p *pool) needsSpare(t *target) bool {
+	l := t.link
+	switch accepted := l.accepted.Load(); {
+	case l.closed, accepted == nil:
+		return false
+	case p.isLostInFreeze(l):
+		return true
+	case !p.inOutage():
+		return false
+	case !p.isBalanced(t): // another handshake would only lengthen the queue of a busy node
+		return l.cc.GetState() == connectivity.Ready && p.silentFor(l, unresponsiveAfter)
+	case p.isAnyServing():
+		return false
+	case !l.asked.IsZero():
+		return p.silentFor(l, slowAfter) && p.elapsed(accepted.at, slowAfter)
+	}
+	return p.elapsed(p.outageSince, slowAfter) // most elections are over by then
+}
+
+// isBalanced reports whether another connection to t might reach a node that the client cannot reach
+// otherwise, as with a load balancer.
+func (p *pool) isBalanced(t *target) bool {
+	switch {
+	case t.link.moved, !p.own.Matches(endpoint.ClusterOf(t.last)):
+		return true
+	case t.last == nil: // a longer list presumably names individual nodes
+		return t.endpoint && len(p.endpoints) < 3
+	case t.advertised == t.addr:
+		return false
+	}
+	unreached := func(m *coordv1.Member) bool {
+		return !slices.ContainsFunc(p.targets, func(o *target) bool { return o.last.GetNodeId() == m.GetId() && (o.endpoint || p.responds(o)) })
+	}
+	members := t.last.GetMembers()
+	return len(members) == 0 || slices.ContainsFunc(members, unreached)
+}
+
+func (p *pool) isLostInFreeze(l *link) bool {
+	return l.thawed && p.silentFor(l, thawTimeout)
+}
+
+// resolveSpare closes either t's link or its spare, as soon as it is clear which is better.
+func (p *pool) resolveSpare(t *target) {
+	old, spare := t.link, t.spare
+	if spare == nil {
+		return
+	}
+	silent := p.silentFor(old, slowAfter) || p.isLostInFreeze(old)
+	useless := p.isBalanced(t) && (p.inOutage() && !p.canServe(t) || p.now.Sub(t.rejected) < stableAfter)
+	accepted := spare.accepted.Load()
+	switch {
+	case spare.closed:
+	case old.closed, spare.status != nil && (silent || useless && (spare.leader.known || old.err != nil)):
+		t.link, spare = spare, old
+		p.identify(t)
+	case !silent && !useless, spare.asked.IsZero():
+	case !p.isBalanced(t) || accepted == nil || !p.elapsed(accepted.at, slowAfter<<min(max(0, t.spares-1), 3)):
+		return // keep waiting
+	}
+	p.discard(spare)
+	t.spare = nil
+}
+
+// dialHedged connects to addr. An unreachable node looks just like one behind a slow name server, so
+// the first attempt continues until ctx is done. During an outage, brief attempts run alongside it:
+// once the network recovers, they succeed sooner than one whose retransmissions have backed off.
+func (p *pool) dialHedged(ctx context.Context, addr string) (net.Conn, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var hedged net.Conn
+	done := make(chan struct{})
+	hedge := time.AfterFunc(slowAfter, func() {
+		defer close(done)
+		for ctx.Err() == nil {
+			attempt, stop := context.WithTimeout(ctx, slowAfter)
+			if p.healthyRoute() == nil {
+				if conn, err := p.network.dial(attempt, addr); err == nil {
+					hedged = conn
+					cancel()
+				}
+			}
+			<-attempt.Done()
+			stop()
+		}
+	})
+	conn, err := p.network.dial(ctx, addr)
+	if cancel(); !hedge.Stop() {
+		<-done
+	}
+	if hedged == nil {
+		return conn, err
+	}
+	if err == nil {
+		_ = conn.Close() // nothing was sent
+	}
+	return hedged, nil
+}
+
+// hasMoved reports whether l's host name no longer resolves to the address that l is connected to.
+func (n network) hasMoved(ctx context.Context, l *link) bool {
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	addrs, accepted := n.resolve(ctx, l.addr), l.accepted.Load()
+	return len(addrs) > 0 && accepted != nil && !slices.Contains(addrs, accepted.remote)
+}
