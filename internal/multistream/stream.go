@@ -112,12 +112,30 @@ func (s *Stream) Send(ctx context.Context, message []byte) error {
 // SendWith has the goroutine of [Link.Write] call send soon, and again after each Wake, when the other end can
 // take more. send must not block; it may queue one message with Send. SendWith returns nil once send has returned
 // false, or the error with which the stream has ended. send does not run any more then.
-func (s *Stream) SendWith(send func() bool) error {
+func (s *Stream) SendWith(send func() bool) error { return s.sendWhile(send, func() {}) }
+
+// Serve is like SendWith, but calls read meanwhile, so that a stream needs only one goroutine. When send returns
+// false, the reader sees the end of the stream.
+func (s *Stream) Serve(send func() bool, read func()) error {
+	return s.sendWhile(func() bool {
+		if send() {
+			return true
+		}
+		s.link.mu.Lock()
+		defer s.link.mu.Unlock()
+		s.finished = true
+		signal(s.readable)
+		return false
+	}, read)
+}
+
+func (s *Stream) sendWhile(send func() bool, meanwhile func()) error {
 	mu := &s.link.mu
 	mu.Lock()
 	s.send = send
 	mu.Unlock()
 	s.Wake()
+	meanwhile()
 	for {
 		mu.Lock()
 		stopped, err := s.send == nil, s.err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math/rand/v2"
 	"sync"
 
 	"google.golang.org/grpc"
@@ -21,6 +22,7 @@ func (s *sessions) AttachMany(ss grpc.BidiStreamingServer[coordv1.AttachManyRequ
 	ctx, cancel := context.WithCancel(ss.Context())
 	defer cancel()
 	link := multistream.New()
+	fraction := rand.Float64() // all sessions of a client move together
 	var streams sync.WaitGroup
 	recvErr := make(chan error, 1)
 	s.running.Go(func() { // exits after the handler returns, when gRPC unblocks Recv
@@ -34,17 +36,15 @@ func (s *sessions) AttachMany(ss grpc.BidiStreamingServer[coordv1.AttachManyRequ
 				return
 			}
 			link.Deliver(request.GetParts(), func(part *multistream.Stream) {
-				streams.Go(func() { part.Close(s.serveAttach(ctx, part)) })
+				streams.Go(func() {
+					err := s.serveAttach(ctx, part)
+					s.awaitHandover(ctx, fraction)
+					part.Close(err)
+				})
 			})
 		}
 	})
-	s.running.Go(func() {
-		select {
-		case <-s.draining: // the hub cuts all streams now
-			link.Finish()
-		case <-ctx.Done():
-		}
-	})
+	defer context.AfterFunc(s.draining, link.Finish)() // the hub cuts all streams then
 	err := link.Write(func(parts []*coordv1.StreamPart) error {
 		return ss.Send(&coordv1.AttachManyResponse{Parts: parts})
 	})

@@ -24,6 +24,7 @@ import (
 type cluster struct {
 	coordv1.UnimplementedClusterServiceServer
 	*Server
+	awaiting herd // calls of AwaitLeader
 }
 
 // Status implements coordv1.ClusterServiceServer. It waits for no other node.

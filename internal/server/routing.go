@@ -32,8 +32,7 @@ func (s *Server) leaving() error { return apierror.Stopping(s.leadership.Address
 // route returns the id of the leader if another node leads, or "" if this node serves. It waits for
 // a leader. A node that has forwarded the call is no longer the leader, even if this node has not noticed yet.
 func (s *Server) route(ctx context.Context, action string) (leader string, err error) {
-	limit := time.NewTimer(leaderWait)
-	defer limit.Stop()
+	var limit <-chan time.Time // most calls need no timer
 	for {
 		l, changed := s.cfg.Log.Leadership()
 		founded := s.cfg.Replica.Founded()
@@ -46,10 +45,13 @@ func (s *Server) route(ctx context.Context, action string) (leader string, err e
 		case !l.Leading:
 			founded = nil // it is irrelevant here, and may be closed already
 		}
+		if limit == nil {
+			limit = time.After(leaderWait)
+		}
 		select {
 		case <-changed:
 		case <-founded:
-		case <-limit.C:
+		case <-limit:
 			return "", apierror.NoLeader(action, "")
 		case <-s.stopping:
 			return "", apierror.Stopping()
@@ -131,7 +133,11 @@ func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 }
 
 // serveUnary serves or forwards a call whose caller is known.
-func (s *Server) serveUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, rule admission.MethodRule, handler grpc.UnaryHandler) (any, error) {
+func (s *Server) serveUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, rule admission.MethodRule, handler grpc.UnaryHandler) (_ any, err error) {
+	if useOf(req) == useWait || info.FullMethod == coordv1.ClusterService_AwaitLeader_FullMethodName {
+		leave := s.joinHandover(ctx)
+		defer func() { leave(err) }()
+	}
 	leave, err := s.admission.LimitCall(ctx, info.FullMethod, rule, req)
 	if err != nil {
 		return nil, err
@@ -162,7 +168,7 @@ func (s *Server) serveUnary(ctx context.Context, req any, info *grpc.UnaryServer
 }
 
 // stream is the interceptor of streams. It admits a stream, and then serves or forwards it.
-func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
 	ctx, rule, err := s.admission.Admit(ss.Context(), info.FullMethod)
 	if err == nil {
 		err = s.checkCallCluster(ctx, info.FullMethod, isOverview(info.FullMethod))
@@ -175,7 +181,9 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 		return err
 	}
 	defer g.Leave()
-	leader, err := s.target(ctx, info.FullMethod)
+	leave := s.joinHandover(ctx)
+	defer func() { leave(err) }()
+	leader, err := s.streamTarget(ctx, info.FullMethod)
 	if err != nil {
 		return err
 	}
@@ -196,18 +204,25 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	return s.forward.stream(s.streams.AuthorizeOps(g), leader, info)
 }
 
+// streamTarget is like target, but the leader also paces the streams that it serves. It does so after target has
+// waited for an election, whose end releases all streams together.
+func (s *Server) streamTarget(ctx context.Context, method string) (string, error) {
+	leader, err := s.target(ctx, method)
+	if err != nil || leader != "" || local(method) {
+		return leader, err
+	}
+	if err := s.admission.PaceStream(ctx, s.stopping); err != nil {
+		return "", err
+	}
+	return s.target(ctx, method)
+}
+
 // serveUntilDrained serves a stream of this node until Stop drains the server, because a watch of
 // health does not end by itself.
 func (s *Server) serveUntilDrained(srv any, ss grpc.ServerStream, handler grpc.StreamHandler) error {
 	ctx, cancel := context.WithCancel(ss.Context())
 	defer cancel()
-	s.running.Go(func() {
-		select {
-		case <-s.draining:
-			cancel()
-		case <-ctx.Done():
-		}
-	})
+	defer context.AfterFunc(s.draining, cancel)()
 	return handler(srv, streamWithContext{ss, ctx})
 }
 

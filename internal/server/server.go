@@ -21,7 +21,6 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/channel"
-	"coordd.dev/internal/failpoint"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/keys"
@@ -47,6 +46,9 @@ const (
 
 	windowBytes = 1 << 20 // initial window of a stream and of a connection
 	headerBytes = 16 << 10
+
+	// readBufferBytes is allocated for each connection; gRPC's default is 32 KiB. Larger reads bypass the buffer.
+	readBufferBytes = 1 << 10
 
 	handshakeLimit = 5 * time.Second
 	pingInterval   = 20 * time.Second // to an idle client
@@ -91,7 +93,10 @@ type Server struct {
 	cancel   context.CancelFunc
 	running  sync.WaitGroup // goroutines of the server
 	stopping chan struct{}  // closed when Stop begins
-	draining chan struct{}  // closed by Stop after it has handed over leadership
+
+	draining   context.Context //nolint:containedctx // cancelled by Stop after it has handed over leadership; streams register with it
+	beginDrain context.CancelFunc
+	handover   handover
 
 	mu      sync.Mutex
 	stopped bool
@@ -111,8 +116,8 @@ func New(cfg Config) (*Server, error) {
 		saves:    make(chan struct{}, maxSaves),
 		debugs:   make(chan struct{}, maxDebugCalls),
 		stopping: make(chan struct{}),
-		draining: make(chan struct{}),
 	}
+	s.draining, s.beginDrain = context.WithCancel(context.Background())
 	s.upgradeDeadline = sync.OnceValue(func() time.Time { return time.Now().Add(s.firstUpgradeWait()) })
 	s.leadership = replica.NewLeadership(cfg.Log, cfg.Replica, cfg.NodeID, cfg.Locate, s.cfg.SetupAllowance)
 	s.admission = admission.New(admission.Config{
@@ -183,6 +188,7 @@ func (s *Server) options() []grpc.ServerOption {
 		grpc.MaxSendMsgSize(maxResponse),
 		grpc.MaxConcurrentStreams(uint32(max(maxStreams, 2*min(s.cfg.PerClient.MaxOpen(), 1<<29)))),
 		grpc.MaxHeaderListSize(headerBytes),
+		grpc.ReadBufferSize(readBufferBytes),
 		grpc.InitialWindowSize(windowBytes),
 		grpc.InitialConnWindowSize(windowBytes),
 		grpc.ConnectionTimeout(handshakeLimit),
@@ -287,12 +293,7 @@ func (s *Server) Stop(ctx context.Context) error {
 	}
 	s.health.Shutdown()
 	s.keys.Close(ctx) // its last calls need the routing
-	close(s.stopping)
-	s.handOver(ctx)
-	failpoint.Here(failpoint.StopHandedOver)
-	close(s.draining)
-	s.hub.Close(s.leaving)
-	s.forward.close(apierror.Stopping())
+	s.handOverClients(ctx)
 	err := s.drain(ctx)
 	s.forward.closeConns()
 	s.cancel()

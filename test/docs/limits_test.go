@@ -97,6 +97,7 @@ var limitSources = map[string]string{
 	"backup to restore, before version 9": "machine.MaxSnapshotBytes",
 	"connections to the client":           "node.withoutBudget",
 	"TLS handshake":                       "certs.handshakeTimeout certs.maxQueueTime",
+	"new gRPC streams":                    "admission.streamsPerCore admission.streamBurst",
 	"gRPC message":                        "server.maxMessage",
 	"JSON body":                           "gateway.maxBodySize",
 	"history for watches":                 "replica.maxChanges replica.maxTextBytes",

@@ -31,6 +31,18 @@ type connection struct {
 	fromNode     bool
 	maxWaiting   int64
 	waitingCalls atomic.Int64
+	turn         chan struct{} // held by its first stream that waits in PaceStream
+}
+
+func newConnection(fromNode bool, maxWaiting int64) *connection {
+	return &connection{fromNode: fromNode, maxWaiting: maxWaiting, turn: make(chan struct{}, 1)}
+}
+
+func (c *Controller) connectionOf(ctx context.Context) *connection {
+	if l, ok := ctx.Value(connectionKey{}).(*connection); ok {
+		return l
+	}
+	return c.gateway
 }
 
 type connectionKey struct{}
@@ -69,7 +81,7 @@ type ConnectionTagger struct {
 // TagConn implements stats.Handler.
 func (ConnectionTagger) TagConn(ctx context.Context, info *stats.ConnTagInfo) context.Context {
 	_, fromNode := info.RemoteAddr.(nodeAddr)
-	return context.WithValue(ctx, connectionKey{}, &connection{fromNode: fromNode, maxWaiting: maxWaitingCalls})
+	return context.WithValue(ctx, connectionKey{}, newConnection(fromNode, maxWaitingCalls))
 }
 
 // TagRPC implements stats.Handler.
@@ -103,10 +115,7 @@ func (c *Controller) LimitWaitingCall(ctx context.Context, req any) (leave func(
 	if IsForwarded(ctx) {
 		return c.charge(ctx, capacity.StreamCost), nil
 	}
-	l, ok := ctx.Value(connectionKey{}).(*connection)
-	if !ok {
-		l = c.gateway
-	}
+	l := c.connectionOf(ctx)
 	if l.waitingCalls.Add(1) > l.maxWaiting {
 		l.waitingCalls.Add(-1)
 		c.cfg.Refusals.Add(telemetry.LimitCalls, 1)

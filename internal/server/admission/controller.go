@@ -41,6 +41,7 @@ type Controller struct {
 	cfg     Config
 	methods map[string]MethodRule // by full method name; never changed
 	quotas  *quotaTable
+	pacer   pacer
 	gateway *connection // counts direct calls, which have no gRPC connection
 }
 
@@ -49,7 +50,7 @@ func New(cfg Config) *Controller {
 	cfg.Quota = cfg.Quota.withDefaults()
 	return &Controller{
 		cfg: cfg, methods: methodRules(), quotas: newQuotaTable(cfg.Quota, cfg.Logger, cfg.Refusals),
-		gateway: &connection{maxWaiting: max(maxGatewayCalls, 2*int64(cfg.Quota.Calls))},
+		gateway: newConnection(false, max(maxGatewayCalls, 2*int64(cfg.Quota.Calls))), pacer: newPacer(),
 	}
 }
 

@@ -5,6 +5,7 @@
 //	connection   limits on connections per host and on waiting calls per connection
 //	identity     authentication by token or certificate, or by the node that forwarded the call
 //	quota        per-client limits on calls, streams and sessions at this node
+//	pace         a limit on the rate of new streams, which delays but never rejects them (pace.go)
 //	permissions  authorization, with one rule per method (methods.go) and per op (ops.go)
 //	proposals    a per-client limit on uncommitted bytes (shares.go)
 //

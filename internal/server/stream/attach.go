@@ -70,8 +70,8 @@ func (s *Server) Wait() { s.readers.Wait() }
 //
 // If the session shares a multiplexed stream with other sessions, pass its substream as the "part"
 // argument. Otherwise, pass nil. Once a multiplexed session is attached, the shared stream's
-// goroutines take over reading and writing. The session's own goroutines stay idle until the stream
-// ends.
+// goroutines take over reading and writing. The second goroutine then exits, and the first stays idle
+// until the stream ends.
 func (s *Server) Attach(ss grpc.BidiStreamingServer[coordv1.AttachRequest, coordv1.AttachResponse], part *multistream.Stream) error {
 	a := &attachment{server: s, grpc: ss, part: part, stream: newStream(&s.hub.backlog)}
 	a.admission, a.caller = s.cfg.Admission, admission.CallerOf(ss.Context())
@@ -83,7 +83,13 @@ func (s *Server) Attach(ss grpc.BidiStreamingServer[coordv1.AttachRequest, coord
 		return apierror.Stopping()
 	}
 	defer s.hub.remove(a.stream)
-	s.readers.Go(a.read)
+	s.readers.Go(func() {
+		if err := a.attach(); err != nil {
+			a.endReading(err)
+		} else if part == nil {
+			a.read()
+		}
+	})
 	return a.write(ss.Context())
 }
 
@@ -119,29 +125,33 @@ func (a *attachment) write(ctx context.Context) error {
 			}
 			continue
 		}
+		if a.part != nil && a.isBound() {
+			limit.Stop()
+			return a.serveShared()
+		}
 		for more := true; more; {
 			var end func() error
 			if more, end = a.sendNext(); end != nil {
 				return end()
 			}
 		}
-		if a.part != nil && a.isBound() {
-			return a.writeShared()
-		}
 	}
 }
 
-// writeShared lets the connection's shared writer goroutine send this stream's messages. It blocks
+// serveShared lets the connection's shared goroutines send and receive this stream's messages. It blocks
 // until the stream ends.
-func (a *attachment) writeShared() error {
+func (a *attachment) serveShared() error {
 	var end func() error
-	err := a.part.SendWith(func() bool {
+	err := a.part.Serve(func() bool {
 		var more bool
 		if more, end = a.sendNext(); more {
 			a.part.Wake()
 		}
+		if end != nil {
+			a.cut(end) // stops the reader, even if the client keeps sending
+		}
 		return end == nil
-	})
+	}, a.read)
 	if end != nil {
 		return end()
 	}
@@ -218,7 +228,7 @@ func (a *attachment) attachReceived() bool {
 // read proposes what the client sends, until the client closes its side, a frame is invalid, or the
 // stream has ended. It then cuts the stream.
 func (a *attachment) read() {
-	err := a.attach()
+	var err error
 	for err == nil {
 		if a.part != nil {
 			err = a.readShared()
@@ -227,6 +237,10 @@ func (a *attachment) read() {
 			err = a.readFrame()
 		}
 	}
+	a.endReading(err)
+}
+
+func (a *attachment) endReading(err error) {
 	if errors.Is(err, io.EOF) && a.awaitApplied() {
 		err = nil
 	}

@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"context"
 	"errors"
 	"io"
 	"slices"
@@ -24,6 +25,8 @@ func (c slowClient) Send(m *coordv1.AttachResponse) error {
 	c.messages <- m
 	return nil
 }
+
+func (slowClient) Context() context.Context { return context.Background() }
 
 // receive returns the number of outcomes that arrive before the server is idle.
 func (c slowClient) receive() (outcomes int) {
@@ -53,7 +56,7 @@ func TestOutboxChangesDuringLargeBatch(t *testing.T) {
 		a := &attachment{stream: newStream(new(backlog)), grpc: client, part: part}
 		a.wakePart = part.Wake
 		ended := make(chan error, 1)
-		go func() { ended <- a.writeShared() }()
+		go func() { ended <- a.serveShared() }()
 		grant := func(n int) {
 			a.push(slices.Repeat([]machine.Event{{Code: core.Granted}}, n), 1)
 			a.wake()

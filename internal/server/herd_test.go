@@ -1,0 +1,85 @@
+package server_test
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/server/admission"
+	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/testenv"
+)
+
+// wantSpread checks that an event ends a few calls immediately, and many calls over the time that a leader needs for them.
+func wantSpread(t *testing.T, call func(*testing.T, *node), event func(*node)) {
+	runEach(t, map[string]int64{"few": 10, "many": 400}, func(t *testing.T, size int64) {
+		n := startLeader(t)
+		n.engine.follow("n2")
+		synctest.Wait()
+		var calls sync.WaitGroup
+		took, began := make([]time.Duration, size), time.Now()
+		for i := range took {
+			calls.Go(func() {
+				call(t, n)
+				took[i] = time.Since(began)
+			})
+		}
+		synctest.Wait()
+		event(n)
+		calls.Wait()
+		if first, last, want := slices.Min(took), slices.Max(took), admission.TimeToAdmit(size); first > want/4 || last < want*3/4 || last > want {
+			t.Errorf("the calls ended after %v to %v, want them spread over %v", first, last, want)
+		}
+	})
+}
+
+func awaitNextLeader(ctx context.Context, n *node) (*coordv1.AwaitLeaderResponse, error) {
+	state, _ := n.engine.State()
+	return coordv1.NewClusterServiceClient(n.conn).AwaitLeader(ctx, &coordv1.AwaitLeaderRequest{AfterTerm: state.Term})
+}
+
+func TestNewLeaderIsAnnouncedGradually(t *testing.T) {
+	wantSpread(t, func(t *testing.T, n *node) {
+		if r, err := awaitNextLeader(t.Context(), n); !r.GetLeading() {
+			t.Errorf("got %v, %v", r, err)
+		}
+	}, func(n *node) { n.engine.lead() })
+}
+
+func TestShutdownEndsCallsGradually(t *testing.T) {
+	wantSpread(t, func(t *testing.T, n *node) {
+		if _, err := awaitNextLeader(t.Context(), n); apierror.ReasonOf(err) != coordv1.Reason_REASON_STOPPING {
+			t.Error(err)
+		}
+	}, func(n *node) { testenv.Must(n.t, n.server.Stop(n.t.Context())) })
+}
+
+func TestLeaderPacesStreamsButNotRenewals(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const streams = 400
+		n := startLeader(t)
+		service, began := coordv1.NewSessionServiceClient(n.conn), time.Now()
+		var attaching sync.WaitGroup
+		for i := range uint64(streams) {
+			attaching.Go(func() { newStreamClient(t, service, i+1) })
+		}
+		synctest.Wait()
+		_, err := service.Renew(t.Context(), &coordv1.RenewRequest{})
+		testenv.Must(t, err)
+		if d := time.Since(began); d != 0 {
+			t.Errorf("Renew waited for %v", d)
+		}
+		attaching.Wait()
+		if d, want := time.Since(began), admission.TimeToAdmit(streams); (d - want).Abs() > want/10 {
+			t.Errorf("the sessions attached in %v, want %v", d, want)
+		}
+		began = time.Now()
+		if err := n.server.Stop(t.Context()); err != nil || time.Since(began) != 0 {
+			t.Errorf("a node without a successor took %v to shut down: %v", time.Since(began), err)
+		}
+	})
+}
