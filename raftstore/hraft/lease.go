@@ -56,7 +56,7 @@ func (l *leaseTracker) follower(id raft.ServerID, term uint64) *followerLease {
 // Such a result only keeps the leader from stepping down. It does not set r.Success, heartbeats never
 // commit entries, and Confirm calls sendHeartbeat directly.
 func (t *checkedTransport) renewLease(to raft.Server, a *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
-	extension := t.timeouts.extension()
+	extension := t.timeouts.leaseExtension()
 	if extension == 0 {
 		return t.sendHeartbeat(to, a, r)
 	}

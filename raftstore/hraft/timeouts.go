@@ -13,6 +13,9 @@ const (
 	// maxNetworkAllowance limits how much a slow network adds to each timeout.
 	maxNetworkAllowance = 2 * time.Second
 
+	// jitterAllowance is added to the leader lease after a delayed round trip.
+	jitterAllowance = 800 * time.Millisecond
+
 	// roundTripLifetime is how long a peer's round-trip time applies after its last measurement. It leaves
 	// time for an election within the 5 s in which the cluster must recover from a fault.
 	roundTripLifetime = 3 * time.Second
@@ -30,6 +33,7 @@ type adaptiveTimeouts struct {
 	expiry     *time.Timer // calls update while the timeouts are extended
 	peers      map[raft.ServerID]roundTrips
 	heartbeat  time.Time // when the last heartbeat arrived
+	delayed    time.Time // when a round trip last took much longer than the ones before it
 	backoff    time.Duration
 	backoffEnd time.Time
 }
@@ -72,6 +76,9 @@ func (a *adaptiveTimeouts) observeRoundTrip(id raft.ServerID, sent time.Time) {
 		p.samples[0] = min(p.samples[0], now.Sub(sent))
 	} else {
 		p = roundTrips{[...]time.Duration{now.Sub(sent), p.samples[0], p.samples[1]}, now}
+	}
+	if usual := slices.Min(p.samples[:]); p.samples[0]-usual > a.base.LeaderLeaseTimeout/4 {
+		a.delayed = now
 	}
 	a.peers[id] = p
 	a.updateLocked()
@@ -121,6 +128,18 @@ func (a *adaptiveTimeouts) extension() time.Duration {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.applied.election - a.base.ElectionTimeout
+}
+
+// leaseExtension is like extension, but also allows for jitter, which is how a lack of CPU time shows. An election
+// would only add to the load.
+func (a *adaptiveTimeouts) leaseExtension() time.Duration {
+	extension := a.extension()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if time.Since(a.delayed) < roundTripLifetime {
+		return max(extension, jitterAllowance)
+	}
+	return extension
 }
 
 // update recomputes the timeouts. It must be called when the leader changes.

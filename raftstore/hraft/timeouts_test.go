@@ -240,3 +240,29 @@ func TestExtendedLeaseConfirmsNothing(t *testing.T) {
 		}
 	})
 }
+
+// With one node down, the leader's quorum depends on every response of an overloaded follower.
+func TestJitterExtendsTheLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var stallEnd atomic.Int64
+		c := newMemCluster(t, 2).(*memCluster)
+		c.network.Latency = func(_, _ string) time.Duration { return max(0, time.Until(time.Unix(0, stallEnd.Load()))) }
+		startAll(t, c)
+		defer closeAll(t, c.engines)
+		n := awaitStableLeader(t, c, -1)
+		before, _ := c.engines[n].State()
+		for _, millis := range []time.Duration{125, 500, 500} {
+			stallEnd.Store(time.Now().Add(millis * time.Millisecond).UnixNano())
+			time.Sleep(700 * time.Millisecond)
+		}
+		if after, _ := c.engines[n].State(); after != before {
+			t.Fatalf("the leader's state changed from %+v to %+v", before, after)
+		}
+		time.Sleep(3 * time.Second)
+		c.network.Isolate(host(n))
+		time.Sleep(300 * time.Millisecond)
+		if state, _ := c.engines[n].State(); state.Leader {
+			t.Error("the lease is still extended")
+		}
+	})
+}
