@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
@@ -25,6 +27,22 @@ type cluster struct {
 	coordv1.UnimplementedClusterServiceServer
 	*Server
 	awaiting herd // calls of AwaitLeader
+
+	statsRate *rate.Limiter
+	lastStats atomic.Pointer[raftstore.Stats]
+}
+
+// statsPerSecond limits how often Status reads the engine's statistics, which lists the data directory.
+const statsPerSecond = 20
+
+// engineStats returns the engine's statistics, or recent ones if a whole fleet is asking.
+func (c *cluster) engineStats() *raftstore.Stats {
+	stats := c.lastStats.Load()
+	if c.statsRate.Allow() || stats == nil {
+		stats = new(c.cfg.Log.Engine().Stats())
+		c.lastStats.Store(stats)
+	}
+	return stats
 }
 
 // Status implements coordv1.ClusterServiceServer. It waits for no other node.
@@ -61,7 +79,7 @@ func (c *cluster) Status(ctx context.Context, _ *coordv1.StatusRequest) (*coordv
 	}
 	details := c.cfg.Details()
 	out.ScheduledBackups, out.Certificates, out.Issuers = details.GetScheduledBackups(), details.GetCertificates(), details.GetIssuers()
-	stats := engine.Stats()
+	stats := c.engineStats()
 	out.Log = &coordv1.Log{
 		FirstIndex: stats.First, LastIndex: max(stats.Last, out.AppliedIndex), SnapshotIndex: stats.Snapshot,
 		Bytes: stats.Bytes, EtcdLeader: stats.EtcdLeader, EtcdMember: stats.EtcdMember,

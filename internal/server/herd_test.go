@@ -83,3 +83,20 @@ func TestLeaderPacesStreamsButNotRenewals(t *testing.T) {
 		}
 	})
 }
+
+func TestStatusCallsShareEngineStatistics(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startLeader(t)
+		for calls, want := range map[int]int64{3: 3, 50: 20} {
+			time.Sleep(time.Second)
+			n.engine.statsCalls.Store(0)
+			for range calls {
+				_, err := n.cluster.Status(t.Context(), &coordv1.StatusRequest{})
+				testenv.Must(t, err)
+			}
+			if got := n.engine.statsCalls.Load(); got != want {
+				t.Errorf("%d calls read the statistics %d times, want %d", calls, got, want)
+			}
+		}
+	})
+}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"go.opentelemetry.io/contrib/instrumentation/google.golang.org/grpc/otelgrpc"
+	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/health"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
@@ -175,7 +176,7 @@ func (s *Server) registerServices() {
 	coordv1.RegisterInspectServiceServer(s.services, &inspect{Server: s})
 	coordv1.RegisterOverviewServiceServer(s.services, &overview{Server: s})
 	coordv1.RegisterUsageServiceServer(s.services, &usageService{Server: s, teamScans: make(chan struct{}, 1), adminScans: make(chan struct{}, 1)})
-	coordv1.RegisterClusterServiceServer(s.services, &cluster{Server: s})
+	coordv1.RegisterClusterServiceServer(s.services, &cluster{Server: s, statsRate: rate.NewLimiter(statsPerSecond, statsPerSecond)})
 	healthv1.RegisterHealthServer(s.grpc, s.health)
 	reflection.Register(s.grpc)
 	s.health.services = servicesOf(s.grpc)
