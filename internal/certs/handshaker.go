@@ -11,13 +11,9 @@ import (
 	"time"
 )
 
-const (
-	// handshakeTimeout is the time that a client has for its part of a handshake.
-	handshakeTimeout = 5 * time.Second
-
-	// maxQueueTime is how long a handshake may wait for a slot. gRPC clients give up after 20 s.
-	maxQueueTime = 15 * time.Second
-)
+// handshakeTimeout includes the time in the queue. It exceeds the 20 s after which gRPC clients give up: a client
+// that is disconnected because either side is overloaded starts over, which adds to the load.
+const handshakeTimeout = 30 * time.Second
 
 // A Handshaker performs the server side of TLS handshakes on a limited number of CPUs. Go's scheduler has no
 // priorities, so thousands of runnable handshakes would delay Raft's heartbeats by seconds.
@@ -119,7 +115,7 @@ func (h *Handshaker) release() {
 type slotConn struct {
 	net.Conn
 	handshaker *Handshaker
-	deadline   time.Time // moves back by the time spent in queues
+	deadline   time.Time
 	holding    bool
 	ahead      []byte // read while queued
 }
@@ -131,10 +127,8 @@ func (c *slotConn) begin(ctx context.Context) error {
 		c.holding = true
 		return nil
 	}
-	defer c.extendDeadline(time.Now())
-	ctx, cancel := context.WithTimeout(ctx, maxQueueTime)
+	ctx, cancel := context.WithDeadline(ctx, c.deadline)
 	defer cancel()
-	_ = c.SetReadDeadline(time.Time{}) // fails only if the connection is closed, which Read reports too
 	var reading sync.WaitGroup
 	reading.Go(func() {
 		first := make([]byte, 1)
@@ -149,6 +143,7 @@ func (c *slotConn) begin(ctx context.Context) error {
 	}
 	_ = c.SetReadDeadline(time.Now())
 	reading.Wait()
+	_ = c.SetReadDeadline(c.deadline) // the next read reports a closed connection
 	if err := ctx.Err(); err != nil {
 		c.handshaker.withdraw(place)
 		return fmt.Errorf("wait for other TLS handshakes: %w", err)
@@ -160,14 +155,8 @@ func (c *slotConn) begin(ctx context.Context) error {
 // resume waits for a slot after a read or write. The wait is short, because no new handshake begins meanwhile.
 func (c *slotConn) resume() {
 	if place := c.handshaker.request(&c.handshaker.started); place != nil {
-		defer c.extendDeadline(time.Now())
 		<-granted(place)
 	}
-}
-
-func (c *slotConn) extendDeadline(queued time.Time) {
-	c.deadline = c.deadline.Add(time.Since(queued))
-	_ = c.SetDeadline(c.deadline) // the next read or write reports a closed connection
 }
 
 // Read implements net.Conn.

@@ -93,7 +93,7 @@ func TestHandshakesTakeTurns(t *testing.T) {
 func TestSlowClientsHoldNoSlot(t *testing.T) {
 	withSlowPort(t, func(t *testing.T, p *slowPort) {
 		stalling := p.client.Clone()
-		stalling.VerifyConnection = func(tls.ConnectionState) error { time.Sleep(10 * time.Second); return nil }
+		stalling.VerifyConnection = func(tls.ConnectionState) error { time.Sleep(40 * time.Second); return nil }
 		silent, stalled := p.connect(time.Minute, nil), p.connect(time.Minute, stalling)
 		time.Sleep(2 * time.Second)
 		prompt := p.connect(time.Minute, p.client)
@@ -118,11 +118,11 @@ func TestHandshakeQueueTimesOut(t *testing.T) {
 	withSlowPort(t, func(t *testing.T, p *slowPort) {
 		p.connect(time.Minute, p.client)
 		time.Sleep(time.Second / 2)
-		for range 18 {
+		for range 33 {
 			p.connect(time.Minute, p.client)
 		}
-		if p.running.Wait(); p.computed.Load() != 16 {
-			t.Errorf("computed %d handshakes, want the 16 that began within 15 s", p.computed.Load())
+		if p.running.Wait(); p.computed.Load() != 31 {
+			t.Errorf("computed %d handshakes, want the 31 that began within 30 s", p.computed.Load())
 		}
 	})
 }

@@ -17,7 +17,7 @@
 //     settings therefore sees the usual gRPC error.
 //  2. Each new connection has its own goroutine, so a slow client cannot delay others. The connection counts
 //     against the underlying listener's limits from the start.
-//  3. The connection is closed if the client takes more than 5 s for either the handshake or protocol detection.
+//  3. The connection is closed if the handshake times out, or protocol detection takes more than 5 s.
 //     Detection buffers at most 128 KiB, and replays those bytes to the server.
 //  4. Close closes the connections that no server has accepted yet, and waits for their goroutines.
 //

@@ -224,7 +224,10 @@ func TestSilentConnectionsAreClosed(t *testing.T) {
 		f, begin := start(t, true), time.Now()
 		var goAway bytes.Buffer
 		testenv.Must(t, http2.NewFramer(&goAway, nil).WriteGoAway(0, http2.ErrCodeNo, nil))
-		for name, conn := range f.undecided() {
+		conns := f.undecided()
+		unsecured := conns["no handshake"]
+		delete(conns, "no handshake")
+		for name, conn := range conns {
 			received, _ := io.ReadAll(conn) // until it is closed
 			if d := time.Since(begin); d != 5*time.Second {
 				t.Errorf("%s: closed after %v, want 5s", name, d)
@@ -232,6 +235,9 @@ func TestSilentConnectionsAreClosed(t *testing.T) {
 			if name == "no request" && !bytes.HasSuffix(received, goAway.Bytes()) {
 				t.Errorf("%s: the port sent %x, and no GOAWAY at the end", name, received)
 			}
+		}
+		if _, _ = io.ReadAll(unsecured); time.Since(begin) != 30*time.Second {
+			t.Errorf("no handshake: closed after %v, want 30s", time.Since(begin))
 		}
 	})
 }

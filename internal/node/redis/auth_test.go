@@ -202,8 +202,8 @@ func TestTLS(t *testing.T) {
 
 		start := time.Now()
 		n.dial().wantEnd()
-		if took := time.Since(start); took != 5*time.Second {
-			t.Errorf("a silent client was closed after %v, want %v", took, 5*time.Second)
+		if took := time.Since(start); took != 30*time.Second {
+			t.Errorf("a silent client was closed after %v, want %v", took, 30*time.Second)
 		}
 		time.Sleep(authTimeout)
 		bob.do("DELIFEQ job/1 v", ":1") // a certificate needs no AUTH
