@@ -22,6 +22,7 @@ type fleetConfig struct {
 	restartGap time.Duration
 	patience   time.Duration
 	perWorker  int
+	nice       int
 	profiles   string
 	logs       string
 }
@@ -41,6 +42,7 @@ func (c *fleetConfig) addFlags(f *flag.FlagSet) {
 	f.DurationVar(&c.restartGap, "fleet-gap", 8*time.Second, "with -fleet: time between the nodes of a rolling restart")
 	f.DurationVar(&c.patience, "fleet-patience", 90*time.Second, "with -fleet: time limit for all clients to acquire their locks")
 	f.IntVar(&c.perWorker, "fleet-per-process", 0, "with -fleet: clients per process (default 1000 in Go, otherwise 100)")
+	f.IntVar(&c.nice, "fleet-nice", 0, "with -fleet: add this to the workers' niceness, so that their threads cannot starve the nodes")
 	f.StringVar(&c.profiles, "fleet-profiles", "", "with -fleet: save CPU and heap profiles of the nodes and Go workers in this `directory`")
 	f.StringVar(&c.logs, "fleet-logs", "", "with -fleet: keep the nodes' logs in this `directory`")
 }

@@ -78,6 +78,10 @@ func (r *fleetRun) addClients(ctx context.Context, n, parallel int) error {
 			return err
 		}
 		cmd.Env = append(cmd.Environ(), r.cluster.clientEnv...)
+		if r.fleet.nice != 0 {
+			nice := exec.CommandContext(ctx, "nice", append([]string{"-n", fmt.Sprint(r.fleet.nice)}, cmd.Args...)...)
+			cmd.Path, cmd.Args, cmd.Err = nice.Path, nice.Args, nice.Err
+		}
 		process, err := startProcess(cmd)
 		if err != nil {
 			return err
