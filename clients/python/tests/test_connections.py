@@ -116,3 +116,17 @@ def test_ping_tries_each_node_once_and_reports_the_cause(nodes, monkeypatch):
             refuse(node.expect("sessions:renew"), "NO_LEADER", 503)
         pytest.raises(coordd.Unavailable, ping.result).match(f"{nodes[2].address}: NO_LEADER")
         pytest.raises(coordd.Unavailable, client.ping, BRIEF).match("no response within")
+
+
+@pytest.mark.parametrize("direct", [True, False])
+def test_an_election_closes_connections_only_if_the_endpoints_may_be_proxies(nodes, monkeypatch, direct):
+    monkeypatch.setattr("coordd._core.leaders._START_DELAY", 3600)
+    with connected(nodes[:2]) as client:
+        call, leader = begin(client.lock("a").locked), nodes[0].address if direct else "behind-a-proxy:7600"
+        answer(first := nodes[0].expect("objects:describe"), FREE, headers=f"Coord-Leader: {leader}\r\n")
+        call.result()
+        call = begin(client.lock("a").locked)
+        for node in nodes[:2]:
+            refuse(node.expect("objects:describe"), "NO_LEADER", 503)
+        answer(retry := nodes[0].expect("objects:describe"), FREE)
+        assert call.result() is False and (retry is first) == direct

@@ -107,9 +107,16 @@ export class Connections {
     this.#origins.delete(endpoint);
   }
 
-  /** Ends the requests at all other nodes. */
-  closeOthers(leader: Node): void {
-    for (const [connection, endpoint] of this.#open) if (endpoint !== leader.endpoint) connection.close(LEADER_CHANGED);
+  /** Whether a request to the node would reuse a connection. */
+  hasIdle({ endpoint }: Node): boolean {
+    return this.#origins.get(endpoint)?.idle.some(({ stale }) => !stale) ?? false;
+  }
+
+  /** Closes the connections to all other nodes, except for the idle ones to the node that has just reported the leader. */
+  closeOthers(leader: Node, polled: Node): void {
+    for (const [connection, endpoint] of this.#open) {
+      if (endpoint !== leader.endpoint && (connection.busy || endpoint !== polled.endpoint)) connection.close(LEADER_CHANGED);
+    }
   }
 
   async #exchangeByName(node: Node, request: HttpRequest): Promise<HttpResult> {

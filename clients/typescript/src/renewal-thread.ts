@@ -7,6 +7,7 @@ import type { Events } from "./events.js";
 import type { Fault } from "./node.js";
 import type { Lease } from "./protocol.js";
 import type { Settings } from "./settings.js";
+import { Standby } from "./standby.js";
 import { type Route, type Target, Transport } from "./transport.js";
 
 /** A message to the thread. */
@@ -29,6 +30,7 @@ const LONGEST_SLEEP = 1000;
 const settings = workerData as Settings;
 const patience = Math.min(settings.ttl / 10, 1000);
 const transport = new Transport(settings, (event, message) => report({ event, message }));
+const standby = new Standby(transport, settings);
 const sessions = new Map<string, { lease: Lease; deadline: Deadline }>();
 
 /** The last error of each node since the last successful renewal. */
@@ -68,6 +70,7 @@ function tick(): void {
 
   const delay = Math.max(due, unanswered ? unanswered.began + patience - monotonic() : 0);
   if (delay <= 0) void renew();
+  else standby.maintain();
   wakeWithin(delay <= 0 ? patience : delay);
 }
 
@@ -78,10 +81,11 @@ async function renew(): Promise<void> {
     transport.leave(unanswered, unanswered.fault);
     transport.retrying(unanswered, PATH, unanswered.fault.reason);
   }
-  const node = transport.current;
+  const node = standby.choose();
   const sent = (unanswered = { node, address: node.addresses[0], began: monotonic(), fault: { reason: `no response in ${patience} ms` } });
   const request = { path: PATH, body: JSON.stringify({ leases: batch.map(({ lease }) => lease) }) };
-  const attempt = await transport.attempt(request, Math.min(settings.ttl, LONGEST_REQUEST));
+  const attempt = await transport.attempt(request, Math.min(settings.ttl, LONGEST_REQUEST), node);
+  standby.ended(node);
   if (attempt.kind !== "answer") {
     sent.address = attempt.address;
     sent.fault = attempt.kind === "refusal" ? { reason: attempt.error.message } : attempt;
@@ -98,6 +102,7 @@ async function renew(): Promise<void> {
     else deadline.lose(renewals[i] === "RENEWAL_REVOKED" ? "revoked" : "over");
   });
   unanswered = undefined;
+  standby.renewed(node);
   wakeWithin(0);
 }
 

@@ -13,7 +13,7 @@ import { Connections, header, MAX_TIMEOUT, MIN_TIMEOUT } from "./http.js";
 import { followLeaders } from "./leader.js";
 import { type Fault, Node } from "./node.js";
 import type { Settings } from "./settings.js";
-import { abortable, backoff, Gate, ignore, sleep } from "./waiting.js";
+import { abortable, backoff, Gate, ignore, jitter, sleep } from "./waiting.js";
 
 /** The outage limits of a client that has never reached a node. The longer one applies if a node might only be slow. */
 const FIRST_CONTACT_LIMIT = 5000;
@@ -83,8 +83,8 @@ export class Transport {
   cluster: string | undefined;
   /** The number of sessions that are neither lost nor closed. */
   sessions = 0;
-  readonly #nodes: Node[];
-  readonly #connections: Connections;
+  readonly nodes: Node[];
+  readonly connections: Connections;
   readonly #shortRequests = new Gate(MAX_SHORT_REQUESTS);
   readonly #closed = new Cancellation();
   #following = false;
@@ -103,26 +103,26 @@ export class Transport {
     private readonly onClusterChange = ignore,
   ) {
     this.cluster = settings.cluster;
-    this.#nodes = settings.endpoints.map((endpoint) => new Node(endpoint));
-    this.current = this.#nodes[0] as Node;
-    this.#discovered = this.#nodes.length === 1;
-    this.#connections = new Connections(settings);
+    this.nodes = settings.endpoints.map((endpoint) => new Node(endpoint));
+    this.current = this.nodes[0] as Node;
+    this.#discovered = this.nodes.length === 1;
+    this.connections = new Connections(settings);
   }
 
   get route(): Route {
-    return { current: this.#nodes.indexOf(this.current), cluster: this.cluster, addresses: this.#nodes.map((node) => node.addresses) };
+    return { current: this.nodes.indexOf(this.current), cluster: this.cluster, addresses: this.nodes.map((node) => node.addresses) };
   }
 
   set route({ current, cluster, addresses }: Route) {
-    this.current = this.#nodes[current] as Node;
+    this.current = this.nodes[current] as Node;
     this.cluster = cluster ?? this.cluster;
-    this.#nodes.forEach((node, i) => {
+    this.nodes.forEach((node, i) => {
       if (addresses[i]?.length) node.addresses = addresses[i];
     });
   }
 
   get inUse(): boolean {
-    return this.sessions > 0 || this.#connections.busy || monotonic() - this.#usedAt < UNUSED_AFTER;
+    return this.sessions > 0 || this.connections.busy || monotonic() - this.#usedAt < UNUSED_AFTER;
   }
 
   /** Returns the answer, or throws a RefusedError, an UnavailableError or the reason of the signal. */
@@ -131,7 +131,7 @@ export class Transport {
     let failures = 0;
     let outage = 0; // a sum of bounded steps, so that a blocked event loop does not count as an outage
     for (;;) {
-      if (!this.#discovered && failures % this.#nodes.length === 0) outage += await this.#awaitSurvey(this.#timeout(request, outage), signal);
+      if (!this.#discovered && failures % this.nodes.length === 0) outage += await this.#awaitSurvey(this.#timeout(request, outage), signal);
       const { cluster } = this;
       const timeout = this.#timeout(request, outage);
       const attempt = await this.#attemptAtCurrent(request, timeout);
@@ -158,7 +158,7 @@ export class Transport {
       }
       this.leave(attempt, attempt);
       outage += Math.min(Math.max(monotonic() - attempt.began.monotonic - wait, 0), timeout);
-      const rounds = ++failures / this.#nodes.length;
+      const rounds = ++failures / this.nodes.length;
       if (Number.isInteger(rounds) && this.#mayBeRestored()) {
         this.#search ??= this.#followSuccessor(outage).finally(() => (this.#search = undefined));
         await abortable(this.#search, signal);
@@ -171,22 +171,21 @@ export class Transport {
       if (rounds >= 1 && outage >= limit) throw this.unavailable(limit > 0 ? `no node has responded for ${limit} ms` : "no node is available");
       this.retrying(attempt, request.path, attempt.reason);
       if (Number.isInteger(rounds)) {
-        const pause = Math.min(backoff(rounds - 1), limit - outage);
+        const pause = Math.min(jitter(backoff(rounds - 1)), limit - outage);
         await sleep(pause, signal);
         outage += pause;
       }
     }
   }
 
-  /** Sends a request once, to the current node. */
-  async attempt({ path, body, wait, signal, traceparent, stream }: Request, timeout: number): Promise<Attempt> {
+  /** Sends a request once. */
+  async attempt({ path, body, wait, signal, traceparent, stream }: Request, timeout: number, node = this.current): Promise<Attempt> {
     const prefer = wait === undefined ? undefined : `wait=${Math.round(wait) / 1000}`;
     const headers = header("Coord-Cluster", this.cluster) + header("Prefer", prefer) + header("traceparent", traceparent);
-    for (const each of this.#nodes) each.refresh(); // a fail-over must not wait for a lookup either
-    const node = this.current;
+    for (const each of this.nodes) each.refresh(); // a fail-over must not wait for a lookup either
     const began = now();
     const request = { path: `/v1/${path}`, headers, body, timeout, wait, signal, stream };
-    const result = await this.#connections.exchange(node, request);
+    const result = await this.connections.exchange(node, request);
     if ("status" in result) node.silentSince = Infinity;
     const outcome = this.#classify(result, began);
     if (outcome.kind !== "answer" && "rest" in result) result.rest?.close();
@@ -215,14 +214,14 @@ export class Transport {
 
   /** Returns the node with this address, unless it has failed lately. */
   trusted(address: unknown): Node | undefined {
-    return this.#nodes.find(({ endpoint, failedAt, missedAt }) => endpoint.address === address && monotonic() - Math.max(failedAt, missedAt) > FAILURE_MEMORY);
+    return this.nodes.find(({ endpoint, failedAt, missedAt }) => endpoint.address === address && monotonic() - Math.max(failedAt, missedAt) > FAILURE_MEMORY);
   }
 
   /** Makes a node the current one, and repeats there the requests that are under way at others. */
-  moveTo(node: Node): void {
+  moveTo(node: Node, polled: Node): void {
     this.current = node;
     this.#movedAt = monotonic();
-    this.#connections.closeOthers(node);
+    this.connections.closeOthers(node, polled);
   }
 
   /** Whether the leader has changed since a request began. Its result then says nothing about which node to use. */
@@ -237,17 +236,17 @@ export class Transport {
 
   /** Returns an error that names each node and its last fault. */
   unavailable(why: string): UnavailableError {
-    const nodes = this.#nodes.map(({ endpoint, fault }) => `${endpoint.address}: ${fault?.reason ?? "no error recorded"}`);
+    const nodes = this.nodes.map(({ endpoint, fault }) => `${endpoint.address}: ${fault?.reason ?? "no error recorded"}`);
     const advice = this.#mayBeRestored()
       ? "if the cluster was replaced, create a new Client or restart the program"
       : "check the endpoints and that a majority of nodes are running";
     const message = `${why} (${nodes.join("; ")}); ${advice}`;
-    return this.#nodes.every(({ fault }) => fault?.cluster === "other") ? new WrongCluster(message) : new UnavailableError(message);
+    return this.nodes.every(({ fault }) => fault?.cluster === "other") ? new WrongCluster(message) : new UnavailableError(message);
   }
 
   close(): void {
     this.#closed.abort();
-    this.#connections.close();
+    this.connections.close();
   }
 
   /** Joins the running survey or starts one, and returns how long it took. A caller's signal does not cancel the survey. */
@@ -260,10 +259,10 @@ export class Transport {
   }
 
   async #discover(timeout: number): Promise<void> {
-    const statuses = await withSignals([this.#closed], (ended) => survey(this.#nodes, this.#connections, this.cluster, timeout, ended));
+    const statuses = await withSignals([this.#closed], (ended) => survey(this.nodes, this.connections, this.cluster, timeout, ended));
     const best = statuses.find((status) => status.leading) ?? statuses.find((status) => status.leader_id) ?? statuses[0];
     if (!best || this.#discovered) return;
-    for (const node of this.#nodes) node.missedAt = statuses.some((status) => status.node === node) ? -Infinity : monotonic();
+    for (const node of this.nodes) node.missedAt = statuses.some((status) => status.node === node) ? -Infinity : monotonic();
     if (best.leader_id || !best.node.fault) this.current = best.node;
     if (!best.leader_id) return;
     this.cluster ??= best.cluster;
@@ -272,8 +271,8 @@ export class Transport {
 
   /** Returns the next node in the order of the endpoints, preferring those that have not just missed a survey. */
   #after(node: Node): Node {
-    const index = this.#nodes.indexOf(node);
-    const others = [...this.#nodes.slice(index + 1), ...this.#nodes.slice(0, index)];
+    const index = this.nodes.indexOf(node);
+    const others = [...this.nodes.slice(index + 1), ...this.nodes.slice(0, index)];
     return others.find(({ missedAt }) => monotonic() - missedAt >= MIN_TIMEOUT) ?? others[0] ?? node;
   }
 
@@ -287,7 +286,7 @@ export class Transport {
   /** Grows with the outage, so that the first failover is fast, but a slow network cannot prevent progress. */
   #timeout(request: Request, outage: number): number {
     const { onceWithin } = request;
-    const wanted = onceWithin === undefined ? Math.min(outage, this.#outageLimit(request) - outage) : onceWithin / this.#nodes.length;
+    const wanted = onceWithin === undefined ? Math.min(outage, this.#outageLimit(request) - outage) : onceWithin / this.nodes.length;
     return Math.min(Math.max(wanted, MIN_TIMEOUT), MAX_TIMEOUT);
   }
 
@@ -295,21 +294,21 @@ export class Transport {
     if (persistent) return Infinity;
     if (onceWithin !== undefined) return 0;
     if (this.#everAnswered) return this.settings.outageLimit;
-    return Math.min(this.settings.outageLimit, this.#nodes.some(({ fault }) => fault?.timedOut) ? SLOW_FIRST_CONTACT_LIMIT : FIRST_CONTACT_LIMIT);
+    return Math.min(this.settings.outageLimit, this.nodes.some(({ fault }) => fault?.timedOut) ? SLOW_FIRST_CONTACT_LIMIT : FIRST_CONTACT_LIMIT);
   }
 
   /** Reloads the credentials if the node has rejected them, and reports whether there are new ones to try. */
   #reloadCredentials({ node, began }: Attempt, error: RefusedError): boolean {
-    if (error.reason === "UNAUTHENTICATED") this.#connections.reset(node.endpoint);
-    return isRefusal(error, "UNAUTHENTICATED", "FORBIDDEN") && this.#connections.credentialsChangedSince(began.monotonic);
+    if (error.reason === "UNAUTHENTICATED") this.connections.reset(node.endpoint);
+    return isRefusal(error, "UNAUTHENTICATED", "FORBIDDEN") && this.connections.credentialsChangedSince(began.monotonic);
   }
 
   /** Records that the client is in use, and starts watching for leader changes. */
   #markUsed(at: Instant): void {
     this.#usedAt = at.monotonic;
-    if (this.#following || !this.#everAnswered || this.#nodes.length === 1) return;
+    if (this.#following || !this.#everAnswered || this.nodes.length === 1) return;
     this.#following = true;
-    followLeaders(this, this.#nodes, this.#connections, this.#closed).then(() => (this.#following = false), (error: unknown) => {
+    followLeaders(this, this.settings.tls, this.#closed).then(() => (this.#following = false), (error: unknown) => {
       if (!this.#closed.aborted) process.emitWarning(`watching for leader changes failed: ${String(error)}`, "CoorddWarning");
     });
   }
@@ -351,18 +350,18 @@ export class Transport {
   }
 
   #mayBeRestored(): boolean {
-    const ownIsGone = this.#nodes.every(({ fault }) => fault && fault.cluster !== "own");
-    return ownIsGone && this.settings.cluster === undefined && this.#nodes.some(({ fault }) => fault?.cluster === "other");
+    const ownIsGone = this.nodes.every(({ fault }) => fault && fault.cluster !== "own");
+    return ownIsGone && this.settings.cluster === undefined && this.nodes.some(({ fault }) => fault?.cluster === "other");
   }
 
   /** Asks the nodes of other clusters, and continues in the one cluster that takes the place of this client's. */
   async #followSuccessor(outage: number): Promise<void> {
     const [own = ""] = this.cluster?.split("/") ?? [];
-    const others = this.#nodes.filter(({ fault }) => fault?.cluster === "other");
-    const answers = (await Promise.all(others.map((node) => statusOf(node, this.#connections, MIN_TIMEOUT)))).filter((answer) => answer !== undefined);
+    const others = this.nodes.filter(({ fault }) => fault?.cluster === "other");
+    const answers = (await Promise.all(others.map((node) => statusOf(node, this.connections, MIN_TIMEOUT)))).filter((answer) => answer !== undefined);
     if (!this.#mayBeRestored() || answers.some(({ cluster }) => cluster === this.cluster)) return;
     const restored = answers.filter((status) => status.cluster_id === own || status.restored_from?.includes(own));
-    const replaced = this.settings.followsAnyCluster && answers.length === this.#nodes.length && outage >= REPLACED_AFTER;
+    const replaced = this.settings.followsAnyCluster && answers.length === this.nodes.length && outage >= REPLACED_AFTER;
     const [next, ...further] = restored.length === 0 && replaced ? answers : restored;
     if (!next || further.some(({ cluster }) => cluster !== next.cluster)) return;
     this.cluster = next.cluster;

@@ -14,6 +14,11 @@ export function backoff(pauses: number): number {
   return Math.min(50 * 2 ** pauses, 1000);
 }
 
+/** Varies a delay by up to that fraction, so that clients do not act in step. */
+export function jitter(ms: number, spread = 0.25): number {
+  return ms * (1 + spread * (2 * Math.random() - 1));
+}
+
 /** One timer serves all callers of keepAlive. */
 const alive: { callers: number; timer?: NodeJS.Timeout } = { callers: 0 };
 

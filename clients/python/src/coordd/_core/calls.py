@@ -30,7 +30,7 @@ LONGEST_WAIT = 366 * 86_400.0
 RELEASE_WAIT = 2.0  # a release that takes longer than this continues in the background
 _GRACE = 5.0  # how long to wait for the cluster's response after a call's timeout expires
 
-_MAX_WAITING = 1_000  # each has a connection, and a node allows 2,000 for each host
+_MAX_WAITING = 1_000  # each has a connection, and a node limits the connections per host
 _MAX_WAITING_WITHOUT_POLL = 400  # select takes at most 512 sockets on Windows
 _MAX_LINEAGE = 64
 _NO_LIMIT = format_duration(LONGEST_WAIT)
@@ -78,7 +78,7 @@ class Link:
             self.keeper.spawn(node.pool.maintain(), self.sessions.closed)
         if len(settings.endpoints) > 1:
             self.keeper.spawn(discover(self.nodes, self.keeper))
-            self.keeper.spawn(follow_leaders(self.nodes), self.sessions.closed)
+            self.keeper.spawn(follow_leaders(self.nodes, bool(settings.tls)), self.sessions.closed)
 
     def turns(self, queue: Hashable) -> Line:
         """Return the line of the calls for a queue. It is forgotten with its last reference."""

@@ -5,15 +5,16 @@ from __future__ import annotations
 import secrets
 
 from .nodes import Nodes
-from .waiting import Deadline, sleep
+from .waiting import Deadline, jitter, sleep
 
 # Seconds.
 _START_DELAY = 1.0  # so that a short program sends nothing
 _POLL = 30.0  # after which a node answers without a new leader
+_HANDSHAKE_DELAY = 15.0  # on average; all clients of a node have to move at the same moment
 _FIRST_PAUSE, _LONGEST_PAUSE = 1.0, 30.0
 
 
-async def follow_leaders(nodes: Nodes) -> None:
+async def follow_leaders(nodes: Nodes, tls: bool) -> None:
     """Keep one request open at a follower, and move to each new leader. There must be several nodes."""
     await nodes.answered.wait()
     await sleep(_START_DELAY)
@@ -38,6 +39,8 @@ async def follow_leaders(nodes: Nodes) -> None:
             await sleep(earliest_repeat.left())
             continue
         node, misses = nodes.after(node), misses + 1
+        if tls and misses == 1:
+            await sleep(jitter(_HANDSHAKE_DELAY, 1))
         if misses % len(nodes.all) == 0:
-            await sleep(pause)
+            await sleep(jitter(pause))
             pause = min(2 * pause, _LONGEST_PAUSE)

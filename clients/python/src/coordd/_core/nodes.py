@@ -14,7 +14,7 @@ from .messages import Json, parse_answer, parse_duration, parse_refusal
 from .pool import Pool, check_files
 from .settings import Endpoint, Settings
 from .timeouts import Timeouts, clamp
-from .waiting import Flag, Instant, Stopped, Turns, within
+from .waiting import Flag, Instant, Stopped, Turns, jitter, within
 
 _MAX_SHORT_REQUESTS = 64  # each has a connection, so a burst of releases would otherwise open thousands
 _FEW_WAITS, MANY_WAITS = 16, 100
@@ -53,6 +53,7 @@ class Request:
     node: Node = field(init=False)
     moved: Flag = field(init=False)  # ends it, because another node leads now
     connection: http.Connection | None = None
+    rejected: bool = False  # coordd has responded with an error, so the connection works
 
 
 @dataclass
@@ -120,6 +121,7 @@ class Nodes:
         self.timeouts = Timeouts()
         self._new_leader = Flag()  # set and replaced by `move_to`
         self._moved_at = -math.inf  # requests from before do not change the current node
+        self._direct = False  # the endpoints are nodes, so a new connection would not reach another one
         self._short_requests = Turns(_MAX_SHORT_REQUESTS)
 
     async def send(self, request: Request) -> Json:
@@ -149,7 +151,7 @@ class Nodes:
             if delay is None and failures % len(self.all) == 0:
                 if await self._follow_restore():
                     continue
-                delay, pause = pause, min(2 * pause, LONGEST_PAUSE)
+                delay, pause = jitter(pause), min(2 * pause, LONGEST_PAUSE)
             if request.one_round and failures >= len(self.all):
                 raise Unavailable(f"no node is available{self.faults()}; {self._advice()}")
             await new_leader.wait(delay or 0)
@@ -170,7 +172,7 @@ class Nodes:
                 node = self.current
                 request.moved = node.moved
         was_in_doubt, cluster = request.in_doubt, self.cluster
-        request.sent, request.node = Instant(), node
+        request.sent, request.node, request.rejected = Instant(), node, False
         if request.cluster not in ("", cluster):
             raise Refused(RESTORED, reason="SESSION_OVER")
         try:
@@ -219,7 +221,7 @@ class Nodes:
     def move_on(self, request: Request) -> Node:
         """Leave the node that has failed a request or is slow with it, and return the next one."""
         node = request.node
-        if request.connection:
+        if request.connection and not (request.rejected and self._direct):
             node.pool.avoid(request.connection.address)
         # A new leader fails the requests that it had forwarded to the old one, which may be the next node.
         if request.sent.monotonic < self._moved_at:
@@ -240,10 +242,10 @@ class Nodes:
         new_leader.set()
 
     async def inquire(
-        self, node: Node, path: str, cluster: str, seconds: float = 0, timeout: float = 0
+        self, node: Node, path: str, cluster: str, seconds: float = 0, timeout: float = 0, renewal: bool = False
     ) -> tuple[str, Json]:
         """GET from a node that may wait so long, and record no fault. Return its cluster and answer, or empty ones."""
-        request = Request(path, delay=seconds, timeout=max(timeout, self.timeouts.outage()))
+        request = Request(path, delay=seconds, timeout=max(timeout, self.timeouts.outage()), renewal=renewal)
         request.moved = Flag()
         with native.suppress(Stopped, *http.FAILURES):
             head, content = await self._exchange(node, request, cluster)
@@ -299,6 +301,7 @@ class Nodes:
             request.in_doubt = was_in_doubt
             return self.failed(request, message, reason)
         self.answered.set()
+        request.rejected = True
         if reason == "WAITING":
             self._served(node)
             request.parked = True
@@ -334,9 +337,14 @@ class Nodes:
         headers = self._headers(node, request, cluster, wait)
         body = None if request.body is None else json.dumps(request.body)
         timeout, reserve, dialed, request.connection = clamp(request.timeout), request.renewal, None, None
+        # A late renewal still counts, and saves its connection (rule K6).
+        renewal_timeout = clamp(self._settings.ttl) if request.renewal else 0
         if not (connection := node.pool.take(request.renewal)):
             timeout, dialed = clamp(max(timeout, self.timeouts.new_connection)), native.monotonic()
+            if self._direct:  # starting the handshake again would only add to the node's work
+                timeout = max(timeout, renewal_timeout)
             connection = await within(node.pool.connect(timeout), math.inf, request.moved)
+        timeout = max(timeout, renewal_timeout)
         try:
             if wait and len(self.waiting) > _FEW_WAITS:
                 check_files(connection)
@@ -383,6 +391,7 @@ class Nodes:
         if not self.answered.is_set:
             self.answered.set()
         self._served(request.node)
+        self._direct = self._direct or len(self.all) > 1 and any(node.address == head.leader for node in self.all)
         if head.leader != self.current.address and request.sent.monotonic >= self._moved_at:
             if leader := self.trusted(head.leader):
                 self.current = leader

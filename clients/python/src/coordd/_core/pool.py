@@ -55,6 +55,12 @@ class Pool:
             connection.close()
         return None
 
+    def is_connected(self) -> bool:
+        """Report whether a renewal would find a usable connection, and reserve that connection."""
+        if connection := self.take(True):
+            self.put(connection, True)
+        return bool(connection)
+
     async def connect(self, seconds: float) -> Connection:
         """Return a new connection, or raise Stopped after that long. Put it back or close it."""
         deadline = Deadline(seconds)

@@ -6,6 +6,7 @@ import contextlib
 import os
 import secrets
 import socket
+from functools import partial
 
 from ..errors import ClientClosed, Error, Refused
 from . import native
@@ -13,6 +14,7 @@ from .keeper import Keeper
 from .messages import Json, format_duration
 from .nodes import LONGEST_PAUSE, RESTORED, Node, Nodes, Repeat, Request
 from .settings import Settings
+from .standby import Standby
 from .waiting import Deadline, Flag, Instant, Stopped, Turns, Wait, sleep, within
 
 _MAX_SESSIONS = 10_000  # as many as one request can renew
@@ -105,6 +107,8 @@ class Sessions:
         self._opening = Turns(_MAX_OPENING)
         self._opened = Flag()  # wakes `_keep`, which replaces it
         self._unanswered: Request | None = None  # the last renewal
+        self._standby = Standby(nodes, settings)
+        keeper.spawn(self._standby.maintain(), self.closed)
         keeper.failed.listen(self._fail)
         keeper.spawn(self._keep(), self.closed).listen(self._fail)
 
@@ -196,6 +200,7 @@ class Sessions:
             node.fault = str(refusal)
             return
         self._unanswered = None
+        self._standby.renewed(node)
         in_time = {earlier for earlier in {session.renewed for session in sessions}
                    if earlier.age() < self._lifetime and earlier.monotonic < request.sent.monotonic}
         for session, renewal in zip(sessions, answer.get("renewals", [])):
@@ -276,7 +281,8 @@ class Sessions:
                 self._unanswered = None
             elif next_attempt.left() <= 0:
                 node = self._nodes.move_on(self._unanswered) if self._unanswered else self._nodes.current
-                self._keeper.spawn(self.renew(node))
+                node = self._standby.choose(node)
+                self._keeper.spawn(self.renew(node)).listen(partial(self._standby.ended, node))
                 next_attempt = Deadline(interval)
             await sleep(min(interval, max(due_in, next_attempt.left()), self._lifetime - age))
 

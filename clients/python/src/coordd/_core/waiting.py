@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 import math
+import secrets
 import types
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from itertools import islice
@@ -12,6 +13,11 @@ from typing import Any, Generic, TypeVar
 from . import native
 
 T = TypeVar("T")
+
+
+def jitter(seconds: float, spread: float = 0.25) -> float:
+    """Vary a delay by up to that fraction, so that clients do not act in step. It leaves `random`'s state alone."""
+    return seconds * secrets.SystemRandom().uniform(1 - spread, 1 + spread)
 
 
 class Deadline:
