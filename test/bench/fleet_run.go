@@ -87,6 +87,11 @@ func (r *fleetRun) runPhase(ctx context.Context, name string, scenario fleetScen
 	}
 	r.results.add(r.label(), result)
 	r.say("lost %d locks and %d of %d places", result.Lost, result.lostPlaces, result.places)
+	for i, w := range r.workers {
+		if result.Lost > 0 {
+			r.say("worker %d: %d lost so far, lag %s ms", i, w.status.Lost, formatMilliseconds(w.status.Lag))
+		}
+	}
 	if result.LastError != "" {
 		r.say("last error of a client: %s", result.LastError)
 	}
