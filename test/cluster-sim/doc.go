@@ -6,6 +6,7 @@
 //	make cluster-sim CLUSTERFLAGS='-steps 1000000'    search until this many faults have been injected
 //	make cluster-sim CLUSTERFLAGS='-workload shards'  search with one workload
 //	make cluster-sim CLUSTERFLAGS='-workload grow'    search with one procedure, or with all "procedures"
+//	make cluster-sim CLUSTERFLAGS='-workload fleet'   search with thousands of clients on nodes with one core
 //	make cluster-sim CLUSTERFLAGS='-with slow-disk'   search under one condition (see world/conditions.go)
 //	make cluster-sim CLUSTERFLAGS='-cover sim.out'    report statement coverage, and write a profile
 //	make cluster-sim CASE='seed=7 steps=0-3,17'       repeat one run, and print its trace

@@ -1,14 +1,18 @@
 package search
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"os"
+	"os/exec"
 	"path"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+
+	"coordd.dev/test/cluster-sim/seeded"
 )
 
 const (
@@ -21,8 +25,20 @@ func coveredPatterns() []string {
 	return []string{"client", "internal/server/...", "internal/core/..."}
 }
 
-// coverFlag returns the build flag that a program needs in order to measure coverage.
-func coverFlag() string { return "-coverpkg=" + module + strings.Join(coveredPatterns(), ","+module) }
+// coverFlag returns the build flag that a program needs in order to measure coverage. It omits
+// seeded.PacePackage, because Go ignores the overlay of a package that it instruments.
+func coverFlag(ctx context.Context, root string) (string, error) {
+	list := exec.CommandContext(ctx, "go", "-C", root, "list")
+	for _, pattern := range coveredPatterns() {
+		list.Args = append(list.Args, module+pattern)
+	}
+	out, err := list.Output()
+	if err != nil {
+		return "", fmt.Errorf("list packages: %w", err)
+	}
+	packages := slices.DeleteFunc(strings.Fields(string(out)), func(p string) bool { return p == module+seeded.PacePackage })
+	return "-coverpkg=" + strings.Join(packages, ","), nil
+}
 
 // Coverage is the combined statement coverage of several runs. The zero value is ready to use, and the methods are
 // safe for concurrent use.

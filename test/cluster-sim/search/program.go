@@ -47,7 +47,11 @@ func Build(ctx context.Context, root, dir string, o BuildOptions) (Program, erro
 	tags, edits, env := "noetcd", o.Edits, os.Environ()
 	args := []string{"test", "-c", "-trimpath", "-vet=off", "-ldflags=-w"}
 	if o.Cover {
-		p.Coverage, args = new(Coverage), append(args, coverFlag())
+		flag, err := coverFlag(ctx, root)
+		if err != nil {
+			return p, err
+		}
+		p.Coverage, args = new(Coverage), append(args, flag)
 	}
 	if o.Etcd {
 		if o.Plain {
@@ -64,7 +68,7 @@ func Build(ctx context.Context, root, dir string, o BuildOptions) (Program, erro
 		if err != nil {
 			return Program{}, err
 		}
-		tags, edits = tags+","+seeded.Tag, slices.Concat(edits, runtime)
+		tags, edits = tags+","+seeded.Tag, slices.Concat(edits, runtime, seeded.PaceEdits())
 		// This build shares no compiled package with others, so it can use flags that compile faster.
 		args = append(args, "-gcflags=all=-dwarf=false", "-gcflags=github.com/redis/...=-N -l")
 	}

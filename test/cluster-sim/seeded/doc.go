@@ -12,6 +12,8 @@
 //     while the mutex's holder sleeps. Time also advances while a goroutine polls in a loop, as gRPC
 //     does.
 //   - A [Process] is a group of goroutines that can be paused to simulate SIGSTOP.
+//   - [OnHandshake] lets the cryptography of a TLS handshake take virtual time. With [PaceEdits],
+//     [ScalePace] lets one client stand for many.
 //
 // The program must run with GOMAXPROCS=1 and use only one bubble. Maps keyed by pointers or interfaces must have
 // fewer than 7,000 entries.

@@ -39,6 +39,19 @@ func Edits(src string) ([]overlay.Edit, error) {
 	return append(edits, singleEdits()...), nil
 }
 
+// PacePackage is the only package of coordd that the overlay changes, relative to the checkout.
+const PacePackage = "internal/server/admission"
+
+// PaceEdits returns the changes that implement [ScalePace]. The paths are relative to the checkout.
+func PaceEdits() []overlay.Edit {
+	const file = PacePackage + "/pace.go"
+	return []overlay.Edit{
+		{File: PacePackage + "/seeded.go", New: "package admission; var SeededScale = 1"},
+		{File: file, Old: "streams-streamBurst", New: "streams*int64(SeededScale)-streamBurst"},
+		{File: file, Old: "limiter.Reserve()", New: "limiter.ReserveN(time.Now(), SeededScale)"},
+	}
+}
+
 func singleEdits() []overlay.Edit {
 	after := func(file, line, text string) overlay.Edit {
 		return overlay.Edit{File: file, Old: line + "\n", New: line + "\n" + text + "\n"}
@@ -94,6 +107,11 @@ func singleEdits() []overlay.Edit {
 
 		// Each run is a new process, and would spend another tenth on page faults.
 		{File: "runtime/mem_linux.go", Old: "\tif debug.disablethp != 0 {\n", New: "sysHugePageOS(v, n)\nif debug.disablethp != 0 {\n"},
+
+		// The expensive parts of a server's TLS handshake.
+		{File: "crypto/tls/seeded.go", New: `package tls; import "net"; var SeededHandshake = func(net.Conn) {}`},
+		after("crypto/tls/handshake_server_tls13.go", "func (hs *serverHandshakeStateTLS13) handshake() error {", "SeededHandshake(hs.c.conn)"),
+		after("crypto/tls/handshake_server.go", "func (c *Conn) processCertsFromClient(certificate Certificate) error {", "SeededHandshake(c.conn)"),
 
 		// Processes.
 		after(structs, "\tbubble  *synctestBubble", "seededProcess *SeededProcess"),

@@ -2,6 +2,8 @@
 
 package seeded
 
+import "net"
+
 // Enabled reports whether the program has the overlay.
 const Enabled = false
 
@@ -11,6 +13,12 @@ func Seed(seed uint64, yields uint32) {}
 
 // SetStalls sets how goroutines stall from now on.
 func SetStalls(Stalls) {}
+
+// OnHandshake sets a function that TLS servers call before the key exchange, and before they verify a client.
+func OnHandshake(func(net.Conn)) {}
+
+// ScalePace makes nodes count each stream or waiting call n times when they pace their clients.
+func ScalePace(n int) {}
 
 // A Process is a group of goroutines. A new goroutine belongs to the process of its creator, and a function of
 // time.AfterFunc to the process that has set the timer. The zero value is a process that runs.

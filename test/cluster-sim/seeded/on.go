@@ -2,7 +2,13 @@
 
 package seeded
 
-import "runtime"
+import (
+	"crypto/tls"
+	"net"
+	"runtime"
+
+	"coordd.dev/internal/server/admission"
+)
 
 // Enabled reports whether the program has the overlay.
 const Enabled = true
@@ -12,6 +18,12 @@ func Seed(seed uint64, yields uint32) { runtime.SeededInit(seed, yields) }
 
 // SetStalls sets how goroutines stall; see off.go.
 func SetStalls(s Stalls) { runtime.SeededStalls(int64(s.Interval), int64(s.Longest), s.OneIn) }
+
+// OnHandshake sets a hook in TLS handshakes; see off.go.
+func OnHandshake(f func(net.Conn)) { tls.SeededHandshake = f }
+
+// ScalePace sets the weight of a stream; see off.go.
+func ScalePace(n int) { admission.SeededScale = n }
 
 // A Process is a group of goroutines; see off.go.
 type Process = runtime.SeededProcess

@@ -105,6 +105,9 @@ func (w *world) everybody() []string {
 	for _, p := range w.service.replicas {
 		hosts = append(hosts, p.host)
 	}
+	for _, h := range w.fleet.holders {
+		hosts = append(hosts, h.host)
+	}
 	return hosts
 }
 

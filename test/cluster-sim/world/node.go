@@ -115,6 +115,9 @@ func (w *world) startNode(s *server) {
 		DialPeer: w.dialer(&p.process),
 		Limits:   s.limits,
 	}
+	if w.plan.hasFleet() {
+		w.addCPU(&p.process, &ports.Client, &ports.Peer)
+	}
 	w.engine.configure(p, &cfg, ports)
 	w.notef(s.host, "starts")
 	w.spawn(&p.process, func(ctx context.Context, logger *slog.Logger) {

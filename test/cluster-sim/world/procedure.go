@@ -17,7 +17,7 @@ import (
 const faultsPerCheckpoint = 6
 
 // A procedure is a sequence of instructions from the manual that changes a cluster node by node. It creates its own
-// cluster, and calls checkpoint after each instruction.
+// cluster, and calls checkpoint after each instruction. The fleet (fleet.go) has its own steps and checks instead.
 type procedure struct {
 	name       string
 	conditions []string // the seed chooses one
@@ -33,6 +33,7 @@ func procedures(e trial.Engine) []procedure {
 		{"replace", either, (*world).replaceNode},
 		{"upgrade", []string{"old-version"}, (*world).upgradeNodes},
 		{"grow", either, (*world).growFromOneNode},
+		{fleetName, []string{"secure"}, (*world).serveFleet},
 	}
 	if e == trial.ExternalEtcd {
 		return all // the nodes have no quorum to lose
@@ -60,7 +61,14 @@ func (p *plan) prepareProcedure(c trial.Case, r *rand.Rand) (err error) {
 	m := newMix(r, slices.DeleteFunc(faults(c.Engine), func(f fault) bool { return !slices.Contains(allowed, f.name) }))
 	m.long, m.checked = 0, 0
 	for _, number := range c.Steps {
-		p.steps = append(p.steps, m.step(c.Seed, number))
+		if !p.hasFleet() {
+			p.steps = append(p.steps, m.step(c.Seed, number))
+		} else if number < fleetSteps {
+			p.steps = append(p.steps, fleetStep(c.Seed, number))
+		}
+	}
+	if p.hasFleet() {
+		p.spareHosts = 0
 	}
 	p.conditions, err = newConditions(r, append([]string{oneOf(r, p.procedure.conditions...)}, c.With...), 1)
 	return err

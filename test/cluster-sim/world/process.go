@@ -17,6 +17,7 @@ type process struct {
 	host       string
 	goroutines seeded.Process
 	terminate  context.CancelFunc // as SIGTERM does
+	cpu        *cpu               // nil unless it is a node that serves a fleet
 	killed     atomic.Bool
 	pauses     int // number of faults that pause it; only the driver uses it
 }
@@ -79,6 +80,9 @@ func (w *world) connect(ctx context.Context, p *process, address string) (net.Co
 	if err == nil && !p.alive() {
 		_ = conn.Close()
 		return nil, net.ErrClosed
+	}
+	if err == nil && p.cpu != nil {
+		conn = scheduledConn{conn, p.cpu}
 	}
 	return conn, err
 }

@@ -56,6 +56,7 @@ const (
 	jwtsOutlived        situation = "a session outlives 30 JWTs, a key rotation and an issuer outage"
 	rejectedForCapacity situation = "a bulk send is rejected for capacity"
 	founderFailed       situation = "features are checked after a member of a new cluster has failed"
+	overloadCostLock    situation = "a client of an overloaded cluster loses its lock"
 
 	etcdSnapshotInstalled situation = "an etcd member installs a snapshot"
 	largeMessageAnswered  situation = "a message above etcd's request limit is answered"
@@ -76,7 +77,7 @@ func situations(e trial.Engine) []situation {
 		memberPromoted, memberRemoved, progressOfMajority, progressAfterMinute, expiryTimed,
 		holdLost, outcomeUnknown, lateWriteRefused, updateLost, lockedLocally, requestRepeated, lateRedisRelease,
 		shardsJoined, shardsLeft, shardsRecovered, flightErrorShared, flightResultLate, flightTakenOver,
-		failedFast, versionSwitched, backupRestored, rejectedForCapacity, jwtsOutlived, founderFailed,
+		failedFast, versionSwitched, backupRestored, rejectedForCapacity, jwtsOutlived, founderFailed, overloadCostLock,
 	)
 }
 
@@ -108,7 +109,7 @@ func newRecord(e trial.Engine) *record {
 	for _, p := range procedures(e) {
 		r.reached["procedure: "+p.name] = 0
 	}
-	for _, f := range slices.Concat(faults(e), serviceFaults()) {
+	for _, f := range slices.Concat(faults(e), serviceFaults(), fleetFaults()) {
 		r.reached["fault: "+f.name] = 0
 	}
 	for _, l := range contract.Workloads() {

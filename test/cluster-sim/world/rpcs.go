@@ -14,10 +14,16 @@ import (
 // rpcCounts holds the number of successful responses that the nodes have sent, by the full name of the method.
 type rpcCounts map[string]*atomic.Int64
 
-// countRPCs wraps the handlers in the generated service descriptions until t ends. The nodes serve both gRPC and JSON
-// through these handlers. If a service is missing here, the completeness check reports its methods.
+// countRPCs counts responses until t ends.
 func countRPCs(t *testing.T) rpcCounts {
 	counts := rpcCounts{}
+	wrapServices(t, counts.wrap)
+	return counts
+}
+
+// wrapServices replaces the handlers in the generated service descriptions until t ends. The nodes serve both gRPC and JSON
+// through these handlers. If a service is missing here, the completeness check reports its methods.
+func wrapServices(t *testing.T, wrap func(*grpc.ServiceDesc)) {
 	for _, service := range []*grpc.ServiceDesc{
 		&coordv1.ChannelService_ServiceDesc, &coordv1.ClusterService_ServiceDesc, &coordv1.CondService_ServiceDesc,
 		&coordv1.ElectionService_ServiceDesc, &coordv1.InspectService_ServiceDesc, &coordv1.LimiterService_ServiceDesc,
@@ -28,13 +34,12 @@ func countRPCs(t *testing.T) rpcCounts {
 	} {
 		original := *service
 		t.Cleanup(func() { *service = original })
-		counts.wrap(service)
+		service.Methods, service.Streams = slices.Clone(service.Methods), slices.Clone(service.Streams)
+		wrap(service)
 	}
-	return counts
 }
 
 func (c rpcCounts) wrap(service *grpc.ServiceDesc) {
-	service.Methods, service.Streams = slices.Clone(service.Methods), slices.Clone(service.Streams)
 	for i, m := range service.Methods {
 		n := new(atomic.Int64)
 		c[service.ServiceName+"."+m.MethodName] = n

@@ -46,6 +46,9 @@ func Run(t *testing.T, c trial.Case, dir string, report func(trial.Result)) {
 	synctest.Test(t, func(*testing.T) {
 		w = newWorld(p, c.Seed, schedule, dir)
 		stopRegister, stopIssuer := w.serveRegister(), w.serveIssuer()
+		if p.hasFleet() {
+			w.chargeForWork(t)
+		}
 		if p.procedure != nil {
 			w.runProcedure()
 		} else {

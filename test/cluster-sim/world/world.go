@@ -36,6 +36,7 @@ type world struct {
 	opening sync.Mutex        // keeps a process from being killed while it opens its disk
 
 	credentials credentials
+	cpus        sync.Map // *cpu by *seeded.Process
 
 	timing   sync.Mutex
 	timeRand *rand.Rand               // for latencies; guarded by timing
@@ -51,6 +52,7 @@ type world struct {
 	allClients  []*clientProcess
 	operator    operator
 	service     service
+	fleet       fleet
 	probe       probe
 	active      []*activeFault // oldest first
 	frozen      bool           // faults do not end
