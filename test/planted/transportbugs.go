@@ -1,10 +1,18 @@
 package main
 
-// transportBugs prevent the Go client from making progress in a slow environment or after a token rotation.
+// transportBugs prevent the Go client from making progress in a slow environment, in a fleet or after a token rotation.
 func transportBugs() []bug {
 	return []bug{
 		{"slow-connect", "the client abandons every connection attempt after a second", clusterSimulation + " mutex", []edit{{
 			"client/link.go", "conn, err := n.dial(ctx, addr)", "ctx, cancel := context.WithTimeout(ctx, time.Second)\ndefer cancel()\nconn, err := n.dial(ctx, addr)",
+		}}},
+		{"fleet-reconnect-storm", "the client reconnects to every node in a failover, and to any node that is slow", clusterSimulation + " fleet", []edit{
+			{"client/route.go", "r.end()\n", "r.end()\nfor _, t := range p.targets { p.discard(t.link); t.link = p.connect(t) }\n"},
+			{"client/target.go", "maintain(t *target) {\n", "maintain(t *target) {\n" +
+				"if t.link.status != nil && p.silentFor(t.link, slowAfter) { p.discard(t.link); t.link = p.connect(t) }\n"},
+		}},
+		{"fleet-unlimited-handshakes", "a node computes all TLS handshakes at once", clusterSimulation + " fleet", []edit{{
+			"internal/certs/handshaker.go", "h.free--", "",
 		}}},
 		{"loop-ends-on-rotation", "a long-running call returns when its token is rotated or a permission is briefly missing", clusterSimulation + " shop", []edit{{
 			"client/loop.go", "	case l.mayReload(err):\n", "	case errors.Is(err, ErrForbidden):\n		return err\n",
