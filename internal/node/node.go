@@ -277,7 +277,7 @@ func (n *Node) serverConfig(log *raftstore.Log, access *access, telemetry *expor
 		BootstrapsAlone: n.bootstrapsAlone(), InitialVersion: n.identity.InitialVersion, Removed: n.wasRemoved,
 		AwaitRestore: n.cfg.AwaitRestore, Closed: n.blocked.get, MaxTTL: n.cfg.MaxTTL, Keys: n.cfg.Redis,
 		PerClient: n.cfg.perClient(),
-		Locate:    n.mux.ClientAddress, Dial: n.mux.DialCalls, Ask: n.askPeer, Heard: n.mux.ReportedAddress, Contact: n.contact,
+		Locate:    n.locate, Dial: n.mux.DialCalls, Ask: n.askPeer, Heard: n.mux.ReportedAddress, Contact: n.contact,
 		SetupAllowance: n.mux.SetupAllowance,
 		TracerProvider: telemetry.tracers, MeterProvider: telemetry.meters, Propagator: telemetry.propagator,
 		Logger: n.logger, Debug: n.debugFiles(telemetry.metrics),

@@ -82,6 +82,14 @@ func (n *Node) lastLogIndex() (index uint64, known bool) {
 	return max(*onDisk, n.replica.Progress().Applied), true
 }
 
+// locate returns a member's client address. Each Status call needs this node's own, for which the Mux would call selfInfo.
+func (n *Node) locate(ctx context.Context, nodeID string) (string, error) {
+	if nodeID == n.identity.NodeID() {
+		return n.clientAddress, nil
+	}
+	return n.mux.ClientAddress(ctx, nodeID)
+}
+
 // askPeer asks the node at a peer address about itself, for the server.
 func (n *Node) askPeer(ctx context.Context, address string) (membership.Peer, error) {
 	info, err := n.mux.NodeInfo(ctx, address, "")

@@ -51,6 +51,10 @@ const (
 	// readBufferBytes is allocated for each connection; gRPC's default is 32 KiB. Larger reads bypass the buffer.
 	readBufferBytes = 1 << 10
 
+	// headerTableBytes limits HPACK's table of each connection. Every call adds a different grpc-timeout to it, so
+	// it always fills up, and then takes several times its nominal size.
+	headerTableBytes = 1 << 10
+
 	handshakeLimit = 5 * time.Second
 	pingInterval   = 20 * time.Second // to an idle client
 	pingTimeout    = 10 * time.Second
@@ -190,6 +194,7 @@ func (s *Server) options() []grpc.ServerOption {
 		grpc.MaxConcurrentStreams(uint32(max(maxStreams, 2*min(s.cfg.PerClient.MaxOpen(), 1<<29)))),
 		grpc.MaxHeaderListSize(headerBytes),
 		grpc.ReadBufferSize(readBufferBytes),
+		grpc.HeaderTableSize(headerTableBytes),
 		grpc.InitialWindowSize(windowBytes),
 		grpc.InitialConnWindowSize(windowBytes),
 		grpc.ConnectionTimeout(handshakeLimit),
