@@ -154,10 +154,11 @@ spec:
             periodSeconds: 3
             timeoutSeconds: 2
             failureThreshold: 3
+          # These requests are for 1,000 client processes; see docs/sizing.md.
           # There is no CPU limit, because a throttled node cannot renew leases.
           resources:
             requests:
-              cpu: 250m
+              cpu: 500m
               memory: 512Mi
             limits:
               memory: 512Mi
