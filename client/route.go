@@ -72,7 +72,7 @@ func (p *pool) leads(t *target) bool {
 	if l := t.link.leader; l.term >= p.leader.term {
 		return l.self
 	}
-	return t.link.awaiting && t.advertised != "" && t.advertised == p.leader.addr && t.link.status.GetTerm() < p.leader.term
+	return t.advertised != "" && t.advertised == p.leader.addr && t.link.status.GetTerm() < p.leader.term
 }
 
 // reachesLeader reports whether t's node is the newest leader or follows it.
