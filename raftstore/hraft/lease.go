@@ -22,6 +22,7 @@ type leaseTracker struct {
 
 type followerLease struct {
 	contact  atomic.Pointer[time.Time] // the last response, or else the first request
+	failed   atomic.Pointer[time.Time] // the last request without a response, or nil
 	inFlight atomic.Bool
 	idle     idleTracker
 }

@@ -117,6 +117,8 @@ func (t *checkedTransport) send(to raft.Server, a *raft.AppendEntriesRequest, r 
 	f := t.leases.follower(to.ID, a.Term)
 	if err == nil {
 		f.renew()
+	} else {
+		f.failed.Store(new(time.Now()))
 	}
 	f.idle.observe(a, err == nil && r.Success, t.timeouts.base.HeartbeatTimeout/3)
 	return err

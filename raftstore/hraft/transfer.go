@@ -46,7 +46,11 @@ func (e *Engine) transfer(ctx context.Context, id raft.ServerID) error {
 	case len(targets) == 0:
 		return raftstore.ErrNoVoter
 	}
-	target, err := e.awaitUpToDate(ctx, term, targets)
+	preferred := e.withoutRestarted(term, targets)
+	target, err := e.awaitUpToDate(ctx, term, preferred)
+	if errors.Is(err, raftstore.ErrBehind) && len(preferred) < len(targets) {
+		target, err = e.awaitUpToDate(ctx, term, targets)
+	}
 	if err != nil {
 		return err
 	}
@@ -64,6 +68,19 @@ func (e *Engine) transfer(ctx context.Context, id raft.ServerID) error {
 		return err
 	}
 	return e.handOver(ctx, term, target)
+}
+
+// withoutRestarted omits the node that was unreachable most recently, if there is a choice. During a rolling restart,
+// clients might still be reconnecting to it.
+func (e *Engine) withoutRestarted(term uint64, nodes []raft.Server) []raft.Server {
+	const reconnectTime = 30 * time.Second
+	rest, latest := nodes, time.Now().Add(-reconnectTime)
+	for i, s := range nodes {
+		if failed := e.transport.leases.follower(s.ID, term).failed.Load(); failed != nil && failed.After(latest) && len(nodes) > 1 {
+			rest, latest = slices.Concat(nodes[:i], nodes[i+1:]), *failed
+		}
+	}
+	return rest
 }
 
 // transferTimeout returns the timeout for one step of a transfer. A step can include a new connection with

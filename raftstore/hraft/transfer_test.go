@@ -55,6 +55,31 @@ func TestTransferChoosesANodeThatAnswers(t *testing.T) {
 	}
 }
 
+func TestTransferAvoidsTheNodeThatRestartedLast(t *testing.T) {
+	for _, isolated := range []bool{false, true} {
+		for first := 1; first <= 2; first++ {
+			withCluster(t, 3, func(t *testing.T, c *memCluster, n int, before raftstore.State) {
+				want, last := (n+first)%3, (n+3-first)%3
+				for _, i := range []int{want, last} {
+					c.Kill(i)
+					time.Sleep(200 * time.Millisecond)
+					restart(t, c, i)
+					time.Sleep(2 * time.Second)
+				}
+				if isolated {
+					c.network.Isolate(host(want))
+					want = last
+				}
+				if err := c.engines[n].Transfer(t.Context(), ""); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(100 * time.Millisecond)
+				appendAs(t, c.engines[want], before.Term+1)
+			})
+		}
+	}
+}
+
 // The leader proposes nothing while it hands over, so that the target has every entry and wins the next term.
 func TestTransferUnderLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

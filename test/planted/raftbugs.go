@@ -222,10 +222,10 @@ func campaignBugs() []bug {
 	const election, transfer, tests = "raftstore/hraft/election.go", "raftstore/hraft/transfer.go", "raftstore/hraft "
 	return []bug{
 		{"raft-8-transfer", "a transfer that fails leaves a leader that refuses all entries", tests + "TestFailedTransfersLeaveNothing", []edit{{
-			transfer, "	target, err := e.awaitUpToDate(ctx, term, targets)\n",
+			transfer, "	target, err := e.awaitUpToDate(ctx, term, preferred)\n",
 			"	if s := targets[0]; s.ID != \"\" {\n" +
 				"		return e.await(ctx, func() raft.Future { return e.raft.LeadershipTransferToServer(s.ID, s.Address) })\n	}\n" +
-				"	target, err := e.awaitUpToDate(ctx, term, targets)\n",
+				"	target, err := e.awaitUpToDate(ctx, term, preferred)\n",
 		}}},
 		{"raft-8-proposals", "a leader proposes entries while it hands over", tests + "TestTransferUnderLoad", []edit{{
 			transfer, "e.proposals.close()", "new(gate).close()",
