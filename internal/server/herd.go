@@ -67,6 +67,7 @@ func (s *Server) handOverClients(ctx context.Context) {
 	h.period = h.spread()
 	h.gradual.Store(h.period > 0)
 	close(s.stopping)
+	before, _ := s.cfg.Log.Leadership()
 	s.handOver(ctx)
 	failpoint.Here(failpoint.StopHandedOver)
 	if leadership, _ := s.cfg.Log.Leadership(); leadership.Leading {
@@ -76,6 +77,9 @@ func (s *Server) handOverClients(ctx context.Context) {
 	s.beginDrain()
 	s.hub.Close(s.leaving)
 	s.forward.close(apierror.Stopping())
+	if before.Leading { // if its connection were closed now, a client would redial for its next renewal
+		sleep(ctx, 2*h.period)
+	}
 }
 
 // sleep waits for d, or until ctx is cancelled.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -96,9 +97,9 @@ func (s *Server) follow(ctx context.Context, c *leaderTasks, to raftstore.Leader
 	if to.Leading {
 		term = to.Term
 	}
-	s.hub.CutOtherTerms(term, func() error {
+	s.hub.CutOtherTerms(term, sync.OnceValue(func() error {
 		return apierror.Deposed("stream", s.leadership.LeaderAddress(), s.leadership.Addresses())
-	})
+	}))
 	s.hub.ReleaseCallers(term, s.callMoved)
 	if c.cancelLeading != nil {
 		c.cancelLeading() // of the previous term
