@@ -12,6 +12,7 @@ import (
 	"net"
 	"os"
 	"runtime"
+	"runtime/debug"
 	"runtime/pprof"
 	"strings"
 	"sync"
@@ -46,6 +47,7 @@ func Serve(ctx context.Context, newClient func(Config) Client, in io.Reader, out
 	if err != nil {
 		return err
 	}
+	debug.SetGCPercent(400) // a collection stalls all clients of this process together, which a real fleet never sees
 	w := &worker{newClient: newClient, tls: conf, status: Status{Grants: map[int]uint64{}}}
 	for requests := json.NewDecoder(in); requests.More(); {
 		var r Request
@@ -154,14 +156,20 @@ func (w *worker) wait(ctx context.Context, m *member, r Request) {
 
 // sample records the lag of this process and the shortest remaining lease.
 func (w *worker) sample(ctx context.Context, members []*member) {
+	deadlines := make([]time.Time, len(members))
 	for ctx.Err() == nil {
 		due := time.Now().Add(sampleInterval)
 		time.Sleep(sampleInterval)
 		now := time.Now()
 		c := Counters{Lag: now.Sub(due)}
-		for _, m := range members {
-			if deadline := m.Deadline(); m.holding.Load() && !deadline.IsZero() {
-				c.Add(Counters{LeaseLeft: max(deadline.Sub(now), 1)})
+		var least time.Duration
+		w.update(func(s *Status) { least = s.LeaseLeft })
+		for i, m := range members {
+			if least > 0 && deadlines[i].Sub(now) >= least {
+				continue // deadlines never decrease, and reading all of them would add a tenth to the clients' CPU time
+			}
+			if deadlines[i] = m.Deadline(); m.holding.Load() && !deadlines[i].IsZero() {
+				c.Add(Counters{LeaseLeft: max(deadlines[i].Sub(now), 1)})
 			}
 		}
 		w.count(c)
