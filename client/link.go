@@ -9,6 +9,7 @@ import (
 
 	"go.opentelemetry.io/contrib/instrumentation/google.golang.org/grpc/otelgrpc"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/stats"
@@ -39,6 +40,7 @@ type link struct {
 	streams       streamPool
 	activity      activity
 	accepted      atomic.Pointer[acceptance] // nil while dialling
+	exclusive     atomic.Bool                // all calls reach the same node, so repeating a slow one cannot help
 	lastDialError atomic.Pointer[error]
 
 	// The pool sets these fields before it uses the link.
@@ -121,6 +123,8 @@ func (l *link) awaitLeader(ctx context.Context, after uint64) (*coordv1.AwaitLea
 	defer cancel()
 	return coordv1.NewClusterServiceClient(l.cc).AwaitLeader(ctx, &coordv1.AwaitLeaderRequest{AfterTerm: after})
 }
+
+func (l *link) isConnected() bool { return !l.closed && l.cc.GetState() == connectivity.Ready }
 
 // fault returns a short description of an error from a call on l.
 func (l *link) fault(err error) error {

@@ -23,12 +23,13 @@ import (
 //	    leader            follower           follower
 //
 // Probes and failed calls only record what they have observed. [pool.reconcile] then makes all
-// decisions: which link is the route, what to dial, and what to probe. It follows three rules, so that
+// decisions: which link is the route, what to dial, and what to probe. It follows four rules, so that
 // thousands of clients do not overwhelm a cluster that is already slow:
 //
 //   - Changing the route ends streams, but never closes a connection.
 //   - A link has at most one probe in flight, and a slow probe is awaited rather than repeated.
 //   - Everything that is repeated has a jittered backoff.
+//   - In a large fleet, whatever is less urgent than a renewal waits for its turn (fleet.go).
 
 const (
 	// A link is slow, and then unresponsive, once it has received nothing for this long although a
@@ -61,6 +62,8 @@ type pool struct {
 	search  *search       // the result for callers that need a route
 	found   chan struct{} // closed and replaced when there is a new route
 
+	spread, maxPatience time.Duration // see fleet.go
+
 	healthySince time.Time // zero during an outage, that is, while the route is missing or slow
 	outageSince  time.Time // start of the latest outage, ignoring recoveries that were not stable
 
@@ -71,7 +74,7 @@ type pool struct {
 func newPool(n network, endpoints []string) *pool {
 	p := &pool{network: n, endpoints: endpoints, search: newSearch(), found: make(chan struct{}), outageSince: time.Now()}
 	p.running, p.stop = context.WithCancel(context.Background())
-	p.own.pinned = n.cluster.ID != ""
+	p.own.pinned, p.maxPatience = n.cluster.ID != "", maxPatience
 	p.setCluster(n.cluster)
 	p.update(func() { p.timer = time.AfterFunc(time.Hour, func() { p.update(func() {}) }) })
 	return p

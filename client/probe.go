@@ -5,10 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc/connectivity"
-
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/retry"
 )
 
 // awaitLeaderTimeout is slightly longer than the server's AwaitLeader timeout.
@@ -22,6 +21,7 @@ type linkState struct {
 
 	asked     time.Time // when the outstanding Status call began; zero if there is none
 	checked   time.Time // when the latest Status call ended
+	overdue   time.Time // when a call was first found to be slow, since the link last received anything
 	awaiting  bool      // an AwaitLeader call is in flight
 	resolving bool      // a call of hasMoved is in flight
 	moved     bool      // the result of hasMoved
@@ -50,14 +50,16 @@ func (p *pool) silentFor(l *link, d time.Duration) bool {
 	return !l.asked.IsZero() && p.elapsed(later(l.asked, l.activity.last()), d)
 }
 
-// suspect probes l's node because a response is overdue, or a call has failed for an unclear reason.
+// suspect probes l's node because a response is overdue, unless the node shows a sign of life first.
 func (p *pool) suspect(l *link) {
 	p.update(func() {
-		for _, t := range p.targets {
-			t.due = t.due || t.link == l
+		if !l.isOverdue() {
+			l.overdue = p.now
 		}
 	})
 }
+
+func (l *link) isOverdue() bool { return l.overdue.After(l.activity.last()) }
 
 // thaw probes all nodes after the process was frozen.
 func (p *pool) thaw() {
@@ -83,19 +85,23 @@ func (p *pool) startProbe(t *target, l *link) {
 // leader. A client cannot tell a dead leader from a slow one, but the followers can.
 func (p *pool) probe(ctx context.Context, t *target, l *link) {
 	var term uint64
+	var delay time.Duration
 	record := func(f func()) (awaiting bool) {
 		p.update(func() {
 			if ctx.Err() == nil {
 				f()
-				awaiting, term = l.awaiting, l.leader.term
+				awaiting, term, delay = l.awaiting, l.leader.term, p.pollDelay(t)
 			}
 		})
 		return awaiting
 	}
 	st, err := l.getStatus(ctx)
 	for awaiting := record(func() { p.recordStatus(t, l, st, err) }); awaiting; {
-		r, err := l.awaitLeader(ctx, term)
-		awaiting = record(func() { p.recordLeader(t, l, r, err) })
+		after := term
+		r, err := l.awaitLeader(ctx, after)
+		if awaiting = record(func() { p.recordLeader(t, l, r, err) }); awaiting && term > after {
+			sleep(ctx, delay) // the whole fleet has just received this response
+		}
 	}
 }
 
@@ -110,7 +116,7 @@ func (p *pool) recordStatus(t *target, l *link, st *coordv1.StatusResponse, err 
 		}
 		// Each call sends the current token, but only a new connection presents the current certificate.
 		badCertificate := r.reason == coordv1.Reason_REASON_UNAUTHENTICATED && p.network.hasCertificate()
-		if dead || badCertificate || l.cc.GetState() != connectivity.Ready {
+		if dead || badCertificate || !l.isConnected() {
 			p.discard(l)
 		}
 		return
@@ -134,6 +140,8 @@ func (p *pool) recordStatus(t *target, l *link, st *coordv1.StatusResponse, err 
 func (p *pool) recordLeader(t *target, l *link, r *coordv1.AwaitLeaderResponse, err error) {
 	if err == nil {
 		l.leader = newLeadership(r.GetLeading(), r.GetTerm(), r.GetLeaderAddress())
+	} else {
+		t.rejected = p.now
 	}
 	if l.awaiting = err == nil && l.leader.known && !l.leader.self; !l.awaiting {
 		p.noteFailure(t, l.checked)
@@ -161,6 +169,12 @@ func (p *pool) identify(t *target) {
 		if !slices.Contains(others, self) {
 			t.advertised = self
 		}
+		// A fleet that has lost its sessions in an outage is about to return.
+		spread := retry.Spread(st.GetCounts().GetSessions())
+		if spread > p.spread || p.route.uses(t) && p.now.Sub(p.route.created) >= membersInterval {
+			p.spread = spread
+		}
+		t.link.exclusive.Store(t.advertised == t.addr || t.advertised != "" && len(p.endpoints) >= 3)
 		if t.link.leader.self { // a follower's list might be incomplete
 			p.setMembers(append(others, self))
 		}

@@ -24,6 +24,7 @@ type route struct {
 	leads   bool // the link's node is the leader
 	term    uint64
 	created time.Time
+	spread  time.Duration // see pool.spread
 
 	ctx context.Context //nolint:containedctx // cancelled, with pool.mu held, when the route ends
 	end context.CancelFunc
@@ -52,7 +53,8 @@ func (p *pool) trackLeader() {
 		}
 	}
 	for _, t := range p.targets {
-		if newest.term > p.leader.term && t.link.closed && (t.addr == newest.addr || t.advertised == newest.addr) {
+		elected := newest.term > p.leader.term && (t.addr == newest.addr || t.advertised == newest.addr)
+		if elected && (t.unsure || !t.link.isConnected()) {
 			t.due, t.unsure = true, !errors.Is(t.link.err, errSilentEndpoint)
 		}
 	}
@@ -93,7 +95,7 @@ func (p *pool) isAnyServing() bool { return slices.ContainsFunc(p.targets, p.can
 func (p *pool) ranked() []*target {
 	rank := func(t *target) int {
 		serves := p.canServe(t)
-		return slices.Index([]bool{serves && p.leads(t), serves, !p.silentFor(t.link, slowAfter), true}, true)
+		return slices.Index([]bool{serves && p.leads(t), serves, !p.silentFor(t.link, slowAfter) && !p.isPostponed(t), true}, true)
 	}
 	usable := slices.DeleteFunc(slices.Clone(p.targets), func(t *target) bool { return !p.isUsable(t) })
 	slices.SortFunc(usable, func(a, b *target) int {
@@ -110,7 +112,7 @@ func (p *pool) checkRoute() {
 		better := func(other *target) bool {
 			return other != t && p.canServe(other) && (t.link.err != nil || !r.leads && (p.leads(other) && !p.leads(t) || !p.canServe(t)))
 		}
-		if !r.uses(t) || t.unsure || !p.reachesLeader(t) || r.leads && r.term < p.leader.term || slices.ContainsFunc(p.targets, better) {
+		if !r.uses(t) || t.unsure || !p.reachesLeader(t) || r.term < p.leader.term || slices.ContainsFunc(p.targets, better) {
 			r.end()
 			p.noteFailure(t, r.created)
 			p.search = newSearch()
@@ -144,7 +146,7 @@ func (p *pool) chooseRoute() {
 	if best == nil || !p.leads(best) {
 		pending := slices.ContainsFunc(p.targets, func(t *target) bool {
 			founding := t.link.leader.self && t.link.status.GetClusterId() == "" && !p.elapsed(t.failing, stableAfter)
-			return founding || t.unsure && !p.silentFor(t.link, slowAfter)
+			return founding || t.unsure && !p.silentFor(t.link, slowAfter) && !p.isPostponed(t)
 		})
 		electing := len(ranked) > 0 && p.route != nil && p.route.leads && p.leader.term <= p.route.term
 		if pending || electing && !p.elapsed(p.outageSince, electionWait) {
@@ -163,7 +165,7 @@ func (p *pool) openRoute(t *target) {
 	if p.route == nil {
 		p.own.found = p.now
 	}
-	r := &route{link: t.link, target: t, leads: p.leads(t), term: p.leader.term, created: p.now}
+	r := &route{link: t.link, target: t, leads: p.leads(t), term: p.leader.term, created: p.now, spread: p.spread}
 	r.ctx, r.end = context.WithCancel(p.running)
 	p.route, p.healthySince, p.own.successor = r, p.now, endpoint.Cluster{}
 	p.setCluster(endpoint.ClusterOf(t.link.status).Or(p.own.Cluster)) // the node might not know its cluster ID yet
@@ -177,16 +179,16 @@ func (p *pool) openRoute(t *target) {
 // callFailed records that a call on l has failed. The route r is the one that the call used, or nil.
 // If the node cannot serve, r ends, so that all of its sessions and watches move together.
 func (p *pool) callFailed(l *link, r *route, e *callError) {
-	if e.isStreamFault() || e.isAboutCredentials() {
-		p.suspect(l)
-	}
-	if !e.isLinkFault() {
-		return
-	}
 	p.update(func() {
-		p.setMembers(slices.Concat([]string{e.leader()}, e.members(), p.members)) // the node may not know all members
+		if e.isLinkFault() {
+			p.setMembers(slices.Concat([]string{e.leader()}, e.members(), p.members)) // the node may not know all members
+		}
 		for _, t := range p.targets {
-			if t.link == l && (r == nil || r.isOpen()) {
+			switch {
+			case t.link != l:
+			case e.isStreamFault(), e.isAboutCredentials():
+				t.due = true
+			case e.isLinkFault() && (r == nil || r.isOpen()):
 				t.rejected, t.unsure = p.now, t.unsure || r != nil
 			}
 		}

@@ -89,6 +89,20 @@ func (p *pool) links() (links []*link) {
 	return links
 }
 
+// bestLink returns the route and its link. If the route is missing or slow, it returns only a link to any connected
+// node, which forwards a call as soon as there is a leader.
+func (p *pool) bestLink(ctx context.Context) (_ *link, r *route, err error) {
+	if r = p.healthyRoute(); r == nil {
+		if links := p.links(); len(links) > 0 {
+			return links[0], nil, nil
+		}
+		if r, err = p.awaitRoute(ctx); err != nil {
+			return nil, nil, err
+		}
+	}
+	return r.link, r, nil
+}
+
 // failSearch publishes why no node can serve. Authentication errors take precedence over outages,
 // because every node will reject the same credentials.
 func (p *pool) failSearch() {

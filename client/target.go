@@ -7,8 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc/connectivity"
-
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/endpoint"
 )
@@ -79,7 +77,7 @@ func (p *pool) noteFailure(t *target, workedSince time.Time) {
 // maintain redials or probes t when that is due.
 func (p *pool) maintain(t *target) {
 	switch l := t.link; {
-	case !l.asked.IsZero(), !t.due && !p.isProbeDue(t):
+	case !l.asked.IsZero(), !t.due && !p.isProbeDue(t), p.isPostponed(t):
 	case l.closed:
 		t.link = p.connect(t)
 		t.link.err = l.err
@@ -103,18 +101,20 @@ func (p *pool) isProbeDue(t *target) bool {
 		return t.jittered(min(max(least, l.checked.Sub(failing)/2), most))
 	}
 	switch routed := p.route.uses(t) && l.err == nil; {
+	case l.isOverdue() && l.overdue.After(l.checked) && p.elapsed(l.overdue, p.patience(l)):
+		return true
 	case routed && l.checked.Before(p.route.created) && p.route.created.After(p.own.found):
-		return p.elapsed(p.route.created, t.jittered(probeInterval)) // ask a new leader for the members once it is less busy
+		return p.elapsed(p.route.created, t.jittered(probeInterval+p.spread)) // ask a new leader for the members once it is less busy
 	case routed:
 		return p.elapsed(l.checked, membersInterval) || p.elapsed(l.activity.last(), probeInterval)
 	case l.awaiting && !t.unsure: // the node reports news by itself, unless the connection is dead
-		return p.inOutage() && p.elapsed(later(l.checked, p.outageSince), backoff(slowAfter, unresponsiveAfter))
+		return p.inOutage() && p.elapsed(later(l.checked, p.outageSince), backoff(slowAfter, unresponsiveAfter)+2*p.patience(l))
 	case !p.inOutage():
 		return p.elapsed(l.checked, backoff(stableAfter, probeInterval))
 	case l.closed && p.leader.known: // the other nodes report if this one is elected
 		return p.elapsed(l.checked, backoff(maxRetryDelay/2, maxRetryDelay))
 	}
-	return p.elapsed(l.checked, backoff(4*minRetryDelay, maxRetryDelay))
+	return p.elapsed(l.checked, backoff(4*minRetryDelay, max(maxRetryDelay, min(l.checked.Sub(failing), p.spread)/4)))
 }
 
 func (t *target) jittered(d time.Duration) time.Duration { return time.Duration(t.jitter * float64(d)) }
@@ -129,11 +129,12 @@ func (p *pool) needsSpare(t *target) bool {
 		return false
 	case p.isLostInFreeze(l):
 		return true
-	case !p.inOutage():
+	case !p.inOutage() && p.route.leads:
 		return false
 	case !p.isBalanced(t): // another handshake would only lengthen the queue of a busy node
-		return l.cc.GetState() == connectivity.Ready && p.silentFor(l, unresponsiveAfter)
-	case p.isAnyServing():
+		works := func(o *target) bool { return p.reachesLeader(o) && o.link.activity.last().After(l.asked) }
+		return l.isConnected() && p.silentFor(l, unresponsiveAfter) && !slices.ContainsFunc(p.targets, works)
+	case !p.inOutage(), p.isAnyServing():
 		return false
 	case !l.asked.IsZero():
 		return p.silentFor(l, slowAfter) && p.elapsed(accepted.at, slowAfter)

@@ -3,12 +3,14 @@ package client
 import (
 	"context"
 	"time"
+
+	"coordd.dev/internal/core/clientsession"
 )
 
 const (
 	maxClockInterval = time.Second           // maximum delay in detecting a clock jump
 	minClockJump     = 10 * time.Millisecond // smaller than any lease safety margin
-	minFreeze        = 3 * maxClockInterval  // shortest gap between two calls of detectFreeze that counts as a freeze
+	minFreeze        = 15 * time.Second      // a shorter gap between two calls of detectFreeze is more likely a lack of CPU time
 )
 
 // watchClock makes every session recheck its lease when the machine resumes from suspend. Timers alone
@@ -76,23 +78,19 @@ func (s *session) runTimer(ctx context.Context) {
 }
 
 // advance passes the current time to the protocol and queues a lease renewal if one is due.
-func (s *session) advance() {
-	s.mu.Lock()
-	now := s.clock.now()
-	s.protocol.Advance(now)
-	lease, renew := s.protocol.Renew(now)
-	s.applyEvents()
-	s.mu.Unlock()
-	if renew {
-		s.conn.renewals.add(dueLease{s, lease})
-	}
-}
+func (s *session) advance() { s.queueRenewal(s.protocol.Renew) }
 
 // renewNow queues a lease renewal ahead of schedule. The renewal shows other clients that this one is
 // alive, and its response reveals whether the session has been revoked.
 func (s *session) renewNow() {
+	s.renewing.Store(nil) // an earlier call is no substitute
+	s.queueRenewal(s.protocol.RenewNow)
+}
+
+// queueRenewal queues the lease that a method of the protocol returns, if any.
+func (s *session) queueRenewal(get func(now time.Duration) (clientsession.Lease, bool)) {
 	s.mu.Lock()
-	lease, renew := s.protocol.RenewNow(s.clock.now())
+	lease, renew := get(s.clock.now())
 	s.applyEvents()
 	s.mu.Unlock()
 	if renew {

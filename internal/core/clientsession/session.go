@@ -172,6 +172,14 @@ func (s *Session) RenewNow(now time.Duration) (Lease, bool) {
 	return s.tryRenewal(now), true
 }
 
+// RetryRenewal is like RenewNow, but returns false unless the latest renewal still awaits its response.
+func (s *Session) RetryRenewal(now time.Duration) (Lease, bool) {
+	if s.current.triedAt <= s.current.renewedAt {
+		return Lease{}, false
+	}
+	return s.RenewNow(now)
+}
+
 func (s *Session) isRenewable() bool { return s.isOpen() && !s.current.revoked }
 
 func (s *Session) tryRenewal(now time.Duration) Lease {

@@ -158,6 +158,18 @@ func (s *Session) resume(now time.Duration, last uint64) {
 	s.current.lastSeq = max(s.current.lastSeq, last)
 }
 
+// IsIdle reports whether the session is open, has nothing to send, and awaits no response. It then needs a
+// stream only to learn that a hold was revoked.
+func (s *Session) IsIdle() bool {
+	// order-free: any match gives the same result
+	for _, c := range s.calls {
+		if c.phase != held || c.ending || c.delegated {
+			return false
+		}
+	}
+	return s.isOpen()
+}
+
 // Disconnect records that the stream with the given epoch has closed.
 func (s *Session) Disconnect(epoch uint64) {
 	if epoch == s.stream.epoch {

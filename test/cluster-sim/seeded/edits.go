@@ -39,7 +39,7 @@ func Edits(src string) ([]overlay.Edit, error) {
 	return append(edits, singleEdits()...), nil
 }
 
-// PacePackage is the only package of coordd that the overlay changes, relative to the checkout.
+// PacePackage is the only package of the server that the overlay changes, relative to the checkout.
 const PacePackage = "internal/server/admission"
 
 // PaceEdits returns the changes that implement [ScalePace]. The paths are relative to the checkout.
@@ -49,6 +49,8 @@ func PaceEdits() []overlay.Edit {
 		{File: PacePackage + "/seeded.go", New: "package admission; var SeededScale = 1"},
 		{File: file, Old: "streams-streamBurst", New: "streams*int64(SeededScale)-streamBurst"},
 		{File: file, Old: "limiter.Reserve()", New: "limiter.ReserveN(time.Now(), SeededScale)"},
+		{File: "internal/retry/seeded.go", New: "package retry; var SeededScale int64 = 1"},
+		{File: "internal/retry/spread.go", Old: "sessions-smallFleet", New: "sessions*SeededScale-smallFleet"},
 	}
 }
 

@@ -17,8 +17,9 @@ func SetStalls(Stalls) {}
 // OnHandshake sets a function that TLS servers call before the key exchange, and before they verify a client.
 func OnHandshake(func(net.Conn)) {}
 
-// ScalePace makes nodes count each stream or waiting call n times when they pace their clients.
-func ScalePace(n int) {}
+// ScalePace sets how many times nodes count each stream or waiting call when they pace their clients, and how many
+// times Go clients count each session when they pace themselves.
+func ScalePace(stream int, session int64) {}
 
 // A Process is a group of goroutines. A new goroutine belongs to the process of its creator, and a function of
 // time.AfterFunc to the process that has set the timer. The zero value is a process that runs.

@@ -7,6 +7,7 @@ import (
 	"net"
 	"runtime"
 
+	"coordd.dev/internal/retry"
 	"coordd.dev/internal/server/admission"
 )
 
@@ -22,8 +23,8 @@ func SetStalls(s Stalls) { runtime.SeededStalls(int64(s.Interval), int64(s.Longe
 // OnHandshake sets a hook in TLS handshakes; see off.go.
 func OnHandshake(f func(net.Conn)) { tls.SeededHandshake = f }
 
-// ScalePace sets the weight of a stream; see off.go.
-func ScalePace(n int) { admission.SeededScale = n }
+// ScalePace sets the weights of streams and sessions; see off.go.
+func ScalePace(stream int, session int64) { admission.SeededScale, retry.SeededScale = stream, session }
 
 // A Process is a group of goroutines; see off.go.
 type Process = runtime.SeededProcess

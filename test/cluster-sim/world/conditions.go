@@ -15,6 +15,7 @@ type conditions struct {
 	secure     bool   // all ports use TLS, and the nodes have a credentials file
 	jwt        bool   // see issuer.go; requires secure
 	oldVersion bool   // see olderMachine
+	largeFleet bool   // Go clients pace themselves as if each session stood for a thousand
 	maxStreams uint32 // per connection of a Go client, as behind a proxy; 0 keeps the node's limit
 }
 
@@ -22,7 +23,7 @@ type conditions struct {
 type slowness struct{ sync, connect, roundTrip time.Duration }
 
 // newConditions returns the named conditions, or random ones if names is empty.
-func newConditions(r *rand.Rand, names []string, secureOneIn int) (c conditions, err error) {
+func newConditions(r *rand.Rand, seed uint64, names []string, secureOneIn int) (c conditions, err error) {
 	const ms = time.Millisecond
 	known := []string{"none"}
 	has := func(name string, oneIn int) bool {
@@ -47,6 +48,8 @@ func newConditions(r *rand.Rand, names []string, secureOneIn int) (c conditions,
 	if !c.secure && has("few-streams", 10) { // see limitStreams
 		c.maxStreams = oneOf[uint32](r, 8, 16)
 	}
+	r = rand.New(rand.NewPCG(seed, ^seed)) // further conditions do not change the plans of recorded seeds
+	c.largeFleet = has("large-fleet", 6)
 	for _, name := range names {
 		if !slices.Contains(known, name) {
 			return c, fmt.Errorf("the condition %q is not available; choose from %q", name, known)

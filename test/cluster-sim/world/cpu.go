@@ -100,7 +100,7 @@ func (w *world) addCPU(p *process, listeners ...*net.Listener) {
 
 // chargeForWork makes handshakes and API requests cost CPU time until t ends. All requests count as the fleet's.
 func (w *world) chargeForWork(t *testing.T) {
-	seeded.ScalePace(fleetScale)
+	seeded.ScalePace(fleetScale, fleetScale)
 	seeded.OnHandshake(func(conn net.Conn) {
 		if strings.HasPrefix(conn.RemoteAddr().String(), fleetHost) {
 			w.fleet.handshakes.Add(1)

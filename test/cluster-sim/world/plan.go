@@ -156,7 +156,7 @@ func (p *plan) chooseEnvironment(c trial.Case, m *mix) (err error) {
 	} else if slices.ContainsFunc(p.workloads, func(l load.Workload) bool { return l.Name == contract.TenantWorkload }) {
 		secureOneIn = 1
 	}
-	if p.conditions, err = newConditions(r, c.With, secureOneIn); p.engine != trial.Raft {
+	if p.conditions, err = newConditions(r, c.Seed, c.With, secureOneIn); p.engine != trial.Raft {
 		p.sync /= 2 // only Raft adapts its timeouts; etcd's are too short for syncs of about 400 ms
 	}
 	if err != nil || !chosen {

@@ -48,6 +48,8 @@ func Run(t *testing.T, c trial.Case, dir string, report func(trial.Result)) {
 		stopRegister, stopIssuer := w.serveRegister(), w.serveIssuer()
 		if p.hasFleet() {
 			w.chargeForWork(t)
+		} else if p.largeFleet {
+			seeded.ScalePace(1, 1000)
 		}
 		if p.procedure != nil {
 			w.runProcedure()

@@ -1,0 +1,71 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"time"
+)
+
+// A fault affects all clients of a cluster at the same moment, and their renewals have only seconds to get through.
+// In a large fleet, a client therefore delays everything else by a random part of pool.spread, which it derives from
+// the number of sessions in the cluster. In a small fleet, the spread is zero, and nothing in this file has an effect.
+
+const maxPatience = 1500 * time.Millisecond
+
+// limitPatience leaves a session time to replace a dead link before its lease expires. About half of the TTL remains
+// when a renewal is overdue.
+func (p *pool) limitPatience(cfg *config) {
+	slack := cfg.ttl/2 - cfg.endEarly - unresponsiveAfter - stallTimeout
+	p.update(func() { p.maxPatience = min(p.maxPatience, max(slack, 0)) })
+}
+
+// turn returns a random part of the spread, which is the same until t's next probe.
+func (p *pool) turn(t *target) time.Duration { return t.jittered(2*p.spread) - p.spread }
+
+// patience returns how long an overdue call on l goes unchecked. The likely cause is a busy leader, and if it has failed
+// instead, a follower reports that. A client behind a load balancer cannot count on that report.
+func (p *pool) patience(l *link) time.Duration {
+	if !l.exclusive.Load() {
+		return 0
+	}
+	return min(p.spread/2, p.maxPatience)
+}
+
+// pollDelay returns the time between t's report of a new leader and the next AwaitLeader call.
+func (p *pool) pollDelay(t *target) time.Duration { return min(p.turn(t)/2, 8*p.patience(t.link)) }
+
+// isPostponed reports whether t is probed or redialled only in its turn, because another node serves. A node that has
+// restarted then gets its handshakes at an even rate.
+func (p *pool) isPostponed(t *target) bool {
+	l := t.link
+	if p.route == nil || p.route.uses(t) || t.due || l.awaiting || !l.asked.IsZero() {
+		return false
+	}
+	if l.closed && l.isOverdue() { // the network has dropped it silently, and perhaps the other links too
+		return false
+	}
+	start := later(l.checked, t.failing)
+	if moved := p.route.created; moved.After(p.own.found) && moved.Sub(start) < p.spread {
+		start = later(start, moved.Add(p.spread/4)) // sessions attach first
+	}
+	serves := func(o *target) bool { return o.link.awaiting && p.reachesLeader(o) || p.route.uses(o) && p.canServe(o) }
+	return !p.elapsed(start, p.turn(t)) && slices.ContainsFunc(p.targets, serves)
+}
+
+// waitWhileIdle delays the Attach of a session that only holds locks, until it makes a call or the route ends. It
+// waits for less than a TTL, which is how long the holder of a revoked hold has to release it.
+func (s *session) waitWhileIdle(ctx context.Context, via *route) {
+	ctx, cancel := via.bind(ctx)
+	defer cancel()
+	period := min(via.spread, s.cfg.ttl*9/10)
+	turn := period - time.Duration(s.instance%uint64(period*3/4+1)) // the first quarter belongs to the busy sessions
+	for end := s.detached.Add(turn); ctx.Err() == nil && time.Now().Before(end); {
+		s.mu.Lock()
+		idle := s.protocol.IsIdle()
+		s.mu.Unlock()
+		if !idle {
+			return
+		}
+		sleepUntil(ctx, s.mayHaveFrame, time.Until(end))
+	}
+}

@@ -1,0 +1,150 @@
+package client_test
+
+import (
+	"fmt"
+	"net"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/client"
+	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
+)
+
+// holdInFleet returns a client that holds a lock and believes that it is one of 5,000.
+func holdInFleet(t *testing.T, cluster *coordtest.Cluster, name string, opts ...client.Option) (*client.Client, *client.Hold) {
+	t.Helper()
+	c := cluster.Dial(opts...)
+	h := must(c.Mutex(name).LockContext(t.Context()))(t)
+	synctest.Wait()
+	c.JoinFleet(5000)
+	return c, h
+}
+
+func TestSpreadFollowsTheNumberOfSessions(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		c := cluster.Dial(client.WithTTL(time.Hour))
+		var sessions []*client.Client
+		for range 265 {
+			sessions = append(sessions, must(c.NewSession(t.Context()))(t))
+		}
+		time.Sleep(11 * time.Second)
+		wantEqual(t, "spread", c.Spread(), 50*time.Millisecond)
+		for _, s := range sessions {
+			testenv.Must(t, s.Close())
+		}
+		time.Sleep(30 * time.Second)
+		wantEqual(t, "spread of a small fleet", c.Spread(), 0)
+	})
+}
+
+func TestOnlyIdleSessionsWaitToAttach(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
+		holder, held := holdInFleet(t, cluster, "held")
+		waiter, _ := holdInFleet(t, cluster, "other")
+		_, revoked := holdInFleet(t, cluster, "revoked")
+		granted := make(chan error)
+		go func() {
+			_, err := waiter.Mutex("held").LockContext(within(t, 2*time.Second))
+			granted <- err
+		}()
+		cluster.AwaitWaiters(client.KindLock, "held", 1)
+		cluster.KillLeader()
+		time.Sleep(time.Second)
+		wantEqual(t, "the holder is attached", holder.Attached(), false)
+		wantEqual(t, "the waiter is attached", waiter.Attached(), true)
+		testenv.Must(t, held.Unlock(within(t, 100*time.Millisecond)))
+		testenv.Must(t, <-granted)
+
+		revokeHold(t, waiter, coordv1.Kind_KIND_LOCK, "revoked", false)
+		time.Sleep(8500 * time.Millisecond)
+		wantEqual(t, "the revocation has arrived", revoked.Err() != nil, true)
+	})
+}
+
+func TestFleetReconnectsGradually(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
+		const clients = 20
+		var conns atomic.Int64
+		for i := range clients {
+			holdInFleet(t, cluster, fmt.Sprint(i), countConns(&conns))
+		}
+		time.Sleep(3 * time.Second)
+		conns.Store(0)
+		cluster.KillLeader().Restart()
+		time.Sleep(6 * time.Second)
+		if n := conns.Load(); n > clients/2 {
+			t.Errorf("%d clients have reconnected already", n)
+		}
+		time.Sleep(21 * time.Second)
+		wantEqual(t, "connections", conns.Load(), clients)
+	})
+}
+
+// A writeCounter counts the writes to a connection.
+type writeCounter struct {
+	net.Conn
+	n *atomic.Int64
+}
+
+func (c writeCounter) Write(b []byte) (int, error) {
+	c.n.Add(1)
+	return c.Conn.Write(b)
+}
+
+func TestBusyLeaderGetsNoExtraCalls(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
+		var d dam
+		var writes atomic.Int64
+		time.Sleep(time.Second) // a follower that does not know its cluster yet would be probed again
+		holdInFleet(t, cluster, "m", client.WithTTL(10*time.Second), client.WrapConns(func(conn net.Conn) net.Conn { return writeCounter{d.wrap(conn), &writes} }))
+		d.close()
+		defer d.lift()
+		writes.Store(0)
+		time.Sleep(3400 * time.Millisecond)
+		wantEqual(t, "a renewal was sent", writes.Swap(0) > 0, true)
+		time.Sleep(2 * time.Second)
+		wantEqual(t, "further writes", writes.Load(), 0)
+	})
+}
+
+func TestPatienceCostsNoLock(t *testing.T) {
+	for name, fault := range map[string]func(*coordtest.Cluster, *dam){
+		"all links are silent": func(_ *coordtest.Cluster, d *dam) { d.close() },
+		"the next leader hangs": func(c *coordtest.Cluster, _ *dam) {
+			c.KillLeader().Restart()
+			time.Sleep(2 * time.Second)
+			c.Leader().Pause()
+		},
+		"each node restarts, and the leader last": func(c *coordtest.Cluster, _ *dam) {
+			for i := range 3 {
+				if n := c.Node(i); n != c.Leader() {
+					n.Kill()
+					n.Restart()
+					time.Sleep(100 * time.Millisecond)
+				}
+			}
+			c.KillLeader()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
+				var d dam
+				var holds []*client.Hold
+				for _, ttl := range []time.Duration{7 * time.Second, 8 * time.Second, 9 * time.Second, 10 * time.Second} {
+					_, h := holdInFleet(t, cluster, ttl.String(), client.WithTTL(ttl), client.WrapConns(d.wrap))
+					holds = append(holds, h)
+				}
+				time.Sleep(time.Second)
+				fault(cluster, &d)
+				time.Sleep(12 * time.Second)
+				for _, h := range holds {
+					testenv.Must(t, h.Unlock(within(t, time.Second)))
+				}
+			})
+		})
+	}
+}
