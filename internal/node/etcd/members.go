@@ -5,12 +5,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"slices"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"go.etcd.io/etcd/server/v3/etcdserver"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
+	servererrors "go.etcd.io/etcd/server/v3/etcdserver/errors"
 	"go.etcd.io/etcd/server/v3/storage/backend"
 	"go.etcd.io/etcd/server/v3/storage/datadir"
 	"go.etcd.io/etcd/server/v3/storage/schema"
@@ -139,7 +143,7 @@ func (m *Member) Transfer(ctx context.Context, nodeID string) error {
 	ctx, cancel := context.WithTimeout(ctx, min(m.cfg.ElectionTimeout, maxTransferTime))
 	defer cancel()
 	s := m.etcd()
-	move := s.TryTransferLeadershipOnShutdown // chooses the best member, but may wait longer than ctx
+	move := func() error { return moveToAnyVoter(ctx, s) }
 	if nodeID != "" {
 		id, _, err := m.findMember(ctx, nodeID)
 		if err != nil {
@@ -162,6 +166,22 @@ func (m *Member) Transfer(ctx context.Context, nodeID string) error {
 			return fmt.Errorf("transfer etcd's leadership: %w", context.Cause(ctx))
 		}
 	}
+}
+
+// moveToAnyVoter lets etcd choose its next leader. It may wait longer than ctx.
+//
+// After one failed request, etcd considers a peer inactive until it reconnects, although its streams still work. If that
+// leaves no candidate, moveToAnyVoter tries a random one.
+func moveToAnyVoter(ctx context.Context, s *etcdserver.EtcdServer) error {
+	err := s.TryTransferLeadershipOnShutdown()
+	if !errors.Is(err, servererrors.ErrUnhealthy) {
+		return err
+	}
+	others := slices.DeleteFunc(s.Cluster().Members(), func(m *membership.Member) bool { return m.IsLearner || m.ID == s.MemberID() })
+	if len(others) == 0 {
+		return err
+	}
+	return s.MoveLeader(ctx, uint64(s.MemberID()), uint64(others[rand.N(len(others))].ID))
 }
 
 // AlwaysAlone reports whether the cluster never had another member. etcd remembers the members that
