@@ -31,8 +31,12 @@ func (p *pool) patience(l *link) time.Duration {
 	return min(p.spread/2, p.maxPatience)
 }
 
-// pollDelay returns the time between t's report of a new leader and the next AwaitLeader call.
-func (p *pool) pollDelay(t *target) time.Duration { return min(p.turn(t)/2, 8*p.patience(t.link)) }
+// awaitUse waits until the client uses its route for more than renewals, or the route ends.
+func (p *pool) awaitUse(ctx context.Context) {
+	if r := p.healthyRoute(); r != nil {
+		sleepUntil(ctx, r.unused.Done(), r.spread)
+	}
+}
 
 // isPostponed reports whether t is probed or redialled only in its turn, because another node serves. A node that has
 // restarted then gets its handshakes at an even rate.
@@ -42,6 +46,9 @@ func (p *pool) isPostponed(t *target) bool {
 		return false
 	}
 	if l.closed && l.isOverdue() { // the network has dropped it silently, and perhaps the other links too
+		return false
+	}
+	if l.isJoining() {
 		return false
 	}
 	start := later(l.checked, t.failing)
@@ -55,8 +62,10 @@ func (p *pool) isPostponed(t *target) bool {
 // waitWhileIdle delays the Attach of a session that only holds locks, until it makes a call or the route ends. It
 // waits for less than a TTL, which is how long the holder of a revoked hold has to release it.
 func (s *session) waitWhileIdle(ctx context.Context, via *route) {
-	ctx, cancel := via.bind(ctx)
+	defer via.use()
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	defer context.AfterFunc(via.ctx, cancel)()
 	period := min(via.spread, s.cfg.ttl*9/10)
 	turn := period - time.Duration(s.instance%uint64(period*3/4+1)) // the first quarter belongs to the busy sessions
 	for end := s.detached.Add(turn); ctx.Err() == nil && time.Now().Before(end); {

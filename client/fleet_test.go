@@ -148,3 +148,36 @@ func TestPatienceCostsNoLock(t *testing.T) {
 		})
 	}
 }
+
+// A NAT gateway or firewall forgets all connections, but new ones work.
+func TestCallsSurviveForgottenConnections(t *testing.T) {
+	for _, nodes := range []int{1, 3} {
+		inBubble(t, nodes, func(t *testing.T, cluster *coordtest.Cluster) {
+			for _, sessions := range []int64{1, 5000} {
+				forgotten := func() *client.Client {
+					var d dam
+					c := cluster.Dial(client.WrapConns(d.wrap), slowDial(func() time.Duration { return time.Millisecond }))
+					time.Sleep(time.Second)
+					c.JoinFleet(sessions)
+					d.close()
+					return c
+				}
+				_, _, err := forgotten().Election("e").LeaderStale(within(t, 1200*time.Millisecond))
+				testenv.Must(t, err)
+				testenv.Must(t, forgotten().Ping(t.Context()))
+			}
+		})
+	}
+}
+
+func TestCallLearnsOfASecondFailover(t *testing.T) {
+	inBubble(t, 5, func(t *testing.T, cluster *coordtest.Cluster) {
+		time.Sleep(time.Second) // until all nodes know their cluster
+		_, h := holdInFleet(t, cluster, "m")
+		cluster.KillLeader()
+		time.Sleep(2 * time.Second)
+		cluster.Leader().Pause()
+		cluster.Leader()
+		testenv.Must(t, h.Unlock(within(t, 200*time.Millisecond)))
+	})
+}

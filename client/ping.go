@@ -7,6 +7,9 @@ import (
 	"math"
 	"sync"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	coordv1 "coordd.dev/api/coord/v1"
 )
 
@@ -67,6 +70,8 @@ func (c *conn) ping(ctx context.Context) error {
 		switch r, ok := errors.AsType[*callError](err); {
 		case !ok, r.permanent():
 			return err
+		case retried && status.Code(r.cause) == codes.Canceled && ctx.Err() == nil: // the route has ended
+			return fmt.Errorf("%w: %s: %w", ErrUnavailable, via.link.addr, errSilentEndpoint)
 		case retried:
 			return fmt.Errorf("%w: %w", ErrUnavailable, err)
 		}

@@ -25,7 +25,7 @@ type linkState struct {
 	awaiting  bool      // an AwaitLeader call is in flight
 	resolving bool      // a call of hasMoved is in flight
 	moved     bool      // the result of hasMoved
-	thawed    bool      // the process has been frozen since the latest Status call ended
+	doubtful  bool      // the network might have forgotten the connection since the latest Status call ended
 	stopProbe context.CancelFunc
 	closed    bool
 }
@@ -59,13 +59,32 @@ func (p *pool) suspect(l *link) {
 	})
 }
 
+// isJoining reports whether l's node has yet to learn of its cluster or leader. Only then can it report the next leader.
+func (l *link) isJoining() bool {
+	return l.isConnected() && l.err == nil && (!l.leader.known || l.status.GetClusterId() == "")
+}
+
 func (l *link) isOverdue() bool { return l.overdue.After(l.activity.last()) }
 
 // thaw probes all nodes after the process was frozen.
 func (p *pool) thaw() {
 	p.update(func() {
 		for _, t := range p.targets {
-			t.due, t.link.thawed = true, true
+			t.due, t.link.doubtful = true, true
+		}
+	})
+}
+
+// checkNetwork is called when a call on l that needs no commit is overdue, and again when it times out. If l is silent,
+// the first call probes all nodes. If none has responded, the second tries new connections.
+func (p *pool) checkNetwork(l *link) {
+	p.update(func() {
+		if p.now.Sub(l.activity.last()) < stallTimeout {
+			return
+		}
+		works := slices.ContainsFunc(p.targets, func(t *target) bool { return !t.link.closed && !p.silentFor(t.link, stallTimeout/2) })
+		for _, t := range p.targets {
+			t.due, t.link.doubtful = !t.link.closed && p.now.Sub(t.link.checked) >= stallTimeout, !works
 		}
 	})
 }
@@ -85,12 +104,11 @@ func (p *pool) startProbe(t *target, l *link) {
 // leader. A client cannot tell a dead leader from a slow one, but the followers can.
 func (p *pool) probe(ctx context.Context, t *target, l *link) {
 	var term uint64
-	var delay time.Duration
 	record := func(f func()) (awaiting bool) {
 		p.update(func() {
 			if ctx.Err() == nil {
 				f()
-				awaiting, term, delay = l.awaiting, l.leader.term, p.pollDelay(t)
+				awaiting, term = l.awaiting, l.leader.term
 			}
 		})
 		return awaiting
@@ -100,14 +118,14 @@ func (p *pool) probe(ctx context.Context, t *target, l *link) {
 		after := term
 		r, err := l.awaitLeader(ctx, after)
 		if awaiting = record(func() { p.recordLeader(t, l, r, err) }); awaiting && term > after {
-			sleep(ctx, delay) // the whole fleet has just received this response
+			p.awaitUse(ctx) // the whole fleet has just received this response
 		}
 	}
 }
 
 func (p *pool) recordStatus(t *target, l *link, st *coordv1.StatusResponse, err error) {
 	dead := p.silentFor(l, connectTimeout)
-	l.asked, l.checked, l.err, l.thawed = time.Time{}, p.now, nil, false
+	l.asked, l.checked, l.err, l.doubtful = time.Time{}, p.now, nil, false
 	t.unsure = t.unsure && l != t.link
 	if err != nil {
 		r := newCallError(err)

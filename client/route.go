@@ -29,6 +29,9 @@ type route struct {
 	ctx context.Context //nolint:containedctx // cancelled, with pool.mu held, when the route ends
 	end context.CancelFunc
 
+	unused context.Context //nolint:containedctx // like ctx, but also cancelled by the first stream or call other than a renewal
+	use    context.CancelFunc
+
 	shared    *multistream.Link // multiplexes session streams; may be nil; guarded by conn.mu
 	notShared bool              // the node does not support AttachMany; guarded by conn.mu
 }
@@ -39,6 +42,7 @@ func (r *route) uses(t *target) bool { return r.isOpen() && r.link == t.link }
 
 // bind returns a context that is also cancelled when the route ends.
 func (r *route) bind(ctx context.Context) (context.Context, context.CancelFunc) {
+	r.use()
 	ctx, cancel := context.WithCancel(ctx)
 	stop := context.AfterFunc(r.ctx, cancel)
 	return ctx, func() { stop(); cancel() }
@@ -146,7 +150,7 @@ func (p *pool) chooseRoute() {
 	if best == nil || !p.leads(best) {
 		pending := slices.ContainsFunc(p.targets, func(t *target) bool {
 			founding := t.link.leader.self && t.link.status.GetClusterId() == "" && !p.elapsed(t.failing, stableAfter)
-			return founding || t.unsure && !p.silentFor(t.link, slowAfter) && !p.isPostponed(t)
+			return founding || p.isBeingReplaced(t) || t.unsure && !p.silentFor(t.link, slowAfter) && !p.isPostponed(t)
 		})
 		electing := len(ranked) > 0 && p.route != nil && p.route.leads && p.leader.term <= p.route.term
 		if pending || electing && !p.elapsed(p.outageSince, electionWait) {
@@ -167,6 +171,7 @@ func (p *pool) openRoute(t *target) {
 	}
 	r := &route{link: t.link, target: t, leads: p.leads(t), term: p.leader.term, created: p.now, spread: p.spread}
 	r.ctx, r.end = context.WithCancel(p.running)
+	r.unused, r.use = context.WithCancel(r.ctx)
 	p.route, p.healthySince, p.own.successor = r, p.now, endpoint.Cluster{}
 	p.setCluster(endpoint.ClusterOf(t.link.status).Or(p.own.Cluster)) // the node might not know its cluster ID yet
 	p.conclude(r, nil)

@@ -168,7 +168,7 @@ func (p *pool) anyNode(ctx context.Context, f func(context.Context, *link) error
 		e, found := &unreachableError{}, p.nextRoute()
 		for _, l := range p.links() {
 			attempt, cancel := context.WithTimeout(ctx, slowAfter)
-			overdue := time.AfterFunc(stallTimeout, func() { p.suspect(l) })
+			overdue := time.AfterFunc(stallTimeout, func() { p.checkNetwork(l) })
 			err := f(attempt, l)
 			overdue.Stop()
 			cancel()
@@ -178,6 +178,9 @@ func (p *pool) anyNode(ctx context.Context, f func(context.Context, *link) error
 			r := newCallError(err)
 			if r.permanent() || ctx.Err() != nil {
 				return r
+			}
+			if errors.Is(l.fault(err), errSilentEndpoint) {
+				p.checkNetwork(l)
 			}
 			e.answered = e.answered || r.reason != coordv1.Reason_REASON_UNSPECIFIED
 			e.faults = append(e.faults, endpointFault{l.addr, l.fault(err)})

@@ -109,12 +109,16 @@ func (p *pool) isProbeDue(t *target) bool {
 		return p.elapsed(l.checked, membersInterval) || p.elapsed(l.activity.last(), probeInterval)
 	case l.awaiting && !t.unsure: // the node reports news by itself, unless the connection is dead
 		return p.inOutage() && p.elapsed(later(l.checked, p.outageSince), backoff(slowAfter, unresponsiveAfter)+2*p.patience(l))
+	case !p.inOutage() && l.isJoining() && p.isOwn(t):
+		return p.elapsed(l.checked, backoff(maxElectionDelay+p.patience(l), probeInterval))
 	case !p.inOutage():
 		return p.elapsed(l.checked, backoff(stableAfter, probeInterval))
 	case l.closed && p.leader.known: // the other nodes report if this one is elected
 		return p.elapsed(l.checked, backoff(maxRetryDelay/2, maxRetryDelay))
 	}
-	return p.elapsed(l.checked, backoff(4*minRetryDelay, max(maxRetryDelay, min(l.checked.Sub(failing), p.spread)/4)))
+	// In a long outage, each client of a large fleet makes only one attempt per maxRetryDelay in total.
+	most := min(l.checked.Sub(failing)/4, p.spread/4, time.Duration(len(p.targets))*maxRetryDelay)
+	return p.elapsed(l.checked, backoff(4*minRetryDelay, max(most, maxRetryDelay)))
 }
 
 func (t *target) jittered(d time.Duration) time.Duration { return time.Duration(t.jitter * float64(d)) }
@@ -127,7 +131,7 @@ func (p *pool) needsSpare(t *target) bool {
 	switch accepted := l.accepted.Load(); {
 	case l.closed, accepted == nil:
 		return false
-	case p.isLostInFreeze(l):
+	case p.isForgotten(l):
 		return true
 	case !p.inOutage() && p.route.leads:
 		return false
@@ -160,8 +164,16 @@ func (p *pool) isBalanced(t *target) bool {
 	return len(members) == 0 || slices.ContainsFunc(members, unreached)
 }
 
-func (p *pool) isLostInFreeze(l *link) bool {
-	return l.thawed && p.silentFor(l, thawTimeout)
+// isBeingReplaced reports whether t's link is unresponsive, and its first spare might respond at any moment.
+func (p *pool) isBeingReplaced(t *target) bool {
+	if !p.silentFor(t.link, unresponsiveAfter) {
+		return false
+	}
+	return t.spares == 0 && p.needsSpare(t) || t.spares == 1 && t.spare != nil && !p.silentFor(t.spare, slowAfter)
+}
+
+func (p *pool) isForgotten(l *link) bool {
+	return l.doubtful && p.silentFor(l, thawTimeout)
 }
 
 // resolveSpare closes either t's link or its spare, as soon as it is clear which is better.
@@ -170,7 +182,7 @@ func (p *pool) resolveSpare(t *target) {
 	if spare == nil {
 		return
 	}
-	silent := p.silentFor(old, slowAfter) || p.isLostInFreeze(old)
+	silent := p.silentFor(old, slowAfter) || p.isForgotten(old)
 	useless := p.isBalanced(t) && (p.inOutage() && !p.canServe(t) || p.now.Sub(t.rejected) < stableAfter)
 	accepted := spare.accepted.Load()
 	switch {
