@@ -22,6 +22,9 @@ const (
 	// windowBytes is large enough that gRPC's flow control does not slow down a busy stream.
 	windowBytes = 1 << 20
 
+	// readBufferBytes is allocated for each link; gRPC's default is 32 KiB. Larger reads bypass the buffer.
+	readBufferBytes = 4 << 10
+
 	// connectTimeout limits a Status call, including the time to connect. It matches gRPC's own limit.
 	connectTimeout = 20 * time.Second
 
@@ -72,6 +75,7 @@ func (n network) link(addr string, idle time.Duration) (*link, error) {
 			}
 			return conn, err
 		}),
+		grpc.WithReadBufferSize(readBufferBytes),
 		grpc.WithInitialWindowSize(windowBytes),
 		grpc.WithInitialConnWindowSize(windowBytes),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: idle, Timeout: keepaliveTimeout}),

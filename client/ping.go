@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -65,7 +66,9 @@ func (c *conn) ping(ctx context.Context) error {
 			return err
 		}
 		attempt, cancel := via.bind(ctx)
-		_, err = c.callRenew(attempt, via.link, via, req, stallTimeout)
+		slow := time.AfterFunc(stallTimeout, func() { c.pool.suspect(via.link) })
+		_, err = c.callRenew(attempt, via.link, via, req)
+		slow.Stop()
 		cancel()
 		switch r, ok := errors.AsType[*callError](err); {
 		case !ok, r.permanent():

@@ -62,6 +62,9 @@ func serverBugs() []bug {
 		{"renewals-late", "renewals wait behind all other queued commands", tests + "TestRenewalsOvertakeTheQueue", []edit{{
 			dir + "replica/renewals.go", "raftstore.Ahead,", "raftstore.Urgent,",
 		}}},
+		{"stream-renewal-early", "a stream acknowledges a renewal before it is committed", tests + "TestRenewalOnAStream", []edit{{
+			dir + "stream/renew.go", "	var ttl int64", "	a.renewed(machine.Renewed)\n	var ttl int64",
+		}}},
 		{"unknown-refused", "an unknown outcome is reported as a refusal", tests + "TestForwardedCallThatIsCutIsUnknown", []edit{{
 			dir + "forward.go", "		reason := coordv1.Reason_REASON_UNKNOWN_OUTCOME\n", "		reason := coordv1.Reason_REASON_NO_LEADER\n",
 		}}},

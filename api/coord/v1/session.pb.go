@@ -794,7 +794,7 @@ type Renewal int32
 
 const (
 	Renewal_RENEWAL_UNSPECIFIED Renewal = 0
-	// The lease was renewed. It is valid for at least one TTL from the start of the Renew call.
+	// The lease was renewed. It is valid for at least one TTL from when the request was sent.
 	Renewal_RENEWAL_RENEWED Renewal = 1
 	// The session has ended.
 	Renewal_RENEWAL_OVER Renewal = 2
@@ -1172,6 +1172,7 @@ type AttachRequest struct {
 	//
 	//	*AttachRequest_Attach
 	//	*AttachRequest_Ops
+	//	*AttachRequest_Renew
 	Frame         isAttachRequest_Frame `protobuf_oneof:"frame"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1232,6 +1233,15 @@ func (x *AttachRequest) GetOps() *Ops {
 	return nil
 }
 
+func (x *AttachRequest) GetRenew() *RenewFrame {
+	if x != nil {
+		if x, ok := x.Frame.(*AttachRequest_Renew); ok {
+			return x.Renew
+		}
+	}
+	return nil
+}
+
 type isAttachRequest_Frame interface {
 	isAttachRequest_Frame()
 }
@@ -1244,9 +1254,54 @@ type AttachRequest_Ops struct {
 	Ops *Ops `protobuf:"bytes,2,opt,name=ops,proto3,oneof"`
 }
 
+type AttachRequest_Renew struct {
+	Renew *RenewFrame `protobuf:"bytes,3,opt,name=renew,proto3,oneof"`
+}
+
 func (*AttachRequest_Attach) isAttachRequest_Frame() {}
 
 func (*AttachRequest_Ops) isAttachRequest_Frame() {}
+
+func (*AttachRequest_Renew) isAttachRequest_Frame() {}
+
+// RenewFrame renews the lease of the stream's session, at less cost than a Renew call. Send it only if
+// `Attached.renews` is set, and only after the previous one has been answered. It can wait behind
+// earlier ops, so call Renew instead while the stream is busy.
+type RenewFrame struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RenewFrame) Reset() {
+	*x = RenewFrame{}
+	mi := &file_coord_v1_session_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RenewFrame) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RenewFrame) ProtoMessage() {}
+
+func (x *RenewFrame) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_session_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RenewFrame.ProtoReflect.Descriptor instead.
+func (*RenewFrame) Descriptor() ([]byte, []int) {
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{7}
+}
 
 // Attach opens a new session, resumes an existing session on a new stream, or replaces a lost session.
 type Attach struct {
@@ -1278,7 +1333,7 @@ type Attach struct {
 
 func (x *Attach) Reset() {
 	*x = Attach{}
-	mi := &file_coord_v1_session_proto_msgTypes[7]
+	mi := &file_coord_v1_session_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1290,7 +1345,7 @@ func (x *Attach) String() string {
 func (*Attach) ProtoMessage() {}
 
 func (x *Attach) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[7]
+	mi := &file_coord_v1_session_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1303,7 +1358,7 @@ func (x *Attach) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attach.ProtoReflect.Descriptor instead.
 func (*Attach) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{7}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Attach) GetSessionId() uint64 {
@@ -1384,7 +1439,7 @@ type Who struct {
 
 func (x *Who) Reset() {
 	*x = Who{}
-	mi := &file_coord_v1_session_proto_msgTypes[8]
+	mi := &file_coord_v1_session_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1396,7 +1451,7 @@ func (x *Who) String() string {
 func (*Who) ProtoMessage() {}
 
 func (x *Who) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[8]
+	mi := &file_coord_v1_session_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1409,7 +1464,7 @@ func (x *Who) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Who.ProtoReflect.Descriptor instead.
 func (*Who) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{8}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Who) GetName() string {
@@ -1444,7 +1499,7 @@ type SeqRange struct {
 
 func (x *SeqRange) Reset() {
 	*x = SeqRange{}
-	mi := &file_coord_v1_session_proto_msgTypes[9]
+	mi := &file_coord_v1_session_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1456,7 +1511,7 @@ func (x *SeqRange) String() string {
 func (*SeqRange) ProtoMessage() {}
 
 func (x *SeqRange) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[9]
+	mi := &file_coord_v1_session_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1469,7 +1524,7 @@ func (x *SeqRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeqRange.ProtoReflect.Descriptor instead.
 func (*SeqRange) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{9}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SeqRange) GetFirst() uint64 {
@@ -1498,7 +1553,7 @@ type Ops struct {
 
 func (x *Ops) Reset() {
 	*x = Ops{}
-	mi := &file_coord_v1_session_proto_msgTypes[10]
+	mi := &file_coord_v1_session_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1510,7 +1565,7 @@ func (x *Ops) String() string {
 func (*Ops) ProtoMessage() {}
 
 func (x *Ops) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[10]
+	mi := &file_coord_v1_session_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1523,7 +1578,7 @@ func (x *Ops) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ops.ProtoReflect.Descriptor instead.
 func (*Ops) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{10}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Ops) GetOps() []*Op {
@@ -1581,7 +1636,7 @@ type Op struct {
 
 func (x *Op) Reset() {
 	*x = Op{}
-	mi := &file_coord_v1_session_proto_msgTypes[11]
+	mi := &file_coord_v1_session_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1593,7 +1648,7 @@ func (x *Op) String() string {
 func (*Op) ProtoMessage() {}
 
 func (x *Op) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[11]
+	mi := &file_coord_v1_session_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1606,7 +1661,7 @@ func (x *Op) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Op.ProtoReflect.Descriptor instead.
 func (*Op) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{11}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Op) GetSeq() uint64 {
@@ -2069,7 +2124,7 @@ type Arm struct {
 
 func (x *Arm) Reset() {
 	*x = Arm{}
-	mi := &file_coord_v1_session_proto_msgTypes[12]
+	mi := &file_coord_v1_session_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2081,7 +2136,7 @@ func (x *Arm) String() string {
 func (*Arm) ProtoMessage() {}
 
 func (x *Arm) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[12]
+	mi := &file_coord_v1_session_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2094,7 +2149,7 @@ func (x *Arm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Arm.ProtoReflect.Descriptor instead.
 func (*Arm) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{12}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Arm) GetKind() Kind {
@@ -2211,7 +2266,7 @@ type TokenBucket struct {
 
 func (x *TokenBucket) Reset() {
 	*x = TokenBucket{}
-	mi := &file_coord_v1_session_proto_msgTypes[13]
+	mi := &file_coord_v1_session_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2223,7 +2278,7 @@ func (x *TokenBucket) String() string {
 func (*TokenBucket) ProtoMessage() {}
 
 func (x *TokenBucket) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[13]
+	mi := &file_coord_v1_session_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2236,7 +2291,7 @@ func (x *TokenBucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenBucket.ProtoReflect.Descriptor instead.
 func (*TokenBucket) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{13}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TokenBucket) GetRate() float64 {
@@ -2301,7 +2356,7 @@ type Wait struct {
 
 func (x *Wait) Reset() {
 	*x = Wait{}
-	mi := &file_coord_v1_session_proto_msgTypes[14]
+	mi := &file_coord_v1_session_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2313,7 +2368,7 @@ func (x *Wait) String() string {
 func (*Wait) ProtoMessage() {}
 
 func (x *Wait) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[14]
+	mi := &file_coord_v1_session_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2326,7 +2381,7 @@ func (x *Wait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wait.ProtoReflect.Descriptor instead.
 func (*Wait) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{14}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Wait) GetArms() []*Arm {
@@ -2441,7 +2496,7 @@ type NamedHold struct {
 
 func (x *NamedHold) Reset() {
 	*x = NamedHold{}
-	mi := &file_coord_v1_session_proto_msgTypes[15]
+	mi := &file_coord_v1_session_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2453,7 +2508,7 @@ func (x *NamedHold) String() string {
 func (*NamedHold) ProtoMessage() {}
 
 func (x *NamedHold) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[15]
+	mi := &file_coord_v1_session_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2466,7 +2521,7 @@ func (x *NamedHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamedHold.ProtoReflect.Descriptor instead.
 func (*NamedHold) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{15}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *NamedHold) GetSessionId() uint64 {
@@ -2509,7 +2564,7 @@ type End struct {
 
 func (x *End) Reset() {
 	*x = End{}
-	mi := &file_coord_v1_session_proto_msgTypes[16]
+	mi := &file_coord_v1_session_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2521,7 +2576,7 @@ func (x *End) String() string {
 func (*End) ProtoMessage() {}
 
 func (x *End) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[16]
+	mi := &file_coord_v1_session_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2534,7 +2589,7 @@ func (x *End) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use End.ProtoReflect.Descriptor instead.
 func (*End) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{16}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *End) GetTarget() uint64 {
@@ -2562,7 +2617,7 @@ type Release struct {
 
 func (x *Release) Reset() {
 	*x = Release{}
-	mi := &file_coord_v1_session_proto_msgTypes[17]
+	mi := &file_coord_v1_session_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2574,7 +2629,7 @@ func (x *Release) String() string {
 func (*Release) ProtoMessage() {}
 
 func (x *Release) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[17]
+	mi := &file_coord_v1_session_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2587,7 +2642,7 @@ func (x *Release) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Release.ProtoReflect.Descriptor instead.
 func (*Release) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{17}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Release) GetTarget() uint64 {
@@ -2616,7 +2671,7 @@ type ReleaseSlots struct {
 
 func (x *ReleaseSlots) Reset() {
 	*x = ReleaseSlots{}
-	mi := &file_coord_v1_session_proto_msgTypes[18]
+	mi := &file_coord_v1_session_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2628,7 +2683,7 @@ func (x *ReleaseSlots) String() string {
 func (*ReleaseSlots) ProtoMessage() {}
 
 func (x *ReleaseSlots) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[18]
+	mi := &file_coord_v1_session_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2641,7 +2696,7 @@ func (x *ReleaseSlots) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseSlots.ProtoReflect.Descriptor instead.
 func (*ReleaseSlots) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{18}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReleaseSlots) GetTarget() uint64 {
@@ -2675,7 +2730,7 @@ type SlotRange struct {
 
 func (x *SlotRange) Reset() {
 	*x = SlotRange{}
-	mi := &file_coord_v1_session_proto_msgTypes[19]
+	mi := &file_coord_v1_session_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2687,7 +2742,7 @@ func (x *SlotRange) String() string {
 func (*SlotRange) ProtoMessage() {}
 
 func (x *SlotRange) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[19]
+	mi := &file_coord_v1_session_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2700,7 +2755,7 @@ func (x *SlotRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlotRange.ProtoReflect.Descriptor instead.
 func (*SlotRange) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{19}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SlotRange) GetFirst() int64 {
@@ -2740,7 +2795,7 @@ type RequireVersion struct {
 
 func (x *RequireVersion) Reset() {
 	*x = RequireVersion{}
-	mi := &file_coord_v1_session_proto_msgTypes[20]
+	mi := &file_coord_v1_session_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2752,7 +2807,7 @@ func (x *RequireVersion) String() string {
 func (*RequireVersion) ProtoMessage() {}
 
 func (x *RequireVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[20]
+	mi := &file_coord_v1_session_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2765,7 +2820,7 @@ func (x *RequireVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequireVersion.ProtoReflect.Descriptor instead.
 func (*RequireVersion) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{20}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RequireVersion) GetVersion() uint64 {
@@ -2796,7 +2851,7 @@ type LimiterOp struct {
 
 func (x *LimiterOp) Reset() {
 	*x = LimiterOp{}
-	mi := &file_coord_v1_session_proto_msgTypes[21]
+	mi := &file_coord_v1_session_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2808,7 +2863,7 @@ func (x *LimiterOp) String() string {
 func (*LimiterOp) ProtoMessage() {}
 
 func (x *LimiterOp) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[21]
+	mi := &file_coord_v1_session_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2821,7 +2876,7 @@ func (x *LimiterOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimiterOp.ProtoReflect.Descriptor instead.
 func (*LimiterOp) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{21}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *LimiterOp) GetName() string {
@@ -2884,7 +2939,7 @@ type Resize struct {
 
 func (x *Resize) Reset() {
 	*x = Resize{}
-	mi := &file_coord_v1_session_proto_msgTypes[22]
+	mi := &file_coord_v1_session_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2896,7 +2951,7 @@ func (x *Resize) String() string {
 func (*Resize) ProtoMessage() {}
 
 func (x *Resize) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[22]
+	mi := &file_coord_v1_session_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2909,7 +2964,7 @@ func (x *Resize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resize.ProtoReflect.Descriptor instead.
 func (*Resize) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{22}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Resize) GetName() string {
@@ -2939,7 +2994,7 @@ type ResizeChannel struct {
 
 func (x *ResizeChannel) Reset() {
 	*x = ResizeChannel{}
-	mi := &file_coord_v1_session_proto_msgTypes[23]
+	mi := &file_coord_v1_session_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2951,7 +3006,7 @@ func (x *ResizeChannel) String() string {
 func (*ResizeChannel) ProtoMessage() {}
 
 func (x *ResizeChannel) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[23]
+	mi := &file_coord_v1_session_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2964,7 +3019,7 @@ func (x *ResizeChannel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResizeChannel.ProtoReflect.Descriptor instead.
 func (*ResizeChannel) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{23}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ResizeChannel) GetName() string {
@@ -2992,7 +3047,7 @@ type Proclaim struct {
 
 func (x *Proclaim) Reset() {
 	*x = Proclaim{}
-	mi := &file_coord_v1_session_proto_msgTypes[24]
+	mi := &file_coord_v1_session_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3004,7 +3059,7 @@ func (x *Proclaim) String() string {
 func (*Proclaim) ProtoMessage() {}
 
 func (x *Proclaim) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[24]
+	mi := &file_coord_v1_session_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3017,7 +3072,7 @@ func (x *Proclaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Proclaim.ProtoReflect.Descriptor instead.
 func (*Proclaim) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{24}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Proclaim) GetTarget() uint64 {
@@ -3046,7 +3101,7 @@ type Transfer struct {
 
 func (x *Transfer) Reset() {
 	*x = Transfer{}
-	mi := &file_coord_v1_session_proto_msgTypes[25]
+	mi := &file_coord_v1_session_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3058,7 +3113,7 @@ func (x *Transfer) String() string {
 func (*Transfer) ProtoMessage() {}
 
 func (x *Transfer) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[25]
+	mi := &file_coord_v1_session_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3071,7 +3126,7 @@ func (x *Transfer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transfer.ProtoReflect.Descriptor instead.
 func (*Transfer) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{25}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Transfer) GetTarget() uint64 {
@@ -3104,7 +3159,7 @@ type Add struct {
 
 func (x *Add) Reset() {
 	*x = Add{}
-	mi := &file_coord_v1_session_proto_msgTypes[26]
+	mi := &file_coord_v1_session_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3116,7 +3171,7 @@ func (x *Add) String() string {
 func (*Add) ProtoMessage() {}
 
 func (x *Add) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[26]
+	mi := &file_coord_v1_session_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3129,7 +3184,7 @@ func (x *Add) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Add.ProtoReflect.Descriptor instead.
 func (*Add) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{26}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Add) GetName() string {
@@ -3163,7 +3218,7 @@ type Complete struct {
 
 func (x *Complete) Reset() {
 	*x = Complete{}
-	mi := &file_coord_v1_session_proto_msgTypes[27]
+	mi := &file_coord_v1_session_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3175,7 +3230,7 @@ func (x *Complete) String() string {
 func (*Complete) ProtoMessage() {}
 
 func (x *Complete) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[27]
+	mi := &file_coord_v1_session_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3188,7 +3243,7 @@ func (x *Complete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Complete.ProtoReflect.Descriptor instead.
 func (*Complete) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{27}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Complete) GetTarget() uint64 {
@@ -3229,7 +3284,7 @@ type Acknowledge struct {
 
 func (x *Acknowledge) Reset() {
 	*x = Acknowledge{}
-	mi := &file_coord_v1_session_proto_msgTypes[28]
+	mi := &file_coord_v1_session_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3241,7 +3296,7 @@ func (x *Acknowledge) String() string {
 func (*Acknowledge) ProtoMessage() {}
 
 func (x *Acknowledge) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[28]
+	mi := &file_coord_v1_session_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3254,7 +3309,7 @@ func (x *Acknowledge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acknowledge.ProtoReflect.Descriptor instead.
 func (*Acknowledge) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{28}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Acknowledge) GetTarget() uint64 {
@@ -3282,7 +3337,7 @@ type Nack struct {
 
 func (x *Nack) Reset() {
 	*x = Nack{}
-	mi := &file_coord_v1_session_proto_msgTypes[29]
+	mi := &file_coord_v1_session_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3294,7 +3349,7 @@ func (x *Nack) String() string {
 func (*Nack) ProtoMessage() {}
 
 func (x *Nack) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[29]
+	mi := &file_coord_v1_session_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3307,7 +3362,7 @@ func (x *Nack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Nack.ProtoReflect.Descriptor instead.
 func (*Nack) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{29}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Nack) GetTarget() uint64 {
@@ -3351,7 +3406,7 @@ type RetryPolicy struct {
 
 func (x *RetryPolicy) Reset() {
 	*x = RetryPolicy{}
-	mi := &file_coord_v1_session_proto_msgTypes[30]
+	mi := &file_coord_v1_session_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3363,7 +3418,7 @@ func (x *RetryPolicy) String() string {
 func (*RetryPolicy) ProtoMessage() {}
 
 func (x *RetryPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[30]
+	mi := &file_coord_v1_session_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3376,7 +3431,7 @@ func (x *RetryPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryPolicy.ProtoReflect.Descriptor instead.
 func (*RetryPolicy) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{30}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RetryPolicy) GetMaxAttempts() int64 {
@@ -3425,7 +3480,7 @@ type SetRetryPolicy struct {
 
 func (x *SetRetryPolicy) Reset() {
 	*x = SetRetryPolicy{}
-	mi := &file_coord_v1_session_proto_msgTypes[31]
+	mi := &file_coord_v1_session_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3437,7 +3492,7 @@ func (x *SetRetryPolicy) String() string {
 func (*SetRetryPolicy) ProtoMessage() {}
 
 func (x *SetRetryPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[31]
+	mi := &file_coord_v1_session_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3450,7 +3505,7 @@ func (x *SetRetryPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetryPolicy.ProtoReflect.Descriptor instead.
 func (*SetRetryPolicy) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{31}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SetRetryPolicy) GetName() string {
@@ -3499,7 +3554,7 @@ type Redrive struct {
 
 func (x *Redrive) Reset() {
 	*x = Redrive{}
-	mi := &file_coord_v1_session_proto_msgTypes[32]
+	mi := &file_coord_v1_session_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3511,7 +3566,7 @@ func (x *Redrive) String() string {
 func (*Redrive) ProtoMessage() {}
 
 func (x *Redrive) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[32]
+	mi := &file_coord_v1_session_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3524,7 +3579,7 @@ func (x *Redrive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redrive.ProtoReflect.Descriptor instead.
 func (*Redrive) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{32}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Redrive) GetName() string {
@@ -3562,7 +3617,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_coord_v1_session_proto_msgTypes[33]
+	mi := &file_coord_v1_session_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3574,7 +3629,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[33]
+	mi := &file_coord_v1_session_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3587,7 +3642,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{33}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *DeadLetter) GetChannel() string {
@@ -3631,7 +3686,7 @@ type SendAll struct {
 
 func (x *SendAll) Reset() {
 	*x = SendAll{}
-	mi := &file_coord_v1_session_proto_msgTypes[34]
+	mi := &file_coord_v1_session_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3643,7 +3698,7 @@ func (x *SendAll) String() string {
 func (*SendAll) ProtoMessage() {}
 
 func (x *SendAll) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[34]
+	mi := &file_coord_v1_session_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3656,7 +3711,7 @@ func (x *SendAll) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendAll.ProtoReflect.Descriptor instead.
 func (*SendAll) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{34}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SendAll) GetName() string {
@@ -3715,7 +3770,7 @@ type CloseChannel struct {
 
 func (x *CloseChannel) Reset() {
 	*x = CloseChannel{}
-	mi := &file_coord_v1_session_proto_msgTypes[35]
+	mi := &file_coord_v1_session_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3727,7 +3782,7 @@ func (x *CloseChannel) String() string {
 func (*CloseChannel) ProtoMessage() {}
 
 func (x *CloseChannel) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[35]
+	mi := &file_coord_v1_session_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3740,7 +3795,7 @@ func (x *CloseChannel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseChannel.ProtoReflect.Descriptor instead.
 func (*CloseChannel) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{35}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CloseChannel) GetName() string {
@@ -3784,7 +3839,7 @@ type CondWait struct {
 
 func (x *CondWait) Reset() {
 	*x = CondWait{}
-	mi := &file_coord_v1_session_proto_msgTypes[36]
+	mi := &file_coord_v1_session_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3796,7 +3851,7 @@ func (x *CondWait) String() string {
 func (*CondWait) ProtoMessage() {}
 
 func (x *CondWait) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[36]
+	mi := &file_coord_v1_session_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3809,7 +3864,7 @@ func (x *CondWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CondWait.ProtoReflect.Descriptor instead.
 func (*CondWait) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{36}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CondWait) GetTarget() uint64 {
@@ -3880,7 +3935,7 @@ type Signal struct {
 
 func (x *Signal) Reset() {
 	*x = Signal{}
-	mi := &file_coord_v1_session_proto_msgTypes[37]
+	mi := &file_coord_v1_session_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3892,7 +3947,7 @@ func (x *Signal) String() string {
 func (*Signal) ProtoMessage() {}
 
 func (x *Signal) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[37]
+	mi := &file_coord_v1_session_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3905,7 +3960,7 @@ func (x *Signal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Signal.ProtoReflect.Descriptor instead.
 func (*Signal) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{37}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Signal) GetName() string {
@@ -3946,7 +4001,7 @@ type MapOp struct {
 
 func (x *MapOp) Reset() {
 	*x = MapOp{}
-	mi := &file_coord_v1_session_proto_msgTypes[38]
+	mi := &file_coord_v1_session_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3958,7 +4013,7 @@ func (x *MapOp) String() string {
 func (*MapOp) ProtoMessage() {}
 
 func (x *MapOp) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[38]
+	mi := &file_coord_v1_session_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3971,7 +4026,7 @@ func (x *MapOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapOp.ProtoReflect.Descriptor instead.
 func (*MapOp) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{38}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *MapOp) GetName() string {
@@ -4035,7 +4090,7 @@ type Delete struct {
 
 func (x *Delete) Reset() {
 	*x = Delete{}
-	mi := &file_coord_v1_session_proto_msgTypes[39]
+	mi := &file_coord_v1_session_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4047,7 +4102,7 @@ func (x *Delete) String() string {
 func (*Delete) ProtoMessage() {}
 
 func (x *Delete) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[39]
+	mi := &file_coord_v1_session_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4060,7 +4115,7 @@ func (x *Delete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delete.ProtoReflect.Descriptor instead.
 func (*Delete) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{39}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Delete) GetKind() Kind {
@@ -4090,7 +4145,7 @@ type Describe struct {
 
 func (x *Describe) Reset() {
 	*x = Describe{}
-	mi := &file_coord_v1_session_proto_msgTypes[40]
+	mi := &file_coord_v1_session_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4102,7 +4157,7 @@ func (x *Describe) String() string {
 func (*Describe) ProtoMessage() {}
 
 func (x *Describe) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[40]
+	mi := &file_coord_v1_session_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4115,7 +4170,7 @@ func (x *Describe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Describe.ProtoReflect.Descriptor instead.
 func (*Describe) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{40}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Describe) GetKind() Kind {
@@ -4148,7 +4203,7 @@ type Noop struct {
 
 func (x *Noop) Reset() {
 	*x = Noop{}
-	mi := &file_coord_v1_session_proto_msgTypes[41]
+	mi := &file_coord_v1_session_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4160,7 +4215,7 @@ func (x *Noop) String() string {
 func (*Noop) ProtoMessage() {}
 
 func (x *Noop) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[41]
+	mi := &file_coord_v1_session_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4173,7 +4228,7 @@ func (x *Noop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Noop.ProtoReflect.Descriptor instead.
 func (*Noop) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{41}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{42}
 }
 
 // Leave ends the session and releases everything that it holds.
@@ -4185,7 +4240,7 @@ type Leave struct {
 
 func (x *Leave) Reset() {
 	*x = Leave{}
-	mi := &file_coord_v1_session_proto_msgTypes[42]
+	mi := &file_coord_v1_session_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4197,7 +4252,7 @@ func (x *Leave) String() string {
 func (*Leave) ProtoMessage() {}
 
 func (x *Leave) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[42]
+	mi := &file_coord_v1_session_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4210,7 +4265,7 @@ func (x *Leave) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leave.ProtoReflect.Descriptor instead.
 func (*Leave) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{42}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{43}
 }
 
 // AttachResponse is a message from the server on a session's stream.
@@ -4220,6 +4275,7 @@ type AttachResponse struct {
 	//
 	//	*AttachResponse_Attached
 	//	*AttachResponse_Outcomes
+	//	*AttachResponse_Renewal
 	Frame         isAttachResponse_Frame `protobuf_oneof:"frame"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4227,7 +4283,7 @@ type AttachResponse struct {
 
 func (x *AttachResponse) Reset() {
 	*x = AttachResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[43]
+	mi := &file_coord_v1_session_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4239,7 +4295,7 @@ func (x *AttachResponse) String() string {
 func (*AttachResponse) ProtoMessage() {}
 
 func (x *AttachResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[43]
+	mi := &file_coord_v1_session_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4252,7 +4308,7 @@ func (x *AttachResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachResponse.ProtoReflect.Descriptor instead.
 func (*AttachResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{43}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AttachResponse) GetFrame() isAttachResponse_Frame {
@@ -4280,6 +4336,15 @@ func (x *AttachResponse) GetOutcomes() *Outcomes {
 	return nil
 }
 
+func (x *AttachResponse) GetRenewal() Renewal {
+	if x != nil {
+		if x, ok := x.Frame.(*AttachResponse_Renewal); ok {
+			return x.Renewal
+		}
+	}
+	return Renewal_RENEWAL_UNSPECIFIED
+}
+
 type isAttachResponse_Frame interface {
 	isAttachResponse_Frame()
 }
@@ -4292,9 +4357,16 @@ type AttachResponse_Outcomes struct {
 	Outcomes *Outcomes `protobuf:"bytes,2,opt,name=outcomes,proto3,oneof"`
 }
 
+type AttachResponse_Renewal struct {
+	// The response to a RenewFrame. It might overtake outcomes.
+	Renewal Renewal `protobuf:"varint,3,opt,name=renewal,proto3,enum=coord.v1.Renewal,oneof"`
+}
+
 func (*AttachResponse_Attached) isAttachResponse_Frame() {}
 
 func (*AttachResponse_Outcomes) isAttachResponse_Frame() {}
+
+func (*AttachResponse_Renewal) isAttachResponse_Frame() {}
 
 // Attached is the response to an Attach message.
 type Attached struct {
@@ -4319,14 +4391,16 @@ type Attached struct {
 	// The responding node, for display.
 	Node string `protobuf:"bytes,6,opt,name=node,proto3" json:"node,omitempty"`
 	// The cluster's state machine version, or 0 if the node does not report it.
-	Version       uint64 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`
+	Version uint64 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`
+	// True if the stream accepts RenewFrame.
+	Renews        bool `protobuf:"varint,8,opt,name=renews,proto3" json:"renews,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Attached) Reset() {
 	*x = Attached{}
-	mi := &file_coord_v1_session_proto_msgTypes[44]
+	mi := &file_coord_v1_session_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4338,7 +4412,7 @@ func (x *Attached) String() string {
 func (*Attached) ProtoMessage() {}
 
 func (x *Attached) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[44]
+	mi := &file_coord_v1_session_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4351,7 +4425,7 @@ func (x *Attached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attached.ProtoReflect.Descriptor instead.
 func (*Attached) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{44}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Attached) GetSessionId() uint64 {
@@ -4403,6 +4477,13 @@ func (x *Attached) GetVersion() uint64 {
 	return 0
 }
 
+func (x *Attached) GetRenews() bool {
+	if x != nil {
+		return x.Renews
+	}
+	return false
+}
+
 // Outcomes is a batch of outcomes in log order.
 type Outcomes struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4413,7 +4494,7 @@ type Outcomes struct {
 
 func (x *Outcomes) Reset() {
 	*x = Outcomes{}
-	mi := &file_coord_v1_session_proto_msgTypes[45]
+	mi := &file_coord_v1_session_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4425,7 +4506,7 @@ func (x *Outcomes) String() string {
 func (*Outcomes) ProtoMessage() {}
 
 func (x *Outcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[45]
+	mi := &file_coord_v1_session_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4438,7 +4519,7 @@ func (x *Outcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
 func (*Outcomes) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{45}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Outcomes) GetOutcomes() []*Outcome {
@@ -4500,7 +4581,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_coord_v1_session_proto_msgTypes[46]
+	mi := &file_coord_v1_session_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4512,7 +4593,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[46]
+	mi := &file_coord_v1_session_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4525,7 +4606,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{46}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Outcome) GetSeq() uint64 {
@@ -4639,7 +4720,7 @@ type MapEntries struct {
 
 func (x *MapEntries) Reset() {
 	*x = MapEntries{}
-	mi := &file_coord_v1_session_proto_msgTypes[47]
+	mi := &file_coord_v1_session_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4651,7 +4732,7 @@ func (x *MapEntries) String() string {
 func (*MapEntries) ProtoMessage() {}
 
 func (x *MapEntries) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[47]
+	mi := &file_coord_v1_session_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4664,7 +4745,7 @@ func (x *MapEntries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapEntries.ProtoReflect.Descriptor instead.
 func (*MapEntries) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{47}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *MapEntries) GetRevision() uint64 {
@@ -4693,7 +4774,7 @@ type MapEntry struct {
 
 func (x *MapEntry) Reset() {
 	*x = MapEntry{}
-	mi := &file_coord_v1_session_proto_msgTypes[48]
+	mi := &file_coord_v1_session_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4705,7 +4786,7 @@ func (x *MapEntry) String() string {
 func (*MapEntry) ProtoMessage() {}
 
 func (x *MapEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[48]
+	mi := &file_coord_v1_session_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4718,7 +4799,7 @@ func (x *MapEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapEntry.ProtoReflect.Descriptor instead.
 func (*MapEntry) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{48}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *MapEntry) GetKey() []byte {
@@ -4759,7 +4840,7 @@ type CycleWait struct {
 
 func (x *CycleWait) Reset() {
 	*x = CycleWait{}
-	mi := &file_coord_v1_session_proto_msgTypes[49]
+	mi := &file_coord_v1_session_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4771,7 +4852,7 @@ func (x *CycleWait) String() string {
 func (*CycleWait) ProtoMessage() {}
 
 func (x *CycleWait) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[49]
+	mi := &file_coord_v1_session_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4784,7 +4865,7 @@ func (x *CycleWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CycleWait.ProtoReflect.Descriptor instead.
 func (*CycleWait) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{49}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *CycleWait) GetSessionId() uint64 {
@@ -4842,7 +4923,7 @@ type Ref struct {
 
 func (x *Ref) Reset() {
 	*x = Ref{}
-	mi := &file_coord_v1_session_proto_msgTypes[50]
+	mi := &file_coord_v1_session_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4854,7 +4935,7 @@ func (x *Ref) String() string {
 func (*Ref) ProtoMessage() {}
 
 func (x *Ref) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[50]
+	mi := &file_coord_v1_session_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4867,7 +4948,7 @@ func (x *Ref) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ref.ProtoReflect.Descriptor instead.
 func (*Ref) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{50}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Ref) GetKind() Kind {
@@ -4947,7 +5028,7 @@ type Description struct {
 
 func (x *Description) Reset() {
 	*x = Description{}
-	mi := &file_coord_v1_session_proto_msgTypes[51]
+	mi := &file_coord_v1_session_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4959,7 +5040,7 @@ func (x *Description) String() string {
 func (*Description) ProtoMessage() {}
 
 func (x *Description) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[51]
+	mi := &file_coord_v1_session_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4972,7 +5053,7 @@ func (x *Description) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Description.ProtoReflect.Descriptor instead.
 func (*Description) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{51}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Description) GetKind() Kind {
@@ -5186,7 +5267,7 @@ type Party struct {
 
 func (x *Party) Reset() {
 	*x = Party{}
-	mi := &file_coord_v1_session_proto_msgTypes[52]
+	mi := &file_coord_v1_session_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5198,7 +5279,7 @@ func (x *Party) String() string {
 func (*Party) ProtoMessage() {}
 
 func (x *Party) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[52]
+	mi := &file_coord_v1_session_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5211,7 +5292,7 @@ func (x *Party) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Party.ProtoReflect.Descriptor instead.
 func (*Party) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{52}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Party) GetSessionId() uint64 {
@@ -5371,7 +5452,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_coord_v1_session_proto_msgTypes[53]
+	mi := &file_coord_v1_session_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5383,7 +5464,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[53]
+	mi := &file_coord_v1_session_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5396,7 +5477,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{53}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RenewRequest) GetLeases() []*Lease {
@@ -5417,7 +5498,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_coord_v1_session_proto_msgTypes[54]
+	mi := &file_coord_v1_session_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5429,7 +5510,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[54]
+	mi := &file_coord_v1_session_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5442,7 +5523,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{54}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Lease) GetSessionId() uint64 {
@@ -5469,7 +5550,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[55]
+	mi := &file_coord_v1_session_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5481,7 +5562,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[55]
+	mi := &file_coord_v1_session_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5494,7 +5575,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{55}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RenewResponse) GetRenewals() []Renewal {
@@ -5515,7 +5596,7 @@ type OpenSessionRequest struct {
 
 func (x *OpenSessionRequest) Reset() {
 	*x = OpenSessionRequest{}
-	mi := &file_coord_v1_session_proto_msgTypes[56]
+	mi := &file_coord_v1_session_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5527,7 +5608,7 @@ func (x *OpenSessionRequest) String() string {
 func (*OpenSessionRequest) ProtoMessage() {}
 
 func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[56]
+	mi := &file_coord_v1_session_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5540,7 +5621,7 @@ func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionRequest.ProtoReflect.Descriptor instead.
 func (*OpenSessionRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{56}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *OpenSessionRequest) GetTtl() *durationpb.Duration {
@@ -5568,7 +5649,7 @@ type OpenSessionResponse struct {
 
 func (x *OpenSessionResponse) Reset() {
 	*x = OpenSessionResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[57]
+	mi := &file_coord_v1_session_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5580,7 +5661,7 @@ func (x *OpenSessionResponse) String() string {
 func (*OpenSessionResponse) ProtoMessage() {}
 
 func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[57]
+	mi := &file_coord_v1_session_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5593,7 +5674,7 @@ func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionResponse.ProtoReflect.Descriptor instead.
 func (*OpenSessionResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{57}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *OpenSessionResponse) GetLease() *Lease {
@@ -5619,7 +5700,7 @@ type CloseSessionRequest struct {
 
 func (x *CloseSessionRequest) Reset() {
 	*x = CloseSessionRequest{}
-	mi := &file_coord_v1_session_proto_msgTypes[58]
+	mi := &file_coord_v1_session_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5631,7 +5712,7 @@ func (x *CloseSessionRequest) String() string {
 func (*CloseSessionRequest) ProtoMessage() {}
 
 func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[58]
+	mi := &file_coord_v1_session_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5644,7 +5725,7 @@ func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionRequest.ProtoReflect.Descriptor instead.
 func (*CloseSessionRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{58}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CloseSessionRequest) GetLease() *Lease {
@@ -5662,7 +5743,7 @@ type CloseSessionResponse struct {
 
 func (x *CloseSessionResponse) Reset() {
 	*x = CloseSessionResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[59]
+	mi := &file_coord_v1_session_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5674,7 +5755,7 @@ func (x *CloseSessionResponse) String() string {
 func (*CloseSessionResponse) ProtoMessage() {}
 
 func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[59]
+	mi := &file_coord_v1_session_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5687,7 +5768,7 @@ func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionResponse.ProtoReflect.Descriptor instead.
 func (*CloseSessionResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{59}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{60}
 }
 
 type CancelCallRequest struct {
@@ -5701,7 +5782,7 @@ type CancelCallRequest struct {
 
 func (x *CancelCallRequest) Reset() {
 	*x = CancelCallRequest{}
-	mi := &file_coord_v1_session_proto_msgTypes[60]
+	mi := &file_coord_v1_session_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5713,7 +5794,7 @@ func (x *CancelCallRequest) String() string {
 func (*CancelCallRequest) ProtoMessage() {}
 
 func (x *CancelCallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[60]
+	mi := &file_coord_v1_session_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5726,7 +5807,7 @@ func (x *CancelCallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelCallRequest.ProtoReflect.Descriptor instead.
 func (*CancelCallRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{60}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *CancelCallRequest) GetLease() *Lease {
@@ -5751,7 +5832,7 @@ type CancelCallResponse struct {
 
 func (x *CancelCallResponse) Reset() {
 	*x = CancelCallResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[61]
+	mi := &file_coord_v1_session_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5763,7 +5844,7 @@ func (x *CancelCallResponse) String() string {
 func (*CancelCallResponse) ProtoMessage() {}
 
 func (x *CancelCallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[61]
+	mi := &file_coord_v1_session_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5776,7 +5857,7 @@ func (x *CancelCallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelCallResponse.ProtoReflect.Descriptor instead.
 func (*CancelCallResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{61}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{62}
 }
 
 type ListSessionsRequest struct {
@@ -5798,7 +5879,7 @@ type ListSessionsRequest struct {
 
 func (x *ListSessionsRequest) Reset() {
 	*x = ListSessionsRequest{}
-	mi := &file_coord_v1_session_proto_msgTypes[62]
+	mi := &file_coord_v1_session_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5810,7 +5891,7 @@ func (x *ListSessionsRequest) String() string {
 func (*ListSessionsRequest) ProtoMessage() {}
 
 func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[62]
+	mi := &file_coord_v1_session_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5823,7 +5904,7 @@ func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsRequest.ProtoReflect.Descriptor instead.
 func (*ListSessionsRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{62}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ListSessionsRequest) GetPageSize() int32 {
@@ -5868,7 +5949,7 @@ type ListSessionsResponse struct {
 
 func (x *ListSessionsResponse) Reset() {
 	*x = ListSessionsResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[63]
+	mi := &file_coord_v1_session_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5880,7 +5961,7 @@ func (x *ListSessionsResponse) String() string {
 func (*ListSessionsResponse) ProtoMessage() {}
 
 func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[63]
+	mi := &file_coord_v1_session_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5893,7 +5974,7 @@ func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsResponse.ProtoReflect.Descriptor instead.
 func (*ListSessionsResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{63}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ListSessionsResponse) GetIndex() uint64 {
@@ -5934,7 +6015,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_coord_v1_session_proto_msgTypes[64]
+	mi := &file_coord_v1_session_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5946,7 +6027,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[64]
+	mi := &file_coord_v1_session_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5959,7 +6040,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{64}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Session) GetSessionId() uint64 {
@@ -6021,7 +6102,7 @@ type RevokeSessionRequest struct {
 
 func (x *RevokeSessionRequest) Reset() {
 	*x = RevokeSessionRequest{}
-	mi := &file_coord_v1_session_proto_msgTypes[65]
+	mi := &file_coord_v1_session_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6033,7 +6114,7 @@ func (x *RevokeSessionRequest) String() string {
 func (*RevokeSessionRequest) ProtoMessage() {}
 
 func (x *RevokeSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[65]
+	mi := &file_coord_v1_session_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6046,7 +6127,7 @@ func (x *RevokeSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeSessionRequest.ProtoReflect.Descriptor instead.
 func (*RevokeSessionRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{65}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *RevokeSessionRequest) GetSessionId() uint64 {
@@ -6071,7 +6152,7 @@ type RevokeSessionResponse struct {
 
 func (x *RevokeSessionResponse) Reset() {
 	*x = RevokeSessionResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[66]
+	mi := &file_coord_v1_session_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6083,7 +6164,7 @@ func (x *RevokeSessionResponse) String() string {
 func (*RevokeSessionResponse) ProtoMessage() {}
 
 func (x *RevokeSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[66]
+	mi := &file_coord_v1_session_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6096,7 +6177,7 @@ func (x *RevokeSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeSessionResponse.ProtoReflect.Descriptor instead.
 func (*RevokeSessionResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{66}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{67}
 }
 
 var File_coord_v1_session_proto protoreflect.FileDescriptor
@@ -6122,11 +6203,14 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\n" +
 	"read_bytes\x18\x03 \x01(\x03R\treadBytes\x12\x10\n" +
 	"\x03end\x18\x04 \x01(\bR\x03end\x12\x14\n" +
-	"\x05error\x18\x05 \x01(\fR\x05error\"g\n" +
+	"\x05error\x18\x05 \x01(\fR\x05error\"\x95\x01\n" +
 	"\rAttachRequest\x12*\n" +
 	"\x06attach\x18\x01 \x01(\v2\x10.coord.v1.AttachH\x00R\x06attach\x12!\n" +
-	"\x03ops\x18\x02 \x01(\v2\r.coord.v1.OpsH\x00R\x03opsB\a\n" +
-	"\x05frame\"\xb5\x02\n" +
+	"\x03ops\x18\x02 \x01(\v2\r.coord.v1.OpsH\x00R\x03ops\x12,\n" +
+	"\x05renew\x18\x03 \x01(\v2\x14.coord.v1.RenewFrameH\x00R\x05renewB\a\n" +
+	"\x05frame\"\f\n" +
+	"\n" +
+	"RenewFrame\"\xb5\x02\n" +
 	"\x06Attach\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x16\n" +
@@ -6340,11 +6424,12 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12!\n" +
 	"\fomit_waiters\x18\x03 \x01(\bR\vomitWaiters\"\x06\n" +
 	"\x04Noop\"\a\n" +
-	"\x05Leave\"}\n" +
+	"\x05Leave\"\xac\x01\n" +
 	"\x0eAttachResponse\x120\n" +
 	"\battached\x18\x01 \x01(\v2\x12.coord.v1.AttachedH\x00R\battached\x120\n" +
-	"\boutcomes\x18\x02 \x01(\v2\x12.coord.v1.OutcomesH\x00R\boutcomesB\a\n" +
-	"\x05frame\"\xf2\x01\n" +
+	"\boutcomes\x18\x02 \x01(\v2\x12.coord.v1.OutcomesH\x00R\boutcomes\x12-\n" +
+	"\arenewal\x18\x03 \x01(\x0e2\x11.coord.v1.RenewalH\x00R\arenewalB\a\n" +
+	"\x05frame\"\x8a\x02\n" +
 	"\bAttached\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x19\n" +
@@ -6353,7 +6438,8 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\breplaced\x18\x04 \x03(\v2\x11.coord.v1.OutcomeR\breplaced\x12#\n" +
 	"\rreplaced_gone\x18\x05 \x01(\bR\freplacedGone\x12\x12\n" +
 	"\x04node\x18\x06 \x01(\tR\x04node\x12\x18\n" +
-	"\aversion\x18\a \x01(\x04R\aversion\"9\n" +
+	"\aversion\x18\a \x01(\x04R\aversion\x12\x16\n" +
+	"\x06renews\x18\b \x01(\bR\x06renews\"9\n" +
 	"\bOutcomes\x12-\n" +
 	"\boutcomes\x18\x01 \x03(\v2\x11.coord.v1.OutcomeR\boutcomes\"\xfe\x03\n" +
 	"\aOutcome\x12\x10\n" +
@@ -6626,7 +6712,7 @@ func file_coord_v1_session_proto_rawDescGZIP() []byte {
 }
 
 var file_coord_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
-var file_coord_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
+var file_coord_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
 var file_coord_v1_session_proto_goTypes = []any{
 	(Reason)(0),                   // 0: coord.v1.Reason
 	(Kind)(0),                     // 1: coord.v1.Kind
@@ -6646,197 +6732,200 @@ var file_coord_v1_session_proto_goTypes = []any{
 	(*AttachManyResponse)(nil),    // 15: coord.v1.AttachManyResponse
 	(*StreamPart)(nil),            // 16: coord.v1.StreamPart
 	(*AttachRequest)(nil),         // 17: coord.v1.AttachRequest
-	(*Attach)(nil),                // 18: coord.v1.Attach
-	(*Who)(nil),                   // 19: coord.v1.Who
-	(*SeqRange)(nil),              // 20: coord.v1.SeqRange
-	(*Ops)(nil),                   // 21: coord.v1.Ops
-	(*Op)(nil),                    // 22: coord.v1.Op
-	(*Arm)(nil),                   // 23: coord.v1.Arm
-	(*TokenBucket)(nil),           // 24: coord.v1.TokenBucket
-	(*Wait)(nil),                  // 25: coord.v1.Wait
-	(*NamedHold)(nil),             // 26: coord.v1.NamedHold
-	(*End)(nil),                   // 27: coord.v1.End
-	(*Release)(nil),               // 28: coord.v1.Release
-	(*ReleaseSlots)(nil),          // 29: coord.v1.ReleaseSlots
-	(*SlotRange)(nil),             // 30: coord.v1.SlotRange
-	(*RequireVersion)(nil),        // 31: coord.v1.RequireVersion
-	(*LimiterOp)(nil),             // 32: coord.v1.LimiterOp
-	(*Resize)(nil),                // 33: coord.v1.Resize
-	(*ResizeChannel)(nil),         // 34: coord.v1.ResizeChannel
-	(*Proclaim)(nil),              // 35: coord.v1.Proclaim
-	(*Transfer)(nil),              // 36: coord.v1.Transfer
-	(*Add)(nil),                   // 37: coord.v1.Add
-	(*Complete)(nil),              // 38: coord.v1.Complete
-	(*Acknowledge)(nil),           // 39: coord.v1.Acknowledge
-	(*Nack)(nil),                  // 40: coord.v1.Nack
-	(*RetryPolicy)(nil),           // 41: coord.v1.RetryPolicy
-	(*SetRetryPolicy)(nil),        // 42: coord.v1.SetRetryPolicy
-	(*Redrive)(nil),               // 43: coord.v1.Redrive
-	(*DeadLetter)(nil),            // 44: coord.v1.DeadLetter
-	(*SendAll)(nil),               // 45: coord.v1.SendAll
-	(*CloseChannel)(nil),          // 46: coord.v1.CloseChannel
-	(*CondWait)(nil),              // 47: coord.v1.CondWait
-	(*Signal)(nil),                // 48: coord.v1.Signal
-	(*MapOp)(nil),                 // 49: coord.v1.MapOp
-	(*Delete)(nil),                // 50: coord.v1.Delete
-	(*Describe)(nil),              // 51: coord.v1.Describe
-	(*Noop)(nil),                  // 52: coord.v1.Noop
-	(*Leave)(nil),                 // 53: coord.v1.Leave
-	(*AttachResponse)(nil),        // 54: coord.v1.AttachResponse
-	(*Attached)(nil),              // 55: coord.v1.Attached
-	(*Outcomes)(nil),              // 56: coord.v1.Outcomes
-	(*Outcome)(nil),               // 57: coord.v1.Outcome
-	(*MapEntries)(nil),            // 58: coord.v1.MapEntries
-	(*MapEntry)(nil),              // 59: coord.v1.MapEntry
-	(*CycleWait)(nil),             // 60: coord.v1.CycleWait
-	(*Ref)(nil),                   // 61: coord.v1.Ref
-	(*Description)(nil),           // 62: coord.v1.Description
-	(*Party)(nil),                 // 63: coord.v1.Party
-	(*RenewRequest)(nil),          // 64: coord.v1.RenewRequest
-	(*Lease)(nil),                 // 65: coord.v1.Lease
-	(*RenewResponse)(nil),         // 66: coord.v1.RenewResponse
-	(*OpenSessionRequest)(nil),    // 67: coord.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),   // 68: coord.v1.OpenSessionResponse
-	(*CloseSessionRequest)(nil),   // 69: coord.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),  // 70: coord.v1.CloseSessionResponse
-	(*CancelCallRequest)(nil),     // 71: coord.v1.CancelCallRequest
-	(*CancelCallResponse)(nil),    // 72: coord.v1.CancelCallResponse
-	(*ListSessionsRequest)(nil),   // 73: coord.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),  // 74: coord.v1.ListSessionsResponse
-	(*Session)(nil),               // 75: coord.v1.Session
-	(*RevokeSessionRequest)(nil),  // 76: coord.v1.RevokeSessionRequest
-	(*RevokeSessionResponse)(nil), // 77: coord.v1.RevokeSessionResponse
-	nil,                           // 78: coord.v1.Who.MetadataEntry
-	(*durationpb.Duration)(nil),   // 79: google.protobuf.Duration
+	(*RenewFrame)(nil),            // 18: coord.v1.RenewFrame
+	(*Attach)(nil),                // 19: coord.v1.Attach
+	(*Who)(nil),                   // 20: coord.v1.Who
+	(*SeqRange)(nil),              // 21: coord.v1.SeqRange
+	(*Ops)(nil),                   // 22: coord.v1.Ops
+	(*Op)(nil),                    // 23: coord.v1.Op
+	(*Arm)(nil),                   // 24: coord.v1.Arm
+	(*TokenBucket)(nil),           // 25: coord.v1.TokenBucket
+	(*Wait)(nil),                  // 26: coord.v1.Wait
+	(*NamedHold)(nil),             // 27: coord.v1.NamedHold
+	(*End)(nil),                   // 28: coord.v1.End
+	(*Release)(nil),               // 29: coord.v1.Release
+	(*ReleaseSlots)(nil),          // 30: coord.v1.ReleaseSlots
+	(*SlotRange)(nil),             // 31: coord.v1.SlotRange
+	(*RequireVersion)(nil),        // 32: coord.v1.RequireVersion
+	(*LimiterOp)(nil),             // 33: coord.v1.LimiterOp
+	(*Resize)(nil),                // 34: coord.v1.Resize
+	(*ResizeChannel)(nil),         // 35: coord.v1.ResizeChannel
+	(*Proclaim)(nil),              // 36: coord.v1.Proclaim
+	(*Transfer)(nil),              // 37: coord.v1.Transfer
+	(*Add)(nil),                   // 38: coord.v1.Add
+	(*Complete)(nil),              // 39: coord.v1.Complete
+	(*Acknowledge)(nil),           // 40: coord.v1.Acknowledge
+	(*Nack)(nil),                  // 41: coord.v1.Nack
+	(*RetryPolicy)(nil),           // 42: coord.v1.RetryPolicy
+	(*SetRetryPolicy)(nil),        // 43: coord.v1.SetRetryPolicy
+	(*Redrive)(nil),               // 44: coord.v1.Redrive
+	(*DeadLetter)(nil),            // 45: coord.v1.DeadLetter
+	(*SendAll)(nil),               // 46: coord.v1.SendAll
+	(*CloseChannel)(nil),          // 47: coord.v1.CloseChannel
+	(*CondWait)(nil),              // 48: coord.v1.CondWait
+	(*Signal)(nil),                // 49: coord.v1.Signal
+	(*MapOp)(nil),                 // 50: coord.v1.MapOp
+	(*Delete)(nil),                // 51: coord.v1.Delete
+	(*Describe)(nil),              // 52: coord.v1.Describe
+	(*Noop)(nil),                  // 53: coord.v1.Noop
+	(*Leave)(nil),                 // 54: coord.v1.Leave
+	(*AttachResponse)(nil),        // 55: coord.v1.AttachResponse
+	(*Attached)(nil),              // 56: coord.v1.Attached
+	(*Outcomes)(nil),              // 57: coord.v1.Outcomes
+	(*Outcome)(nil),               // 58: coord.v1.Outcome
+	(*MapEntries)(nil),            // 59: coord.v1.MapEntries
+	(*MapEntry)(nil),              // 60: coord.v1.MapEntry
+	(*CycleWait)(nil),             // 61: coord.v1.CycleWait
+	(*Ref)(nil),                   // 62: coord.v1.Ref
+	(*Description)(nil),           // 63: coord.v1.Description
+	(*Party)(nil),                 // 64: coord.v1.Party
+	(*RenewRequest)(nil),          // 65: coord.v1.RenewRequest
+	(*Lease)(nil),                 // 66: coord.v1.Lease
+	(*RenewResponse)(nil),         // 67: coord.v1.RenewResponse
+	(*OpenSessionRequest)(nil),    // 68: coord.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),   // 69: coord.v1.OpenSessionResponse
+	(*CloseSessionRequest)(nil),   // 70: coord.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),  // 71: coord.v1.CloseSessionResponse
+	(*CancelCallRequest)(nil),     // 72: coord.v1.CancelCallRequest
+	(*CancelCallResponse)(nil),    // 73: coord.v1.CancelCallResponse
+	(*ListSessionsRequest)(nil),   // 74: coord.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),  // 75: coord.v1.ListSessionsResponse
+	(*Session)(nil),               // 76: coord.v1.Session
+	(*RevokeSessionRequest)(nil),  // 77: coord.v1.RevokeSessionRequest
+	(*RevokeSessionResponse)(nil), // 78: coord.v1.RevokeSessionResponse
+	nil,                           // 79: coord.v1.Who.MetadataEntry
+	(*durationpb.Duration)(nil),   // 80: google.protobuf.Duration
 }
 var file_coord_v1_session_proto_depIdxs = []int32{
 	13,  // 0: coord.v1.CheckKeysResponse.checks:type_name -> coord.v1.KeyCheck
 	16,  // 1: coord.v1.AttachManyRequest.parts:type_name -> coord.v1.StreamPart
 	16,  // 2: coord.v1.AttachManyResponse.parts:type_name -> coord.v1.StreamPart
-	18,  // 3: coord.v1.AttachRequest.attach:type_name -> coord.v1.Attach
-	21,  // 4: coord.v1.AttachRequest.ops:type_name -> coord.v1.Ops
-	20,  // 5: coord.v1.Attach.wanted:type_name -> coord.v1.SeqRange
-	79,  // 6: coord.v1.Attach.ttl:type_name -> google.protobuf.Duration
-	19,  // 7: coord.v1.Attach.who:type_name -> coord.v1.Who
-	78,  // 8: coord.v1.Who.metadata:type_name -> coord.v1.Who.MetadataEntry
-	22,  // 9: coord.v1.Ops.ops:type_name -> coord.v1.Op
-	20,  // 10: coord.v1.Ops.acknowledged:type_name -> coord.v1.SeqRange
-	25,  // 11: coord.v1.Op.wait:type_name -> coord.v1.Wait
-	27,  // 12: coord.v1.Op.end:type_name -> coord.v1.End
-	28,  // 13: coord.v1.Op.release:type_name -> coord.v1.Release
-	33,  // 14: coord.v1.Op.resize:type_name -> coord.v1.Resize
-	51,  // 15: coord.v1.Op.describe:type_name -> coord.v1.Describe
-	52,  // 16: coord.v1.Op.noop:type_name -> coord.v1.Noop
-	53,  // 17: coord.v1.Op.leave:type_name -> coord.v1.Leave
-	35,  // 18: coord.v1.Op.proclaim:type_name -> coord.v1.Proclaim
-	36,  // 19: coord.v1.Op.transfer:type_name -> coord.v1.Transfer
-	37,  // 20: coord.v1.Op.add:type_name -> coord.v1.Add
-	38,  // 21: coord.v1.Op.complete:type_name -> coord.v1.Complete
-	39,  // 22: coord.v1.Op.acknowledge:type_name -> coord.v1.Acknowledge
-	46,  // 23: coord.v1.Op.close_channel:type_name -> coord.v1.CloseChannel
-	47,  // 24: coord.v1.Op.cond_wait:type_name -> coord.v1.CondWait
-	48,  // 25: coord.v1.Op.signal:type_name -> coord.v1.Signal
-	49,  // 26: coord.v1.Op.map_op:type_name -> coord.v1.MapOp
-	50,  // 27: coord.v1.Op.delete:type_name -> coord.v1.Delete
-	34,  // 28: coord.v1.Op.resize_channel:type_name -> coord.v1.ResizeChannel
-	31,  // 29: coord.v1.Op.require_version:type_name -> coord.v1.RequireVersion
-	32,  // 30: coord.v1.Op.limiter_op:type_name -> coord.v1.LimiterOp
-	29,  // 31: coord.v1.Op.release_slots:type_name -> coord.v1.ReleaseSlots
-	40,  // 32: coord.v1.Op.nack:type_name -> coord.v1.Nack
-	42,  // 33: coord.v1.Op.set_retry_policy:type_name -> coord.v1.SetRetryPolicy
-	43,  // 34: coord.v1.Op.redrive:type_name -> coord.v1.Redrive
-	45,  // 35: coord.v1.Op.send_all:type_name -> coord.v1.SendAll
-	1,   // 36: coord.v1.Arm.kind:type_name -> coord.v1.Kind
-	2,   // 37: coord.v1.Arm.side:type_name -> coord.v1.Side
-	24,  // 38: coord.v1.Arm.bucket:type_name -> coord.v1.TokenBucket
-	79,  // 39: coord.v1.Arm.delay:type_name -> google.protobuf.Duration
-	23,  // 40: coord.v1.Wait.arms:type_name -> coord.v1.Arm
-	3,   // 41: coord.v1.Wait.commit:type_name -> coord.v1.Commit
-	79,  // 42: coord.v1.Wait.lock_delay:type_name -> google.protobuf.Duration
-	79,  // 43: coord.v1.Wait.wait_limit:type_name -> google.protobuf.Duration
-	26,  // 44: coord.v1.Wait.lineage:type_name -> coord.v1.NamedHold
-	79,  // 45: coord.v1.Wait.min_hold:type_name -> google.protobuf.Duration
-	79,  // 46: coord.v1.Wait.idle_timeout:type_name -> google.protobuf.Duration
-	4,   // 47: coord.v1.LimiterOp.verb:type_name -> coord.v1.LimiterVerb
-	24,  // 48: coord.v1.LimiterOp.bucket:type_name -> coord.v1.TokenBucket
-	5,   // 49: coord.v1.Complete.end:type_name -> coord.v1.OnceEnd
-	79,  // 50: coord.v1.Complete.keep:type_name -> google.protobuf.Duration
-	79,  // 51: coord.v1.RetryPolicy.backoff:type_name -> google.protobuf.Duration
-	79,  // 52: coord.v1.RetryPolicy.max_backoff:type_name -> google.protobuf.Duration
-	41,  // 53: coord.v1.SetRetryPolicy.policy:type_name -> coord.v1.RetryPolicy
-	79,  // 54: coord.v1.SendAll.delay:type_name -> google.protobuf.Duration
-	79,  // 55: coord.v1.CondWait.wait_limit:type_name -> google.protobuf.Duration
-	26,  // 56: coord.v1.CondWait.lineage:type_name -> coord.v1.NamedHold
-	7,   // 57: coord.v1.MapOp.verb:type_name -> coord.v1.MapVerb
-	79,  // 58: coord.v1.MapOp.idle_timeout:type_name -> google.protobuf.Duration
-	1,   // 59: coord.v1.Delete.kind:type_name -> coord.v1.Kind
-	1,   // 60: coord.v1.Describe.kind:type_name -> coord.v1.Kind
-	55,  // 61: coord.v1.AttachResponse.attached:type_name -> coord.v1.Attached
-	56,  // 62: coord.v1.AttachResponse.outcomes:type_name -> coord.v1.Outcomes
-	57,  // 63: coord.v1.Attached.replaced:type_name -> coord.v1.Outcome
-	57,  // 64: coord.v1.Outcomes.outcomes:type_name -> coord.v1.Outcome
-	8,   // 65: coord.v1.Outcome.code:type_name -> coord.v1.Code
-	62,  // 66: coord.v1.Outcome.description:type_name -> coord.v1.Description
-	58,  // 67: coord.v1.Outcome.entries:type_name -> coord.v1.MapEntries
-	60,  // 68: coord.v1.Outcome.cycle:type_name -> coord.v1.CycleWait
-	30,  // 69: coord.v1.Outcome.slots:type_name -> coord.v1.SlotRange
-	44,  // 70: coord.v1.Outcome.dead_letter:type_name -> coord.v1.DeadLetter
-	79,  // 71: coord.v1.Outcome.expires_in:type_name -> google.protobuf.Duration
-	59,  // 72: coord.v1.MapEntries.entries:type_name -> coord.v1.MapEntry
-	19,  // 73: coord.v1.CycleWait.who:type_name -> coord.v1.Who
-	61,  // 74: coord.v1.CycleWait.holds:type_name -> coord.v1.Ref
-	61,  // 75: coord.v1.CycleWait.wants:type_name -> coord.v1.Ref
-	1,   // 76: coord.v1.Ref.kind:type_name -> coord.v1.Kind
-	1,   // 77: coord.v1.Description.kind:type_name -> coord.v1.Kind
-	63,  // 78: coord.v1.Description.holders:type_name -> coord.v1.Party
-	63,  // 79: coord.v1.Description.waiters:type_name -> coord.v1.Party
-	9,   // 80: coord.v1.Description.state:type_name -> coord.v1.ObjectState
-	24,  // 81: coord.v1.Description.bucket:type_name -> coord.v1.TokenBucket
-	41,  // 82: coord.v1.Description.retry_policy:type_name -> coord.v1.RetryPolicy
-	44,  // 83: coord.v1.Description.dead_letters:type_name -> coord.v1.DeadLetter
-	79,  // 84: coord.v1.Description.due_in:type_name -> google.protobuf.Duration
-	19,  // 85: coord.v1.Party.who:type_name -> coord.v1.Who
-	79,  // 86: coord.v1.Party.for:type_name -> google.protobuf.Duration
-	79,  // 87: coord.v1.Party.delayed:type_name -> google.protobuf.Duration
-	79,  // 88: coord.v1.Party.renewed:type_name -> google.protobuf.Duration
-	79,  // 89: coord.v1.Party.ttl:type_name -> google.protobuf.Duration
-	2,   // 90: coord.v1.Party.side:type_name -> coord.v1.Side
-	30,  // 91: coord.v1.Party.slots:type_name -> coord.v1.SlotRange
-	65,  // 92: coord.v1.RenewRequest.leases:type_name -> coord.v1.Lease
-	10,  // 93: coord.v1.RenewResponse.renewals:type_name -> coord.v1.Renewal
-	79,  // 94: coord.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
-	19,  // 95: coord.v1.OpenSessionRequest.who:type_name -> coord.v1.Who
-	65,  // 96: coord.v1.OpenSessionResponse.lease:type_name -> coord.v1.Lease
-	79,  // 97: coord.v1.OpenSessionResponse.ttl:type_name -> google.protobuf.Duration
-	65,  // 98: coord.v1.CloseSessionRequest.lease:type_name -> coord.v1.Lease
-	65,  // 99: coord.v1.CancelCallRequest.lease:type_name -> coord.v1.Lease
-	75,  // 100: coord.v1.ListSessionsResponse.sessions:type_name -> coord.v1.Session
-	19,  // 101: coord.v1.Session.who:type_name -> coord.v1.Who
-	79,  // 102: coord.v1.Session.ttl:type_name -> google.protobuf.Duration
-	79,  // 103: coord.v1.Session.remaining:type_name -> google.protobuf.Duration
-	17,  // 104: coord.v1.SessionService.Attach:input_type -> coord.v1.AttachRequest
-	14,  // 105: coord.v1.SessionService.AttachMany:input_type -> coord.v1.AttachManyRequest
-	64,  // 106: coord.v1.SessionService.Renew:input_type -> coord.v1.RenewRequest
-	67,  // 107: coord.v1.SessionService.OpenSession:input_type -> coord.v1.OpenSessionRequest
-	69,  // 108: coord.v1.SessionService.CloseSession:input_type -> coord.v1.CloseSessionRequest
-	71,  // 109: coord.v1.SessionService.CancelCall:input_type -> coord.v1.CancelCallRequest
-	73,  // 110: coord.v1.SessionService.ListSessions:input_type -> coord.v1.ListSessionsRequest
-	76,  // 111: coord.v1.SessionService.RevokeSession:input_type -> coord.v1.RevokeSessionRequest
-	11,  // 112: coord.v1.SessionService.CheckKeys:input_type -> coord.v1.CheckKeysRequest
-	54,  // 113: coord.v1.SessionService.Attach:output_type -> coord.v1.AttachResponse
-	15,  // 114: coord.v1.SessionService.AttachMany:output_type -> coord.v1.AttachManyResponse
-	66,  // 115: coord.v1.SessionService.Renew:output_type -> coord.v1.RenewResponse
-	68,  // 116: coord.v1.SessionService.OpenSession:output_type -> coord.v1.OpenSessionResponse
-	70,  // 117: coord.v1.SessionService.CloseSession:output_type -> coord.v1.CloseSessionResponse
-	72,  // 118: coord.v1.SessionService.CancelCall:output_type -> coord.v1.CancelCallResponse
-	74,  // 119: coord.v1.SessionService.ListSessions:output_type -> coord.v1.ListSessionsResponse
-	77,  // 120: coord.v1.SessionService.RevokeSession:output_type -> coord.v1.RevokeSessionResponse
-	12,  // 121: coord.v1.SessionService.CheckKeys:output_type -> coord.v1.CheckKeysResponse
-	113, // [113:122] is the sub-list for method output_type
-	104, // [104:113] is the sub-list for method input_type
-	104, // [104:104] is the sub-list for extension type_name
-	104, // [104:104] is the sub-list for extension extendee
-	0,   // [0:104] is the sub-list for field type_name
+	19,  // 3: coord.v1.AttachRequest.attach:type_name -> coord.v1.Attach
+	22,  // 4: coord.v1.AttachRequest.ops:type_name -> coord.v1.Ops
+	18,  // 5: coord.v1.AttachRequest.renew:type_name -> coord.v1.RenewFrame
+	21,  // 6: coord.v1.Attach.wanted:type_name -> coord.v1.SeqRange
+	80,  // 7: coord.v1.Attach.ttl:type_name -> google.protobuf.Duration
+	20,  // 8: coord.v1.Attach.who:type_name -> coord.v1.Who
+	79,  // 9: coord.v1.Who.metadata:type_name -> coord.v1.Who.MetadataEntry
+	23,  // 10: coord.v1.Ops.ops:type_name -> coord.v1.Op
+	21,  // 11: coord.v1.Ops.acknowledged:type_name -> coord.v1.SeqRange
+	26,  // 12: coord.v1.Op.wait:type_name -> coord.v1.Wait
+	28,  // 13: coord.v1.Op.end:type_name -> coord.v1.End
+	29,  // 14: coord.v1.Op.release:type_name -> coord.v1.Release
+	34,  // 15: coord.v1.Op.resize:type_name -> coord.v1.Resize
+	52,  // 16: coord.v1.Op.describe:type_name -> coord.v1.Describe
+	53,  // 17: coord.v1.Op.noop:type_name -> coord.v1.Noop
+	54,  // 18: coord.v1.Op.leave:type_name -> coord.v1.Leave
+	36,  // 19: coord.v1.Op.proclaim:type_name -> coord.v1.Proclaim
+	37,  // 20: coord.v1.Op.transfer:type_name -> coord.v1.Transfer
+	38,  // 21: coord.v1.Op.add:type_name -> coord.v1.Add
+	39,  // 22: coord.v1.Op.complete:type_name -> coord.v1.Complete
+	40,  // 23: coord.v1.Op.acknowledge:type_name -> coord.v1.Acknowledge
+	47,  // 24: coord.v1.Op.close_channel:type_name -> coord.v1.CloseChannel
+	48,  // 25: coord.v1.Op.cond_wait:type_name -> coord.v1.CondWait
+	49,  // 26: coord.v1.Op.signal:type_name -> coord.v1.Signal
+	50,  // 27: coord.v1.Op.map_op:type_name -> coord.v1.MapOp
+	51,  // 28: coord.v1.Op.delete:type_name -> coord.v1.Delete
+	35,  // 29: coord.v1.Op.resize_channel:type_name -> coord.v1.ResizeChannel
+	32,  // 30: coord.v1.Op.require_version:type_name -> coord.v1.RequireVersion
+	33,  // 31: coord.v1.Op.limiter_op:type_name -> coord.v1.LimiterOp
+	30,  // 32: coord.v1.Op.release_slots:type_name -> coord.v1.ReleaseSlots
+	41,  // 33: coord.v1.Op.nack:type_name -> coord.v1.Nack
+	43,  // 34: coord.v1.Op.set_retry_policy:type_name -> coord.v1.SetRetryPolicy
+	44,  // 35: coord.v1.Op.redrive:type_name -> coord.v1.Redrive
+	46,  // 36: coord.v1.Op.send_all:type_name -> coord.v1.SendAll
+	1,   // 37: coord.v1.Arm.kind:type_name -> coord.v1.Kind
+	2,   // 38: coord.v1.Arm.side:type_name -> coord.v1.Side
+	25,  // 39: coord.v1.Arm.bucket:type_name -> coord.v1.TokenBucket
+	80,  // 40: coord.v1.Arm.delay:type_name -> google.protobuf.Duration
+	24,  // 41: coord.v1.Wait.arms:type_name -> coord.v1.Arm
+	3,   // 42: coord.v1.Wait.commit:type_name -> coord.v1.Commit
+	80,  // 43: coord.v1.Wait.lock_delay:type_name -> google.protobuf.Duration
+	80,  // 44: coord.v1.Wait.wait_limit:type_name -> google.protobuf.Duration
+	27,  // 45: coord.v1.Wait.lineage:type_name -> coord.v1.NamedHold
+	80,  // 46: coord.v1.Wait.min_hold:type_name -> google.protobuf.Duration
+	80,  // 47: coord.v1.Wait.idle_timeout:type_name -> google.protobuf.Duration
+	4,   // 48: coord.v1.LimiterOp.verb:type_name -> coord.v1.LimiterVerb
+	25,  // 49: coord.v1.LimiterOp.bucket:type_name -> coord.v1.TokenBucket
+	5,   // 50: coord.v1.Complete.end:type_name -> coord.v1.OnceEnd
+	80,  // 51: coord.v1.Complete.keep:type_name -> google.protobuf.Duration
+	80,  // 52: coord.v1.RetryPolicy.backoff:type_name -> google.protobuf.Duration
+	80,  // 53: coord.v1.RetryPolicy.max_backoff:type_name -> google.protobuf.Duration
+	42,  // 54: coord.v1.SetRetryPolicy.policy:type_name -> coord.v1.RetryPolicy
+	80,  // 55: coord.v1.SendAll.delay:type_name -> google.protobuf.Duration
+	80,  // 56: coord.v1.CondWait.wait_limit:type_name -> google.protobuf.Duration
+	27,  // 57: coord.v1.CondWait.lineage:type_name -> coord.v1.NamedHold
+	7,   // 58: coord.v1.MapOp.verb:type_name -> coord.v1.MapVerb
+	80,  // 59: coord.v1.MapOp.idle_timeout:type_name -> google.protobuf.Duration
+	1,   // 60: coord.v1.Delete.kind:type_name -> coord.v1.Kind
+	1,   // 61: coord.v1.Describe.kind:type_name -> coord.v1.Kind
+	56,  // 62: coord.v1.AttachResponse.attached:type_name -> coord.v1.Attached
+	57,  // 63: coord.v1.AttachResponse.outcomes:type_name -> coord.v1.Outcomes
+	10,  // 64: coord.v1.AttachResponse.renewal:type_name -> coord.v1.Renewal
+	58,  // 65: coord.v1.Attached.replaced:type_name -> coord.v1.Outcome
+	58,  // 66: coord.v1.Outcomes.outcomes:type_name -> coord.v1.Outcome
+	8,   // 67: coord.v1.Outcome.code:type_name -> coord.v1.Code
+	63,  // 68: coord.v1.Outcome.description:type_name -> coord.v1.Description
+	59,  // 69: coord.v1.Outcome.entries:type_name -> coord.v1.MapEntries
+	61,  // 70: coord.v1.Outcome.cycle:type_name -> coord.v1.CycleWait
+	31,  // 71: coord.v1.Outcome.slots:type_name -> coord.v1.SlotRange
+	45,  // 72: coord.v1.Outcome.dead_letter:type_name -> coord.v1.DeadLetter
+	80,  // 73: coord.v1.Outcome.expires_in:type_name -> google.protobuf.Duration
+	60,  // 74: coord.v1.MapEntries.entries:type_name -> coord.v1.MapEntry
+	20,  // 75: coord.v1.CycleWait.who:type_name -> coord.v1.Who
+	62,  // 76: coord.v1.CycleWait.holds:type_name -> coord.v1.Ref
+	62,  // 77: coord.v1.CycleWait.wants:type_name -> coord.v1.Ref
+	1,   // 78: coord.v1.Ref.kind:type_name -> coord.v1.Kind
+	1,   // 79: coord.v1.Description.kind:type_name -> coord.v1.Kind
+	64,  // 80: coord.v1.Description.holders:type_name -> coord.v1.Party
+	64,  // 81: coord.v1.Description.waiters:type_name -> coord.v1.Party
+	9,   // 82: coord.v1.Description.state:type_name -> coord.v1.ObjectState
+	25,  // 83: coord.v1.Description.bucket:type_name -> coord.v1.TokenBucket
+	42,  // 84: coord.v1.Description.retry_policy:type_name -> coord.v1.RetryPolicy
+	45,  // 85: coord.v1.Description.dead_letters:type_name -> coord.v1.DeadLetter
+	80,  // 86: coord.v1.Description.due_in:type_name -> google.protobuf.Duration
+	20,  // 87: coord.v1.Party.who:type_name -> coord.v1.Who
+	80,  // 88: coord.v1.Party.for:type_name -> google.protobuf.Duration
+	80,  // 89: coord.v1.Party.delayed:type_name -> google.protobuf.Duration
+	80,  // 90: coord.v1.Party.renewed:type_name -> google.protobuf.Duration
+	80,  // 91: coord.v1.Party.ttl:type_name -> google.protobuf.Duration
+	2,   // 92: coord.v1.Party.side:type_name -> coord.v1.Side
+	31,  // 93: coord.v1.Party.slots:type_name -> coord.v1.SlotRange
+	66,  // 94: coord.v1.RenewRequest.leases:type_name -> coord.v1.Lease
+	10,  // 95: coord.v1.RenewResponse.renewals:type_name -> coord.v1.Renewal
+	80,  // 96: coord.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	20,  // 97: coord.v1.OpenSessionRequest.who:type_name -> coord.v1.Who
+	66,  // 98: coord.v1.OpenSessionResponse.lease:type_name -> coord.v1.Lease
+	80,  // 99: coord.v1.OpenSessionResponse.ttl:type_name -> google.protobuf.Duration
+	66,  // 100: coord.v1.CloseSessionRequest.lease:type_name -> coord.v1.Lease
+	66,  // 101: coord.v1.CancelCallRequest.lease:type_name -> coord.v1.Lease
+	76,  // 102: coord.v1.ListSessionsResponse.sessions:type_name -> coord.v1.Session
+	20,  // 103: coord.v1.Session.who:type_name -> coord.v1.Who
+	80,  // 104: coord.v1.Session.ttl:type_name -> google.protobuf.Duration
+	80,  // 105: coord.v1.Session.remaining:type_name -> google.protobuf.Duration
+	17,  // 106: coord.v1.SessionService.Attach:input_type -> coord.v1.AttachRequest
+	14,  // 107: coord.v1.SessionService.AttachMany:input_type -> coord.v1.AttachManyRequest
+	65,  // 108: coord.v1.SessionService.Renew:input_type -> coord.v1.RenewRequest
+	68,  // 109: coord.v1.SessionService.OpenSession:input_type -> coord.v1.OpenSessionRequest
+	70,  // 110: coord.v1.SessionService.CloseSession:input_type -> coord.v1.CloseSessionRequest
+	72,  // 111: coord.v1.SessionService.CancelCall:input_type -> coord.v1.CancelCallRequest
+	74,  // 112: coord.v1.SessionService.ListSessions:input_type -> coord.v1.ListSessionsRequest
+	77,  // 113: coord.v1.SessionService.RevokeSession:input_type -> coord.v1.RevokeSessionRequest
+	11,  // 114: coord.v1.SessionService.CheckKeys:input_type -> coord.v1.CheckKeysRequest
+	55,  // 115: coord.v1.SessionService.Attach:output_type -> coord.v1.AttachResponse
+	15,  // 116: coord.v1.SessionService.AttachMany:output_type -> coord.v1.AttachManyResponse
+	67,  // 117: coord.v1.SessionService.Renew:output_type -> coord.v1.RenewResponse
+	69,  // 118: coord.v1.SessionService.OpenSession:output_type -> coord.v1.OpenSessionResponse
+	71,  // 119: coord.v1.SessionService.CloseSession:output_type -> coord.v1.CloseSessionResponse
+	73,  // 120: coord.v1.SessionService.CancelCall:output_type -> coord.v1.CancelCallResponse
+	75,  // 121: coord.v1.SessionService.ListSessions:output_type -> coord.v1.ListSessionsResponse
+	78,  // 122: coord.v1.SessionService.RevokeSession:output_type -> coord.v1.RevokeSessionResponse
+	12,  // 123: coord.v1.SessionService.CheckKeys:output_type -> coord.v1.CheckKeysResponse
+	115, // [115:124] is the sub-list for method output_type
+	106, // [106:115] is the sub-list for method input_type
+	106, // [106:106] is the sub-list for extension type_name
+	106, // [106:106] is the sub-list for extension extendee
+	0,   // [0:106] is the sub-list for field type_name
 }
 
 func init() { file_coord_v1_session_proto_init() }
@@ -6847,8 +6936,9 @@ func file_coord_v1_session_proto_init() {
 	file_coord_v1_session_proto_msgTypes[6].OneofWrappers = []any{
 		(*AttachRequest_Attach)(nil),
 		(*AttachRequest_Ops)(nil),
+		(*AttachRequest_Renew)(nil),
 	}
-	file_coord_v1_session_proto_msgTypes[11].OneofWrappers = []any{
+	file_coord_v1_session_proto_msgTypes[12].OneofWrappers = []any{
 		(*Op_Wait)(nil),
 		(*Op_End)(nil),
 		(*Op_Release)(nil),
@@ -6876,10 +6966,11 @@ func file_coord_v1_session_proto_init() {
 		(*Op_Key)(nil),
 		(*Op_SendAll)(nil),
 	}
-	file_coord_v1_session_proto_msgTypes[21].OneofWrappers = []any{}
-	file_coord_v1_session_proto_msgTypes[43].OneofWrappers = []any{
+	file_coord_v1_session_proto_msgTypes[22].OneofWrappers = []any{}
+	file_coord_v1_session_proto_msgTypes[44].OneofWrappers = []any{
 		(*AttachResponse_Attached)(nil),
 		(*AttachResponse_Outcomes)(nil),
+		(*AttachResponse_Renewal)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -6887,7 +6978,7 @@ func file_coord_v1_session_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coord_v1_session_proto_rawDesc), len(file_coord_v1_session_proto_rawDesc)),
 			NumEnums:      11,
-			NumMessages:   68,
+			NumMessages:   69,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -269,6 +269,7 @@ func EncodeAttached(e *machine.Event, node string, version uint64) *coordv1.Atta
 		ReplacedGone:    e.ReplacedGone,
 		Node:            node,
 		Version:         version,
+		Renews:          true,
 	}
 	for i := range e.Replaced {
 		out.Replaced = append(out.Replaced, encodeReplaced(&e.Replaced[i]))

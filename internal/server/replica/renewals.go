@@ -43,53 +43,57 @@ type Renewals struct {
 	batch *renewalBatch // nil if no renewal waits
 }
 
-// A renewalBatch becomes one command. Its results are valid once done is closed.
+// A renewalBatch becomes one command.
 type renewalBatch struct {
 	sessions []core.SessionID
+	callers  []renewalCaller // in the order of their sessions
 	due      time.Time
 	timer    *time.Timer
-	done     chan struct{}
-	results  []machine.Renewal
-	err      error
 }
 
-// Renew returns the result for each id, once the renewal is applied. The renewal waits for others,
-// at most for delay.
+type renewalCaller struct {
+	sessions int
+	done     func([]machine.Renewal, error)
+}
+
+// Renew is like Submit, but waits for the results.
 func (r *Renewals) Renew(ctx context.Context, ids []core.SessionID, delay time.Duration) ([]machine.Renewal, error) {
-	b, first := r.join(ids, delay)
+	var results []machine.Renewal
+	done := make(chan error, 1)
+	r.Submit(ids, delay, func(applied []machine.Renewal, err error) {
+		results = applied
+		done <- err
+	})
 	select {
-	case <-b.done:
+	case err := <-done:
+		return results, err
 	case <-ctx.Done():
 		return nil, fmt.Errorf("renew: %w: %w", raftstore.ErrUnknown, context.Cause(ctx))
 	}
-	if b.err != nil {
-		return nil, b.err
-	}
-	return b.results[first : first+len(ids)], nil
 }
 
-// join appends ids to the current batch. It returns the batch and the position of the first id.
-func (r *Renewals) join(ids []core.SessionID, delay time.Duration) (*renewalBatch, int) {
+// Submit proposes a renewal after waiting at most delay for others. Once the renewal is applied, it calls done with
+// the result for each id. done must not block.
+func (r *Renewals) Submit(ids []core.SessionID, delay time.Duration, done func([]machine.Renewal, error)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	due := time.Now().Add(delay)
 	b := r.batch
 	switch {
 	case b == nil:
-		b = &renewalBatch{due: due, done: make(chan struct{})}
-		b.timer = time.AfterFunc(delay, func() { r.submit(b) })
+		b = &renewalBatch{due: due}
+		b.timer = time.AfterFunc(delay, func() { r.propose(b) })
 		r.batch = b
 		r.hasBatch.Store(true)
 	case due.Before(b.due):
 		b.due = due
 		b.timer.Reset(delay)
 	}
-	first := len(b.sessions)
 	b.sessions = append(b.sessions, ids...)
+	b.callers = append(b.callers, renewalCaller{len(ids), done})
 	if len(b.sessions) >= MaxLeases {
 		b.timer.Reset(0)
 	}
-	return b, first
 }
 
 // Flush proposes the current batch of renewals immediately. Call it before proposing another command,
@@ -102,12 +106,12 @@ func (r *Renewals) Flush() {
 	b := r.batch
 	r.mu.Unlock()
 	if b != nil {
-		r.submit(b)
+		r.propose(b)
 	}
 }
 
-// submit proposes a batch, unless another goroutine has done so.
-func (r *Renewals) submit(b *renewalBatch) {
+// propose proposes a batch, unless another goroutine has done so.
+func (r *Renewals) propose(b *renewalBatch) {
 	r.mu.Lock()
 	if r.batch != b {
 		r.mu.Unlock()
@@ -120,12 +124,18 @@ func (r *Renewals) submit(b *renewalBatch) {
 	failpoint.Here(failpoint.RenewalsGathered)
 	data := machine.AppendCommand(nil, &machine.Renew{Sessions: b.sessions})
 	r.log.Submit(data, 0, raftstore.Ahead, func(_ uint64, result any, err error) {
-		b.results, _ = result.([]machine.Renewal)
-		b.err = err
-		if err == nil && len(b.results) != len(b.sessions) {
-			b.err = fmt.Errorf("renew: got %d results for %d sessions", len(b.results), len(b.sessions))
+		results, _ := result.([]machine.Renewal)
+		if err == nil && len(results) != len(b.sessions) {
+			err = fmt.Errorf("renew: got %d results for %d sessions", len(results), len(b.sessions))
 		}
 		failpoint.Here(failpoint.RenewalsUnanswered)
-		close(b.done)
+		for _, c := range b.callers {
+			if err != nil {
+				c.done(nil, err)
+				continue
+			}
+			c.done(results[:c.sessions], nil)
+			results = results[c.sessions:]
+		}
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -103,6 +104,8 @@ type attachment struct {
 	reasons reasons
 	filter  waiterFilter
 
+	renewing atomic.Bool // a renewal awaits its commit
+
 	// Owned by the writing goroutine.
 	unsent contents           // taken from the outbox but not yet sent
 	taken  []protocol.Outcome // backing array of unsent.outcomes, which the outbox reuses
@@ -163,14 +166,14 @@ func (a *attachment) serveShared() error {
 func (a *attachment) sendNext() (more bool, end func() error) {
 	// Finish sending the previous batch before taking more outcomes from the outbox. Then tell the
 	// caller to call sendNext again, because new outcomes might have arrived in the meantime.
-	continued := len(a.unsent.outcomes) > 0
+	continued := a.unsent.hasMessage()
 	if !continued {
 		a.takeOutbox()
 	}
 	if err := a.sendMessage(); err != nil {
 		return false, func() error { return err }
 	}
-	if len(a.unsent.outcomes) > 0 {
+	if a.unsent.hasMessage() {
 		return true, nil
 	}
 	clear(a.taken) // let the garbage collector free their descriptions
@@ -203,6 +206,10 @@ func (a *attachment) sendMessage() error {
 		a.unsent.attached = nil
 		failpoint.Here(failpoint.AttachUnanswered)
 		return a.grpc.Send(protocol.EncodeAttached(e, a.server.cfg.NodeName, a.server.cfg.Replica.State().Version))
+	}
+	if r := a.unsent.renewal; r != 0 {
+		a.unsent.renewal = 0
+		return a.grpc.Send(&coordv1.AttachResponse{Frame: &coordv1.AttachResponse_Renewal{Renewal: coordv1.Renewal(r)}})
 	}
 	if len(a.unsent.outcomes) == 0 {
 		return nil
@@ -334,7 +341,7 @@ func (a *attachment) register(key attachKey) error {
 	return nil
 }
 
-// readFrame proposes one frame of ops.
+// readFrame proposes one frame.
 func (a *attachment) readFrame() error {
 	if !a.window.await(a.grpc.Context(), a.over, maxBytesInLog) {
 		return errStreamEnded
@@ -342,6 +349,9 @@ func (a *attachment) readFrame() error {
 	request, err := a.grpc.Recv()
 	if err != nil {
 		return err // gRPC has already reported a malformed or oversized frame to the client
+	}
+	if request.GetRenew() != nil {
+		return a.renew()
 	}
 	ops := request.GetOps()
 	if ops == nil {
@@ -422,11 +432,15 @@ func (a *attachment) submit(c machine.Command, u raftstore.Urgency, room capacit
 		a.admission.ProposalEnded(a.caller, len(data))
 		a.admission.ReleaseGrowth(room)
 		if err != nil {
-			a.cut(func() error {
-				return apierror.StreamFailed(a.server.cfg.Leader.LeaderAddress(), a.server.cfg.Leader.Addresses(), err)
-			})
+			a.proposalFailed(err)
 			return
 		}
 		applied(index)
 	}, replica.TraceContexts(c)...)
+}
+
+func (a *attachment) proposalFailed(err error) {
+	a.cut(func() error {
+		return apierror.StreamFailed(a.server.cfg.Leader.LeaderAddress(), a.server.cfg.Leader.Addresses(), err)
+	})
 }

@@ -52,7 +52,8 @@ type outbox struct {
 	all  *backlog // shared by all of the node's streams
 
 	mu       sync.Mutex
-	attached *machine.Event // sent before the queue
+	attached *machine.Event  // sent before the queue
+	renewal  machine.Renewal // likewise; 0 if there is none
 	queue    []protocol.Outcome
 	bytes    int          // size of queue and attached
 	slots    int          // portion of bytes used by slot ranges
@@ -89,6 +90,14 @@ func (o *outbox) attach(e *machine.Event) {
 	kept := *e // the machine reuses the event
 	o.attached = &kept
 	o.count(o.bytes+len(e.Replaced)*protocol.OutcomeBytes, o.sending)
+}
+
+// renewed stores the result of a renewal, and wakes the handler.
+func (o *outbox) renewed(r machine.Renewal) {
+	o.mu.Lock()
+	o.renewal = r
+	o.mu.Unlock()
+	o.wake()
 }
 
 // push queues outcomes and reports whether the outbox is still within its size limit, which depends on
@@ -139,17 +148,20 @@ func (o *outbox) finish(why func() error, forget bool) {
 // contents is a batch drained from an outbox.
 type contents struct {
 	attached *machine.Event
+	renewal  machine.Renewal
 	outcomes []protocol.Outcome
 	end      func() error
 }
+
+func (c *contents) hasMessage() bool { return c.renewal != 0 || len(c.outcomes) > 0 }
 
 // drain empties the outbox and returns its contents. The outbox reuses the given slice as its next
 // buffer.
 func (o *outbox) drain(spare []protocol.Outcome) contents {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	out := contents{attached: o.attached, outcomes: o.queue, end: o.end}
-	o.attached, o.queue, o.slots = nil, spare[:0], 0
+	out := contents{attached: o.attached, renewal: o.renewal, outcomes: o.queue, end: o.end}
+	o.attached, o.renewal, o.queue, o.slots = nil, 0, spare[:0], 0
 	o.count(0, o.bytes) // the handler has sent the previous batch
 	return out
 }
