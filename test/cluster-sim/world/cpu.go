@@ -17,16 +17,16 @@ import (
 // In a run with a fleet, each node has one core, and work takes virtual time. Like Go's scheduler, the core has a FIFO
 // run queue without priorities. Every read from the network waits in it, so a backlog of client work delays Raft.
 
-// The CPU time that a node spends on one real client.
+// The CPU time that a node spends on one real client. These are the costs in docs/sizing.md.
 const (
-	handshakeCost = 1500 * time.Microsecond // with mutual TLS, in two equal parts
-	callCost      = 150 * time.Microsecond  // a unary call or a new stream, on each node that handles it
-	messageCost   = 50 * time.Microsecond   // a message on an open stream
+	handshakeCost = 2 * time.Millisecond   // with mutual TLS, in two equal parts
+	callCost      = 300 * time.Microsecond // a unary call or a new stream, on each node that handles it
+	messageCost   = 150 * time.Microsecond // a message on an open stream
 )
 
 const (
 	// fleetScale is the number of real clients that each simulated one stands for.
-	fleetScale = 100
+	fleetScale = 50
 
 	// timeSlice is how long Go runs a chain of goroutines that wake each other before it lets others run.
 	timeSlice = 10 * time.Millisecond

@@ -17,12 +17,12 @@ const (
 	fleetHost = "fleet-" // followed by a number
 
 	// A node with one core must be able to serve fleets of these sizes, in simulated clients.
-	minFleet, maxFleet = 2000 / fleetScale, 5000 / fleetScale
+	minFleet, maxFleet = 1000 / fleetScale, 2500 / fleetScale
 
 	// surgeSize is the number of further clients that connect at the same moment.
 	surgeSize = 2000 / fleetScale
 
-	restartGap = time.Millisecond // per real client, between the nodes of a rolling restart
+	restartGap = 2 * time.Millisecond // per real client, between the nodes of a rolling restart
 
 	fleetSteps = 4                // per run
 	fleetTTL   = 10 * time.Second // the client's default
