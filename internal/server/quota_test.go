@@ -139,10 +139,9 @@ func TestCallQuota(t *testing.T) {
 	})
 }
 
-// Watches of more than one object have a smaller quota of their own.
 func TestWatchQuota(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := startWithTwoPrincipals(t, admission.Quota{Watches: 3, Wide: 1})
+		n := startWithTwoPrincipals(t, admission.Quota{Watches: 3})
 		watch := func(ctx context.Context, principal, name string) error {
 			w, err := coordv1.NewInspectServiceClient(n.as(principal)).Watch(ctx, &coordv1.WatchRequest{Kind: coordv1.Kind_KIND_LOCK, Name: name})
 			if err == nil {
@@ -161,9 +160,8 @@ func TestWatchQuota(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		const allLocks = ""
-		mustWatch(ctx, "busy", allLocks)
+		mustWatch(ctx, "busy", allLocks, allLocks, "a")
 		wantQuotaRefusal(t, watch(ctx, "busy", allLocks))
-		mustWatch(ctx, "busy", "a", "b")
 		wantQuotaRefusal(t, watch(ctx, "busy", "c"))
 		mustWatch(ctx, "other", allLocks, "c")
 		cancel()
@@ -173,9 +171,9 @@ func TestWatchQuota(t *testing.T) {
 }
 
 // Each process that routes requests to shards has such a watch.
-func TestWatchOfAPrefixNeedsOnlyItsRightsAndIsNotWide(t *testing.T) {
+func TestWatchOfAPrefixNeedsOnlyItsRights(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := startSecuredWithQuota(t, admission.Quota{Wide: 1}, principalJSON("p", ruleJSON("*", "mail/*", "read", "")), principalJSON("q", allRights()))
+		n := startSecuredWithQuota(t, admission.Quota{Watches: 3}, principalJSON("p", ruleJSON("*", "mail/*", "read", "")), principalJSON("q", allRights()))
 		watch := func(prefix string) (watchStream, error) {
 			w, err := coordv1.NewInspectServiceClient(n.as("p")).Watch(t.Context(), &coordv1.WatchRequest{Kind: coordv1.Kind_KIND_LOCK, Prefix: prefix})
 			if err == nil {

@@ -13,6 +13,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/server/replica"
 	"coordd.dev/raftstore"
 )
 
@@ -190,9 +192,10 @@ func TestWatchResumesAtADeposedLeader(t *testing.T) {
 func TestTooManyWatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startLeader(t)
-		for range 256 {
-			receiveWatch(t, n.watch(&coordv1.WatchRequest{}))
+		for range replica.MaxWatches - 1 {
+			n.replica.Journal.Watch(machine.Filter{}, 0)
 		}
+		receiveWatch(t, n.watch(&coordv1.WatchRequest{}))
 		_, err := n.watch(&coordv1.WatchRequest{}).Recv()
 		if limit := wantReason(t, err, coordv1.Reason_REASON_LIMIT).GetMetadata()["limit"]; limit != "watches" {
 			t.Errorf("the error names the limit %q, want watches", limit)

@@ -70,7 +70,7 @@ var limitSources = map[string]string{
 	"other calls in progress":             "admission.q.Calls",
 	"blocked calls per gRPC connection":   "admission.maxWaitingCalls",
 	"writes queued at the leader":         "admission.maxPendingBytes",
-	"watches |":                           "admission.q.Watches admission.q.Wide",
+	"watches |":                           "admission.q.Watches",
 	"new sessions":                        "admission.q.Opens admission.q.Burst",
 	"rejections returned without delay":   "admission.quickRefusals admission.refusalInterval",
 	"endpoints of a Go client":            "client.maxEndpoints",
@@ -90,7 +90,7 @@ var limitSources = map[string]string{
 	"`onces`":                             "quota.CountShare quota.BytesShare quota.OnceOverdraft",
 	"`maps`":                              "quota.MapShare quota.BytesShare table.Overhead",
 	"`channels`":                          "quota.CountShare quota.BytesShare channel.Overhead",
-	"open watches":                        "replica.MaxWatches replica.MaxWideWatches",
+	"open watches":                        "replica.MaxWatches",
 	"uncommitted writes":                  "raftstore.c.MaxUncommittedBytes",
 	"members |":                           "server.maxMembers",
 	"concurrent backups":                  "server.maxSaves",
@@ -255,7 +255,7 @@ func TestLimitsNoticeChanges(t *testing.T) {
 		{"page", "| map value |", "| keys of a queue | 7 |\n| map value |"},
 		{"quota", "1<<20 + 1<<16", "1 << 20"},
 		{"lock", "const MaxSlotRanges", "const MaxReaders = 7\nconst MaxSlotRanges"},
-		{"admission", "{&q.Wide, 24}", "{&q.Wide, 32}"},
+		{"admission", "{&q.Opens, 500}", "{&q.Opens, 600}"},
 		{"python", "_MAX_WAITING = 1_000", "_MAX_WAITING = 2_000"},
 	} {
 		changed := maps.Clone(base)

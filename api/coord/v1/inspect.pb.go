@@ -1383,9 +1383,6 @@ type WatchRequest struct {
 	// Watches all objects whose names start with this prefix. Set this field instead of `name`. The
 	// caller needs permission only for the matching objects.
 	//
-	// If `kind` is set and the prefix ends with a slash, the watch does not count against the limit on
-	// multi-object watches.
-	//
 	// Nodes running release 0.2.0 or earlier do not support this field. They ignore it in a gRPC request
 	// and reject it as a URL parameter.
 	Prefix        string `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`

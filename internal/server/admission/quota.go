@@ -27,7 +27,6 @@ type Quota struct {
 	Streams int // streams of sessions, and as many calls of AwaitLeader; default 8,192
 	Calls   int // unary calls, including those that wait; default 4,096
 	Watches int // watches and other streams; default 1,024
-	Wide    int // watches of more than one object; default 24
 
 	// Opens is how many sessions it may open in a second, and Burst how many at once after a pause.
 	// The defaults are 500 and 2,000.
@@ -50,11 +49,11 @@ func (q Quota) withDefaults() Quota {
 		otherwise int
 	}{
 		{&q.Streams, 8_192}, {&q.Calls, 4_096},
-		{&q.Watches, 1_024}, {&q.Wide, 24}, {&q.Opens, 500}, {&q.Burst, 2_000},
+		{&q.Watches, 1_024}, {&q.Opens, 500}, {&q.Burst, 2_000},
 	} {
 		switch {
 		case *d.of > 0:
-		case d.of == &q.Wide, d.of == &q.Opens: // these limit CPU time
+		case d.of == &q.Opens: // it limits CPU time
 			*d.of = d.otherwise
 		default:
 			*d.of = max(d.otherwise, min(q.Room, quota.SessionShare))
@@ -70,7 +69,6 @@ const (
 	usageStreams usageKind = iota
 	usageCalls
 	usageWatches
-	usageWide
 	usageAwaitLeader
 	usagePending // bytes that wait for their commit
 	numUsageKinds
@@ -199,8 +197,8 @@ func (c *Controller) NodeWarnings(only quota.Client) (warnings []string) {
 	q := c.quotas
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	limits := [...]int{usageStreams: q.quota.Streams, usageCalls: q.quota.Calls, usageWatches: q.quota.Watches, usageWide: q.quota.Wide}
-	units := [...]string{usageStreams: "streams", usageCalls: "calls in progress", usageWatches: "watches", usageWide: "watches of more than one object"}
+	limits := [...]int{usageStreams: q.quota.Streams, usageCalls: q.quota.Calls, usageWatches: q.quota.Watches}
+	units := [...]string{usageStreams: "streams", usageCalls: "calls in progress", usageWatches: "watches"}
 	for client, has := range q.usages {
 		for kind, limit := range limits {
 			u := quota.Usage{Used: int64(has.open[kind]), Limit: int64(limit)}

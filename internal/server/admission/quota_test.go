@@ -34,7 +34,7 @@ func TestDefaultQuotasGrowWithMemory(t *testing.T) {
 		{Room: 20_000}:                        {Streams: 20_000, Calls: 20_000, Watches: 20_000, Burst: 20_000},
 		{Room: 1 << 30, Streams: 1, Calls: 2}: {Streams: 1, Calls: 2, Watches: 100_000, Burst: 100_000},
 	} {
-		want.Room, want.Wide, want.Opens = given.Room, 24, 500
+		want.Room, want.Opens = given.Room, 500
 		if got := given.withDefaults(); got != want {
 			t.Errorf("%+v became %+v", given, got)
 		}

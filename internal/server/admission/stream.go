@@ -20,10 +20,6 @@ type streamUsage struct {
 	method     string
 	counts     usageKind
 	checked    bool // the first message was checked; only the reader uses it
-
-	// These fields are guarded by quotaTable.mu, because the stream's reader goroutine can outlive the
-	// handler.
-	wide, left bool
 }
 
 // AdmitStream counts a stream against its client's quota until Leave is called. It rejects the stream
@@ -67,7 +63,9 @@ func (u *streamUsage) counted() bool { return u.client != quota.Nobody }
 
 // Leave releases the quota and the memory that the stream was using.
 func (s *Stream) Leave() {
-	s.usage.leave()
+	if u := s.usage; u.counted() {
+		u.controller.quotas.release(u.client, u.counts)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.left = true
@@ -76,47 +74,24 @@ func (s *Stream) Leave() {
 	}
 }
 
-func (u *streamUsage) leave() {
-	if !u.counted() {
-		return
-	}
-	q := u.controller.quotas
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	u.left = true
-	has := q.usages[u.client]
-	has.open[u.counts]--
-	if u.wide {
-		has.open[usageWide]--
-	}
-}
-
-// checkFirstMessage enforces the quotas on new sessions and multi-object watches. These quotas cannot
-// be checked until the stream's first message arrives.
+// checkFirstMessage enforces the quotas on new sessions. Only a stream's first message shows whether it opens one.
 func (u *streamUsage) checkFirstMessage(m any) error {
 	if u.checked || !u.counted() {
 		return nil
 	}
 	u.checked = true
-	q := u.controller.quotas
-	switch m := m.(type) {
-	case *coordv1.AttachRequest:
-		attach := m.GetAttach()
-		if attach == nil || attach.GetSessionId() != 0 {
-			return nil
-		}
-		// If the client is replacing a lost session, skip the stream quota check, because the new
-		// stream takes the place of the old one.
-		if attach.GetReplacesId() == 0 && !u.withinShare() {
-			return errQuota(u.method, u.client, q.quota.Streams, "streams")
-		}
-		if !q.openSession(u.client) {
-			return u.controller.errOpensTooFast(u.method, u.client)
-		}
-	case *coordv1.WatchRequest:
-		if protocol.ParseFilter(m).IsWide() && !u.countWide() {
-			return errQuota(u.method, u.client, q.quota.Wide, "watches of more than one object")
-		}
+	request, _ := m.(*coordv1.AttachRequest)
+	attach, q := request.GetAttach(), u.controller.quotas
+	if attach == nil || attach.GetSessionId() != 0 {
+		return nil
+	}
+	// If the client is replacing a lost session, skip the stream quota check, because the new
+	// stream takes the place of the old one.
+	if attach.GetReplacesId() == 0 && !u.withinShare() {
+		return errQuota(u.method, u.client, q.quota.Streams, "streams")
+	}
+	if !q.openSession(u.client) {
+		return u.controller.errOpensTooFast(u.method, u.client)
 	}
 	return nil
 }
@@ -129,25 +104,6 @@ func (u *streamUsage) withinShare() bool {
 	if q.of(u.client).open[usageStreams] > q.quota.Streams {
 		q.refuse(u.client, telemetry.LimitStreams)
 		return false
-	}
-	return true
-}
-
-// countWide records that the stream is watching multiple objects. It returns false if the client
-// already has the maximum number of such streams.
-func (u *streamUsage) countWide() bool {
-	q := u.controller.quotas
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	has := q.of(u.client)
-	switch {
-	case u.left:
-	case has.open[usageWide] >= q.quota.Wide:
-		q.refuse(u.client, telemetry.LimitStreams)
-		return false
-	default:
-		u.wide = true
-		has.open[usageWide]++
 	}
 	return true
 }

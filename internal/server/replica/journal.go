@@ -32,10 +32,8 @@ const (
 	// minQueuedChanges is the limit instead while there are very many watches; see batchLimit.
 	minQueuedChanges = 16
 
-	// MaxWatches limits the watches of a node, and MaxWideWatches those with a wide filter: each
-	// change has to be compared with all of these while the log waits.
-	MaxWatches     = 200_000
-	MaxWideWatches = 256
+	// MaxWatches limits the watches of a node.
+	MaxWatches = 200_000
 
 	// maxScannedChanges is how many changes are searched while Apply may have to wait for the mutex.
 	maxScannedChanges = 4_096
@@ -62,25 +60,17 @@ type Journal struct {
 	maxChanges   uint64
 	maxTextBytes int
 
-	mu           sync.Mutex
-	ring         [][]KeptChange // pages, allocated when they are needed
-	numKept      uint64
-	textBytes    int    // bytes
-	start        uint64 // revision of the first change since reset, which has slot 0
-	last         uint64 // revision of the latest
-	watchers     map[*Watcher]struct{}
-	wideWatchers map[*Watcher]struct{}                    // those with a wide filter
-	byFilter     map[machine.Filter]map[*Watcher]struct{} // all others
+	mu        sync.Mutex
+	ring      [][]KeptChange // pages, allocated when they are needed
+	numKept   uint64
+	textBytes int    // bytes
+	start     uint64 // revision of the first change since reset, which has slot 0
+	last      uint64 // revision of the latest
+	watchers  watcherIndex
 }
 
 func newJournal(limit uint64, most int) *Journal {
-	return &Journal{
-		maxChanges:   limit,
-		maxTextBytes: most,
-		watchers:     make(map[*Watcher]struct{}),
-		wideWatchers: make(map[*Watcher]struct{}),
-		byFilter:     make(map[machine.Filter]map[*Watcher]struct{}),
-	}
+	return &Journal{maxChanges: limit, maxTextBytes: most, watchers: newWatcherIndex()}
 }
 
 // append adds changes that follow the last one, and wakes the watchers of their objects.
@@ -93,11 +83,13 @@ func (j *Journal) append(changes []machine.Change, at time.Time, term uint64) {
 	for i := range changes {
 		j.keep(KeptChange{changes[i], at, term})
 	}
-	if len(j.watchers) == 0 {
+	if j.watchers.size == 0 {
 		return
 	}
 	for i := range changes {
-		j.notify(&changes[i])
+		for w := range j.watchers.matching(changes[i].On) {
+			w.push(&changes[i])
+		}
 	}
 }
 
@@ -152,29 +144,15 @@ func (j *Journal) reset(revision uint64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.ring, j.numKept, j.textBytes, j.last = nil, 0, 0, revision
-	for w := range j.watchers {
+	for w := range j.watchers.all() {
 		w.fallBehind()
-	}
-}
-
-// notify passes a change to the watchers of its object. It requires mu.
-func (j *Journal) notify(c *machine.Change) {
-	for f := range machine.NarrowFilters(c.On) {
-		for w := range j.byFilter[f] {
-			w.push(c)
-		}
-	}
-	for w := range j.wideWatchers {
-		if w.On.Matches(c.On) {
-			w.push(c)
-		}
 	}
 }
 
 // batchLimit returns how many changes a watcher may queue or take at once. It keeps the copies held by
 // all watchers from growing much larger than the journal itself. The caller must hold mu.
 func (j *Journal) batchLimit() int {
-	return min(max(int(j.maxChanges)/max(len(j.watchers), 1), minQueuedChanges), maxQueuedChanges)
+	return min(max(int(j.maxChanges)/max(j.watchers.size, 1), minQueuedChanges), maxQueuedChanges)
 }
 
 // LastRevision returns the revision of the latest change.
@@ -227,18 +205,10 @@ func (j *Journal) Watch(on machine.Filter, after uint64) *Watcher {
 	w.Ready <- struct{}{}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if len(j.watchers) == MaxWatches || on.IsWide() && len(j.wideWatchers) == MaxWideWatches {
+	if j.watchers.size == MaxWatches {
 		return nil
 	}
-	j.watchers[w] = struct{}{}
-	if on.IsWide() {
-		j.wideWatchers[w] = struct{}{}
-		return w
-	}
-	if j.byFilter[on] == nil {
-		j.byFilter[on] = make(map[*Watcher]struct{})
-	}
-	j.byFilter[on][w] = struct{}{}
+	j.watchers.add(w)
 	return w
 }
 
@@ -247,11 +217,7 @@ func (w *Watcher) Close() {
 	j := w.journal
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	delete(j.watchers, w)
-	delete(j.wideWatchers, w)
-	if delete(j.byFilter[w.On], w); len(j.byFilter[w.On]) == 0 {
-		delete(j.byFilter, w.On)
-	}
+	j.watchers.remove(w)
 }
 
 // push requires the mutex of the journal.

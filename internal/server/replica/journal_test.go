@@ -115,7 +115,7 @@ func anyJournal(t *rapid.T) {
 		}
 		r.watcher.Close()
 	}
-	if n := len(j.watchers) + len(j.wideWatchers) + len(j.byFilter); n != 0 {
+	if n := j.watchers.size + len(j.watchers.shapes) + len(j.watchers.byFilter); n != 0 {
 		t.Fatalf("the journal still has %d entries of closed watches", n)
 	}
 }
@@ -207,32 +207,20 @@ func TestUnreadWatchFallsBehind(t *testing.T) {
 	t.Fatalf("the watch got only %d changes", next-1)
 }
 
-// Watches are limited, and those of more than one object have a smaller limit of their own.
-func TestWatchLimits(t *testing.T) {
+func TestWatchLimit(t *testing.T) {
 	j := newJournal(1, maxTextBytes)
-	lock := machine.Filter{Kind: core.Lock}
-	var wide *Watcher
-	for range MaxWideWatches {
-		wide = j.Watch(lock, 0)
-	}
-	if wide == nil || j.Watch(machine.Filter{}, 0) != nil {
-		t.Errorf("the limit of watches of many objects is not %d", MaxWideWatches)
+	var last *Watcher
+	for range MaxWatches {
+		last = j.Watch(machine.Filter{}, 0)
 	}
 	one := machine.Filter{Kind: core.Lock, Name: "x"}
-	var named *Watcher
-	for range MaxWatches - MaxWideWatches {
-		named = j.Watch(one, 0)
+	if last == nil || j.Watch(one, 0) != nil {
+		t.Fatalf("the limit of watches is not %d", MaxWatches)
 	}
-	if named == nil || j.Watch(one, 0) != nil {
-		t.Errorf("the limit of watches is not %d", MaxWatches)
-	}
-	wide.Close()
-	if j.Watch(lock, 0) == nil {
-		t.Error("the journal refuses a watch after another one was closed")
-	}
-	named.Close()
-	if j.Watch(lock, 0) != nil || j.Watch(one, 0) == nil {
-		t.Error("after a watch of one object was closed, the journal accepts one of many objects, or refuses one of one object")
+	last.Close()
+	last.Close()
+	if j.Watch(one, 0) == nil || j.Watch(one, 0) != nil {
+		t.Error("closing a watch does not make room for exactly one")
 	}
 }
 
