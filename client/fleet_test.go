@@ -3,6 +3,7 @@ package client_test
 import (
 	"fmt"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -180,4 +181,40 @@ func TestCallLearnsOfASecondFailover(t *testing.T) {
 		cluster.Leader()
 		testenv.Must(t, h.Unlock(within(t, 200*time.Millisecond)))
 	})
+}
+
+// A NAT gateway or firewall forgets the connections to the followers, and then the leader fails.
+func TestFailoverWithForgottenConnections(t *testing.T) {
+	for name, fault := range map[string]func(*coordtest.Node){"killed": (*coordtest.Node).Kill, "paused": (*coordtest.Node).Pause} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
+				time.Sleep(time.Second) // until all nodes know their cluster
+				var d dam
+				leader := cluster.Leader()
+				holds := make(map[string]*client.Hold)
+				for _, sessions := range []int64{1, 5000} {
+					for _, ttl := range []time.Duration{3 * time.Second, 5 * time.Second, 8 * time.Second, 10 * time.Second} {
+						name := fmt.Sprintf("TTL %v among %d sessions", ttl, sessions)
+						c, h := holdInFleet(t, cluster, name, client.WithTTL(ttl), client.WrapConns(func(conn net.Conn) net.Conn {
+							if strings.HasPrefix(conn.RemoteAddr().String(), leader.Name()) {
+								return conn
+							}
+							return d.wrap(conn)
+						}))
+						c.JoinFleet(sessions)
+						holds[name] = h
+					}
+				}
+				time.Sleep(2900 * time.Millisecond) // most renewals are about to be due
+				d.close()
+				fault(leader)
+				time.Sleep(12 * time.Second)
+				for name, h := range holds {
+					if err := h.Unlock(within(t, time.Second)); err != nil {
+						t.Errorf("%s: %v", name, err)
+					}
+				}
+			})
+		})
+	}
 }

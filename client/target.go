@@ -101,7 +101,7 @@ func (p *pool) isProbeDue(t *target) bool {
 		return t.jittered(min(max(least, l.checked.Sub(failing)/2), most))
 	}
 	switch routed := p.route.uses(t) && l.err == nil; {
-	case l.isOverdue() && l.overdue.After(l.checked) && p.elapsed(l.overdue, p.patience(l)):
+	case l.isOverdue() && l.overdue.After(l.checked) && p.elapsed(l.overdue, p.patience(l)), l.awaiting && p.isNewsOverdue(l):
 		return true
 	case routed && l.checked.Before(p.route.created) && p.route.created.After(p.own.found):
 		return p.elapsed(p.route.created, t.jittered(probeInterval+p.spread)) // ask a new leader for the members once it is less busy
@@ -121,6 +121,15 @@ func (p *pool) isProbeDue(t *target) bool {
 	return p.elapsed(l.checked, backoff(4*minRetryDelay, max(most, maxRetryDelay)))
 }
 
+// isNewsOverdue reports whether the leader has been silent or gone for so long that the follower at l should have reported
+// a new one, and the follower has shown no sign of life meanwhile.
+func (p *pool) isNewsOverdue(l *link) bool {
+	if r := p.route; r.isDirect() {
+		return l.activity.last().Before(r.link.asked) && p.silentFor(r.link, electionWait+p.patience(l))
+	}
+	return l.activity.last().Before(p.outageSince) && p.elapsed(p.outageSince, electionWait+2*p.patience(l))
+}
+
 func (t *target) jittered(d time.Duration) time.Duration { return time.Duration(t.jitter * float64(d)) }
 
 func newJitter() float64 { return (1 + rand.Float64()) / 2 }
@@ -137,7 +146,11 @@ func (p *pool) needsSpare(t *target) bool {
 		return false
 	case !p.isBalanced(t): // another handshake would only lengthen the queue of a busy node
 		works := func(o *target) bool { return p.reachesLeader(o) && o.link.activity.last().After(l.asked) }
-		return l.isConnected() && p.silentFor(l, unresponsiveAfter) && !slices.ContainsFunc(p.targets, works)
+		limit := unresponsiveAfter
+		if !p.leads(t) && l.status != nil { // followers are less busy, and the lease leaves no time to wait for them too
+			limit = slowAfter
+		}
+		return l.isConnected() && p.silentFor(l, limit) && !slices.ContainsFunc(p.targets, works)
 	case !p.inOutage(), p.isAnyServing():
 		return false
 	case !l.asked.IsZero():
