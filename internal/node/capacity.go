@@ -80,22 +80,24 @@ func (n *Node) reportedLimits() (limits []capacity.Limit) {
 // connectionLimits returns the limits for a port whose connections cost up to maxCost. Their number does
 // not depend on the current usage, so that clients can reconnect to a full node and release what they hold.
 func (n *Node) connectionLimits(maxCost int64, refusals *telemetry.Refusals) admission.ConnectionLimits {
-	files := unix.Rlimit{Cur: math.MaxInt32}
-	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &files) // on failure, only memory counts
 	return admission.ConnectionLimits{
-		Total:  n.cfg.maxConnections(maxCost, int64(min(files.Cur, math.MaxInt32))),
+		Total: n.cfg.maxConnections(maxCost, int64(cap(n.clientFiles))), Files: n.clientFiles,
 		Logger: n.logger, Refusals: refusals,
 		Count: func(opened int64) { n.capacity.ChargeNode(opened * capacity.ConnectionCost) },
 	}
 }
 
+// newClientFiles returns a semaphore for the file descriptors that the client and Redis ports may use together.
+func newClientFiles() chan struct{} {
+	limit := unix.Rlimit{Cur: math.MaxInt32}
+	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) // on failure, only memory counts
+	files := min(limit.Cur, math.MaxInt32)
+	return make(chan struct{}, files-files/8) // the rest is for the log, the peers and the admin port
+}
+
 // maxConnections returns how many connections to one port fit in the memory budget and the open file limit.
 func (c *Config) maxConnections(maxCost, files int64) int {
 	const withoutBudget = 10_000
-	files -= files / 8 // for the log, the peers and the admin port
-	if c.ListenRedis != "" {
-		files /= 2
-	}
 	if c.Memory.Bytes == 0 {
 		return int(min(files, withoutBudget))
 	}

@@ -57,8 +57,5 @@ func TestOnlyMemoryAndFilesLimitAFleet(t *testing.T) {
 		if perHost := c.maxConnections(connection, 1<<20) * 7 / 8; min(perHost, c.perClient().Room) < fleet {
 			t.Errorf("%d clients fit in %d MiB, but a host may have %d connections and %+v", fleet, bytes>>20, perHost, c.perClient())
 		}
-		if c.ListenRedis = ":0"; 2*c.maxConnections(connection, 1024) > 900 {
-			t.Error("the clients of both ports can use up the file descriptors")
-		}
 	}
 }

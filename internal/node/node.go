@@ -61,7 +61,8 @@ type Node struct {
 	processID                  string // random: a node on a copy of the data directory has another one
 	clientAddress, peerAddress string // at which others reach this node
 
-	tokenFloor tokenFloor
+	tokenFloor  tokenFloor
+	clientFiles chan struct{} // see newClientFiles
 
 	health   *health
 	ready    chan struct{} // closed when the node is ready for the first time
@@ -98,7 +99,7 @@ func New(cfg Config, ports *Ports, logger *slog.Logger) (*Node, error) {
 	cfg.Version = cmp.Or(cfg.Version, buildinfo.Version())
 	n := &Node{
 		cfg: cfg, ports: ports, logger: logger, processID: rand.Text(), blocked: newBlockReason(),
-		health: newHealth(), ready: make(chan struct{}), stopping: make(chan struct{}),
+		health: newHealth(), ready: make(chan struct{}), stopping: make(chan struct{}), clientFiles: newClientFiles(),
 	}
 	n.tokenFloor.node = n
 	n.logger = n.recentLog.tee(logger) // for CollectDebug

@@ -16,6 +16,9 @@ type ConnectionLimits struct {
 	PerHost int // from one host, except the node's own; default 7/8 of Total, because a fleet may be behind one proxy
 	Logger  *slog.Logger
 
+	// Files is a semaphore that listeners share, with an element for each open connection. It may be nil.
+	Files chan struct{}
+
 	Refusals *telemetry.Refusals
 	Count    func(n int64) // if not nil, called with 1 when a connection opens and -1 when it closes
 }
@@ -23,6 +26,9 @@ type ConnectionLimits struct {
 func (b ConnectionLimits) withDefaults() ConnectionLimits {
 	if b.PerHost <= 0 {
 		b.PerHost = b.Total - b.Total/8
+	}
+	if b.Files == nil {
+		b.Files = make(chan struct{}, b.Total)
 	}
 	if b.Logger == nil {
 		b.Logger = slog.Default()
@@ -81,7 +87,7 @@ func hostOf(a net.Addr) string {
 func (l *limitedListener) add(host string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.open >= l.limits.Total || host != "" && l.perHost[host] >= l.limits.PerHost {
+	if l.open >= l.limits.Total || host != "" && l.perHost[host] >= l.limits.PerHost || !l.takeFile() {
 		l.refused++
 		l.limits.Refusals.Add(telemetry.LimitConnections, 1)
 		if now := time.Now(); now.Sub(l.warned) >= warnInterval {
@@ -99,7 +105,17 @@ func (l *limitedListener) add(host string) bool {
 	return true
 }
 
+func (l *limitedListener) takeFile() bool {
+	select {
+	case l.limits.Files <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
 func (l *limitedListener) remove(host string) {
+	<-l.limits.Files
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.open--

@@ -109,3 +109,28 @@ func TestLimitConnections(t *testing.T) {
 		t.Errorf("the log has not exactly one line, about too many connections:\n%s", log.String())
 	}
 }
+
+// An idle listener reserves no files, and a busy one cannot exceed what the other has left.
+func TestListenersShareFiles(t *testing.T) {
+	files := make(chan struct{}, 2)
+	accept := func() (net.Conn, error) {
+		lis := fakeListener{make(chan net.Conn, 1)}
+		conn, _ := net.Pipe()
+		lis.conns <- conn
+		close(lis.conns)
+		return admission.LimitConnections(lis, admission.ConnectionLimits{
+			Total: 2, Files: files, Logger: slog.New(slog.DiscardHandler), Refusals: telemetry.NewRefusals(nil),
+		}).Accept()
+	}
+	first, err1 := accept()
+	if _, err2 := accept(); err1 != nil || err2 != nil {
+		t.Fatal(err1, err2)
+	}
+	if _, err := accept(); err == nil {
+		t.Error("a third connection was accepted")
+	}
+	_ = first.Close()
+	if _, err := accept(); err != nil {
+		t.Errorf("a closed connection left no room: %v", err)
+	}
+}
