@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"coordd.dev/internal/node/peer"
+	"coordd.dev/internal/retry"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/hraft"
@@ -50,6 +51,7 @@ func (n *Node) openRaft(ctx context.Context) (raftstore.Engine, io.Closer, error
 		HeartbeatTimeout: n.cfg.ElectionTimeout,
 		ElectionTimeout:  n.cfg.ElectionTimeout,
 		LeaseTimeout:     n.cfg.ElectionTimeout * 2 / 3,
+		Crowded:          func() bool { return retry.Spread(n.replica.State().Counts.Sessions) > 0 },
 	})
 	if err != nil {
 		return nil, nil, errors.Join(err, disk.Close())

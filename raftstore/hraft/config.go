@@ -58,6 +58,10 @@ type Config struct {
 	ElectionTimeout  time.Duration
 	LeaseTimeout     time.Duration
 
+	// Crowded, if not nil, reports whether an election would make many clients move. The leader then waits
+	// longer before it steps down. Crowded must not block.
+	Crowded func() bool
+
 	// CommitTimeout is how long the leader waits for another entry before it sends a new commit index
 	// on its own. A follower can take up to twice this long to learn that an entry is committed. The
 	// delay affects only stale reads. The default is 20 ms.

@@ -13,7 +13,7 @@ const (
 	// maxNetworkAllowance limits how much a slow network adds to each timeout.
 	maxNetworkAllowance = 2 * time.Second
 
-	// jitterAllowance is added to the leader lease after a delayed round trip.
+	// jitterAllowance is added to the leader lease after a delayed round trip, and while the cluster is crowded.
 	jitterAllowance = 800 * time.Millisecond
 
 	// roundTripLifetime is how long a peer's round-trip time applies after its last measurement. It leaves
@@ -26,6 +26,7 @@ const (
 type adaptiveTimeouts struct {
 	base       raft.Config
 	maxBackoff time.Duration
+	crowded    func() bool // may be nil
 
 	mu         sync.Mutex
 	raft       *raft.Raft // nil before start and after stop
@@ -49,6 +50,7 @@ func newAdaptiveTimeouts(cfg Config) *adaptiveTimeouts {
 	return &adaptiveTimeouts{
 		base:       *cfg.raft(),
 		maxBackoff: cfg.rpcTimeout(), // no vote arrives later
+		crowded:    cfg.Crowded,
 		applied:    raftTimeouts{cfg.HeartbeatTimeout, cfg.ElectionTimeout},
 		peers:      make(map[raft.ServerID]roundTrips),
 	}
@@ -131,12 +133,12 @@ func (a *adaptiveTimeouts) extension() time.Duration {
 }
 
 // leaseExtension is like extension, but also allows for jitter, which is how a lack of CPU time shows. An election
-// would only add to the load.
+// would only add to the load. With many clients, a garbage collection can outlast the lease without any warning.
 func (a *adaptiveTimeouts) leaseExtension() time.Duration {
-	extension := a.extension()
+	extension, crowded := a.extension(), a.crowded != nil && a.crowded()
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if time.Since(a.delayed) < roundTripLifetime {
+	if crowded || time.Since(a.delayed) < roundTripLifetime {
 		return max(extension, jitterAllowance)
 	}
 	return extension

@@ -266,3 +266,20 @@ func TestJitterExtendsTheLease(t *testing.T) {
 		}
 	})
 }
+
+func TestCrowdExtendsTheLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newMemCluster(t, 3).(*memCluster)
+		c.tune = func(_ int, cfg *hraft.Config) { cfg.Crowded = func() bool { return true } }
+		startAll(t, c)
+		defer closeAll(t, c.engines)
+		n := awaitStableLeader(t, c, -1)
+		c.network.Isolate(host(n))
+		for _, want := range []bool{true, false} {
+			time.Sleep(700 * time.Millisecond)
+			if state, _ := c.engines[n].State(); state.Leader != want {
+				t.Errorf("the isolated node leads: %t, want %t", state.Leader, want)
+			}
+		}
+	})
+}
