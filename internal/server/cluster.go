@@ -26,7 +26,6 @@ import (
 type cluster struct {
 	coordv1.UnimplementedClusterServiceServer
 	*Server
-	awaiting herd // calls of AwaitLeader
 
 	statsRate *rate.Limiter
 	lastStats atomic.Pointer[raftstore.Stats]

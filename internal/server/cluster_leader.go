@@ -3,7 +3,6 @@ package server
 import (
 	"cmp"
 	"context"
-	"math/rand/v2"
 	"time"
 
 	"google.golang.org/grpc/status"
@@ -21,20 +20,18 @@ const awaitLeaderLimit = 30 * time.Second
 func (c *cluster) AwaitLeader(ctx context.Context, req *coordv1.AwaitLeaderRequest) (*coordv1.AwaitLeaderResponse, error) {
 	limit := time.NewTimer(awaitLeaderLimit)
 	defer limit.Stop()
-	c.awaiting.size.Add(1)
-	defer c.awaiting.size.Add(-1)
-	for waited := false; ; waited = true {
-		l, changed := c.cfg.Log.Leadership()
+	c.news.size.Add(1)
+	defer c.news.size.Add(-1)
+	for {
+		news := c.news.next()
+		l, _ := c.cfg.Log.Leadership()
 		if l.LeaderID == c.cfg.NodeID || l.LeaderID != "" && l.Term > req.GetAfterTerm() {
-			if spread := c.awaiting.spread(); waited && spread > 0 {
-				sleep(ctx, rand.N(spread))
-				l, _ = c.cfg.Log.Leadership()
-			}
 			return c.describeLeader(ctx, l), nil
 		}
 		select {
-		case <-changed:
+		case <-news:
 		case <-limit.C:
+			l, _ = c.cfg.Log.Leadership()
 			return c.describeLeader(ctx, l), nil
 		case <-c.stopping:
 			return nil, apierror.Stopping()

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"math/rand/v2"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -15,12 +16,50 @@ import (
 // and is less than half of the time that a default lease has left when its renewal is due.
 const maxSpread = 2 * time.Second
 
+// maxLinger limits how long a former leader keeps its connections open. Closing them costs its clients about as much as
+// moving does, so they first get time to renew their leases at the new leader.
+const maxLinger = 5500 * time.Millisecond
+
 // A herd counts long-lived calls that one event ends together, such as an election or a shutdown. Their clients
 // would all turn to the leader at once, so the node spreads its responses over the time that the leader needs for them.
 type herd struct{ size atomic.Int64 }
 
 // spread returns that time. It is zero for a small herd.
 func (h *herd) spread() time.Duration { return min(admission.TimeToAdmit(h.size.Load()), maxSpread) }
+
+// A leaderNews wakes the calls of AwaitLeader in waves. Waking thousands together, even just to put them to sleep again,
+// would delay Raft's messages in the run queue during the election itself.
+type leaderNews struct {
+	herd
+
+	mu    sync.Mutex
+	waves [64]chan struct{} // nil until a call joins the wave
+}
+
+// next returns a channel that is closed during the next announcement at the latest.
+func (n *leaderNews) next() <-chan struct{} {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	wave := &n.waves[rand.N(len(n.waves))]
+	if *wave == nil {
+		*wave = make(chan struct{})
+	}
+	return *wave
+}
+
+// announce wakes all calls that are waiting.
+func (n *leaderNews) announce(ctx context.Context) {
+	interval := n.spread() / time.Duration(len(n.waves))
+	for i := range n.waves {
+		n.mu.Lock()
+		if n.waves[i] != nil {
+			close(n.waves[i])
+			n.waves[i] = nil
+		}
+		n.mu.Unlock()
+		sleep(ctx, interval)
+	}
+}
 
 // A handover moves the clients of a node that shuts down to the other nodes.
 type handover struct {
@@ -68,17 +107,17 @@ func (s *Server) handOverClients(ctx context.Context) {
 	h.gradual.Store(h.period > 0)
 	close(s.stopping)
 	before, _ := s.cfg.Log.Leadership()
-	s.handOver(ctx)
+	handedOver := s.handOver(ctx) // Leadership might not reflect that yet
 	failpoint.Here(failpoint.StopHandedOver)
-	if leadership, _ := s.cfg.Log.Leadership(); leadership.Leading {
+	if leadership, _ := s.cfg.Log.Leadership(); leadership.Leading && !handedOver {
 		h.period = 0 // no other node can serve until this one has exited
 	}
 	h.began = time.Now()
 	s.beginDrain()
 	s.hub.Close(s.leaving)
 	s.forward.close(apierror.Stopping())
-	if before.Leading { // if its connection were closed now, a client would redial for its next renewal
-		sleep(ctx, 2*h.period)
+	if before.Leading {
+		sleep(ctx, min(4*h.period, maxLinger))
 	}
 }
 

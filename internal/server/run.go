@@ -91,6 +91,9 @@ func (c *leaderTasks) end() {
 func (s *Server) follow(ctx context.Context, c *leaderTasks, to raftstore.Leadership) {
 	s.cfg.Logger.Info("leadership", "term", to.Term, "leader", to.LeaderID, "leading", to.Leading)
 	moved := to.LeaderID != c.leadership.LeaderID
+	if to.LeaderID != "" && (moved || to.Term != c.leadership.Term) {
+		s.running.Go(func() { s.news.announce(ctx) })
+	}
 	c.leadership = to
 	s.telemetry.SetLeading(to.Leading)
 	term := uint64(0)

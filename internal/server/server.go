@@ -102,6 +102,7 @@ type Server struct {
 	draining   context.Context //nolint:containedctx // cancelled by Stop after it has handed over leadership; streams register with it
 	beginDrain context.CancelFunc
 	handover   handover
+	news       leaderNews
 
 	mu      sync.Mutex
 	stopped bool
@@ -309,16 +310,18 @@ func (s *Server) Stop(ctx context.Context) error {
 }
 
 // handOver gives leadership to another voter, if there is one. If that fails, the others elect a
-// leader by themselves a little later.
-func (s *Server) handOver(ctx context.Context) {
+// leader by themselves a little later. It reports whether it has transferred leadership.
+func (s *Server) handOver(ctx context.Context) bool {
 	if leadership, _ := s.cfg.Log.Leadership(); !leadership.Leading || !s.hasOtherVoter() {
-		return
+		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, transferLimit)
 	defer cancel()
-	if err := s.cfg.Log.Engine().Transfer(ctx, ""); err != nil {
+	err := s.cfg.Log.Engine().Transfer(ctx, "")
+	if err != nil {
 		s.cfg.Logger.Info("could not hand over leadership", "err", err) // for example because the others stop too
 	}
+	return err == nil
 }
 
 func (s *Server) hasOtherVoter() bool {
