@@ -85,6 +85,8 @@ func (r *fleetRun) runPhase(ctx context.Context, name string, scenario fleetScen
 	if result.places, result.lostPlaces, err = r.drainQueues(ctx, queues); err != nil {
 		return err
 	}
+	lost := r.workers.total().Lost // including the losses while the queues drained
+	result.Lost, r.countedLosses = lost-r.countedLosses, lost
 	r.results.add(r.label(), result)
 	r.say("lost %d locks and %d of %d places", result.Lost, result.lostPlaces, result.places)
 	for i, w := range r.workers {
@@ -123,7 +125,6 @@ func (r *fleetRun) measurePhase(ctx context.Context, scenario fleetScenario) (re
 		Counters: r.workers.total().Counters, clients: r.workers.clients(),
 		elapsed: time.Since(r.began), allHeldAfter: r.allHeldAfter, cpu: after.minus(before), elections: "?",
 	}
-	result.Lost, r.countedLosses = result.Lost-r.countedLosses, result.Lost
 	ctx, cancel := context.WithTimeout(ctx, sessionTTL)
 	defer cancel()
 	if _, last, err := r.cluster.leader(ctx); err == nil { // an overloaded cluster might not respond

@@ -23,6 +23,7 @@ import (
 const (
 	sampleInterval = 200 * time.Millisecond // of the lag and the leases
 	maxRetryDelay  = time.Second            // after a failure or a loss
+	memoryLimit    = 3 << 30                // 1,000 clients allocate less in one run
 )
 
 type worker struct {
@@ -47,7 +48,8 @@ func Serve(ctx context.Context, newClient func(Config) Client, in io.Reader, out
 	if err != nil {
 		return err
 	}
-	debug.SetGCPercent(400) // a collection stalls all clients of this process together, which a real fleet never sees
+	debug.SetGCPercent(-1) // a collection stalls all clients of this process together, which a real fleet never sees
+	debug.SetMemoryLimit(memoryLimit)
 	w := &worker{newClient: newClient, tls: conf, status: Status{Grants: map[int]uint64{}}}
 	for requests := json.NewDecoder(in); requests.More(); {
 		var r Request
