@@ -31,6 +31,15 @@ func (p *pool) patience(l *link) time.Duration {
 	return min(p.spread/2, p.maxPatience)
 }
 
+// noteStrain records that a renewal is overdue. Whatever can wait then waits longer.
+func (p *pool) noteStrain() { p.update(func() { p.strained = p.now }) }
+
+func (p *pool) lastStrain() time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.strained
+}
+
 // awaitUse waits until the client uses its route for more than renewals, or the route ends.
 func (p *pool) awaitUse(ctx context.Context) {
 	if r := p.healthyRoute(); r != nil {
@@ -39,7 +48,7 @@ func (p *pool) awaitUse(ctx context.Context) {
 }
 
 // isPostponed reports whether t is probed or redialled only in its turn, because another node serves. A node that has
-// restarted then gets its handshakes at an even rate.
+// restarted then gets its handshakes at an even rate, and in a rolling restart, one node after the other does.
 func (p *pool) isPostponed(t *target) bool {
 	l := t.link
 	if p.route == nil || p.route.uses(t) || t.due || l.awaiting || !l.asked.IsZero() {
@@ -52,15 +61,32 @@ func (p *pool) isPostponed(t *target) bool {
 		return false
 	}
 	start := later(l.checked, t.failing)
-	if moved := p.route.created; moved.After(p.own.found) && moved.Sub(start) < p.spread {
+	if moved := p.route.created; moved.After(p.own.found) {
 		start = later(start, moved.Add(p.spread/4)) // sessions attach first
 	}
+	if p.strained.Sub(t.failing) < 3*p.spread { // unless renewals are always slow
+		start = later(start, p.strained)
+	}
 	serves := func(o *target) bool { return o.link.awaiting && p.reachesLeader(o) || p.route.uses(o) && p.canServe(o) }
-	return !p.elapsed(start, p.turn(t)) && slices.ContainsFunc(p.targets, serves)
+	isNew := func(o *target) bool {
+		return (o.link.isConnected() || !o.link.asked.IsZero()) && !p.elapsed(o.redialled, 2*p.spread)
+	}
+	waits := !p.elapsed(start, p.turn(t)) || !l.isConnected() && slices.ContainsFunc(p.targets, isNew)
+	return waits && slices.ContainsFunc(p.targets, serves)
 }
 
-// waitWhileIdle delays the Attach of a session that only holds locks, until it makes a call or the route ends. It
-// waits for less than a TTL, which is how long the holder of a revoked hold has to release it.
+// spareDelay returns the backoff between the spare links of t. If one has not helped, an overload is more likely than a
+// dead connection, except behind a load balancer.
+func (p *pool) spareDelay(t *target) time.Duration {
+	delay := t.jittered(minSpareDelay << min(t.spares, 4))
+	if !p.isBalanced(t) {
+		delay += t.jittered(p.spread)
+	}
+	return delay
+}
+
+// waitWhileIdle delays the Attach of a session that only holds locks, until it makes a call or the route ends. Unless
+// renewals are slow, it waits for less than a TTL, which is how long the holder of a revoked hold has to release it.
 func (s *session) waitWhileIdle(ctx context.Context, via *route) {
 	defer via.use()
 	ctx, cancel := context.WithCancel(ctx)
@@ -68,11 +94,15 @@ func (s *session) waitWhileIdle(ctx context.Context, via *route) {
 	defer context.AfterFunc(via.ctx, cancel)()
 	period := min(via.spread, s.cfg.ttl*9/10)
 	turn := period - time.Duration(s.instance%uint64(period*3/4+1)) // the first quarter belongs to the busy sessions
-	for end := s.detached.Add(turn); ctx.Err() == nil && time.Now().Before(end); {
+	for ctx.Err() == nil {
+		end := s.detached.Add(turn)
+		if strained := s.conn.pool.lastStrain(); strained.After(via.created) {
+			end = end.Add(min(strained.Sub(s.detached), period))
+		}
 		s.mu.Lock()
 		idle := s.protocol.IsIdle()
 		s.mu.Unlock()
-		if !idle {
+		if !idle || !time.Now().Before(end) {
 			return
 		}
 		sleepUntil(ctx, s.mayHaveFrame, time.Until(end))

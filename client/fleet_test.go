@@ -85,6 +85,41 @@ func TestFleetReconnectsGradually(t *testing.T) {
 	})
 }
 
+func TestFleetReconnectsToOneNodeAtATime(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
+		time.Sleep(time.Second) // until all nodes know their cluster
+		var conns atomic.Int64
+		holdInFleet(t, cluster, "m", countConns(&conns))
+		conns.Store(0)
+		for i := range 3 {
+			if n := cluster.Node(i); n != cluster.Leader() {
+				n.Kill()
+				n.Restart()
+				time.Sleep(time.Second)
+			}
+		}
+		time.Sleep(25 * time.Second)
+		wantEqual(t, "connections", conns.Load(), 1)
+		time.Sleep(40 * time.Second)
+		wantEqual(t, "connections later", conns.Load(), 2)
+	})
+}
+
+func TestSlowRenewalsDelayOtherWork(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
+		time.Sleep(time.Second) // until all nodes know their cluster
+		c, _ := holdInFleet(t, cluster, "m")
+		cluster.KillLeader()
+		for i := range 19 {
+			time.Sleep(time.Second)
+			if c.Strain(); i == 9 {
+				wantEqual(t, "attached after 10 s", c.Attached(), false)
+			}
+		}
+		wantEqual(t, "attached in spite of slow renewals", c.Attached(), true)
+	})
+}
+
 // A writeCounter counts the writes to a connection.
 type writeCounter struct {
 	net.Conn

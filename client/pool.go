@@ -63,6 +63,7 @@ type pool struct {
 	found   chan struct{} // closed and replaced when there is a new route
 
 	spread, maxPatience time.Duration // see fleet.go
+	strained            time.Time     // when a renewal was last overdue
 
 	healthySince time.Time // zero during an outage, that is, while the route is missing or slow
 	outageSince  time.Time // start of the latest outage, ignoring recoveries that were not stable

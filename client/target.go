@@ -35,12 +35,13 @@ type target struct {
 	last       *coordv1.StatusResponse // from the node that last responded, or nil
 	advertised string                  // its client address, if it is a member and does not share that address
 
-	link     *link     // never nil; a closed link remains until it is redialled
-	due      bool      // probe or redial without backoff
-	unsure   bool      // what the link knows is out of date, so the search waits for its next probe
-	failing  time.Time // start of the current series of failures
-	rejected time.Time // when a call last failed here
-	jitter   float64   // from 0.5 to 1; drawn for each probe
+	link      *link     // never nil; a closed link remains until it is redialled
+	due       bool      // probe or redial without backoff
+	unsure    bool      // what the link knows is out of date, so the search waits for its next probe
+	failing   time.Time // start of the current series of failures
+	rejected  time.Time // when a call last failed here
+	redialled time.Time // when a lost connection was last replaced
+	jitter    float64   // from 0.5 to 1; drawn for each probe
 
 	spare     *link // a second connection that might replace link, or nil
 	spares    int   // number of spare links in the current outage
@@ -79,13 +80,16 @@ func (p *pool) maintain(t *target) {
 	switch l := t.link; {
 	case !l.asked.IsZero(), !t.due && !p.isProbeDue(t), p.isPostponed(t):
 	case l.closed:
-		t.link = p.connect(t)
+		t.link, t.redialled = p.connect(t), p.now
 		t.link.err = l.err
 	default:
+		if !l.isConnected() {
+			t.redialled = p.now
+		}
 		p.startProbe(t, l)
 	}
 	t.due = false
-	if t.spare == nil && p.needsSpare(t) && p.elapsed(t.lastSpare, t.jittered(minSpareDelay<<min(t.spares, 4))) {
+	if t.spare == nil && p.needsSpare(t) && p.elapsed(t.lastSpare, p.spareDelay(t)) {
 		t.spare, t.lastSpare = p.connect(t), p.now
 		t.spares++
 	}

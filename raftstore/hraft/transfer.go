@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -46,7 +47,7 @@ func (e *Engine) transfer(ctx context.Context, id raft.ServerID) error {
 	case len(targets) == 0:
 		return raftstore.ErrNoVoter
 	}
-	preferred := e.withoutRestarted(term, targets)
+	preferred := e.longestReachable(term, targets)
 	target, err := e.awaitUpToDate(ctx, term, preferred)
 	if errors.Is(err, raftstore.ErrBehind) && len(preferred) < len(targets) {
 		target, err = e.awaitUpToDate(ctx, term, targets)
@@ -70,17 +71,20 @@ func (e *Engine) transfer(ctx context.Context, id raft.ServerID) error {
 	return e.handOver(ctx, term, target)
 }
 
-// withoutRestarted omits the node that was unreachable most recently, if there is a choice. During a rolling restart,
-// clients might still be reconnecting to it.
-func (e *Engine) withoutRestarted(term uint64, nodes []raft.Server) []raft.Server {
-	const reconnectTime = 30 * time.Second
-	rest, latest := nodes, time.Now().Add(-reconnectTime)
-	for i, s := range nodes {
-		if failed := e.transport.leases.follower(s.ID, term).failed.Load(); failed != nil && failed.After(latest) && len(nodes) > 1 {
-			rest, latest = slices.Concat(nodes[:i], nodes[i+1:]), *failed
+// longestReachable returns the nodes that have not been unreachable recently, or else the one that returned first. During
+// a rolling restart, clients might still be reconnecting to the others.
+func (e *Engine) longestReachable(term uint64, nodes []raft.Server) []raft.Server {
+	const reconnectTime = time.Minute
+	longAgo := time.Now().Add(-reconnectTime)
+	since := make(map[raft.ServerID]time.Time)
+	for _, s := range nodes {
+		since[s.ID] = longAgo
+		if failed := e.transport.leases.follower(s.ID, term).failed.Load(); failed != nil && failed.After(longAgo) {
+			since[s.ID] = *failed
 		}
 	}
-	return rest
+	first := slices.MinFunc(slices.Collect(maps.Values(since)), time.Time.Compare)
+	return slices.DeleteFunc(slices.Clone(nodes), func(s raft.Server) bool { return since[s.ID].After(first) })
 }
 
 // transferTimeout returns the timeout for one step of a transfer. A step can include a new connection with
