@@ -246,7 +246,7 @@ func formedClusters(replies []reply) []string {
 }
 
 // adopt adopts the cluster id of the first node in the list that has one. If that cluster already
-// has a configuration, then this node is not in it, and only the members can add it.
+// has a configuration without this node, only the members can add it.
 func (f *formation) adopt(replies []reply) (found bool, err error) {
 	for _, r := range replies {
 		if r.err != nil || r.info.ClusterID == "" {
@@ -255,15 +255,23 @@ func (f *formation) adopt(replies []reply) (found bool, err error) {
 		if err := f.Identity.Adopt(r.info.ClusterID); err != nil {
 			return false, err
 		}
-		if r.info.Phase == PhaseForming {
+		if i := slices.IndexFunc(replies, f.excludes); i >= 0 {
+			f.Logger.Warn("the cluster already exists, so this node is waiting to be added; run: "+
+				joinCommand(replies[i].info.Members, f.Address), "cluster", r.info.ClusterID, "found_at", replies[i].address)
+		} else {
 			f.Logger.Info("adopted the cluster id", "cluster", r.info.ClusterID, "from", r.address)
-			return true, nil
 		}
-		f.Logger.Warn("the cluster already exists, so this node is waiting to be added; run: "+
-			joinCommand(r.info.Members, f.Address), "cluster", r.info.ClusterID, "found_at", r.address)
 		return true, nil
 	}
 	return false, nil
+}
+
+// excludes reports whether r shows that this node's cluster has a configuration without it. The
+// cluster might have formed with this node while the replies were arriving.
+func (f *formation) excludes(r reply) bool {
+	isSelf := func(m raftstore.Member) bool { return m.ID == f.Identity.NodeID() }
+	return r.formed() && r.info.ClusterID == f.Identity.ClusterID() &&
+		!slices.ContainsFunc(slices.Concat(r.info.Members, r.info.InitialMembers), isSelf)
 }
 
 // decide fixes the first configuration of this node's cluster. All its nodes have adopted the

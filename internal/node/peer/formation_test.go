@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"coordd.dev/internal/testenv"
+	"coordd.dev/raftstore"
 )
 
 func threeAddresses() []string { return []string{"a:1", "b:1", "c:1"} }
@@ -182,6 +183,32 @@ func TestFormAdoptsWhileAsking(t *testing.T) {
 	}
 	if again, err := f.step(echoes); again || err != nil || !f.done() || id.ClusterID() != "c1" {
 		t.Errorf("step returned %v, %v; the node is in phase %s of cluster %s", again, err, id.Phase(), id.ClusterID())
+	}
+}
+
+func TestOnlyAnOutsiderIsToldToJoin(t *testing.T) {
+	for name, tc := range map[string]struct {
+		phase            Phase
+		included, warned bool
+	}{
+		"another node has just adopted the id": {phase: PhaseAdopted},
+		"the cluster has just formed with it":  {phase: PhaseDecided, included: true},
+		"the cluster has formed without it":    {phase: PhaseDecided, warned: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			id := openIdentity(t, t.TempDir())
+			defer closeIdentity(t, id)
+			var log strings.Builder
+			f := &formation{FormConfig: FormConfig{Identity: id, Address: "b:1", Logger: slog.New(slog.NewTextHandler(&log, nil))}}
+			info := NodeInfo{ClusterID: "c1", Phase: tc.phase}
+			if tc.included {
+				info.InitialMembers = []raftstore.Member{{ID: id.NodeID(), Address: "b:1"}}
+			}
+			found, err := f.adopt([]reply{{address: "a:1"}, {address: "c:1", info: info}})
+			if !found || err != nil || strings.Contains(log.String(), "member add") != tc.warned {
+				t.Errorf("adopt returned %v, %v, and logged: %s", found, err, &log)
+			}
+		})
 	}
 }
 
