@@ -9,6 +9,7 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/testenv"
@@ -80,6 +81,22 @@ func TestLeaderPacesStreamsButNotRenewals(t *testing.T) {
 		began = time.Now()
 		if err := n.server.Stop(t.Context()); err != nil || time.Since(began) != 0 {
 			t.Errorf("a node without a successor took %v to shut down: %v", time.Since(began), err)
+		}
+	})
+}
+
+func TestFormerLeaderLingers(t *testing.T) {
+	runEach(t, map[string]bool{"transfer reported at once": false, "transfer reported late": true}, func(t *testing.T, late bool) {
+		const streams = 400
+		n, _ := startLeaderWithPeer(t, machine.Version)
+		n.engine.reportsLate.Store(late)
+		for i := range uint64(streams) {
+			newStreamClient(t, coordv1.NewSessionServiceClient(n.conn), i+1)
+		}
+		began := time.Now()
+		testenv.Must(t, n.server.Stop(t.Context()))
+		if d, want := time.Since(began), 4*admission.TimeToAdmit(streams); d < want {
+			t.Errorf("the node shut down after %v, want at least %v", d, want)
 		}
 	})
 }
