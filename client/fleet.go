@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"math/rand/v2"
 	"slices"
 	"time"
 )
@@ -47,18 +48,20 @@ func (p *pool) awaitUse(ctx context.Context) {
 	}
 }
 
-// isPostponed reports whether t is probed or redialled only in its turn, because another node serves. A node that has
-// restarted then gets its handshakes at an even rate, and in a rolling restart, one node after the other does.
+// isPostponed reports whether t is probed or redialled only in its turn. A node that has restarted then gets its
+// handshakes at an even rate.
 func (p *pool) isPostponed(t *target) bool {
 	l := t.link
-	if p.route == nil || p.route.uses(t) || t.due || l.awaiting || !l.asked.IsZero() {
+	dropped := l.closed && l.isOverdue() // silently by the network, and perhaps the other links too
+	if p.route == nil || p.route.uses(t) || t.due || dropped || l.awaiting || !l.asked.IsZero() || l.isJoining() {
 		return false
 	}
-	if l.closed && l.isOverdue() { // the network has dropped it silently, and perhaps the other links too
-		return false
-	}
-	if l.isJoining() {
-		return false
+	served := slices.ContainsFunc(p.targets, func(o *target) bool {
+		return o.link.awaiting && p.reachesLeader(o) || p.route.uses(o) && p.canServe(o)
+	})
+	delaysDials := func(o *target) bool { return !p.elapsed(o.redialled, p.dialGap(o, served)) }
+	if !l.isConnected() && slices.ContainsFunc(p.targets, delaysDials) {
+		return true
 	}
 	start := later(l.checked, t.failing)
 	if moved := p.route.created; moved.After(p.own.found) {
@@ -67,13 +70,39 @@ func (p *pool) isPostponed(t *target) bool {
 	if p.strained.Sub(t.failing) < 3*p.spread { // unless renewals are always slow
 		start = later(start, p.strained)
 	}
-	serves := func(o *target) bool { return o.link.awaiting && p.reachesLeader(o) || p.route.uses(o) && p.canServe(o) }
-	isNew := func(o *target) bool {
-		return (o.link.isConnected() || !o.link.asked.IsZero()) && !p.elapsed(o.redialled, 2*p.spread)
-	}
-	waits := !p.elapsed(start, p.turn(t)) || !l.isConnected() && slices.ContainsFunc(p.targets, isNew)
-	return waits && slices.ContainsFunc(p.targets, serves)
+	return served && !p.elapsed(start, p.turn(t))
 }
+
+// dialGap returns how long after dialling t the client dials no other node. In a rolling restart, one node after the
+// other then gets its handshakes. After a full restart, each client needs only one handshake to find the leader.
+func (p *pool) dialGap(t *target, served bool) time.Duration {
+	switch l := t.link; {
+	case served && (l.isConnected() || !l.asked.IsZero()):
+		return 2 * p.spread
+	case !p.inOutage():
+		return 0
+	case l.isOpening():
+		return 6 * p.spread // includes the wait after noteConnectTime
+	}
+	return t.jittered(min(t.redialled.Sub(p.outageSince)/2, p.spread))
+}
+
+// noteConnectTime records how long a new link has taken to respond, and returns how long the pool should wait before
+// using it. If the link that ends an outage was slow, many clients are connecting at once. Silence is then no sign of
+// a fault for a while, and a session that opened immediately might expire before its first renewal.
+func (p *pool) noteConnectTime(took time.Duration) (wait time.Duration) {
+	p.update(func() {
+		if excess := took - slowAfter; excess > 0 && p.inOutage() {
+			p.congested = p.now.Add(min(6*excess, 2*connectTimeout))
+			if p.route != nil { // Dial has a deadline
+				wait = rand.N(3*min(excess, p.spread) + 1)
+			}
+		}
+	})
+	return wait
+}
+
+func (p *pool) isCongested() bool { return p.spread > 0 && !p.elapsed(p.congested, 0) }
 
 // spareDelay returns the backoff between the spare links of t. If one has not helped, an overload is more likely than a
 // dead connection, except behind a load balancer.

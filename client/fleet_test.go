@@ -3,6 +3,7 @@ package client_test
 import (
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -250,6 +251,83 @@ func TestFailoverWithForgottenConnections(t *testing.T) {
 					}
 				}
 			})
+		})
+	}
+}
+
+func TestFailoverWithOneForgottenConnection(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
+		time.Sleep(time.Second) // until all nodes know their cluster
+		var d dam
+		var clients []*client.Client
+		for i := range 3 { // one of these nodes will be the next leader
+			clients = append(clients, cluster.Dial(client.WrapConns(func(conn net.Conn) net.Conn {
+				if n := cluster.Node(i); n != cluster.Leader() && strings.HasPrefix(conn.RemoteAddr().String(), n.Name()) {
+					return d.wrap(conn)
+				}
+				return conn
+			})))
+		}
+		time.Sleep(time.Second)
+		d.close()
+		cluster.KillLeader()
+		cluster.Leader()
+		for i, c := range clients {
+			must(c.Mutex(fmt.Sprint(i)).LockContext(within(t, 100*time.Millisecond)))(t)
+		}
+	})
+}
+
+func TestFleetReturnsAfterAFullRestart(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
+		const clients = 30
+		var d dam
+		var conns atomic.Int64
+		var fleet []*client.Client
+		for i := range clients {
+			c, _ := holdInFleet(t, cluster, fmt.Sprint(i), client.WrapConns(d.wrap), countConns(&conns))
+			fleet = append(fleet, c)
+		}
+		for i := range 3 {
+			cluster.Node(i).Kill()
+		}
+		time.Sleep(12 * time.Second)
+		conns.Store(0)
+		d.closeAll() // the nodes accept connections, but are too busy to respond
+		for i := range 3 {
+			cluster.Node(i).Restart()
+		}
+		time.Sleep(15 * time.Second)
+		wantEqual(t, "connections while the nodes are busy", conns.Load(), clients)
+		d.lift()
+		time.Sleep(time.Second)
+		if n := len(slices.DeleteFunc(slices.Clone(fleet), (*client.Client).Attached)); n < clients/2 {
+			t.Errorf("only %d clients have backed off", n)
+		}
+		time.Sleep(time.Minute)
+		wantEqual(t, "clients without a session", len(slices.DeleteFunc(fleet, (*client.Client).Attached)), 0)
+	})
+}
+
+func TestSlowConnectMakesALargeFleetPatient(t *testing.T) {
+	for _, tc := range []struct {
+		sessions  int64
+		connect   time.Duration
+		reconnect bool
+	}{{5000, 4 * time.Second, false}, {5000, 0, true}, {1, 4 * time.Second, true}} {
+		inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
+			time.Sleep(time.Second) // until all nodes know their cluster
+			var d dam
+			var conns atomic.Int64
+			d.closeAll()
+			time.AfterFunc(tc.connect, d.lift)
+			c, _ := holdInFleet(t, cluster, "m", client.WrapConns(d.wrap), countConns(&conns))
+			c.JoinFleet(tc.sessions)
+			conns.Store(0)
+			d.close()
+			defer d.lift()
+			time.Sleep(16 * time.Second)
+			wantEqual(t, fmt.Sprintf("new connections with %+v", tc), conns.Load() > 0, tc.reconnect)
 		})
 	}
 }

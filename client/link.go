@@ -39,7 +39,9 @@ const (
 type link struct {
 	linkState
 	addr          string
-	cc            *grpc.ClientConn
+	network       network
+	cc            *grpc.ClientConn // nil until open
+	unused        chan net.Conn    // holds the connection from open until gRPC takes it
 	streams       streamPool
 	activity      activity
 	accepted      atomic.Pointer[acceptance] // nil while dialling
@@ -57,24 +59,42 @@ type acceptance struct {
 	remote string
 }
 
-// link returns a link that connects on first use, and pings its peer after the given idle time.
-func (n network) link(addr string, idle time.Duration) (*link, error) {
-	if err := n.checkTransport(addr); err != nil {
-		return nil, err
-	}
-	l := &link{addr: addr, connected: func() {}, streams: streamPool{network: n, overflow: make(map[*link]int64)}}
+// link returns an open link that connects on first use.
+func (n network) link(addr string) (*link, error) {
+	l := n.newLink(addr)
+	return l, l.open(probeInterval)
+}
+
+func (n network) newLink(addr string) *link {
+	l := &link{addr: addr, network: n, unused: make(chan net.Conn, 1), connected: func() {}}
+	l.streams.overflow = make(map[*link]int64)
 	l.activity.created = time.Now()
+	return l
+}
+
+func (l *link) dial(ctx context.Context, _ string) (conn net.Conn, err error) {
+	select {
+	case conn = <-l.unused:
+		return conn, nil
+	default:
+	}
+	l.accepted.Store(nil)
+	if err = l.network.checkTransport(l.addr); err == nil {
+		conn, err = l.network.dial(ctx, l.addr)
+	}
+	if l.lastDialError.Store(&err); err == nil {
+		l.accepted.Store(&acceptance{time.Now(), fmt.Sprint(conn.RemoteAddr())})
+		l.connected()
+	}
+	return conn, err
+}
+
+// open creates the gRPC client, which pings its peer after the given idle time.
+func (l *link) open(idle time.Duration) (err error) {
+	n := l.network
 	options := []grpc.DialOption{
 		grpc.WithTransportCredentials(limitCredentials{n.transportCredentials(), l}),
-		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
-			l.accepted.Store(nil)
-			conn, err := n.dial(ctx, addr)
-			if l.lastDialError.Store(&err); err == nil {
-				l.accepted.Store(&acceptance{time.Now(), fmt.Sprint(conn.RemoteAddr())})
-				l.connected()
-			}
-			return conn, err
-		}),
+		grpc.WithContextDialer(l.dial),
 		grpc.WithReadBufferSize(readBufferBytes),
 		grpc.WithInitialWindowSize(windowBytes),
 		grpc.WithInitialConnWindowSize(windowBytes),
@@ -94,12 +114,10 @@ func (n network) link(addr string, idle time.Duration) (*link, error) {
 	if n.token != nil {
 		options = append(options, grpc.WithPerRPCCredentials(n.token))
 	}
-	cc, err := grpc.NewClient("passthrough:///"+addr, options...)
-	if err != nil {
-		return nil, fmt.Errorf("connect to %s: %w", addr, err)
+	if l.cc, err = grpc.NewClient("passthrough:///"+l.addr, options...); err != nil {
+		return fmt.Errorf("connect to %s: %w", l.addr, err)
 	}
-	l.cc = cc
-	return l, nil
+	return nil
 }
 
 // unaryInterceptor attaches the cluster ID to each call. If the address now belongs to a different
@@ -128,7 +146,9 @@ func (l *link) awaitLeader(ctx context.Context, after uint64) (*coordv1.AwaitLea
 	return coordv1.NewClusterServiceClient(l.cc).AwaitLeader(ctx, &coordv1.AwaitLeaderRequest{AfterTerm: after})
 }
 
-func (l *link) isConnected() bool { return !l.closed && l.cc.GetState() == connectivity.Ready }
+func (l *link) isConnected() bool {
+	return !l.closed && l.cc != nil && l.cc.GetState() == connectivity.Ready
+}
 
 // fault returns a short description of an error from a call on l.
 func (l *link) fault(err error) error {
@@ -141,7 +161,14 @@ func (l *link) fault(err error) error {
 
 // close closes the link. It is idempotent, and ignores gRPC's error for an already closed connection.
 func (l *link) close() {
-	_ = l.cc.Close()
+	if l.cc != nil {
+		_ = l.cc.Close()
+	}
+	select {
+	case conn := <-l.unused:
+		_ = conn.Close() // nothing was sent
+	default:
+	}
 	l.streams.close()
 }
 

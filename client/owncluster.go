@@ -203,7 +203,7 @@ func (p *pool) statusAt(ctx context.Context, name, addr string) (*coordv1.Status
 	}
 	n := p.network
 	n.dial = func(ctx context.Context, _ string) (net.Conn, error) { return p.network.dial(ctx, addr) }
-	l, err := n.link(name, probeInterval)
+	l, err := n.link(name)
 	if err != nil {
 		return nil, err
 	}

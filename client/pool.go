@@ -64,6 +64,7 @@ type pool struct {
 
 	spread, maxPatience time.Duration // see fleet.go
 	strained            time.Time     // when a renewal was last overdue
+	congested           time.Time     // no link counts as silent until then
 
 	healthySince time.Time // zero during an outage, that is, while the route is missing or slow
 	outageSince  time.Time // start of the latest outage, ignoring recoveries that were not stable
@@ -117,7 +118,8 @@ func (p *pool) reconcile() {
 	p.checkRoute()
 	p.updateTargets()
 	p.chooseRoute()
-	for _, t := range p.targets {
+	longestWaiting := func(a, b *target) int { return a.redialled.Compare(b.redialled) }
+	for _, t := range slices.SortedStableFunc(slices.Values(p.targets), longestWaiting) {
 		p.maintain(t)
 	}
 }

@@ -47,7 +47,7 @@ func newLeadership(self bool, term uint64, addr string) leadership {
 
 // silentFor reports whether l owes a response to Status, and has received nothing at all for d.
 func (p *pool) silentFor(l *link, d time.Duration) bool {
-	return !l.asked.IsZero() && p.elapsed(later(l.asked, l.activity.last()), d)
+	return !l.asked.IsZero() && p.elapsed(later(l.asked, l.activity.last()), d) && !p.isCongested()
 }
 
 // suspect probes l's node because a response is overdue, unless the node shows a sign of life first.
@@ -62,6 +62,11 @@ func (p *pool) suspect(l *link) {
 // isJoining reports whether l's node has yet to learn of its cluster or leader. Only then can it report the next leader.
 func (l *link) isJoining() bool {
 	return l.isConnected() && l.err == nil && (!l.leader.known || l.status.GetClusterId() == "")
+}
+
+// isOpening reports whether l's node has accepted the connection, but has yet to respond on it.
+func (l *link) isOpening() bool {
+	return l.accepted.Load() != nil && l.status == nil && !l.asked.IsZero()
 }
 
 func (l *link) isOverdue() bool { return l.overdue.After(l.activity.last()) }
@@ -113,7 +118,7 @@ func (p *pool) probe(ctx context.Context, t *target, l *link) {
 		})
 		return awaiting
 	}
-	st, err := l.getStatus(ctx)
+	st, err := p.getStatus(ctx, l)
 	for awaiting := record(func() { p.recordStatus(t, l, st, err) }); awaiting; {
 		after := term
 		r, err := l.awaitLeader(ctx, after)
@@ -121,6 +126,35 @@ func (p *pool) probe(ctx context.Context, t *target, l *link) {
 			p.awaitUse(ctx) // the whole fleet has just received this response
 		}
 	}
+}
+
+// getStatus dials a new link before it opens it, because a gRPC client costs many times as much as a refused dial.
+func (p *pool) getStatus(ctx context.Context, l *link) (*coordv1.StatusResponse, error) {
+	if l.cc != nil {
+		return l.getStatus(ctx)
+	}
+	attempt, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	conn, err := l.dial(attempt, l.addr)
+	if err != nil {
+		return nil, err
+	}
+	l.unused <- conn
+	p.mu.Lock()
+	if err = ctx.Err(); err == nil {
+		err = l.open(pooledKeepalive)
+	}
+	p.mu.Unlock()
+	if err != nil {
+		l.close()
+		return nil, err
+	}
+	accepted := time.Now()
+	st, err := l.getStatus(attempt)
+	if err == nil {
+		sleep(ctx, p.noteConnectTime(time.Since(accepted)))
+	}
+	return st, err
 }
 
 func (p *pool) recordStatus(t *target, l *link, st *coordv1.StatusResponse, err error) {

@@ -73,12 +73,13 @@ func (p *pool) isUsable(t *target) bool {
 	return p.isOwn(t) && (t.link.err == nil || busy) && !p.silentFor(t.link, unresponsiveAfter)
 }
 
-// leads reports whether t's node is the newest leader. A follower might report that first.
+// leads reports whether t's node is the newest leader. In a large fleet, a follower might report that first.
+// In a small one, that would rather be a sign that t's link is dead.
 func (p *pool) leads(t *target) bool {
 	if l := t.link.leader; l.term >= p.leader.term {
 		return l.self
 	}
-	return t.advertised != "" && t.advertised == p.leader.addr && t.link.status.GetTerm() < p.leader.term
+	return p.spread > 0 && t.advertised != "" && t.advertised == p.leader.addr && t.link.status.GetTerm() < p.leader.term
 }
 
 // reachesLeader reports whether t's node is the newest leader or follows it.

@@ -80,6 +80,7 @@ func TestSilenceAfterAnAnswer(t *testing.T) {
 type dam struct {
 	mu    sync.Mutex
 	conns []*dammed
+	total bool // the dam also holds back later connections
 }
 
 type dammed struct {
@@ -94,8 +95,19 @@ func (d *dam) wrap(conn net.Conn) net.Conn {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	c := &dammed{Conn: conn, dam: d, gone: make(chan struct{})}
+	if d.total {
+		c.open = make(chan struct{})
+	}
 	d.conns = append(d.conns, c)
 	return c
+}
+
+// closeAll is like close, but also affects later connections.
+func (d *dam) closeAll() {
+	d.close()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.total = true
 }
 
 func (d *dam) close() {
@@ -109,6 +121,7 @@ func (d *dam) close() {
 func (d *dam) lift() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.total = false
 	for _, c := range d.conns {
 		if c.open != nil {
 			close(c.open)
@@ -154,7 +167,7 @@ func TestSlowNodeKeepsItsLink(t *testing.T) {
 		if took := time.Since(start); took < 3*time.Second {
 			t.Errorf("the lock came after %v, and so not over the slow connection", took)
 		}
-		if c.Link() != link {
+		if synctest.Wait(); c.Link() != link {
 			t.Error("the client uses another link")
 		}
 	})

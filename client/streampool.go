@@ -24,8 +24,7 @@ import (
 // session streams half of it. The rest go to overflow connections to the same address, which close
 // with their last stream. A node's limit is so high that direct connections need no overflow.
 type streamPool struct {
-	network network
-	limit   streamLimit // of the link's own connection
+	limit streamLimit // of the link's own connection
 
 	mu       sync.Mutex
 	own      int64           // streams on the link's own connection
@@ -67,7 +66,7 @@ func (p *streamPool) reserve(owner *link, method string) (*link, error) {
 			return l, nil
 		}
 	}
-	l, err := p.network.link(owner.addr, probeInterval) // does not block
+	l, err := owner.network.link(owner.addr) // does not block
 	if err == nil {
 		p.overflow[l] = 1
 	}

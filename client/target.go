@@ -40,12 +40,11 @@ type target struct {
 	unsure    bool      // what the link knows is out of date, so the search waits for its next probe
 	failing   time.Time // start of the current series of failures
 	rejected  time.Time // when a call last failed here
-	redialled time.Time // when a lost connection was last replaced
+	redialled time.Time // when a lost connection was last replaced, or a spare was dialled
 	jitter    float64   // from 0.5 to 1; drawn for each probe
 
-	spare     *link // a second connection that might replace link, or nil
-	spares    int   // number of spare links in the current outage
-	lastSpare time.Time
+	spare  *link // a second connection that might replace link, or nil
+	spares int   // number of spare links in the current outage
 }
 
 func (p *pool) addTarget(addr string, endpoint bool) {
@@ -58,11 +57,7 @@ func (p *pool) addTarget(addr string, endpoint bool) {
 func (p *pool) connect(t *target) *link {
 	n := p.network
 	n.dial = p.dialHedged
-	l, err := n.link(t.addr, pooledKeepalive)
-	if err != nil {
-		t.unsure, t.jitter = false, 1
-		return &link{addr: t.addr, linkState: linkState{closed: true, err: err, checked: p.now}}
-	}
+	l := n.newLink(t.addr)
 	l.cluster, l.connected = &p.header, func() { p.update(func() {}) }
 	p.startProbe(t, l)
 	return l
@@ -89,8 +84,8 @@ func (p *pool) maintain(t *target) {
 		p.startProbe(t, l)
 	}
 	t.due = false
-	if t.spare == nil && p.needsSpare(t) && p.elapsed(t.lastSpare, p.spareDelay(t)) {
-		t.spare, t.lastSpare = p.connect(t), p.now
+	if t.spare == nil && p.needsSpare(t) && p.elapsed(t.redialled, p.spareDelay(t)) {
+		t.spare, t.redialled = p.connect(t), p.now
 		t.spares++
 	}
 }
@@ -120,9 +115,7 @@ func (p *pool) isProbeDue(t *target) bool {
 	case l.closed && p.leader.known: // the other nodes report if this one is elected
 		return p.elapsed(l.checked, backoff(maxRetryDelay/2, maxRetryDelay))
 	}
-	// In a long outage, each client of a large fleet makes only one attempt per maxRetryDelay in total.
-	most := min(l.checked.Sub(failing)/4, p.spread/4, time.Duration(len(p.targets))*maxRetryDelay)
-	return p.elapsed(l.checked, backoff(4*minRetryDelay, max(most, maxRetryDelay)))
+	return p.elapsed(l.checked, backoff(4*minRetryDelay, maxRetryDelay+p.spread/4))
 }
 
 // isNewsOverdue reports whether the leader has been silent or gone for so long that the follower at l should have reported
@@ -151,10 +144,10 @@ func (p *pool) needsSpare(t *target) bool {
 	case !p.isBalanced(t): // another handshake would only lengthen the queue of a busy node
 		works := func(o *target) bool { return p.reachesLeader(o) && o.link.activity.last().After(l.asked) }
 		limit := unresponsiveAfter
-		if !p.leads(t) && l.status != nil { // followers are less busy, and the lease leaves no time to wait for them too
+		if !p.leads(t) { // followers are less busy, and the lease leaves no time to wait for them too
 			limit = slowAfter
 		}
-		return l.isConnected() && p.silentFor(l, limit) && !slices.ContainsFunc(p.targets, works)
+		return l.isConnected() && l.status != nil && p.silentFor(l, limit) && !slices.ContainsFunc(p.targets, works)
 	case !p.inOutage(), p.isAnyServing():
 		return false
 	case !l.asked.IsZero():
