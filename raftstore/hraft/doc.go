@@ -207,7 +207,7 @@
 //   - If three consecutive round trips to a peer are slow, the node adds twice the round-trip time. One
 //     fast round trip removes the extension, and so do 3 s without a response.
 //
-// A single delayed round trip extends only the leader lease, for 3 s, and so does Config.Crowded. An overloaded
+// A single delayed round trip extends only the leader lease, for 3 s. Config.Crowded extends it further. An overloaded
 // leader then stays in office, but a dead one is replaced as quickly as usual (TestJitterExtendsTheLease).
 //
 // A request without a response extends nothing, so recovery from a partition is not delayed

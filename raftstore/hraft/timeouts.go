@@ -13,8 +13,12 @@ const (
 	// maxNetworkAllowance limits how much a slow network adds to each timeout.
 	maxNetworkAllowance = 2 * time.Second
 
-	// jitterAllowance is added to the leader lease after a delayed round trip, and while the cluster is crowded.
+	// jitterAllowance is added to the leader lease after a delayed round trip.
 	jitterAllowance = 800 * time.Millisecond
+
+	// crowdAllowance is added instead while the cluster is crowded. It leaves the clients of an isolated leader
+	// time to renew a default lease elsewhere.
+	crowdAllowance = 2 * time.Second
 
 	// roundTripLifetime is how long a peer's round-trip time applies after its last measurement. It leaves
 	// time for an election within the 5 s in which the cluster must recover from a fault.
@@ -133,12 +137,15 @@ func (a *adaptiveTimeouts) extension() time.Duration {
 }
 
 // leaseExtension is like extension, but also allows for jitter, which is how a lack of CPU time shows. An election
-// would only add to the load. With many clients, a garbage collection can outlast the lease without any warning.
+// would only add to the load. With many clients, a burst of calls can outlast the lease without any warning.
 func (a *adaptiveTimeouts) leaseExtension() time.Duration {
 	extension, crowded := a.extension(), a.crowded != nil && a.crowded()
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if crowded || time.Since(a.delayed) < roundTripLifetime {
+	switch {
+	case crowded:
+		return max(extension, crowdAllowance)
+	case time.Since(a.delayed) < roundTripLifetime:
 		return max(extension, jitterAllowance)
 	}
 	return extension

@@ -275,6 +275,7 @@ func TestCrowdExtendsTheLease(t *testing.T) {
 		defer closeAll(t, c.engines)
 		n := awaitStableLeader(t, c, -1)
 		c.network.Isolate(host(n))
+		time.Sleep(1300 * time.Millisecond)
 		for _, want := range []bool{true, false} {
 			time.Sleep(700 * time.Millisecond)
 			if state, _ := c.engines[n].State(); state.Leader != want {
