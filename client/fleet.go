@@ -82,24 +82,31 @@ func (p *pool) dialGap(t *target, served bool) time.Duration {
 	case !p.inOutage():
 		return 0
 	case l.isOpening():
-		return 6 * p.spread // includes the wait after noteConnectTime
+		return 6 * p.spread // includes the time in yield
 	}
 	return t.jittered(min(t.redialled.Sub(p.outageSince)/2, p.spread))
 }
 
-// noteConnectTime records how long a new link has taken to respond, and returns how long the pool should wait before
-// using it. If the link that ends an outage was slow, many clients are connecting at once. Silence is then no sign of
-// a fault for a while, and a session that opened immediately might expire before its first renewal.
-func (p *pool) noteConnectTime(took time.Duration) (wait time.Duration) {
+// noteLatency records that l's node has responded to Status. If that was slow and no other node serves, many clients are
+// probably calling at once. For a while, silence is then no sign of a fault.
+func (p *pool) noteLatency(l *link) {
+	if excess := p.now.Sub(l.waitingSince()) - slowAfter; excess > 0 && p.inOutage() {
+		p.congested = later(p.congested, p.now.Add(min(6*excess, 2*connectTimeout)))
+	}
+}
+
+// yield backs off in proportion to the time that a new link has taken to respond, unless the client is new. The rest of
+// the fleet is reconnecting too, and a session that opened now might expire before its first renewal.
+func (p *pool) yield(ctx context.Context, l *link) {
+	var most time.Duration
 	p.update(func() {
-		if excess := took - slowAfter; excess > 0 && p.inOutage() {
-			p.congested = p.now.Add(min(6*excess, 2*connectTimeout))
-			if p.route != nil { // Dial has a deadline
-				wait = rand.N(3*min(excess, p.spread) + 1)
-			}
+		if p.route != nil && p.inOutage() {
+			most = 3 * min(p.now.Sub(l.waitingSince())-slowAfter, p.spread)
 		}
 	})
-	return wait
+	if most > 0 {
+		sleep(ctx, rand.N(most))
+	}
 }
 
 func (p *pool) isCongested() bool { return p.spread > 0 && !p.elapsed(p.congested, 0) }

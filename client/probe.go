@@ -69,6 +69,14 @@ func (l *link) isOpening() bool {
 	return l.accepted.Load() != nil && l.status == nil && !l.asked.IsZero()
 }
 
+// waitingSince returns when the outstanding Status call began, not counting the time to dial.
+func (l *link) waitingSince() time.Time {
+	if a := l.accepted.Load(); a != nil {
+		return later(l.asked, a.at)
+	}
+	return l.asked
+}
+
 func (l *link) isOverdue() bool { return l.overdue.After(l.activity.last()) }
 
 // thaw probes all nodes after the process was frozen.
@@ -149,15 +157,17 @@ func (p *pool) getStatus(ctx context.Context, l *link) (*coordv1.StatusResponse,
 		l.close()
 		return nil, err
 	}
-	accepted := time.Now()
 	st, err := l.getStatus(attempt)
 	if err == nil {
-		sleep(ctx, p.noteConnectTime(time.Since(accepted)))
+		p.yield(ctx, l)
 	}
 	return st, err
 }
 
 func (p *pool) recordStatus(t *target, l *link, st *coordv1.StatusResponse, err error) {
+	if err == nil {
+		p.noteLatency(l)
+	}
 	dead := p.silentFor(l, connectTimeout)
 	l.asked, l.checked, l.err, l.doubtful = time.Time{}, p.now, nil, false
 	t.unsure = t.unsure && l != t.link
