@@ -41,7 +41,7 @@ type link struct {
 	addr          string
 	network       network
 	cc            *grpc.ClientConn // nil until open
-	unused        chan net.Conn    // holds the connection from open until gRPC takes it
+	unused        chan net.Conn    // holds the connection from dialAhead until gRPC takes it
 	streams       streamPool
 	activity      activity
 	accepted      atomic.Pointer[acceptance] // nil while dialling
@@ -87,6 +87,32 @@ func (l *link) dial(ctx context.Context, _ string) (conn net.Conn, err error) {
 		l.connected()
 	}
 	return conn, err
+}
+
+// dialAhead makes the link's first connection. Like gRPC, it does not wait for a custom dialer that ignores ctx.
+func (l *link) dialAhead(ctx context.Context) error {
+	var conn net.Conn
+	done := make(chan error)
+	go func() {
+		var err error
+		conn, err = l.dial(ctx, l.addr)
+		select {
+		case done <- err:
+		case <-ctx.Done():
+			if err == nil {
+				_ = conn.Close() // nothing was sent
+			}
+		}
+	}()
+	select {
+	case err := <-done:
+		if err == nil {
+			l.unused <- conn
+		}
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // open creates the gRPC client, which pings its peer after the given idle time.

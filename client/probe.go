@@ -143,13 +143,12 @@ func (p *pool) getStatus(ctx context.Context, l *link) (*coordv1.StatusResponse,
 	}
 	attempt, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	conn, err := l.dial(attempt, l.addr)
+	err := l.dialAhead(attempt)
 	if err != nil {
 		return nil, err
 	}
-	l.unused <- conn
 	p.mu.Lock()
-	if err = ctx.Err(); err == nil {
+	if err = ctx.Err(); err == nil { // otherwise the pool has closed l
 		err = l.open(pooledKeepalive)
 	}
 	p.mu.Unlock()

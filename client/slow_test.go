@@ -2,6 +2,8 @@ package client_test
 
 import (
 	"context"
+	"io"
+	"net"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -115,5 +117,20 @@ func TestSearchesShareConnections(t *testing.T) {
 		cluster.Dial(client.WithLazyConnect(), client.BeforeDial(func(context.Context) error { dials.Add(1); return nil }))
 		time.Sleep(900 * time.Millisecond)
 		wantEqual(t, "connections", dials.Load(), 3)
+	})
+}
+
+func TestDialerThatIgnoresItsContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		conn, peer := net.Pipe()
+		_, err := client.Dial(within(t, 500*time.Millisecond), "127.0.0.1:1", client.WithDialer(func(context.Context, string) (net.Conn, error) {
+			time.Sleep(time.Minute)
+			return conn, nil
+		}))
+		wantEqual(t, "Dial has failed", err != nil, true)
+		wantEqual(t, "time in Dial", time.Since(start), 500*time.Millisecond)
+		_, err = peer.Read(make([]byte, 1))
+		wantEqual(t, "the late connection", err, io.EOF)
 	})
 }
