@@ -84,7 +84,7 @@ func (p *pool) dialGap(t *target, served bool) time.Duration {
 	case l.isOpening():
 		return 6 * p.spread // includes the time in yield
 	}
-	return t.jittered(min(t.redialled.Sub(p.outageSince)/2, p.spread))
+	return t.jittered(min(t.redialled.Sub(p.outageSince)/2, p.spread, maxRetryDelay))
 }
 
 // noteLatency records that l's node has responded to Status. If that was slow and no other node serves, many clients are
@@ -95,8 +95,9 @@ func (p *pool) noteLatency(l *link) {
 	}
 }
 
-// yield backs off in proportion to the time that a new link has taken to respond, unless the client is new. The rest of
-// the fleet is reconnecting too, and a session that opened now might expire before its first renewal.
+// yield backs off in proportion to the time that a new link has taken to respond. The rest of the fleet is reconnecting
+// too, and a session that opened now might expire before its first renewal. A new client does not wait, and neither does
+// one that has a lease to renew.
 func (p *pool) yield(ctx context.Context, l *link) {
 	var most time.Duration
 	p.update(func() {
@@ -104,9 +105,14 @@ func (p *pool) yield(ctx context.Context, l *link) {
 			most = 3 * min(p.now.Sub(l.waitingSince())-slowAfter, p.spread)
 		}
 	})
-	if most > 0 {
-		sleep(ctx, rand.N(most))
+	if most <= 0 {
+		return
 	}
+	select {
+	case <-p.renewing: // from before the connection
+	default:
+	}
+	sleepUntil(ctx, p.renewing, rand.N(most))
 }
 
 func (p *pool) isCongested() bool { return p.spread > 0 && !p.elapsed(p.congested, 0) }

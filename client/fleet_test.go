@@ -309,6 +309,32 @@ func TestFleetReturnsAfterAFullRestart(t *testing.T) {
 	})
 }
 
+func TestFleetKeepsItsLocksThroughALongOutage(t *testing.T) {
+	for _, connect := range []time.Duration{0, 6 * time.Second} {
+		inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
+			var d dam
+			var holds []*client.Hold
+			for i := range 20 {
+				_, h := holdInFleet(t, cluster, fmt.Sprint(i), client.WithTTL(time.Minute), client.WrapConns(d.wrap))
+				holds = append(holds, h)
+			}
+			for i := range 3 {
+				cluster.Node(i).Kill()
+			}
+			time.Sleep(49*time.Second - connect) // the holds last for 54 s
+			d.closeAll()
+			time.AfterFunc(connect, d.lift)
+			for i := range 3 {
+				cluster.Node(i).Restart()
+			}
+			time.Sleep(20 * time.Second)
+			for _, h := range holds {
+				testenv.Must(t, h.Unlock(within(t, time.Second)))
+			}
+		})
+	}
+}
+
 func TestSlowConnectMakesALargeFleetPatient(t *testing.T) {
 	for _, tc := range []struct {
 		sessions  int64

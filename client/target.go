@@ -115,7 +115,7 @@ func (p *pool) isProbeDue(t *target) bool {
 	case l.closed && p.leader.known: // the other nodes report if this one is elected
 		return p.elapsed(l.checked, backoff(maxRetryDelay/2, maxRetryDelay))
 	}
-	return p.elapsed(l.checked, backoff(4*minRetryDelay, maxRetryDelay+p.spread/4))
+	return p.elapsed(l.checked, backoff(4*minRetryDelay, maxRetryDelay))
 }
 
 // isNewsOverdue reports whether the leader has been silent or gone for so long that the follower at l should have reported
