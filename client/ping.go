@@ -55,13 +55,18 @@ func (c *Client) Ping(ctx context.Context) error {
 }
 
 // ping renews a session that cannot exist. The leader commits that renewal like any other, which
-// proves that it has a quorum. If the route turns out to be stale, ping retries once.
+// proves that it has a quorum. If the call fails, the route might have been stale, so ping retries once.
+// It also follows the client to each new route, because an election can change the route several times.
 func (c *conn) ping(ctx context.Context) error {
 	c.detectFreeze()
 	c.pool.refresh()
 	req := &coordv1.RenewRequest{Leases: []*coordv1.Lease{{SessionId: math.MaxUint64}}}
-	for retried := false; ; retried = true {
+	for retried := false; ; {
 		via, err := c.pool.awaitRoute(ctx)
+		if u, ok := errors.AsType[*unreachableError](err); ok && u.answered { // perhaps to probes from before the ping
+			c.pool.refresh()
+			via, err = c.pool.awaitRoute(ctx)
+		}
 		if err != nil {
 			return err
 		}
@@ -73,10 +78,11 @@ func (c *conn) ping(ctx context.Context) error {
 		switch r, ok := errors.AsType[*callError](err); {
 		case !ok, r.permanent():
 			return err
-		case retried && status.Code(r.cause) == codes.Canceled && ctx.Err() == nil: // the route has ended
-			return fmt.Errorf("%w: %s: %w", ErrUnavailable, via.link.addr, errSilentEndpoint)
+		case status.Code(r.cause) == codes.Canceled && !via.isOpen() && ctx.Err() == nil:
 		case retried:
 			return fmt.Errorf("%w: %w", ErrUnavailable, err)
+		default:
+			retried = true
 		}
 	}
 }
