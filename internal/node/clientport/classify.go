@@ -39,7 +39,7 @@ const tlsRequired = "HTTP/1.1 400 Bad Request\r\nContent-Type: application/json\
 
 // classify does the TLS handshake if the port has TLS, and finds out which server the client wants.
 func (p *Port) classify(ctx context.Context, raw net.Conn) (c *conn, isHTTP bool, err error) {
-	c = &conn{Conn: raw}
+	c = &conn{Conn: raw, gate: p.gate}
 	var offered []string
 	if p.tls != nil {
 		if offered, err = c.handshake(ctx, p.handshaker, p.tls); err != nil {

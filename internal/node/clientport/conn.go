@@ -9,16 +9,18 @@ import (
 	"sync"
 )
 
-// A conn is a connection whose first bytes were read ahead. Read returns them again.
+// A conn is a connection whose first bytes were read ahead. Read returns them again. Later reads pass the port's gate.
 type conn struct {
 	net.Conn                      // a *tls.Conn if the port has TLS
 	state    *tls.ConnectionState // nil in plain text
 	ahead    []byte
+	gate     gate
 }
 
 // Read implements net.Conn.
 func (c *conn) Read(p []byte) (int, error) {
 	if len(c.ahead) == 0 {
+		defer c.gate.pass()
 		return c.Conn.Read(p)
 	}
 	n := copy(p, c.ahead)

@@ -20,6 +20,8 @@
 //  3. The connection is closed if the handshake times out, or protocol detection takes more than 5 s.
 //     Detection buffers at most 128 KiB, and replays those bytes to the server.
 //  4. Close closes the connections that no server has accepted yet, and waits for their goroutines.
+//  5. A burst of connections or requests enters Go's run queue in small batches (gate.go). Nothing holds the gate
+//     while it waits for a client.
 //
 // The package does not serve requests, identify principals or check permissions.
 package clientport

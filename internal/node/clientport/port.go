@@ -15,6 +15,7 @@ type Port struct {
 	listener   net.Listener
 	tls        *tls.Config
 	handshaker *certs.Handshaker
+	gate       gate
 	grpc, http *queue
 	cancel     context.CancelFunc
 	running    sync.WaitGroup
@@ -27,7 +28,7 @@ type Port struct {
 // server must be prepared by Configure.
 func Split(l net.Listener, conf *tls.Config, h *certs.Handshaker) *Port {
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &Port{listener: l, tls: conf, handshaker: h, grpc: newQueue(l.Addr()), http: newQueue(l.Addr()), cancel: cancel}
+	p := &Port{listener: l, tls: conf, handshaker: h, gate: newGate(), grpc: newQueue(l.Addr()), http: newQueue(l.Addr()), cancel: cancel}
 	p.running.Go(func() { p.accept(ctx) })
 	return p
 }
@@ -54,6 +55,7 @@ func (p *Port) accept(ctx context.Context) {
 		conn, err := p.listener.Accept()
 		if err == nil {
 			p.running.Go(func() { p.dispatch(ctx, conn) })
+			p.gate.pass()
 			continue
 		}
 		// The gRPC server pauses after a temporary error, and closes the port after any other.
