@@ -3,12 +3,14 @@ package client
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"sync/atomic"
 	"time"
 
 	"go.opentelemetry.io/contrib/instrumentation/google.golang.org/grpc/otelgrpc"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
@@ -25,8 +27,12 @@ const (
 	// readBufferBytes is allocated for each link; gRPC's default is 32 KiB. Larger reads bypass the buffer.
 	readBufferBytes = 4 << 10
 
-	// connectTimeout limits a Status call, including the time to connect. It matches gRPC's own limit.
+	// connectTimeout limits a dial, or a Status call on an established connection.
 	connectTimeout = 20 * time.Second
+
+	// A Status call that needs a handshake gets a random timeout between connectTimeout and maxHandshakeTimeout. A busy node
+	// queues handshakes, and if the clients in its queue all started over at once, it would never catch up.
+	maxHandshakeTimeout = time.Minute
 
 	// An unacknowledged TCP write or ping fails after keepaliveTimeout. The pool's links have probes
 	// and almost never ping, because gRPC would close the connection to a node that is merely slow.
@@ -121,6 +127,7 @@ func (l *link) open(idle time.Duration) (err error) {
 	options := []grpc.DialOption{
 		grpc.WithTransportCredentials(limitCredentials{n.transportCredentials(), l}),
 		grpc.WithContextDialer(l.dial),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: maxHandshakeTimeout}),
 		grpc.WithReadBufferSize(readBufferBytes),
 		grpc.WithInitialWindowSize(windowBytes),
 		grpc.WithInitialConnWindowSize(windowBytes),
@@ -160,7 +167,11 @@ func (l *link) withCluster(ctx context.Context, method string) context.Context {
 }
 
 func (l *link) getStatus(ctx context.Context) (*coordv1.StatusResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	timeout := connectTimeout
+	if l.cc.GetState() != connectivity.Ready {
+		timeout += rand.N(maxHandshakeTimeout - connectTimeout)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return coordv1.NewClusterServiceClient(l.cc).Status(ctx, &coordv1.StatusRequest{})
 }

@@ -143,6 +143,27 @@ func TestSlowHandshakesAreNotRepeated(t *testing.T) {
 	})
 }
 
+func TestQueuedHandshakesDoNotTimeOutTogether(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
+		const clients, links = 30, 3 * 30
+		var d dam
+		var conns atomic.Int64
+		d.closeAll()
+		defer d.lift()
+		for range clients {
+			cluster.Dial(client.WithLazyConnect(), countConns(&conns), client.WrapConns(d.wrap))
+		}
+		time.Sleep(25 * time.Second)
+		if n := conns.Load() - links; n > links/2 {
+			t.Errorf("%d of %d connections were replaced after 25 s", n, links)
+		}
+		time.Sleep(40 * time.Second)
+		if n := conns.Load() - links; n < links {
+			t.Errorf("only %d of %d connections were replaced after 65 s", n, links)
+		}
+	})
+}
+
 func TestClientBehindLoadBalancerLeavesAFailedNode(t *testing.T) {
 	for name, fault := range map[string]func(*coordtest.Cluster, *coordtest.Node){
 		"killed":      func(_ *coordtest.Cluster, n *coordtest.Node) { n.Kill() },

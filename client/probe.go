@@ -156,7 +156,7 @@ func (p *pool) getStatus(ctx context.Context, l *link) (*coordv1.StatusResponse,
 		l.close()
 		return nil, err
 	}
-	st, err := l.getStatus(attempt)
+	st, err := l.getStatus(ctx)
 	if err == nil {
 		p.yield(ctx, l)
 	}

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// handshakeTimeout includes the time in the queue. It exceeds the 20 s after which gRPC clients give up: a client
-// that is disconnected because either side is overloaded starts over, which adds to the load.
+// handshakeTimeout is generous, and excludes the time in the queue: a client that is disconnected because either
+// side is overloaded starts over, which adds to the load.
 const handshakeTimeout = 30 * time.Second
 
 // A Handshaker performs the server side of TLS handshakes on a limited number of CPUs. Go's scheduler has no
@@ -127,8 +127,10 @@ func (c *slotConn) begin(ctx context.Context) error {
 		c.holding = true
 		return nil
 	}
-	ctx, cancel := context.WithDeadline(ctx, c.deadline)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	remaining := time.Until(c.deadline)
+	_ = c.SetReadDeadline(time.Time{})
 	var reading sync.WaitGroup
 	reading.Go(func() {
 		first := make([]byte, 1)
@@ -143,7 +145,7 @@ func (c *slotConn) begin(ctx context.Context) error {
 	}
 	_ = c.SetReadDeadline(time.Now())
 	reading.Wait()
-	_ = c.SetReadDeadline(c.deadline) // the next read reports a closed connection
+	_ = c.SetDeadline(time.Now().Add(remaining)) // the next read reports a closed connection
 	if err := ctx.Err(); err != nil {
 		c.handshaker.withdraw(place)
 		return fmt.Errorf("wait for other TLS handshakes: %w", err)

@@ -114,15 +114,15 @@ func TestNoHandshakeForClientsThatLeft(t *testing.T) {
 	})
 }
 
-func TestHandshakeQueueTimesOut(t *testing.T) {
+func TestTimeInTheQueueDoesNotCount(t *testing.T) {
 	withSlowPort(t, func(t *testing.T, p *slowPort) {
-		p.connect(time.Minute, p.client)
-		time.Sleep(time.Second / 2)
-		for range 33 {
-			p.connect(time.Minute, p.client)
+		var took []*time.Duration
+		for range 45 {
+			took = append(took, p.connect(time.Minute, p.client))
 		}
-		if p.running.Wait(); p.computed.Load() != 31 {
-			t.Errorf("computed %d handshakes, want the 31 that began within 30 s", p.computed.Load())
+		p.running.Wait()
+		if i := slices.IndexFunc(took, func(d *time.Duration) bool { return *d == 0 }); i >= 0 {
+			t.Errorf("handshake %d failed, although its client was still waiting", i)
 		}
 	})
 }
