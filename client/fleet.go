@@ -5,13 +5,23 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	coordv1 "coordd.dev/api/coord/v1"
 )
 
 // A fault affects all clients of a cluster at the same moment, and their renewals have only seconds to get through.
 // In a large fleet, a client therefore delays everything else by a random part of pool.spread, which it derives from
-// the number of sessions in the cluster. In a small fleet, the spread is zero, and nothing in this file has an effect.
+// the size of the fleet. In a small fleet, the spread is zero, and nothing in this file has an effect.
 
 const maxPatience = 1500 * time.Millisecond
+
+// fleetSize estimates the number of separate clients. One client can have many sessions or many calls, but rarely both.
+func fleetSize(st *coordv1.StatusResponse) int64 {
+	if st.OpenCalls == nil {
+		return st.GetCounts().GetSessions()
+	}
+	return min(st.GetCounts().GetSessions(), st.GetOpenCalls())
+}
 
 // limitPatience leaves a session time to replace a dead link before its lease expires. About half of the TTL remains
 // when a renewal is overdue.

@@ -26,17 +26,23 @@ func holdInFleet(t *testing.T, cluster *coordtest.Cluster, name string, opts ...
 	return c, h
 }
 
-func TestSpreadFollowsTheNumberOfSessions(t *testing.T) {
+func TestSpreadFollowsTheNumberOfClients(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 		c := cluster.Dial(client.WithTTL(time.Hour))
-		var sessions []*client.Client
 		for range 265 {
-			sessions = append(sessions, must(c.NewSession(t.Context()))(t))
+			s := must(c.NewSession(t.Context()))(t)
+			defer s.Close()
+		}
+		time.Sleep(11 * time.Second)
+		wantEqual(t, "spread of one client with many sessions", c.Spread(), 0)
+		var others []*client.Client
+		for range 265 {
+			others = append(others, cluster.Dial(client.WithTTL(time.Hour)))
 		}
 		time.Sleep(11 * time.Second)
 		wantEqual(t, "spread", c.Spread(), 50*time.Millisecond)
-		for _, s := range sessions {
-			testenv.Must(t, s.Close())
+		for _, other := range others {
+			testenv.Must(t, other.Close())
 		}
 		time.Sleep(30 * time.Second)
 		wantEqual(t, "spread of a small fleet", c.Spread(), 0)

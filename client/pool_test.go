@@ -130,22 +130,60 @@ func TestRenewalsBypassASilentLink(t *testing.T) {
 	})
 }
 
-func TestSlowHandshakesAreNotRepeated(t *testing.T) {
+func TestSlowHandshakesAreNotAbandoned(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
 		var conns atomic.Int64
 		cluster.Dial(countConns(&conns), client.WrapConns(func(conn net.Conn) net.Conn {
 			d := new(dam)
 			defer d.close()
-			time.AfterFunc(8*time.Second, d.lift)
+			time.AfterFunc(9500*time.Millisecond, d.lift)
 			return d.wrap(conn)
 		}))
-		wantEqual(t, "connections", conns.Load(), 3)
+		wantEqual(t, "connections, including one spare", conns.Load(), 4)
 	})
+}
+
+// While it restarts, a proxy might accept connections that it never serves.
+func TestClientReplacesConnectionsThatHang(t *testing.T) {
+	for _, balanced := range []bool{false, true} {
+		inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
+			var working, hanging dam
+			var restarting atomic.Bool
+			hanging.closeAll()
+			restart := func() {
+				restarting.Store(true)
+				time.AfterFunc(3500*time.Millisecond, func() { restarting.Store(false) })
+				working.mu.Lock()
+				defer working.mu.Unlock()
+				for _, conn := range working.conns {
+					_ = conn.Close()
+				}
+			}
+			proxy := client.WrapConns(func(conn net.Conn) net.Conn {
+				if restarting.Load() {
+					return hanging.wrap(conn)
+				}
+				return working.wrap(conn)
+			})
+			dial := func() *client.Client {
+				if balanced {
+					return dialThrough(t, cluster, "lb:1", roundRobin(cluster, 0), proxy)
+				}
+				return cluster.Dial(proxy)
+			}
+			hold := must(dial().Mutex("held").LockContext(t.Context()))(t)
+			time.Sleep(3 * time.Second) // the first renewal is almost due
+			restart()
+			must(dial().Mutex("new").LockContext(within(t, time.Second)))(t)
+			time.Sleep(10 * time.Second)
+			testenv.Must(t, hold.Unlock(within(t, time.Second)))
+		})
+	}
 }
 
 func TestQueuedHandshakesDoNotTimeOutTogether(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
-		const clients, links = 30, 3 * 30
+		const clients, links = 30, 4 * 30 // including one spare each
 		var d dam
 		var conns atomic.Int64
 		d.closeAll()

@@ -64,9 +64,9 @@ func (l *link) isJoining() bool {
 	return l.isConnected() && l.err == nil && (!l.leader.known || l.status.GetClusterId() == "")
 }
 
-// isOpening reports whether l's node has accepted the connection, but has yet to respond on it.
+// isOpening reports whether l's current connection was accepted, but its node has yet to respond on it.
 func (l *link) isOpening() bool {
-	return l.accepted.Load() != nil && l.status == nil && !l.asked.IsZero()
+	return l.accepted.Load() != nil && !l.asked.IsZero() && (l.status == nil || !l.isConnected())
 }
 
 // waitingSince returns when the outstanding Status call began, not counting the time to dial.
@@ -231,7 +231,7 @@ func (p *pool) identify(t *target) {
 			t.advertised = self
 		}
 		// A fleet that has lost its sessions in an outage is about to return.
-		spread := retry.Spread(st.GetCounts().GetSessions())
+		spread := retry.Spread(fleetSize(st))
 		if spread > p.spread || p.route.uses(t) && p.now.Sub(p.route.created) >= membersInterval {
 			p.spread = spread
 		}

@@ -141,19 +141,44 @@ func (p *pool) needsSpare(t *target) bool {
 		return true
 	case !p.inOutage() && p.route.leads:
 		return false
+	case !p.isBalanced(t) && l.isOpening():
+		return p.isHandshakeOverdue(t)
 	case !p.isBalanced(t): // another handshake would only lengthen the queue of a busy node
 		works := func(o *target) bool { return p.reachesLeader(o) && o.link.activity.last().After(l.asked) }
 		limit := unresponsiveAfter
 		if !p.leads(t) { // followers are less busy, and the lease leaves no time to wait for them too
 			limit = slowAfter
 		}
-		return l.isConnected() && l.status != nil && p.silentFor(l, limit) && !slices.ContainsFunc(p.targets, works)
+		return p.silentFor(l, limit) && !slices.ContainsFunc(p.targets, works)
 	case !p.inOutage(), p.isAnyServing():
 		return false
 	case !l.asked.IsZero():
 		return p.silentFor(l, slowAfter) && p.elapsed(accepted.at, slowAfter)
 	}
 	return p.elapsed(p.outageSince, slowAfter) // most elections are over by then
+}
+
+// isHandshakeOverdue reports whether the client has waited long enough for the first response on t's link. A proxy might
+// never serve a connection that it has accepted. A busy node looks the same, so the client tries one spare at a time.
+func (p *pool) isHandshakeOverdue(t *target) bool {
+	wait := slowAfter + t.jittered(2*p.spread)
+	if p.route == nil { // there is no lease to lose, and the size of the fleet is unknown
+		wait = t.jittered(dialTimeout - slowAfter)
+	}
+	hasSpare := func(o *target) bool { return o.spare != nil }
+	return !p.isAnyServing() && !slices.ContainsFunc(p.targets, hasSpare) && p.silentFor(t.link, slowAfter) && p.elapsed(t.link.waitingSince(), wait)
+}
+
+// isSpareOverdue reports whether t's spare should make way for another attempt.
+func (p *pool) isSpareOverdue(t *target) bool {
+	accepted := t.spare.accepted.Load()
+	switch {
+	case accepted == nil:
+		return false
+	case t.link.isOpening() && p.route != nil: // if handshakes are merely slow, the link itself completes first
+		return p.elapsed(accepted.at, max(slowAfter, accepted.at.Sub(t.link.waitingSince())/3))
+	}
+	return p.isBalanced(t) && p.elapsed(accepted.at, slowAfter<<min(max(0, t.spares-1), 3))
 }
 
 // isBalanced reports whether another connection to t might reach a node that the client cannot reach
@@ -194,14 +219,13 @@ func (p *pool) resolveSpare(t *target) {
 	}
 	silent := p.silentFor(old, slowAfter) || p.isForgotten(old)
 	useless := p.isBalanced(t) && (p.inOutage() && !p.canServe(t) || p.now.Sub(t.rejected) < stableAfter)
-	accepted := spare.accepted.Load()
 	switch {
 	case spare.closed:
 	case old.closed, spare.status != nil && (silent || useless && (spare.leader.known || old.err != nil)):
 		t.link, spare = spare, old
 		p.identify(t)
 	case !silent && !useless, spare.asked.IsZero():
-	case !p.isBalanced(t) || accepted == nil || !p.elapsed(accepted.at, slowAfter<<min(max(0, t.spares-1), 3)):
+	case !p.isSpareOverdue(t):
 		return // keep waiting
 	}
 	p.discard(spare)

@@ -75,6 +75,7 @@ func (c *cluster) Status(ctx context.Context, _ *coordv1.StatusRequest) (*coordv
 		ManualUpgrade:        c.cfg.ManualUpgrade,
 		AccessControl:        c.describeAccess(),
 		BootstrapsAlone:      c.cfg.BootstrapsAlone,
+		OpenCalls:            new(c.handover.size.Load()),
 	}
 	details := c.cfg.Details()
 	out.ScheduledBackups, out.Certificates, out.Issuers = details.GetScheduledBackups(), details.GetCertificates(), details.GetIssuers()

@@ -41,6 +41,7 @@ func TestStatus(t *testing.T) {
 		}
 		want := &coordv1.StatusResponse{
 			AccessControl: "no credentials file",
+			OpenCalls:     new(int64(2)),
 			ClusterId:     "c1", NodeId: "n1", NodeName: "one", ProcessId: "p1", Version: "test", Engine: "fake",
 			Term: 1, LeaderId: "n1", LeaderAddress: "addr-n1", Leading: true, Ready: true, LatestMachineVersion: machine.Version, MachineVersion: 1,
 			AppliedIndex: n.replica.Index(), Clock: got.GetClock(), StateHash: n.replica.Hash().Hash,

@@ -114,8 +114,12 @@ type StatusResponse struct {
 	// True if the node would bootstrap a new cluster after losing its data directory, because its
 	// --join lists no other node.
 	BootstrapsAlone bool `protobuf:"varint,29,opt,name=bootstraps_alone,json=bootstrapsAlone,proto3" json:"bootstraps_alone,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The number of streams and waiting calls that clients have open on this node. All sessions of a Go
+	// client count as one. Clients use it to estimate how many of them would fail over together. Unset if
+	// the node is too old to report it.
+	OpenCalls     *int64 `protobuf:"varint,30,opt,name=open_calls,json=openCalls,proto3,oneof" json:"open_calls,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -349,6 +353,13 @@ func (x *StatusResponse) GetBootstrapsAlone() bool {
 		return x.BootstrapsAlone
 	}
 	return false
+}
+
+func (x *StatusResponse) GetOpenCalls() int64 {
+	if x != nil && x.OpenCalls != nil {
+		return *x.OpenCalls
+	}
+	return 0
 }
 
 // CertificateStatus describes a certificate that a node presents.
@@ -1680,7 +1691,7 @@ var File_coord_v1_cluster_proto protoreflect.FileDescriptor
 const file_coord_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x16coord/v1/cluster.proto\x12\bcoord.v1\x1a\x1egoogle/protobuf/duration.proto\"\x0f\n" +
-	"\rStatusRequest\"\xfe\b\n" +
+	"\rStatusRequest\"\xb1\t\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -1714,7 +1725,10 @@ const file_coord_v1_cluster_proto_rawDesc = "" +
 	"\fcertificates\x18\x1a \x03(\v2\x1b.coord.v1.CertificateStatusR\fcertificates\x120\n" +
 	"\aissuers\x18\x1b \x03(\v2\x16.coord.v1.IssuerStatusR\aissuers\x12%\n" +
 	"\x0eaccess_control\x18\x1c \x01(\tR\raccessControl\x12)\n" +
-	"\x10bootstraps_alone\x18\x1d \x01(\bR\x0fbootstrapsAlone\"\x8a\x01\n" +
+	"\x10bootstraps_alone\x18\x1d \x01(\bR\x0fbootstrapsAlone\x12\"\n" +
+	"\n" +
+	"open_calls\x18\x1e \x01(\x03H\x00R\topenCalls\x88\x01\x01B\r\n" +
+	"\v_open_calls\"\x8a\x01\n" +
 	"\x11CertificateStatus\x12\x12\n" +
 	"\x04port\x18\x01 \x01(\tR\x04port\x128\n" +
 	"\n" +
@@ -1900,6 +1914,7 @@ func file_coord_v1_cluster_proto_init() {
 	if File_coord_v1_cluster_proto != nil {
 		return
 	}
+	file_coord_v1_cluster_proto_msgTypes[1].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
