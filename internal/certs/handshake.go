@@ -45,7 +45,7 @@ const (
 	FaultClientCertExpired  Fault = "the client certificate has expired, or is not valid yet"
 	FaultClientCertRefused  Fault = "it rejected the client certificate"
 	FaultTLSVersion         Fault = "it does not support TLS 1.3"
-	FaultConnectionClosed   Fault = "it closed the connection: it is not ready, or requires TLS or another certificate"
+	FaultConnectionClosed   Fault = "it closed the connection: it is not ready, has too many connections, or requires TLS or another certificate"
 )
 
 // ParseFault finds the fault in the text of a gRPC error, which does not wrap the error of

@@ -112,7 +112,7 @@ func TestMutualTLS(t *testing.T) {
 	}{
 		"no certificate": {noCert, "it requires a client certificate", "pass a certificate with --cert FILE --key FILE"},
 		"no TLS": {
-			nil, "it closed the connection: it is not ready, or requires TLS or another certificate",
+			nil, "it closed the connection: it is not ready, has too many connections, or requires TLS or another certificate",
 			"check the node's /readyz; if it uses TLS, pass --cacert FILE",
 		},
 		"another CA for the node": {
