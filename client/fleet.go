@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -92,7 +91,7 @@ func (p *pool) dialGap(t *target, served bool) time.Duration {
 	case !p.inOutage():
 		return 0
 	case l.isOpening():
-		return 6 * p.spread // includes the time in yield
+		return 2 * p.spread
 	}
 	return t.jittered(min(t.redialled.Sub(p.outageSince)/2, p.spread, maxRetryDelay))
 }
@@ -103,26 +102,6 @@ func (p *pool) noteLatency(l *link) {
 	if excess := p.now.Sub(l.waitingSince()) - slowAfter; excess > 0 && p.inOutage() {
 		p.congested = later(p.congested, p.now.Add(min(6*excess, 2*connectTimeout)))
 	}
-}
-
-// yield backs off in proportion to the time that a new link has taken to respond. The rest of the fleet is reconnecting
-// too, and a session that opened now might expire before its first renewal. A new client does not wait, and neither does
-// one that has a lease to renew.
-func (p *pool) yield(ctx context.Context, l *link) {
-	var most time.Duration
-	p.update(func() {
-		if p.route != nil && p.inOutage() {
-			most = 3 * min(p.now.Sub(l.waitingSince())-slowAfter, p.spread)
-		}
-	})
-	if most <= 0 {
-		return
-	}
-	select {
-	case <-p.renewing: // from before the connection
-	default:
-	}
-	sleepUntil(ctx, p.renewing, rand.N(most))
 }
 
 func (p *pool) isCongested() bool { return p.spread > 0 && !p.elapsed(p.congested, 0) }

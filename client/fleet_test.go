@@ -306,11 +306,7 @@ func TestFleetReturnsAfterAFullRestart(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		wantEqual(t, "connections while the nodes are busy", conns.Load(), clients)
 		d.lift()
-		time.Sleep(time.Second)
-		if n := len(slices.DeleteFunc(slices.Clone(fleet), (*client.Client).Attached)); n < clients/2 {
-			t.Errorf("only %d clients have backed off", n)
-		}
-		time.Sleep(time.Minute)
+		time.Sleep(5 * time.Second)
 		wantEqual(t, "clients without a session", len(slices.DeleteFunc(fleet, (*client.Client).Attached)), 0)
 	})
 }

@@ -34,7 +34,7 @@ import (
 const (
 	// A link is slow, and then unresponsive, once it has received nothing for this long although a
 	// response to Status is outstanding. Renewals avoid a slow link, and sessions leave an
-	// unresponsive one. It is closed only after connectTimeout.
+	// unresponsive one. It is closed only when that call times out.
 	slowAfter         = time.Second
 	unresponsiveAfter = 3 * time.Second
 
@@ -65,7 +65,6 @@ type pool struct {
 	spread, maxPatience time.Duration // see fleet.go
 	strained            time.Time     // when a renewal was last overdue
 	congested           time.Time     // no link counts as silent until then
-	renewing            chan struct{} // notified before each attempt to renew a lease
 
 	healthySince time.Time // zero during an outage, that is, while the route is missing or slow
 	outageSince  time.Time // start of the latest outage, ignoring recoveries that were not stable
@@ -77,7 +76,7 @@ type pool struct {
 func newPool(n network, endpoints []string) *pool {
 	p := &pool{network: n, endpoints: endpoints, search: newSearch(), found: make(chan struct{}), outageSince: time.Now()}
 	p.running, p.stop = context.WithCancel(context.Background())
-	p.own.pinned, p.maxPatience, p.renewing = n.cluster.ID != "", maxPatience, make(chan struct{}, 1)
+	p.own.pinned, p.maxPatience = n.cluster.ID != "", maxPatience
 	p.setCluster(n.cluster)
 	p.update(func() { p.timer = time.AfterFunc(time.Hour, func() { p.update(func() {}) }) })
 	return p

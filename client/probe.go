@@ -156,11 +156,7 @@ func (p *pool) getStatus(ctx context.Context, l *link) (*coordv1.StatusResponse,
 		l.close()
 		return nil, err
 	}
-	st, err := l.getStatus(ctx)
-	if err == nil {
-		p.yield(ctx, l)
-	}
-	return st, err
+	return l.getStatus(ctx)
 }
 
 func (p *pool) recordStatus(t *target, l *link, st *coordv1.StatusResponse, err error) {
