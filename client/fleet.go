@@ -65,6 +65,9 @@ func (p *pool) isPostponed(t *target) bool {
 	if p.route == nil || p.route.uses(t) || t.due || dropped || l.awaiting || !l.asked.IsZero() || l.isJoining() {
 		return false
 	}
+	if t.unsure && p.route.link == l && p.leads(t) && l.isConnected() && t.rejected.Sub(p.route.created) < electionWait {
+		return false // a follower announced the new leader just before it could serve
+	}
 	served := slices.ContainsFunc(p.targets, func(o *target) bool {
 		return o.link.awaiting && p.reachesLeader(o) || p.route.uses(o) && p.canServe(o)
 	})

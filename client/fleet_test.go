@@ -225,6 +225,18 @@ func TestCallLearnsOfASecondFailover(t *testing.T) {
 	})
 }
 
+func TestCallRetriesANewLeaderThatWasNotReady(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
+		time.Sleep(time.Second) // until all nodes know their cluster
+		c, h := holdInFleet(t, cluster, "m")
+		cluster.Leader().Pause()
+		cluster.Leader()
+		synctest.Wait()
+		c.Reject()
+		testenv.Must(t, h.Unlock(within(t, 100*time.Millisecond)))
+	})
+}
+
 // A NAT gateway or firewall forgets the connections to the followers, and then the leader fails.
 func TestFailoverWithForgottenConnections(t *testing.T) {
 	for name, fault := range map[string]func(*coordtest.Node){"killed": (*coordtest.Node).Kill, "paused": (*coordtest.Node).Pause} {
