@@ -96,7 +96,7 @@ var limitSources = map[string]string{
 	"concurrent backups":                  "server.maxSaves",
 	"backup to restore, before version 9": "machine.MaxSnapshotBytes",
 	"connections to the client":           "node.withoutBudget",
-	"TLS handshake":                       "certs.handshakeTimeout",
+	"TLS handshake":                       "certs.handshakeTimeout client.connectTimeout client.maxHandshakeTimeout",
 	"new gRPC streams":                    "admission.streamsPerCore admission.streamBurst",
 	"gRPC message":                        "server.maxMessage",
 	"JSON body":                           "gateway.maxBodySize",
