@@ -68,9 +68,7 @@ func (n *Node) openEmbeddedEtcd(ctx context.Context) (raftstore.Engine, io.Close
 // reportEtcdWait reports why the embedded etcd is unusable, and returns the time until the next attempt. A removed
 // etcd member stops as soon as it reaches the others, usually before the engine is open.
 func (n *Node) reportEtcdWait(ctx context.Context, err error) time.Duration {
-	if n.identity.Phase() == peer.PhaseMember {
-		n.mux.ContactLeader(ctx)
-	}
+	n.mux.ContactLeader(ctx) // if this node has moved, the leader needs its address to send it the log
 	if !n.mux.Removed() {
 		n.health.setEngine(fmt.Errorf("waiting for etcd quorum: %w", err))
 		return unreadyInterval

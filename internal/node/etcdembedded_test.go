@@ -3,9 +3,17 @@
 package node
 
 import (
+	"context"
+	"log/slog"
+	"net"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/test/bufconn"
+
+	"coordd.dev/internal/node/peer"
 	"coordd.dev/internal/testenv"
 	"coordd.dev/raftstore/etcdlog"
 )
@@ -26,5 +34,27 @@ func TestElectionTimeoutOfEmbeddedEtcd(t *testing.T) {
 		p := startNode(t, cfg, ports)
 		p.awaitReady(t)
 		p.stop(t)
+	}
+}
+
+// A node that moves before it has received the log cannot open its engine until the leader knows its address.
+func TestNodeWithoutALogContactsItsPeers(t *testing.T) {
+	identity, err := peer.OpenIdentity(t.TempDir())
+	testenv.Must(t, err)
+	defer identity.Close()
+	testenv.Must(t, identity.Adopt("c1"))
+	var contacted atomic.Bool
+	n := &Node{identity: identity, health: newHealth(), logger: slog.New(slog.DiscardHandler)}
+	n.mux = peer.NewMux(peer.MuxConfig{
+		Listener: bufconn.Listen(1), Identity: identity, Address: "moved:7601", Join: []string{"n2:7601"}, Logger: n.logger,
+		SelfInfo: func() peer.NodeInfo { return peer.NodeInfo{} },
+		Dial: func(context.Context, string) (net.Conn, error) {
+			contacted.Store(true)
+			return nil, syscall.ECONNREFUSED
+		},
+	})
+	defer n.mux.Close()
+	if n.reportEtcdWait(t.Context(), context.DeadlineExceeded); !contacted.Load() {
+		t.Error("the node waits for etcd without contacting its peers")
 	}
 }
