@@ -127,8 +127,22 @@ func (f forwarder) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, 
 	return call(ctx, f.m, (*server).Txn, r)
 }
 
+// Compact returns when ctx is done, as it would over gRPC. etcd itself ignores ctx while it waits for a physical compaction,
+// which would keep a deposed leader from following the log. The server still waits for the call before it stops.
 func (f forwarder) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
-	return call(ctx, f.m, (*server).Compact, r)
+	var res *pb.CompactionResponse
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		res, err = call(ctx, f.m, (*server).Compact, r)
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return res, err
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
 }
 
 func (f forwarder) MemberList(ctx context.Context, r *pb.MemberListRequest) (*pb.MemberListResponse, error) {
