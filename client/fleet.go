@@ -109,10 +109,19 @@ func (p *pool) noteLatency(l *link) {
 
 func (p *pool) isCongested() bool { return p.spread > 0 && !p.elapsed(p.congested, 0) }
 
+// limitHangBackoff limits d, the time between attempts to replace a handshake that hangs. A small fleet cannot overload
+// a node, so it tries every second.
+func (p *pool) limitHangBackoff(d time.Duration) time.Duration {
+	return min(d, maxRetryDelay+2*p.spread)
+}
+
 // spareDelay returns the backoff between the spare links of t. If one has not helped, an overload is more likely than a
 // dead connection, except behind a load balancer.
 func (p *pool) spareDelay(t *target) time.Duration {
 	delay := t.jittered(minSpareDelay << min(t.spares, 4))
+	if t.link.isOpening() {
+		delay = p.limitHangBackoff(delay)
+	}
 	if !p.isBalanced(t) {
 		delay += t.jittered(p.spread)
 	}

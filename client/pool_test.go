@@ -143,40 +143,73 @@ func TestSlowHandshakesAreNotAbandoned(t *testing.T) {
 	})
 }
 
-// While it restarts, a proxy might accept connections that it never serves.
+// A restartingProxy drops its connections when it restarts, and never serves those that it accepts meanwhile.
+type restartingProxy struct {
+	working, hanging dam
+	restarting       atomic.Bool
+}
+
+func (p *restartingProxy) wrap(conn net.Conn) net.Conn {
+	if p.restarting.Load() {
+		return p.hanging.wrap(conn)
+	}
+	return p.working.wrap(conn)
+}
+
+func (p *restartingProxy) restart(duration time.Duration) {
+	p.hanging.closeAll()
+	p.restarting.Store(true)
+	time.AfterFunc(duration, func() { p.restarting.Store(false) })
+	p.working.mu.Lock()
+	defer p.working.mu.Unlock()
+	for _, conn := range p.working.conns {
+		_ = conn.Close()
+	}
+}
+
+// dial connects through the proxy, which has either one address for all nodes or one for each.
+func (p *restartingProxy) dial(t *testing.T, cluster *coordtest.Cluster, balanced bool, opts ...client.Option) *client.Client {
+	t.Helper()
+	opts = append(opts, client.WrapConns(p.wrap))
+	if balanced {
+		return dialThrough(t, cluster, "lb:1", roundRobin(cluster, 0), opts...)
+	}
+	return cluster.Dial(opts...)
+}
+
 func TestClientReplacesConnectionsThatHang(t *testing.T) {
 	for _, balanced := range []bool{false, true} {
 		inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
-			var working, hanging dam
-			var restarting atomic.Bool
-			hanging.closeAll()
-			restart := func() {
-				restarting.Store(true)
-				time.AfterFunc(3500*time.Millisecond, func() { restarting.Store(false) })
-				working.mu.Lock()
-				defer working.mu.Unlock()
-				for _, conn := range working.conns {
-					_ = conn.Close()
-				}
-			}
-			proxy := client.WrapConns(func(conn net.Conn) net.Conn {
-				if restarting.Load() {
-					return hanging.wrap(conn)
-				}
-				return working.wrap(conn)
-			})
-			dial := func() *client.Client {
-				if balanced {
-					return dialThrough(t, cluster, "lb:1", roundRobin(cluster, 0), proxy)
-				}
-				return cluster.Dial(proxy)
-			}
-			hold := must(dial().Mutex("held").LockContext(t.Context()))(t)
+			var proxy restartingProxy
+			hold := must(proxy.dial(t, cluster, balanced).Mutex("held").LockContext(t.Context()))(t)
 			time.Sleep(3 * time.Second) // the first renewal is almost due
-			restart()
-			must(dial().Mutex("new").LockContext(within(t, time.Second)))(t)
+			proxy.restart(3500 * time.Millisecond)
+			must(proxy.dial(t, cluster, balanced).Mutex("new").LockContext(within(t, time.Second)))(t)
 			time.Sleep(10 * time.Second)
 			testenv.Must(t, hold.Unlock(within(t, time.Second)))
+		})
+	}
+}
+
+func TestSmallFleetRecoversWithinASecondOfAHang(t *testing.T) {
+	for _, setup := range []struct {
+		nodes    int
+		balanced bool
+	}{{1, false}, {3, false}, {3, true}} {
+		inBubble(t, setup.nodes, func(t *testing.T, cluster *coordtest.Cluster) {
+			var proxy restartingProxy
+			c := proxy.dial(t, cluster, setup.balanced, client.WithTTL(time.Hour))
+			for hang := 1300 * time.Millisecond; hang < time.Minute; hang *= 2 {
+				hold := must(c.Mutex("m").LockContext(t.Context()))(t)
+				time.Sleep(5 * time.Second)
+				proxy.restart(hang)
+				time.Sleep(hang)
+				start := time.Now()
+				testenv.Must(t, hold.Unlock(t.Context()))
+				if took := time.Since(start); took > 1100*time.Millisecond {
+					t.Errorf("%+v: Unlock took %v after a hang of %v", setup, took, hang)
+				}
+			}
 		})
 	}
 }

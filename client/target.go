@@ -176,7 +176,8 @@ func (p *pool) isSpareOverdue(t *target) bool {
 	case accepted == nil:
 		return false
 	case t.link.isOpening() && p.route != nil: // if handshakes are merely slow, the link itself completes first
-		return p.elapsed(accepted.at, max(slowAfter, accepted.at.Sub(t.link.waitingSince())/3))
+		wait := max(slowAfter, p.limitHangBackoff(accepted.at.Sub(t.link.waitingSince())/3))
+		return p.elapsed(later(accepted.at, t.spare.activity.last()), wait)
 	}
 	return p.isBalanced(t) && p.elapsed(accepted.at, slowAfter<<min(max(0, t.spares-1), 3))
 }
