@@ -38,7 +38,7 @@ func (w *world) purge(s *step, _ *server) effect {
 	name, onlyDelayed := oneOf(s.rand, shop.Orders, shop.DeadLetters), s.rand.IntN(4) == 0
 	return w.operate("purge "+name, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		if err := checkUpgraded(ctx, conn); err != nil {
-			return err // the previous version can exceed its preview
+			return err // the oldest version can exceed its preview
 		}
 		return cleanUp(w.service.WriteOff, func(token string) (*coordv1.PurgeChannelResponse, error) {
 			return coordv1.NewUsageServiceClient(conn).PurgeChannel(ctx, &coordv1.PurgeChannelRequest{Name: name, OnlyDelayed: onlyDelayed, PageToken: token})

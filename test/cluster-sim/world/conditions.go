@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"coordd.dev/internal/core/machine"
 )
 
 // conditions describe the environment of a run. Unlike faults, they remain in effect while progress is checked.
@@ -14,7 +16,7 @@ type conditions struct {
 	slowness
 	secure     bool   // all ports use TLS, and the nodes have a credentials file
 	jwt        bool   // see issuer.go; requires secure
-	oldVersion bool   // see olderMachine
+	oldVersion uint64 // the initial state machine version, or 0 for the latest; see olderMachine
 	largeFleet bool   // Go clients pace themselves as if each session stood for a thousand
 	maxStreams uint32 // per connection of a Go client, as behind a proxy; 0 keeps the node's limit
 }
@@ -43,13 +45,17 @@ func newConditions(r *rand.Rand, seed uint64, names []string, secureOneIn int) (
 	if has("slow-network", 20) {
 		c.roundTrip = logUniform(r, 150*ms, 300*ms)
 	}
-	c.secure, c.oldVersion = has("secure", secureOneIn), has("old-version", 8)
+	c.secure = has("secure", secureOneIn)
+	old := has("old-version", 8)
 	c.jwt = c.secure && has("jwt", 2)
 	if !c.secure && has("few-streams", 10) { // see limitStreams
 		c.maxStreams = oneOf[uint32](r, 8, 16)
 	}
 	r = rand.New(rand.NewPCG(seed, ^seed)) // further conditions do not change the plans of recorded seeds
 	c.largeFleet = has("large-fleet", 6)
+	if old {
+		c.oldVersion = oldestVersion + r.Uint64N(machine.Version-oldestVersion)
+	}
 	for _, name := range names {
 		if !slices.Contains(known, name) {
 			return c, fmt.Errorf("the condition %q is not available; choose from %q", name, known)

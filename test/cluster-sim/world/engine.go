@@ -79,8 +79,8 @@ type watchedMachine struct {
 func (m watchedMachine) wrap(inner raftstore.Machine) raftstore.Machine {
 	m.Replica, _ = inner.(*replica.Replica)
 	m.node.replica.Store(m.Replica)
-	if m.node.older {
-		return olderMachine{m}
+	if m.node.oldVersion != 0 {
+		return olderMachine{m, m.node.oldVersion}
 	}
 	return m
 }

@@ -61,9 +61,9 @@ type server struct {
 // A nodeProcess is a process of coordd.
 type nodeProcess struct {
 	process
-	server *server
-	ledger *ledger
-	older  bool // see olderMachine
+	server     *server
+	ledger     *ledger
+	oldVersion uint64 // see olderMachine; 0 for the latest version
 
 	disk    atomic.Pointer[disk]   // identifies the node in the ledger
 	stores  atomic.Pointer[stores] // nil with etcd
@@ -102,7 +102,9 @@ func readIdentity(dir string) (id identity) {
 func (w *world) startNode(s *server) {
 	p := &nodeProcess{process: process{host: s.host}, server: s, ledger: s.ledger, badData: s.damaged}
 	s.process, s.damaged = p, false
-	p.older = w.plan.oldVersion && w.operator.restores.Load() == 0
+	if w.operator.restores.Load() == 0 {
+		p.oldVersion = w.plan.oldVersion
+	}
 	cfg := node.Config{
 		Name: s.host, DataDir: s.dir, Version: "simulated", Join: s.join, BootstrapExpect: s.expect,
 		ListenClient: s.host + clientPort, ListenPeer: s.host + peerPort, ListenAdmin: s.host + adminPort, ListenRedis: s.host + redisPort,

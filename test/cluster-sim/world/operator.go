@@ -100,7 +100,7 @@ func (w *world) transfer(s *step, at *server) effect {
 func (w *world) newServer(host string, join []string, expect int) *server {
 	restored, secure := w.operator.restores.Load() > 0, w.plan.secure
 	s := &server{
-		host: host, join: join, expect: expect, ledger: w.ledger, awaitRestore: restored, manualUpgrade: w.plan.oldVersion && !restored,
+		host: host, join: join, expect: expect, ledger: w.ledger, awaitRestore: restored, manualUpgrade: w.plan.oldVersion != 0 && !restored,
 		security: security{clientTLS: secure, peerTLS: secure, rights: secure},
 	}
 	w.moveData(s, false)

@@ -2,6 +2,7 @@ package world
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -9,21 +10,28 @@ import (
 	"google.golang.org/grpc"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/raftstore"
 )
 
-// An olderMachine makes a cluster start with the previous state machine version, as if the last release had created it.
+// oldestVersion is the state machine version of 0.3.0, the last one that uses the DeleteObjects command.
+const oldestVersion = core.VersionOfExactCleanup - 1
+
+// An olderMachine makes a cluster start with an earlier state machine version, as if an older release had created it.
 // With --manual-upgrade, the cluster keeps that version until the operator finishes the upgrade.
-type olderMachine struct{ watchedMachine }
+type olderMachine struct {
+	watchedMachine
+	version uint64
+}
 
 // Apply implements raftstore.Machine.
 func (m olderMachine) Apply(index uint64, e raftstore.Entry) ([]any, error) {
-	if m.State().Version < machine.Version-1 {
+	if m.State().Version < m.version {
 		e.Commands = slices.Clone(e.Commands)
 		for i, command := range e.Commands {
 			if bytes.Equal(command, machine.AppendCommand(nil, &machine.Upgrade{Version: machine.Version})) {
-				e.Commands[i] = machine.AppendCommand(nil, &machine.Upgrade{Version: machine.Version - 1})
+				e.Commands[i] = machine.AppendCommand(nil, &machine.Upgrade{Version: m.version})
 			}
 		}
 	}
@@ -31,12 +39,7 @@ func (m olderMachine) Apply(index uint64, e raftstore.Entry) ([]any, error) {
 }
 
 // firstVersion returns the state machine version of the run's first cluster.
-func (p *plan) firstVersion() uint64 {
-	if p.oldVersion {
-		return machine.Version - 1
-	}
-	return machine.Version
-}
+func (p *plan) firstVersion() uint64 { return cmp.Or(p.oldVersion, machine.Version) }
 
 // checkUpgraded returns an error unless the cluster uses the latest state machine version.
 func checkUpgraded(ctx context.Context, conn grpc.ClientConnInterface) error {
@@ -56,14 +59,14 @@ func (w *world) finishUpgrade(ctx context.Context, conn grpc.ClientConnInterface
 	if err != nil {
 		return err
 	}
-	if r.GetPreviousMachineVersion() == machine.Version-1 {
+	if r.GetPreviousMachineVersion() == w.plan.oldVersion {
 		w.reach(versionSwitched)
 	}
 	return checkUpgraded(ctx, conn)
 }
 
 func (w *world) switchVersion(s *step, _ *server) effect {
-	if !w.plan.oldVersion || s.rand.IntN(4) != 0 {
+	if w.plan.oldVersion == 0 || s.rand.IntN(4) != 0 {
 		return effect{}
 	}
 	return w.operate("finish the upgrade", w.finishUpgrade)
