@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"sync"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -46,17 +47,10 @@ func (n *Node) openEmbeddedEtcd(ctx context.Context) (raftstore.Engine, io.Close
 		return nil, nil, err
 	}
 	n.etcdClusterID = member.ClusterID()
-	for err := n.foundEtcdLog(ctx, member); err != nil; err = n.foundEtcdLog(ctx, member) {
-		if errors.Is(err, errInvalidSetting) {
-			return nil, nil, errors.Join(err, member.Close())
-		}
-		select {
-		case <-time.After(n.reportEtcdWait(ctx, err)):
-		case <-member.Failed():
-			return nil, nil, errors.Join(member.Err(), member.Close())
-		case <-ctx.Done():
-			return nil, nil, member.Close()
-		}
+	stop := n.keepContactingLeader(ctx)
+	err = n.awaitEtcdLog(ctx, member)
+	if stop(); err != nil || ctx.Err() != nil {
+		return nil, nil, errors.Join(err, member.Close())
 	}
 	engine, err := n.openEtcdLog(etcdlog.Config{Client: member.Client(), Embedded: member, Compact: true, Disk: diskOf(n.cfg.DataDir)})
 	if err != nil {
@@ -65,10 +59,48 @@ func (n *Node) openEmbeddedEtcd(ctx context.Context) (raftstore.Engine, io.Close
 	return engine, member, nil
 }
 
+// keepContactingLeader reports this node's address in the background until stop is called. If the node has moved, the
+// leader needs that address to send it the log. Each unreachable peer can delay a contact by seconds.
+func (n *Node) keepContactingLeader(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var contacting sync.WaitGroup
+	contacting.Go(func() {
+		for {
+			interval := unreadyInterval
+			if n.mux.Removed() {
+				interval = repeatAfter
+			}
+			select {
+			case <-time.After(interval):
+				n.mux.ContactLeader(ctx)
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
+	return func() { cancel(); contacting.Wait() }
+}
+
+// awaitEtcdLog waits until etcd has coordd's log. It returns nil if ctx is cancelled first.
+func (n *Node) awaitEtcdLog(ctx context.Context, member *etcd.Member) error {
+	for {
+		err := n.foundEtcdLog(ctx, member)
+		if err == nil || errors.Is(err, errInvalidSetting) {
+			return err
+		}
+		select {
+		case <-time.After(n.reportEtcdWait(err)):
+		case <-member.Failed():
+			return member.Err()
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
 // reportEtcdWait reports why the embedded etcd is unusable, and returns the time until the next attempt. A removed
 // etcd member stops as soon as it reaches the others, usually before the engine is open.
-func (n *Node) reportEtcdWait(ctx context.Context, err error) time.Duration {
-	n.mux.ContactLeader(ctx) // if this node has moved, the leader needs its address to send it the log
+func (n *Node) reportEtcdWait(err error) time.Duration {
 	if !n.mux.Removed() {
 		n.health.setEngine(fmt.Errorf("waiting for etcd quorum: %w", err))
 		return unreadyInterval

@@ -7,8 +7,8 @@ import (
 	"log/slog"
 	"net"
 	"sync/atomic"
-	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/test/bufconn"
@@ -38,23 +38,33 @@ func TestElectionTimeoutOfEmbeddedEtcd(t *testing.T) {
 }
 
 // A node that moves before it has received the log cannot open its engine until the leader knows its address.
+// A silent peer must not delay it once it has the log.
 func TestNodeWithoutALogContactsItsPeers(t *testing.T) {
-	identity, err := peer.OpenIdentity(t.TempDir())
-	testenv.Must(t, err)
-	defer identity.Close()
-	testenv.Must(t, identity.Adopt("c1"))
-	var contacted atomic.Bool
-	n := &Node{identity: identity, health: newHealth(), logger: slog.New(slog.DiscardHandler)}
-	n.mux = peer.NewMux(peer.MuxConfig{
-		Listener: bufconn.Listen(1), Identity: identity, Address: "moved:7601", Join: []string{"n2:7601"}, Logger: n.logger,
-		SelfInfo: func() peer.NodeInfo { return peer.NodeInfo{} },
-		Dial: func(context.Context, string) (net.Conn, error) {
-			contacted.Store(true)
-			return nil, syscall.ECONNREFUSED
-		},
+	synctest.Test(t, func(t *testing.T) {
+		identity, err := peer.OpenIdentity(t.TempDir())
+		testenv.Must(t, err)
+		defer identity.Close()
+		testenv.Must(t, identity.Adopt("c1"))
+		var contacted atomic.Bool
+		n := &Node{identity: identity, health: newHealth(), logger: slog.New(slog.DiscardHandler)}
+		n.mux = peer.NewMux(peer.MuxConfig{
+			Listener: bufconn.Listen(1), Identity: identity, Address: "moved:7601", Join: []string{"n2:7601"}, Logger: n.logger,
+			SelfInfo: func() peer.NodeInfo { return peer.NodeInfo{} },
+			Dial: func(ctx context.Context, _ string) (net.Conn, error) {
+				contacted.Store(true)
+				<-ctx.Done()
+				return nil, ctx.Err()
+			},
+		})
+		defer n.mux.Close()
+		start := time.Now()
+		stop := n.keepContactingLeader(t.Context())
+		time.Sleep(time.Second)
+		if stop(); time.Since(start) > time.Second {
+			t.Errorf("a silent peer delayed the node by %v", time.Since(start)-time.Second)
+		}
+		if !contacted.Load() {
+			t.Error("the node waits for etcd without contacting its peers")
+		}
 	})
-	defer n.mux.Close()
-	if n.reportEtcdWait(t.Context(), context.DeadlineExceeded); !contacted.Load() {
-		t.Error("the node waits for etcd without contacting its peers")
-	}
 }
