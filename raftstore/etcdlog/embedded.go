@@ -92,9 +92,6 @@ func (e *Engine) whenDemoted(ctx context.Context, resign func(error)) (stop func
 // embeddedCampaignDelay is campaignDelay with an Embedded. The node that leads etcd campaigns at once,
 // and the others only after successorGrace.
 func (v *leadershipView) embeddedCampaignDelay(now time.Time) time.Duration {
-	if v.vacantSince.IsZero() {
-		v.vacantSince = now
-	}
 	leads, _ := v.engine.leadsEtcd()
 	isVoter := func(m raftstore.Member) bool { return m.ID == v.engine.cfg.Self.ID && m.Voter }
 	switch {

@@ -1,6 +1,7 @@
 package etcdlog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -223,20 +224,22 @@ func (l *leader) resolveAppend(index uint64, res *clientv3.TxnResponse) error {
 	return fmt.Errorf("%w: %w", raftstore.ErrNotLeader, errDeposed)
 }
 
-// transfer ends the term and chooses the next leader, which is any voter if successor is empty.
+// transfer ends the term and chooses the next leader. If successor is empty, that is the voter that has been running
+// longest. During a rolling restart, clients might still be reconnecting to the others.
 func (l *leader) transfer(ctx context.Context, successor string) error {
-	voters := func(m raftstore.Member) bool {
-		return m.Voter && m.ID != l.engine.cfg.Self.ID && (successor == "" || m.ID == successor)
-	}
 	if successor == l.engine.cfg.Self.ID {
 		return nil
 	}
-	members := l.engine.Members()
-	next := slices.IndexFunc(members, voters)
-	if next < 0 {
+	candidates := slices.DeleteFunc(slices.Clone(l.engine.Members()), func(m raftstore.Member) bool {
+		return !m.Voter || m.ID == l.engine.cfg.Self.ID || successor != "" && m.ID != successor
+	})
+	if len(candidates) == 0 {
 		return fmt.Errorf("to %q: %w", successor, raftstore.ErrNoVoter)
 	}
-	_, err := l.write(ctx, txn{then: []clientv3.Op{clientv3.OpDelete(keyLeader), clientv3.OpPut(keySuccessor, members[next].ID)}})
+	next := slices.MinFunc(candidates, func(a, b raftstore.Member) int {
+		return cmp.Compare(l.view.registered[a.ID], l.view.registered[b.ID])
+	})
+	_, err := l.write(ctx, txn{then: []clientv3.Op{clientv3.OpDelete(keyLeader), clientv3.OpPut(keySuccessor, next.ID)}})
 	l.ended = errDeposed
 	return err
 }

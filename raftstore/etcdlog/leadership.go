@@ -31,14 +31,18 @@ type leadershipView struct {
 	lease       clientv3.LeaseID // of this node
 	term        uint64           // of the last leader
 	leader      leaderRecord     // the zero value if there is no leader
-	vacantSince time.Time        // when the last leader ended
+	vacantSince time.Time        // when the last leader ended, or else when the view was created
 	successor   string           // "" if none was chosen
 	members     map[string]raftstore.Member
+	registered  map[string]int64 // the revision at which each member's key was created
 }
 
 // newLeadershipView returns the view at the revision of s.
 func newLeadershipView(e *Engine, lease clientv3.LeaseID, s logState) (*leadershipView, error) {
-	v := &leadershipView{engine: e, lease: lease, members: make(map[string]raftstore.Member)}
+	v := &leadershipView{
+		engine: e, lease: lease, vacantSince: time.Now(),
+		members: make(map[string]raftstore.Member), registered: make(map[string]int64),
+	}
 	for _, kv := range s.leadershipKeys {
 		if err := v.putKey(kv); err != nil {
 			return nil, err
@@ -71,7 +75,7 @@ func (v *leadershipView) putKey(kv *mvccpb.KeyValue) error {
 		if err := decode(kv, &m); err != nil {
 			return err
 		}
-		v.members[id] = m
+		v.members[id], v.registered[id] = m, kv.CreateRevision
 	case key == keyLeader:
 		v.leader, v.term = leaderRecord{}, uint64(kv.CreateRevision)
 		return decode(kv, &v.leader)
@@ -85,6 +89,7 @@ func (v *leadershipView) dropKey(key string) {
 	switch id, isMember := strings.CutPrefix(key, keyMembers); {
 	case isMember:
 		delete(v.members, id)
+		delete(v.registered, id)
 	case key == keyLeader:
 		v.leader, v.vacantSince = leaderRecord{}, time.Now()
 	case key == keySuccessor:
@@ -125,7 +130,7 @@ func (v *leadershipView) campaignDelay(now time.Time) time.Duration {
 		return 0 // this node gave up that lease, but could not revoke it
 	case v.leader != leaderRecord{}:
 		return -1
-	case v.successor == "" || v.successor == self:
+	case v.successor == self || !v.members[v.successor].Voter: // or none was chosen
 		return 0
 	}
 	return max(0, v.vacantSince.Add(successorGrace).Sub(now))

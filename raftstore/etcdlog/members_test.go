@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -45,5 +46,25 @@ func TestMemberRemovedTwice(t *testing.T) {
 	}
 	if err := appendCommand(t, e, "on"); err != nil {
 		t.Error(err)
+	}
+}
+
+// The other members are only keys, so the chosen successor never campaigns.
+func TestTransferWaitsForTheOldestMember(t *testing.T) {
+	client := startEtcd(t).Client(etcdtest.NewLink())
+	e, _ := startLeader(t, client, etcdlog.Config{})
+	for _, id := range []string{"old", "just-restarted"} {
+		testenv.Must(t, e.SetMember(t.Context(), raftstore.Member{ID: id, Address: id + ":1", Voter: true}))
+	}
+	before, _ := e.State()
+	successors := client.Watch(t.Context(), prefix+"heir", clientv3.WithRev(int64(before.Term)), clientv3.WithFilterDelete())
+	began := time.Now()
+	testenv.Must(t, e.Transfer(t.Context(), ""))
+	if got := string((<-successors).Events[0].Kv.Value); got != "old" {
+		t.Errorf("the successor is %q", got)
+	}
+	awaitState(t, e, func(s raftstore.State) bool { return s.Leader && s.Term > before.Term })
+	if d := time.Since(began); d < time.Second {
+		t.Errorf("the former leader campaigned after only %v", d)
 	}
 }
