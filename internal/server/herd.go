@@ -117,7 +117,24 @@ func (s *Server) handOverClients(ctx context.Context) {
 	s.hub.Close(s.leaving)
 	s.forward.close(apierror.Stopping())
 	if before.Leading {
-		sleep(ctx, min(4*h.period, maxLinger))
+		s.linger(ctx, before.Term)
+	}
+}
+
+// linger gives the clients of a former leader time to move. It returns early if this node is elected again after the
+// given term, because no other node can then serve until it has exited.
+func (s *Server) linger(ctx context.Context, term uint64) {
+	ctx, cancel := context.WithTimeout(ctx, min(4*s.handover.period, maxLinger))
+	defer cancel()
+	for ctx.Err() == nil {
+		l, changed := s.cfg.Log.Leadership()
+		if l.LeaderID == s.cfg.NodeID && l.Term > term {
+			return
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
 	}
 }
 

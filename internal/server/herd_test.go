@@ -101,6 +101,22 @@ func TestFormerLeaderLingers(t *testing.T) {
 	})
 }
 
+func TestFormerLeaderExitsIfItIsElectedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const streams = 400
+		n, _ := startLeaderWithPeer(t, machine.Version)
+		for i := range uint64(streams) {
+			newStreamClient(t, coordv1.NewSessionServiceClient(n.conn), i+1)
+		}
+		began := time.Now()
+		time.AfterFunc(time.Millisecond, n.engine.lead)
+		testenv.Must(t, n.server.Stop(t.Context()))
+		if d, want := time.Since(began), admission.TimeToAdmit(streams); d > want {
+			t.Errorf("the node shut down after %v, want at most %v", d, want)
+		}
+	})
+}
+
 func TestStatusCallsShareEngineStatistics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startLeader(t)
