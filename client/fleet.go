@@ -86,15 +86,13 @@ func (p *pool) isPostponed(t *target) bool {
 }
 
 // dialGap returns how long after dialling t the client dials no other node. In a rolling restart, one node after the
-// other then gets its handshakes. After a full restart, each client needs only one handshake to find the leader.
+// other then gets its handshakes. In an outage, the gap is at most a second, because t might be the only faulty node.
 func (p *pool) dialGap(t *target, served bool) time.Duration {
 	switch l := t.link; {
 	case served && (l.isConnected() || !l.asked.IsZero()):
 		return 2 * p.spread
 	case !p.inOutage():
 		return 0
-	case l.isOpening():
-		return 2 * p.spread
 	}
 	return t.jittered(min(t.redialled.Sub(p.outageSince)/2, p.spread, maxRetryDelay))
 }

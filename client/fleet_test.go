@@ -316,11 +316,33 @@ func TestFleetReturnsAfterAFullRestart(t *testing.T) {
 			cluster.Node(i).Restart()
 		}
 		time.Sleep(15 * time.Second)
-		wantEqual(t, "connections while the nodes are busy", conns.Load(), clients)
+		wantEqual(t, "connections while the nodes are busy", conns.Load(), 3*clients)
 		d.lift()
 		time.Sleep(5 * time.Second)
 		wantEqual(t, "clients without a session", len(slices.DeleteFunc(fleet, (*client.Client).Attached)), 0)
 	})
+}
+
+// A paused node accepts connections, but never responds.
+func TestPausedNodeDoesNotKeepAFleetFromTheOthers(t *testing.T) {
+	for paused := range 3 {
+		inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
+			time.Sleep(time.Second) // until all nodes know their cluster
+			var proxy restartingProxy
+			var holds []*client.Hold
+			for i := range 30 {
+				_, h := holdInFleet(t, cluster, fmt.Sprint(i), client.WrapConns(proxy.wrap))
+				holds = append(holds, h)
+			}
+			time.Sleep(time.Second)
+			cluster.Node(paused).Pause()
+			proxy.restart(0)
+			ctx := within(t, 4*time.Second)
+			for _, h := range holds {
+				testenv.Must(t, h.Unlock(ctx))
+			}
+		})
+	}
 }
 
 func TestFleetKeepsItsLocksThroughALongOutage(t *testing.T) {

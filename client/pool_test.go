@@ -158,7 +158,7 @@ func (p *restartingProxy) wrap(conn net.Conn) net.Conn {
 
 func (p *restartingProxy) restart(duration time.Duration) {
 	p.hanging.closeAll()
-	p.restarting.Store(true)
+	p.restarting.Store(duration > 0)
 	time.AfterFunc(duration, func() { p.restarting.Store(false) })
 	p.working.mu.Lock()
 	defer p.working.mu.Unlock()
