@@ -107,8 +107,7 @@ func (u *channelUser) object() string { return fmt.Sprintf("%s/%d", u.name, u.nu
 func (u *channelUser) step(ctx context.Context) {
 	switch n := u.w.Rand.IntN(20); {
 	case u.sent >= elementsPerWorker:
-		u.close(ctx)
-		u.next()
+		u.closeAndAdvance(ctx)
 	case n < 6:
 		u.send(ctx, 0)
 	case n < 8:
@@ -199,6 +198,13 @@ func (u *channelUser) receiveAndAck(ctx context.Context, d time.Duration) *histo
 
 func (u *channelUser) close(ctx context.Context) *history.Op {
 	return u.record(history.Op{Verb: "close"}, func(*history.Op) error { return u.ch.CloseContext(ctx) })
+}
+
+// closeAndAdvance moves to the next channel only once the current one is closed, because drain stops at an open one.
+func (u *channelUser) closeAndAdvance(ctx context.Context) {
+	if u.close(ctx).Outcome == history.OK {
+		u.next()
+	}
 }
 
 // finishChannels receives all elements that are left in some series, and closes the last channel of each.

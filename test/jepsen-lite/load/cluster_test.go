@@ -103,6 +103,26 @@ func TestLateWrite(t *testing.T) {
 	}
 }
 
+// The final read must find the elements of a worker that could not close some channels.
+func TestFailedCloseHidesNoElement(t *testing.T) {
+	r, w, series := newTestRun(t, 1), channelWorkload(), channelSeries{name: "channel/small", capacity: 3}
+	worker := r.newWorker(r.cluster.Dial(client.WithTTL(time.Hour)), w, 0)
+	u := newChannelUser(worker, series)
+	cancelled, cancel := context.WithCancel(t.Context())
+	cancel()
+	for range 2 {
+		u.sent = elementsPerWorker
+		u.step(cancelled)
+	}
+	u.send(t.Context(), 0)
+	testenv.Must(t, w.Final(t.Context(), worker))
+	for _, v := range checkChannels([]channelSeries{series}, r.ops()) {
+		if len(v.Violations) > 0 {
+			t.Errorf("%s: %q", v.Checker, v.Violations)
+		}
+	}
+}
+
 // testedWorkloads returns the workloads for TestWorkloads. The nodes of coordtest serve no JSON. Shards and flights
 // are left to the tests of cluster-sim, because their many sessions would take the few seconds from the others.
 func testedWorkloads() []Workload {

@@ -63,8 +63,7 @@ type selectCase struct {
 func (s *selectUser) step(ctx context.Context) {
 	for _, c := range s.channels {
 		if c.sent >= elementsPerWorker {
-			c.close(ctx)
-			c.next()
+			c.closeAndAdvance(ctx)
 		}
 	}
 	ctx, cancel := s.waitContext(ctx)
