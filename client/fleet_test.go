@@ -3,7 +3,6 @@ package client_test
 import (
 	"fmt"
 	"net"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -310,6 +309,7 @@ func TestFleetReturnsAfterAFullRestart(t *testing.T) {
 			cluster.Node(i).Kill()
 		}
 		time.Sleep(12 * time.Second)
+		wantEqual(t, "the sessions have expired", fleet[0].Session().Context().Err() != nil, true)
 		conns.Store(0)
 		d.closeAll() // the nodes accept connections, but are too busy to respond
 		for i := range 3 {
@@ -319,7 +319,10 @@ func TestFleetReturnsAfterAFullRestart(t *testing.T) {
 		wantEqual(t, "connections while the nodes are busy", conns.Load(), 3*clients)
 		d.lift()
 		time.Sleep(5 * time.Second)
-		wantEqual(t, "clients without a session", len(slices.DeleteFunc(fleet, (*client.Client).Attached)), 0)
+		for i, c := range fleet { // an idle session might still be waiting to move from a follower to the leader
+			testenv.Must(t, c.Session().Context().Err())
+			must(c.Mutex(fmt.Sprint("new/", i)).LockContext(within(t, time.Millisecond)))(t)
+		}
 	})
 }
 
