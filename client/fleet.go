@@ -86,7 +86,7 @@ func (p *pool) isPostponed(t *target) bool {
 }
 
 // dialGap returns how long after dialling t the client dials no other node. In a rolling restart, one node after the
-// other then gets its handshakes. In an outage, the gap is at most a second, because t might be the only faulty node.
+// other then gets its handshakes. If no node serves, the gap is at most a second, because only t might be faulty.
 func (p *pool) dialGap(t *target, served bool) time.Duration {
 	switch l := t.link; {
 	case served && (l.isConnected() || !l.asked.IsZero()):
