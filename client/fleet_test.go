@@ -236,6 +236,16 @@ func TestCallRetriesANewLeaderThatWasNotReady(t *testing.T) {
 	})
 }
 
+// exceptTo puts all connections behind the dam, apart from those to n.
+func (d *dam) exceptTo(n *coordtest.Node) client.Option {
+	return client.WrapConns(func(conn net.Conn) net.Conn {
+		if strings.HasPrefix(conn.RemoteAddr().String(), n.Name()) {
+			return conn
+		}
+		return d.wrap(conn)
+	})
+}
+
 // A NAT gateway or firewall forgets the connections to the followers, and then the leader fails.
 func TestFailoverWithForgottenConnections(t *testing.T) {
 	for name, fault := range map[string]func(*coordtest.Node){"killed": (*coordtest.Node).Kill, "paused": (*coordtest.Node).Pause} {
@@ -248,12 +258,7 @@ func TestFailoverWithForgottenConnections(t *testing.T) {
 				for _, sessions := range []int64{1, 5000} {
 					for _, ttl := range []time.Duration{3 * time.Second, 5 * time.Second, 8 * time.Second, 10 * time.Second} {
 						name := fmt.Sprintf("TTL %v among %d sessions", ttl, sessions)
-						c, h := holdInFleet(t, cluster, name, client.WithTTL(ttl), client.WrapConns(func(conn net.Conn) net.Conn {
-							if strings.HasPrefix(conn.RemoteAddr().String(), leader.Name()) {
-								return conn
-							}
-							return d.wrap(conn)
-						}))
+						c, h := holdInFleet(t, cluster, name, client.WithTTL(ttl), d.exceptTo(leader))
 						c.JoinFleet(sessions)
 						holds[name] = h
 					}
@@ -267,6 +272,30 @@ func TestFailoverWithForgottenConnections(t *testing.T) {
 						t.Errorf("%s: %v", name, err)
 					}
 				}
+			})
+		})
+	}
+}
+
+func TestSmallFleetReplacesForgottenConnectionsDuringAFailover(t *testing.T) {
+	for _, tc := range []struct {
+		name   string
+		fault  func(*coordtest.Node)
+		within time.Duration
+	}{
+		{"killed", (*coordtest.Node).Kill, 500 * time.Millisecond},
+		{"paused", (*coordtest.Node).Pause, time.Second}, // includes 500 ms until the call is overdue
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
+				time.Sleep(time.Second) // until all nodes know their cluster
+				var d dam
+				leader := cluster.Leader()
+				h := must(cluster.Dial(d.exceptTo(leader)).Mutex("m").LockContext(t.Context()))(t)
+				time.Sleep(3 * time.Second)
+				d.close()
+				tc.fault(leader)
+				testenv.Must(t, h.Unlock(within(t, tc.within)))
 			})
 		})
 	}

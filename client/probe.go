@@ -109,7 +109,7 @@ func (p *pool) startProbe(t *target, l *link) {
 	}
 	ctx, cancel := context.WithCancel(p.running)
 	l.asked, l.awaiting, l.stopProbe, t.jitter = p.now, false, cancel, newJitter()
-	p.elapsed(p.now, slowAfter) // schedules reconcile in case there is no response
+	p.elapsed(p.now, electionWait) // schedules reconcile for isNewsOverdue, in case there is no response
 	p.wg.Go(func() { p.probe(ctx, t, l) })
 }
 

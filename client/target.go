@@ -20,9 +20,9 @@ const (
 	// probeInterval is how long a connection with open streams can be idle before it is checked.
 	probeInterval = 10 * time.Second
 
-	// thawTimeout is how long a link can be silent after the process was frozen, as on a serverless
-	// platform. Meanwhile, a load balancer or NAT gateway might have forgotten the connection.
-	thawTimeout = 100 * time.Millisecond
+	// doubtTimeout is how long a link can be silent if a load balancer or NAT gateway might have forgotten
+	// the connection, for example while the process was frozen on a serverless platform.
+	doubtTimeout = 100 * time.Millisecond
 
 	// minSpareDelay is the initial backoff between spare links. It doubles up to four times.
 	minSpareDelay = 250 * time.Millisecond
@@ -81,6 +81,8 @@ func (p *pool) maintain(t *target) {
 		if !l.isConnected() {
 			t.redialled = p.now
 		}
+		// A small fleet cannot overload the followers, so their silence is a sign of dead connections.
+		l.doubtful = l.doubtful || p.spread == 0 && l.awaiting && p.isNewsOverdue(l)
 		p.startProbe(t, l)
 	}
 	t.due = false
@@ -209,7 +211,7 @@ func (p *pool) isBeingReplaced(t *target) bool {
 }
 
 func (p *pool) isForgotten(l *link) bool {
-	return l.doubtful && p.silentFor(l, thawTimeout)
+	return l.doubtful && p.silentFor(l, doubtTimeout)
 }
 
 // resolveSpare closes either t's link or its spare, as soon as it is clear which is better.
