@@ -24,10 +24,11 @@ interface Routing {
 export class Standby {
   readonly #enabled: boolean;
   readonly #interval: number;
+  readonly #patience: number;
   /** The nodes in this round of attempts. It is empty while renewals succeed. */
   readonly #tried = new Set<Node>();
-  /** Those that have not responded yet. */
-  readonly #pending = new Set<Node>();
+  /** Those that have not responded yet, and until when they are skipped. */
+  readonly #pending = new Map<Node, number>();
   #renewedAt: Node | undefined;
   #nextProbe = Infinity;
   #redialAt = -Infinity;
@@ -38,6 +39,7 @@ export class Standby {
   ) {
     this.#enabled = tls && routing.nodes.length > 1 && ttl <= LONGEST_TTL;
     this.#interval = Math.min(ttl, LONGEST_INTERVAL);
+    this.#patience = ttl / 4;
   }
 
   /** Returns the node for the next attempt. Each node gets one per round, and connected nodes go first. */
@@ -45,13 +47,14 @@ export class Standby {
     const { nodes, connections, current } = this.routing;
     if (!this.#enabled) return current;
     this.#noteFailure();
-    // A second request to a slow node would cost it a handshake.
-    const eligible = this.#pending.size < nodes.length ? nodes.filter((node) => !this.#pending.has(node)) : nodes;
+    // A second request to a slow node would cost it a handshake, but its connection might be dead.
+    const due = nodes.filter((node) => (this.#pending.get(node) ?? 0) <= monotonic());
+    const eligible = due.length > 0 ? due : nodes;
     if (eligible.every((node) => this.#tried.has(node))) this.#tried.clear();
     const untried = eligible.filter((node) => !this.#tried.has(node));
     const [best = current] = ranked(untried, (node) => connections.hasIdle(node), (node) => node === current, (node) => !node.fault);
     this.#tried.add(best);
-    this.#pending.add(best);
+    this.#pending.set(best, monotonic() + this.#patience);
     return best;
   }
 

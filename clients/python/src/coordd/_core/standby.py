@@ -20,8 +20,9 @@ class Standby:
         self._nodes = nodes
         self._enabled = bool(settings.tls) and len(nodes.all) > 1 and settings.ttl <= _LONGEST_TTL
         self._interval = min(settings.ttl, _LONGEST_INTERVAL)
+        self._patience = settings.ttl / 4
         self._tried: set[Node] = set()  # in this round of attempts; empty while renewals succeed
-        self._pending: set[Node] = set()  # those that have not responded yet
+        self._pending: dict[Node, Deadline] = {}  # those that have not responded yet, and how long they are skipped
         self._renewed_at: Node | None = None
         self._redial = Deadline(0)
         self._renewed = Flag()  # wakes `maintain`, which replaces it
@@ -31,19 +32,20 @@ class Standby:
         if not self._enabled:
             return preferred
         self._note_failure()
-        # A second request to a slow node would cost it a handshake.
-        eligible = [node for node in self._nodes.all if node not in self._pending] or self._nodes.all
+        # A second request to a slow node would cost it a handshake, but its connection might be dead.
+        skipped = {node for node, patience in self._pending.items() if patience.left() > 0}
+        eligible = [node for node in self._nodes.all if node not in skipped] or self._nodes.all
         if self._tried.issuperset(eligible):
             self._tried.clear()
         node = max((node for node in eligible if node not in self._tried),
                    key=lambda node: (node.pool.is_connected(), node is preferred, not node.fault))
         self._tried.add(node)
-        self._pending.add(node)
+        self._pending[node] = Deadline(self._patience)
         return node
 
     def ended(self, node: Node) -> None:
         """Record that an attempt has ended, with any result."""
-        self._pending.discard(node)
+        self._pending.pop(node, None)
 
     def renewed(self, node: Node) -> None:
         """Record that a node has answered a renewal."""
