@@ -40,6 +40,15 @@ def test_a_new_client_compares_its_endpoints(nodes, new_client, case):
     assert call.result() is False
 
 
+def test_a_survey_keeps_only_the_connection_to_the_chosen_node(nodes, new_client):
+    call = begin(new_client.lock("a").locked)
+    report(nodes[0], FOLLOWER)
+    report(nodes[1], {**FOLLOWER, "leading": True})
+    answer(nodes[1].expect("objects:describe"), FREE)
+    call.result()
+    assert [node.pool.is_connected() for node in new_client._runner.link().nodes.all[:2]] == [False, True]
+
+
 def test_a_survey_outlasts_its_caller_and_guides_failover(nodes, new_client):
     pytest.raises(coordd.Unavailable, new_client.ping, BRIEF)
     call = begin(new_client.lock("a").locked)

@@ -267,6 +267,8 @@ export class Transport {
     if (!best.leader_id) return;
     this.cluster ??= best.cluster;
     this.#discovered = true;
+    // A failover would wait for each idle connection that has died meanwhile.
+    for (const node of this.nodes) if (node !== best.node) this.connections.reset(node.endpoint);
   }
 
   /** Returns the next node in the order of the endpoints, preferring those that have not just missed a survey. */

@@ -37,6 +37,13 @@ test("all requests share one survey", async (t) => {
   assert.equal(mock.callCount(), 6);
 });
 
+test("a survey keeps only the connection to the chosen node", async (t) => {
+  const { mock } = t.mock.method(Connections.prototype, "reset");
+  const { send } = connect(t, [follower, { ...follower, leading: true }, follower]);
+  assert.equal(await send(), 1);
+  assert.deepEqual(mock.calls.map(({ arguments: [endpoint] }) => endpoint.port - 1), [0, 2]);
+});
+
 test("failover skips a node that missed the survey", async (t) => {
   const { transport, send } = connect(t, [follower, {}, follower], (i) => (i === 0 ? { fault: "reset" } : ok()));
   const missed = transport.trusted("127.0.0.1:2");

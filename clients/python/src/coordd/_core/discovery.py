@@ -66,6 +66,9 @@ def _choose(nodes: Nodes, responses: dict[Node, Json]) -> None:
     best = max(statuses, key=lambda node: (bool(statuses[node].get("leading")), bool(statuses[node].get("leader_id"))))
     if statuses[best].get("leader_id"):
         nodes.current, nodes.cluster, nodes.discovered = best, nodes.cluster or statuses[best]["cluster"], True
+        for node in nodes.all:  # a failover would wait for each idle connection that has died meanwhile
+            if node is not best:
+                node.pool.clear()
     elif not best.fault:
         nodes.current = best
 
