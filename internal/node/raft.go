@@ -41,10 +41,9 @@ func (n *Node) openRaft(ctx context.Context) (raftstore.Engine, io.Closer, error
 		Bootstrap:     bootstrap,
 		Logger:        n.engineLogger,
 
-		TrailingBytes:    space.snapshotBytes / 2,
 		CacheBytes:       n.cfg.Memory.share(64, 8<<20),
 		Free:             diskOf(n.cfg.DataDir).Free,
-		SnapshotBytes:    space.snapshotBytes,
+		MaxSnapshotBytes: space.snapshotBytes,
 		SnapshotEntries:  n.cfg.SnapshotEntries,
 		SnapshotInterval: n.cfg.SnapshotInterval,
 		StallLimit:       n.cfg.DiskStallLimit,

@@ -3,6 +3,8 @@ package node
 import (
 	"fmt"
 	"io"
+	"math"
+	"sync/atomic"
 	"syscall"
 
 	"coordd.dev/internal/operror"
@@ -36,41 +38,52 @@ func sameFileSystem(a, b string) bool {
 	return syscall.Stat(a, &first) == nil && syscall.Stat(b, &second) == nil && first.Dev == second.Dev
 }
 
-// A raftSpace fits the Raft log and its snapshots to the file system of the data directory.
-type raftSpace struct {
-	dir           string
-	used          func() int64 // size of the log and the snapshots
-	snapshotBytes int64        // log growth that triggers a snapshot
-	lastBudget    int64        // measured by the previous call of limits
+// SnapshotBytes returns the log growth that triggers a snapshot on a disk with the given budget, which is the
+// space that other files leave to the Raft log and the snapshots.
+func SnapshotBytes(budget int64) int64 { return min(max(budget/16, 8<<20), logRoom/2) }
+
+// DiskLimit returns how much state fits on a disk with the given budget. Besides the usual log, a node needs
+// room for two snapshots. It needs as much again for the entries that arrive while they are written, or for
+// a third snapshot and the reserves. See "Disk use" in package hraft.
+//
+// Below 512 MiB, the minimum reserves might not fit. A smaller limit would reject ordinary work to protect space
+// that is rarely used, so such a node relies on the engine's handling of a full disk instead.
+func DiskLimit(budget int64) capacity.Limit {
+	const partialSegments = 128 << 20 // the first and the last segment of the log
+	return capacity.NewLimit(capacity.Disk, budget, (budget-partialSegments-2*SnapshotBytes(budget))/4)
 }
 
+// A raftSpace fits the Raft log and its snapshots to the current budget of a disk.
+type raftSpace struct {
+	measure    func() (budget int64, known bool)
+	lastBudget int64        // measured by the previous call of limits
+	budget     atomic.Int64 // behind the latest limit; read by the engine
+}
+
+// newRaftSpace returns the space in dir. used returns the size of the log and the snapshots.
 func newRaftSpace(dir string, used func() int64) *raftSpace {
-	s := &raftSpace{dir: dir, used: used, snapshotBytes: logRoom / 2}
-	if budget, known := s.budget(); known {
-		s.snapshotBytes = min(max(budget/16, 8<<20), s.snapshotBytes)
-	}
+	s := &raftSpace{measure: func() (int64, bool) {
+		available, total := diskSpace(dir)
+		return available + used(), total > 0
+	}}
+	s.budget.Store(math.MaxInt64) // until it is known
 	return s
 }
 
-// budget returns the space that other files leave to the log and the snapshots.
-func (s *raftSpace) budget() (bytes int64, known bool) {
-	available, total := diskSpace(s.dir)
-	return available + s.used(), total > 0
-}
-
-// limits returns how much state fits on the disk. Besides the usual log, a node needs room for two
-// snapshots. It needs as much again for the entries that arrive while they are written, or for a third
-// snapshot and the reserves. See "Disk use" in package hraft.
+// limits measures the budget, and returns how much state fits in it.
 func (s *raftSpace) limits() []capacity.Limit {
-	budget, known := s.budget()
+	budget, known := s.measure()
 	if !known {
 		return nil
 	}
 	// A file that is being allocated or deleted is neither free nor used, so one low reading is ignored.
 	budget, s.lastBudget = max(budget, s.lastBudget), budget
-	const partialSegments = 128 << 20 // the first and the last segment of the log
-	return []capacity.Limit{capacity.NewLimit(capacity.Disk, budget, (budget-partialSegments-2*s.snapshotBytes)/4)}
+	s.budget.Store(budget)
+	return []capacity.Limit{DiskLimit(budget)}
 }
+
+// snapshotBytes returns the log growth that the latest limit allows for.
+func (s *raftSpace) snapshotBytes() int64 { return SnapshotBytes(s.budget.Load()) }
 
 // checkRoom returns an error if the restore of a backup of this size would fill the node's disk or etcd,
 // which would stop the cluster.

@@ -64,7 +64,8 @@ func (e *Engine) checkLogSize(added int64) {
 		e.wasLoading = true
 		return
 	}
-	excess, step := e.fsm.growth().Bytes-e.cfg.SnapshotBytes, max(1, e.cfg.SnapshotBytes/sizeChecks)
+	limit := e.cfg.snapshotBytes()
+	excess, step := e.fsm.growth().Bytes-limit, max(1, limit/sizeChecks)
 	if excess >= 0 && (excess%step < added || e.wasLoading) {
 		signal(e.logGrew)
 	}
@@ -72,7 +73,7 @@ func (e *Engine) checkLogSize(added int64) {
 }
 
 func (e *Engine) needsSnapshot() bool {
-	grown, limits := e.fsm.growth(), trigger.Thresholds{Entries: e.cfg.SnapshotEntries, Bytes: e.cfg.SnapshotBytes}
+	grown, limits := e.fsm.growth(), trigger.Thresholds{Entries: e.cfg.SnapshotEntries, Bytes: e.cfg.snapshotBytes()}
 	if !limits.Reached(grown) || raftstore.IsLoading(e.cfg.Machine) {
 		return false
 	}
@@ -98,11 +99,11 @@ func (e *Engine) hasRoom(size int64) bool {
 // snapshotIsUrgent reports whether the snapshot in progress must be written at full speed, because the
 // log is growing quickly and cannot be compacted until the snapshot is complete.
 func (e *Engine) snapshotIsUrgent() bool {
-	grown, size := e.fsm.growth().Bytes, e.snapshotSize.Load()
-	if grown > max(e.cfg.SnapshotBytes, size)/2 {
+	grown, size, limit := e.fsm.growth().Bytes, e.snapshotSize.Load(), e.cfg.snapshotBytes()
+	if grown > max(limit, size)/2 {
 		return true
 	}
-	return e.cfg.Free != nil && grown > e.cfg.SnapshotBytes/sizeChecks && !e.hasRoom(size+grown)
+	return e.cfg.Free != nil && grown > limit/sizeChecks && !e.hasRoom(size+grown)
 }
 
 // limitTrailing tells raft how many entries to retain when it compacts the log. It reads their sizes
@@ -114,7 +115,7 @@ func (e *Engine) limitTrailing(log raft.LogStore) {
 		if e.log.awaitWritten(last) != nil || log.GetLog(last-count, &l) != nil {
 			break
 		}
-		if size += int64(len(l.Data)); size > e.cfg.TrailingBytes {
+		if size += int64(len(l.Data)); size > e.cfg.trailingBytes() {
 			break
 		}
 	}

@@ -130,6 +130,31 @@ func TestSnapshotIsPostponed(t *testing.T) {
 	}
 }
 
+// The log follows MaxSnapshotBytes in both directions while the node runs.
+func TestLogFollowsTheDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var limit atomic.Int64
+		limit.Store(1 << 30)
+		cfg := singleNode(t, new(hrafttest.Disk))
+		cfg.Machine, cfg.TrailingEntries, cfg.MaxSnapshotBytes = new(sizedMachine), 0, limit.Load
+		runEngine(t, cfg, func(e *hraft.Engine) {
+			for _, step := range []struct {
+				limit int64
+				small bool
+			}{{1 << 30, false}, {40 << 10, true}, {1 << 30, false}} {
+				limit.Store(step.limit)
+				for range 20 {
+					appendBytes(t, e, 10<<10)
+					time.Sleep(time.Millisecond)
+				}
+				if s := e.Stats(); (s.Last-s.First < 6) != step.small {
+					t.Errorf("%+v: the log has entries %d to %d", step, s.First, s.Last)
+				}
+			}
+		})
+	})
+}
+
 // While a follower installs a snapshot, the leader writes three times SnapshotBytes. One install suffices.
 // A follower that takes much longer does not keep the leader from compacting its log.
 func TestInstallUnderContinuousWrites(t *testing.T) {

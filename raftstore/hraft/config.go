@@ -87,6 +87,10 @@ type Config struct {
 	TrailingEntries uint64
 	TrailingBytes   int64
 
+	// MaxSnapshotBytes, if not nil, adapts the log to a disk whose free space changes. Its current result caps
+	// SnapshotBytes, and half of it caps TrailingBytes. It must not block.
+	MaxSnapshotBytes func() int64
+
 	// CacheBytes limits the size of the newest entries that are kept in memory. The default is 8 MiB.
 	CacheBytes int64
 }
@@ -144,6 +148,22 @@ func (c Config) validate() error {
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
+}
+
+// snapshotBytes returns the log growth that currently triggers a snapshot.
+func (c *Config) snapshotBytes() int64 {
+	if c.MaxSnapshotBytes == nil {
+		return c.SnapshotBytes
+	}
+	return min(c.SnapshotBytes, c.MaxSnapshotBytes())
+}
+
+// trailingBytes returns how much of the log a snapshot currently retains.
+func (c *Config) trailingBytes() int64 {
+	if c.MaxSnapshotBytes == nil {
+		return c.TrailingBytes
+	}
+	return min(c.TrailingBytes, c.MaxSnapshotBytes()/2)
 }
 
 // rpcTimeout returns the timeout for RPCs on Stream, which must not expire before an election does.

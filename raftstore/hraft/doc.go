@@ -163,7 +163,8 @@
 //   - S is the size of a snapshot. The disk has the latest one, and either its predecessor or the one
 //     being written or received. Add a third S in two cases: a follower receives a snapshot while
 //     writing its own, or a leader is still sending a snapshot that it has deleted.
-//   - L is the log growth that triggers a snapshot. On a tight disk, it is Config.SnapshotBytes.
+//   - L is the log growth that triggers a snapshot. On a tight disk, it is Config.SnapshotBytes, or
+//     Config.MaxSnapshotBytes if that is lower.
 //   - W is the log growth while a snapshot is written. It is negligible for locks, but approaches S if
 //     clients write as fast as the disk allows. Appends never wait for a snapshot. Instead, the snapshot
 //     is written at full speed once W reaches L/2, or L/16 on a tight disk.
