@@ -4,6 +4,8 @@ import (
 	"iter"
 
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/cow"
+	"coordd.dev/internal/core/quota"
 )
 
 // This file manages elements that have been received but not yet acknowledged.
@@ -69,13 +71,18 @@ func (t *Table) GiveBack(id core.ID, obj core.Object) {
 // requeue returns an element to the buffer, as described for GiveBack.
 func (t *Table) requeue(obj core.Object, c channel, d delivery) {
 	if d.attempts > 1 {
-		c.lastSend++
-		d.sendNumber = c.lastSend
-		if last, ok := t.buffered.Last(lastPosition(c.number)); ok && last.channel == c.number {
-			d.priority = min(d.priority, last.priority)
-		}
+		t.moveToBack(&c, &d)
 	}
 	t.putBack(obj, c, d)
+}
+
+// moveToBack gives a delivery a position behind all buffered elements. The caller stores both.
+func (t *Table) moveToBack(c *channel, d *delivery) {
+	c.lastSend++
+	d.sendNumber = c.lastSend
+	if last, ok := t.buffered.Last(lastPosition(c.number)); ok && last.channel == c.number {
+		d.priority = min(d.priority, last.priority)
+	}
 }
 
 func (t *Table) putBack(obj core.Object, c channel, d delivery) {
@@ -99,5 +106,29 @@ func (t *Table) takeDelivery(id core.ID, obj core.Object) (channel, delivery) {
 		panic("channel: the call holds no element")
 	}
 	c.unacked--
+	t.countDelivery(id, -1)
 	return c, d
+}
+
+// HasDeliveries reports whether a client holds any unacknowledged element.
+func (t *Table) HasDeliveries(c quota.Client) bool {
+	_, ok := t.holders.Get(c)
+	return ok
+}
+
+// CountDeliveries updates HasDeliveries. Call it if the ledger learns the sessions' clients only after Restore.
+func (t *Table) CountDeliveries() {
+	t.holders = cow.NewIndex[quota.Client, int64]()
+	for key := range t.deliveries.All() {
+		t.countDelivery(key.id, 1)
+	}
+}
+
+func (t *Table) countDelivery(to core.ID, n int64) {
+	client := t.ledger.ClientOf(to.Session)
+	if held, _ := t.holders.Get(client); held+n == 0 {
+		t.holders.Delete(client)
+	} else {
+		t.holders.Put(client, held+n)
+	}
 }

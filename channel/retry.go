@@ -90,6 +90,21 @@ func (t *Table) Fail(id core.ID, obj core.Object, reason string, permanent bool)
 	return false
 }
 
+// Postpone ends a hold after an attempt that failed through no fault of the element, and does not count
+// the attempt. The element returns after its backoff, or goes to the back of the buffer, because other
+// elements might succeed.
+func (t *Table) Postpone(id core.ID, obj core.Object) {
+	c, d := t.takeDelivery(id, obj)
+	d.attempts--
+	if c.policy.Backoff > 0 {
+		t.delay(&c, d.priority, d.element, backoff(c.policy, d.attempts+1))
+		t.channels.Put(obj, c)
+		return
+	}
+	t.moveToBack(&c, &d)
+	t.putBack(obj, c, d)
+}
+
 // backoff returns the delay after an attempt, in nanoseconds.
 func backoff(p core.RetryPolicy, attempt int64) int64 {
 	longest := p.MaxBackoff

@@ -86,6 +86,7 @@ func (a *App) Execute(ctx context.Context, root *cobra.Command) int {
 	}
 	f := a.WithEndpointsHint(AsFailure(err))
 	f.print(stderr, a.wantsJSON())
+	a.reportRejection(f)
 	return f.Code
 }
 

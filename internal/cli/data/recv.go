@@ -71,6 +71,9 @@ COMMAND receives the element on standard input, along with these environment var
   COORD_DEAD_ATTEMPTS  for a dead letter, the number of attempts made
   COORD_DEAD_REASON    for a dead letter, the reason it failed
 
+A nested coordctl uses COORD_REJECTION_FILE to report that the cluster is full. The attempt
+then does not count.
+
 Exit codes without --ack:
 
     0  received; with --follow, the channel is closed and empty

@@ -49,14 +49,17 @@ func ForElements(ctx context.Context, a *app.App, o *Options, source ElementSour
 var errDrained = errors.New("the channel is closed, and all of its elements have been acknowledged")
 
 // An elementHold is an element that a command works on. Unlock gives it back without counting the attempt.
-type elementHold struct{ *client.Delivery[[]byte] }
+type elementHold struct {
+	*client.Delivery[[]byte]
+	rejection app.RejectionFile
+}
 
 func (h elementHold) Unlock(ctx context.Context) error { return h.Requeue(ctx) }
 
 // passTo puts the element into the standard input and, if possible, the environment of the command.
 func (h elementHold) passTo(cmd *process.Command) {
 	cmd.Input, cmd.HasInput = h.Value, true
-	cmd.Env = append(cmd.Env, envAttempt+"="+strconv.Itoa(h.Attempt))
+	cmd.Env = append(cmd.Env, envAttempt+"="+strconv.Itoa(h.Attempt), h.rejection.Env())
 	if !bytes.ContainsRune(h.Value, 0) {
 		cmd.Env = append(cmd.Env, envElement+"="+string(h.Value))
 	}
@@ -175,7 +178,7 @@ func (w *elementWorker) receive(ctx context.Context, c *client.Client) (Hold, er
 	case element.Delivery == nil:
 		return nil, errDrained
 	}
-	return elementHold{element.Delivery}, nil
+	return elementHold{element.Delivery, app.NewRejectionFile()}, nil
 }
 
 // acknowledge removes the element from the channel, because the command has succeeded.

@@ -18,6 +18,7 @@ import (
 // coordctl ends with err.
 func (w *elementWorker) process(ctx context.Context, c *client.Client, element elementHold, cmd *process.Command) (goOn bool, err error) {
 	child, err := w.runCommand(c, element, cmd)
+	rejection := element.rejection.Take()
 	stopping := child != nil && child.AskedToEnd()
 	goOn = w.source.Follow && !stopping
 	switch {
@@ -33,6 +34,9 @@ func (w *elementWorker) process(ctx context.Context, c *client.Client, element e
 		return false, err
 	}
 	reason := w.failureReason(child, err)
+	if rejection != "" {
+		reason += " after a call was rejected: " + rejection
+	}
 	exit, exited := errors.AsType[app.ExitCode](err)
 	if exited && int(exit) == w.source.RejectCode && w.reject(ctx, element, reason) {
 		w.backoff.Succeeded()

@@ -142,6 +142,7 @@ func (m *Machine) derive() error {
 	m.shareClock()
 	m.timers = m.computeTimers()
 	m.ledger.Recount(m.charges)
+	m.channels.CountDeliveries()
 	return nil
 }
 

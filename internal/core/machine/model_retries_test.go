@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
@@ -85,6 +86,16 @@ func (m *model) returnElement(c *modelCall, why machine.Ending) {
 	case c.unused && (m.version >= 9 || p != core.RetryPolicy{}):
 		m.reached["returned unused"]++
 		e.attempts--
+	case m.version >= 11 && !c.permanent && strings.Contains(c.reason, "the cluster is low on"):
+		m.reached[fmt.Sprintf("postponed, backoff %v", p.Backoff != 0)]++
+		ch.move(e, ch)
+		if e.attempts--; p.Backoff != 0 {
+			e.due = m.clock + min(p.Backoff<<min(e.attempts, 32), cmp.Or(p.MaxBackoff, year))
+			break
+		}
+		for _, other := range ch.buffer() {
+			e.prio = min(e.prio, other.prio)
+		}
 	case c.permanent || p.MaxAttempts != 0 && e.attempts >= p.MaxAttempts:
 		m.reached[fmt.Sprintf("given up, ending %d", why)]++
 		e.dead = &core.DeadLetter{Channel: ch.on.Name, Attempts: e.attempts, Reason: cmp.Or(c.reason, reasonOf(why))}

@@ -33,6 +33,8 @@ func (m *Machine) returnElement(id core.ID, a core.Arm, why Ending, how attempt)
 		m.channels.Release(id, a, a.N)
 	case how.unused && (m.version >= core.VersionOfRequeue || m.Traits(a.On).Policy != core.RetryPolicy{}):
 		m.channels.Undeliver(id, a.On)
+	case m.version >= core.VersionOfPostponing && !how.permanent && core.ReportsFullCluster(how.reason):
+		m.channels.Postpone(id, a.On)
 	case m.channels.Fail(id, a.On, cmp.Or(how.reason, defaultReason(why)), how.permanent):
 		m.markChanged(channel.Named(m.Traits(a.On).Policy.DeadLetter))
 		return true
