@@ -41,6 +41,9 @@ func ValueBytes(arms []Arm) (n int64) {
 	return n
 }
 
+// AddsPayload reports whether an arm sends an element, or can run a function whose result is stored.
+func (a Arm) AddsPayload() bool { return a.Side == SideSend || a.On.Kind == Once }
+
 // A Commit specifies which of a waiter's arms are granted. The values appear in snapshots and messages
 // and must never be reordered.
 type Commit uint8

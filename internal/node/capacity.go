@@ -30,9 +30,8 @@ func (n *Node) trackCapacity(ctx context.Context) {
 	}
 }
 
-// updateCapacity measures this node's limits, and passes them to the guard together with those that the
-// other voters last reported. The limits of an unreachable voter still apply, because it will have to
-// catch up. The exception is a voter without any room, which rejecting writes cannot help.
+// updateCapacity measures this node's limits, and gives the guard the limits that result from them and
+// from those that the other voters last reported.
 func (n *Node) updateCapacity() {
 	own := n.ports.Limits()
 	for i := range own {
@@ -40,19 +39,14 @@ func (n *Node) updateCapacity() {
 	}
 	n.limits.Store(&own)
 	n.memory.Store(n.measureMemory())
-	all := slices.Clone(own)
+	voters := []capacity.Voter{{Limits: own, Reachable: true}}
 	for _, m := range n.members() {
-		if !m.Voter {
-			continue
-		}
-		limits, reachable := n.mux.Limits(m.ID)
-		for _, l := range limits {
-			if reachable || l.Bytes > 0 {
-				all = append(all, l)
-			}
+		if m.Voter && m.ID != n.identity.NodeID() {
+			limits, reachable := n.mux.Limits(m.ID)
+			voters = append(voters, capacity.Voter{Limits: limits, Reachable: reachable})
 		}
 	}
-	n.capacity.SetLimits(all)
+	n.capacity.SetLimits(capacity.Enforced(voters))
 }
 
 // measureLimits returns the limits of the resources whose budget is known.
@@ -71,7 +65,8 @@ func (n *Node) reportedLimits() (limits []capacity.Limit) {
 	}
 	for i := range limits {
 		if limits[i].Resource == capacity.Memory {
-			limits[i].Serving = n.capacity.Serving()
+			clients := n.capacity.Clients()
+			limits[i].Serving, limits[i].Sessions = clients.Total(), clients[capacity.Coordination]
 		}
 	}
 	return limits

@@ -61,9 +61,9 @@ func (n *Node) measureMemory() *coordv1.MemoryUsage {
 	}
 	samples := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
 	metrics.Read(samples)
-	state := n.replica.Size()
+	data := n.capacity.UsageOf(n.cfg.memoryLimit())
 	return &coordv1.MemoryUsage{
 		UsedBytes: int64(samples[0].Value.Uint64() - samples[1].Value.Uint64()), BudgetBytes: n.cfg.Memory.Bytes,
-		DataBytes: state.Payloads.Memory + state.Coordination.Memory + n.capacity.Serving(), DataLimitBytes: n.cfg.memoryLimit().Bytes,
+		DataBytes: data.Used, DataLimitBytes: data.Max,
 	}
 }

@@ -20,10 +20,7 @@ import (
 )
 
 func (n *node) setCapacity(r capacity.Resource, bytes, reserve int64) {
-	n.guard.SetLimits([]capacity.Limit{
-		{Node: "large", Resource: r, Budget: 4 << 30, Bytes: 1 << 30},
-		{Node: "small", Resource: r, Budget: 4 * bytes, Bytes: bytes, Reserve: reserve},
-	})
+	n.guard.SetLimits([]capacity.Limit{{Node: "small", Resource: r, Budget: 4 * bytes, Bytes: bytes, Reserve: reserve}})
 }
 
 // fill sends ops until one is rejected, and returns the explanation.
@@ -62,7 +59,7 @@ func TestPayloadsAreRejectedFirst(t *testing.T) {
 		a, b := n.newStreamClientAs("a", 1), n.newStreamClientAs("b", 2)
 		a.wantOutcome(a.send(storeBytesOp("a/first", "k", 60_000)), coordv1.Code_CODE_DONE)
 		why := a.fill(func(name string) *coordv1.Op { return storeBytesOp("a"+name, "k", 60_000) })
-		wantParts(t, why, "low on "+string(r), "node small can hold 1.0 MiB", "principal a has", "coordctl delete map", "give the nodes more "+string(r))
+		wantParts(t, why, "low on "+string(r), "node small can hold 1.", "principal a has", "coordctl delete map", "give the nodes more "+string(r))
 
 		before := n.loggedBytes()
 		why = string(b.wantOutcome(b.send(storeBytesOp("b/large", "k", 64_000)), coordv1.Code_CODE_LIMIT).GetData())
@@ -217,8 +214,8 @@ func TestClusterWithoutAnyRoom(t *testing.T) {
 		synctest.Wait()
 		n.wantCounts(0, 0)
 		_ = n.conn.Close()
-		if synctest.Wait(); n.guard.Serving() != 0 {
-			t.Errorf("connections, streams and calls that have ended are still charged %d bytes", n.guard.Serving())
+		if synctest.Wait(); n.guard.Clients().Total() != 0 {
+			t.Errorf("connections, streams and calls that have ended are still charged %d bytes", n.guard.Clients().Total())
 		}
 	})
 }
@@ -260,7 +257,7 @@ func TestUnreadWatchesCountAgainstTheirFollower(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startClusterWith(t, func(cfg *server.Config, _ *raftstore.Config) {
 			cfg.Capacity = capacity.NewGuard(cfg.Replica)
-			cfg.Capacity.SetLimits([]capacity.Limit{{Resource: capacity.Memory, Bytes: 768 << 10}})
+			cfg.Capacity.SetLimits([]capacity.Limit{{Resource: capacity.Memory, Bytes: 560 << 10}})
 		})
 		leader := c.leader()
 		writer := newStreamClient(t, c.sessions(leader), 1)

@@ -312,7 +312,7 @@ func (t *Table[K, V]) Copy() Table[K, V] {
 func (t *Table[K, V]) count(k K, v V, sign int64) {
 	t.sum += uint64(sign) * t.hash(k, v)
 	n := int64(len(t.scratch)) // hash leaves the encoding there
-	t.contents.Memory += sign * allocated(n)
+	t.contents.Memory += sign * Allocated(n)
 	t.contents.Encoded += sign * n
 }
 

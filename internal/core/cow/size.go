@@ -30,9 +30,9 @@ func (t *Table[K, V]) Size() Size { return Total(t.index.Size(), t.contents) }
 // Contents returns the part of Size that depends on the length of the records.
 func (t *Table[K, V]) Contents() Size { return t.contents }
 
-// allocated estimates the heap space for n bytes. Go rounds a small allocation up by at most an eighth,
+// Allocated estimates the heap space for n bytes. Go rounds a small allocation up by at most an eighth,
 // and a large one to whole pages.
-func allocated(n int64) int64 {
+func Allocated(n int64) int64 {
 	const largestClass, page = 32 << 10, 8 << 10
 	if n > largestClass {
 		return (n + page - 1) / page * page

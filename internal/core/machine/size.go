@@ -3,6 +3,7 @@ package machine
 import (
 	"unsafe"
 
+	"coordd.dev/channel"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/cow"
 	"coordd.dev/internal/core/keyop"
@@ -15,8 +16,8 @@ import (
 
 // A Size is the space that the state occupies.
 type Size struct {
-	Payloads     cow.Size // channels, maps, onces and the contents of stored results
-	Coordination cow.Size // sessions, holds, waiters, semaphores, limiters and wait groups
+	Payloads     cow.Size // channels, maps, onces, the calls that wait to add to them, and the contents of stored results
+	Coordination cow.Size // sessions, holds, other waiters, semaphores, limiters and wait groups
 }
 
 // RecordSize is the typical memory usage of a session, hold, waiter or small object, in bytes.
@@ -25,14 +26,15 @@ const RecordSize = 512
 // Size returns the size of the state in constant time.
 func (m *Machine) Size() Size {
 	sessions, results := m.sessions.Size()
+	waiters, backlog := m.queues.Size()
 	var arms cow.Size
-	for _, r := range [...]quota.Resource{quota.Holds, quota.Leaderships, quota.Waits} {
+	for _, r := range [...]quota.Resource{quota.Holds, quota.Leaderships} {
 		arms.Memory += m.ledger.Usage(quota.Cluster, r).Used * int64(unsafe.Sizeof(core.Arm{}))
 	}
 	return Size{
-		Payloads: cow.Total(m.channels.Size(), m.maps.Size(), m.onces.Size(), results,
+		Payloads: cow.Total(m.channels.Size(), m.maps.Size(), m.onces.Size(), results, backlog,
 			m.idle.Size(), m.timers.byTime.Size(), m.timers.byObject.Size(), m.staged.pieces.Size()),
-		Coordination: cow.Total(sessions, arms, m.queues.Size(), m.locks.Size(), m.elections.Size(), m.limiters.Size(), m.waitGroups.Size()),
+		Coordination: cow.Total(sessions, arms, waiters, m.locks.Size(), m.elections.Size(), m.limiters.Size(), m.waitGroups.Size()),
 	}
 }
 
@@ -102,6 +104,8 @@ type Forecast struct {
 	Grows     bool         // the op's Demand applies
 	OverQuota bool         // the quota on Demand.Payload would reject the op
 	Client    quota.Client // the client charged for the op
+	HoldsJob  bool         // one of the client's sessions holds an unacknowledged element
+	Backlog   int64        // size of the largest channel that the op sends to, in bytes
 }
 
 // Forecast predicts the effect of an op that has a Demand. The request ID is empty if the session has
@@ -114,13 +118,21 @@ func (m *Machine) Forecast(s core.SessionID, request string, op *Op) Forecast {
 		return Forecast{}
 	}
 	f, charge := Forecast{Grows: true, Client: m.sessions.Client(s)}, 0
+	f.HoldsJob = m.channels.HasDeliveries(f.Client)
 	switch op.Type {
 	case OpWait:
+		for _, a := range op.Wait.Arms {
+			if a.Side == core.SideSend {
+				f.Backlog = max(f.Backlog, m.backlogOf(a.On))
+			}
+		}
 		if len(op.Wait.Arms) == 1 {
 			f.Grows, charge = m.forecastArm(op.Wait.Arms[0])
 		}
 	case OpSendAll: // a quota rejects a batch only if the first element exceeds it
-		f.Grows, charge = m.forecastArm(op.Batch.Arm(op.Batch.Elements[0]))
+		first := op.Batch.Arm(op.Batch.Elements[0])
+		f.Grows, charge = m.forecastArm(first)
+		f.Backlog = m.backlogOf(first.On)
 	case OpMap:
 		f.Grows, charge = m.forecastStore(op.On, op.MapOp)
 	case OpClose, OpSetPolicy, OpResize:
@@ -137,6 +149,11 @@ func (m *Machine) Forecast(s core.SessionID, request string, op *Op) Forecast {
 		_, f.OverQuota = m.ledger.Exceeds(f.Client, op.Demand().Payload, int64(charge))
 	}
 	return f
+}
+
+func (m *Machine) backlogOf(on core.Object) int64 {
+	t, _ := m.channels.Traits(on)
+	return t.Bytes + t.Held*channel.Overhead
 }
 
 // forecastArm also returns a lower bound on the bytes that the call would be charged for.

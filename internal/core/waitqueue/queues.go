@@ -23,6 +23,7 @@ type Queues struct {
 	members   cow.Index[member, core.ID]
 	named     cow.Index[naming, struct{}]
 	classes   cow.Index[classKey, core.ID]
+	backlog   backlogSize
 	ledger    *quota.Ledger
 }
 
@@ -122,8 +123,9 @@ func (q *Queues) enqueue(id core.ID, w Waiter) {
 	q.charge(id, &w, 1)
 }
 
-// charge updates a client's quota usage when a waiter is added (n is 1) or removed (n is -1).
+// charge updates the size and a client's quota usage when a waiter is added (n is 1) or removed (n is -1).
 func (q *Queues) charge(id core.ID, w *Waiter, n int64) {
+	q.backlog.add(w, n)
 	client := q.ledger.ClientOf(id.Session)
 	q.ledger.Add(client, quota.Waits, n*int64(len(w.Arms)))
 	q.ledger.Add(client, quota.WaitingBytes, n*core.ValueBytes(w.Arms))
@@ -372,7 +374,7 @@ func (q *Queues) Sum() uint64 { return q.waiters.Sum() + 3*q.served.Sum() }
 func (q *Queues) Copy() Queues {
 	return Queues{
 		waiters: q.waiters.Copy(), lastTicket: q.lastTicket, served: q.served.Copy(), demand: q.demand.Copy(), members: q.members.Copy(),
-		positions: q.positions.Copy(), armsOn: q.armsOn.Copy(), named: q.named.Copy(), classes: q.classes.Copy(), ledger: q.ledger,
+		positions: q.positions.Copy(), armsOn: q.armsOn.Copy(), named: q.named.Copy(), classes: q.classes.Copy(), backlog: q.backlog, ledger: q.ledger,
 	}
 }
 

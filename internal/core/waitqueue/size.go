@@ -1,8 +1,43 @@
 package waitqueue
 
-import "coordd.dev/internal/core/cow"
+import (
+	"slices"
+	"unsafe"
 
-// Size returns the space that the queues occupy.
-func (q *Queues) Size() cow.Size {
-	return cow.Total(q.waiters.Size(), q.served.Size(), q.positions.Size(), q.armsOn.Size(), q.demand.Size(), q.members.Size(), q.named.Size(), q.classes.Size())
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/cow"
+)
+
+// Size returns the space that the queues occupy. Calls that wait to send or for a once are part of a
+// backlog, so they are reported separately.
+func (q *Queues) Size() (others, backlog cow.Size) {
+	all := cow.Total(q.waiters.Size(), q.served.Size(), q.positions.Size(), q.armsOn.Size(), q.demand.Size(), q.members.Size(), q.named.Size(), q.classes.Size())
+	arms := int64(q.positions.Len())
+	all.Memory += arms * int64(unsafe.Sizeof(core.Arm{}))
+	if q.backlog.arms > 0 {
+		backlog = q.backlog.contents
+		backlog.Memory += (all.Memory - q.waiters.Contents().Memory) / arms * q.backlog.arms
+	}
+	return cow.Size{Memory: all.Memory - backlog.Memory, Encoded: all.Encoded - backlog.Encoded}, backlog
+}
+
+// A backlogSize describes the waiters that belong to a backlog.
+type backlogSize struct {
+	arms     int64
+	contents cow.Size
+}
+
+// add counts a waiter that is added (n is 1) or removed (n is -1), if it belongs to a backlog.
+func (s *backlogSize) add(w *Waiter, n int64) {
+	if !slices.ContainsFunc(w.Arms, core.Arm.AddsPayload) {
+		return
+	}
+	o := w.Options.Get()
+	bytes := len(o.Note) + len(o.Trace)
+	for i := range w.Arms {
+		bytes += len(w.Arms[i].On.Name) + len(w.Arms[i].Value)
+	}
+	s.arms += n * int64(len(w.Arms))
+	s.contents.Memory += n * cow.Allocated(int64(bytes))
+	s.contents.Encoded += n * int64(bytes)
 }

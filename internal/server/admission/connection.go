@@ -113,7 +113,7 @@ func (c *Controller) LimitWaitingCall(ctx context.Context, req any) (leave func(
 		return func() {}, nil
 	}
 	if IsForwarded(ctx) {
-		return c.charge(ctx, capacity.StreamCost), nil
+		return c.charge(ctx, capacity.Coordination, capacity.StreamCost), nil
 	}
 	l := c.connectionOf(ctx)
 	if l.waitingCalls.Add(1) > l.maxWaiting {
@@ -122,7 +122,7 @@ func (c *Controller) LimitWaitingCall(ctx context.Context, req any) (leave func(
 		return nil, apierror.Limit("call", apierror.LimitConnection,
 			fmt.Sprintf("the connection has reached its limit of %d waiting calls", l.maxWaiting), "use another connection")
 	}
-	refund := c.charge(ctx, capacity.StreamCost)
+	refund := c.charge(ctx, capacity.Coordination, capacity.StreamCost)
 	return func() {
 		l.waitingCalls.Add(-1)
 		refund()
@@ -130,10 +130,10 @@ func (c *Controller) LimitWaitingCall(ctx context.Context, req any) (leave func(
 }
 
 // charge counts a cost of serving the caller against the node's memory until refund is called.
-func (c *Controller) charge(ctx context.Context, cost int64) (refund func()) {
+func (c *Controller) charge(ctx context.Context, class capacity.Class, cost int64) (refund func()) {
 	client := c.clientOf(CallerOf(ctx))
-	c.cfg.Capacity.Charge(client, cost)
-	return func() { c.cfg.Capacity.Charge(client, -cost) }
+	c.cfg.Capacity.Charge(client, class, cost)
+	return func() { c.cfg.Capacity.Charge(client, class, -cost) }
 }
 
 // IsForwarded reports whether another node forwarded the call.

@@ -58,7 +58,7 @@ func (c *Controller) LimitGrowth(r *capacity.Reservation, s core.SessionID, requ
 	f := c.cfg.Forecast(s, request, op)
 	var exhausted capacity.Resource
 	if f.Grows {
-		exhausted = c.cfg.Capacity.Exhausted(f.Client, d)
+		exhausted = c.cfg.Capacity.Exhausted(&capacity.Request{Class: capacity.ClassOf(d), Demand: d, Forecast: f})
 	}
 	if exhausted == "" && c.cfg.Capacity.DatabaseRejects(d, f.Grows) {
 		exhausted = capacity.EtcdDatabase
@@ -89,25 +89,15 @@ func (c *Controller) AdmitSession(ctx context.Context, action string) error {
 		c.cfg.Refusals.Add(telemetry.LimitSessions, 1)
 		return c.TooManySessions(caller, action, u.Encode())
 	}
-	return c.checkRoom(caller, action, telemetry.LimitSessions)
-}
-
-// admitWatch returns an error if the nodes have no room for another watch. A follower checks too, because
-// it retains the buffers of a watch that nobody reads, even after the leader has changed.
-func (s *Stream) admitWatch(on machine.Filter) error {
-	err := s.controller.checkRoom(CallerOf(s.ctx), "watch", telemetry.LimitStreams)
-	if err == nil && (on.Kind == core.Map || on.Kind == protocol.UnknownKind) {
-		s.charge(capacity.MapWatchCost)
-	}
-	return err
+	return c.checkRoom(caller, capacity.Coordination, action, telemetry.LimitSessions)
 }
 
 // checkRoom returns an error if the nodes have no room for another session or watch of the caller.
-func (c *Controller) checkRoom(caller *Caller, action string, counter telemetry.Limit) error {
+func (c *Controller) checkRoom(caller *Caller, class capacity.Class, action string, counter telemetry.Limit) error {
 	if caller != nil && caller.isNode { // Redis clients release their keys through the nodes' sessions
 		return nil
 	}
-	exhausted := c.cfg.Capacity.Exhausted(c.clientOf(caller), machine.Demand{Records: 1})
+	exhausted := c.cfg.Capacity.Exhausted(&capacity.Request{Class: class, Forecast: machine.Forecast{Client: c.clientOf(caller)}})
 	if exhausted == "" {
 		return nil
 	}
@@ -122,7 +112,7 @@ func (c *Controller) ExplainLimit(caller *Caller, o *protocol.Outcome) {
 		o.Value, o.Data = u.Limit, c.ExplainQuota(caller, u).Error()
 	} else if o.Value < 0 {
 		u, why := c.explainCapacity(caller, o.Value)
-		o.Value, o.Data = u.Bytes, why.Error()
+		o.Value, o.Data = u.Max, why.Error()
 	} else {
 		_, cause, hint := protocol.LimitText(o.Value)
 		o.Data = cause + "; " + hint
@@ -164,7 +154,7 @@ func (c *Controller) exceededQuota(caller *Caller, o *protocol.Outcome) (quota.U
 // explainCapacity describes the current usage of the resource that caused a rejection.
 func (c *Controller) explainCapacity(caller *Caller, reason int64) (capacity.Usage, *operror.Error) {
 	usages := c.cfg.Capacity.Usages()
-	i := slices.IndexFunc(usages, func(u capacity.Usage) bool { return reasonOf(u.Resource) == reason })
+	i := slices.IndexFunc(usages, func(u capacity.Usage) bool { return !u.Assumed && reasonOf(u.Resource) == reason })
 	if i < 0 { // the voter has been removed since
 		return capacity.Usage{}, operror.New("", "a node was low on memory or disk space", "check `coordctl usage`")
 	}
@@ -181,6 +171,6 @@ func (c *Controller) Reader(caller *Caller) quota.Client {
 
 func capacityError(action, cause, hint string, u capacity.Usage) error {
 	return apierror.New(coordv1.Reason_REASON_LIMIT, action, cause, hint, map[string]string{
-		apierror.MetaValue: strconv.FormatInt(u.Bytes, 10), apierror.MetaLimit: apierror.LimitCapacity, apierror.MetaResource: u.Resource.QuotaName(),
+		apierror.MetaValue: strconv.FormatInt(u.Max, 10), apierror.MetaLimit: apierror.LimitCapacity, apierror.MetaResource: u.Resource.QuotaName(),
 	})
 }

@@ -35,27 +35,27 @@ func (c *Controller) AdmitStream(ctx context.Context, ss grpc.ServerStream, meth
 
 func (c *Controller) admitStream(ctx context.Context, ss grpc.ServerStream, method string, cost int64) (*Stream, error) {
 	u := &streamUsage{controller: c, client: c.countedClient(ctx), method: method, counts: usageWatches}
-	limit, unit := c.quotas.quota.Watches, "watches"
+	limit, unit, class := c.quotas.quota.Watches, "watches", capacity.Serving
 	switch method {
 	case coordv1.SessionService_Attach_FullMethodName:
-		u.counts, limit, unit = usageStreams, 2*c.quotas.quota.Streams, "streams"
+		u.counts, limit, unit, class = usageStreams, 2*c.quotas.quota.Streams, "streams", capacity.Coordination
 	case coordv1.SessionService_AttachMany_FullMethodName:
-		u.client = quota.Nobody // its substreams are counted instead
+		u.client, class = quota.Nobody, capacity.Coordination // its substreams are counted instead
 	}
 	if u.counted() && !c.quotas.acquire(u.client, u.counts, limit) {
 		return nil, errQuota(method, u.client, limit, unit)
 	}
 	s := &Stream{ServerStream: ss, ctx: ctx, controller: c, usage: u, method: method}
-	s.charge(cost)
+	s.charge(class, cost)
 	return s, nil
 }
 
 // charge counts a cost against the node's memory until Leave is called.
-func (s *Stream) charge(cost int64) {
+func (s *Stream) charge(class capacity.Class, cost int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.left {
-		s.refunds = append(s.refunds, s.controller.charge(s.ctx, cost))
+		s.refunds = append(s.refunds, s.controller.charge(s.ctx, class, cost))
 	}
 }
 

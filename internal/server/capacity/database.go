@@ -14,6 +14,7 @@ func (g *Guard) databaseUsage() (u Usage, known bool) {
 	if usage := g.database.Load(); usage != nil {
 		u = (*usage)()
 	}
+	u.Max = u.Bytes
 	return u, u.Used > 0
 }
 

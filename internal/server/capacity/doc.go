@@ -1,21 +1,34 @@
-// Package capacity keeps the cluster within the memory and storage of its smallest voter. Every voter
-// has the same state, so without a limit they would all run out of space at the same time.
+// Package capacity keeps the cluster within the memory and storage of its voters. Every voter has the
+// same state, so without a limit they would all run out of space at the same time.
 //
-// Each node converts its memory budget and its engine's free space into a [Limit] on the size of the
-// state, and reports these limits to the other nodes. The leader's [Guard] compares them with the size
-// of the state, including the ops that it has admitted but not yet applied.
+// Each node converts its memory budget and its engine's free space into a [Limit], and reports its
+// limits to the other nodes. [Enforced] selects the ones that apply. The leader's [Guard] compares them
+// with the size of the state, including the ops that it has admitted but not yet applied, and with the
+// cost of serving its clients.
 //
-// Growth is rejected in stages. Each limit has a reserve R beyond it:
+// # Shares
 //
-//	usage          effect
-//	80% of limit   operators are warned
-//	limit          payloads are rejected, unless the client stores little of that kind
-//	limit + R      sessions, holds, waits and watches are rejected for the clients that have the most
-//	limit + 2R     they are rejected for all clients
+// Everything that takes space belongs to a [Class]. Each class has a guaranteed share, and beyond that
+// it borrows from a common pool. A request is rejected only if its own class has used up its share and
+// the pool is empty, so no class can crowd out another. For a limit L with a reserve R:
 //
-// In the last two stages, payloads count only up to the limit. Locks therefore keep working on a node
-// that has loaded more data than it would have accepted. An op that does not grow the state is not
-// rejected, unless it carries a payload that etcd's history has no room for (see [Guard.TrackDatabase]).
+//	┌──────────┬──────────────┬─────────────────┬──────────────────────────┬─────────┐
+//	│ payloads │ coordination │ serving         │ pool                     │ reserve │
+//	│ R        │ 2R           │ R + up to 0.3 L │ L - R                    │ R       │
+//	└──────────┴──────────────┴─────────────────┴──────────────────────────┴─────────┘
+//
+// Payloads alone can therefore reach L. The reserve is for clients that use little, so that one client's
+// leak does not stop the others. Payloads may take only half of it.
+//
+// # Draining
+//
+// An op that does not grow the state is not rejected, unless it carries a payload that etcd's history
+// has no room for (see [Guard.TrackDatabase]). However, a worker often has to store a result before it
+// can acknowledge its job and free the job's space. A client that holds a job may therefore use an
+// overdraft; see overdraft.go. If its write is rejected anyway, the state machine does not count the
+// job's failure as an attempt (rule E11).
+//
+// # Rejections
 //
 // Limits are not replicated, and the state machine never sees them. Package admission replaces a
 // rejected op with machine.OpRefuse, which consumes the op's sequence number or request ID. If the op

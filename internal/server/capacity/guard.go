@@ -4,7 +4,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"coordd.dev/internal/core/cow"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/quota"
 )
@@ -24,45 +23,59 @@ type Guard struct {
 	state    State
 	limits   atomic.Pointer[[]Limit]
 	database atomic.Pointer[func() Usage] // nil unless the log is in etcd
-	credit   atomic.Int64                 // bytes that Fits may still admit
+	credit   [endClass]atomic.Int64       // bytes that Fits may still admit
 
 	pendingPayloads, pendingCoordination, pendingHistory atomic.Int64 // sums of the outstanding reservations
-	serving                                              atomic.Int64 // cost of all connections, streams and waiting calls
 
-	mu       sync.Mutex
-	byClient map[quota.Client]int64 // cost of each client's streams and waiting calls; never zero
-	streams  int64                  // sum of byClient
+	mu         sync.Mutex
+	clients    Load                  // cost of this node's connections, streams and waiting calls
+	byClient   map[quota.Client]Load // the part of clients whose client is known; never zero
+	overdrafts map[overdraftKey]overdraft
 }
 
 // NewGuard returns a Guard that admits everything until SetLimits is called.
 func NewGuard(state State) *Guard {
-	g := &Guard{state: state, byClient: map[quota.Client]int64{}}
+	g := &Guard{state: state, byClient: map[quota.Client]Load{}, overdrafts: map[overdraftKey]overdraft{}}
 	g.SetLimits(nil)
 	return g
 }
 
-// SetLimits replaces the limits of all voters. The caller must not modify the slice afterwards.
+// SetLimits replaces the limits, of which there must be at most one per resource; see [Enforced]. The
+// caller must not modify the slice afterwards.
 func (g *Guard) SetLimits(limits []Limit) {
 	g.limits.Store(&limits)
-	g.credit.Store(0)
-}
-
-// ChargeNode records a cost whose client is unknown, such as a connection. A negative cost releases it.
-func (g *Guard) ChargeNode(cost int64) { g.serving.Add(cost) }
-
-// Charge records the cost of a client's stream or waiting call. A negative cost releases it.
-func (g *Guard) Charge(c quota.Client, cost int64) {
-	g.serving.Add(cost)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.streams += cost
-	if g.byClient[c] += cost; g.byClient[c] == 0 {
-		delete(g.byClient, c)
+	for c := range g.credit {
+		g.credit[c].Store(0)
 	}
 }
 
-// Serving returns the total cost of this node's connections, streams and waiting calls.
-func (g *Guard) Serving() int64 { return g.serving.Load() }
+// ChargeNode records a cost of class Serving whose client is unknown, such as a connection. A negative
+// cost releases it.
+func (g *Guard) ChargeNode(cost int64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.clients[Serving] += cost
+}
+
+// Charge records the cost of a client's stream or waiting call. A negative cost releases it.
+func (g *Guard) Charge(c quota.Client, class Class, cost int64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.clients[class] += cost
+	own := g.byClient[c]
+	if own[class] += cost; own == (Load{}) {
+		delete(g.byClient, c)
+	} else {
+		g.byClient[c] = own
+	}
+}
+
+// Clients returns the cost of this node's connections, streams and waiting calls.
+func (g *Guard) Clients() Load {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.clients
+}
 
 // A Reservation is the space set aside for admitted ops until they are applied. The zero value is empty.
 //
@@ -97,57 +110,81 @@ func (g *Guard) Release(r Reservation) {
 	}
 }
 
-// project returns the usage that would result from admitting d. This node's clients count against the
-// memory of every voter, because they move to the next leader.
-func (g *Guard) project(d machine.Demand) machine.Size {
-	r := reservationOf(d)
-	r.payloads += g.pendingPayloads.Load()
-	r.coordination += g.pendingCoordination.Load()
-	s := g.state.Size() // read last, so that an op that is applied meanwhile is not missed
-	return machine.Size{
-		Payloads:     cow.Total(s.Payloads, cow.Size{Memory: r.payloads, Encoded: r.payloads}),
-		Coordination: cow.Total(s.Coordination, cow.Size{Memory: r.coordination + g.serving.Load(), Encoded: r.coordination}),
+// ClassOf returns the class that an op's demand belongs to.
+func ClassOf(d machine.Demand) Class {
+	if d.Payload != 0 {
+		return Payloads
 	}
+	return Coordination
+}
+
+// loadOf returns what a state and a node's clients use of a resource.
+func loadOf(r Resource, s machine.Size, clients Load) (load Load) {
+	if r == Memory {
+		load = clients
+	}
+	load[Payloads] += r.of(s.Payloads)
+	load[Coordination] += r.of(s.Coordination)
+	return load
 }
 
 // Fits reports whether an earlier call of Exhausted has found room for d. It takes no locks. If it
 // returns false, call Exhausted.
-func (g *Guard) Fits(d machine.Demand) bool { return g.credit.Add(-bytesOf(d)) >= 0 }
+func (g *Guard) Fits(d machine.Demand) bool { return g.credit[ClassOf(d)].Add(-bytesOf(d)) >= 0 }
 
-// Exhausted returns a resource that has no room for a client's demand, or "" if there is none. It
-// implements the stages in the package documentation.
-func (g *Guard) Exhausted(c quota.Client, d machine.Demand) (exhausted Resource) {
-	room, _ := g.databaseRoom()
-	size, credit := g.project(d), min(maxCredit, room/2)
+// A Request asks for room in one class. A stream has no Demand, because it is charged beforehand.
+type Request struct {
+	Class Class
+	machine.Demand
+	machine.Forecast
+}
+
+// Exhausted returns a resource that has no room for a request, or "" if there is none. This node's
+// clients count against the memory of the smallest voter, because they move to the next leader.
+func (g *Guard) Exhausted(r *Request) (exhausted Resource) {
+	credit, _ := g.databaseRoom()
+	pending := Load{Payloads: g.pendingPayloads.Load(), Coordination: g.pendingCoordination.Load()}
+	pending[r.Class] += bytesOf(r.Demand)
+	size, clients := g.state.Size(), g.Clients() // read last, so that an op that is applied meanwhile is not missed
 	for _, l := range *g.limits.Load() {
-		if l.Assumed {
+		if l.Assumed || r.Class == Serving && l.Resource != Memory {
 			continue
 		}
-		payloads, coordination := l.Resource.of(size.Payloads), l.Resource.of(size.Coordination)
-		excess := payloads + coordination - l.Bytes
-		credit = min(credit, -excess/2) // an op can use more than its demand
-		fits, fitsReserve := excess <= 0, excess <= l.Reserve*3/2 && payloads <= l.Bytes+l.Reserve/2
-		if d.Payload == 0 {
-			excess = min(payloads, l.Bytes) + coordination - l.Bytes
-			fits, fitsReserve = excess <= l.Reserve, excess <= 2*l.Reserve
+		load := loadOf(l.Resource, size, clients)
+		for c := range load {
+			load[c] += pending[c]
 		}
-		if admitted := fits || fitsReserve && g.mayUseReserve(c, d, l.Reserve); !admitted {
+		credit = min(credit, l.room(r.Class, load, 0))
+		if !g.admits(&l, r, load) {
 			exhausted = l.Resource
 			break
 		}
 	}
-	g.credit.Store(credit)
+	g.credit[r.Class].Store(min(maxCredit, credit/4)) // two classes share the pool, and an op can use more than its demand
 	return exhausted
 }
 
-// mayUseReserve reports whether the client uses little, or the op only finishes work in progress.
-func (g *Guard) mayUseReserve(c quota.Client, d machine.Demand, reserve int64) bool {
-	ledger, little := g.state.Ledger(), reserve/8
-	if d.Payload != 0 {
-		return d.Finishes || storedBy(ledger, c, d.Payload)+g.pendingPayloads.Load()+bytesOf(d) <= little
+// admits reports whether a limit has room for a load that includes the request.
+func (g *Guard) admits(l *Limit, r *Request, load Load) bool {
+	switch {
+	case r.Class == Payloads:
+		return g.admitsPayload(l, r, load)
+	case l.room(r.Class, load, 0) >= 0:
+		return true
+	default:
+		return r.Class == Coordination && l.room(Coordination, load, l.Reserve) >= 0 && g.coordinatesLittle(l, r.Client)
 	}
+}
+
+// coordinatesLittle reports whether a client has little coordination compared with the others.
+func (g *Guard) coordinatesLittle(l *Limit, c quota.Client) bool {
+	ledger := g.state.Ledger()
+	own, all := coordinationOf(ledger, c), coordinationOf(ledger, quota.Cluster)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	own, all = own+g.byClient[c][Coordination], all+g.clients[Coordination]
 	// The fixed amount matters after a cleanup, while ended sessions take space but belong to nobody.
-	return g.coordinationOf(ledger, c) <= max(little, g.coordinationOf(ledger, quota.Cluster)/4)
+	return own <= max(l.little(), all/4)
 }
 
 // storedBy estimates the size of a client's payloads of one kind, including the objects that hold them.
@@ -160,9 +197,8 @@ func storedBy(l *quota.Ledger, c quota.Client, payload quota.Resource) (n int64)
 	return n
 }
 
-// coordinationOf estimates what a client, or quota.Cluster, uses apart from payloads.
-func (g *Guard) coordinationOf(l *quota.Ledger, c quota.Client) int64 {
-	n := g.streamsOf(c)
+// coordinationOf estimates the part of the state that a client, or quota.Cluster, uses apart from payloads.
+func coordinationOf(l *quota.Ledger, c quota.Client) (n int64) {
 	for _, r := range [...]quota.Resource{
 		quota.Sessions, quota.RedisKeys, quota.Holds, quota.Leaderships, quota.Waits,
 		quota.Semaphores, quota.Limiters, quota.Reservations, quota.WaitGroups,
@@ -170,16 +206,6 @@ func (g *Guard) coordinationOf(l *quota.Ledger, c quota.Client) int64 {
 		n += sizeOf(l.Usage(c, r))
 	}
 	return n
-}
-
-// streamsOf returns the cost of the streams and waiting calls of a client, or of quota.Cluster.
-func (g *Guard) streamsOf(c quota.Client) int64 {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if c == quota.Cluster {
-		return g.streams
-	}
-	return g.byClient[c]
 }
 
 func sizeOf(u quota.Usage) int64 {

@@ -1,6 +1,11 @@
 package capacity
 
-import "coordd.dev/internal/core/cow"
+import (
+	"cmp"
+	"slices"
+
+	"coordd.dev/internal/core/cow"
+)
 
 // A Resource is something that a node can run out of. Nodes exchange these names.
 type Resource string
@@ -14,6 +19,9 @@ const (
 
 // EtcdDatabase limits everything that is stored in etcd, rather than the state. See [Guard.TrackDatabase].
 const EtcdDatabase Resource = "etcd_database"
+
+// SmallestDisk is a disk that holds much less than those of a quorum. It only causes warnings.
+const SmallestDisk Resource = "smallest_disk"
 
 // QuotaName returns the name of the resource in usage reports, metrics and error details.
 func (r Resource) QuotaName() string { return string(r) + "_bytes" }
@@ -30,26 +38,79 @@ type Limit struct {
 	Node     string   `json:"node"` // display name
 	Resource Resource `json:"resource"`
 	Budget   int64    `json:"budget"`            // amount of the resource available to the node
-	Bytes    int64    `json:"bytes"`             // size of the state at which payloads are rejected
+	Bytes    int64    `json:"bytes"`             // size that payloads alone can reach
 	Reserve  int64    `json:"reserve"`           // see the package documentation
-	Assumed  bool     `json:"assumed,omitempty"` // the limit is a guess, so it only causes warnings
+	Assumed  bool     `json:"assumed,omitempty"` // the limit only causes warnings, for example because it is a guess
 
-	// Serving is the part of Bytes that the node's clients used when it reported the limit.
-	Serving int64 `json:"serving,omitempty"`
+	// Serving is the cost of the node's clients when it reported the limit. Sessions is the part of that
+	// cost that belongs to class Coordination.
+	Serving  int64 `json:"serving,omitempty"`
+	Sessions int64 `json:"sessions,omitempty"`
 }
 
-// NewLimit returns a limit with the default reserve. The state can exceed it by up to 2.5 reserves.
+// NewLimit returns a limit with the default reserve. The state can exceed it by a little over three reserves.
 func NewLimit(r Resource, budget, bytes int64) Limit {
 	const minReserve = 8 << 20
 	return Limit{Resource: r, Budget: budget, Bytes: max(bytes, 0), Reserve: max(bytes/10, minReserve)}
 }
 
-// These are the amounts that serving a client counts against a memory limit. Each is half of the actual
-// memory usage, because a limit leaves room for two copies of the state, whereas these exist only once.
-const (
-	ConnectionCost = 16 << 10
-	TransportCost  = 4 << 10   // in addition to ConnectionCost, for a gRPC connection
-	StreamCost     = 16 << 10  // a gRPC stream, a watch or a waiting unary call
-	SubstreamCost  = 8 << 10   // a session on a multiplexed stream
-	MapWatchCost   = 160 << 10 // in addition to StreamCost; a follower buffers up to five values for each watch that it forwards
-)
+// A Voter is what a node knows about the capacity of a voting member, or about its own.
+type Voter struct {
+	Limits    []Limit // as last reported; a resource without a limit is unlimited
+	Reachable bool
+}
+
+// Enforced returns the limits that apply to a cluster, at most one per resource.
+//
+// The smallest voter limits memory and etcd's quota, even while it is unreachable. It could never catch up
+// with a larger state, and etcd stops if one member exceeds its quota. A full disk, however, is a fault of
+// one node. The disk limit is therefore the highest that a quorum of the reachable voters can store.
+func Enforced(voters []Voter) []Limit {
+	var limits, disks []Limit
+	spare := -(len(voters)/2 + 1) // reachable voters beyond a quorum
+	for _, v := range voters {
+		if v.Reachable {
+			spare++
+		}
+		for _, l := range v.Limits {
+			if l.Resource != Disk {
+				limits = append(limits, l)
+			} else if v.Reachable {
+				disks = append(disks, l)
+			}
+		}
+	}
+	slices.SortFunc(disks, compareLimits)
+	quorum := disks[min(max(spare, 0), len(disks)):]
+	// If the difference is small, the warning about the quorum's disks comes before the smallest is full.
+	if len(disks) > 0 && (len(quorum) == 0 || disks[0].Bytes < quorum[0].Bytes*4/5) {
+		smallest := disks[0]
+		smallest.Resource, smallest.Assumed = SmallestDisk, true
+		limits = append(limits, smallest)
+	}
+	return lowest(append(limits, quorum...))
+}
+
+// lowest returns the lowest limit on each resource, in a fixed order, with the clients of the busiest node.
+func lowest(limits []Limit) (out []Limit) {
+	for _, l := range slices.SortedFunc(slices.Values(limits), compareLimits) {
+		if len(out) == 0 || out[len(out)-1].Resource != l.Resource {
+			out = append(out, l)
+		} else if last := &out[len(out)-1]; l.Serving > last.Serving {
+			last.Serving, last.Sessions = l.Serving, l.Sessions
+		}
+	}
+	return out
+}
+
+func compareLimits(a, b Limit) int {
+	return cmp.Or(cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.rank(), b.rank()), cmp.Compare(a.Bytes, b.Bytes), cmp.Compare(a.Node, b.Node))
+}
+
+// rank sorts a limit that only warns after those that are enforced.
+func (l *Limit) rank() int {
+	if l.Assumed {
+		return 1
+	}
+	return 0
+}

@@ -1,41 +1,47 @@
 package capacity
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 
-	"coordd.dev/internal/core/cow"
 	"coordd.dev/internal/core/quota"
 )
 
 // A Usage is the number of bytes that count against a limit.
 type Usage struct {
 	Limit
-	Used int64
+	Load Load  // zero for EtcdDatabase
+	Used int64 // sum of all classes
+	Max  int64 // value of Used at which the first class has no room left
 }
 
 // IsHigh reports whether operators should be warned.
-func (u Usage) IsHigh() bool { return quota.Usage{Used: u.Used, Limit: u.Bytes}.IsHigh() }
+func (u Usage) IsHigh() bool { return quota.Usage{Used: u.Used, Limit: max(u.Max, 1)}.IsHigh() }
 
-// Usages returns the lowest limit on each resource and its usage, in a fixed order. Memory usage
-// includes the clients of the busiest node, so that a follower reports about the same as the leader.
+// Usages returns the usage of each resource. Memory usage includes the clients of the busiest node, so
+// that a follower reports about the same as the leader.
 func (g *Guard) Usages() (usages []Usage) {
-	limits, serving, state := slices.Clone(*g.limits.Load()), g.Serving(), g.state.Size()
-	for _, l := range limits {
-		serving = max(serving, l.Serving)
-	}
-	size := cow.Total(state.Payloads, state.Coordination, cow.Size{Memory: serving})
-	slices.SortFunc(limits, func(a, b Limit) int {
-		return cmp.Or(cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.Bytes, b.Bytes), cmp.Compare(a.Node, b.Node))
-	})
-	for _, l := range slices.CompactFunc(limits, func(a, b Limit) bool { return a.Resource == b.Resource }) {
-		usages = append(usages, Usage{l, l.Resource.of(size)})
+	for _, l := range *g.limits.Load() {
+		usages = append(usages, g.UsageOf(l))
 	}
 	if u, known := g.databaseUsage(); known {
 		usages = append(usages, u)
 	}
 	return usages
+}
+
+// UsageOf returns the usage of a limit, with either this node's clients or those that the limit reports.
+func (g *Guard) UsageOf(l Limit) Usage {
+	clients := g.Clients()
+	if l.Serving > clients.Total() {
+		clients = Load{Coordination: l.Sessions, Serving: l.Serving - l.Sessions}
+	}
+	load := loadOf(l.Resource, g.state.Size(), clients)
+	room := min(l.room(Payloads, load, 0), l.room(Coordination, load, 0))
+	if l.Resource == Memory {
+		room = min(room, l.room(Serving, load, 0))
+	}
+	return Usage{Limit: l, Load: load, Used: load.Total(), Max: load.Total() + room}
 }
 
 // A Consumer is one client's use of one quota resource. If Resource is 0, Used is instead the cost of
@@ -61,7 +67,7 @@ func (g *Guard) Largest(of Resource) (largest Consumer) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, c := range slices.Sorted(maps.Keys(g.byClient)) {
-		if cost := g.byClient[c]; cost > largest.Size {
+		if cost := g.byClient[c].Total(); cost > largest.Size {
 			largest = Consumer{quota.Usage{Client: c, Used: cost}, cost}
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/operror"
 	"coordd.dev/internal/server/capacity"
@@ -15,17 +16,24 @@ import (
 // ExplainCapacity describes the usage of a node's resource and the remedy. It names the client that
 // uses the most if the reader is that client, or is quota.Cluster and may therefore see all clients.
 func ExplainCapacity(g *capacity.Guard, u capacity.Usage, reader quota.Client) *operror.Error {
-	if u.Resource == capacity.EtcdDatabase {
-		return operror.New("", fmt.Sprintf("etcd is low on space: it holds %s, including history and other programs' data, and coordd's limit is %s of its %s quota (limit %s)",
-			byteSize(u.Used), byteSize(u.Bytes), byteSize(u.Budget), u.Resource.QuotaName()),
+	switch u.Resource {
+	case capacity.EtcdDatabase:
+		return operror.New("", fmt.Sprintf("%s: it holds %s, including history and other programs' data, and coordd's limit is %s of its %s quota (limit %s)",
+			core.EtcdIsFull, byteSize(u.Used), byteSize(u.Bytes), byteSize(u.Budget), u.Resource.QuotaName()),
 			"write less until etcd compacts its history, delete data, or "+enlargeEtcd(u))
+	case capacity.SmallestDisk:
+		return operror.New("", fmt.Sprintf("node %s is low on disk space: the cluster holds %s, and the node can hold %s with its budget of %s (%s)",
+			u.Node, byteSize(u.Used), byteSize(u.Max), byteSize(u.Budget), u.Resource.QuotaName()),
+			"give it more disk space; if its disk fills up, the cluster continues without it")
 	}
-	noun := string(u.Resource)
-	if u.Resource != capacity.Memory {
+	noun, parts := string(u.Resource), fmt.Sprintf("%s of payloads, %s for sessions and locks", byteSize(u.Load[capacity.Payloads]), byteSize(u.Load[capacity.Coordination]))
+	if u.Resource == capacity.Memory {
+		parts += fmt.Sprintf(", %s for connections and watches", byteSize(u.Load[capacity.Serving]))
+	} else {
 		noun += " space"
 	}
-	text := fmt.Sprintf("the cluster is low on %s: it holds %s, and node %s can hold %s with its budget of %s (limit %s)",
-		noun, byteSize(u.Used), u.Node, byteSize(u.Bytes), byteSize(u.Budget), u.Resource.QuotaName())
+	text := fmt.Sprintf("%s %s: it holds %s (%s), and node %s can hold %s with its budget of %s (limit %s)",
+		core.ClusterIsFull, noun, byteSize(u.Used), parts, u.Node, byteSize(u.Max), byteSize(u.Budget), u.Resource.QuotaName())
 	enlarge := "give the nodes more " + noun
 	if u.Resource == capacity.Etcd {
 		enlarge = enlargeEtcd(u)
@@ -76,5 +84,5 @@ func CapacityMetrics(g *capacity.Guard) (all []telemetry.Quota) {
 
 // capacityQuota never returns a limit of 0, because readers divide by it.
 func capacityQuota(u capacity.Usage) telemetry.Quota {
-	return telemetry.Quota{Client: Name(quota.Cluster), Resource: u.Resource.QuotaName(), Used: u.Used, Limit: max(u.Bytes, 1)}
+	return telemetry.Quota{Client: Name(quota.Cluster), Resource: u.Resource.QuotaName(), Used: u.Used, Limit: max(u.Max, 1)}
 }

@@ -1,0 +1,76 @@
+package capacity
+
+// A client that holds a job may store a little more on a full cluster, so that it can finish the job.
+// The guard cannot tell which job a write belongs to: Python, TypeScript and scripts use another session
+// for it, and producers often share a principal with their workers. It therefore bounds the overdraft
+// of the whole cluster instead of each job's.
+//
+// The overdraft is measured from the lowest size that the payloads have had since the cluster became
+// full, so every acknowledged job makes room for further results. That size can be far above the limit.
+// A cluster therefore also drains after a restart with less memory, or after other files have taken its
+// disk space.
+
+// An overdraftKey identifies an overdraft. Writes that add to a backlog probably come from a producer.
+// They have a separate and smaller overdraft, so that they leave room for results.
+type overdraftKey struct {
+	resource  Resource
+	toBacklog bool
+}
+
+type overdraft struct {
+	baseline int64 // size of the payloads without the overdraft
+	lent     int64 // sum of the demands that were admitted since the payloads had that size
+}
+
+// admitsPayload is like admits for class Payloads.
+func (g *Guard) admitsPayload(l *Limit, r *Request, load Load) bool {
+	room := l.room(Payloads, load, 0)
+	usesReserve := room < 0 && l.room(Payloads, load, l.Reserve/2) >= 0 &&
+		(r.Finishes || storedBy(g.state.Ledger(), r.Client, r.Payload)+g.pendingPayloads.Load()+bytesOf(r.Demand) <= l.little())
+	results, backlog := overdraftKey{l.Resource, false}, overdraftKey{l.Resource, true}
+
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	switch {
+	case room >= 0:
+		delete(g.overdrafts, results)
+		delete(g.overdrafts, backlog)
+		return true
+	case usesReserve: // must not take the room for results
+		if o, ok := g.overdrafts[results]; ok {
+			o.baseline += bytesOf(r.Demand)
+			g.overdrafts[results] = o
+		}
+		return true
+	case !r.HoldsJob && !r.Finishes:
+		return false
+	case r.Backlog > l.little():
+		return g.overdraw(backlog, load[Payloads], bytesOf(r.Demand), room, l.little()/2)
+	default:
+		return g.overdraw(results, load[Payloads], bytesOf(r.Demand), room, l.little())
+	}
+}
+
+// overdraw reports whether a demand fits in an overdraft of at most the given size, and if so, records
+// it. Both size and room include the demand. The caller must hold mu.
+func (g *Guard) overdraw(key overdraftKey, size, demand, room, most int64) bool {
+	o, before := g.overdrafts[key], size-demand
+	// An op uses at most twice its demand. Any further growth, such as stored results, is not an overdraft.
+	if o.baseline = max(o.baseline, before-2*o.lent); o.baseline >= before {
+		o = overdraft{baseline: before}
+	}
+	fits := min(size-o.baseline, -room) <= most
+	if fits {
+		o.lent += demand
+	}
+	g.overdrafts[key] = o
+	return fits
+}
+
+// ResetOverdrafts makes the current size the baseline. Call it when the node becomes the leader, because
+// it does not know what the previous leader has admitted.
+func (g *Guard) ResetOverdrafts() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	clear(g.overdrafts)
+}

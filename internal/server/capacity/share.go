@@ -1,0 +1,50 @@
+package capacity
+
+// A Class is a use of space that has a guaranteed share of each limit.
+type Class uint8
+
+// The classes. Connections are never rejected for lack of room, so that clients can reconnect to a full
+// node and release what they hold.
+const (
+	Payloads     Class = iota + 1 // channels, maps, onces and the contents of stored results
+	Coordination                  // the rest of the state, session streams and waiting calls
+	Serving                       // connections, watches and other streams
+
+	endClass
+)
+
+// A Load is the number of bytes that each class uses.
+type Load [endClass]int64
+
+// Total returns the sum of all classes.
+func (l Load) Total() int64 { return l[Payloads] + l[Coordination] + l[Serving] }
+
+// share returns the space that a class can use whatever the other classes use.
+func (l *Limit) share(c Class) int64 {
+	const fleet = 30 << 20 // the connections and watches of a thousand clients
+	switch c {
+	case Payloads:
+		return min(l.Reserve, l.Bytes)
+	case Coordination:
+		return 2 * l.Reserve
+	default:
+		return l.Reserve + min(3*l.Bytes/10, fleet)
+	}
+}
+
+// little returns the amount up to which a client or a channel counts as small.
+func (l *Limit) little() int64 { return l.Reserve / 8 }
+
+// room returns how much more a class can use if it may take the given part of the reserve. The result
+// is negative if the class uses too much.
+func (l *Limit) room(c Class, load Load, reserve int64) int64 {
+	pool, lent := l.Bytes-l.share(Payloads), int64(0)
+	for other := Payloads; other < endClass; other++ {
+		if other != c {
+			lent += max(load[other]-l.share(other), 0)
+		}
+	}
+	// Other classes can exceed the pool, for example on a node that has loaded more data than it would
+	// have accepted. They still leave this class its share, and coordination half of the reserve.
+	return l.share(c) + pool + reserve - min(lent, pool+min(reserve, l.Reserve/2)) - load[c]
+}
