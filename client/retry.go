@@ -13,7 +13,8 @@ import (
 
 // A RetryPolicy controls what happens to a channel element after a failed delivery attempt. An attempt
 // counts as failed unless the receiver calls [Delivery.Ack] or [Delivery.Requeue]. For example, it
-// fails if the receiver crashes. The zero policy retries immediately and indefinitely.
+// fails if the receiver crashes. It does not count if the reason passed to [Delivery.Fail] includes the
+// error of a full cluster. The zero policy retries immediately and indefinitely.
 type RetryPolicy struct {
 	// MaxAttempts is the number of failed attempts after which the element moves to the dead-letter
 	// channel. Zero means no limit.
