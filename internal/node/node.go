@@ -156,7 +156,7 @@ func (n *Node) Run(ctx context.Context) error {
 	if err == nil {
 		n.logger.Info("stopped")
 	}
-	return explainEtcdPanic(err)
+	return n.explainFullDisk(explainEtcdPanic(err))
 }
 
 var errStopTimeout = errors.New("a component did not stop in time")

@@ -171,7 +171,9 @@ func (n *Node) storeMembership(engine raftstore.Engine) error {
 		return nil
 	}
 	// The members are stored first. Otherwise a crash between the two writes would leave a member that knows no others.
-	if err := n.identity.SetMembers(engine.Members()); err != nil {
+	if err := n.identity.SetMembers(engine.Members()); isDiskFull(err) && n.identity.Phase() == peer.PhaseMember {
+		n.engineLogger.Warn("cannot store the list of members; retrying", "err", err) // the engine has the current list
+	} else if err != nil {
 		return err
 	}
 	// Another leader can undo the entry that adds a node, which must then be able to join again. A node gets its

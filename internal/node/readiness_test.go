@@ -3,12 +3,16 @@ package node
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"coordd.dev/internal/node/peer"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/raftstore"
 )
 
@@ -40,6 +44,27 @@ func TestNodeIsAMemberOnceItVotes(t *testing.T) {
 		if err != nil || (identity.Phase() == peer.PhaseMember) != votes {
 			t.Errorf("with a vote: %t; phase %s, error %v", votes, identity.Phase(), err)
 		}
+	}
+}
+
+// A member keeps running if its disk is too full for a new list of members. A node that is joining does not.
+func TestMembersOnAFullDisk(t *testing.T) {
+	if !dirExists("/dev/full") {
+		t.Skip("this system has no /dev/full")
+	}
+	identity, err := peer.OpenIdentity(t.TempDir())
+	testenv.Must(t, err)
+	defer identity.Close()
+	testenv.Must(t, identity.Adopt("c1"))
+	n := &Node{identity: identity, cfg: Config{Engine: EngineRaft}, engineLogger: slog.New(slog.DiscardHandler)}
+	members, next := []raftstore.Member{{ID: identity.NodeID(), Voter: true}}, filepath.Join(identity.Dir(), "node.json.new")
+	for _, isMember := range []bool{false, true} {
+		members = append(members, raftstore.Member{ID: fmt.Sprint(isMember)})
+		testenv.Must(t, os.Symlink("/dev/full", next))
+		if err := n.storeMembership(memberList{members: members}); (err == nil) != isMember {
+			t.Errorf("as a member: %t; error %v", isMember, err)
+		}
+		testenv.Must(t, os.Remove(next), n.storeMembership(memberList{members: members}))
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"strings"
 	"sync/atomic"
 	"syscall"
 
@@ -84,6 +85,19 @@ func (s *raftSpace) limits() []capacity.Limit {
 
 // snapshotBytes returns the log growth that the latest limit allows for.
 func (s *raftSpace) snapshotBytes() int64 { return SnapshotBytes(s.budget.Load()) }
+
+// isDiskFull reports whether a write failed for lack of space. etcd and bbolt do not always wrap that error.
+func isDiskFull(err error) bool {
+	return err != nil && strings.Contains(err.Error(), syscall.ENOSPC.Error())
+}
+
+// explainFullDisk adds the remedy if the node has failed because its disk is full.
+func (n *Node) explainFullDisk(err error) error {
+	if !isDiskFull(err) {
+		return err
+	}
+	return fmt.Errorf("%w; free up space on the disk of %s without deleting anything in that directory, and start the node again", err, n.cfg.DataDir)
+}
 
 // checkRoom returns an error if the restore of a backup of this size would fill the node's disk or etcd,
 // which would stop the cluster.

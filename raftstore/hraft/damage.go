@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"io"
 	"io/fs"
+	"strings"
 	"syscall"
 
 	"github.com/hashicorp/raft"
@@ -29,6 +30,8 @@ func wrapDamage(err error) error {
 	case err == nil, errors.Is(err, raft.ErrLogNotFound), errors.Is(err, ErrDamaged), errors.Is(err, raftstore.ErrNewerFormat):
 		return err
 	case errors.Is(err, fs.ErrClosed), errors.As(err, &errno) && !errors.Is(err, fs.ErrNotExist):
+		return err
+	case strings.Contains(err.Error(), syscall.ENOSPC.Error()): // bbolt does not wrap the error if its file cannot grow
 		return err
 	}
 	return fmt.Errorf("%w: %w", ErrDamaged, err)

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/hashicorp/raft"
@@ -22,7 +23,8 @@ import (
 )
 
 // keptSnapshots is the number of snapshots on disk. A node starts only from the newest one. The one
-// before it is for manual recovery if the newest is damaged. It is deleted when the next snapshot begins.
+// before it is for manual recovery if the newest is damaged. It is deleted when the next snapshot begins,
+// or when the disk is full.
 const keptSnapshots = 2
 
 // A Disk holds a node's persistent Raft state in a directory. It uses raft-wal for the log store and
@@ -45,7 +47,11 @@ type Disk struct {
 // OpenDisk fails immediately if another process has the directory open. It returns [ErrDamaged] if
 // data is missing or corrupt. If any data requires a newer version of coordd, OpenDisk leaves the
 // directory unchanged and returns an error wrapping [raftstore.ErrNewerFormat].
-func OpenDisk(dir string, logger *slog.Logger) (_ *Disk, err error) {
+func OpenDisk(dir string, logger *slog.Logger) (*Disk, error) {
+	return openDisk(dir, logger, func() int64 { return freeSpace(dir) })
+}
+
+func openDisk(dir string, logger *slog.Logger, free func() int64) (_ *Disk, err error) {
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
 	}
@@ -69,15 +75,16 @@ func OpenDisk(dir string, logger *slog.Logger) (_ *Disk, err error) {
 	if d.lock, err = lockFile(filepath.Join(dir, "lock")); err != nil {
 		return nil, fmt.Errorf("open disk: %w", err)
 	}
-	if err := removeUnfinished(snapDir); err != nil {
+	if err := removeUnfinished(snapDir, ""); err != nil {
 		return nil, errors.Join(fmt.Errorf("open disk: %w", err), d.Close())
 	}
 	files, err := raft.NewFileSnapshotStoreWithLogger(dir, keptSnapshots, newHCLog(logger))
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open snapshots: %w", err), d.Close())
 	}
-	d.SnapshotStore = snapshotFileStore{files, snapDir}
-	if err := d.openLog(dir, walDir, logger); err != nil {
+	snapshots := snapshotFileStore{files, snapDir, free}
+	d.SnapshotStore = snapshots
+	if err := d.openLog(dir, walDir, snapshots, logger); err != nil {
 		return nil, errors.Join(fmt.Errorf("open log: %w", err), d.Close())
 	}
 	return d, nil
@@ -94,8 +101,8 @@ func NewDisk(log raft.LogStore, stable raft.StableStore, snapshots raft.Snapshot
 }
 
 // openLog opens the log and verifies it.
-func (d *Disk) openLog(dir, walDir string, logger *slog.Logger) error {
-	snapshot, err := newestPosition(d.SnapshotStore)
+func (d *Disk) openLog(dir, walDir string, snapshots snapshotFileStore, logger *slog.Logger) error {
+	snapshot, err := newestPosition(snapshots)
 	if err != nil {
 		return err
 	}
@@ -108,7 +115,7 @@ func (d *Disk) openLog(dir, walDir string, logger *slog.Logger) error {
 	if none && d.endMark.last.index > 0 { // raft-wal would create a new log and delete the rest of this one
 		return fmt.Errorf("%w: %s is missing", ErrDamaged, meta)
 	}
-	createFailure := newFailure()
+	createFailure, preallocated := newFailure(), new(atomic.Int64)
 	known := d.endMark.last.index
 	if known <= snapshot.index {
 		known = 0 // the snapshot may have replaced the log
@@ -118,7 +125,7 @@ func (d *Disk) openLog(dir, walDir string, logger *slog.Logger) error {
 		d.wal, err = wal.Open(walDir,
 			wal.WithMetaStore(&db),
 			wal.WithLogger(newHCLog(logger)),
-			wal.WithSegmentFiler(segment.NewFiler(walDir, segmentFS{walfs.New(), createFailure, known})))
+			wal.WithSegmentFiler(segment.NewFiler(walDir, segmentFS{walfs.New(), createFailure, known, snapshots.free, preallocated})))
 		return err
 	}))
 	if err != nil {
@@ -132,7 +139,7 @@ func (d *Disk) openLog(dir, walDir string, logger *slog.Logger) error {
 	if err := durable.SyncDir(walDir); err != nil {
 		return err
 	}
-	log := &diskLog{WAL: d.wal, endMark: d.endMark, snapshots: d.SnapshotStore, createFailure: createFailure}
+	log := &diskLog{WAL: d.wal, endMark: d.endMark, snapshots: snapshots, createFailure: createFailure, preallocated: preallocated}
 	if err := log.verify(); err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"io/fs"
 	"os"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
@@ -24,8 +25,9 @@ import (
 type diskLog struct {
 	*wal.WAL
 	endMark       *endMark
-	snapshots     raft.SnapshotStore
-	createFailure *failure // see segmentFS
+	snapshots     snapshotFileStore
+	createFailure *failure      // see segmentFS
+	preallocated  *atomic.Int64 // see segmentFS
 }
 
 // GetLog implements [raft.LogStore].

@@ -181,6 +181,21 @@
 //
 // On any disk, no snapshot begins while a [raftstore.Loader] is loading.
 //
+// # Full disks
+//
+// A failed write to the log is fatal (invariant 2), so the Engine asks its stores for room in advance (see
+// [BoundedStore]). A node whose disk is full keeps running, and catches up once it has space:
+//
+//   - A follower rejects entries that do not fit, and reports [ErrDiskFull] through [Engine.Trouble]. raft
+//     retries with a backoff of up to 10 s. The follower still votes, but its log is too old to win an election.
+//   - A follower discards a snapshot that does not fit. It then rejects the leader's probes, which delays the
+//     next snapshot until there is room. It eventually accepts a probe anyway, because the state may have shrunk.
+//   - A leader transfers its leadership. If no other node can take over, it continues until a write fails.
+//   - A local snapshot is abandoned before it takes the last free space.
+//
+// A write can still fail, for example if another program takes the space just after the check, or if the file
+// system does not honor preallocation. The node then fails, but its data remains intact.
+//
 // # Memory use
 //
 // The Engine's buffers do not grow with the log or the state (BenchmarkCatchUp). They consist of

@@ -50,6 +50,7 @@ type Engine struct {
 	progress     chan struct{}         // this node may have caught up
 	logGrew      chan struct{}         // a snapshot may be due
 	snapshotDue  chan struct{}         // the latest snapshot is unreadable
+	roomUsed     chan struct{}         // the disk may be full
 	connClosed   chan struct{}         // another node has closed a connection; its process may have ended
 
 	dead    atomic.Pointer[deadLeader] // the last one that was found, or nil
@@ -57,6 +58,7 @@ type Engine struct {
 
 	snapshotSize atomic.Int64  // of the latest snapshot, when needsSnapshot last looked
 	wasLoading   bool          // the Machine was loading after the previous entry; only checkLogSize uses it
+	unchecked    int64         // bytes applied since roomUsed was signaled; only checkRoom uses it
 	committed    atomic.Uint64 // the last entry that a leader has reported as committed
 
 	cancel     context.CancelFunc // stops the goroutines of background
@@ -95,6 +97,7 @@ func Open(cfg Config) (*Engine, error) {
 		progress:     make(chan struct{}, 1),
 		logGrew:      make(chan struct{}, 1),
 		snapshotDue:  make(chan struct{}, 1),
+		roomUsed:     make(chan struct{}, 1),
 		connClosed:   make(chan struct{}, 1),
 		isAhead:      make(chan struct{}, 1),
 		closeStarted: make(chan struct{}),
@@ -115,6 +118,9 @@ func Open(cfg Config) (*Engine, error) {
 	e.cancel = cancel
 	e.background.Go(func() { e.updateState(ctx) })
 	e.background.Go(func() { e.takeSnapshots(ctx) })
+	if _, ok := cfg.LogStore.(BoundedStore); ok {
+		e.background.Go(func() { e.handOverWhenFull(ctx) })
+	}
 	if cfg.Stream != nil {
 		e.background.Go(func() { e.replaceDeadLeaders(ctx) })
 	}
@@ -148,7 +154,8 @@ func (e *Engine) start() (err error) {
 	}
 	w := storeWriter{e.failure, e.cfg.StallLimit, &e.writes, e.toleratesStall}
 	e.log = newOverlappedLog(failStopLog{log, w}, e.failure, e.numVoters)
-	e.transport = newCheckedTransport(e.cfg.Transport, e.log, e.timeouts, e.onAppendEntries)
+	space := &spaceGate{log: e.cfg.LogStore, snapshots: e.cfg.SnapshotStore, logger: e.cfg.Logger, onReject: e.fellBehind}
+	e.transport = newCheckedTransport(e.cfg.Transport, e.log, e.timeouts, space, e.onAppendEntries)
 	if err := e.startRaft(lazyLog{e.log}, timedStable{failStopStable{e.cfg.StableStore, w}, e.timeouts}, snapshots); err != nil {
 		e.log.close()
 		if reason := unreadable.get(); reason != nil {

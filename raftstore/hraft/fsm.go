@@ -1,6 +1,7 @@
 package hraft
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -189,7 +190,7 @@ type machineSnapshot struct {
 func (s *machineSnapshot) Persist(sink raft.SnapshotSink) error {
 	w := newFrameWriter(&throttledWriter{w: sink, unthrottled: s.fsm.unthrottled, isUrgent: s.fsm.isUrgent, busySince: time.Now()})
 	if err := s.state.Persist(w); err != nil {
-		return fmt.Errorf("persist snapshot: %w", err)
+		return fmt.Errorf("persist snapshot: %w", cmp.Or(w.err, err)) // the Machine may repeat a write error many times
 	}
 	if err := w.finish(); err != nil {
 		return fmt.Errorf("persist snapshot: %w", err)

@@ -12,6 +12,7 @@ import (
 	"iter"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 
 	walfs "github.com/hashicorp/raft-wal/fs"
 	"github.com/hashicorp/raft-wal/segment"
@@ -52,20 +53,16 @@ type segmentWrite struct {
 
 // repairTail prepares a segment file for further writes. base is the index of its first entry. If the
 // file ends before the known entry, it is damaged, and repairTail leaves it unchanged for an
-// investigation.
-func repairTail(file *os.File, base, known uint64) error {
+// investigation. It returns the offset at which the next write begins.
+func repairTail(file *os.File, base, known uint64) (end int64, err error) {
 	last, err := lastWrite(file)
-	if err != nil {
-		return err
+	if err != nil || known >= base+last.entries {
+		return 0, err
 	}
-	if known >= base+last.entries {
-		return nil
-	}
-	end := int64(0) // of the last write
 	if last.entries > 0 {
 		b := make([]byte, last.commit-last.from, last.commit-last.from+frameHeaderSize)
 		if _, err := file.ReadAt(b, last.from); err != nil {
-			return err
+			return 0, err
 		}
 		if last.index > 0 {
 			b = b[:last.index-last.from]
@@ -73,14 +70,14 @@ func repairTail(file *os.File, base, known uint64) error {
 		crc := crc32c(b)
 		b = binary.LittleEndian.AppendUint32(append(b, segment.FrameCommit, 0, 0, 0), crc)
 		if _, err := file.WriteAt(b, last.from); err != nil {
-			return err
+			return 0, err
 		}
 		end = last.from + int64(len(b))
 	}
 	if err := zeroFrom(file, end); err != nil {
-		return err
+		return 0, err
 	}
-	return file.Sync()
+	return end, file.Sync()
 }
 
 // lastWrite finds the last write that is complete.
@@ -185,6 +182,9 @@ type segmentFS struct {
 	*walfs.FS
 	createFailure *failure // why a segment could not be created, which raft-wal only logs
 	knownEntry    uint64   // an entry that the log must have, or 0
+
+	free         func() int64  // see freeSpace
+	preallocated *atomic.Int64 // unused bytes in the last segment's file
 }
 
 // OpenWriter is part of types.VFS. raft-wal calls it for the segment with which it continues.
@@ -194,18 +194,27 @@ func (s segmentFS) OpenWriter(dir, name string) (types.WritableFile, error) {
 		return nil, err // raft-wal adds the context
 	}
 	var base, id uint64
+	var end, size int64
 	_, err = fmt.Sscanf(name, "%d-%x.wal", &base, &id)
 	if err == nil {
-		err = repairTail(f, base, s.knownEntry)
+		end, err = repairTail(f, base, s.knownEntry)
+	}
+	if err == nil {
+		size, err = f.Seek(0, io.SeekEnd)
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("repair the end of the log: %w", err), f.Close())
 	}
-	return &segmentFile{File: f}, nil
+	s.preallocated.Store(size - end)
+	return &segmentFile{File: f, size: size, preallocated: s.preallocated}, nil
 }
 
-// Create is part of types.VFS.
+// Create is part of types.VFS. If space is short, it lets the file grow instead of preallocating it. raft-wal
+// creates a segment before it deletes the old ones, so it could otherwise not even free space.
 func (s segmentFS) Create(dir, name string, size uint64) (types.WritableFile, error) {
+	if s.free() < int64(size)+logReserve {
+		size = 0
+	}
 	f, err := s.FS.Create(dir, name, size)
 	if err != nil {
 		s.createFailure.report(fmt.Errorf("create segment %s: %w", name, err))
@@ -215,7 +224,8 @@ func (s segmentFS) Create(dir, name string, size uint64) (types.WritableFile, er
 		_ = f.Close()
 		return nil, fmt.Errorf("create segment: %w", err)
 	}
-	return &segmentFile{File: &f.(*walfs.File).File, syncNew: f.Sync}, nil
+	s.preallocated.Store(int64(size))
+	return &segmentFile{File: &f.(*walfs.File).File, syncNew: f.Sync, size: int64(size), preallocated: s.preallocated}, nil
 }
 
 // A segmentFile syncs only its data. With fsync, a file system with a journal would also commit the time of each
@@ -223,6 +233,15 @@ func (s segmentFS) Create(dir, name string, size uint64) (types.WritableFile, er
 type segmentFile struct {
 	*os.File
 	syncNew func() error // syncs a new file with its name and mode; nil once it has succeeded
+
+	size         int64         // when it was opened
+	preallocated *atomic.Int64 // see segmentFS
+}
+
+// WriteAt is part of types.WritableFile. raft-wal only appends.
+func (f *segmentFile) WriteAt(b []byte, at int64) (int, error) {
+	f.preallocated.Store(max(0, f.size-at-int64(len(b))))
+	return f.File.WriteAt(b, at)
 }
 
 // Sync is part of types.WritableFile. raft-wal has one writer at a time.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -117,7 +118,25 @@ const (
 // A snapshotFileStore is raft's snapshot store on files. It restricts access to the files and syncs them.
 type snapshotFileStore struct {
 	raft.SnapshotStore
-	dir string
+	dir  string
+	free func() int64 // see freeSpace
+}
+
+// snapshotReserve is the free space that a snapshot leaves, so that it does not make a write to the log fail.
+const snapshotReserve = 4 << 20
+
+// MakeRoom implements [BoundedStore].
+func (s snapshotFileStore) MakeRoom(size int64) (missing int64) {
+	return s.reclaim(size + snapshotReserve)
+}
+
+// reclaim deletes the older snapshot if fewer than size bytes are free, and returns how many are still missing.
+func (s snapshotFileStore) reclaim(size int64) (missing int64) {
+	if s.free() >= size {
+		return 0
+	}
+	_ = s.removeOlder() // Create reports the error
+	return max(0, size-s.free())
 }
 
 // Create implements [raft.SnapshotStore]. A snapshot is a directory with two files. The directory has
@@ -130,7 +149,8 @@ func (s snapshotFileStore) Create(version raft.SnapshotVersion, index, term uint
 	}
 	sink, err := s.SnapshotStore.Create(version, index, term, configuration, configurationIndex, trans)
 	if err != nil {
-		return nil, err // raft adds the context
+		// raft leaves the directory behind. Another snapshot may be in progress, but not at this position.
+		return nil, errors.Join(err, removeUnfinished(s.dir, fmt.Sprintf("%d-%d-", term, index)))
 	}
 	dir := filepath.Join(s.dir, sink.ID()+unfinishedSuffix)
 	for _, file := range []struct {
@@ -153,7 +173,7 @@ func (s snapshotFileStore) Create(version raft.SnapshotVersion, index, term uint
 		_ = sink.Cancel()
 		return nil, fmt.Errorf("create snapshot: %w", err)
 	}
-	return &syncingSink{SnapshotSink: sink, dir: dir, file: f}, nil
+	return &syncingSink{SnapshotSink: sink, dir: dir, file: f, free: s.free}, nil
 }
 
 // removeOlder deletes all snapshots except the newest. raft would delete them only after the next one
@@ -177,15 +197,15 @@ func (s snapshotFileStore) removeOlder() error {
 // unfinishedSuffix ends the names of snapshots that are not complete.
 const unfinishedSuffix = ".tmp"
 
-// removeUnfinished deletes incomplete snapshots of a process that was killed. raft never does, and each
-// may be as large as the whole state.
-func removeUnfinished(dir string) error {
+// removeUnfinished deletes the incomplete snapshots whose names begin with prefix. raft never does, and
+// each may be as large as the whole state.
+func removeUnfinished(dir, prefix string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return fmt.Errorf("remove unfinished snapshots: %w", err)
 	}
 	for _, e := range entries {
-		if !strings.HasSuffix(e.Name(), unfinishedSuffix) {
+		if !strings.HasSuffix(e.Name(), unfinishedSuffix) || !strings.HasPrefix(e.Name(), prefix) {
 			continue
 		}
 		if err := os.RemoveAll(filepath.Join(dir, e.Name())); err != nil {
@@ -206,6 +226,7 @@ type syncingSink struct {
 	dir      string   // temporary; Close renames it
 	file     *os.File // the file of the sink, opened a second time
 	unsynced int      // bytes since the last sync
+	free     func() int64
 }
 
 // Write implements [raft.SnapshotSink].
@@ -219,6 +240,9 @@ func (s *syncingSink) Write(b []byte) (int, error) {
 		if err := s.file.Sync(); err != nil {
 			return n, fmt.Errorf("sync snapshot: %w", err)
 		}
+		if s.free() < snapshotReserve {
+			return n, ErrDiskFull
+		}
 	}
 	runtime.Gosched()
 	return n, nil
@@ -226,7 +250,7 @@ func (s *syncingSink) Write(b []byte) (int, error) {
 
 // Close implements [raft.SnapshotSink].
 func (s *syncingSink) Close() error {
-	_ = s.file.Close() // it fails if raft calls both Close and Cancel, which is harmless
+	defer s.file.Close() // it fails if raft calls both Close and Cancel, which is harmless
 	failpoint.Here(failpoint.SnapshotWritten)
 	err := s.removeOnError(s.SnapshotSink.Close())
 	failpoint.Here(failpoint.SnapshotNamed)
@@ -235,7 +259,7 @@ func (s *syncingSink) Close() error {
 
 // Cancel implements [raft.SnapshotSink].
 func (s *syncingSink) Cancel() error {
-	_ = s.file.Close()
+	defer s.file.Close()
 	return s.removeOnError(s.SnapshotSink.Cancel())
 }
 
@@ -244,6 +268,9 @@ func (s *syncingSink) Cancel() error {
 func (s *syncingSink) removeOnError(err error) error {
 	if err == nil {
 		return nil
+	}
+	if _, named := os.Stat(strings.TrimSuffix(s.dir, unfinishedSuffix)); errors.Is(named, fs.ErrNotExist) {
+		_ = s.file.Truncate(0) // raft has not closed the file, so deleting it would free nothing
 	}
 	return errors.Join(err, os.RemoveAll(s.dir))
 }

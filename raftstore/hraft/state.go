@@ -33,10 +33,13 @@ func (e *Engine) State() (raftstore.State, <-chan struct{}) {
 	return state, changed
 }
 
-// Trouble implements [raftstore.Engine]. It returns an error if this node is a follower that has not
-// heard from its leader recently. This can happen after the process is suspended: the node still has a
-// leader on record, but might have missed commits.
+// Trouble implements [raftstore.Engine]. It returns an error if this node is a follower whose disk is
+// full, or that has not heard from its leader recently. The latter can happen after the process is
+// suspended: the node still has a leader on record, but might have missed commits.
 func (e *Engine) Trouble() error {
+	if full := e.transport.space.trouble.Load(); full != nil && e.raft.State() != raft.Leader {
+		return *full
+	}
 	_, leader := e.raft.LeaderWithID()
 	contact := e.raft.LastContact()
 	if leader == "" || e.raft.State() != raft.Follower || contact.IsZero() || time.Since(contact) <= maxLeaderSilence {
@@ -151,6 +154,13 @@ func (e *Engine) onApplied(size int64) {
 		signal(e.progress)
 	}
 	e.checkLogSize(size)
+	e.checkRoom(size)
+}
+
+// fellBehind is called when this node rejects what its leader sent.
+func (e *Engine) fellBehind() {
+	e.catchUp.reset()
+	signal(e.progress)
 }
 
 // signal sends to a channel that holds one value, unless there is one already.
@@ -205,6 +215,13 @@ func (c *catchUpTracker) observe(a *raft.AppendEntriesRequest) bool {
 	c.messages++
 	c.commitIndex = a.LeaderCommitIndex
 	return fellBehind || c.messages == 2
+}
+
+// reset makes this node catch up again.
+func (c *catchUpTracker) reset() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.caughtUp, c.messages = false, 0
 }
 
 // mayBeBehind reports whether this node has to catch up, or has heard no leader for so long that it will have to.

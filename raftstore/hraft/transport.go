@@ -30,6 +30,7 @@ import (
 //   - It stops this node as damaged if the leader contradicts an entry that this node has applied.
 //   - It answers an InstallSnapshot itself if this node already has the entries of the snapshot. raft would
 //     replace its log by the old snapshot and lose entries that it had acknowledged.
+//   - It rejects entries and snapshots that do not fit on the disk. See spaceGate.
 //   - It corrects the commit index of a request, and removes the entries that are applied. See corrected.
 //   - It stops this node when a snapshot replaced a longer log. raft clears the log but remembers its old
 //     end, and refuses all further entries until it is started again.
@@ -49,6 +50,7 @@ type checkedTransport struct {
 	timeouts        *adaptiveTimeouts
 	leases          leaseTracker
 	installs        installTracker
+	space           *spaceGate
 	state           raftState
 	fail            func(error)                            // stops this node
 	consents        func(*raft.RequestPreVoteRequest) bool // see isConsentRequest
@@ -65,7 +67,9 @@ type checkedTransport struct {
 
 // newCheckedTransport returns a transport that neither gives an RPC to raft nor sends entries before serve is
 // called.
-func newCheckedTransport(t raft.Transport, log *overlappedLog, timeouts *adaptiveTimeouts, onAppendEntries func(*raft.AppendEntriesRequest)) *checkedTransport {
+func newCheckedTransport(t raft.Transport, log *overlappedLog, timeouts *adaptiveTimeouts, space *spaceGate,
+	onAppendEntries func(*raft.AppendEntriesRequest),
+) *checkedTransport {
 	preVote, _ := t.(raft.WithPreVote) // Config.validate has checked it
 	return &checkedTransport{
 		Transport:       t,
@@ -76,6 +80,7 @@ func newCheckedTransport(t raft.Transport, log *overlappedLog, timeouts *adaptiv
 		onAppendEntries: onAppendEntries,
 		log:             log,
 		timeouts:        timeouts,
+		space:           space,
 		serving:         make(chan struct{}),
 		stop:            make(chan struct{}),
 		done:            make(chan struct{}),
@@ -193,28 +198,42 @@ func (t *checkedTransport) check(rpc raft.RPC) (_ raft.RPC, forRaft bool) {
 			return rpc, false
 		}
 	case *raft.AppendEntriesRequest:
+		if err := t.space.admitEntries(c, t.state.raft); err != nil {
+			rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: c.RPCHeader, Term: c.Term}, err)
+			return rpc, false
+		}
 		t.onAppendEntries(c)
 		rpc.Command = t.state.corrected(c)
 	case *raft.InstallSnapshotRequest:
-		if t.state.hasEntry(c.LastLogIndex, c.LastLogTerm) {
-			unwanted := rpc                                        // a copy, so that the other RPCs are not moved to the heap
-			t.discards.Go(func() { discardSnapshot(unwanted, c) }) // raft can handle other RPCs meanwhile
-			return rpc, false
-		}
-		var err error
-		if rpc.Reader, err = checkSnapshot(rpc.Reader); err != nil {
-			t.fail(fmt.Errorf("reject the leader's snapshot: %w", err))
-			return rpc, false
-		}
-		failpoint.Here(failpoint.InstallReceived)
+		return t.checkInstall(rpc, c)
 	}
 	return rpc, true
 }
 
-// discardSnapshot reads a snapshot to its end, because the connection is used for further RPCs, and reports
-// success.
-func discardSnapshot(rpc raft.RPC, c *raft.InstallSnapshotRequest) {
+// checkInstall is the part of check for a snapshot. raft can handle other RPCs while a snapshot is discarded.
+func (t *checkedTransport) checkInstall(rpc raft.RPC, c *raft.InstallSnapshotRequest) (_ raft.RPC, forRaft bool) {
+	if t.state.hasEntry(c.LastLogIndex, c.LastLogTerm) {
+		t.discards.Go(func() { discardSnapshot(rpc, c, nil) })
+		return rpc, false
+	}
+	if err := t.space.admitSnapshot(c, t.state.raft); err != nil {
+		t.discards.Go(func() { discardSnapshot(rpc, c, err) })
+		return rpc, false
+	}
+	var err error
+	if rpc.Reader, err = checkSnapshot(rpc.Reader); err != nil {
+		t.fail(fmt.Errorf("reject the leader's snapshot: %w", err))
+		return rpc, false
+	}
+	failpoint.Here(failpoint.InstallReceived)
+	return rpc, true
+}
+
+// discardSnapshot reads a snapshot to its end, because the connection is used for further RPCs. It reports
+// success unless there is a reason for rejecting the snapshot.
+func discardSnapshot(rpc raft.RPC, c *raft.InstallSnapshotRequest, reason error) {
 	_, err := io.Copy(io.Discard, rpc.Reader)
+	err = errors.Join(reason, err)
 	rpc.Respond(&raft.InstallSnapshotResponse{RPCHeader: c.RPCHeader, Term: c.Term, Success: err == nil}, err)
 }
 

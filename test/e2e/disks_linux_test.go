@@ -30,6 +30,7 @@ func TestDisks(t *testing.T) {
 		name string
 		run  func(ctx context.Context, t *testing.T, n *faultyNode)
 	}{
+		{"write fails", testFailedWrite}, // needs a preallocated log
 		{"full", testFullDisk},
 		{"read-only", testReadOnlyDisk},
 		{"log cut in half", func(ctx context.Context, t *testing.T, n *faultyNode) {
@@ -50,10 +51,47 @@ func TestDisks(t *testing.T) {
 	}
 }
 
-// testFullDisk fills the disk while the node runs. The log reserves its files at their full size,
-// so it would miss the space only at the next file. A hole in the present one makes it miss the
-// space now.
+// testFullDisk starts the node on a full disk, with a log that has no preallocated space left. The node
+// waits until there is room, and then catches up without a restart.
 func testFullDisk(ctx context.Context, t *testing.T, n *faultyNode) {
+	needRaft(t)
+	waitForText(t, `"member"`, func() string { // a node that has just joined must record that first
+		record, _ := os.ReadFile(filepath.Join(n.Data, "node.json"))
+		return string(record)
+	})
+	testenv.Must(t, n.Kill())
+	content, err := os.ReadFile(n.lastLogFile(t))
+	testenv.Must(t, err, os.Truncate(n.lastLogFile(t), int64(used(content)+8)))
+	free := n.fillDisk(t)
+	testenv.Must(t, n.Start())
+	n.write(ctx, t, 30)
+	waitForText(t, "is not ready: the disk is full", func() string {
+		status, _ := coordctl(ctx, t, n.cluster, "status")
+		return status
+	})
+	waitForText(t, "free up at least", func() string { return n.newLog(t) })
+	free()
+	testenv.Must(t, n.AwaitReady(ctx), n.Terminate())
+	n.checkRecovery(ctx, t)
+}
+
+// fillDisk uses all free space on the node's disk until free is called.
+func (n *faultyNode) fillDisk(t *testing.T) (free func()) {
+	t.Helper()
+	filler, err := os.Create(filepath.Join(n.Data, "filler"))
+	testenv.Must(t, err)
+	for size := 1 << 20; size >= 4096; {
+		if _, err := filler.Write(make([]byte, size)); err != nil {
+			size /= 2
+		}
+	}
+	testenv.Must(t, filler.Close())
+	return func() { testenv.Must(t, os.Remove(filler.Name())) }
+}
+
+// testFailedWrite fills the disk after making a hole in the log's preallocated space. The node cannot
+// foresee that its next write fails, as on a copy-on-write file system.
+func testFailedWrite(ctx context.Context, t *testing.T, n *faultyNode) {
 	needRaft(t)
 	log, err := os.OpenFile(n.lastLogFile(t), os.O_RDWR, 0)
 	testenv.Must(t, err)
@@ -65,23 +103,16 @@ func testFullDisk(ctx context.Context, t *testing.T, n *faultyNode) {
 	const keepSize, punchHole, page = 0x1, 0x2, 4096 // flags of linux/falloc.h
 	hole := int64(used(content)/page+1) * page
 	testenv.Must(t, syscall.Fallocate(int(log.Fd()), keepSize|punchHole, hole, info.Size()-hole), log.Close())
-	filler, err := os.Create(filepath.Join(n.Data, "filler"))
-	testenv.Must(t, err)
-	for size := 1 << 20; size >= page; {
-		if _, err := filler.Write(make([]byte, size)); err != nil {
-			size /= 2
-		}
-	}
-	testenv.Must(t, filler.Close())
+	free := n.fillDisk(t)
 	n.write(ctx, t, 50) // more than a page of the log
-	n.expectExit(ctx, t, "engine failed, this node cannot continue: write log:", "no space left on device")
+	n.expectExit(ctx, t, "engine failed, this node cannot continue: write log:", "no space left on device", "free up space on the disk of")
 	n.write(ctx, t, 2)
-	testenv.Must(t, os.Remove(filler.Name()))
+	free()
 	n.checkRecovery(ctx, t)
 }
 
 // testReadOnlyDisk starts the node on a read-only file system. A running node notices such a disk
-// at its next write, like a full one.
+// at its next write.
 func testReadOnlyDisk(ctx context.Context, t *testing.T, n *faultyNode) {
 	testenv.Must(t, n.Kill(), syscall.Mount("none", n.Data, "tmpfs", syscall.MS_REMOUNT|syscall.MS_RDONLY, ""))
 	n.expectFailedStart(ctx, t, "read-only file system")

@@ -84,7 +84,7 @@ func storeBugs() []bug {
 			dir + "members.go", "	return finishBootstrap(cfg, log, first)\n", "	return nil\n",
 		}}},
 		{"raft-unfinished", "unfinished snapshots are never removed", tests + "TestOpenDiskRemovesUnfinishedSnapshots", []edit{{
-			dir + "snapshots.go", "		if !strings.HasSuffix(e.Name(), unfinishedSuffix) {", "		if strings.HasSuffix(e.Name(), unfinishedSuffix) {",
+			dir + "snapshots.go", "		if !strings.HasSuffix(e.Name(), unfinishedSuffix) ||", "		if strings.HasSuffix(e.Name(), unfinishedSuffix) ||",
 		}}},
 		{"raft-failed-sink", "a snapshot that could not be finished is never removed", tests + "TestFailedSinkIsRemoved", []edit{{
 			dir + "snapshots.go", "	return errors.Join(err, os.RemoveAll(s.dir))\n", "	return errors.Join(err)\n",
