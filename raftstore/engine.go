@@ -171,6 +171,9 @@ type Stats struct {
 	EtcdMember string // name of the etcd member that this node uses
 	EtcdUsed   int64  // space used by all etcd clients, including history and room for the next snapshot
 	EtcdLimit  int64  // value of EtcdUsed at which to stop appending payloads; a guess if EtcdQuota is 0
+
+	// EtcdWarning gives the cause and the remedy if etcd serves requests but does not report its size.
+	EtcdWarning string
 }
 
 // A Member is a node in the cluster configuration.

@@ -4,15 +4,20 @@ package node
 
 import (
 	"cmp"
+	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log"
 	"net/http/httptest"
 	"strings"
 	"testing"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 
+	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/certs"
 	"coordd.dev/internal/node/peer"
 	"coordd.dev/internal/testenv"
@@ -46,6 +51,37 @@ func TestUncompactedEtcd(t *testing.T) {
 	}
 	dataDir := start("") // a new node joins
 	start(dataDir)       // a member restarts
+}
+
+type deniedStatus struct{ clientv3.Maintenance }
+
+func (deniedStatus) Status(context.Context, string) (*clientv3.StatusResponse, error) {
+	return nil, rpctypes.ErrPermissionDenied
+}
+
+// The log and the usage report, which coordctl status and the console show, warn if etcd hides its size.
+func TestEtcdHidesItsSize(t *testing.T) {
+	testenv.System(t)
+	cfg, ports := localConfig(t, "n1")
+	cfg.Engine, cfg.Etcd = EngineEtcd, EtcdConfig{Endpoints: []string{etcdtest.Start(t).Endpoint()}, Prefix: DefaultEtcdPrefix}
+	ports.OpenEtcdLog = func(cfg etcdlog.Config) (*etcdlog.Engine, error) {
+		c := clientv3.NewCtxClient(t.Context())
+		c.KV, c.Watcher, c.Lease, c.Cluster, c.Maintenance = cfg.Client.KV, cfg.Client.Watcher, cfg.Client.Lease, cfg.Client.Cluster, deniedStatus{}
+		cfg.Client = c
+		return etcdlog.Open(cfg)
+	}
+	p := startNode(t, cfg, ports)
+	p.awaitReady(t)
+	p.log.Await(t, "give coordd's etcd user the root role")
+	usage := coordv1.NewUsageServiceClient(p.dial(t))
+	testenv.Eventually(t, func() error {
+		r, err := usage.GetUsage(t.Context(), &coordv1.GetUsageRequest{Stale: true})
+		if w := r.GetWarnings(); len(w) != 1 || !strings.Contains(w[0], "etcd does not report its size") {
+			return errors.Join(fmt.Errorf("the warnings are %q", w), err)
+		}
+		return nil
+	})
+	p.stop(t)
 }
 
 // Endpoints of two etcds are refused, and the error names them. That works although both have the

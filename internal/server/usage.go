@@ -80,6 +80,11 @@ func (s *usageService) GetUsage(ctx context.Context, req *coordv1.GetUsageReques
 	}
 	out := usage.Report(ledger, clients, seesAll)
 	usage.AddCapacity(out, s.cfg.Capacity, s.admission.Reader(admission.CallerOf(ctx)))
+	if engine := s.cfg.Log.Engine(); engine.Name() == "etcd" { // Raft's statistics would list the data directory
+		if warning := engine.Stats().EtcdWarning; warning != "" {
+			out.Warnings = slices.Insert(out.Warnings, 0, warning)
+		}
+	}
 	out.Warnings = append(out.Warnings, s.admission.NodeWarnings(shown)...)
 	out.Warnings = out.Warnings[:min(len(out.Warnings), usage.MaxWarnings)]
 	if !req.GetByPrefix() {

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"coordd.dev/raftstore/etcdlog/etcdtest"
@@ -102,19 +104,51 @@ func TestLeaderMakesRoomForSnapshot(t *testing.T) {
 	}
 }
 
-type noStatus struct{ clientv3.Maintenance }
-
-func (noStatus) Status(context.Context, string) (*clientv3.StatusResponse, error) {
-	return nil, errors.New("blocked by a proxy")
+type fakeStatus struct {
+	clientv3.Maintenance
+	clientv3.Cluster
+	err error
 }
 
+func (f *fakeStatus) Status(context.Context, string) (*clientv3.StatusResponse, error) {
+	return &clientv3.StatusResponse{DbSizeInUse: 1}, f.err
+}
+
+func (*fakeStatus) MemberList(context.Context, ...clientv3.OpOption) (*clientv3.MemberListResponse, error) {
+	return nil, rpctypes.ErrPermissionDenied
+}
+
+// The warning appears once a failure is known to last, and disappears when etcd reports its size again.
 func TestUsageBecomesUnknownWithoutStatus(t *testing.T) {
-	e := &Engine{cfg: Config{Client: &clientv3.Client{Maintenance: noStatus{}}}.withDefaults()}
-	for attempt := 1; attempt <= maxStatusFailures+1; attempt++ {
+	for _, test := range []struct {
+		err      error
+		attempts int
+		remedy   string
+	}{{errors.New("blocked by a proxy"), maxStatusFailures, "etcdctl endpoint status"}, {rpctypes.ErrPermissionDenied, 1, "root role"}} {
+		etcd := &fakeStatus{err: test.err}
+		e := &Engine{cfg: Config{Client: &clientv3.Client{Maintenance: etcd, Cluster: etcd}}.withDefaults()}
 		m := measurement{space: space{inUse: 1}}
-		err := e.measureEtcd(t.Context(), &m)
-		if unknown := attempt >= maxStatusFailures; (err == nil) != unknown || (m.space.inUse == 0) != unknown {
-			t.Errorf("attempt %d: %d bytes in use, %v", attempt, m.space.inUse, err)
+		for attempt := 1; attempt <= maxStatusFailures+1; attempt++ {
+			err, unknown := e.measureEtcd(t.Context(), &m), attempt >= test.attempts
+			if (err == nil) != unknown || (m.space.inUse == 0) != unknown || strings.Contains(m.stats.EtcdWarning, test.remedy) != unknown {
+				t.Errorf("%v, attempt %d: %d bytes in use, warning %q, %v", test.err, attempt, m.space.inUse, m.stats.EtcdWarning, err)
+			}
+		}
+		etcd.err = nil
+		if err := e.measureEtcd(t.Context(), &m); err != nil || m.stats.EtcdWarning != "" {
+			t.Errorf("after %v has ended: warning %q, %v", test.err, m.stats.EtcdWarning, err)
+		}
+	}
+}
+
+func TestUnreachableEtcdCausesNoSizeWarning(t *testing.T) {
+	client := startEtcd(t).Client(etcdtest.NewLink())
+	etcdtest.Meddle(client, func(context.Context, etcdtest.Commit) (*clientv3.TxnResponse, error) { return nil, etcdtest.ErrLost })
+	e := &Engine{kv: client.KV, cfg: Config{Client: &clientv3.Client{Maintenance: &fakeStatus{err: etcdtest.ErrLost}}}.withDefaults()}
+	var m measurement
+	for range maxStatusFailures + 1 {
+		if err := e.measure(t.Context(), &m, new(historyMonitor)); err == nil || m.stats.EtcdWarning != "" {
+			t.Errorf("warning %q, %v", m.stats.EtcdWarning, err)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package etcdlog
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -108,17 +109,10 @@ func (e *Engine) measureEtcd(ctx context.Context, m *measurement) error {
 	}
 	status, err := maintenance.Status(ctx, "")
 	if err != nil {
-		if e.tracker.failures++; e.tracker.failures < maxStatusFailures {
-			return err
-		}
-		if e.tracker.failures == maxStatusFailures {
-			e.cfg.Logger.Warn("cannot read etcd's status, so coordd cannot keep etcd from filling up: "+
-				"check that etcdctl endpoint status works for coordd's user", "err", err)
-		}
-		m.space.inUse = 0
-		return nil
+		return e.statusFailed(m, err)
 	}
-	e.tracker.failures, m.stats.Bytes, m.space.inUse, m.space.quota = 0, status.DbSize, status.DbSizeInUse, e.cfg.Quota
+	e.tracker.failures, m.stats.EtcdWarning = 0, ""
+	m.stats.Bytes, m.space.inUse, m.space.quota = status.DbSize, status.DbSizeInUse, e.cfg.Quota
 	if status.DbSizeQuota > 0 {
 		m.space.quota = status.DbSizeQuota
 	}
@@ -129,6 +123,25 @@ func (e *Engine) measureEtcd(ctx context.Context, m *measurement) error {
 		}
 		m.stats.EtcdLeader, m.stats.EtcdMember = names[status.Leader], names[status.Header.GetMemberId()]
 	}
+	return nil
+}
+
+// statusFailed handles an etcd that has served a read but not its status. It returns err if the failure may be
+// transient. Otherwise it records that the usage is unknown.
+func (e *Engine) statusFailed(m *measurement, err error) error {
+	denied := errors.Is(err, rpctypes.ErrPermissionDenied)
+	if e.tracker.failures++; !denied && e.tracker.failures < maxStatusFailures {
+		return err
+	}
+	remedy := "check that `etcdctl endpoint status` works for coordd's user"
+	if denied {
+		remedy = "upgrade etcd to 3.5.32, 3.6.12 or later, or give coordd's etcd user the root role"
+	}
+	warning := fmt.Sprintf("etcd does not report its size (%v), so coordd cannot keep it from filling up; %s", err, remedy)
+	if m.stats.EtcdWarning == "" {
+		e.cfg.Logger.Warn(warning)
+	}
+	m.stats.EtcdWarning, m.space.inUse = warning, 0
 	return nil
 }
 

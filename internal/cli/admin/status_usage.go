@@ -11,8 +11,8 @@ import (
 	"coordd.dev/internal/cli/app"
 )
 
-// addWarnings adds the limits that are nearly used up. It asks a node that has just said that it is ready, and for its
-// own state, so that no call waits for a leader.
+// addWarnings adds the limits that are nearly used up or cannot be enforced. It asks a node that has just said that it is
+// ready, and for its own state, so that no call waits for a leader.
 func (s *statusJSON) addWarnings(ctx context.Context, a *app.App) {
 	isForeign := foreignTo(a.NamedCluster())
 	ready := slices.DeleteFunc(slices.Clone(s.Nodes), func(v nodeJSON) bool { return !v.Ready || isForeign(v) })
@@ -30,6 +30,6 @@ func (s *statusJSON) addWarnings(ctx context.Context, a *app.App) {
 	})
 	if err == nil && len(s.Warnings) > 0 { // older nodes refuse the call
 		s.State = stateDegraded
-		s.Summary += "; usage is at or near a limit"
+		s.Summary += "; capacity needs attention"
 	}
 }
