@@ -131,11 +131,14 @@ func TestOverdraftIsBounded(t *testing.T) {
 	c := newCluster()
 	c.fill(Payloads, by("a"))
 	worker := machine.Forecast{Client: by("a").Client, HoldsJob: true}
-	if got := c.fill(Payloads, worker); got != c.limit.little() {
+	if got := c.fill(Payloads, worker); got > c.limit.little() || got < c.limit.little()*3/4 {
 		t.Errorf("a worker can add %d bytes", got)
 	}
 	if c.fill(Payloads, worker) > 0 || c.fill(Payloads, by("b")) == 0 {
 		t.Error("the worker can add more, or another client cannot use the reserve")
+	}
+	if !c.try(Payloads, 5<<10, worker) {
+		t.Error("large writes have left no room for a small one")
 	}
 }
 

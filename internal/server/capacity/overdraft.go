@@ -59,7 +59,7 @@ func (g *Guard) overdraw(key overdraftKey, size, demand, room, most int64) bool 
 	if o.baseline = max(o.baseline, before-2*o.lent); o.baseline >= before {
 		o = overdraft{baseline: before}
 	}
-	fits := min(size-o.baseline, -room) <= most
+	fits := min(size-o.baseline, -room)+2*demand <= most // large writes leave room for smaller ones
 	if fits {
 		o.lent += demand
 	}

@@ -47,8 +47,11 @@ func ExplainCapacity(g *capacity.Guard, u capacity.Usage, reader quota.Client) *
 		return operror.New("", fmt.Sprintf("%s, and %s %s in session streams, watches and waiting calls", text, subject(largest.Client), byteSize(largest.Used)),
 			enlarge+", or stop some of the processes that `coordctl session ls` lists")
 	default:
-		return operror.New("", fmt.Sprintf("%s, and %s %s %s", text, subject(largest.Client), amount(largest.Resource, largest.Used), largest.Resource.Noun()),
-			advice(largest.Usage)+"; or "+enlarge)
+		hint := advice(largest.Usage) + "; or " + enlarge
+		if largest.Resource == quota.ChannelBytes { // a purge loses jobs, so it is not the first choice
+			hint = "let receivers drain the channels; or " + hint
+		}
+		return operror.New("", fmt.Sprintf("%s, and %s %s %s", text, subject(largest.Client), amount(largest.Resource, largest.Used), largest.Resource.Noun()), hint)
 	}
 }
 
