@@ -76,6 +76,19 @@ func TestWorkRunsSoManyAtATime(t *testing.T) {
 	})
 }
 
+func TestJobSendsToItsOwnChannel(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		jobs, last := queueOf(t, cluster.Dial(), 1, 1), 0
+		testenv.Must(t, jobs.Work(within(t, time.Minute), 1, func(ctx context.Context, j job) error {
+			if last = j.Value; last == 3 {
+				return nil
+			}
+			return jobs.SendContext(ctx, last+1)
+		}))
+		wantEqual(t, "the last job", last, 3)
+	})
+}
+
 func TestWorkEndsEachKindOfAttempt(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 		c := cluster.Dial()
