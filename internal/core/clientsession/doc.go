@@ -49,8 +49,8 @@
 //     the same session. Any session opened by the first attempt simply expires.
 //  6. Messages from older streams are ignored.
 //  7. The server keeps the result of a change until the client acknowledges it. Acknowledgements are
-//     piggybacked on frames that carry ops, or sent in their own frame once 1,024 have accumulated. An
-//     Attach implicitly acknowledges every result that it does not list.
+//     piggybacked on frames that carry ops, or sent in their own frame once 1,024 results or 128 KiB of
+//     data have accumulated. An Attach implicitly acknowledges every result that it does not list.
 //  8. Some calls end a hold as a side effect. After a reconnect, the server may report the end of the
 //     hold before the call's result. The hold is therefore kept until no such call is outstanding.
 //  9. Output depends only on input, and never on map iteration order.

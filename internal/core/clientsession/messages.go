@@ -63,6 +63,7 @@ type Answer struct {
 	Status    Status
 	Delegated bool // for Granted
 	HasSlots  bool // for Granted: the body contains the permits' slots
+	DataBytes int  // for Done: the size of the data in the body
 	Body      any
 }
 

@@ -7,8 +7,9 @@ import (
 
 // acks collects the seqs of results that the next frame acknowledges.
 type acks struct {
-	seqs ranges
-	n    int
+	seqs      ranges
+	n         int
+	dataBytes int // size of their data, which the cluster stores meanwhile
 }
 
 func (a *acks) add(seq uint64) {

@@ -21,9 +21,12 @@ const (
 	streamUp
 )
 
-// minOwnAcks limits how many acknowledgements can accumulate. They are normally piggybacked on the
-// next op. Once this many are pending, they are sent in their own frame.
-const minOwnAcks = 1024
+// Acknowledgements are normally piggybacked on the next op. They are sent in their own frame once this
+// many are pending, or their results contain this much data.
+const (
+	minOwnAcks     = 1024
+	minOwnAckBytes = 128 << 10
+)
 
 // Connect starts a stream and returns the Attach to send as its first frame. The caller must pass a
 // fresh random secret, which is used if the stream opens a new session.
@@ -203,7 +206,7 @@ func (s *Session) NextFrame(maxOps int) (f Frame, ok bool) {
 		s.assignSeq(c)
 		f.Ops = append(f.Ops, s.op(s.current.lastSeq))
 	}
-	if len(f.Ops) == 0 && s.stream.acks.n < minOwnAcks {
+	if len(f.Ops) == 0 && s.stream.acks.n < minOwnAcks && s.stream.acks.dataBytes < minOwnAckBytes {
 		return Frame{}, false
 	}
 	f.Acks, s.stream.acks = s.stream.acks.seqs.merge(), acks{}
@@ -358,6 +361,7 @@ func (s *Session) receiveForCall(c *call, a Answer) {
 	case Done:
 		if c.class != ClassRead {
 			s.stream.acks.add(a.Seq)
+			s.stream.acks.dataBytes += a.DataBytes
 		}
 		if !ignored {
 			s.finish(c, Event{Status: Done, Body: a.Body})
