@@ -37,6 +37,10 @@ type Result struct {
 // CodecDiffers is the Value of a Mismatch result when the request's codec differs from the object's.
 const CodecDiffers = -2
 
+// DataDropped is the Value of an Over result when the call succeeded, but its session no longer stores
+// the data that it returned (rule B10).
+const DataDropped = -4
+
 // DeadLetterUnfit is the Value of a Mismatch result when a retry policy names a dead-letter channel
 // that cannot be used.
 const DeadLetterUnfit = -3

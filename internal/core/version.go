@@ -63,6 +63,7 @@ const (
 	VersionOfTokenGap   = 11 // a restore skips fencing tokens if they were ahead of the clock (rule C1)
 	VersionOfRetryCheck = 11 // rejects a different call with the request ID of a wait or hold (rule B6)
 	VersionOfPostponing = 11 // a job that fails because the cluster is full does not use up an attempt (rule E11)
+	VersionOfResultData = 11 // limits the data in stored results, and writes equal data to snapshots once (rule B10)
 
 	// VersionOfRawCertificates changes no result. It tells a follower that any leader maps forwarded certificate names to principals.
 	VersionOfRawCertificates = 11

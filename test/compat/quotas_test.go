@@ -130,7 +130,11 @@ func wantQuotasInBackup(t *testing.T, file string) {
 		quota.Principal(admin): {Limits: quota.Amounts{quota.Maps: raisedAdminMaps}, Admin: true},
 		quota.Principal(teamA): {Limits: quota.Amounts{quota.Maps: teamAMaps}},
 	}
-	if diff := cmp.Diff(want, maps.Collect(loadBackup(t, file).Ledger().Quotas())); diff != "" {
+	got := maps.Collect(loadBackup(t, file).Ledger().Quotas())
+	cluster := got[quota.Cluster]
+	cluster.Limits[quota.ResultBytes] = 0 // depends on the host that took the backup
+	got[quota.Cluster] = cluster
+	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("the quotas in the backup differ (-recorded +now):\n%s", diff)
 	}
 }

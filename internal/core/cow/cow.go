@@ -332,13 +332,16 @@ var ErrDisorder = errors.New("records out of order")
 
 // Save emits the number of records, and then each record in order. The slice that emit gets is
 // valid only during the call.
-func (t *Table[K, V]) Save(emit func(record []byte) error) error {
+func (t *Table[K, V]) Save(emit func(record []byte) error) error { return t.SaveAs(emit, V.Append) }
+
+// SaveAs is like Save, but encodes the records with the given function.
+func (t *Table[K, V]) SaveAs(emit func(record []byte) error, encode func(V, []byte) []byte) error {
 	if err := emit(wire.AppendUint(nil, uint64(t.Len()))); err != nil {
 		return err
 	}
 	var b []byte
 	for k, v := range t.All() {
-		b = v.Append(k.Append(b[:0]))
+		b = encode(v, k.Append(b[:0]))
 		if err := emit(b); err != nil {
 			return err
 		}

@@ -27,7 +27,7 @@ func TestQuotasAgainstModel(t *testing.T) {
 		"idle timeout dropped by a resize", "idle timeout dropped by a delete",
 		"idle timeout dropped by expiry of kind 2", "idle timeout dropped by expiry of kind 7",
 	}
-	for r := range quota.Resources() {
+	for r := range quota.Quotas() {
 		states = append(states, fmt.Sprint("over the quota for ", r))
 	}
 	compareWithModel(t, *seeds/2, states, onQuotas)
@@ -38,7 +38,7 @@ func (h *history) drawQuota() machine.Command {
 	set := &machine.SetQuota{Client: oneOf(h, teamA, teamA, teamB, quota.Nobody, quota.Cluster, "c1")}
 	set.Quota.Admin = h.intn(3) == 0
 	used := h.model.usage()[set.Client]
-	for r := range quota.Resources() {
+	for r := range quota.Quotas() {
 		switch n := h.intn(12); {
 		case n > 5:
 		case n > 1 && set.Client != quota.Cluster:

@@ -295,7 +295,7 @@ func (m *Machine) loadFormat7(take func() (*wire.Decoder, error), format int) er
 	return nil
 }
 
-// loadFormat9 reads what saveFormat9 emitted.
+// loadFormat9 reads what saveFormat9 and saveResultData emitted.
 func (m *Machine) loadFormat9(take func() (*wire.Decoder, error), format int) error {
 	switch {
 	case (format >= 9) != (m.version >= core.VersionOfQuotas):
@@ -317,6 +317,11 @@ func (m *Machine) loadFormat9(take func() (*wire.Decoder, error), format int) er
 	}
 	if err := m.idle.Restore(take, decodeIdleTimer); err != nil {
 		return fmt.Errorf("idle timeouts: %w", err)
+	}
+	if m.version >= core.VersionOfResultData {
+		if err := m.sessions.RestoreData(take); err != nil {
+			return fmt.Errorf("data of results: %w", err)
+		}
 	}
 	return nil
 }

@@ -180,6 +180,7 @@ func (m *Machine) Apply(index uint64, increment int64, commands []Command) ([]an
 			m.serveRunnable()
 		}
 	}
+	m.sessions.TrimData()
 	m.releases, m.resumed, m.changed = nil, nil, reuse(m.changed)
 	return results, m.events
 }

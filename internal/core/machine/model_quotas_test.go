@@ -51,6 +51,7 @@ func (m *model) usage() modelUsage {
 	}
 	u.addLatches(&m.modelLatches)
 	u.addObjects(m)
+	u.addResults(m)
 	return u
 }
 

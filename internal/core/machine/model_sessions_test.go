@@ -410,6 +410,9 @@ func (m *model) retryRequest(s *modelSession, r *modelRequest, arms []core.Arm) 
 		if r.code == core.Over {
 			m.reached["request after its end"]++
 		}
+		if r.code == core.Over && r.value == core.DataDropped {
+			m.reached["retry of dropped data"]++
+		}
 		if r.data != "" {
 			m.reached["data again"]++
 		}

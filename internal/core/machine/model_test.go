@@ -281,6 +281,7 @@ func (m *model) apply(index uint64, increment int64, commands []machine.Command)
 		}
 		m.serveWaiters()
 	}
+	m.trimData()
 	for c := range m.stuckWaits() {
 		m.record("%v/%d waits, but can never proceed", c.s.id, c.seq)
 	}

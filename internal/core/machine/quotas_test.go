@@ -240,7 +240,7 @@ func drawOperatorCommand(random *rand.Rand, m *machine.Machine) machine.Command 
 		return &machine.DeleteObjects{From: core.Object{Kind: core.Kind(n)}}
 	}
 	set := &machine.SetQuota{Client: client}
-	for r := range quota.Resources() {
+	for r := range quota.Quotas() {
 		if r != quota.Sessions && random.IntN(4) == 0 { // the commands need their sessions
 			set.Quota.Limits[r] = 1
 		}

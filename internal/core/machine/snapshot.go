@@ -123,6 +123,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 		emit(wire.AppendUint(nil, m.revision)), m.sessions.SaveRequests(emit),
 		m.waitGroups.Save(emit), m.onces.Save(emit), m.maps.Save(emit), m.channels.Save(emit),
 		m.saveVersion(emit), m.saveRestore(emit), m.saveSources(emit), m.saveFormat7(emit), m.saveRecalls(emit), m.saveFormat9(emit),
+		m.saveResultData(emit),
 		emit(binary.LittleEndian.AppendUint64(nil, m.Hash())),
 		buf.Flush(),
 	)
@@ -199,6 +200,14 @@ func (m *Machine) saveFormat9(emit func([]byte) error) error {
 		return nil
 	}
 	return errors.Join(emit(wire.AppendInt(nil, m.wallOrigin)), m.ledger.Save(emit), m.idle.Save(emit))
+}
+
+// saveResultData emits the table that version 11 adds. Like saveRecalls, it needs no new format.
+func (m *Machine) saveResultData(emit func([]byte) error) error {
+	if m.version < core.VersionOfResultData {
+		return nil
+	}
+	return m.sessions.SaveData(emit)
 }
 
 // A countingWriter counts the bytes that it passes on.

@@ -24,13 +24,16 @@ func (m *Machine) upgrade(c *Upgrade) core.Code {
 	return core.Done
 }
 
-// upgradeLedger enables the quota rules of the current version.
+// upgradeLedger enables the quota rules and data limits of the current version.
 func (m *Machine) upgradeLedger() {
 	if m.version >= core.VersionOfQuotas {
 		m.ledger.AddReserve()
 	}
 	if m.version >= core.VersionOfExactLimits {
 		m.ledger.SetExact()
+	}
+	if m.version >= core.VersionOfResultData {
+		m.sessions.EnableDataLimits()
 	}
 }
 

@@ -146,7 +146,7 @@ func (l *Ledger) Usage(c Client, r Resource) Usage {
 		return Usage{c, r, l.total[r], l.limits[r]}
 	}
 	a, share := l.load(c), l.limits[r]
-	if l.reserve {
+	if l.reserve && r.IsQuota() {
 		share = (share + 1) / 2
 	}
 	if c != Nobody && (r == RedisKeys || r == Waits) {

@@ -30,6 +30,8 @@ const (
 	MapBytes
 	Channels
 	ChannelBytes
+	ResultBytes // not a quota
+	RequestIDs  // not a quota
 
 	end // one above the last resource
 )
@@ -76,6 +78,8 @@ var resources = [end]struct {
 	MapBytes:     {"map_bytes", "in maps", BytesShare, core.Map},
 	Channels:     {"channels", "channels", CountShare, core.Channel},
 	ChannelBytes: {"channel_bytes", "in channels", BytesShare, core.Channel},
+	ResultBytes:  {"result_bytes", "in results that are kept for retries", BytesShare, 0},
+	RequestIDs:   {"request_ids", "request IDs that are kept for retries", 128 * SessionShare, 0},
 }
 
 // Resources yields all resources in the order of their values.
@@ -86,9 +90,21 @@ func Resources() iter.Seq[Resource] {
 	}
 }
 
-// ParseResource returns the resource with a name that String has returned.
+// Quotas yields the resources for which [Resource.IsQuota] is true.
+func Quotas() iter.Seq[Resource] {
+	return func(yield func(Resource) bool) {
+		for r := Sessions; r.IsQuota() && yield(r); r++ {
+		}
+	}
+}
+
+// IsQuota reports whether operators can limit the resource. The other resources are only reported, and
+// never cause a call to be rejected (rule Q6).
+func (r Resource) IsQuota() bool { return r < ResultBytes }
+
+// ParseResource returns the quota with a name that String has returned.
 func ParseResource(name string) (Resource, bool) {
-	for r := range Resources() {
+	for r := range Quotas() {
 		if r.String() == name {
 			return r, true
 		}
@@ -104,7 +120,7 @@ func (r Resource) Noun() string { return resources[r].noun }
 
 // IsBytes reports whether amounts of the resource are bytes.
 func (r Resource) IsBytes() bool {
-	return r == WaitingBytes || r == OnceBytes || r == MapBytes || r == ChannelBytes
+	return r == WaitingBytes || r == OnceBytes || r == MapBytes || r == ChannelBytes || r == ResultBytes
 }
 
 // Kind returns the kind of objects whose deletion frees the resource, or 0 if it ends with sessions.

@@ -3,8 +3,10 @@ package session
 import (
 	"errors"
 	"fmt"
+	"maps"
 
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/cow"
 )
 
 // Check verifies the timers, the derived fields and the running hashes. calls has the expected
@@ -39,19 +41,51 @@ func (t *Table) Check(calls map[core.ID]core.Clock) error {
 		t.checkRequests(), t.checkBytes(), t.checkKeys(), t.checkRecalls())
 }
 
-// checkBytes verifies the number of bytes that is stored for each session.
+// checkBytes verifies the fields that are derived from the data of the results.
 func (t *Table) checkBytes() error {
-	bytes := map[core.SessionID]int64{}
-	for id, k := range t.results.All() {
-		bytes[id.Session] += int64(len(k.Data))
-	}
-	for at, a := range t.requests.records.All() {
-		bytes[at.session] += int64(len(a.Data))
-	}
-	for s, st := range t.Sessions() {
-		if st.resultBytes != bytes[s] {
-			return fmt.Errorf("session %v has results of %d bytes, counted as %d", s, bytes[s], st.resultBytes)
+	r := &t.requests
+	bytes, old := map[core.SessionID]int64{}, map[core.SessionID]int64{}
+	uses, withData, byOldData := map[dataUse]struct{}{}, map[endKey]core.Seq{}, map[oldDataKey]struct{}{}
+	want, seen := sharedData{uses: t.data.uses}, map[string]bool{}
+	count := func(id core.ID, data string) {
+		if data == "" {
+			return
 		}
+		n := int64(len(data))
+		bytes[id.Session] += n
+		want.bytes += n
+		uses[dataUse{data, id}] = struct{}{}
+		if !seen[data] {
+			seen[data], want.distinct = true, cow.Total(want.distinct, cow.Size{Memory: cow.Allocated(n), Encoded: n})
+		}
+	}
+	for id, k := range t.results.All() {
+		count(id, k.Data)
+	}
+	for at, a := range r.records.All() {
+		if count(core.ID{Session: at.session, Seq: a.Seq}, a.Data); a.Data != "" {
+			withData[endKey{at.session, a.EndNumber}] = a.Seq
+		}
+		if st, _ := t.State(at.session); a.Seq != st.LastSeq {
+			old[at.session] += int64(len(a.Data))
+		}
+	}
+	var oldBytes int64
+	for s, st := range t.Sessions() {
+		if st.resultBytes != bytes[s] || st.oldBytes != old[s] {
+			return fmt.Errorf("session %v has results of %d bytes, %d of them old, counted as %d and %d", s, bytes[s], old[s], st.resultBytes, st.oldBytes)
+		}
+		if oldBytes += old[s]; old[s] > 0 {
+			byOldData[oldDataKey{old[s], s}] = struct{}{}
+		}
+	}
+	if want != t.data || oldBytes != r.oldBytes {
+		return fmt.Errorf("the results have %d bytes, %+v distinct and %d old, counted as %d, %+v and %d",
+			want.bytes, want.distinct, oldBytes, t.data.bytes, t.data.distinct, r.oldBytes)
+	}
+	if !maps.Equal(uses, maps.Collect(t.data.uses.All())) || !maps.Equal(withData, maps.Collect(r.withData.All())) ||
+		!maps.Equal(byOldData, maps.Collect(r.byOldData.All())) {
+		return errors.New("an index of the results' data is wrong")
 	}
 	return nil
 }

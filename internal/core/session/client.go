@@ -19,13 +19,17 @@ func (t *Table) charge(l *Lease, n int64) {
 	t.ledger.Add(c.Client, c.Resource, n)
 }
 
-// Charges calls add to report the quota usage of each live session.
+// Charges calls add to report the quota usage of each live session, request ID and stored value.
 func (t *Table) Charges(add func(quota.Charge)) {
 	for _, st := range t.Sessions() {
 		if !st.Ended {
 			add(st.lease.charge())
 		}
 	}
+	for id := range t.requests.ids.All() {
+		add(quota.Charge{Client: t.Client(id.Session), Resource: quota.RequestIDs, N: 1})
+	}
+	t.dataCharges(add)
 }
 
 // Client returns the client that a session is charged to, even if the session has ended.

@@ -126,7 +126,26 @@
 // Nothing is executed twice, regardless of arrival order.
 //
 // The session stores the request ID of every call that is waiting or has a hold. It also retains the
-// most recently finished calls, up to a limit (MaxEndedRequests). If their data exceeds MaxDataBytes,
-// the oldest calls are dropped early. Clients must stop retrying a call before its ID is dropped,
-// because a later retry is treated as a new call. All request IDs are discarded when the session ends.
+// most recently finished calls, up to a limit (MaxEndedRequests). Clients must stop retrying a call
+// before its ID is dropped, because a later retry is treated as a new call. All request IDs are
+// discarded when the session ends.
+//
+// B10. The data in stored results is bounded without rejecting any call. Results with equal data, such
+// as those of all callers of one flight, share a single copy in memory and in snapshots. That copy is
+// charged to the oldest session that has such a result.
+//
+// A client without a stream never acknowledges a result, so the cluster cannot know which ones it still
+// needs. A session always keeps the data of its most recent call, which is all that a client needs if it
+// makes one call at a time. The data of its other calls is called old. It is kept for clients that make
+// concurrent calls, within two limits:
+//
+//   - A session's results contain at most MaxDataBytes.
+//   - The old data of all sessions has a budget, which the leader derives from the nodes' capacity and
+//     replicates like a quota. Beyond it, the session with the most old data loses some.
+//
+// The oldest result loses its data first, but its request ID stays. A retry is therefore not executed
+// again. It returns Over with the value core.DataDropped.
+//
+// Before version 11, snapshots contain every copy and there is no budget. A session that exceeds
+// MaxDataBytes then drops its oldest request IDs together with their data.
 package session

@@ -46,6 +46,7 @@ type State struct {
 	// These are derived, and not encoded.
 	timerAt     core.Clock // when the session's timer fires
 	resultBytes int64      // data of the stored results
+	oldBytes    int64      // the part of resultBytes that TrimData may drop
 	heldBytes   int64      // data delivered with the session's holds
 	lease       *Lease     // saves a lookup on each renewal
 }
@@ -231,17 +232,19 @@ func (t *Table) Copy() Table {
 	c.holds, c.results, c.recalls = holdTable{table: t.holds.flushed().Copy()}, t.results.Copy(), t.recalls.Copy()
 	c.timers, c.recallsByTime = t.timers.Copy(), t.recallsByTime.Copy()
 	c.requests, c.keys, c.heldBytes = t.requests.copy(), t.keys.copy(), t.heldBytes.Copy()
+	c.data.uses = t.data.uses.Copy()
 	c.cache = make([]cachedState, cacheSize)
 	return c
 }
 
-// Save emits all snapshot records except the ones emitted by SaveRequests and SaveRecalls.
+// Save emits all snapshot records except the ones emitted by SaveRequests, SaveRecalls and SaveData.
 func (t *Table) Save(emit func([]byte) error) error {
 	t.flush()
 	if err := emit(wire.AppendUint(nil, t.lastID)); err != nil {
 		return err
 	}
-	return errors.Join(t.leases.Save(emit), t.states.Save(emit), t.holds.flushed().Save(emit), t.results.Save(emit))
+	result := func(k StoredResult, b []byte) []byte { return t.saved(k).Append(b) }
+	return errors.Join(t.leases.Save(emit), t.states.Save(emit), t.holds.flushed().Save(emit), t.results.SaveAs(emit, result))
 }
 
 // Restore loads the records written by Save into an empty table. It also restores the timers, except
@@ -271,7 +274,7 @@ func (t *Table) Restore(take func() (*wire.Decoder, error)) error {
 	if err := t.holds.flushed().Restore(take, func(d *wire.Decoder) (core.ID, Hold) { return core.DecodeID(d), decodeHold(d) }); err != nil {
 		return err
 	}
-	if err := t.results.Restore(take, func(d *wire.Decoder) (core.ID, StoredResult) { return core.DecodeID(d), decodeResult(d) }); err != nil {
+	if err := t.results.Restore(take, t.restoreResult); err != nil {
 		return err
 	}
 	for _, n := range collectKeys(t.states.All()) {
@@ -299,4 +302,12 @@ func (t *Table) Restore(take func() (*wire.Decoder, error)) error {
 		t.modify(id.Session).resultBytes += int64(len(k.Data))
 	}
 	return nil
+}
+
+// restoreResult decodes a stored result. It shares the data immediately, because a snapshot from before
+// version 11 can contain many copies.
+func (t *Table) restoreResult(d *wire.Decoder) (core.ID, StoredResult) {
+	id, k := core.DecodeID(d), decodeResult(d)
+	k.Data = t.addData(id, k.Data)
+	return id, k
 }

@@ -8,6 +8,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/cow"
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/core/wire"
 )
 
@@ -16,8 +17,8 @@ const (
 	// MaxRequestID is the maximum length of a request id, in bytes.
 	MaxRequestID = 128
 
-	// MaxEndedRequests is how many ended requests a session without a stream remembers. It
-	// remembers fewer if their data exceeds MaxDataBytes, but always the last one.
+	// MaxEndedRequests is how many ended requests a session without a stream remembers. Before
+	// version 11, it remembers fewer if their data exceeds MaxDataBytes, but always the last one.
 	MaxEndedRequests = 128
 )
 
@@ -28,6 +29,10 @@ type requests struct {
 	// These are derived from records.
 	ids   cow.Index[core.ID, string] // request id of each call
 	byEnd cow.Index[endKey, string]  // request ids of the ended calls
+
+	withData  cow.Index[endKey, core.Seq]     // the ended calls whose results have data
+	byOldData cow.Index[oldDataKey, struct{}] // the sessions that have old data
+	oldBytes  int64                           // sum over byOldData
 }
 
 type requestKey struct {
@@ -54,6 +59,9 @@ func newRequests() requests {
 		records: cow.NewTable[requestKey, RequestRecord](),
 		ids:     cow.NewIndex[core.ID, string](),
 		byEnd:   cow.NewIndex[endKey, string](),
+
+		withData:  cow.NewIndex[endKey, core.Seq](),
+		byOldData: cow.NewIndex[oldDataKey, struct{}](),
 	}
 }
 
@@ -87,7 +95,15 @@ func decodeRequest(d *wire.Decoder) (requestKey, RequestRecord) {
 }
 
 func (r *requests) copy() requests {
-	return requests{records: r.records.Copy(), ids: r.ids.Copy(), byEnd: r.byEnd.Copy()}
+	return requests{r.records.Copy(), r.ids.Copy(), r.byEnd.Copy(), r.withData.Copy(), r.byOldData.Copy(), r.oldBytes}
+}
+
+// ofCall returns the key and the record of a call's request. The record is zero if there is none.
+func (r *requests) ofCall(id core.ID) (requestKey, RequestRecord) {
+	name, _ := r.ids.Get(id)
+	at := requestKey{id.Session, name}
+	a, _ := r.records.Get(at)
+	return at, a
 }
 
 // Request returns the record of a session's request. ok is false if the request is unknown.
@@ -95,35 +111,43 @@ func (t *Table) Request(s core.SessionID, id string) (RequestRecord, bool) {
 	return t.requests.records.Get(requestKey{s, id})
 }
 
-// AddRequest assigns a request id to a call.
+// AddRequest assigns a request id to the call that was just passed to UseSeq.
 func (t *Table) AddRequest(id core.ID, name string) {
 	if _, had := t.requests.records.Put(requestKey{id.Session, name}, RequestRecord{Seq: id.Seq}); had {
 		panic("session: the request id is in use")
 	}
 	t.requests.ids.Put(id, name)
+	if st, _ := t.State(id.Session); st.resultBytes > 0 {
+		t.setOldBytes(id.Session, st.resultBytes)
+	}
+	t.ledger.AddFor(id.Session, quota.RequestIDs, 1)
 }
 
 // EndRequest stores a call's outcome in a session that has no stream. It discards the oldest finished
-// requests if there are too many or their data is too large.
+// requests if there are too many, and the oldest data if there is too much.
 func (t *Table) EndRequest(id core.ID, k StoredResult) {
-	r := &t.requests
+	r, s := &t.requests, id.Session
 	name, ok := r.ids.Get(id)
 	if !ok {
 		panic("session: the ended call has no request id")
 	}
-	n := t.NumEnded(id.Session) + 1
-	r.records.Put(requestKey{id.Session, name}, RequestRecord{Seq: id.Seq, EndNumber: n, StoredResult: k})
-	r.byEnd.Put(endKey{id.Session, n}, name)
-	st := t.modify(id.Session)
-	for st.resultBytes += int64(len(k.Data)); ; {
-		first, name, _ := r.byEnd.Last(endKey{id.Session, 0})
-		if first.number == n || first.number > n-min(n, MaxEndedRequests) && st.resultBytes <= MaxDataBytes {
+	n := t.NumEnded(s) + 1
+	k.Data = t.addData(id, k.Data)
+	a := RequestRecord{Seq: id.Seq, EndNumber: n, StoredResult: k}
+	r.records.Put(requestKey{s, name}, a)
+	r.byEnd.Put(endKey{s, n}, name)
+	t.countRequestData(s, a, 1)
+	for {
+		first, name, _ := r.byEnd.Last(endKey{s, 0})
+		tooMany := first.number <= n-min(n, MaxEndedRequests)
+		switch {
+		case !tooMany && (first.number == n || t.load(s).state.resultBytes <= MaxDataBytes):
 			return
+		case !tooMany && t.limitsData:
+			t.dropOldestData(s)
+		default:
+			t.forgetRequest(requestKey{s, name})
 		}
-		r.byEnd.Delete(first)
-		a, _ := r.records.Delete(requestKey{id.Session, name})
-		r.ids.Delete(core.ID{Session: id.Session, Seq: a.Seq})
-		st.resultBytes -= int64(len(a.Data))
 	}
 }
 
@@ -158,22 +182,40 @@ func (t *Table) forgetRequests(s core.SessionID) {
 		names = append(names, at.id)
 	}
 	for _, name := range names {
-		a, _ := r.records.Delete(requestKey{s, name})
-		r.ids.Delete(core.ID{Session: s, Seq: a.Seq})
-		t.modify(s).resultBytes -= int64(len(a.Data))
-		if a.EndNumber != 0 {
-			r.byEnd.Delete(endKey{s, a.EndNumber})
-		}
+		t.forgetRequest(requestKey{s, name})
 	}
 }
 
+func (t *Table) forgetRequest(at requestKey) {
+	r := &t.requests
+	a, _ := r.records.Delete(at)
+	id := core.ID{Session: at.session, Seq: a.Seq}
+	r.ids.Delete(id)
+	if a.EndNumber != 0 {
+		r.byEnd.Delete(endKey{at.session, a.EndNumber})
+	}
+	t.removeData(id, a.Data)
+	t.countRequestData(at.session, a, -1)
+	t.ledger.AddFor(at.session, quota.RequestIDs, -1)
+}
+
 // SaveRequests emits the requests.
-func (t *Table) SaveRequests(emit func([]byte) error) error { return t.requests.records.Save(emit) }
+func (t *Table) SaveRequests(emit func([]byte) error) error {
+	return t.requests.records.SaveAs(emit, func(a RequestRecord, b []byte) []byte {
+		a.StoredResult = t.saved(a.StoredResult)
+		return a.Append(b)
+	})
+}
 
 // RestoreRequests reads what SaveRequests emitted.
 func (t *Table) RestoreRequests(take func() (*wire.Decoder, error)) error {
 	r := &t.requests
-	if err := r.records.Restore(take, decodeRequest); err != nil {
+	err := r.records.Restore(take, func(d *wire.Decoder) (requestKey, RequestRecord) {
+		at, a := decodeRequest(d)
+		a.Data = t.addData(core.ID{Session: at.session, Seq: a.Seq}, a.Data) // as in restoreResult
+		return at, a
+	})
+	if err != nil {
 		return err
 	}
 	for at, a := range r.records.All() {
@@ -181,7 +223,7 @@ func (t *Table) RestoreRequests(take func() (*wire.Decoder, error)) error {
 		if _, ok := t.State(at.session); !ok {
 			return fmt.Errorf("session %v has a request but no state", at.session)
 		}
-		t.modify(at.session).resultBytes += int64(len(a.Data))
+		t.countRequestData(at.session, a, 1)
 	}
 	return nil
 }

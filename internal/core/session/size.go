@@ -6,17 +6,28 @@ import (
 	"coordd.dev/internal/core/cow"
 )
 
-// Size returns the space that the sessions occupy. The contents of their stored results, which can be
-// channel elements or map values, are reported separately.
+// dataUseBytes is the typical size of a record that SaveData emits, without its data.
+const dataUseBytes = 12
+
+// Size returns the space that the sessions occupy. The data in their stored results, which can be
+// channel elements, map values or the results of onces, is reported separately.
 func (t *Table) Size() (sessions, results cow.Size) {
-	results = cow.Total(t.results.Contents(), t.requests.records.Contents())
+	r := &t.requests
 	keys, _ := t.NumKeys()
 	sessions = cow.Total(
 		t.leases.Size(), t.states.Size(), t.holds.table.Size(), t.results.Size(), t.recalls.Size(),
-		t.requests.records.Size(), t.requests.ids.Size(), t.requests.byEnd.Size(),
+		r.records.Size(), r.ids.Size(), r.byEnd.Size(), r.withData.Size(), r.byOldData.Size(), t.data.uses.Size(),
 		t.keys.places.Size(), t.timers.Size(), t.recallsByTime.Size(), t.heldBytes.Size(),
 	)
-	sessions.Memory += int64(t.leases.Len())*int64(unsafe.Sizeof(Lease{})) + keys*int64(unsafe.Sizeof(Key{})) - results.Memory
-	sessions.Encoded -= results.Encoded
-	return sessions, results
+	sessions.Memory += int64(t.leases.Len())*int64(unsafe.Sizeof(Lease{})) + keys*int64(unsafe.Sizeof(Key{}))
+
+	// The tables count a copy of the data for each result.
+	records := cow.Total(t.results.Contents(), r.records.Contents())
+	sessions.Memory -= records.Memory - (records.Encoded - t.data.bytes)
+	sessions.Encoded -= t.data.bytes
+	if !t.limitsData {
+		return sessions, cow.Size{Memory: t.data.distinct.Memory, Encoded: t.data.bytes}
+	}
+	sessions.Encoded += dataUseBytes * int64(t.data.uses.Len())
+	return sessions, t.data.distinct
 }

@@ -44,7 +44,10 @@ type Table struct {
 
 	requests requests // for sessions without a stream
 
+	limitsData bool // see EnableDataLimits
+
 	// These fields are derived from the records. Snapshots omit them, and Restore rebuilds them.
+	data          sharedData
 	numLive       int64 // live sessions, excluding key sessions
 	keys          keyIndex
 	ledger        *quota.Ledger
@@ -77,6 +80,7 @@ func NewTable() Table {
 		cache:   make([]cachedState, cacheSize),
 
 		requests:      newRequests(),
+		data:          sharedData{uses: cow.NewIndex[dataUse, struct{}]()},
 		recallsByTime: cow.NewIndex[recallKey, struct{}](),
 		heldBytes:     cow.NewIndex[Source, int64](),
 	}
@@ -219,7 +223,8 @@ func (t *Table) End(s core.SessionID, clock core.Clock) {
 // Forget removes an ended session and its stored results.
 func (t *Table) Forget(s core.SessionID) {
 	for _, id := range collectKeys(t.ResultsOf(s)) {
-		t.results.Delete(id)
+		k, _ := t.results.Delete(id)
+		t.removeData(id, k.Data)
 	}
 	t.remove(s)
 }
@@ -264,6 +269,7 @@ func (t *Table) RemoveHold(id core.ID) (Hold, bool) {
 
 // StoreResult stores a call's result until the client acknowledges it.
 func (t *Table) StoreResult(id core.ID, k StoredResult) {
+	k.Data = t.addData(id, k.Data)
 	if _, had := t.results.Put(id, k); had {
 		panic("session: the call has a result already")
 	}
@@ -287,6 +293,7 @@ func (t *Table) Ack(s core.SessionID, first, last core.Seq) {
 			return
 		}
 		k, _ := t.results.Delete(id)
+		t.removeData(id, k.Data)
 		t.addOpenCalls(id, -1)
 		t.modify(s).resultBytes -= int64(len(k.Data))
 	}

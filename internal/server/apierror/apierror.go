@@ -34,6 +34,7 @@ const (
 	MetaValue    = "value"    // MISMATCH, INVALID and LIMIT: the limit that the call conflicts with
 	MetaCodec    = "codec"    // MISMATCH: codec of the object
 	MetaMember   = "member"   // UNFIT for AddMember: the member that has the address
+	MetaDropped  = "dropped"  // CALL_OVER: the call succeeded, but its data is no longer stored
 	MetaArm      = "arm"      // CLOSED and CUT_SHORT: index of the arm, if the call has several
 )
 

@@ -200,7 +200,7 @@ func storedBy(l *quota.Ledger, c quota.Client, payload quota.Resource) (n int64)
 // coordinationOf estimates the part of the state that a client, or quota.Cluster, uses apart from payloads.
 func coordinationOf(l *quota.Ledger, c quota.Client) (n int64) {
 	for _, r := range [...]quota.Resource{
-		quota.Sessions, quota.RedisKeys, quota.Holds, quota.Leaderships, quota.Waits,
+		quota.Sessions, quota.RequestIDs, quota.RedisKeys, quota.Holds, quota.Leaderships, quota.Waits,
 		quota.Semaphores, quota.Limiters, quota.Reservations, quota.WaitGroups,
 	} {
 		n += sizeOf(l.Usage(c, r))

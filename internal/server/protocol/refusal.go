@@ -39,8 +39,8 @@ func RefusalError(action string, c *machine.Call, o *Outcome, stored func(core.O
 	if u.reason == coordv1.Reason_REASON_UNSPECIFIED {
 		return status.Errorf(codes.Internal, "%s: unexpected state machine result %v", action, o.Code)
 	}
-	if u.reason != coordv1.Reason_REASON_CLOSED && u.reason != coordv1.Reason_REASON_CUT_SHORT {
-		u.hint += UnderAnotherID // no other call helps with a closed channel or a round that was cut short
+	if u.reason != coordv1.Reason_REASON_CLOSED && u.reason != coordv1.Reason_REASON_CUT_SHORT && u.metadata[apierror.MetaDropped] == "" {
+		u.hint += UnderAnotherID // no other call helps with a closed channel, a round that was cut short or dropped data
 	}
 	return apierror.New(u.reason, action, u.cause, u.hint, u.metadata, u.details...)
 }
@@ -57,6 +57,10 @@ func explain(op *machine.Op, o *Outcome, stored func(core.Object) core.Propertie
 	case core.Mismatch:
 		return explainMismatch(op, o.Value, stored)
 	case core.Over:
+		if o.Value == core.DataDropped {
+			return explanation{coordv1.Reason_REASON_CALL_OVER, "the call with this request_id succeeded, but the cluster has dropped the data that it returned",
+				"to keep a result until you have received it, make no other call in its session", map[string]string{apierror.MetaDropped: "true"}, nil}
+		}
 		return explanation{coordv1.Reason_REASON_CALL_OVER, "the call with this request_id has ended: its hold was released or its wait canceled",
 			"retry", nil, nil}
 	case core.Revoked:

@@ -41,7 +41,7 @@ func (p *parser) limits(at place, in quotaJSON, defaults quota.Amounts) quota.Am
 		return defaults
 	}
 	var names []string
-	for r := range quota.Resources() {
+	for r := range quota.Quotas() {
 		names = append(names, r.String())
 	}
 	p.checkKeys(at, names...)

@@ -11,6 +11,7 @@ import (
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/quota"
+	"coordd.dev/internal/core/session"
 	"coordd.dev/internal/operror"
 	"coordd.dev/internal/server/capacity"
 	"coordd.dev/internal/server/replica"
@@ -24,6 +25,9 @@ const (
 
 	// warnInterval is the time between two warnings about the same limit.
 	warnInterval = 10 * time.Minute
+
+	// minResultLimit gives the cluster a budget for all the data that one session may keep (rule B10).
+	minResultLimit = session.DataBudgetDivisor * session.MaxDataBytes
 )
 
 // A Monitor does the periodic work of a leader.
@@ -57,12 +61,18 @@ func (m Monitor) Run(ctx context.Context) {
 	}
 }
 
-// proposeQuotas proposes the quotas in which the cluster differs from the credentials file (rule Q3). If a proposal
-// fails, the difference is still there the next time.
+// proposeQuotas proposes the quotas in which the cluster differs from the credentials file (rule Q3), and the limit
+// on stored results. If a proposal fails, the difference is still there the next time.
 func (m Monitor) proposeQuotas(ctx context.Context, l *quota.Ledger) {
 	changes := map[quota.Client]quota.Quota{}
 	if m.Rights != nil {
 		maps.Insert(changes, m.Rights.Quotas())
+	}
+	if limit := resultLimit(m.Capacity.Usages(), l.Usage(quota.Cluster, quota.ResultBytes).Limit); limit < quota.ResultBytes.Max() &&
+		m.Replica.State().Version >= core.VersionOfResultData {
+		cluster := changes[quota.Cluster]
+		cluster.Limits[quota.ResultBytes] = limit
+		changes[quota.Cluster] = cluster
 	}
 	for c, stored := range l.Quotas() {
 		if wanted := changes[c]; wanted == stored {
@@ -79,6 +89,21 @@ func (m Monitor) proposeQuotas(ctx context.Context, l *quota.Ledger) {
 		})
 	}
 	proposals.Wait()
+}
+
+// resultLimit returns the cluster's limit on quota.ResultBytes, which follows the nodes' capacity (rule Q6). It
+// ignores small differences from the current limit, because free disk space changes constantly.
+func resultLimit(usages []capacity.Usage, current int64) int64 {
+	limit := quota.ResultBytes.Max()
+	for _, u := range usages {
+		if !u.Assumed && u.Resource != capacity.EtcdDatabase {
+			limit = min(limit, max(u.Bytes, minResultLimit))
+		}
+	}
+	if max(limit-current, current-limit) < current/4 {
+		return current
+	}
+	return limit
 }
 
 func (m Monitor) warn(l *quota.Ledger, warned map[limit]time.Time) {

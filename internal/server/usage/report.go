@@ -23,7 +23,7 @@ func High(l *quota.Ledger, clients []quota.Client) (high []quota.Usage) {
 		clients = append(slices.Clip(clients), quota.Cluster)
 	}
 	for _, c := range clients {
-		for r := range quota.Resources() {
+		for r := range quota.Quotas() {
 			if u := l.Usage(c, r); u.IsHigh() {
 				high = append(high, u)
 			}

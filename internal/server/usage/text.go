@@ -68,6 +68,8 @@ func advice(u quota.Usage) string {
 		return see + "`coordctl purge --prefix PREFIX`"
 	case u.Resource == quota.WaitGroups:
 		return "finish open tasks or revoke their sessions; then " + see + "`coordctl delete waitgroup --prefix PREFIX`"
+	case !u.Resource.IsQuota():
+		return "they are freed when their sessions end, so use fewer sessions, or restart some of the processes that `coordctl session ls` lists"
 	case kind != 0:
 		return see + "`coordctl delete " + kind.String() + " --prefix PREFIX`"
 	case flag == "":

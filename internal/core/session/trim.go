@@ -1,0 +1,95 @@
+package session
+
+import (
+	"cmp"
+	"math"
+
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/quota"
+)
+
+// This file limits the data that sessions without a stream keep for retries (rule B10). A session's old
+// data is that of all its results except the result of its most recent call.
+
+const (
+	// DataBudgetDivisor is the cluster's limit on quota.ResultBytes divided by the budget for old data.
+	DataBudgetDivisor = 8
+
+	// maxTrimmed limits how many results TrimData changes in one log entry (rule H4).
+	maxTrimmed = 1_024
+)
+
+// An oldDataKey sorts sessions by the size of their old data.
+type oldDataKey struct {
+	bytes   int64
+	session core.SessionID
+}
+
+func (a oldDataKey) Compare(b oldDataKey) int {
+	return cmp.Or(cmp.Compare(a.bytes, b.bytes), cmp.Compare(a.session, b.session))
+}
+
+// TrimData drops old data until it fits in the budget. It takes from the session that has the most, so
+// every session can keep at least an equal share. Data that is shared is cheap, so it stays as long as
+// all stored data fits.
+func (t *Table) TrimData() {
+	r := &t.requests
+	if r.oldBytes == 0 || !t.limitsData {
+		return
+	}
+	budget := t.ledger.Usage(quota.Cluster, quota.ResultBytes).Limit / DataBudgetDivisor
+	for n := 0; n < maxTrimmed && min(r.oldBytes, t.data.distinct.Encoded) > budget; n++ {
+		largest, _, _ := r.byOldData.Last(oldDataKey{bytes: math.MaxInt64})
+		t.dropOldestData(largest.session)
+	}
+}
+
+// dropOldestData removes the data from the oldest result of a session that has old data. The record
+// stays, so that a retry is not executed again.
+func (t *Table) dropOldestData(s core.SessionID) {
+	r := &t.requests
+	oldest, seq, _ := r.withData.Last(endKey{s, 0})
+	if st, _ := t.State(s); seq == st.LastSeq { // earlier calls have ended after the most recent one
+		_, seq, _ = r.withData.Last(endKey{s, oldest.number + 1})
+	}
+	id := core.ID{Session: s, Seq: seq}
+	at, a := r.ofCall(id)
+	trimmed := a
+	if trimmed.Data = ""; a.Code == core.Done { // a rejection is still correct without its details
+		trimmed.StoredResult = StoredResult{Code: core.Over, Value: core.DataDropped}
+	}
+	r.records.Put(at, trimmed)
+	t.removeData(id, a.Data)
+	t.countRequestData(s, a, -1)
+}
+
+// countRequestData updates the derived fields after an ended request has gained its data (sign is 1) or
+// lost it (sign is -1).
+func (t *Table) countRequestData(s core.SessionID, a RequestRecord, sign int64) {
+	if a.Data == "" {
+		return
+	}
+	if sign > 0 {
+		t.requests.withData.Put(endKey{s, a.EndNumber}, a.Seq)
+	} else {
+		t.requests.withData.Delete(endKey{s, a.EndNumber})
+	}
+	st, n := t.modify(s), sign*int64(len(a.Data))
+	if st.resultBytes += n; a.Seq != st.LastSeq {
+		t.setOldBytes(s, st.oldBytes+n)
+	}
+}
+
+// setOldBytes records the size of a session's old data.
+func (t *Table) setOldBytes(s core.SessionID, n int64) {
+	r, st := &t.requests, t.modify(s)
+	if st.oldBytes == n {
+		return
+	}
+	r.byOldData.Delete(oldDataKey{st.oldBytes, s})
+	if n > 0 {
+		r.byOldData.Put(oldDataKey{n, s}, struct{}{})
+	}
+	r.oldBytes += n - st.oldBytes
+	st.oldBytes = n
+}
