@@ -26,6 +26,7 @@ import (
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/internal/server/rights"
 	"coordd.dev/internal/server/stream"
+	"coordd.dev/internal/server/watchbuffer"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/hraft"
 )
@@ -274,7 +275,8 @@ func (n *Node) serverConfig(log *raftstore.Log, access *access, telemetry *expor
 		NodeID: n.identity.NodeID(), NodeName: n.cfg.Name, ClusterID: n.identity.ClusterID(), ProcessID: n.processID, Version: n.cfg.Version,
 		EngineClusterID: n.etcdClusterID, ManualUpgrade: n.cfg.ManualUpgrade, Details: n.details, CheckRoom: n.checkRoom,
 		Replica: n.replica, Log: log, Capacity: n.capacity, BacklogBytes: n.cfg.Memory.share(16, stream.MaxBacklogBytes),
-		Rights: access.rights, Audit: access.audit, TLS: n.tls.client, ClientCertAuth: n.cfg.ClientCertAuth,
+		WatchBytes: n.cfg.Memory.share(8, watchbuffer.MaxBytes),
+		Rights:     access.rights, Audit: access.audit, TLS: n.tls.client, ClientCertAuth: n.cfg.ClientCertAuth,
 		BootstrapsAlone: n.bootstrapsAlone(), InitialVersion: n.identity.InitialVersion, Removed: n.wasRemoved,
 		AwaitRestore: n.cfg.AwaitRestore, Closed: n.blocked.get, MaxTTL: n.cfg.MaxTTL, Keys: n.cfg.Redis,
 		PerClient: n.cfg.perClient(),

@@ -1,7 +1,6 @@
 package server_test
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,10 +12,8 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core/keyop"
-	"coordd.dev/internal/server"
 	"coordd.dev/internal/server/capacity"
 	"coordd.dev/internal/server/keys"
-	"coordd.dev/raftstore"
 )
 
 func (n *node) setCapacity(r capacity.Resource, bytes, reserve int64) {
@@ -248,45 +245,6 @@ func TestQuotasRejectBeforeTheLog(t *testing.T) {
 		wantParts(t, fmt.Sprint(o.GetValue(), string(o.GetData())), "100000", "quota map_bytes")
 		if added := n.loggedBytes() - before; added > 20 {
 			t.Errorf("the rejections logged %d bytes", added)
-		}
-	})
-}
-
-// A follower cannot end a watch whose client has stopped reading, so the watch's buffers outlive the leader.
-func TestUnreadWatchesCountAgainstTheirFollower(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := startClusterWith(t, func(cfg *server.Config, _ *raftstore.Config) {
-			cfg.Capacity = capacity.NewGuard(cfg.Replica)
-			cfg.Capacity.SetLimits([]capacity.Limit{{Resource: capacity.Memory, Bytes: 560 << 10}})
-		})
-		leader := c.leader()
-		writer := newStreamClient(t, c.sessions(leader), 1)
-		store := func() { writer.wantOutcome(writer.send(storeBytesOp("map", "k", 60_000)), coordv1.Code_CODE_DONE) }
-		store()
-		ctx, cancel := context.WithCancel(t.Context())
-		watch := func(ctx context.Context) error {
-			w, err := coordv1.NewInspectServiceClient(c.conns[(leader+1)%3]).Watch(ctx, &coordv1.WatchRequest{Kind: coordv1.Kind_KIND_MAP, Name: "map"})
-			if err == nil {
-				_, err = w.Recv()
-			}
-			return err
-		}
-		for range 4 { // enough to reach the limit
-			if err := watch(ctx); err != nil {
-				t.Fatal(err)
-			}
-		}
-		for range 300 { // more than gRPC's largest window
-			store()
-		}
-		c.crash(leader)
-		time.Sleep(5 * time.Second)
-		wantReason(t, watch(ctx), coordv1.Reason_REASON_LIMIT)
-
-		cancel()
-		synctest.Wait()
-		if err := watch(t.Context()); err != nil {
-			t.Errorf("after the watches were closed: %v", err)
 		}
 	})
 }

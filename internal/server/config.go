@@ -26,6 +26,7 @@ import (
 	"coordd.dev/internal/server/redact"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/internal/server/rights"
+	"coordd.dev/internal/server/watchbuffer"
 	"coordd.dev/raftstore"
 )
 
@@ -55,6 +56,9 @@ type Config struct {
 
 	// BacklogBytes limits the results that are queued for slow clients; default stream.MaxBacklogBytes.
 	BacklogBytes int64
+
+	// WatchBytes limits the responses that are buffered for watches; default watchbuffer.MaxBytes.
+	WatchBytes int64
 
 	// Details returns what Status and SurveyMembers report about the process. It may be nil.
 	Details func() *coordv1.MemberDetails
@@ -150,6 +154,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Capacity == nil {
 		c.Capacity = capacity.NewGuard(c.Replica)
+	}
+	if c.WatchBytes == 0 {
+		c.WatchBytes = watchbuffer.MaxBytes
 	}
 	if c.Details == nil {
 		c.Details = func() *coordv1.MemberDetails { return nil }

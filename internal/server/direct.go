@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/server/watchbuffer"
 )
 
 // A direct call comes from the HTTP gateway of this process, and runs on the goroutine of its request. It
@@ -45,16 +46,25 @@ func (s *Server) Call(ctx context.Context, method string, req proto.Message) (re
 }
 
 // Stream is Call for a method with one request and a stream of responses. It passes each response to
-// send, which must return when its context ends.
-func (s *Server) Stream(ctx context.Context, method string, req proto.Message, send func(context.Context, proto.Message) error) error {
+// encode, and the result to send, which must not modify it and must return when its context ends. Watches
+// share encoded responses, so all callers must use the same encoding.
+func (s *Server) Stream(ctx context.Context, method string, req proto.Message,
+	encode func(proto.Message) ([]byte, error), send func(context.Context, []byte) error,
+) error {
 	m := s.services.methods[method]
 	if m.stream == nil {
 		return status.Errorf(codes.Unimplemented, "%s is not a streaming method", method)
 	}
 	return s.serveDirect(ctx, method, req, func(ctx context.Context) error {
-		return s.stream(m.service, &directStream{ctx, req, send}, &grpc.StreamServerInfo{FullMethod: method, IsServerStream: true}, m.stream)
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		ctx = context.WithValue(ctx, cancelDirectKey{}, cancel)
+		return s.stream(m.service, &directStream{ctx, req, encode, send}, &grpc.StreamServerInfo{FullMethod: method, IsServerStream: true}, m.stream)
 	})
 }
+
+// cancelDirectKey is the context key for the context.CancelFunc of a direct stream.
+type cancelDirectKey struct{}
 
 func (s *Server) serveDirect(ctx context.Context, method string, req proto.Message, serve func(context.Context) error) error {
 	if err := ctx.Err(); err != nil {
@@ -185,9 +195,10 @@ func (d *directCalls) cutOff() {
 
 // A directStream is the grpc.ServerStream of a direct call. It drops headers and trailers.
 type directStream struct {
-	ctx  context.Context //nolint:containedctx // a stream has the context of its call
-	req  proto.Message   // nil after RecvMsg
-	send func(context.Context, proto.Message) error
+	ctx    context.Context //nolint:containedctx // a stream has the context of its call
+	req    proto.Message   // nil after RecvMsg
+	encode func(proto.Message) ([]byte, error)
+	send   func(context.Context, []byte) error
 }
 
 func (d *directStream) Context() context.Context   { return d.ctx }
@@ -204,10 +215,16 @@ func (d *directStream) RecvMsg(m any) error {
 	return nil
 }
 
-func (d *directStream) SendMsg(m any) error {
-	response := m.(proto.Message)
-	if err := checkSize("response", response, maxResponse); err != nil {
+func (d *directStream) SendMsg(m any) (err error) {
+	var text []byte
+	if shared, ok := m.(*watchbuffer.Message); ok {
+		defer shared.Free()
+		text, err = shared.Text(d.encode)
+	} else if err = checkSize("response", m.(proto.Message), maxResponse); err == nil {
+		text, err = d.encode(m.(proto.Message))
+	}
+	if err != nil {
 		return err
 	}
-	return d.send(d.ctx, response)
+	return d.send(d.ctx, text)
 }

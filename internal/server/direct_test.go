@@ -205,7 +205,7 @@ func TestPanicOfDirectCallEndsProcess(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			defer func() { _ = recover() }() // as an HTTP server does
 			_ = startLeader(t).server.Stream(t.Context(), coordv1.InspectService_Watch_FullMethodName, &coordv1.WatchRequest{},
-				func(context.Context, proto.Message) error { panic("a bug") })
+				proto.Marshal, func(context.Context, []byte) error { panic("a bug") })
 		})
 		return
 	}

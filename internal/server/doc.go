@@ -8,6 +8,7 @@
 //	  stream      session streams, and unary callers waiting for an outcome
 //	  membership  membership maintenance on the leader
 //	  replica     this node's copy of the state, changes for watches, renewals
+//	  watchbuffer responses that watches have not read yet
 //	  admission   client authentication, permissions and quotas
 //	  protocol    translation between messages and commands
 //	  apierror    API errors
@@ -57,7 +58,7 @@
 //	GetHistory                        1 MiB     returning fewer holds than requested
 //	SearchObjects, GetObject          2.5 MiB   200 objects; 100 waiters and 1 MiB of history
 //	GetContention                     3.4 MiB   360 edges and 512 KiB of detected deadlocks
-//	Watch                             0.3 MiB   256 KiB of strings per message
+//	Watch                             0.3 MiB   like Describe; 4 KiB of changes, or one change
 //	Range                             0.6 MiB   map size limits
 //	Acquire, Select, LockAll          0.3 MiB   4,096 slots per hold
 //	CheckKeys                         2.1 MiB   1 MiB of rejections plus one more

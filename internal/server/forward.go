@@ -29,13 +29,15 @@ import (
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/protocol"
+	"coordd.dev/internal/server/watchbuffer"
 )
 
 // A forwarder forwards calls to the leader. It finds the messages of a method by its descriptor, so
 // that it works for every method, and passes on the error of the leader as it is.
 type forwarder struct {
-	cfg     Config
-	senders sync.WaitGroup // goroutines that run sendRequests
+	cfg           Config
+	newWatchQueue func(context.Context) *watchbuffer.Queue
+	senders       sync.WaitGroup // goroutines that run sendRequests
 
 	mu     sync.Mutex
 	closed bool
@@ -88,11 +90,12 @@ type forwardedCall struct {
 	awaitsGrants bool // it is a unary call that may wait, or the stream of a session
 }
 
-func newForwarder(cfg Config) *forwarder {
+func newForwarder(cfg Config, newWatchQueue func(context.Context) *watchbuffer.Queue) *forwarder {
 	return &forwarder{
-		cfg:   cfg,
-		conns: make(map[route]*nodeConn),
-		calls: make(map[*forwardedCall]struct{}),
+		cfg:           cfg,
+		newWatchQueue: newWatchQueue,
+		conns:         make(map[route]*nodeConn),
+		calls:         make(map[*forwardedCall]struct{}),
 	}
 }
 
@@ -127,6 +130,9 @@ func (f *forwarder) stream(ss grpc.ServerStream, leader string, info *grpc.Strea
 		return err
 	}
 	defer c.end(nil)
+	if c.to.use == useWatch {
+		return c.watch(ctx, ss)
+	}
 	m, err := methodOf(info.FullMethod)
 	if err != nil {
 		return err
@@ -152,6 +158,26 @@ func (f *forwarder) stream(ss grpc.ServerStream, leader string, info *grpc.Strea
 		if err := ss.SendMsg(message); err != nil {
 			return err
 		}
+	}
+}
+
+// watch forwards a watch.
+func (c *forwardedCall) watch(ctx context.Context, ss grpc.ServerStream) error {
+	req := new(coordv1.WatchRequest)
+	if err := ss.RecvMsg(req); err != nil {
+		return err
+	}
+	queue := c.f.newWatchQueue(ss.Context())
+	defer queue.Close()
+	after := req.After
+	switch err := queue.Relay(ctx, ss, c.conn, req); {
+	case err == nil:
+		return nil
+	case req.After != after && apierror.ReasonOf(err) == coordv1.Reason_REASON_LIMIT:
+		// Release 0.3.0 of the TypeScript client gives up if LIMIT ends a watch that has begun.
+		return apierror.Overloaded("watch", "the leader has no room to resume the watch")
+	default:
+		return c.fault(ctx, err, coordv1.Reason_REASON_NO_LEADER)
 	}
 }
 
@@ -286,7 +312,7 @@ func (f *forwarder) dial(ctx context.Context, node string) (net.Conn, error) {
 func (f *forwarder) dialOptions(u use) []grpc.DialOption {
 	window := int32(windowBytes)
 	if u == useWatch {
-		window = 64 << 10 // this node buffers a full window for each client that stops reading
+		window = 64 << 10 // gRPC's minimum; each watch can receive this much before its goroutine runs
 	}
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(insecure.NewCredentials()),

@@ -29,6 +29,7 @@ import (
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/internal/server/stream"
 	"coordd.dev/internal/server/usage"
+	"coordd.dev/internal/server/watchbuffer"
 	"coordd.dev/internal/telemetry"
 	"coordd.dev/raftstore"
 )
@@ -93,6 +94,9 @@ type Server struct {
 	saves      chan struct{} // has a token for each backup in progress
 	debugs     chan struct{} // has a token for each CollectDebug in progress
 
+	watchBuffers  *watchbuffer.Pool
+	encodingState sync.Mutex // held while a watch has its own copy of an object's state, which can take megabytes
+
 	upgradeDeadline func() time.Time // of awaitFirstUpgrade; its first call sets it
 
 	cancel   context.CancelFunc
@@ -126,10 +130,11 @@ func New(cfg Config) (*Server, error) {
 	s.draining, s.beginDrain = context.WithCancel(context.Background())
 	s.upgradeDeadline = sync.OnceValue(func() time.Time { return time.Now().Add(s.firstUpgradeWait()) })
 	s.leadership = replica.NewLeadership(cfg.Log, cfg.Replica, cfg.NodeID, cfg.Locate, s.cfg.SetupAllowance)
+	s.watchBuffers = newWatchBuffers(&s.cfg)
 	s.admission = admission.New(admission.Config{
 		Rights: cfg.Rights, Audit: cfg.Audit, Quota: cfg.PerClient, Logger: s.cfg.Logger, Refusals: telemetry.NewRefusals(s.cfg.MeterProvider),
 		MachineVersion: func() uint64 { return cfg.Replica.State().Version }, Traits: cfg.Replica.Traits, Ledger: cfg.Replica.Ledger,
-		Forecast: cfg.Replica.Forecast, Capacity: s.cfg.Capacity,
+		Forecast: cfg.Replica.Forecast, Capacity: s.cfg.Capacity, ReclaimWatchBuffers: s.watchBuffers.Reclaim,
 	})
 	s.hub = stream.NewHub(cfg.BacklogBytes)
 	cfg.Replica.Subscribe(s.hub)
@@ -143,7 +148,7 @@ func New(cfg Config) (*Server, error) {
 		Ask: cfg.Ask, Heard: cfg.Heard, SetupAllowance: s.cfg.SetupAllowance, ManualUpgrade: cfg.ManualUpgrade, Logger: s.cfg.Logger,
 		InitialVersion: s.cfg.InitialVersion,
 	})
-	s.forward = newForwarder(s.cfg)
+	s.forward = newForwarder(s.cfg, s.newWatchQueue)
 	s.telemetry = telemetry.NewServer(s.cfg.TracerProvider, s.cfg.MeterProvider, s.gauges)
 	s.keyChecker = keys.NewChecker(cfg.Log, cfg.Replica, s.leadership)
 	s.keys = keys.New(keys.Config{
@@ -189,7 +194,8 @@ func (s *Server) registerServices() {
 
 func (s *Server) options() []grpc.ServerOption {
 	options := []grpc.ServerOption{
-		grpc.Creds(admission.NewCredentials(s.cfg.TLS)),
+		grpc.Creds(exposingCredentials{admission.NewCredentials(s.cfg.TLS)}),
+		grpc.ForceServerCodecV2(watchbuffer.Codec()),
 		grpc.MaxRecvMsgSize(maxMessage),
 		grpc.MaxSendMsgSize(maxResponse),
 		grpc.MaxConcurrentStreams(uint32(max(maxStreams, 2*min(s.cfg.PerClient.MaxOpen(), 1<<29)))),

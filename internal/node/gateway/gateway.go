@@ -23,7 +23,7 @@ import (
 // A Server is what the gateway needs of server.Server, which documents the methods.
 type Server interface {
 	Call(ctx context.Context, method string, req proto.Message) (proto.Message, error)
-	Stream(ctx context.Context, method string, req proto.Message, send func(context.Context, proto.Message) error) error
+	Stream(ctx context.Context, method string, req proto.Message, encode func(proto.Message) ([]byte, error), send func(context.Context, []byte) error) error
 	Cluster() endpoint.Cluster
 	Leader() (address string, known bool)
 }
@@ -130,24 +130,35 @@ func (g *Gateway) serveStream(ctx context.Context, w http.ResponseWriter, rpc st
 			writeHeader(w, httpCode)
 		}
 	}
-	err := g.server().Stream(ctx, rpc, req, func(ctx context.Context, response proto.Message) error {
-		text, err := marshal(response)
-		if err != nil {
-			return err
-		}
+	err := g.server().Stream(ctx, rpc, req, marshalResult, func(ctx context.Context, line []byte) error {
 		begin(http.StatusOK)
-		return writeResult(ctx, w, text)
+		return writeResult(ctx, w, line)
 	})
 	if err != nil {
 		st := status.Convert(err)
-		begin(runtime.HTTPStatusFromCode(st.Code()))
-		_ = json.NewEncoder(w).Encode(map[string]errorBody{"error": newErrorBody(st)}) // it fails only if the client has disconnected
+		body, httpCode := newErrorBody(st), runtime.HTTPStatusFromCode(st.Code())
+		if body.Reason == "LIMIT" { // a resumed watch gets the code UNAVAILABLE, but 503 would make clients leave the node
+			httpCode = http.StatusTooManyRequests
+		}
+		begin(httpCode)
+		_ = json.NewEncoder(w).Encode(map[string]errorBody{"error": body}) // it fails only if the client has disconnected
 	}
+}
+
+// marshalResult returns the line for a response in a stream.
+func marshalResult(response proto.Message) ([]byte, error) {
+	text, err := marshal(response)
+	if err != nil {
+		return nil, err
+	}
+	var line bytes.Buffer
+	err = json.NewEncoder(&line).Encode(map[string]json.RawMessage{"result": text})
+	return line.Bytes(), err
 }
 
 // writeResult sends a line of a stream. It gives up when ctx ends, so that a client that does not read
 // cannot keep the node from stopping.
-func writeResult(ctx context.Context, w http.ResponseWriter, result json.RawMessage) error {
+func writeResult(ctx context.Context, w http.ResponseWriter, line []byte) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -156,7 +167,8 @@ func writeResult(ctx context.Context, w http.ResponseWriter, result json.RawMess
 		defer close(interrupted)
 		_ = control.SetWriteDeadline(time.Unix(1, 0)) // it fails only if the connection is closed
 	})
-	err := errors.Join(json.NewEncoder(w).Encode(map[string]json.RawMessage{"result": result}), control.Flush())
+	_, err := w.Write(line)
+	err = errors.Join(err, control.Flush())
 	if !stop() {
 		<-interrupted // w must not be used after the request
 	}

@@ -2,6 +2,7 @@ package gateway_test
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -44,11 +45,15 @@ func (s fakeServer) Call(ctx context.Context, method string, req proto.Message) 
 	return s.handle(ctx, method, req)
 }
 
-func (s fakeServer) Stream(ctx context.Context, method string, req proto.Message, send func(context.Context, proto.Message) error) error {
+func (s fakeServer) Stream(ctx context.Context, method string, req proto.Message, encode func(proto.Message) ([]byte, error), send func(context.Context, []byte) error) error {
 	for {
 		response, err := s.handle(ctx, method, req)
+		var line []byte
 		if err == nil {
-			err = send(ctx, response)
+			line, err = encode(response)
+		}
+		if err == nil {
+			err = send(ctx, line)
 		}
 		if err != nil {
 			return err
@@ -326,6 +331,17 @@ func TestStreamHasOneLinePerMessage(t *testing.T) {
 		if i < 3 && (line.Result == nil || line.Result.Revision != fmt.Sprint(i)) || i == 3 && (line.Error == nil || line.Error.Message != "the end" || line.Error.Status != "UNAVAILABLE") {
 			t.Errorf("line %d is %s", i, lines.Text())
 		}
+	}
+}
+
+// Status 503 would make a client move its other calls to another node too.
+func TestRejectedWatchHasStatus429(t *testing.T) {
+	g := serve(t, func(context.Context, string, proto.Message) (proto.Message, error) {
+		st, err := status.New(codes.Unavailable, "full").WithDetails(&errdetails.ErrorInfo{Reason: "LIMIT"})
+		return nil, cmp.Or(err, st.Err())
+	})
+	if r := request(t, g, http.MethodGet, "/v1/objects:watch?after=1", ""); r.StatusCode != http.StatusTooManyRequests {
+		t.Errorf("got status %d, want 429", r.StatusCode)
 	}
 }
 

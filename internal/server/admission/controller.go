@@ -34,6 +34,9 @@ type Config struct {
 	Forecast       func(s core.SessionID, request string, op *machine.Op) machine.Forecast
 	Capacity       *capacity.Guard
 	Refusals       *telemetry.Refusals
+
+	// ReclaimWatchBuffers is called when a watch is rejected for capacity. It must not block.
+	ReclaimWatchBuffers func()
 }
 
 // A Controller decides which client calls this node admits.

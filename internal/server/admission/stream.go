@@ -9,7 +9,6 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/server/capacity"
-	"coordd.dev/internal/server/protocol"
 	"coordd.dev/internal/telemetry"
 )
 
@@ -30,6 +29,9 @@ type streamUsage struct {
 // client needs this headroom to reconnect and release its holds. If a stream opens a new session
 // instead, checkFirstMessage applies the normal quota.
 func (c *Controller) AdmitStream(ctx context.Context, ss grpc.ServerStream, method string) (*Stream, error) {
+	if method == coordv1.InspectService_Watch_FullMethodName {
+		return c.admitStream(ctx, ss, method, capacity.WatchCost)
+	}
 	return c.admitStream(ctx, ss, method, capacity.StreamCost)
 }
 
@@ -147,7 +149,7 @@ func (s *Stream) RecvMsg(m any) error {
 		}
 	}
 	if req, ok := m.(*coordv1.WatchRequest); ok {
-		if err := s.admitWatch(protocol.ParseFilter(req)); err != nil {
+		if err := s.admitWatch(req); err != nil {
 			return err
 		}
 	}

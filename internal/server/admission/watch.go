@@ -1,19 +1,34 @@
 package admission
 
 import (
-	"coordd.dev/internal/core"
-	"coordd.dev/internal/core/machine"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/server/capacity"
-	"coordd.dev/internal/server/protocol"
 	"coordd.dev/internal/telemetry"
 )
 
 // admitWatch returns an error if the nodes have no room for another watch. A follower checks too, because
 // it retains the buffers of a watch that nobody reads, even after the leader has changed.
-func (s *Stream) admitWatch(on machine.Filter) error {
-	err := s.controller.checkRoom(CallerOf(s.ctx), capacity.Serving, "watch", telemetry.LimitStreams)
-	if err == nil && (on.Kind == core.Map || on.Kind == protocol.UnknownKind) {
-		s.charge(capacity.Serving, capacity.MapWatchCost)
+func (s *Stream) admitWatch(req *coordv1.WatchRequest) error {
+	c := s.controller
+	if s.forwarding {
+		s.charge(capacity.Serving, capacity.RelayCost)
 	}
-	return err
+	if c.connectionOf(s.ctx) == c.gateway {
+		s.charge(capacity.Serving, capacity.JSONCost)
+	}
+	err := c.checkRoom(CallerOf(s.ctx), capacity.Serving, "watch", telemetry.LimitStreams)
+	if err == nil {
+		return nil
+	}
+	c.cfg.ReclaimWatchBuffers()
+	if req.After == nil {
+		return err
+	}
+	// Releases of coordctl up to 0.3.0 give up on a watch if LIMIT has its usual code.
+	resumable := status.Convert(err).Proto()
+	resumable.Code = int32(codes.Unavailable)
+	return status.ErrorProto(resumable)
 }

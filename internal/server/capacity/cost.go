@@ -2,10 +2,16 @@ package capacity
 
 // These are the amounts that serving a client counts against a memory limit. Each is half of the actual
 // memory usage, because a limit leaves room for two copies of the state, whereas these exist only once.
+//
+// BenchmarkServing in test/bench measures the heap and the stacks of a node with mutual TLS.
 const (
 	ConnectionCost = 16 << 10
-	TransportCost  = 4 << 10   // in addition to ConnectionCost, for a gRPC connection
-	StreamCost     = 16 << 10  // a gRPC stream, a watch or a waiting unary call
-	SubstreamCost  = 8 << 10   // a session on a multiplexed stream
-	MapWatchCost   = 160 << 10 // in addition to StreamCost; a follower buffers up to five values for each watch that it forwards
+	TransportCost  = 4 << 10  // in addition to ConnectionCost, for a gRPC connection
+	StreamCost     = 12 << 10 // a gRPC stream other than a watch, or a waiting unary call
+	SubstreamCost  = 4 << 10  // a session on a multiplexed stream
+
+	// WatchCost includes one small response and a few queued changes. See package watchbuffer for the rest.
+	WatchCost = 9 << 10
+	RelayCost = 5 << 10  // in addition to WatchCost, on a follower that forwards the watch
+	JSONCost  = 12 << 10 // in addition to WatchCost, for the text and the TLS record of a blocked write
 )

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"slices"
 	"sync"
 	"time"
 
@@ -24,13 +23,6 @@ const (
 
 	// MaxJournalBytes is the size of a journal with maxChanges and maxTextBytes.
 	MaxJournalBytes = 48 << 20
-
-	// maxQueuedChanges is how many changes wait for a slow reader. After that the watch continues with
-	// the changes in the journal, as a new one does.
-	maxQueuedChanges = 1_024
-
-	// minQueuedChanges is the limit instead while there are very many watches; see batchLimit.
-	minQueuedChanges = 16
 
 	// MaxWatches limits the watches of a node.
 	MaxWatches = 200_000
@@ -60,13 +52,14 @@ type Journal struct {
 	maxChanges   uint64
 	maxTextBytes int
 
-	mu        sync.Mutex
-	ring      [][]KeptChange // pages, allocated when they are needed
-	numKept   uint64
-	textBytes int    // bytes
-	start     uint64 // revision of the first change since reset, which has slot 0
-	last      uint64 // revision of the latest
-	watchers  watcherIndex
+	mu          sync.Mutex
+	ring        [][]KeptChange // pages, allocated when they are needed
+	numKept     uint64
+	textBytes   int    // bytes
+	start       uint64 // revision of the first change since reset, which has slot 0
+	last        uint64 // revision of the latest
+	watchers    watcherIndex
+	queuedBytes int // of all watchers
 }
 
 func newJournal(limit uint64, most int) *Journal {
@@ -149,12 +142,6 @@ func (j *Journal) reset(revision uint64) {
 	}
 }
 
-// batchLimit returns how many changes a watcher may queue or take at once. It keeps the copies held by
-// all watchers from growing much larger than the journal itself. The caller must hold mu.
-func (j *Journal) batchLimit() int {
-	return min(max(int(j.maxChanges)/max(j.watchers.size, 1), minQueuedChanges), maxQueuedChanges)
-}
-
 // LastRevision returns the revision of the latest change.
 func (j *Journal) LastRevision() uint64 {
 	j.mu.Lock()
@@ -184,123 +171,4 @@ func (j *Journal) History(on core.Object, most int) []KeptChange {
 		}
 	}
 	return out
-}
-
-// A Watcher is one watch. One goroutine reads it.
-type Watcher struct {
-	journal *Journal
-	On      machine.Filter
-	Ready   chan struct{} // of one
-
-	// Guarded by the mutex of the journal.
-	seen   uint64 // all matching changes up to this revision were returned
-	behind bool   // the queue lacks changes that are in the journal
-	queue  []machine.Change
-}
-
-// Watch returns a Watcher for all changes after a revision, or nil if the node has too many. Call
-// Close to end it.
-func (j *Journal) Watch(on machine.Filter, after uint64) *Watcher {
-	w := &Watcher{journal: j, On: on, Ready: make(chan struct{}, 1), seen: after, behind: true}
-	w.Ready <- struct{}{}
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if j.watchers.size == MaxWatches {
-		return nil
-	}
-	j.watchers.add(w)
-	return w
-}
-
-// Close ends the watch.
-func (w *Watcher) Close() {
-	j := w.journal
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.watchers.remove(w)
-}
-
-// push requires the mutex of the journal.
-func (w *Watcher) push(c *machine.Change) {
-	switch {
-	case w.behind || c.Revision <= w.seen:
-		return
-	case len(w.queue) >= w.journal.batchLimit():
-		w.fallBehind()
-		return
-	}
-	w.queue = append(w.queue, *c)
-	w.wake()
-}
-
-// fallBehind drops the queue. The watcher continues with the changes in the journal. It requires
-// the mutex of the journal.
-func (w *Watcher) fallBehind() {
-	w.behind, w.queue = true, nil
-	w.wake()
-}
-
-func (w *Watcher) wake() {
-	select {
-	case w.Ready <- struct{}{}:
-	default:
-	}
-}
-
-// A Batch is a part of the changes that a watch reports.
-type Batch struct {
-	Changes []machine.Change
-	After   uint64
-	UpTo    uint64
-	Skipped uint64
-}
-
-// Take returns the changes that are available. If there may be more, Ready has a token. Take does
-// not block.
-func (w *Watcher) Take() Batch {
-	j := w.journal
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	b := Batch{After: w.seen}
-	switch {
-	case w.behind:
-		w.scan(&b)
-	case len(w.queue) > 0:
-		b.Changes, w.queue = w.queue, nil
-	}
-	if !w.behind {
-		w.seen = max(w.seen, j.last)
-	}
-	b.UpTo = w.seen
-	return b
-}
-
-// scan continues with the changes in the journal. It requires the mutex of the journal.
-func (w *Watcher) scan(b *Batch) {
-	j := w.journal
-	if first := j.first(); w.seen+1 < first {
-		b.Skipped = first - w.seen - 1
-		w.seen = first - 1
-	}
-	end := min(j.last, w.seen+maxScannedChanges)
-	for r := w.seen + 1; r <= end; r++ {
-		if c := j.slotOf(r); w.On.Matches(c.On) {
-			if b.Changes = append(b.Changes, c.Change); len(b.Changes) == j.batchLimit() {
-				end = r
-			}
-		}
-	}
-	w.seen = max(w.seen, end)
-	if w.behind = w.seen < j.last; w.behind {
-		w.wake()
-	}
-}
-
-// SkipTo continues the watch after a revision, because its reader has the state at that revision.
-func (w *Watcher) SkipTo(after uint64) {
-	j := w.journal
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	w.seen = max(w.seen, after)
-	w.queue = slices.DeleteFunc(w.queue, func(c machine.Change) bool { return c.Revision <= after })
 }

@@ -115,7 +115,7 @@ func anyJournal(t *rapid.T) {
 		}
 		r.watcher.Close()
 	}
-	if n := j.watchers.size + len(j.watchers.shapes) + len(j.watchers.byFilter); n != 0 {
+	if n := j.watchers.size + len(j.watchers.shapes) + len(j.watchers.byFilter) + j.queuedBytes; n != 0 {
 		t.Fatalf("the journal still has %d entries of closed watches", n)
 	}
 }
@@ -126,8 +126,14 @@ func (r *reader) read(t *rapid.T, m *model) {
 	case <-r.watcher.Ready:
 	default:
 	}
-	b := r.watcher.Take()
+	b := r.watcher.Take(rapid.IntRange(1, 10_000).Draw(t, "bytes"))
+	if len(b.Changes) > 0 && b.Skipped == 0 && rapid.IntRange(0, 9).Draw(t, "discard") == 9 {
+		r.at = b.Changes[0].Revision - 1
+		r.watcher.Rewind(r.at)
+		return
+	}
 	if b.Skipped != 0 {
+		r.at = r.skipOthers(t, m, b.After)
 		if r.at+1+b.Skipped != m.first() {
 			t.Fatalf("after revision %d the watch missed %d changes, but the journal has all from %d on", r.at, b.Skipped, m.first())
 		}
@@ -157,6 +163,16 @@ func (r *reader) read(t *rapid.T, m *model) {
 	r.at = b.UpTo
 }
 
+// skipOthers checks that none of the reader's changes precede a revision, and returns that revision.
+func (r *reader) skipOthers(t *rapid.T, m *model, upTo uint64) uint64 {
+	for i := range m.all {
+		if c := &m.all[i]; c.Revision > r.at && c.Revision <= upTo && covers(r.on, c) {
+			t.Fatalf("the watch passed over change %d", c.Revision)
+		}
+	}
+	return upTo
+}
+
 // compareHistory compares the last ended holds of an object.
 func compareHistory(t *rapid.T, j *Journal, m *model) {
 	on, most := drawObject(t), rapid.IntRange(1, 5).Draw(t, "most")
@@ -184,7 +200,7 @@ func TestUnreadWatchFallsBehind(t *testing.T) {
 	j, on := newJournal(10*maxQueuedChanges, maxTextBytes), core.Object{Kind: core.Lock, Name: "x"}
 	w := j.Watch(machine.Filter{Kind: on.Kind, Name: on.Name}, 0)
 	defer w.Close()
-	w.Take()
+	w.Take(1)
 	for r := range uint64(3 * maxQueuedChanges) {
 		j.append([]machine.Change{{Revision: r + 1, On: on}}, time.Time{}, 1)
 	}
@@ -194,7 +210,7 @@ func TestUnreadWatchFallsBehind(t *testing.T) {
 	next := uint64(1)
 	for range 10 {
 		<-w.Ready
-		for _, c := range w.Take().Changes {
+		for _, c := range w.Take(1 << 20).Changes {
 			if c.Revision != next {
 				t.Fatalf("change %d came after change %d", c.Revision, next-1)
 			}
@@ -205,6 +221,34 @@ func TestUnreadWatchFallsBehind(t *testing.T) {
 		}
 	}
 	t.Fatalf("the watch got only %d changes", next-1)
+}
+
+// Queues retain values that the journal has dropped, but only up to a limit.
+func TestQueuedValuesAreBounded(t *testing.T) {
+	const maxBytes, valueBytes = 1 << 20, 60_000
+	j := newJournal(1_000, maxBytes)
+	store := func(name string) {
+		j.append([]machine.Change{{Revision: j.last + 1, On: core.Object{Kind: core.Map, Name: name}, Value: strings.Repeat("v", valueBytes)}}, time.Time{}, 1)
+	}
+	var watchers []*Watcher
+	for i := range 100 {
+		w := j.Watch(machine.Filter{Kind: core.Map, Name: fmt.Sprint(i)}, j.last)
+		w.Take(1)
+		store(w.On.Name)
+		watchers = append(watchers, w)
+	}
+	retained := 0
+	for _, w := range watchers {
+		retained += len(w.queue) * valueBytes
+	}
+	if retained > maxBytes/4 {
+		t.Errorf("the queues retain %d bytes, want at most %d", retained, maxBytes/4)
+	}
+	for _, i := range []int{0, 99} { // from its queue, and from the journal
+		if b := watchers[i].Take(1); len(b.Changes) != 1 || b.Skipped != 0 || b.UpTo != b.Changes[0].Revision {
+			t.Errorf("watcher %d got %d changes up to revision %d and missed %d, want only its own", i, len(b.Changes), b.UpTo, b.Skipped)
+		}
+	}
 }
 
 func TestWatchLimit(t *testing.T) {

@@ -1,0 +1,215 @@
+package watchbuffer
+
+import (
+	"bytes"
+	"cmp"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+	"unsafe"
+
+	"coordd.dev/internal/core/quota"
+)
+
+const (
+	// MaxBytes is the default size of a pool, and the largest useful one.
+	MaxBytes = 256 << 20
+
+	// stallTime is shorter than the 8 s of silence after which clients give up on a watch, so that a
+	// watch that waits for room survives.
+	stallTime = 3 * time.Second
+
+	reclaimInterval = 500 * time.Millisecond
+
+	responseOverhead = 192 // bytes of a response and its entry in Pool.shared
+	slotBytes        = 16  // of a reference in a queue
+)
+
+// Config configures a Pool. All fields are required.
+type Config struct {
+	// MaxBytes limits the pool. An eighth of it is guaranteed, and the rest is available unless Exhausted.
+	MaxBytes int64
+
+	// Charge reports a change of the pool's usage, and Exhausted reports whether the node needs the memory
+	// for something else. They must not call the pool.
+	Charge    func(before, after int64)
+	Exhausted func() bool
+
+	Logger *slog.Logger
+}
+
+// A Pool holds the responses of all watches of a node. It is safe for concurrent use.
+type Pool struct {
+	cfg        Config
+	guaranteed int64
+
+	mu      sync.Mutex
+	used    int64                // responses, slots and reservations; the last responses admitted can exceed a limit
+	shared  map[string]*response // the counted responses, by content
+	scratch []byte               // for encoding a response that might turn out to be in shared
+	queues  map[*Queue]struct{}
+	waiting map[quota.Client][]*Queue // in awaitRoom; no list is empty
+	turns   []quota.Client            // the keys of waiting, in the order in which they are served
+	timer   *time.Timer               // runs reclaim; nil unless that is due
+}
+
+// A response is an encoded WatchResponse.
+type response struct {
+	data []byte // never modified
+
+	// Guarded by the mutex of the pool.
+	cost int64 // 0 if the response is not counted
+	refs int64
+	text func() ([]byte, error) // see Message.Text
+}
+
+func keyOf(data []byte) string { return unsafe.String(unsafe.SliceData(data), len(data)) }
+
+// New returns an empty pool.
+func New(cfg Config) *Pool {
+	return &Pool{
+		cfg: cfg, guaranteed: cfg.MaxBytes / 8,
+		shared: make(map[string]*response), queues: make(map[*Queue]struct{}), waiting: make(map[quota.Client][]*Queue),
+	}
+}
+
+// Reclaim asks the pool to free the buffers of stalled watches soon, if it is short of room.
+func (p *Pool) Reclaim() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.scheduleReclaim()
+}
+
+// The following methods require mu, except for reclaim.
+
+func (p *Pool) isFull() bool     { return p.reaches(p.used) }
+func (p *Pool) isHalfFull() bool { return p.reaches(2 * p.used) }
+
+func (p *Pool) reaches(n int64) bool {
+	return n >= p.guaranteed && (n >= p.cfg.MaxBytes || p.cfg.Exhausted())
+}
+
+func (p *Pool) use(n int64) {
+	p.used += n
+	p.cfg.Charge(p.used-n, p.used)
+}
+
+// retain returns a counted reference to a response with this content. It copies data if necessary.
+func (p *Pool) retain(data []byte) *response {
+	r := p.shared[keyOf(data)]
+	if r == nil {
+		r = &response{data: bytes.Clone(data)}
+		r.cost = int64(cap(r.data)) + responseOverhead
+		p.shared[keyOf(r.data)] = r
+		p.use(r.cost)
+	}
+	r.refs++
+	p.use(slotBytes)
+	return r
+}
+
+// release drops references. The caller must then call grant.
+func (p *Pool) release(responses ...*response) {
+	for _, r := range responses {
+		if r.cost == 0 {
+			continue
+		}
+		p.use(-slotBytes)
+		if r.refs--; r.refs == 0 {
+			delete(p.shared, keyOf(r.data))
+			p.use(-r.cost)
+		}
+	}
+}
+
+// grant reserves room for waiting queues, one for each client in turn.
+func (p *Pool) grant() {
+	for len(p.turns) > 0 && !p.isFull() {
+		client := p.turns[0]
+		q, rest := p.waiting[client][0], p.waiting[client][1:]
+		if p.turns = p.turns[1:]; len(rest) > 0 {
+			p.waiting[client], p.turns = rest, append(p.turns, client)
+		} else {
+			delete(p.waiting, client)
+		}
+		q.reserved = q.lacks
+		p.use(q.reserved)
+		close(q.granted)
+	}
+	if len(p.turns) > 0 {
+		p.scheduleReclaim()
+	}
+}
+
+func (p *Pool) enqueue(q *Queue) {
+	if len(p.waiting[q.client]) == 0 {
+		p.turns = append(p.turns, q.client)
+	}
+	p.waiting[q.client] = append(p.waiting[q.client], q)
+}
+
+// dequeue does nothing if q is not waiting.
+func (p *Pool) dequeue(q *Queue) {
+	if rest := slices.DeleteFunc(p.waiting[q.client], func(w *Queue) bool { return w == q }); len(rest) > 0 {
+		p.waiting[q.client] = rest
+		return
+	}
+	delete(p.waiting, q.client)
+	p.turns = slices.DeleteFunc(p.turns, func(c quota.Client) bool { return c == q.client })
+}
+
+func (p *Pool) scheduleReclaim() {
+	if p.timer == nil && len(p.queues) > 0 {
+		p.timer = time.AfterFunc(reclaimInterval, p.reclaim)
+	}
+}
+
+// reclaim implements invariant 6.
+func (p *Pool) reclaim() {
+	if n := p.reclaimStalled(); n > 0 {
+		p.cfg.Logger.Warn("watch buffers are full; disconnecting clients that have stopped reading their watches", "watches", n)
+	}
+}
+
+func (p *Pool) reclaimStalled() (aborted int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	defer p.grant()
+	p.timer = nil
+	if !p.isHalfFull() {
+		return 0
+	}
+	var stalled []*Queue
+	now := time.Now()
+	for q := range p.queues {
+		if !q.writingSince.IsZero() && now.Sub(q.writingSince) >= stallTime {
+			q.discardBacklog()
+			stalled = append(stalled, q)
+		}
+	}
+	if !p.isFull() {
+		return 0
+	}
+	return p.abort(stalled)
+}
+
+// abort aborts the stalled watches that retain the most. It frees at most half of the guaranteed amount
+// at a time, so that their clients do not all reconnect together. It also lets stalled watches keep that
+// much, because aborting a crowd that shares one value would free almost nothing.
+func (p *Pool) abort(stalled []*Queue) (aborted int) {
+	var retained int64
+	for _, q := range stalled {
+		retained += q.share()
+	}
+	slices.SortFunc(stalled, func(a, b *Queue) int {
+		return cmp.Or(cmp.Compare(b.share(), a.share()), a.writingSince.Compare(b.writingSince))
+	})
+	for excess := min(retained-p.guaranteed/2, p.guaranteed/2); excess > 0; aborted++ {
+		q := stalled[aborted]
+		excess -= q.share()
+		q.writingSince = time.Time{}
+		q.link.Abort()
+	}
+	return aborted
+}

@@ -1,0 +1,113 @@
+package watchbuffer
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"sync"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/protobuf/encoding/protowire"
+
+	coordv1 "coordd.dev/api/coord/v1"
+)
+
+var errOverflow = errors.New("a response was discarded")
+
+// Relay forwards a watch to the leader, and writes the responses to ss until either side fails. Whenever it
+// has to discard a response, it resumes the watch after the last one that it wrote, and updates req.
+func (q *Queue) Relay(ctx context.Context, ss grpc.ServerStream, leader grpc.ClientConnInterface, req *coordv1.WatchRequest) error {
+	for {
+		switch err := q.relayStream(ctx, ss, leader, req); {
+		case errors.Is(err, io.EOF):
+			return nil
+		case !errors.Is(err, errOverflow):
+			return err
+		}
+		if err := q.awaitRoom(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+func (q *Queue) relayStream(ctx context.Context, ss grpc.ServerStream, leader grpc.ClientConnInterface, req *coordv1.WatchRequest) error {
+	var reading sync.WaitGroup
+	defer reading.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	up, err := coordv1.NewInspectServiceClient(leader).Watch(ctx, req, grpc.ForceCodecV2(Codec()))
+	if err != nil {
+		return err
+	}
+	var readErr error
+	added := make(chan struct{}, 1) // closed after readErr is set
+	reading.Go(func() {
+		readErr = q.read(up, added)
+		cancel()
+		close(added)
+	})
+	for open := true; ; {
+		r, overflowed := q.peek()
+		switch {
+		case r != nil:
+			if err := q.write(ss, r); err != nil {
+				return err
+			}
+			req.After = new(revisionOf(r.data))
+		case overflowed:
+			return errOverflow
+		case !open:
+			return readErr
+		default:
+			_, open = <-added
+		}
+	}
+}
+
+// read queues the leader's responses until one is discarded. It does not decode them, so that it keeps up
+// with the connection.
+func (q *Queue) read(up grpc.ClientStream, added chan<- struct{}) error {
+	ok := true
+	receive := receiver(func(data mem.BufferSlice) { ok = q.addEncoded(data) })
+	for {
+		if err := up.RecvMsg(receive); err != nil {
+			return err
+		}
+		if !ok {
+			return errOverflow
+		}
+		select {
+		case added <- struct{}{}:
+		default:
+		}
+	}
+}
+
+func (q *Queue) addEncoded(data mem.BufferSlice) bool {
+	size, p := data.Len(), q.pool
+	if size <= SmallBytes {
+		return q.addSmall(data.Materialize())
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.scratch = slices.Grow(p.scratch[:0], size)[:size]
+	data.CopyTo(p.scratch)
+	return q.add(p.scratch)
+}
+
+// revisionOf returns the revision field of an encoded WatchResponse.
+func revisionOf(data []byte) (revision uint64) {
+	const revisionField = 4
+	for {
+		number, _, n := protowire.ConsumeField(data)
+		if n < 0 { // the end
+			return revision
+		}
+		if number == revisionField {
+			revision, _ = protowire.ConsumeVarint(data[protowire.SizeTag(revisionField):])
+		}
+		data = data[n:]
+	}
+}

@@ -1,0 +1,77 @@
+package server
+
+import (
+	"context"
+	"net"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/peer"
+
+	"coordd.dev/internal/server/admission"
+	"coordd.dev/internal/server/capacity"
+	"coordd.dev/internal/server/watchbuffer"
+)
+
+// newWatchBuffers returns a pool that counts against the serving class.
+func newWatchBuffers(cfg *Config) *watchbuffer.Pool {
+	return watchbuffer.New(watchbuffer.Config{
+		MaxBytes: cfg.WatchBytes, Logger: cfg.Logger,
+		Charge:    func(before, after int64) { cfg.Capacity.ChargeNode(after/2 - before/2) }, // like all serving costs
+		Exhausted: func() bool { return cfg.Capacity.Exhausted(&capacity.Request{Class: capacity.Serving}) != "" },
+	})
+}
+
+// newWatchQueue returns the queue for a watch that this node serves or forwards.
+func (s *Server) newWatchQueue(ctx context.Context) *watchbuffer.Queue {
+	client := s.admission.SessionClient(ctx)
+	if cancel, ok := ctx.Value(cancelDirectKey{}).(context.CancelFunc); ok {
+		return s.watchBuffers.NewQueue(client, watchbuffer.Link{Abort: cancel})
+	}
+	_ = grpc.SetSendCompressor(ctx, encoding.Identity) // gRPC would queue a compressed copy; this fails only if the stream has ended
+	p, _ := peer.FromContext(ctx)
+	conn := p.LocalAddr.(connAddr).conn
+	// A gRPC server cannot reset a single stream, and the trailers wait behind the unread response. Unlike
+	// closing a TLS connection, setting its deadline does not block.
+	link := watchbuffer.Link{Abort: func() { _ = conn.SetDeadline(time.Unix(1, 0)) }}
+	if admission.IsForwarded(ctx) {
+		link.Window = conn.window
+	}
+	return s.watchBuffers.NewQueue(client, link)
+}
+
+// exposingCredentials let a handler find its connection. The local address carries it, because gRPC passes
+// on nothing else.
+type exposingCredentials struct {
+	credentials.TransportCredentials
+}
+
+// ServerHandshake implements credentials.TransportCredentials.
+func (c exposingCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	conn, info, err := c.TransportCredentials.ServerHandshake(raw)
+	if err != nil {
+		return nil, nil, err
+	}
+	return &exposedConn{conn, semaphore.NewWeighted(watchbuffer.WindowBytes)}, info, nil
+}
+
+// Clone implements credentials.TransportCredentials.
+func (c exposingCredentials) Clone() credentials.TransportCredentials {
+	return exposingCredentials{c.TransportCredentials.Clone()}
+}
+
+type exposedConn struct {
+	net.Conn
+	window *semaphore.Weighted
+}
+
+// LocalAddr implements net.Conn.
+func (c *exposedConn) LocalAddr() net.Addr { return connAddr{c.Conn.LocalAddr(), c} }
+
+type connAddr struct {
+	net.Addr
+	conn *exposedConn
+}
