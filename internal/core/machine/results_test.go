@@ -195,5 +195,6 @@ func TestGoldenSharedData(t *testing.T) {
 		r.outcome(b, n, tableOp(table.Swap, "k", value))
 	}
 	r.frame(a, tableOp(table.Store, "k", "latest"), tableOp(table.LoadOrStore, "k", ""))
-	checkGoldenFile(t, "snapshot-9-version-11", r.machine)
+	_, text := checkGoldenFile(t, "snapshot-9-version-11", r.machine)
+	checkDamageIsFound(t, text)
 }
