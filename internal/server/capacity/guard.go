@@ -208,9 +208,15 @@ func coordinationOf(l *quota.Ledger, c quota.Client) (n int64) {
 	return n
 }
 
+// sizeOf estimates the space that a usage takes. The ledger does not know the size of notes and metadata.
 func sizeOf(u quota.Usage) int64 {
-	if u.Resource.IsBytes() {
+	const requestIDSize = 300
+	switch {
+	case u.Resource.IsBytes():
 		return u.Used
+	case u.Resource == quota.RequestIDs:
+		return u.Used * requestIDSize
+	default:
+		return u.Used * machine.RecordSize
 	}
-	return u.Used * machine.RecordSize
 }
