@@ -97,7 +97,7 @@ func (g *spaceGate) admit(store any, size int64, what string) error {
 		g.trouble.Store(nil)
 		return nil
 	}
-	err := fmt.Errorf("%w, so this node cannot store %s: free up at least %d MiB on its disk, and it will catch up automatically",
+	err := fmt.Errorf("%w, so this node cannot store %s: free up at least %d MiB on its disk, and it will continue automatically",
 		ErrDiskFull, what, (missing+1<<20-1)>>20)
 	if g.trouble.Swap(&err) == nil {
 		g.logger.Warn("replication is paused", "why", err)
