@@ -488,6 +488,8 @@ tests:
       - {series: 'coord_quota_used{job="coordd", cluster="below", instance="n1:7602", client="cluster", resource="memory_bytes"}', values: '79x20'}
       - {series: 'coord_quota_limit{job="coordd", cluster="prod", instance="n1:7602", client="cluster", resource="memory_bytes"}', values: '100x20'}
       - {series: 'coord_quota_limit{job="coordd", cluster="below", instance="n1:7602", client="cluster", resource="memory_bytes"}', values: '100x20'}
+      - {series: 'coord_quota_used{job="coordd", cluster="prod", instance="n1:7602", client="cluster", resource="smallest_disk_bytes"}', values: '90x20'}
+      - {series: 'coord_quota_limit{job="coordd", cluster="prod", instance="n1:7602", client="cluster", resource="smallest_disk_bytes"}', values: '100x20'}
     alert_rule_test:
       - {alertname: CoorddCapacityLow, eval_time: 0m, exp_alerts: []}
       - {alertname: CoorddQuotaHigh, eval_time: 10m, exp_alerts: []}
@@ -496,8 +498,13 @@ tests:
         exp_alerts:
           - exp_labels: {cluster: prod, job: coordd, severity: warning, resource: memory_bytes}
             exp_annotations:
-              summary: 'coordd cluster prod is using 80% of the memory_bytes that its smallest node can hold'
+              summary: 'coordd cluster prod is using 80% of the memory_bytes that its nodes can hold'
               description: 'At 100%, new channel elements and map values are rejected. Run "coordctl usage" to see which node is affected and what to clean up.'
+              runbook: 'docs/monitoring.md#coorddcapacitylow'
+          - exp_labels: {cluster: prod, job: coordd, severity: warning, resource: smallest_disk_bytes}
+            exp_annotations:
+              summary: 'coordd cluster prod is using 90% of the smallest_disk_bytes that its nodes can hold'
+              description: 'At 100%, the node with the smallest disk may stop replicating. Run "coordctl usage" to see which node is affected and what to clean up.'
               runbook: 'docs/monitoring.md#coorddcapacitylow'
 
   # "prod" has a leader change during the test.

@@ -162,12 +162,12 @@ groups:
           runbook: docs/monitoring.md#coorddrefusals
 
       - alert: CoorddCapacityLow
-        expr: max by (job, cluster, resource) (coord_quota_used{resource=~"(memory|disk|etcd)_bytes"} / coord_quota_limit) >= 0.8
+        expr: max by (job, cluster, resource) (coord_quota_used{resource=~"(memory|disk|smallest_disk|etcd)_bytes"} / coord_quota_limit) >= 0.8
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: 'coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }} is using {{ $value | humanizePercentage }} of the {{ $labels.resource }} that its smallest node can hold'
-          description: 'At 100%, new channel elements and map values are rejected. Run "coordctl usage" to see which node is affected and what to clean up.'
+          summary: 'coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }} is using {{ $value | humanizePercentage }} of the {{ $labels.resource }} that its nodes can hold'
+          description: 'At 100%, {{ if eq $labels.resource "smallest_disk_bytes" }}the node with the smallest disk may stop replicating{{ else }}new channel elements and map values are rejected{{ end }}. Run "coordctl usage" to see which node is affected and what to clean up.'
           runbook: docs/monitoring.md#coorddcapacitylow
 
       # A node reports no member if etcd does not let it list the members.
@@ -181,7 +181,7 @@ groups:
           runbook: docs/monitoring.md#coorddetcdspacelow
 
       - alert: CoorddQuotaHigh
-        expr: max by (job, cluster, client, resource) (coord_quota_used{resource!~"(memory|disk|etcd|etcd_database)_bytes"} / coord_quota_limit) >= 0.8
+        expr: max by (job, cluster, client, resource) (coord_quota_used{resource!~"(memory|disk|smallest_disk|etcd|etcd_database)_bytes"} / coord_quota_limit) >= 0.8
         for: 5m
         labels: {severity: warning}
         annotations:
