@@ -2,6 +2,7 @@ package server_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"strings"
@@ -21,6 +22,7 @@ import (
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/server"
 	"coordd.dev/internal/server/capacity"
+	"coordd.dev/internal/server/replica"
 	"coordd.dev/raftstore"
 )
 
@@ -98,6 +100,9 @@ func (r *watchRig) readAll(w watchStream, name string) error {
 		if err != nil {
 			return err
 		}
+		if response.GetSkipped() > 0 {
+			return errors.New("the watch missed changes")
+		}
 		for _, c := range response.GetChanges() {
 			if c.GetRevision() != want[0] || len(c.GetData()) != watchedBytes {
 				r.t.Fatalf("got revision %d with %d bytes, want revision %d", c.GetRevision(), len(c.GetData()), want[0])
@@ -168,6 +173,7 @@ func TestStalledWatchesMakeRoomForOthers(t *testing.T) {
 		}
 		fillServing(r.guard)
 		idle := r.serving()
+		r.store("unwatched", replica.MaxJournalBytes/2/watchedBytes) // the journal no longer has the revision that the healthy watch saw last
 		for name := range stalled {
 			r.store(name, 3)
 		}

@@ -49,12 +49,13 @@ type Queue struct {
 	written chan struct{} // receives a token when the transport has released a Message
 
 	// Guarded by the mutex of the pool.
-	responses    []*response
-	bytes        int           // of responses
-	writingSince time.Time     // zero unless responses[0] is being written
-	lacks        int64         // cost of a discarded response; later ones are discarded too, until awaitRoom
-	granted      chan struct{} // closed when awaitRoom may return
-	reserved     int64         // by awaitRoom, for the next response
+	responses      []*response
+	bytes          int           // of responses
+	writingSince   time.Time     // zero unless responses[0] is being written
+	lacks          int64         // cost of a discarded response; later ones are discarded too, until awaitRoom
+	firstDiscarded uint64        // revision of the first change in that response, or 0
+	granted        chan struct{} // closed when awaitRoom may return
+	reserved       int64         // by awaitRoom, for the next response
 }
 
 // NewQueue returns the queue for a watch of a client. Call Close when the watch ends.
@@ -121,7 +122,7 @@ func (q *Queue) add(data []byte) bool {
 		!first && q.bytes < maxQueueBytes && len(q.responses) < maxQueueLength && !p.isHalfFull():
 		q.responses = append(q.responses, p.retain(data))
 	default:
-		q.lacks = int64(len(data))*5/4 + responseOverhead // allocations are rounded up
+		q.noteDiscarded(data)
 		p.scheduleReclaim()
 		return false
 	}
@@ -129,10 +130,16 @@ func (q *Queue) add(data []byte) bool {
 	return true
 }
 
+// noteDiscarded requires the mutex of the pool.
+func (q *Queue) noteDiscarded(data []byte) {
+	q.lacks = int64(len(data))*5/4 + responseOverhead // allocations are rounded up
+	q.firstDiscarded = firstChange(data)
+}
+
 // discardBacklog drops the responses behind the one that is being written. It requires the mutex of the pool.
 func (q *Queue) discardBacklog() {
 	if len(q.responses) > 1 {
-		q.lacks = q.responses[1].cost
+		q.noteDiscarded(q.responses[1].data)
 		q.pool.release(q.responses[1:]...)
 		q.responses, q.bytes = slices.Clone(q.responses[:1]), len(q.responses[0].data)
 	}

@@ -17,7 +17,7 @@ import (
 var errOverflow = errors.New("a response was discarded")
 
 // Relay forwards a watch to the leader, and writes the responses to ss until either side fails. Whenever it
-// has to discard a response, it resumes the watch after the last one that it wrote, and updates req.
+// has to discard a response, it updates req and resumes the watch with that response.
 func (q *Queue) Relay(ctx context.Context, ss grpc.ServerStream, leader grpc.ClientConnInterface, req *coordv1.WatchRequest) error {
 	for {
 		switch err := q.relayStream(ctx, ss, leader, req); {
@@ -55,8 +55,11 @@ func (q *Queue) relayStream(ctx context.Context, ss grpc.ServerStream, leader gr
 			if err := q.write(ss, r); err != nil {
 				return err
 			}
-			req.After = new(revisionOf(r.data))
+			req.After = new(varintField(r.data, revisionField))
 		case overflowed:
+			if after, ok := q.resumePoint(); ok {
+				req.After = &after
+			}
 			return errOverflow
 		case !open:
 			return readErr
@@ -97,17 +100,42 @@ func (q *Queue) addEncoded(data mem.BufferSlice) bool {
 	return q.add(p.scratch)
 }
 
-// revisionOf returns the revision field of an encoded WatchResponse.
-func revisionOf(data []byte) (revision uint64) {
-	const revisionField = 4
+// resumePoint returns the revision before the first change that was discarded. The last response that was
+// written can be seconds older, and a busy leader's journal might not reach back that far.
+func (q *Queue) resumePoint() (after uint64, ok bool) {
+	q.pool.mu.Lock()
+	defer q.pool.mu.Unlock()
+	return q.firstDiscarded - 1, q.firstDiscarded > 0
+}
+
+// These are field numbers of WatchResponse and ObjectChange.
+const (
+	changesField        = 1
+	revisionField       = 4
+	changeRevisionField = 1
+)
+
+// firstChange returns the revision of the first change in an encoded WatchResponse, or 0.
+func firstChange(response []byte) uint64 {
+	change, _ := protowire.ConsumeBytes(field(response, changesField))
+	return varintField(change, changeRevisionField)
+}
+
+func varintField(message []byte, number protowire.Number) uint64 {
+	value, _ := protowire.ConsumeVarint(field(message, number))
+	return value
+}
+
+// field returns the encoded value of the first field with a number, or nil.
+func field(message []byte, number protowire.Number) []byte {
 	for {
-		number, _, n := protowire.ConsumeField(data)
-		if n < 0 { // the end
-			return revision
+		found, _, n := protowire.ConsumeField(message)
+		switch {
+		case n < 0: // the end
+			return nil
+		case found == number:
+			return message[protowire.SizeTag(number):n]
 		}
-		if number == revisionField {
-			revision, _ = protowire.ConsumeVarint(data[protowire.SizeTag(revisionField):])
-		}
-		data = data[n:]
+		message = message[n:]
 	}
 }
