@@ -45,10 +45,10 @@ func BenchmarkServing(b *testing.B) {
 		{"waiting call", func(i int) error { return r.wait(r.conns[i]) }},
 		{"watch", func(i int) error { return r.watch(r.conns[i]) }},
 		{"forwarded watch", func(int) error { return r.watch(r.toFollower) }},
-		{"JSON connection", func(int) error { return r.get(r.leader, "/v1/objects?page_size=1") }},
 		{"JSON connection and watch", func(int) error { return r.get(r.leader, watchPath) }},
 		{"the same, forwarded", func(int) error { return r.get(r.follower, watchPath) }},
 		{"all four watches stalled", r.store},
+		{"JSON connection", func(int) error { return r.get(r.leader, "/v1/objects?page_size=1") }}, // last, because idle connections expire
 	} {
 		before := r.measure()
 		for i := range servedClients {
