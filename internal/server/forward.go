@@ -36,6 +36,7 @@ import (
 // that it works for every method, and passes on the error of the leader as it is.
 type forwarder struct {
 	cfg           Config
+	watchBuffers  *watchbuffer.Pool
 	newWatchQueue func(context.Context) *watchbuffer.Queue
 	senders       sync.WaitGroup // goroutines that run sendRequests
 
@@ -90,9 +91,10 @@ type forwardedCall struct {
 	awaitsGrants bool // it is a unary call that may wait, or the stream of a session
 }
 
-func newForwarder(cfg Config, newWatchQueue func(context.Context) *watchbuffer.Queue) *forwarder {
+func newForwarder(cfg Config, watchBuffers *watchbuffer.Pool, newWatchQueue func(context.Context) *watchbuffer.Queue) *forwarder {
 	return &forwarder{
 		cfg:           cfg,
+		watchBuffers:  watchBuffers,
 		newWatchQueue: newWatchQueue,
 		conns:         make(map[route]*nodeConn),
 		calls:         make(map[*forwardedCall]struct{}),
@@ -158,26 +160,6 @@ func (f *forwarder) stream(ss grpc.ServerStream, leader string, info *grpc.Strea
 		if err := ss.SendMsg(message); err != nil {
 			return err
 		}
-	}
-}
-
-// watch forwards a watch.
-func (c *forwardedCall) watch(ctx context.Context, ss grpc.ServerStream) error {
-	req := new(coordv1.WatchRequest)
-	if err := ss.RecvMsg(req); err != nil {
-		return err
-	}
-	queue := c.f.newWatchQueue(ss.Context())
-	defer queue.Close()
-	after := req.After
-	switch err := queue.Relay(ctx, ss, c.conn, req); {
-	case err == nil:
-		return nil
-	case req.After != after && apierror.ReasonOf(err) == coordv1.Reason_REASON_LIMIT:
-		// Release 0.3.0 of the TypeScript client gives up if LIMIT ends a watch that has begun.
-		return apierror.Overloaded("watch", "the leader has no room to resume the watch")
-	default:
-		return c.fault(ctx, err, coordv1.Reason_REASON_NO_LEADER)
 	}
 }
 
@@ -283,7 +265,11 @@ func (f *forwarder) connect(to route) (*nodeConn, error) {
 	conn := &nodeConn{probing: make(chan struct{}, 1)}
 	dialer := grpc.WithContextDialer(func(ctx context.Context, node string) (net.Conn, error) {
 		conn.hasRights.Store(nil) // the node might have restarted with other settings
-		return f.dial(ctx, node)
+		raw, err := f.dial(ctx, node)
+		if err == nil && to.use == useWatch {
+			raw = f.watchBuffers.Throttle(raw)
+		}
+		return raw, err
 	})
 	var err error
 	conn.ClientConn, err = grpc.NewClient("passthrough:///"+to.node, append(f.dialOptions(to.use), dialer)...)

@@ -148,7 +148,7 @@ func New(cfg Config) (*Server, error) {
 		Ask: cfg.Ask, Heard: cfg.Heard, SetupAllowance: s.cfg.SetupAllowance, ManualUpgrade: cfg.ManualUpgrade, Logger: s.cfg.Logger,
 		InitialVersion: s.cfg.InitialVersion,
 	})
-	s.forward = newForwarder(s.cfg, s.newWatchQueue)
+	s.forward = newForwarder(s.cfg, s.watchBuffers, s.newWatchQueue)
 	s.telemetry = telemetry.NewServer(s.cfg.TracerProvider, s.cfg.MeterProvider, s.gauges)
 	s.keyChecker = keys.NewChecker(cfg.Log, cfg.Replica, s.leadership)
 	s.keys = keys.New(keys.Config{

@@ -143,9 +143,9 @@ func TestIdleWatchesCostLittle(t *testing.T) {
 func TestUnreadWatchesShareTheirBuffers(t *testing.T) {
 	onLeaderAndFollower(t, func(t *testing.T, r *watchRig) {
 		conn := r.connect()
-		watches := []watchStream{r.open(conn, "map", grpc.UseCompressor(gzip.Name))}
+		var watches []watchStream
 		for range 30 {
-			watches = append(watches, r.open(conn, "map"))
+			watches = append(watches, r.open(conn, "map", grpc.UseCompressor(gzip.Name))) // responses are not compressed
 		}
 		fillServing(r.guard)
 		idle := r.serving()

@@ -11,7 +11,9 @@ import (
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/peer"
 
+	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/server/admission"
+	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/capacity"
 	"coordd.dev/internal/server/watchbuffer"
 )
@@ -41,6 +43,26 @@ func (s *Server) newWatchQueue(ctx context.Context) *watchbuffer.Queue {
 		link.Window = conn.window
 	}
 	return s.watchBuffers.NewQueue(client, link)
+}
+
+// watch forwards a watch.
+func (c *forwardedCall) watch(ctx context.Context, ss grpc.ServerStream) error {
+	req := new(coordv1.WatchRequest)
+	if err := ss.RecvMsg(req); err != nil {
+		return err
+	}
+	queue := c.f.newWatchQueue(ss.Context())
+	defer queue.Close()
+	after := req.After
+	switch err := queue.Relay(ctx, ss, c.conn, req); {
+	case err == nil:
+		return nil
+	case req.After != after && apierror.ReasonOf(err) == coordv1.Reason_REASON_LIMIT:
+		// Release 0.3.0 of the TypeScript client gives up if LIMIT ends a watch that has begun.
+		return apierror.Overloaded("watch", "the leader has no room to resume the watch")
+	default:
+		return c.fault(ctx, err, coordv1.Reason_REASON_NO_LEADER)
+	}
 }
 
 // exposingCredentials let a handler find its connection. The local address carries it, because gRPC passes

@@ -69,7 +69,7 @@ func BenchmarkServing(b *testing.B) {
 
 type servingRun struct {
 	b                *testing.B
-	ctx              context.Context //nolint:containedctx // that of the benchmark
+	ctx              context.Context
 	tls              *tls.Config
 	leader, follower *fleetNode
 	toFollower       *grpc.ClientConn

@@ -3,7 +3,10 @@ package watchbuffer
 import (
 	"context"
 	"fmt"
+	"io"
 	"log/slog"
+	"net"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -53,7 +56,7 @@ func newTestPool(t *testing.T) *testPool {
 // A testWatch is a stream whose client takes some time to read each response.
 type testWatch struct {
 	grpc.ServerStream
-	ctx      context.Context //nolint:containedctx // that of the stream
+	ctx      context.Context
 	delay    time.Duration
 	received atomic.Int64
 }
@@ -186,6 +189,33 @@ func TestStalledClientDoesNotStarveOthers(t *testing.T) {
 		p.want("1 received, 0 aborted", large)
 		p.wantPeak(guaranteed, guaranteed+2*oneValue)
 	})
+}
+
+// A probedConn calls a function when it is read.
+type probedConn struct {
+	net.Conn
+	onRead func()
+}
+
+func (c probedConn) Read([]byte) (int, error) { c.onRead(); return 0, io.EOF }
+
+func TestThrottledConnectionWaitsForThePool(t *testing.T) {
+	p := New(Config{})
+	var released atomic.Bool
+	conn := p.Throttle(probedConn{onRead: func() {
+		if !released.Load() {
+			t.Error("the connection was read while the pool was busy")
+		}
+	}})
+	var reading sync.WaitGroup
+	p.mu.Lock()
+	reading.Go(func() { _, _ = conn.Read(nil) })
+	for range 100 {
+		runtime.Gosched()
+	}
+	released.Store(true)
+	p.mu.Unlock()
+	reading.Wait()
 }
 
 func TestWindowLimitsResponsesInTransit(t *testing.T) {

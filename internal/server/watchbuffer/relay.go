@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net"
 	"slices"
 	"sync"
 
@@ -15,6 +16,22 @@ import (
 )
 
 var errOverflow = errors.New("a response was discarded")
+
+// Throttle wraps the connection that carries relayed watches, so that it is not read while they wait for
+// the pool's mutex. gRPC would meanwhile fill the window of every stream.
+func (p *Pool) Throttle(conn net.Conn) net.Conn { return throttledConn{conn, p} }
+
+type throttledConn struct {
+	net.Conn
+	pool *Pool
+}
+
+// Read implements net.Conn.
+func (c throttledConn) Read(b []byte) (int, error) {
+	c.pool.mu.Lock()
+	c.pool.mu.Unlock() //nolint:staticcheck,gocritic // only the wait matters
+	return c.Conn.Read(b)
+}
 
 // Relay forwards a watch to the leader, and writes the responses to ss until either side fails. Whenever it
 // has to discard a response, it updates req and resumes the watch with that response.
