@@ -33,8 +33,9 @@ func (n *Node) trackCapacity(ctx context.Context) {
 // updateCapacity measures this node's limits, and gives the guard the limits that result from them and
 // from those that the other voters last reported.
 func (n *Node) updateCapacity() {
-	own := n.ports.Limits()
+	own := n.measureLimits()
 	for i := range own {
+		own[i] = n.ports.ScaleLimit(own[i])
 		own[i].Node = n.cfg.Name
 	}
 	n.limits.Store(&own)

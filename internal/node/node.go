@@ -111,8 +111,8 @@ func New(cfg Config, ports *Ports, logger *slog.Logger) (*Node, error) {
 	if ports.OpenRaft == nil {
 		ports.OpenRaft = hraft.Open
 	}
-	if ports.Limits == nil {
-		ports.Limits = n.measureLimits
+	if ports.ScaleLimit == nil {
+		ports.ScaleLimit = func(l capacity.Limit) capacity.Limit { return l }
 	}
 	n.engineLogger = slog.New(newLimitedHandler(n.logger.Handler(), n.stopping))
 	var errs [3]error

@@ -31,8 +31,11 @@ type Ports struct {
 	OpenRaft func(hraft.Config) (*hraft.Engine, error)
 	etcdPorts
 
-	// Limits lets a simulation set the node's capacity. By default, the node measures its memory and storage.
-	Limits func() []capacity.Limit
+	// DiskBudget lets a simulation set the space for the Raft log and the snapshots. By default, the node measures it.
+	DiskBudget func() int64
+
+	// ScaleLimit lets a simulation see and reduce each limit that the node has computed from its budgets.
+	ScaleLimit func(capacity.Limit) capacity.Limit
 }
 
 // Listen opens the ports. That is the first thing that a node does, so that a port in use is

@@ -29,6 +29,9 @@ func (n *Node) openRaft(ctx context.Context) (raftstore.Engine, io.Closer, error
 		return nil, nil, err
 	}
 	space := newRaftSpace(n.cfg.DataDir, disk.Size)
+	if budget := n.ports.DiskBudget; budget != nil {
+		space.measure = func() (int64, bool) { return budget(), true }
+	}
 	n.storageLimits = space.limits
 	engine, err := n.ports.OpenRaft(hraft.Config{
 		LocalID:       n.identity.NodeID(),

@@ -8,13 +8,16 @@
 //	make cluster-sim CLUSTERFLAGS='-workload grow'    search with one procedure, or with all "procedures"
 //	make cluster-sim CLUSTERFLAGS='-workload fleet'   search with thousands of clients on nodes with one core
 //	make cluster-sim CLUSTERFLAGS='-with slow-disk'   search under one condition (see world/conditions.go)
+//	make cluster-sim CLUSTERFLAGS='-with crowded'     search while crowds fill the cluster
 //	make cluster-sim CLUSTERFLAGS='-cover sim.out'    report statement coverage, and write a profile
 //	make cluster-sim CASE='seed=7 steps=0-3,17'       repeat one run, and print its trace
 //	make cluster-sim CASE=seed=7 CLUSTERFLAGS=-logs   include node and client logs
 //	make planted PLANTED="-search 5m raft-16-commit"  see how soon the search finds a known bug
 //
-// Two drills check that coordd cannot fill a shared etcd. They are too long to be part of a search:
+// Three cases are too long to be part of a search. The first fills nodes of the shipped size, whereas a search scales their
+// limits down. The others check that coordd cannot fill a shared etcd:
 //
+//	make cluster-sim CASE='seed=1 only=full-scale'
 //	make cluster-sim CASE='seed=1 engine=etcd-external only=etcd-traffic'
 //	make cluster-sim CASE='seed=1 engine=etcd-external only=etcd-backlog'
 //

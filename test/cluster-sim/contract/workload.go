@@ -13,6 +13,9 @@ import (
 // Checker is the checker name in this package's verdicts. Their Counts report how often each scenario has passed.
 const Checker = "documented results"
 
+// Verb is the verb of the operations that this package records.
+const Verb = "scenario"
+
 // A scenario makes calls and checks their results with the functions in expect.go.
 type scenario struct {
 	name string
@@ -47,7 +50,7 @@ func newWorkload(name, about, token string, scenarios []scenario) load.Workload 
 		Run: func(ctx context.Context, w *load.Worker) {
 			for i := w.Rand.IntN(len(scenarios)); ctx.Err() == nil; i++ {
 				s := scenarios[i%len(scenarios)]
-				o := w.History.Call(history.Op{Object: name + "/" + s.name, Verb: "scenario"})
+				o := w.History.Call(history.Op{Object: name + "/" + s.name, Verb: Verb})
 				switch err := s.run(ctx, w, token, "contract/"+string(o.ID)+"/"); {
 				case err == nil:
 					w.History.Return(o, history.OK, nil)

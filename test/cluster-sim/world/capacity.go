@@ -1,171 +1,282 @@
 package world
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
-	"coordd.dev/internal/retry"
+	"coordd.dev/internal/node"
 	"coordd.dev/internal/server/capacity"
+	"coordd.dev/test/cluster-sim/oracle"
+	"coordd.dev/test/cluster-sim/trial"
 )
 
+// The nodes compute their limits from these budgets with the production formulas.
 const (
-	// smallDisk is both the limit and the reserve of a small disk. The reserve has room for all sessions and
-	// holds of a run, so only payloads are rejected.
-	smallDisk = 64 << 10
-
-	// A flood sends several times as much as a small disk holds.
-	floodElements, floodBytes = 40, 5 << 10
-
-	// reportTime is how long it takes until every node knows another node's limits.
-	reportTime = 13 * time.Second
+	shippedMemory = 460 << 20 // as in deploy/kubernetes
+	largerMemory  = 640 << 20
+	largestLimit  = 160 << 20 // that of largerMemory
+	usualDisk     = 10 << 30
+	smallDisk     = 200 << 20 // holds 12 MiB of state
+	tinyDisk      = 100 << 20 // holds none
 )
 
-// limits returns what a node on the server measures. It has no limits unless setLimit is in effect.
-func (s *server) limits() []capacity.Limit {
-	if l := s.limit.Load(); l != nil {
-		return []capacity.Limit{*l}
+// crowdedScale divides the limits and their reserves under the condition "crowded", so that they take little time to fill.
+const crowdedScale = 32
+
+// measureTime is how long a node takes to notice that its disk has shrunk.
+const measureTime = 3 * time.Second
+
+// A volume is the file system of a server's data directory. Any goroutine may use it.
+type volume struct {
+	shrunk atomic.Pointer[shrinkage] // the latest one, or nil
+	full   atomic.Pointer[fullDisk]  // nil unless the disk is full
+}
+
+// A fullDisk has no free space.
+type fullDisk struct {
+	room     atomic.Int64 // bytes that can still be written
+	foreseen bool         // the stores report the lack of space before a write fails
+}
+
+// A shrinkage is a period in which other files take most of a disk.
+type shrinkage struct {
+	budget int64
+	until  time.Time
+}
+
+func (v *volume) budget() int64 {
+	if v.isFull() {
+		return 0
+	}
+	if s := v.shrunk.Load(); s != nil && time.Now().Before(s.until) {
+		return s.budget
+	}
+	return usualDisk
+}
+
+func (v *volume) isFull() bool { return v.full.Load() != nil }
+
+// allocate returns ENOSPC unless the disk has room for n more bytes.
+func (v *volume) allocate(n int) error {
+	if d := v.full.Load(); d != nil && n > 0 && d.room.Add(-int64(n)) < 0 {
+		return syscall.ENOSPC
 	}
 	return nil
 }
 
-func (s *server) setLimit(r capacity.Resource, bytes int64) (undo func()) {
-	s.limit.Store(&capacity.Limit{Resource: r, Budget: 4 * bytes, Bytes: bytes, Reserve: bytes})
-	return func() { s.limit.Store(nil) }
+// limitCapacity gives a node its budgets, and lets the oracle observe it. One host in four has more memory.
+func (w *world) limitCapacity(s *server, cfg *node.Config, ports *node.Ports) {
+	host := s.host
+	r := rand.New(rand.NewPCG(w.seed, uint64(slices.Index(w.hosts, host))))
+	cfg.Memory = node.MemoryBudget{Bytes: oneOf[int64](r, shippedMemory, shippedMemory, shippedMemory, largerMemory), Source: "the simulation"}
+	ports.DiskBudget = s.volume.budget
+	ports.ScaleLimit = func(l capacity.Limit) capacity.Limit {
+		l.Bytes, l.Reserve = l.Bytes/w.plan.scale, l.Reserve/w.plan.scale
+		w.oracle.Measured(host, l)
+		return l
+	}
+	ports.Client, ports.Redis = w.oracle.Listener(host, ports.Client), w.oracle.Listener(host, ports.Redis)
 }
 
-// fillDisk shrinks a node's disk and floods the cluster while other faults occur. The workloads do not
-// expect rejections, so it has no effect if any are running.
+// observeVoters tells the oracle which voters can report their limits. Any fault other than one of capacity may keep
+// any of them from doing so.
+func (w *world) observeVoters(disturbed bool) {
+	disturbed = disturbed || !w.isSettled() || w.operator.restore.Load() != nil ||
+		slices.ContainsFunc(w.active, func(f *activeFault) bool { return !f.step.ofCapacity })
+	var voters, reachable []string
+	for _, s := range w.servers {
+		if voters = append(voters, s.host); !disturbed && w.canTalk(s, s) {
+			reachable = append(reachable, s.host)
+		}
+	}
+	w.oracle.Observe(voters, reachable)
+	if len(voters) > 0 {
+		w.crowd.hosts.Store(&voters)
+	}
+}
+
+// capacityFaults returns the faults that use up space. The crowds need limits that they can fill quickly.
+func capacityFaults(e trial.Engine, crowded bool) (all []fault) {
+	if e == trial.Raft { // etcd uses real files, and is limited by its quota instead
+		all = append(all, fault{"full disk", 1, false, (*world).fillDisk}, fault{"small disks", 1, false, (*world).shrinkDisks})
+	}
+	for _, c := range crowds() {
+		if crowded {
+			all = append(all, fault{c.name, c.weight, false, func(w *world, _ *step, _ *server) effect { return w.startCrowd(c) }})
+		}
+	}
+	return all
+}
+
+// fillDisk lets other files take the free space of a disk. A node that foresees it has the rest of its log segment left.
 func (w *world) fillDisk(s *step, at *server) effect {
-	if len(w.plan.workloads) > 0 {
+	if at.volume.isFull() {
 		return effect{}
 	}
-	s.lasts += 3 * time.Second
-	w.inBackground(func() {
-		time.Sleep(time.Second) // until the node has measured its disk
-		ctx, cancel := context.WithTimeout(context.Background(), w.allow(10*time.Second))
-		defer cancel()
-		name := fmt.Sprint("flood/", s.number)
-		w.notef(w.operator.host, "%s: %v", name, w.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-			restores := w.operator.restores.Load()
-			sent, unknown, _ := w.flood(ctx, c, name)
-			received, err := w.drain(ctx, c, name)
-			if err == nil && (received < sent || received > sent+unknown) && restores == w.operator.restores.Load() {
-				w.failf("a rejection has no effect", "%s had %d elements, but %d were sent and %d unknown.", name, received, sent, unknown)
-			}
-			return err
-		}))
-	})
-	return effect{"shrink the disk of " + at.host, at.setLimit(capacity.Disk, smallDisk)}
-}
-
-func floodChan(c *client.Client, name string) *client.Chan[[]byte] {
-	return client.NewChan[[]byte](c, name, floodElements, client.WithCodec(client.Raw()))
-}
-
-// flood sends numbered elements in small batches until an error occurs.
-func (w *world) flood(ctx context.Context, c *client.Client, name string) (sent, unknown int, err error) {
-	sent, err = floodChan(c, name).SendAll(ctx, func(yield func([]byte) bool) {
-		for i := 0; i < floodElements && yield(bytes.Repeat([]byte{byte(i)}, floodBytes)); i++ {
-			time.Sleep(w.plan.disk.usual + w.plan.sync)
-		}
-	})
-	if failed, ok := errors.AsType[*client.SendError](err); ok {
-		unknown = failed.Unknown
+	d, text := &fullDisk{foreseen: s.rand.IntN(2) == 0}, " fills up suddenly"
+	if d.room.Store(oneOf[int64](s.rand, 0, 100, 10<<10)); d.foreseen {
+		text = " fills up"
+		d.room.Store(oneOf[int64](s.rand, 10<<10, 4<<20))
 	}
-	if errors.Is(err, client.ErrLimit) {
-		w.reach(rejectedForCapacity)
-	}
-	return sent, unknown, err
+	at.volume.full.Store(d)
+	s.check = s.check || s.rand.IntN(2) == 0
+	return effect{"the disk of " + at.host + text, func() { at.volume.full.Store(nil) }}
 }
 
-// drain receives the elements of a flood, which must be possible even while the cluster is full.
-func (w *world) drain(ctx context.Context, c *client.Client, name string) (received int, err error) {
-	for ; ; received++ {
-		_, _, err := floodChan(c, name).TryRecvContext(ctx)
-		switch {
-		case errors.Is(err, client.ErrBusy):
-			return received, nil
-		case errors.Is(err, client.ErrLimit):
-			w.failf("a full cluster can be drained", "%v", err)
-		}
-		if err != nil {
-			return received, err
-		}
+// shrinkDisks leaves any number of nodes little disk space. It lasts long enough for the leader to learn of it, so it
+// does not count against the plan's number of simultaneous faults.
+func (w *world) shrinkDisks(s *step, _ *server) effect {
+	servers := slices.Clone(w.servers)
+	s.rand.Shuffle(len(servers), func(i, j int) { servers[i], servers[j] = servers[j], servers[i] })
+	servers = servers[:1+s.rand.IntN(len(servers))]
+	budget, d := oneOf[int64](s.rand, smallDisk, smallDisk, tinyDisk), logUniform(s.rand, 3*time.Second, 2*oracle.ReportTime)
+	shrink(servers, budget, d)
+	return effect{text: fmt.Sprintf("the disks of %s shrink to %d MiB for %s", hostsOf(servers), budget>>20, short(d))}
+}
+
+func shrink(servers []*server, budget int64, d time.Duration) {
+	for _, s := range servers {
+		s.volume.shrunk.Store(&shrinkage{budget, time.Now().Add(d)})
 	}
 }
 
-// drillSmallDisk checks that one small voter limits the cluster, and that the service keeps its roles.
-func (w *world) drillSmallDisk() {
-	const check = "the smallest voter limits growth"
-	small, before := oneOf(w.choices, w.servers...), w.service.Counts().Starts
-	defer small.setLimit(capacity.Disk, smallDisk)()
-	w.pass(w.allow(reportTime), 0)
-	w.insistWithClient(check, func(ctx context.Context, c *client.Client) error {
-		sent, _, err := w.flood(ctx, c, "flood/drill")
-		if sent*floodBytes > smallDisk*3/2 {
-			w.failf(check, "%s can hold %d bytes, but %d were accepted.", small.host, smallDisk, sent*floodBytes)
-		}
-		if !errors.Is(err, client.ErrLimit) || sent > 0 { // a smaller batch might still fit
-			return cmp.Or(err, errors.New("nothing was rejected"))
-		}
-		return c.Mutex("flood/lock").Do(ctx, func(context.Context, client.Token) error { return nil })
-	})
-	w.insist("a full cluster warns", func(ctx context.Context, conn grpc.ClientConnInterface) error {
-		usage, err := coordv1.NewUsageServiceClient(conn).GetUsage(ctx, &coordv1.GetUsageRequest{Stale: true})
-		if !slices.ContainsFunc(usage.GetWarnings(), func(text string) bool { return strings.Contains(text, "node "+small.host) }) {
-			return errors.Join(fmt.Errorf("the warnings are %q", usage.GetWarnings()), err)
-		}
-		return nil
-	})
-	for _, prefix := range []string{"flood/", "backlog/"} { // an interrupted deleteBacklog leaves its channel behind
-		w.insist("a cleanup frees the space", func(ctx context.Context, conn grpc.ClientConnInterface) error {
-			return deleteObjects(ctx, conn, coordv1.Kind_KIND_CHAN, prefix, func() {})
-		})
+// awaitSpace waits for the crowds to leave and for the leader to learn that a majority's disks are large again. A
+// minority's may stay small, and one of those nodes may stop. That must not keep a large value from being stored.
+func (w *world) awaitSpace() {
+	defer shrink(w.servers, usualDisk, 0)
+	if !w.plan.crowded {
+		return
 	}
-	w.insistWithClient("a cleanup frees the space", func(ctx context.Context, c *client.Client) error {
-		return floodChan(c, "flood/drill").SendContext(ctx, make([]byte, 3*floodBytes))
+	if w.plan.engine == trial.Raft {
+		minority := w.shuffled(w.servers)[:(len(w.servers)-1)/2]
+		shrink(w.servers, usualDisk, 0)
+		shrink(minority, tinyDisk, time.Hour)
+		w.pass(w.allow(oracle.ReportTime)+measureTime, 0)
+		if len(minority) > 0 && minority[0] != w.leader() && w.choices.IntN(2) == 0 {
+			w.notef(minority[0].host, "is killed while its disk is small")
+			w.killNode(minority[0], true, w.choices)
+			defer w.superviseNodes()
+			defer keepDown(minority[0])()
+			w.pass(measureTime, 0)
+		}
+	}
+	w.awaitOperator()
+	w.removeLeftovers()
+	w.insistWithClient("progress", func(ctx context.Context, c *client.Client) error {
+		large := client.NewMap[string, []byte](c, crowdPrefix+"large", client.WithCodec(client.Raw()))
+		return cmp.Or(large.StoreContext(ctx, "key", make([]byte, busyBytes)), large.DeleteContext(ctx, "key"))
 	})
+}
+
+// capacityDrills returns the drills for the condition "crowded".
+func capacityDrills(e trial.Engine) []drill {
+	all := []drill{{"full cluster", false, (*world).drillFullCluster}, {"no memory", false, (*world).drillNoMemory}}
+	if e == trial.Raft {
+		all = append(all, drill{"small disks", false, (*world).drillSmallDisks})
+	}
+	return all
+}
+
+// undisturbed runs crowds while no faults occur. They must finish, and the service must keep its roles.
+func (w *world) undisturbed(check string, run func(context.Context)) {
+	before := w.service.Counts().Starts
+	w.crowd.strict.Store(true)
+	defer w.crowd.strict.Store(false)
+	w.runCrowd(run)
+	if !w.await(w.allow(5*settleLimit), func() bool { return w.operator.pending.Load() == 0 }) {
+		w.failf(check, "The crowd has not finished within %s.", short(w.allow(5*settleLimit)))
+	}
 	if n := w.service.Counts().Starts - before; n > 0 {
 		w.failf("holds survive a full cluster", "%d roles have changed hands.", n)
 	}
 }
 
-// drillNoMemory has the cluster reject even sessions and locks while a replica restarts. A retry of a
-// committed call must still return its result.
-func (w *world) drillNoMemory() {
-	var lease *coordv1.Lease
-	lock := func(ctx context.Context, conn grpc.ClientConnInterface) error {
-		_, err := coordv1.NewLockServiceClient(conn).Lock(ctx, &coordv1.LockRequest{Lease: lease, RequestId: "1", Names: []string{"flood/retried"}})
-		return err
+// drillFullCluster lets each of the other crowds arrive, either during a backlog or before it.
+func (w *world) drillFullCluster() {
+	others := func(ctx context.Context) {
+		w.readCached(ctx, nil)
+		w.openWatches(ctx, func(ctx context.Context) { w.openSessions(ctx, nil) })
 	}
-	open := func(ctx context.Context, conn grpc.ClientConnInterface) (*coordv1.OpenSessionResponse, error) {
-		return coordv1.NewSessionServiceClient(conn).OpenSession(ctx, &coordv1.OpenSessionRequest{Ttl: durationpb.New(time.Hour)})
-	}
-	w.insist("progress", func(ctx context.Context, conn grpc.ClientConnInterface) error {
-		opened, err := open(ctx, conn)
-		lease = opened.GetLease()
-		return err
-	})
-	w.insist("progress", lock)
-	defer oneOf(w.choices, w.servers...).setLimit(capacity.Memory, 0)()
-	w.insist("the smallest voter limits growth", func(ctx context.Context, conn grpc.ClientConnInterface) error {
-		if _, err := open(ctx, conn); !errors.Is(retry.Classify(err), client.ErrLimit) {
-			return cmp.Or(err, errors.New("a session was opened"))
+	during := w.choices.IntN(2) == 0
+	w.undisturbed(drains, func(ctx context.Context) {
+		if during {
+			w.runPipeline(ctx, others)
+		} else {
+			others(ctx)
+			w.runPipeline(ctx, nil)
 		}
-		return nil
 	})
-	w.insist("a retry returns the committed result", lock)
+}
+
+// drillSmallDisks checks that small disks on a minority only cause a warning, and that those on a majority limit the state.
+func (w *world) drillSmallDisks() {
+	servers := w.shuffled(w.servers)
+	defer w.pass(w.allow(oracle.ReportTime), 0)
+	defer shrink(servers, usualDisk, 0)
+	if minority := servers[:(len(servers)-1)/2]; len(minority) > 0 && w.choices.IntN(3) != 0 {
+		shrink(minority, oneOf[int64](w.choices, smallDisk, tinyDisk), time.Hour)
+		w.pass(w.allow(oracle.ReportTime)+measureTime, 0)
+		w.undisturbed(drains, func(ctx context.Context) {
+			w.runPipeline(ctx, func(ctx context.Context) { w.expectWarning(ctx, minority) })
+		})
+		return
+	}
+	shrink(servers[:len(servers)/2+1], smallDisk, time.Hour)
+	w.pass(w.allow(oracle.ReportTime)+measureTime, 0)
+	w.undisturbed(drains, func(ctx context.Context) { w.runPipeline(ctx, nil) })
+}
+
+// expectWarning checks that the usage report names one of the servers.
+func (w *world) expectWarning(ctx context.Context, servers []*server) {
+	conn := w.connectCrowd(crowdHost, servers[0].host)
+	defer conn.Close()
+	usage, err := coordv1.NewUsageServiceClient(conn).GetUsage(ctx, &coordv1.GetUsageRequest{Stale: true})
+	warnings := strings.Join(usage.GetWarnings(), "\n")
+	if !slices.ContainsFunc(servers, func(s *server) bool { return strings.Contains(warnings, "node "+s.host) }) {
+		w.failf("a small disk causes a warning", "The warnings do not name %s: %q, %v", hostsOf(servers), warnings, err)
+	}
+}
+
+// drillNoMemory restarts a replica while the cluster rejects sessions and locks.
+func (w *world) drillNoMemory() {
+	full, done := make(chan struct{}), make(chan struct{})
+	defer w.awaitOperator()
+	defer close(done)
+	w.runCrowd(func(ctx context.Context) {
+		w.openSessions(ctx, func(context.Context) {
+			close(full)
+			<-done
+		})
+	})
+	w.eventually(oracle.LimitExceeded, func() error {
+		select {
+		case <-full:
+			return nil
+		default:
+			return errors.New("sessions are still being opened")
+		}
+	})
 	w.notef("", "%s", w.crashReplica(0))
 	w.pass(w.plan.serviceTTL, 0)
+}
+
+// removeLeftovers deletes the backlog that a restore has brought back.
+func (w *world) removeLeftovers() {
+	w.insist("a cleanup frees the space", func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		return cmp.Or(
+			deleteObjects(ctx, conn, coordv1.Kind_KIND_CHAN, crowdPrefix, func() {}),
+			deleteObjects(ctx, conn, coordv1.Kind_KIND_CHAN, "backlog/", func() {})) // see deleteBacklog
+	})
 }

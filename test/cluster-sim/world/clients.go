@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/test/cluster-sim/contract"
 	"coordd.dev/test/jepsen-lite/history"
 	"coordd.dev/test/jepsen-lite/load"
 )
@@ -149,6 +150,24 @@ func (w *world) awaitClient(p *clientProcess) {
 	w.must(p.history.Close())
 }
 
+// excuseRejections makes the scenarios of package contract inconclusive if a call was rejected for capacity while they ran.
+// The oracle has checked that rejection. The other workloads record it as a call without an effect.
+func (w *world) excuseRejections(ops []*history.Op) {
+	for _, r := range w.oracle.Rejections() {
+		if strings.HasPrefix(r.Object, crowdPrefix) {
+			continue
+		}
+		if r.Object != "" {
+			w.reach(workloadRejected)
+		}
+		for _, o := range ops {
+			if at := int64(r.At.Sub(w.began)); o.Verb == contract.Verb && o.Outcome == history.Failed && o.Call <= at && at <= o.Return {
+				o.Outcome = history.Unknown
+			}
+		}
+	}
+}
+
 // checkHistories runs the checkers of the workloads, and returns the number of operations. It must run outside
 // the bubble, because the checkers limit their search by the real clock.
 func (w *world) checkHistories() int {
@@ -158,6 +177,7 @@ func (w *world) checkHistories() int {
 	}
 	ops, err := history.Read(paths...)
 	w.must(err)
+	w.excuseRejections(ops)
 	byWorkload := map[string][]*history.Op{}
 	for _, o := range ops {
 		name, _, _ := strings.Cut(o.Object, "/")

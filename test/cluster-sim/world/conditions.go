@@ -18,6 +18,8 @@ type conditions struct {
 	jwt        bool   // see issuer.go; requires secure
 	oldVersion uint64 // the initial state machine version, or 0 for the latest; see olderMachine
 	largeFleet bool   // Go clients pace themselves as if each session stood for a thousand
+	crowded    bool   // crowds fill the cluster; see crowd.go
+	scale      int64  // divides the limits of the nodes
 	maxStreams uint32 // per connection of a Go client, as behind a proxy; 0 keeps the node's limit
 }
 
@@ -25,7 +27,7 @@ type conditions struct {
 type slowness struct{ sync, connect, roundTrip time.Duration }
 
 // newConditions returns the named conditions, or random ones if names is empty.
-func newConditions(r *rand.Rand, seed uint64, names []string, secureOneIn int) (c conditions, err error) {
+func newConditions(r *rand.Rand, seed uint64, names []string, secureOneIn, crowdedOneIn int) (c conditions, err error) {
 	const ms = time.Millisecond
 	known := []string{"none"}
 	has := func(name string, oneIn int) bool {
@@ -55,6 +57,10 @@ func newConditions(r *rand.Rand, seed uint64, names []string, secureOneIn int) (
 	c.largeFleet = has("large-fleet", 6)
 	if old {
 		c.oldVersion = oldestVersion + r.Uint64N(machine.Version-oldestVersion)
+	}
+	c.scale = 1
+	if c.crowded = has("crowded", crowdedOneIn); c.crowded {
+		c.scale = crowdedScale
 	}
 	for _, name := range names {
 		if !slices.Contains(known, name) {

@@ -74,6 +74,7 @@ func (w *world) createCredentials() {
 	w.deploy(caFile, c.ca.Cert)
 	w.issueCertificates(c.ca)
 	w.deploy(tokenFile, []byte(token))
+	w.deploy(crowdTokenFile, []byte(crowdToken))
 	if w.plan.jwt {
 		c.issuer = oidctest.New("https://" + issuerHost)
 		w.deploy(issuerCAFile, c.issuer.CA)
@@ -109,10 +110,12 @@ func (w *world) changeGrant(edit func(*grant)) {
 	defer w.credentials.mu.Unlock()
 	g := &w.credentials.service
 	edit(g)
+	hashOf := func(token string) object { return object{"sha256": fmt.Sprintf("%x", sha256.Sum256([]byte(token)))} }
 	var hashes []object
 	for _, token := range g.tokens {
-		hashes = append(hashes, object{"sha256": fmt.Sprintf("%x", sha256.Sum256([]byte(token)))})
+		hashes = append(hashes, hashOf(token))
 	}
+	everything := []object{{"kind": "*", "name": "*", "verbs": []string{"admin"}}}
 	use := []string{"read", "acquire"}
 	rules := []object{{"kind": "*", "name": servicePrincipal + "/*", "verbs": use}}
 	if g.denied != "" {
@@ -120,8 +123,9 @@ func (w *world) changeGrant(edit func(*grant)) {
 	}
 	issuers, workloads := w.issuerEntries()
 	data, err := json.Marshal(object{"issuers": issuers, "principals": []any{
-		object{"name": adminPrincipal, "certificates": []string{adminPrincipal}, "rules": []object{{"kind": "*", "name": "*", "verbs": []string{"admin"}}}},
+		object{"name": adminPrincipal, "certificates": []string{adminPrincipal}, "rules": everything},
 		contract.Tenant(),
+		object{"name": crowdHost, "tokens": []object{hashOf(crowdToken)}, "rules": everything},
 		object{"name": servicePrincipal, "tokens": hashes, "workloads": workloads, "rules": rules, "quota": g.quota},
 	}})
 	w.must(err)

@@ -36,6 +36,23 @@
 // replica crash, hang or shut down. The operations affect only the service, because the workloads'
 // checkers assume that nobody revokes a hold or deletes data.
 //
+// # Capacity
+//
+// In every run, the nodes compute their limits with the production formulas, from a memory budget of 460 or 640 MiB
+// and from their disk or etcd's quota (capacity.go). In a third of the runs on Raft, disks also shrink, or fill up so that
+// writes fail with ENOSPC. A node with a full disk may exit. The others must continue, and it must catch up once it has space.
+//
+// Real limits take too long to fill for a search. The condition "crowded" therefore divides each limit and its reserve
+// by 32, which keeps the proportions of the shares, and adds these crowds to the faults (crowd.go):
+//
+//	pipeline       a backlog, which workers with small results must drain while the producers keep sending (pipeline.go)
+//	watches        unread and idle watches, next to one that must miss nothing (watches.go)
+//	cached reads   unary sessions that read one large result many times (unarycrowds.go)
+//	sessions       sessions and locks, until they are rejected
+//
+// The workloads and the service keep running meanwhile. Drills repeat the crowds without faults, where the checks are
+// stricter. The case only=full-scale runs all four crowds with undivided limits.
+//
 // # Procedures
 //
 // Instead of workloads, a case can name a procedure from the manual (procedure.go). A search adds such a run to every
@@ -79,7 +96,8 @@
 //     every job must finish, every shard must have an owner, and ownership must become stable. Once the
 //     service has shut down, none of its sessions or temporary objects may remain (liveness.go).
 //   - Drills check that a single disturbance, such as a crash loop, does only limited damage (drills.go).
-//   - The smallest voter must limit growth, and a rejected send must have no effect (capacity.go).
+//   - The state must stay within the limits, and no call may be rejected while there is room for it (package oracle).
+//     A rejected send must have no effect, and a rejection must not turn a valid job into a dead letter.
 //   - Nodes must not exit unexpectedly, membership changes must finish, and goroutines must not leak.
 //   - At the end of the run, a lease must expire on time, and the client histories must pass the jepsen-lite
 //     checkers.

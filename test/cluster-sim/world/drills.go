@@ -27,8 +27,6 @@ func drills() []drill {
 		{"crash loop", false, (*world).drillCrashLoop},
 		{"outage", false, (*world).drillOutage},
 		{"hung shard", false, (*world).drillHungShard},
-		{"small disk", false, (*world).drillSmallDisk},
-		{"no memory", false, (*world).drillNoMemory},
 	}
 }
 
@@ -90,6 +88,9 @@ func (w *world) drillDeployment() {
 }
 
 func (w *world) drillLargeJobs() {
+	if w.plan.scale > 1 {
+		return // they would not fit
+	}
 	w.expectNoFailures("large jobs succeed", func() {
 		w.insistWithClient("progress", w.service.SendUploads)
 		w.replaceReplica(0, true)

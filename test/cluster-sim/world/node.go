@@ -17,7 +17,6 @@ import (
 
 	"coordd.dev/internal/node"
 	"coordd.dev/internal/node/peer"
-	"coordd.dev/internal/server/capacity"
 	"coordd.dev/internal/server/keys"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/raftstore"
@@ -54,8 +53,8 @@ type server struct {
 	damaged       bool         // the next process finds its data damaged
 	unwanted      bool         // the operator is removing it
 
-	newMember atomic.Bool                    // see joining
-	limit     atomic.Pointer[capacity.Limit] // nil for none; see capacity.go
+	newMember atomic.Bool // see joining
+	volume    volume
 }
 
 // A nodeProcess is a process of coordd.
@@ -72,6 +71,7 @@ type nodeProcess struct {
 
 	diskDelay atomic.Int64 // added to each write, on average, in nanoseconds
 	diskFails atomic.Bool
+	noSpace   atomic.Bool // a write has failed with ENOSPC
 
 	// These are for the driver.
 	stopping   bool // it has got SIGTERM
@@ -115,8 +115,8 @@ func (w *world) startNode(s *server) {
 	ports := &node.Ports{
 		Client: w.listen(cfg.ListenClient), Peer: w.listen(cfg.ListenPeer), Admin: w.listen(cfg.ListenAdmin), Redis: w.listen(cfg.ListenRedis),
 		DialPeer: w.dialer(&p.process),
-		Limits:   s.limits,
 	}
+	w.limitCapacity(s, &cfg, ports)
 	if w.plan.hasFleet() {
 		w.addCPU(&p.process, &ports.Client, &ports.Peer)
 	}
@@ -177,6 +177,8 @@ func (w *world) nodeEnded(p *nodeProcess) {
 		p.badData = false
 		w.reach(memberReplaced)
 	case p.badDisk && strings.Contains(text, syscall.EIO.Error()): // raft keeps only the text of some errors
+	case p.noSpace.Load() && strings.Contains(text, syscall.ENOSPC.Error()):
+		w.reach(diskFilled)
 	case p.badDisk && strings.Contains(text, "the disk has not responded"):
 		w.reach(stalledDisk)
 	case strings.Contains(text, "a snapshot replaced a log that was longer"): // see hraft's fault 3

@@ -31,6 +31,8 @@ type plan struct {
 	drills     []drill
 	spaceDrill string // trafficDrill, backlogDrill or empty
 
+	capacityShare float64 // of the steps, which use capacityFaults instead
+
 	procedure *procedure // if not nil, it replaces the workloads and takes some of the steps
 
 	network, disk latency
@@ -55,6 +57,7 @@ type step struct {
 	number     int
 	fault      *fault
 	ofService  bool          // the fault needs the service
+	ofCapacity bool          // the fault is one of capacityFaults
 	after      time.Duration // since the last step
 	trigger    event         // if it happens earlier, the step is taken then, and at the node of the event
 	leader     bool          // the step prefers the leader to other nodes
@@ -106,7 +109,12 @@ func newPlan(c trial.Case) (*plan, error) {
 		p.delegation = append(p.delegation, r.IntN(2) == 0)
 	}
 	if c.Engine == trial.ExternalEtcd && (c.Only == trafficDrill || c.Only == backlogDrill) {
-		p.spaceDrill, p.snapshotEntries, p.trailingEntries = c.Only, 0, 0
+		p.spaceDrill, p.snapshotEntries, p.trailingEntries, p.scale = c.Only, 0, 0, 1
+		return p, nil
+	}
+	if c.Only == fullScaleDrill {
+		p.nodes, p.snapshotEntries, p.trailingEntries, p.snapshotInterval, p.unformed = 3, 0, 0, 0, false
+		p.crowded, p.scale, p.service, p.serviceTTL, p.drills = true, 1, true, 10*time.Second, capacityDrills(c.Engine)[:1]
 		return p, nil
 	}
 	if p.procedure = chooseProcedure(c); p.procedure != nil {
@@ -129,16 +137,33 @@ func newPlan(c trial.Case) (*plan, error) {
 	if slices.ContainsFunc(m.faults, func(f *fault) bool { return f.name == "add member" || f.name == "move member" }) {
 		p.spareHosts = oneOf(r, 1, 1, 2)
 	}
+	if p.crowded {
+		p.capacityShare = 0.03
+	} else if c.Seed%3 == 2 && p.engine == trial.Raft {
+		p.capacityShare = 0.02
+	}
 	for _, number := range c.Steps {
-		if s := m.step(c.Seed, number); p.service || !s.ofService {
+		if s := p.withCapacityFault(c.Seed, m.step(c.Seed, number)); p.service || !s.ofService {
 			p.steps = append(p.steps, s)
 		}
 	}
 	return p, nil
 }
 
+// withCapacityFault replaces the fault of some steps. It has its own source of randomness, so the other steps are the same
+// with and without the condition "crowded".
+func (p *plan) withCapacityFault(seed uint64, s step) step {
+	if r := rand.New(rand.NewPCG(^seed, uint64(s.number))); r.Float64() < p.capacityShare {
+		s.fault, s.ofCapacity, s.ofService = oneOf(r, someFaults(r, capacityFaults(p.engine, p.crowded), 1)...), true, false
+	}
+	return s
+}
+
 // These workloads of a case stand for the drills in etcdspace.go, which have no steps.
 const trafficDrill, backlogDrill = "etcd-traffic", "etcd-backlog"
+
+// fullScaleDrill stands for drillFullCluster with undivided limits. It has no steps either.
+const fullScaleDrill = "full-scale"
 
 // serviceName stands for package shop among the workloads of a case.
 const serviceName = "shop"
@@ -150,13 +175,13 @@ func (p *plan) chooseEnvironment(c trial.Case, m *mix) (err error) {
 	if len(p.workloads) == 0 && !chosen {
 		return fmt.Errorf("no workload is called %q; use %s, a procedure, or one that go run ./test/jepsen-lite -list names", c.Only, serviceName)
 	}
-	secureOneIn := 30 // TLS handshakes are expensive
+	secureOneIn, crowdedOneIn := 30, 20 // TLS handshakes and crowds are expensive
 	if chosen {
-		secureOneIn = 2
+		secureOneIn, crowdedOneIn = 2, 6
 	} else if slices.ContainsFunc(p.workloads, func(l load.Workload) bool { return l.Name == contract.TenantWorkload }) {
 		secureOneIn = 1
 	}
-	if p.conditions, err = newConditions(r, c.Seed, c.With, secureOneIn); p.engine != trial.Raft {
+	if p.conditions, err = newConditions(r, c.Seed, c.With, secureOneIn, crowdedOneIn); p.engine != trial.Raft {
 		p.sync /= 2 // only Raft adapts its timeouts; etcd's are too short for syncs of about 400 ms
 	}
 	if err != nil || !chosen {
@@ -176,6 +201,9 @@ func (p *plan) chooseEnvironment(c trial.Case, m *mix) (err error) {
 		p.workloads = nil // see backUpOrRestore
 	}
 	p.drills = slices.DeleteFunc(drills(), func(d drill) bool { return d.secure && !p.secure || !d.secure && r.IntN(3) != 0 })
+	if p.crowded {
+		p.drills = append(p.drills, oneOf(r, capacityDrills(p.engine)...))
+	}
 	r.Shuffle(len(p.drills), func(i, j int) { p.drills[i], p.drills[j] = p.drills[j], p.drills[i] })
 	m.serviceFaults, m.serviceShare = someFaults(r, serviceFaults(), 0.5), oneOf(r, 0.3, 0.7, 0.95)
 	return nil

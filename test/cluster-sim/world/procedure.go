@@ -70,7 +70,7 @@ func (p *plan) prepareProcedure(c trial.Case, r *rand.Rand) (err error) {
 	if p.hasFleet() {
 		p.spareHosts = 0
 	}
-	p.conditions, err = newConditions(r, c.Seed, append([]string{oneOf(r, p.procedure.conditions...)}, c.With...), 1)
+	p.conditions, err = newConditions(r, c.Seed, append([]string{oneOf(r, p.procedure.conditions...)}, c.With...), 1, 1)
 	return err
 }
 

@@ -15,6 +15,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/raftstore"
+	"coordd.dev/test/cluster-sim/oracle"
 	"coordd.dev/test/cluster-sim/trial"
 )
 
@@ -46,7 +47,7 @@ type probe struct {
 func (w *world) canTalk(a, b *server) bool {
 	runs := func(s *server) bool {
 		p := s.process
-		return p != nil && p.pauses == 0 && !p.stopping && !p.badData && w.broken[link{s.host, w.operator.host}] == 0
+		return p != nil && p.pauses == 0 && !p.stopping && !p.badData && !s.volume.isFull() && w.broken[link{s.host, w.operator.host}] == 0
 	}
 	return runs(a) && runs(b) && w.linked(a.host, b.host) && a.security.peerTLS == b.security.peerTLS
 }
@@ -122,7 +123,8 @@ func (w *world) checkProgress() bool {
 		succeeded.Store(err == nil)
 		ended <- err
 	}()
-	ok := w.awaitRecovery(succeeded.Load)
+	began := time.Now()
+	ok := w.awaitRecovery(succeeded.Load) || w.probeRejectedSince(began)
 	cancel()
 	if err := <-ended; !ok {
 		w.failf("progress", "%s have been able to talk for %v, but calls fail: %v", hostsOf(group), w.recoveryTime(), err)
@@ -140,6 +142,14 @@ func (w *world) checkProgress() bool {
 		w.failf("catching up", "%s has reached the leader for %v, but has not applied entry %d.", hostsOf(w.lagging(index)), w.recoveryTime(), index)
 	}
 	return true
+}
+
+// probeRejectedSince reports whether a session or a lock of the probe may have been rejected for capacity. That is a
+// response too, and the oracle has checked it.
+func (w *world) probeRejectedSince(t time.Time) bool {
+	return slices.ContainsFunc(w.oracle.Rejections(), func(r oracle.Rejection) bool {
+		return r.At.After(t) && (r.Call == "Attach" || strings.HasPrefix(r.Object, "probe/"))
+	})
 }
 
 // awaitRecovery waits for at most recoveryLimit until done returns true. The time begins again when a node ends

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"coordd.dev/test/cluster-sim/contract"
+	"coordd.dev/test/cluster-sim/oracle"
 	"coordd.dev/test/cluster-sim/trial"
 )
 
@@ -55,6 +56,13 @@ const (
 	backupRestored      situation = "a backup is restored"
 	jwtsOutlived        situation = "a session outlives 30 JWTs, a key rotation and an issuer outage"
 	rejectedForCapacity situation = "a bulk send is rejected for capacity"
+	lockRejected        situation = "a lock or a session is rejected for capacity"
+	watchRejected       situation = "a watch is rejected for capacity"
+	workloadRejected    situation = "a call of a workload or of the service is rejected for capacity"
+	jobPostponed        situation = "a job fails because the cluster is full"
+	cachedReadsExceed   situation = "sessions read more of a cached result than the cluster can hold"
+	replicationPaused   situation = "a follower rejects entries because its disk is full"
+	diskFilled          situation = "a node stops because its disk is full"
 	founderFailed       situation = "features are checked after a member of a new cluster has failed"
 	overloadCostLock    situation = "a client of an overloaded cluster loses its lock"
 
@@ -67,7 +75,7 @@ func situations(e trial.Engine) []situation {
 	own := map[trial.Engine][]situation{
 		trial.Raft: {
 			conflictDeleted, membersUndone, olderTermCommitted, installRacesOwn, crashInWrite, crashInVote,
-			crashInInstall, stalledDisk, fastFailover, memberReplaced, memberMoved,
+			crashInInstall, stalledDisk, diskFilled, replicationPaused, fastFailover, memberReplaced, memberMoved,
 		},
 		trial.EmbeddedEtcd: {etcdSnapshotInstalled, largeMessageAnswered, memberMoved},
 		trial.ExternalEtcd: {etcdSnapshotInstalled, largeMessageAnswered},
@@ -78,6 +86,7 @@ func situations(e trial.Engine) []situation {
 		holdLost, outcomeUnknown, lateWriteRefused, updateLost, lockedLocally, requestRepeated, lateRedisRelease,
 		shardsJoined, shardsLeft, shardsRecovered, flightErrorShared, flightResultLate, flightTakenOver,
 		failedFast, versionSwitched, backupRestored, rejectedForCapacity, jwtsOutlived, founderFailed, overloadCostLock,
+		lockRejected, watchRejected, workloadRejected, jobPostponed, cachedReadsExceed,
 	)
 }
 
@@ -85,6 +94,7 @@ func situations(e trial.Engine) []situation {
 type record struct {
 	began  time.Time
 	failed chan struct{} // closed by the first violation
+	oracle *oracle.Oracle
 
 	mu        sync.Mutex
 	lines     []line
@@ -103,13 +113,13 @@ func newRecord(e trial.Engine) *record {
 	for _, s := range situations(e) {
 		r.reached[string(s)] = 0
 	}
-	for _, d := range drills() {
+	for _, d := range slices.Concat(drills(), capacityDrills(e)) {
 		r.reached["drill: "+d.name] = 0
 	}
 	for _, p := range procedures(e) {
 		r.reached["procedure: "+p.name] = 0
 	}
-	for _, f := range slices.Concat(faults(e), serviceFaults(), fleetFaults()) {
+	for _, f := range slices.Concat(faults(e), serviceFaults(), fleetFaults(), capacityFaults(e, true)) {
 		r.reached["fault: "+f.name] = 0
 	}
 	for _, l := range contract.Workloads() {
@@ -191,6 +201,8 @@ func (h logHandler) Handle(_ context.Context, r slog.Record) error {
 	h.record.add(l)
 	if strings.HasPrefix(r.Message, "the leader's process has ended") {
 		h.record.reach(fastFailover)
+	} else if r.Message == "replication is paused" {
+		h.record.reach(replicationPaused)
 	}
 	return nil
 }

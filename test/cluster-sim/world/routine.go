@@ -28,7 +28,6 @@ func serviceFaults() []fault {
 		{"deny", 1, false, (*world).deny},
 		{"short certificate", 1, false, (*world).shortenCertificate},
 		{"quota", 2, false, (*world).lowerQuota},
-		{"fill disk", 1, false, (*world).fillDisk},
 		{"revoke hold", 2, false, (*world).revokeHold},
 		{"revoke session", 1, false, (*world).revokeSession},
 		{"redrive", 1, false, (*world).redrive},

@@ -18,6 +18,7 @@ import (
 	"github.com/redis/go-redis/v9/logging"
 
 	"coordd.dev/raftstore/hraft/hrafttest"
+	"coordd.dev/test/cluster-sim/oracle"
 	"coordd.dev/test/cluster-sim/seeded"
 	"coordd.dev/test/cluster-sim/trial"
 	"coordd.dev/test/jepsen-lite/history"
@@ -45,6 +46,7 @@ func Run(t *testing.T, c trial.Case, dir string, report func(trial.Result)) {
 	var result trial.Result
 	synctest.Test(t, func(*testing.T) {
 		w = newWorld(p, c.Seed, schedule, dir)
+		wrapServices(t, w.oracle.Wrap)
 		stopRegister, stopIssuer := w.serveRegister(), w.serveIssuer()
 		if p.hasFleet() {
 			w.chargeForWork(t)
@@ -84,6 +86,7 @@ func newWorld(p *plan, seed uint64, schedule *rand.Rand, dir string) *world {
 		timeRand: rand.New(rand.NewPCG(schedule.Uint64(), 0)), choices: rand.New(rand.NewPCG(schedule.Uint64(), 0)),
 		delays: map[string]time.Duration{}, broken: map[link]int{},
 	}
+	w.oracle = oracle.New(w.allow(oracle.ReportTime), w.failf)
 	w.operator.host, w.network.Latency = "operator", w.latency
 	for i := range p.nodes + p.spareHosts {
 		w.hosts = append(w.hosts, fmt.Sprint("n", i+1))
@@ -143,6 +146,7 @@ func (w *world) run() {
 	}) {
 		w.failf("changes of members end", "%v after the last fault, the servers are %s, and the members %v.", w.allow(changeLimit), hostsOf(w.servers), w.configurations())
 	}
+	w.awaitSpace()
 	if w.plan.service {
 		w.awaitOperator()
 	}
@@ -173,6 +177,9 @@ func (w *world) stop() {
 		p.finish()
 	}
 	w.service.replicas = nil
+	for _, stop := range w.crowd.stop {
+		stop()
+	}
 	w.endFaults(func(*activeFault) bool { return true })
 	w.await(finalLimit, func() bool { return !slices.ContainsFunc(w.allClients, (*clientProcess).runs) })
 	if w.probe.client != nil {

@@ -27,6 +27,7 @@ func (s *shadow) apply(index uint64, e raftstore.Entry) uint64 {
 		s.countCommand(commands[i])
 	}
 	results, events := s.machine.Apply(index, int64(e.Increment), commands)
+	s.oracle.Applied(e.Term, s.machine, commands, events)
 	for _, result := range results {
 		if code, ok := result.(core.Code); ok {
 			s.countConstant(code)

@@ -31,6 +31,7 @@ type stores struct {
 // A write takes effect when it ends. If its process dies before, a part of it may.
 type write struct {
 	situation situation // of such a death; may be empty
+	bytes     int       // the space that it needs
 	do        func(part float64) error
 }
 
@@ -56,7 +57,27 @@ func (s *stores) write(e event, l latency, w *write) error {
 		_ = w.do(s.w.float() * 1.5)
 		return syscall.EIO
 	}
+	if err := s.allocate(w.bytes); err != nil {
+		_ = w.do(s.w.float())
+		return err
+	}
 	return w.do(1)
+}
+
+// MakeRoom implements hraft.BoundedStore.
+func (s *stores) MakeRoom(size int64) (missing int64) {
+	if d := s.node.server.volume.full.Load(); d != nil && d.foreseen {
+		return size + 1
+	}
+	return 0
+}
+
+func (s *stores) allocate(n int) error {
+	err := s.node.server.volume.allocate(n)
+	if err != nil {
+		s.node.noSpace.Store(true)
+	}
+	return err
 }
 
 // crash is called when the process has died. It decides how much of the unfinished writes is on the disk.
@@ -99,7 +120,12 @@ func (s *stores) StoreLogs(logs []*raft.Log) error {
 	} else if configures {
 		e = eventMembers
 	}
-	return s.write(e, s.w.plan.disk, &write{crashInWrite, func(part float64) error {
+	const header = 32
+	size := 0
+	for _, l := range logs {
+		size += header + len(l.Data)
+	}
+	return s.write(e, s.w.plan.disk, &write{crashInWrite, size, func(part float64) error {
 		return s.Stores.StoreLogs(logs[:int(min(part, 1)*float64(len(logs)))])
 	}})
 }
@@ -118,7 +144,7 @@ func (s *stores) DeleteRange(first, last uint64) error {
 
 // Set implements raft.StableStore.
 func (s *stores) Set(key, value []byte) error {
-	return s.write(eventVote, s.w.plan.disk, &write{crashInVote, atomically(func() error { return s.Stores.Set(key, value) })})
+	return s.write(eventVote, s.w.plan.disk, &write{crashInVote, len(value), atomically(func() error { return s.Stores.Set(key, value) })})
 }
 
 // Open implements raft.SnapshotStore.
@@ -164,6 +190,14 @@ func (k *sink) end() {
 		*k.open--
 		k.open = nil
 	}
+}
+
+// Write implements raft.SnapshotSink.
+func (k *sink) Write(p []byte) (int, error) {
+	if err := k.allocate(len(p)); err != nil {
+		return 0, err
+	}
+	return k.SnapshotSink.Write(p)
 }
 
 // Cancel implements raft.SnapshotSink.

@@ -36,6 +36,7 @@ type world struct {
 	opening sync.Mutex        // keeps a process from being killed while it opens its disk
 
 	credentials credentials
+	crowd       crowdState
 	cpus        sync.Map // *cpu by *seeded.Process
 
 	timing   sync.Mutex
@@ -175,6 +176,7 @@ func (w *world) pass(d time.Duration, until event) *server {
 		w.engine.supervise()
 		w.superviseNodes()
 		w.superviseReplicas()
+		w.observeVoters(false)
 		if !time.Now().Before(end) {
 			return nil
 		}
@@ -242,6 +244,7 @@ func (w *world) take(s *step) {
 	if e.text == "" {
 		return
 	}
+	w.observeVoters(!s.ofCapacity)
 	w.taken = append(w.taken, s.number)
 	w.reach(situation("fault: " + s.fault.name))
 	if e.undo == nil {

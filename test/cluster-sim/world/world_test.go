@@ -86,6 +86,9 @@ func TestSeeds(t *testing.T) {
 		c := trial.New(seed+1, 40)
 		c.Only = map[uint64]string{5: "shards", 6: "flight"}[c.Seed]
 		c.With, c.Without = []string{"none"}, []string{serviceName} // TLS and the service rely on the overlay
+		if c.Seed == 4 {
+			c.With = []string{"crowded"}
+		}
 		t.Run(fmt.Sprint(c.Seed), func(t *testing.T) {
 			Run(t, c, t.TempDir(), func(r trial.Result) {
 				if r.Violation != nil {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"coordd.dev/client"
 	"coordd.dev/test/jepsen-lite/history"
 )
 
@@ -59,6 +60,7 @@ func checkFlight(ops []*history.Op) []Verdict {
 			h.checkLostRun(&lost, o)
 		case o.Outcome == history.OK:
 			h.checkResult(&shared, o)
+		case strings.Contains(o.Error, client.ErrLimit.Error()): // a full cluster rejects new runs
 		case o.Outcome == history.Failed && !strings.HasPrefix(o.Error, gaveUp):
 			lost.violationf("%s neither waited for a result nor ran its function: %s", o, o.Error)
 		}
