@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"regexp"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -38,6 +39,9 @@ func Run(t *testing.T, c trial.Case, dir string, report func(trial.Result)) {
 	p, err := newPlan(c)
 	if err != nil {
 		t.Fatal(err)
+	}
+	if c.Only == fullScaleDrill {
+		defer debug.SetGCPercent(debug.SetGCPercent(50)) // the search's setting would take 9 GB
 	}
 	schedule := rand.New(rand.NewPCG(c.Seed, ^c.Schedule))
 	cryptotest.SetGlobalRandom(t, schedule.Uint64())
