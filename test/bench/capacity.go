@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -14,62 +15,51 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/types/known/durationpb"
 
-	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
-	"coordd.dev/internal/retry"
 	"coordd.dev/test/daemons"
 )
 
-// A filler is a way for team A to use up the capacity of a cluster.
-type filler struct {
-	add     func(*fillRun, context.Context) error
-	cleanup string // the coordctl command that frees the space; empty if team A has to disconnect
-}
-
-func fillers() map[string]filler {
-	take := func(resource string) filler {
-		return filler{func(r *fillRun, ctx context.Context) error { return r.take(ctx, "a", resource) }, cleanups[resource]}
-	}
-	return map[string]filler{
-		"payloads": take("channel_bytes"),
-		"objects":  take("channels"),
-		"sessions": {(*fillRun).openSession, cleanups["sessions"]},
-		"watches":  {(*fillRun).watch, ""},
-	}
-}
-
-// A fillRun is the measurement of -fill for one filler, in a new cluster.
+// A fillRun is the measurement of one fill, in a new cluster.
 type fillRun struct {
 	teamsRun
-	filler
-	added atomic.Int64
-	relay *grpc.ClientConn // to the last follower; see watch
+	steps   []*fillStep
+	relay   *grpc.ClientConn // to the last follower; see watch
+	members members
 
 	peakMemory int64 // of any node during the current phase
 	peakDisk   atomic.Int64
 }
 
+type fillPhase struct {
+	name string
+	run  func() error
+}
+
 // measureFill has team A fill small nodes until it is rejected, and measures their peak usage.
 func (b *bench) measureFill(ctx context.Context) error {
-	coordctl, err := daemons.Build(ctx, daemons.CoordctlPackage, b.dir)
+	conf, err := issueCertificates(b.dir) // TLS adds to the memory of each connection
 	if err != nil {
 		return err
 	}
-	t := table{texts: 2}
+	t := table{texts: 3}
 	t.add("team A adds", "phase", "added", "seconds", "B p99 ms", "peak resident MiB", "peak disk MiB")
-	for name := range strings.SplitSeq(b.fill, ",") {
-		f, ok := fillers()[name]
-		if !ok {
-			return fmt.Errorf("-fill: unknown kind %q", name)
+	defer t.print(b.text)
+	first := b.builds[0]
+	if b.release != "" {
+		first = b.builds[len(b.builds)-1]
+	}
+	for fill := range strings.SplitSeq(b.fill, ",") {
+		steps, failed := parseFill(fill)
+		if failed == nil {
+			failed = (&fillRun{teamsRun: teamsRun{bench: b, nodes: first, tls: conf}, steps: steps}).run(ctx, fill, &t)
 		}
-		if err := (&fillRun{teamsRun: teamsRun{bench: b, coordctl: coordctl}, filler: f}).run(ctx, name, &t); err != nil {
-			return fmt.Errorf("%s: %w", name, err)
+		if failed != nil {
+			b.progress("%s failed: %v", fill, failed)
+			err = errors.Join(err, fmt.Errorf("%s: %w", fill, failed))
 		}
 	}
-	t.print(b.text)
-	return nil
+	return err
 }
 
 func (r *fillRun) run(ctx context.Context, name string, t *table) (err error) {
@@ -78,32 +68,38 @@ func (r *fillRun) run(ctx context.Context, name string, t *table) (err error) {
 	if err := r.start(ctx, &s, func(d *daemons.Cluster) error { return r.confine(ctx, &s, d) }); err != nil {
 		return err
 	}
+	s.onClose(r.members.close)
 	hold, err := r.clients["b"].Mutex("b/held").LockContext(ctx)
-	if err = errors.Join(err, rewrite(ctx, r.clients["a"], "a/churn", 1), r.changeWatched(ctx)); err != nil {
+	if err = errors.Join(err, rewrite(ctx, r.clients["a"], "a/churn", 1), r.changeWatched(ctx), r.announce(ctx), r.cache(ctx)); err != nil {
 		return err
 	}
 	connected, disconnect := context.WithCancel(ctx)
 	defer disconnect()
-	for _, phase := range []struct {
-		name string
-		run  func() error
-	}{
+	phases := []fillPhase{
 		{"fill", func() error { return r.fillUp(connected) }},
 		{"snapshot", func() error { return r.writeSnapshots(ctx) }},
 		{"catch-up", func() error { return r.catchUp(connected) }},
 		{"restart", func() error { return r.restartLeader(connected) }},
 		{"cleanup", func() error { disconnect(); return r.free(ctx) }},
-	} {
-		cells, err := r.measureDuring(ctx, phase.run)
+	}
+	if r.upgrade {
+		phases = slices.Replace(phases, 2, 4, fillPhase{"upgrade", func() error { return r.upgradeNodes(ctx) }}, fillPhase{"drain", func() error { return r.drain(ctx) }})
+	}
+	var overBudget error
+	for _, phase := range phases {
+		cells, err := r.measureDuring(ctx, 20*time.Millisecond, phase.run)
 		if err = errors.Join(err, r.notePeaks()); err != nil {
-			return fmt.Errorf("%s: %w", phase.name, err)
+			return errors.Join(overBudget, fmt.Errorf("%s: %w", phase.name, err))
 		}
-		row := []string{name, phase.name, formatCount(float64(r.added.Swap(0))), cells[0], cells[2], fmt.Sprint(r.peakMemory >> 20), fmt.Sprint(r.peakDisk.Swap(0) >> 20)}
+		row := []string{name, phase.name, r.takeAdded(), cells[0], cells[2], fmt.Sprint(r.peakMemory >> 20), fmt.Sprint(r.peakDisk.Swap(0) >> 20)}
 		r.progress("%v", row)
 		t.add(row...)
+		if r.memoryMiB > 0 && r.peakMemory > int64(r.memoryMiB)<<20 {
+			overBudget = errors.Join(overBudget, fmt.Errorf("%s: a node used %d MiB, but its budget is %d MiB", phase.name, r.peakMemory>>20, r.memoryMiB))
+		}
 		r.peakMemory = 0
 	}
-	return hold.Unlock(ctx) // fails if team B has lost the lock
+	return errors.Join(overBudget, hold.Unlock(ctx)) // fails if team B has lost the lock
 }
 
 // confine applies -memory and -disk to nodes that have not started yet.
@@ -146,32 +142,31 @@ func (r *fillRun) notePeaks() (err error) {
 	return err
 }
 
-// openSession uses large metadata, because the session quota would otherwise be reached first.
-func (r *fillRun) openSession(ctx context.Context) error {
-	_, err := coordv1.NewSessionServiceClient(r.conns[r.names.Add(1)%nodes]).OpenSession(r.as(ctx, "a"), &coordv1.OpenSessionRequest{
-		Ttl: durationpb.New(time.Hour), Who: &coordv1.Who{Metadata: map[string]string{"filler": strings.Repeat("x", 2_000)}},
-	})
-	return err
-}
-
-// watch starts a watch on a map and then stops reading it, so that the node has to buffer the changes.
-// In the worst case, which is measured here, a single follower forwards all watches.
-func (r *fillRun) watch(ctx context.Context) error {
-	w, err := coordv1.NewInspectServiceClient(r.relay).Watch(r.as(ctx, "a"), &coordv1.WatchRequest{Kind: coordv1.Kind_KIND_MAP, Name: "a/watched"})
-	if err == nil {
-		_, err = w.Recv()
+// takeAdded formats and resets the amounts that the steps have added.
+func (r *fillRun) takeAdded() string {
+	var amounts []string
+	for _, s := range r.steps {
+		amounts = append(amounts, formatCount(float64(s.added.Swap(0))))
 	}
-	return err
+	return strings.Join(amounts, " + ")
 }
 
 // fillUp fills the cluster. Others must still be able to connect and lock.
 func (r *fillRun) fillUp(ctx context.Context) error {
-	return errors.Join(r.topUp(ctx), r.administer(ctx, "status", "the cluster is low on"), r.administer(ctx, "lock root/check -- true", ""))
+	if err := r.addAll(ctx, func(*fillStep) bool { return true }); err != nil {
+		return err
+	}
+	return r.checkService(ctx)
 }
 
-// topUp adds until every worker has been rejected for capacity, and then fills the buffers of all watches.
-// It must be repeated after a node is killed, which ends watches.
+// topUp repeats the steps that ended with a rejection, because killing a node frees space, such as that of watches.
+// Go clients are the exception: they reconnect by themselves.
 func (r *fillRun) topUp(ctx context.Context) error {
+	return r.addAll(ctx, func(s *fillStep) bool { return s.amount == 0 && s.kind != "clients" })
+}
+
+// addAll runs the selected steps in order, and then fills the buffers of all watches.
+func (r *fillRun) addAll(ctx context.Context, selected func(*fillStep) bool) error {
 	leader, err := r.cluster.Leader(r.as(ctx, "root"))
 	if err != nil {
 		return err
@@ -181,27 +176,20 @@ func (r *fillRun) topUp(ctx context.Context) error {
 			r.relay = r.conns[i]
 		}
 	}
-	err = inParallel(leakWorkers, func(int) error {
-		for {
-			switch err := r.add(r, ctx); {
-			case err == nil:
-				r.added.Add(1)
-			case strings.Contains(err.Error(), "the cluster is low on"):
-				return nil
-			case ctx.Err() != nil || !errors.Is(retry.Classify(err), retry.ErrUnavailable):
-				return err
-			}
+	for _, s := range r.steps {
+		if err == nil && selected(s) {
+			err = errors.Join(r.announce(ctx), s.run(ctx, r)) // new members start from a change that is still in the history
 		}
-	})
+	}
 	for i := 0; i < 32 && err == nil; i++ {
 		err = r.changeWatched(ctx)
 	}
 	return err
 }
 
-// changeWatched stores a value just below gRPC's 64 KiB write quota, the size at which a watch buffers the most.
-func (r *fillRun) changeWatched(ctx context.Context) error {
-	return client.NewMap[int, []byte](r.clients["a"], "a/watched", client.WithCodec(client.Raw())).StoreContext(ctx, 1, make([]byte, largeValue))
+// checkService checks that a new client can acquire a lock, and that team A's Go clients are still served.
+func (r *fillRun) checkService(ctx context.Context) error {
+	return errors.Join(r.administer(ctx, "lock root/check -- true", ""), r.checkMembers(ctx))
 }
 
 // churnValues is the number of rewrites after which every node has taken a snapshot.
@@ -240,20 +228,57 @@ func (r *fillRun) restartLeader(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(r.notePeaks(), leader.Kill(), leader.Start(), leader.AwaitReady(ctx), r.topUp(ctx))
+	return errors.Join(r.notePeaks(), leader.Kill(), leader.Start(), leader.AwaitReady(ctx), r.topUp(ctx), r.checkService(ctx))
 }
 
-// free runs the cleanup, and waits until the cluster is healthy and accepts team A's payloads again.
-func (r *fillRun) free(ctx context.Context) (err error) {
-	if r.cleanup != "" {
-		if err := r.administer(ctx, r.cleanup+" --yes", ""); err != nil {
+// upgradeNodes replaces the release with the current build, one node at a time. The cluster must then report that it is full.
+func (r *fillRun) upgradeNodes(ctx context.Context) error {
+	r.nodes = r.builds[0]
+	for _, n := range r.cluster.Nodes() {
+		n.Binary = r.nodes.coordd
+		if err := errors.Join(r.notePeaks(), n.Terminate(), n.Start(), n.AwaitReady(ctx)); err != nil {
 			return err
 		}
 	}
-	for range 120 {
-		if err = errors.Join(r.administer(ctx, "status", "OK"), r.take(ctx, "a", "channel_bytes")); err == nil {
-			break
+	return errors.Join(eventually(ctx, func() error { return r.administer(ctx, "status", lowOnCapacity) }), r.checkService(ctx))
+}
+
+// drain processes the backlog of "payloads". Each job sends a small result before it is acknowledged.
+func (r *fillRun) drain(ctx context.Context) error {
+	c := r.clients["a"]
+	results := client.NewChan[int](c, "a/results", 1<<16)
+	return inParallel(int(r.names.Load())/jobsPerChannel+1, func(i int) error {
+		jobs := jobsOf(c, "a", i)
+		n, err := jobs.LenContext(ctx)
+		for ; n > 0 && err == nil; n-- {
+			var job *client.Delivery[[]byte]
+			if job, err = jobs.RecvAck(ctx); err == nil {
+				err = errors.Join(results.SendContext(ctx, n), job.Ack(ctx))
+				r.steps[0].added.Add(-1)
+			}
 		}
+		return err
+	})
+}
+
+// free runs the cleanups, and waits until the cluster is healthy and accepts team A's payloads again.
+func (r *fillRun) free(ctx context.Context) error {
+	err := r.members.close()
+	for _, s := range r.steps {
+		if s.cleanup != "" && err == nil {
+			err = r.administer(ctx, s.cleanup+" --yes", "")
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return eventually(ctx, func() error { return errors.Join(r.administer(ctx, "status", "OK"), r.take(ctx, "a", "channel_bytes")) })
+}
+
+// eventually retries check for two minutes, and returns its last error.
+func eventually(ctx context.Context, check func() error) error {
+	err := check()
+	for deadline := time.Now().Add(2 * time.Minute); err != nil && ctx.Err() == nil && time.Now().Before(deadline); err = check() {
 		time.Sleep(time.Second)
 	}
 	return err

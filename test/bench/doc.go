@@ -124,10 +124,25 @@
 // its resources are cleaned up. For each phase, the report shows team B's lock latency and the nodes'
 // memory use.
 //
-// With -fill, team A fills three small nodes until it is rejected for capacity; -memory and -disk set their
-// size. The nodes then take snapshots and a backup, a follower installs a snapshot, the leader is killed and
-// restarted, and the space is freed. The report shows the nodes' peak usage in each phase. The run fails if
-// team B loses a lock or cannot acquire one.
+// With -fill, team A fills three small nodes until it is rejected; -memory and -disk set their size. The nodes
+// then take snapshots and a backup, a follower installs a snapshot, the leader is killed and restarted, and the
+// space is freed. The report shows the nodes' peak usage in each phase. The run fails if a node exceeds its memory
+// budget, or if team B loses a lock or cannot acquire one. Team A can add:
+//
+//   - payloads: 60 KiB channel elements.
+//   - objects: channels with one element.
+//   - sessions: sessions with 2 KB of metadata.
+//   - watches: watches on a map with 60 KiB values, which pass through one follower and are never read.
+//   - reads: sessions without a stream that each read a 40 KB flight result or map value 128 times.
+//   - clients: Go clients with separate connections that each hold a lock and watch a map. They must keep both,
+//     and be able to acquire another lock.
+//
+// Commas separate runs, and plus signs separate the steps of one run. A step can have a fixed amount, all of which
+// must be accepted: "payloads+clients=1000" connects 1,000 clients to a cluster with a full backlog.
+//
+// Add -release to fill the nodes of a release. Release 0.3.0 needs fixed amounts, because it has no capacity guard.
+// With -upgrade, these nodes are upgraded to the current build after the snapshots. They must then report that they
+// are full, and let workers drain the backlog.
 //
 // With -footprint, bench measures the peak memory use of one node that stores large values. Add -build to
 // compare it with another binary.

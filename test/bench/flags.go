@@ -39,6 +39,7 @@ type options struct {
 	teams         string
 	engine        string
 	fill          string
+	upgrade       bool
 	memoryMiB     int
 	diskMiB       int
 	footprint     bool
@@ -71,8 +72,9 @@ func parse(args []string) (options, error) {
 	f.IntVar(&s.backupMiB, "backup", 0, "instead save, restore and compare a cluster with this many MiB of values")
 	f.StringVar(&s.engine, "engine", "raft", "with -backup or the part failover: raft or etcd (embedded); failover also accepts "+externalEtcd)
 	f.StringVar(&s.teams, "teams", "", "instead let one team use up its share of these resources: sessions,maps,map_bytes,channels,channel_bytes")
-	f.StringVar(&s.fill, "fill", "", "instead let one team fill small nodes with each of these: payloads,objects,sessions,watches")
-	f.IntVar(&s.memoryMiB, "memory", 512, "with -fill: the memory budget of a node in MiB, or 0 for the default")
+	f.StringVar(&s.fill, "fill", "", "instead let one team fill small nodes with each of these: payloads,objects,sessions,watches,reads,clients; combine them as in payloads+clients=1000")
+	f.BoolVar(&s.upgrade, "upgrade", false, "with -fill payloads=N and -release: upgrade the full nodes to the current build, and drain the backlog")
+	f.IntVar(&s.memoryMiB, "memory", 460, "with -fill: the memory budget of a node in MiB, or 0 for the default")
 	f.IntVar(&s.diskMiB, "disk", 0, "with -fill: give each node a file system of this many MiB; requires root")
 	f.BoolVar(&s.footprint, "footprint", false, "instead measure the resident memory of a node that stores large values")
 	s.scale.addFlags(f)
@@ -88,6 +90,9 @@ func parse(args []string) (options, error) {
 	}
 	if s.fleet.ttl < time.Second || s.fleet.perWorker < 0 {
 		return s, errors.New("-fleet-ttl must be at least 1s, and -fleet-per-process must not be negative")
+	}
+	if s.upgrade && s.release == "" {
+		return s, errors.New("-upgrade requires -release")
 	}
 	if s.faultTime <= recoveryLimit {
 		return s, fmt.Errorf("-fault-time must exceed %v", recoveryLimit)

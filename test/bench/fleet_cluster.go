@@ -64,9 +64,12 @@ func (r *fleetRun) startCluster(ctx context.Context, s *system) error {
 	}
 	s.onClose(func() error { return os.RemoveAll(dir) })
 	c := &fleetCluster{dir: dir, logFile: func(node string) string { return r.file(cmp.Or(r.fleet.logs, dir), node) + ".log" }}
-	if err := c.issueCertificates(); err != nil {
+	if c.tls, err = issueCertificates(dir); err != nil {
 		return err
 	}
+	pem := func(name string) string { return pemFile(dir, name) }
+	c.nodeFlags = []string{"--cert-file", pem("node"), "--key-file", pem("node-key"), "--trusted-ca-file", pem("ca"), "--client-cert-auth"}
+	c.clientEnv = []string{"COORD_CACERT=" + pem("ca"), "COORD_CERT=" + pem("client"), "COORD_KEY=" + pem("client-key")}
 	if r.library == etcdFleet {
 		err = c.startEtcd(ctx, s, r.etcd)
 	} else {
@@ -81,27 +84,27 @@ func (r *fleetRun) startCluster(ctx context.Context, s *system) error {
 }
 
 // issueCertificates creates one certificate for the nodes and one for all clients, which thus share a principal.
-func (c *fleetCluster) issueCertificates() error {
-	pem := func(name string) string { return filepath.Join(c.dir, name+".pem") }
+// It returns the clients' configuration.
+func issueCertificates(dir string) (*tls.Config, error) {
+	pem := func(name string) string { return pemFile(dir, name) }
 	from, until := time.Now().Add(-time.Hour), time.Now().AddDate(1, 0, 0)
 	ca, err := certs.NewAuthority("bench", from, until)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	for name, hosts := range map[string][]string{"node": {fleetHost}, "client": nil} {
 		pair, err := ca.Issue(certs.Subject{Name: name, Hosts: hosts, NotBefore: from, NotAfter: until})
 		if err = errors.Join(err, pair.Write(pem(name), pem(name+"-key"))); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	if err := ca.Write(pem("ca"), pem("ca-key")); err != nil {
-		return err
+		return nil, err
 	}
-	c.nodeFlags = []string{"--cert-file", pem("node"), "--key-file", pem("node-key"), "--trusted-ca-file", pem("ca"), "--client-cert-auth"}
-	c.clientEnv = []string{"COORD_CACERT=" + pem("ca"), "COORD_CERT=" + pem("client"), "COORD_KEY=" + pem("client-key")}
-	c.tls, err = fleet.LoadTLS(pem("ca"), pem("client"), pem("client-key"))
-	return err
+	return fleet.LoadTLS(pem("ca"), pem("client"), pem("client-key"))
 }
+
+func pemFile(dir, name string) string { return filepath.Join(dir, name+".pem") }
 
 func (c *fleetCluster) startCoordd(ctx context.Context, s *system, binary string, redis bool) error {
 	d, err := daemons.New(binary, c.dir, nodes, append([]string{"--pprof"}, c.nodeFlags...)...)

@@ -55,7 +55,7 @@ func (b *bench) prepare(ctx context.Context) (err error) {
 			b.builds[i].driver, b.builds[i].source = program("driver", driverPackage), b.root
 		}
 	}
-	if b.hasPart("send") {
+	if b.hasPart("send") || b.teams != "" || b.fill != "" {
 		for i := range b.builds {
 			b.builds[i].coordctl = program("coordctl", daemons.CoordctlPackage)
 		}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"os"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -26,13 +28,16 @@ const (
 	leakWorkers = 256 // goroutines of team A
 	phaseTime   = 10 * time.Second
 	largeValue  = 60 << 10
+
+	jobsPerChannel = 1_000
 )
 
 // A teamsRun is the measurement of -teams for one resource, in a new cluster with the default limits.
 type teamsRun struct {
 	*bench
 	cluster    *daemons.Cluster
-	coordctl   string
+	nodes      build
+	tls        *tls.Config // nil without TLS; the certificates are in the benchmark's directory
 	principals map[string]daemons.Principal
 	clients    map[string]*client.Client
 	conns      []*grpc.ClientConn
@@ -49,17 +54,13 @@ var cleanups = map[string]string{
 
 // measureTeams has team A run into its default shares, and measures what the nodes and team B notice.
 func (b *bench) measureTeams(ctx context.Context) error {
-	coordctl, err := daemons.Build(ctx, daemons.CoordctlPackage, b.dir)
-	if err != nil {
-		return err
-	}
 	t := table{texts: 2}
 	t.add("resource", "team A", "seconds", "B p50 ms", "B p99 ms", "B max ms", "resident MiB")
 	for resource := range strings.SplitSeq(b.teams, ",") {
 		if cleanups[resource] == "" {
 			return fmt.Errorf("-teams: unknown resource %q", resource)
 		}
-		if err := (&teamsRun{bench: b, coordctl: coordctl}).run(ctx, resource, &t); err != nil {
+		if err := (&teamsRun{bench: b, nodes: b.builds[0]}).run(ctx, resource, &t); err != nil {
 			return fmt.Errorf("%s: %w", resource, err)
 		}
 	}
@@ -89,7 +90,7 @@ func (r *teamsRun) run(ctx context.Context, resource string, t *table) (err erro
 		{"is cleaned up", func() error { return r.administer(ctx, cleanups[resource]+" --yes", "") }},
 		{"is quiet", idle},
 	} {
-		cells, err := r.measureDuring(ctx, phase.run)
+		cells, err := r.measureDuring(ctx, time.Millisecond, phase.run)
 		if err != nil {
 			return err
 		}
@@ -112,8 +113,14 @@ func (r *teamsRun) start(ctx context.Context, s *system, prepare func(*daemons.C
 		return err
 	}
 	s.onClose(func() error { return os.RemoveAll(dir) })
-	d, err := daemons.New(r.coordd, dir, nodes, "--credentials-file", file, "--disk-stall-limit", "1m") // all nodes share one disk
+	flags := []string{"--credentials-file", file, "--disk-stall-limit", "1m"} // all nodes share one disk
+	transport := insecure.NewCredentials()
+	if r.tls != nil {
+		flags, transport = append(flags, "--cert-file", pemFile(r.dir, "node"), "--key-file", pemFile(r.dir, "node-key")), credentials.NewTLS(r.tls)
+	}
+	d, err := daemons.New(r.nodes.coordd, dir, nodes, flags...)
 	if err == nil {
+		d.UseTLS(r.tls)
 		err = prepare(d)
 	}
 	if err == nil {
@@ -124,8 +131,8 @@ func (r *teamsRun) start(ctx context.Context, s *system, prepare func(*daemons.C
 	}
 	s.onClose(d.Stop)
 	r.cluster, r.principals, r.clients = d, principals, map[string]*client.Client{}
-	for team, p := range principals {
-		c, err := client.Dial(ctx, d.Target(), client.WithInsecure(), client.WithTTL(time.Minute), client.WithCredentialsFile(p.TokenFile))
+	for team := range principals {
+		c, err := r.dial(ctx, team, client.WithTTL(time.Minute))
 		if err != nil {
 			return err
 		}
@@ -134,7 +141,7 @@ func (r *teamsRun) start(ctx context.Context, s *system, prepare func(*daemons.C
 	}
 	for _, n := range d.Nodes() {
 		window := grpc.WithStaticStreamWindowSize(64 << 10) // a growing window would drain the node's buffers
-		conn, err := grpc.NewClient(n.Client, grpc.WithTransportCredentials(insecure.NewCredentials()), window)
+		conn, err := grpc.NewClient(n.Client, grpc.WithTransportCredentials(transport), window)
 		if err != nil {
 			return err
 		}
@@ -142,6 +149,20 @@ func (r *teamsRun) start(ctx context.Context, s *system, prepare func(*daemons.C
 		s.onClose(conn.Close)
 	}
 	return nil
+}
+
+// dial connects a new client of a team.
+func (r *teamsRun) dial(ctx context.Context, team string, opts ...client.Option) (*client.Client, error) {
+	transport := client.WithInsecure()
+	if r.tls != nil {
+		transport = client.WithTLS(r.tls)
+	}
+	return client.Dial(ctx, r.cluster.Target(), append(opts, transport, client.WithCredentialsFile(r.principals[team].TokenFile))...)
+}
+
+// jobsOf returns one of the channels that hold a team's backlog.
+func jobsOf(c *client.Client, team string, i int) *client.Chan[[]byte] {
+	return client.NewChan[[]byte](c, fmt.Sprint(team, "/jobs/", i), jobsPerChannel, client.WithCodec(client.Raw()))
 }
 
 // take has a team take some more of a resource.
@@ -155,7 +176,7 @@ func (r *teamsRun) take(ctx context.Context, team, resource string) error {
 	case "channels":
 		return client.NewChan[int](c, fmt.Sprint(team, "/reply/", i), 1).SendContext(ctx, 1)
 	case "channel_bytes":
-		return client.NewChan[[]byte](c, fmt.Sprint(team, "/jobs/", i/1_000), 1_000, raw).SendContext(ctx, make([]byte, largeValue))
+		return jobsOf(c, team, i/jobsPerChannel).SendContext(ctx, make([]byte, largeValue))
 	}
 	_, err := coordv1.NewSessionServiceClient(r.conns[i%len(r.conns)]).OpenSession(r.as(ctx, team), &coordv1.OpenSessionRequest{Ttl: durationpb.New(time.Hour)})
 	return err
@@ -192,20 +213,23 @@ func (r *teamsRun) checkOthers(ctx context.Context, resource string) error {
 // administer runs coordctl as the administrator. Its output must contain want.
 func (r *teamsRun) administer(ctx context.Context, command, want string) error {
 	args := append([]string{"--endpoints", r.cluster.Target(), "--token-file", r.principals["root"].TokenFile}, strings.Fields(command)...)
-	out, err := exec.CommandContext(ctx, r.coordctl, args...).CombinedOutput()
+	if r.tls != nil {
+		args = append([]string{"--cacert", pemFile(r.dir, "ca")}, args...)
+	}
+	out, err := exec.CommandContext(ctx, r.nodes.coordctl, args...).CombinedOutput()
 	if err != nil || !strings.Contains(string(out), want) {
 		return errors.Join(fmt.Errorf("coordctl %s: %s", command, out), err)
 	}
 	return nil
 }
 
-// measureDuring has team B lock and unlock while phase runs. It returns the cells for the time, the latencies of
-// Lock, and the memory of the largest node afterwards.
-func (r *teamsRun) measureDuring(ctx context.Context, phase func() error) (cells []string, err error) {
+// measureDuring has team B lock and unlock while phase runs, with a pause between cycles. It returns the cells for the
+// time, the latencies of Lock, and the memory of the largest node afterwards.
+func (r *teamsRun) measureDuring(ctx context.Context, pause time.Duration, phase func() error) (cells []string, err error) {
 	done, began := make(chan error, 1), time.Now()
 	go func() { done <- phase() }()
 	var latencies []time.Duration
-	for mu := r.clients["b"].Mutex("b/lock"); err == nil && (len(done) == 0 || latencies == nil); time.Sleep(time.Millisecond) {
+	for mu := r.clients["b"].Mutex("b/lock"); err == nil && (len(done) == 0 || latencies == nil); time.Sleep(pause) {
 		asked := time.Now()
 		err = mu.Do(ctx, func(context.Context, client.Token) error {
 			latencies = append(latencies, time.Since(asked))
