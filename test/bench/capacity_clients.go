@@ -85,14 +85,16 @@ func (r *fillRun) checkMembers(ctx context.Context) error {
 		return err
 	}
 	err := eventually(ctx, func() error {
-		served := 0
+		lost, behind := 0, 0
 		for _, m := range all {
-			if m.hold.Err() == nil && m.seen.Load() >= uint64(r.members.changed) {
-				served++
+			if m.hold.Err() != nil {
+				lost++
+			} else if m.seen.Load() < uint64(r.members.changed) {
+				behind++
 			}
 		}
-		if served < len(all) {
-			return fmt.Errorf("only %d of %d clients hold their lock and receive changes", served, len(all))
+		if lost+behind > 0 {
+			return fmt.Errorf("of %d clients, %d have lost their lock and %d others receive no changes", len(all), lost, behind)
 		}
 		return nil
 	})
@@ -101,6 +103,10 @@ func (r *fillRun) checkMembers(ctx context.Context) error {
 
 func (m *member) watch(ctx context.Context, from client.Revision) {
 	for event, err := range settingsOf(m.client).Watch(ctx, from) {
+		if errors.Is(err, client.ErrSkipped) { // other writes have displaced the history during a leader change
+			m.watch(ctx, 0)
+			return
+		}
 		m.seen.Store(uint64(event.Revision))
 		m.report(err)
 	}
