@@ -94,7 +94,7 @@ func (r *fillRun) run(ctx context.Context, name string, t *table) (err error) {
 		row := []string{name, phase.name, r.takeAdded(), cells[0], cells[2], fmt.Sprint(r.peakMemory >> 20), fmt.Sprint(r.peakDisk.Swap(0) >> 20)}
 		r.progress("%v", row)
 		t.add(row...)
-		if r.memoryMiB > 0 && r.peakMemory > int64(r.memoryMiB)<<20 {
+		if r.nodes.name == presentBuild && r.memoryMiB > 0 && r.peakMemory > int64(r.memoryMiB)<<20 {
 			overBudget = errors.Join(overBudget, fmt.Errorf("%s: a node used %d MiB, but its budget is %d MiB", phase.name, r.peakMemory>>20, r.memoryMiB))
 		}
 		r.peakMemory = 0
@@ -236,7 +236,7 @@ func (r *fillRun) upgradeNodes(ctx context.Context) error {
 	r.nodes = r.builds[0]
 	for _, n := range r.cluster.Nodes() {
 		n.Binary = r.nodes.coordd
-		if err := errors.Join(r.notePeaks(), n.Terminate(), n.Start(), n.AwaitReady(ctx)); err != nil {
+		if err := errors.Join(n.Terminate(), n.Start(), n.AwaitReady(ctx)); err != nil {
 			return err
 		}
 	}

@@ -33,8 +33,9 @@ func fillers() map[string]filler {
 	return map[string]filler{
 		"payloads": take("channel_bytes"),
 		"objects":  take("channels"),
-		"sessions": {(*fillRun).openSession, leakWorkers, cleanups["sessions"]},
+		"sessions": {(*fillRun).openSession, 16, cleanups["sessions"]}, // concurrent calls can overshoot the limit
 		"watches":  {(*fillRun).watch, leakWorkers, ""},
+		"stalls":   {(*fillRun).stall, 8, ""},
 		"reads":    {(*fillRun).readCached, 2, cleanups["sessions"]},
 		"clients":  {(*fillRun).addMember, 8, ""},
 	}
@@ -120,6 +121,11 @@ func (r *fillRun) watch(ctx context.Context) error {
 		_, err = w.Recv()
 	}
 	return err
+}
+
+// stall is like watch, but also changes the map. Each watch thus stalls at different values, and cannot share its buffers.
+func (r *fillRun) stall(ctx context.Context) error {
+	return errors.Join(r.watch(ctx), r.changeWatched(ctx))
 }
 
 // changeWatched stores a value just below gRPC's 64 KiB write quota, the size at which a watch buffers the most.

@@ -126,13 +126,15 @@
 //
 // With -fill, team A fills three small nodes until it is rejected; -memory and -disk set their size. The nodes
 // then take snapshots and a backup, a follower installs a snapshot, the leader is killed and restarted, and the
-// space is freed. The report shows the nodes' peak usage in each phase. The run fails if a node exceeds its memory
-// budget, or if team B loses a lock or cannot acquire one. Team A can add:
+// space is freed. The report shows the nodes' peak usage in each phase. The run fails if a node of the current build
+// exceeds its memory budget, or if team B loses a lock or cannot acquire one. Team A can add:
 //
 //   - payloads: 60 KiB channel elements.
 //   - objects: channels with one element.
 //   - sessions: sessions with 2 KB of metadata.
 //   - watches: watches on a map with 60 KiB values, which pass through one follower and are never read.
+//   - stalls: the same, but each watch stalls at a different value. This fill needs an amount, because the nodes
+//     disconnect the client instead of rejecting it.
 //   - reads: sessions without a stream that each read a 40 KB flight result or map value 128 times.
 //   - clients: Go clients with separate connections that each hold a lock and watch a map. They must keep both,
 //     and be able to acquire another lock.
