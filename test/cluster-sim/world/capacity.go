@@ -47,7 +47,8 @@ type volume struct {
 // A fullDisk has no free space.
 type fullDisk struct {
 	room     atomic.Int64 // bytes that can still be written
-	foreseen bool         // the stores report the lack of space before a write fails
+	exited   atomic.Bool
+	foreseen bool // the stores report the lack of space before a write fails
 }
 
 // A shrinkage is a period in which other files take most of a disk.
@@ -67,6 +68,13 @@ func (v *volume) budget() int64 {
 }
 
 func (v *volume) isFull() bool { return v.full.Load() != nil }
+
+// isCrashLoop records the exit of a node, and reports whether it has exited before since its disk became full. Only
+// the first exit gives the other nodes more time to recover.
+func (v *volume) isCrashLoop() bool {
+	d := v.full.Load()
+	return d != nil && d.exited.Swap(true)
+}
 
 // allocate returns ENOSPC unless the disk has room for n more bytes.
 func (v *volume) allocate(n int) error {

@@ -183,7 +183,9 @@ func (w *world) pass(d time.Duration, until event) *server {
 		select {
 		case <-time.After(w.nextDuty(end)):
 		case p := <-w.exits:
-			w.nodeEnds++
+			if !p.server.volume.isCrashLoop() {
+				w.nodeEnds++
+			}
 			w.nodeEnded(p)
 		case a := <-w.events:
 			if slices.Contains(w.servers, a.node.server) {
