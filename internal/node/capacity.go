@@ -48,6 +48,11 @@ func (n *Node) updateCapacity() {
 		}
 	}
 	n.capacity.SetLimits(capacity.Enforced(voters))
+	for _, u := range n.capacity.Usages() {
+		if u.Resource == capacity.Memory { // the guard does not count spare memory, so it never causes a rejection
+			n.replica.Journal.SetSpareMemory(u.Max - u.Used)
+		}
+	}
 }
 
 // measureLimits returns the limits of the resources whose budget is known.

@@ -66,7 +66,7 @@ const (
 	LimitWaits      = "waits"      // in the cluster, and the elements that they send
 	LimitElements   = "elements"   // of channels, in the cluster
 	LimitBalances   = "balances"   // of sessions in wait groups, in the cluster
-	LimitCapacity   = "capacity"   // memory or storage of the smallest voter
+	LimitCapacity   = "capacity"   // memory or storage of the nodes
 )
 
 // Limit rejects a call that would exceed the named limit. If the name is one of the Limit constants,

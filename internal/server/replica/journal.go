@@ -24,6 +24,9 @@ const (
 	// MaxJournalBytes is the size of a journal with maxChanges and maxTextBytes.
 	MaxJournalBytes = 48 << 20
 
+	// maxSpareBytes is the most spare memory that the journal uses: a full queue of the largest values.
+	maxSpareBytes = maxQueuedChanges * core.MaxValue
+
 	// MaxWatches limits the watches of a node.
 	MaxWatches = 200_000
 
@@ -60,6 +63,7 @@ type Journal struct {
 	last        uint64 // revision of the latest
 	watchers    watcherIndex
 	queuedBytes int // of all watchers
+	spareBytes  int // see SetSpareMemory
 }
 
 func newJournal(limit uint64, most int) *Journal {
@@ -104,10 +108,34 @@ func (j *Journal) keep(c KeptChange) {
 	j.last = c.Revision
 	j.numKept++
 	j.textBytes += c.TextBytes()
-	for j.textBytes > j.maxTextBytes {
+	j.trim()
+}
+
+func (j *Journal) trim() {
+	for j.textBytes > j.maxTextBytes+j.spareBytes {
 		j.dropOldest()
 	}
 }
+
+// SetSpareMemory lets the journal and its watchers' queues each keep this many more bytes of texts, so
+// that a slow watch survives a burst of large values. It frees whatever exceeds a lower amount.
+func (j *Journal) SetSpareMemory(bytes int64) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.spareBytes = int(min(max(bytes, 0), maxSpareBytes))
+	j.trim()
+	for w := range j.watchers.all() {
+		if j.queuedBytes <= j.maxQueuedBytes() {
+			break
+		}
+		if w.queuedBytes > minQueuedBytes {
+			w.fallBehind()
+		}
+	}
+}
+
+// maxQueuedBytes limits the queues of all watchers together. It requires mu.
+func (j *Journal) maxQueuedBytes() int { return j.maxTextBytes/4 + j.spareBytes }
 
 // dropOldest removes the oldest change.
 func (j *Journal) dropOldest() {

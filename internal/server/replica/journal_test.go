@@ -251,6 +251,29 @@ func TestQueuedValuesAreBounded(t *testing.T) {
 	}
 }
 
+func TestSlowWatchUsesSpareMemory(t *testing.T) {
+	const maxBytes, values = 1 << 20, 300
+	for _, needed := range []bool{false, true} {
+		j, on := newJournal(1_000, maxBytes), machine.Filter{Kind: core.Map, Name: "m"}
+		j.SetSpareMemory(20 << 20)
+		queueing := j.Watch(on, 0)
+		queueing.Take(1)
+		for range values {
+			j.append([]machine.Change{{Revision: j.last + 1, On: core.Object{Kind: on.Kind, Name: on.Name}, Value: strings.Repeat("v", 60_000)}}, time.Time{}, 1)
+		}
+		if needed {
+			if j.SetSpareMemory(-1); j.textBytes+j.queuedBytes > maxBytes {
+				t.Errorf("the journal keeps %d bytes, and the queues %d", j.textBytes, j.queuedBytes)
+			}
+		}
+		for _, w := range []*Watcher{queueing, j.Watch(on, 0)} { // a follower resumes a slow watch like a new one
+			if b := w.Take(1 << 30); (len(b.Changes) < values) != needed || len(b.Changes)+int(b.Skipped) != values {
+				t.Errorf("memory needed: %v; the watch got %d changes and missed %d", needed, len(b.Changes), b.Skipped)
+			}
+		}
+	}
+}
+
 func TestWatchLimit(t *testing.T) {
 	j := newJournal(1, maxTextBytes)
 	var last *Watcher

@@ -12,8 +12,7 @@ import (
 const (
 	maxQueuedChanges = 1_024
 
-	// minQueuedBytes is what a watcher can always queue. Beyond that, all queues together may hold a
-	// quarter of the journal's limit for texts.
+	// minQueuedBytes is what a watcher can always queue. Beyond that, Journal.maxQueuedBytes applies.
 	minQueuedBytes = 1 << 10
 
 	// changeOverhead is the size of a change without its texts. Its encoding is smaller.
@@ -67,7 +66,7 @@ func (w *Watcher) push(c *machine.Change) {
 		w.seen = c.Revision - 1
 	}
 	j, size := w.journal, sizeOf(c)
-	if len(w.queue) == maxQueuedChanges || w.queuedBytes+size > minQueuedBytes && j.queuedBytes+size > j.maxTextBytes/4 {
+	if len(w.queue) == maxQueuedChanges || w.queuedBytes+size > minQueuedBytes && j.queuedBytes+size > j.maxQueuedBytes() {
 		w.fallBehind()
 		return
 	}
