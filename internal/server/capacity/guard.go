@@ -118,16 +118,6 @@ func ClassOf(d machine.Demand) Class {
 	return Coordination
 }
 
-// loadOf returns what a state and a node's clients use of a resource.
-func loadOf(r Resource, s machine.Size, clients Load) (load Load) {
-	if r == Memory {
-		load = clients
-	}
-	load[Payloads] += r.of(s.Payloads)
-	load[Coordination] += r.of(s.Coordination)
-	return load
-}
-
 // Fits reports whether an earlier call of Exhausted has found room for d. It takes no locks. If it
 // returns false, call Exhausted.
 func (g *Guard) Fits(d machine.Demand) bool { return g.credit[ClassOf(d)].Add(-bytesOf(d)) >= 0 }
@@ -150,7 +140,7 @@ func (g *Guard) Exhausted(r *Request) (exhausted Resource) {
 		if l.Assumed || r.Class == Serving && l.Resource != Memory {
 			continue
 		}
-		load := loadOf(l.Resource, size, clients)
+		load := l.loadOf(size, clients)
 		for c := range load {
 			load[c] += pending[c]
 		}

@@ -68,7 +68,7 @@ func (c *cluster) fill(class Class, f machine.Forecast) (added int64) {
 func by(name string) machine.Forecast { return machine.Forecast{Client: quota.Principal(name)} }
 
 func TestEachClassHasItsShare(t *testing.T) {
-	alone, share := Load{Payloads: 100, Coordination: 110, Serving: 130}, Load{Payloads: 10, Coordination: 20, Serving: 40}
+	alone, share := Load{Payloads: 100, Coordination: 110, Serving: 85}, Load{Payloads: 10, Coordination: 20, Serving: 40}
 	for first := Payloads; first < endClass; first++ {
 		c := newCluster()
 		if got := c.fill(first, by("a")); got != alone[first]*mib {

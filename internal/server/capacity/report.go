@@ -36,7 +36,7 @@ func (g *Guard) UsageOf(l Limit) Usage {
 	if l.Serving > clients.Total() {
 		clients = Load{Coordination: l.Sessions, Serving: l.Serving - l.Sessions}
 	}
-	load := loadOf(l.Resource, g.state.Size(), clients)
+	load := l.loadOf(g.state.Size(), clients)
 	room := min(l.room(Payloads, load, 0), l.room(Coordination, load, 0))
 	if l.Resource == Memory {
 		room = min(room, l.room(Serving, load, 0))

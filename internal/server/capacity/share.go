@@ -1,5 +1,7 @@
 package capacity
 
+import "coordd.dev/internal/core/machine"
+
 // A Class is a use of space that has a guaranteed share of each limit.
 type Class uint8
 
@@ -30,6 +32,20 @@ func (l *Limit) share(c Class) int64 {
 	default:
 		return l.Reserve + min(3*l.Bytes/10, fleet)
 	}
+}
+
+// loadOf returns what a state and a node's clients count against the limit.
+//
+// Clients count double beyond a share. The pool assumes a second copy of the state that exists only for
+// seconds, whereas clients keep their memory, fragment the heap and produce garbage all the time.
+func (l *Limit) loadOf(s machine.Size, clients Load) Load {
+	load := Load{Payloads: l.Resource.of(s.Payloads), Coordination: l.Resource.of(s.Coordination)}
+	if l.Resource == Memory {
+		for c := Coordination; c < endClass; c++ {
+			load[c] += clients[c] + max(clients[c]-l.share(c), 0)
+		}
+	}
+	return load
 }
 
 // little returns the amount up to which a client or a channel counts as small.

@@ -59,17 +59,17 @@ func (u *usage) raise(other *usage) {
 	u.sockets = max(u.sockets, other.sockets)
 }
 
-// of returns the usage of one resource. A request counts twice, as it does until the leader has released its reservation.
-func (u *usage) of(r capacity.Resource) (l load) {
+// of returns what counts against a limit. A request counts twice, as it does until the leader has released its
+// reservation. So do clients beyond their share.
+func (u *usage) of(l capacity.Limit) (used load) {
+	clients := load(u.open)
+	clients[serving] += u.sockets
 	for c := range classes {
-		if l[c] = sizeIn(r, u.stored[c]) + 2*u.pending[c]; r == capacity.Memory {
-			l[c] += u.open[c]
+		if used[c] = sizeIn(l.Resource, u.stored[c]) + 2*u.pending[c]; l.Resource == capacity.Memory {
+			used[c] += clients[c] + max(0, clients[c]-shares(l)[c])
 		}
 	}
-	if r == capacity.Memory {
-		l[serving] += u.sockets
-	}
-	return l
+	return used
 }
 
 func sizeIn(r capacity.Resource, s cow.Size) int64 {
@@ -175,7 +175,7 @@ func (o *Oracle) findRoom(r *request, own *load) string {
 		if !known || r.class == serving && resource != capacity.Memory {
 			continue
 		}
-		used := peak.of(resource)
+		used := peak.of(l)
 		allowed := allowance(l, r.class, used, 0)
 		// The client may have freed something since the decision, but no more than the whole class has.
 		freed := peak.stored[r.class].Memory - o.now.stored[r.class].Memory
