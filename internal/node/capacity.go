@@ -71,8 +71,7 @@ func (n *Node) reportedLimits() (limits []capacity.Limit) {
 	}
 	for i := range limits {
 		if limits[i].Resource == capacity.Memory {
-			clients := n.capacity.Clients()
-			limits[i].Serving, limits[i].Sessions = clients.Total(), clients[capacity.Coordination]
+			limits[i].SetClients(n.capacity.Clients())
 		}
 	}
 	return limits

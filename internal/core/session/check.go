@@ -72,7 +72,7 @@ func (t *Table) checkBytes() error {
 	}
 	var oldBytes int64
 	for s, st := range t.Sessions() {
-		if st.resultBytes != bytes[s] || st.oldBytes != old[s] {
+		if st.ResultBytes() != bytes[s] || int64(st.oldBytes) != old[s] {
 			return fmt.Errorf("session %v has results of %d bytes, %d of them old, counted as %d and %d", s, bytes[s], old[s], st.resultBytes, st.oldBytes)
 		}
 		if oldBytes += old[s]; old[s] > 0 {

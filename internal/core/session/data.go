@@ -158,7 +158,7 @@ func (t *Table) restoreUse(u dataUse) bool {
 	if k, ok := t.results.Get(u.id); ok && k.Data == "" {
 		k.Data = t.addData(u.id, u.data)
 		t.results.Put(u.id, k)
-		t.modify(u.id.Session).resultBytes += int64(len(u.data))
+		t.modify(u.id.Session).resultBytes += int32(len(u.data))
 		return true
 	}
 	at, a := t.requests.ofCall(u.id)

@@ -45,8 +45,8 @@ type State struct {
 
 	// These are derived, and not encoded.
 	timerAt     core.Clock // when the session's timer fires
-	resultBytes int64      // data of the stored results
-	oldBytes    int64      // the part of resultBytes that TrimData may drop
+	resultBytes int32      // data of the stored results; not much more than MaxDataBytes
+	oldBytes    int32      // the part of resultBytes that TrimData may drop
 	heldBytes   int64      // data delivered with the session's holds
 	lease       *Lease     // saves a lookup on each renewal
 }
@@ -58,7 +58,7 @@ func (s State) Lease() *Lease { return s.lease }
 func (s State) HeldBytes() int64 { return s.heldBytes }
 
 // ResultBytes returns the size of the data in the session's stored results.
-func (s State) ResultBytes() int64 { return s.resultBytes }
+func (s State) ResultBytes() int64 { return int64(s.resultBytes) }
 
 // A Hold records what a call has acquired. Its Arms and Options are shared between copies of the
 // table, and must not be modified in place.
@@ -299,7 +299,7 @@ func (t *Table) Restore(take func() (*wire.Decoder, error)) error {
 		if _, ok := t.State(id.Session); !ok {
 			return fmt.Errorf("session %v has a result but no state", id.Session)
 		}
-		t.modify(id.Session).resultBytes += int64(len(k.Data))
+		t.modify(id.Session).resultBytes += int32(len(k.Data))
 	}
 	return nil
 }

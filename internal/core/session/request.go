@@ -118,7 +118,7 @@ func (t *Table) AddRequest(id core.ID, name string) {
 	}
 	t.requests.ids.Put(id, name)
 	if st, _ := t.State(id.Session); st.resultBytes > 0 {
-		t.setOldBytes(id.Session, st.resultBytes)
+		t.setOldBytes(id.Session, st.ResultBytes())
 	}
 	t.ledger.AddFor(id.Session, quota.RequestIDs, 1)
 }

@@ -274,7 +274,7 @@ func (t *Table) StoreResult(id core.ID, k StoredResult) {
 		panic("session: the call has a result already")
 	}
 	t.addOpenCalls(id, 1)
-	t.modify(id.Session).resultBytes += int64(len(k.Data))
+	t.modify(id.Session).resultBytes += int32(len(k.Data))
 }
 
 // AtByteLimit reports whether a session's results and held elements together have reached
@@ -282,7 +282,7 @@ func (t *Table) StoreResult(id core.ID, k StoredResult) {
 // without a stream, which receive data only on request.
 func (t *Table) AtByteLimit(s core.SessionID) bool {
 	c := t.load(s)
-	return c != nil && c.state.Epoch != 0 && c.state.resultBytes+c.state.heldBytes >= MaxDataBytes
+	return c != nil && c.state.Epoch != 0 && c.state.ResultBytes()+c.state.heldBytes >= MaxDataBytes
 }
 
 // Ack removes a session's stored results whose sequence numbers are in the range [first, last].
@@ -295,7 +295,7 @@ func (t *Table) Ack(s core.SessionID, first, last core.Seq) {
 		k, _ := t.results.Delete(id)
 		t.removeData(id, k.Data)
 		t.addOpenCalls(id, -1)
-		t.modify(s).resultBytes -= int64(len(k.Data))
+		t.modify(s).resultBytes -= int32(len(k.Data))
 	}
 }
 

@@ -75,21 +75,22 @@ func (t *Table) countRequestData(s core.SessionID, a RequestRecord, sign int64) 
 		t.requests.withData.Delete(endKey{s, a.EndNumber})
 	}
 	st, n := t.modify(s), sign*int64(len(a.Data))
-	if st.resultBytes += n; a.Seq != st.LastSeq {
-		t.setOldBytes(s, st.oldBytes+n)
+	if st.resultBytes += int32(n); a.Seq != st.LastSeq {
+		t.setOldBytes(s, int64(st.oldBytes)+n)
 	}
 }
 
 // setOldBytes records the size of a session's old data.
 func (t *Table) setOldBytes(s core.SessionID, n int64) {
 	r, st := &t.requests, t.modify(s)
-	if st.oldBytes == n {
+	old := int64(st.oldBytes)
+	if old == n {
 		return
 	}
-	r.byOldData.Delete(oldDataKey{st.oldBytes, s})
+	r.byOldData.Delete(oldDataKey{old, s})
 	if n > 0 {
 		r.byOldData.Put(oldDataKey{n, s}, struct{}{})
 	}
-	r.oldBytes += n - st.oldBytes
-	st.oldBytes = n
+	r.oldBytes += n - old
+	st.oldBytes = int32(n)
 }

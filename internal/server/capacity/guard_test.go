@@ -168,3 +168,14 @@ func TestNoOrderOfRequestsExceedsTheLimit(t *testing.T) {
 		}
 	})
 }
+
+func TestUsageIncludesTheBusiestNodeOfEachClass(t *testing.T) {
+	c := newCluster()
+	leader, follower := c.limit, c.limit
+	leader.SetClients(Load{Coordination: 17 * mib, Serving: 10 * mib})
+	follower.SetClients(Load{Coordination: 3 * mib, Serving: 30 * mib})
+	c.SetLimits(Enforced([]Voter{{Limits: []Limit{leader}}, {Limits: []Limit{follower}}}))
+	if got := c.Usages()[0].Load; got != (Load{Coordination: 17 * mib, Serving: 30 * mib}) {
+		t.Errorf("the usage is %v", got)
+	}
+}

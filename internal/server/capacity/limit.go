@@ -54,6 +54,20 @@ func NewLimit(r Resource, budget, bytes int64) Limit {
 	return Limit{Resource: r, Budget: budget, Bytes: max(bytes, 0), Reserve: max(bytes/10, minReserve)}
 }
 
+// SetClients records the cost of a node's clients.
+func (l *Limit) SetClients(clients Load) {
+	l.Serving, l.Sessions = clients.Total(), clients[Coordination]
+}
+
+func (l *Limit) clients() Load {
+	return Load{Coordination: l.Sessions, Serving: l.Serving - l.Sessions}
+}
+
+// busiest returns the higher of two nodes' costs in each class.
+func busiest(a, b Load) Load {
+	return Load{Coordination: max(a[Coordination], b[Coordination]), Serving: max(a[Serving], b[Serving])}
+}
+
 // A Voter is what a node knows about the capacity of a voting member, or about its own.
 type Voter struct {
 	Limits    []Limit // as last reported; a resource without a limit is unlimited
@@ -91,13 +105,14 @@ func Enforced(voters []Voter) []Limit {
 	return lowest(append(limits, quorum...))
 }
 
-// lowest returns the lowest limit on each resource, in a fixed order, with the clients of the busiest node.
+// lowest returns the lowest limit on each resource, in a fixed order, with the highest cost of clients.
 func lowest(limits []Limit) (out []Limit) {
 	for _, l := range slices.SortedFunc(slices.Values(limits), compareLimits) {
 		if len(out) == 0 || out[len(out)-1].Resource != l.Resource {
 			out = append(out, l)
-		} else if last := &out[len(out)-1]; l.Serving > last.Serving {
-			last.Serving, last.Sessions = l.Serving, l.Sessions
+		} else {
+			last := &out[len(out)-1]
+			last.SetClients(busiest(last.clients(), l.clients()))
 		}
 	}
 	return out

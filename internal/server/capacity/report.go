@@ -30,13 +30,9 @@ func (g *Guard) Usages() (usages []Usage) {
 	return usages
 }
 
-// UsageOf returns the usage of a limit, with either this node's clients or those that the limit reports.
+// UsageOf returns the usage of a limit, with this node's clients or those that the limit reports, if they cost more.
 func (g *Guard) UsageOf(l Limit) Usage {
-	clients := g.Clients()
-	if l.Serving > clients.Total() {
-		clients = Load{Coordination: l.Sessions, Serving: l.Serving - l.Sessions}
-	}
-	load := l.loadOf(g.state.Size(), clients)
+	load := l.loadOf(g.state.Size(), busiest(g.Clients(), l.clients()))
 	room := min(l.room(Payloads, load, 0), l.room(Coordination, load, 0))
 	if l.Resource == Memory {
 		room = min(room, l.room(Serving, load, 0))
