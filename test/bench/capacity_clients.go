@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -98,6 +99,9 @@ func (r *fillRun) checkMembers(ctx context.Context) error {
 		}
 		return nil
 	})
+	if slices.ContainsFunc(r.steps, func(s *fillStep) bool { return s.kind == "sessions" }) {
+		return err // team A has used up its room for locks on purpose
+	}
 	return errors.Join(err, all[0].client.Mutex("a/check").Do(ctx, func(context.Context, client.Token) error { return nil }))
 }
 
