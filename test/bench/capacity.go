@@ -38,7 +38,7 @@ type fillPhase struct {
 
 // measureFill has team A fill small nodes until it is rejected, and measures their peak usage.
 func (b *bench) measureFill(ctx context.Context) error {
-	conf, err := issueCertificates(b.dir) // TLS adds to the memory of each connection
+	conf, err := writeCertificates(b.dir) // TLS adds to the memory of each connection
 	if err != nil {
 		return err
 	}

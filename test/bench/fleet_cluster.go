@@ -64,12 +64,9 @@ func (r *fleetRun) startCluster(ctx context.Context, s *system) error {
 	}
 	s.onClose(func() error { return os.RemoveAll(dir) })
 	c := &fleetCluster{dir: dir, logFile: func(node string) string { return r.file(cmp.Or(r.fleet.logs, dir), node) + ".log" }}
-	if c.tls, err = issueCertificates(dir); err != nil {
+	if err := c.issueCertificates(); err != nil {
 		return err
 	}
-	pem := func(name string) string { return pemFile(dir, name) }
-	c.nodeFlags = []string{"--cert-file", pem("node"), "--key-file", pem("node-key"), "--trusted-ca-file", pem("ca"), "--client-cert-auth"}
-	c.clientEnv = []string{"COORD_CACERT=" + pem("ca"), "COORD_CERT=" + pem("client"), "COORD_KEY=" + pem("client-key")}
 	if r.library == etcdFleet {
 		err = c.startEtcd(ctx, s, r.etcd)
 	} else {
@@ -83,9 +80,18 @@ func (r *fleetRun) startCluster(ctx context.Context, s *system) error {
 	return err
 }
 
-// issueCertificates creates one certificate for the nodes and one for all clients, which thus share a principal.
+// issueCertificates sets up mutual TLS for the nodes and the clients.
+func (c *fleetCluster) issueCertificates() (err error) {
+	pem := func(name string) string { return pemFile(c.dir, name) }
+	c.nodeFlags = []string{"--cert-file", pem("node"), "--key-file", pem("node-key"), "--trusted-ca-file", pem("ca"), "--client-cert-auth"}
+	c.clientEnv = []string{"COORD_CACERT=" + pem("ca"), "COORD_CERT=" + pem("client"), "COORD_KEY=" + pem("client-key")}
+	c.tls, err = writeCertificates(c.dir)
+	return err
+}
+
+// writeCertificates creates one certificate for the nodes and one for all clients, which thus share a principal.
 // It returns the clients' configuration.
-func issueCertificates(dir string) (*tls.Config, error) {
+func writeCertificates(dir string) (*tls.Config, error) {
 	pem := func(name string) string { return pemFile(dir, name) }
 	from, until := time.Now().Add(-time.Hour), time.Now().AddDate(1, 0, 0)
 	ca, err := certs.NewAuthority("bench", from, until)
