@@ -101,6 +101,7 @@ var limitSources = map[string]string{
 	"gRPC message":                        "server.maxMessage",
 	"JSON body":                           "gateway.maxBodySize",
 	"history for watches":                 "replica.maxChanges replica.maxTextBytes",
+	"buffers of [slow watches]":           "watchbuffer.MaxBytes",
 	"live console pages":                  "console.maxStreams console.streamsPerPrincipal",
 	"credentials file":                    "rights.maxFileSize rights.maxPrincipals rights.maxRules rights.maxIssuers rights.maxMappings",
 	"bearer token":                        "oidc.MaxTokenBytes",
