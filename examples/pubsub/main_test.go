@@ -108,7 +108,7 @@ func TestAllSubscribersGetAllMessages(t *testing.T) {
 // A subscriber that is too far behind is told so and continues with the latest message.
 func TestTooSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const remembered = 64 << 20 / (60 << 10)
+		const remembered = 96 << 20 / (60 << 10)
 		cluster := coordtest.New(t)
 		c := cluster.Dial()
 		told := 0

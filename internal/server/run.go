@@ -109,7 +109,7 @@ func (s *Server) follow(ctx context.Context, c *leaderTasks, to raftstore.Leader
 		c.cancelLeading = nil
 	}
 	if to.Leading {
-		s.cfg.Capacity.ResetOverdrafts()
+		s.cfg.Capacity.BeginTerm()
 		var leading context.Context
 		leading, c.cancelLeading = context.WithCancel(ctx)
 		s.running.Go(func() { s.keyChecker.EndSilentPlaces(leading) })

@@ -22,8 +22,10 @@ import (
 func newWatchBuffers(cfg *Config) *watchbuffer.Pool {
 	return watchbuffer.New(watchbuffer.Config{
 		MaxBytes: cfg.WatchBytes, Logger: cfg.Logger,
-		Charge:    func(before, after int64) { cfg.Capacity.ChargeNode(after/2 - before/2) }, // like all serving costs
-		Exhausted: func() bool { return cfg.Capacity.Exhausted(&capacity.Request{Class: capacity.Serving}) != "" },
+		Charge: func(before, after int64) { cfg.Capacity.ChargeNode(after/2 - before/2) }, // like all serving costs
+		Exhausted: func() bool {
+			return cfg.Capacity.Exhausted(&capacity.Request{Class: capacity.Serving, Resumes: true}) != ""
+		},
 	})
 }
 

@@ -89,15 +89,16 @@ func (c *Controller) AdmitSession(ctx context.Context, action string) error {
 		c.cfg.Refusals.Add(telemetry.LimitSessions, 1)
 		return c.TooManySessions(caller, action, u.Encode())
 	}
-	return c.checkRoom(caller, capacity.Coordination, action, telemetry.LimitSessions)
+	return c.checkRoom(caller, &capacity.Request{Class: capacity.Coordination}, action, telemetry.LimitSessions)
 }
 
 // checkRoom returns an error if the nodes have no room for another session or watch of the caller.
-func (c *Controller) checkRoom(caller *Caller, class capacity.Class, action string, counter telemetry.Limit) error {
+func (c *Controller) checkRoom(caller *Caller, r *capacity.Request, action string, counter telemetry.Limit) error {
 	if caller != nil && caller.isNode { // Redis clients release their keys through the nodes' sessions
 		return nil
 	}
-	exhausted := c.cfg.Capacity.Exhausted(&capacity.Request{Class: class, Forecast: machine.Forecast{Client: c.clientOf(caller)}})
+	r.Client = c.clientOf(caller)
+	exhausted := c.cfg.Capacity.Exhausted(r)
 	if exhausted == "" {
 		return nil
 	}

@@ -19,7 +19,7 @@ func (s *Stream) admitWatch(req *coordv1.WatchRequest) error {
 	if c.connectionOf(s.ctx) == c.gateway {
 		s.charge(capacity.Serving, capacity.JSONCost)
 	}
-	err := c.checkRoom(CallerOf(s.ctx), capacity.Serving, "watch", telemetry.LimitStreams)
+	err := c.checkRoom(CallerOf(s.ctx), &capacity.Request{Class: capacity.Serving, Resumes: req.After != nil}, "watch", telemetry.LimitStreams)
 	if err == nil {
 		return nil
 	}

@@ -3,6 +3,7 @@ package capacity
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/quota"
@@ -31,6 +32,9 @@ type Guard struct {
 	clients    Load                  // cost of this node's connections, streams and waiting calls
 	byClient   map[quota.Client]Load // the part of clients whose client is known; never zero
 	overdrafts map[overdraftKey]overdraft
+
+	expected      Load // cost of the previous leader's clients; see handover.go
+	expectedUntil time.Time
 }
 
 // NewGuard returns a Guard that admits everything until SetLimits is called.
@@ -124,7 +128,8 @@ func (g *Guard) Fits(d machine.Demand) bool { return g.credit[ClassOf(d)].Add(-b
 
 // A Request asks for room in one class. A stream has no Demand, because it is charged beforehand.
 type Request struct {
-	Class Class
+	Class   Class
+	Resumes bool // it continues a watch, which may have come from the previous leader
 	machine.Demand
 	machine.Forecast
 }
@@ -135,7 +140,7 @@ func (g *Guard) Exhausted(r *Request) (exhausted Resource) {
 	credit, _ := g.databaseRoom()
 	pending := Load{Payloads: g.pendingPayloads.Load(), Coordination: g.pendingCoordination.Load()}
 	pending[r.Class] += bytesOf(r.Demand)
-	size, clients := g.state.Size(), g.Clients() // read last, so that an op that is applied meanwhile is not missed
+	size, clients := g.state.Size(), g.clientsFor(r) // read last, so that an op that is applied meanwhile is not missed
 	for _, l := range *g.limits.Load() {
 		if l.Assumed || r.Class == Serving && l.Resource != Memory {
 			continue

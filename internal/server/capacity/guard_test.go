@@ -3,6 +3,8 @@ package capacity
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"pgregory.net/rapid"
 
@@ -178,4 +180,23 @@ func TestUsageIncludesTheBusiestNodeOfEachClass(t *testing.T) {
 	if got := c.Usages()[0].Load; got != (Load{Coordination: 17 * mib, Serving: 30 * mib}) {
 		t.Errorf("the usage is %v", got)
 	}
+}
+
+func TestNewLeaderKeepsRoomForTheFleet(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster()
+		c.limit.SetClients(Load{Coordination: 40 * mib, Serving: 60 * mib})
+		c.SetLimits([]Limit{c.limit})
+		c.BeginTerm()
+		if got := c.fill(Payloads, by("a")); got != 20*mib {
+			t.Errorf("a backlog reaches %d bytes", got)
+		}
+		if c.try(Serving, 9<<10, by("a")) || c.Exhausted(&Request{Class: Serving, Resumes: true}) != "" {
+			t.Error("a new watch is admitted, or one that resumes is rejected")
+		}
+		time.Sleep(handoverTime + time.Second)
+		if got := c.fill(Payloads, by("a")); got != 80*mib {
+			t.Errorf("if the fleet does not return, the backlog grows by %d bytes", got)
+		}
+	})
 }

@@ -8,7 +8,7 @@ package capacity
 // The overdraft is measured from the lowest size that the payloads have had since the cluster became
 // full, so every acknowledged job makes room for further results. That size can be far above the limit.
 // A cluster therefore also drains after a restart with less memory, or after other files have taken its
-// disk space.
+// disk space. A new leader starts from the current size, because it does not know what was admitted before.
 
 // An overdraftKey identifies an overdraft. Writes that add to a backlog probably come from a producer.
 // They have a separate and smaller overdraft, so that they leave room for results.
@@ -65,12 +65,4 @@ func (g *Guard) overdraw(key overdraftKey, size, demand, room, most int64) bool 
 	}
 	g.overdrafts[key] = o
 	return fits
-}
-
-// ResetOverdrafts makes the current size the baseline. Call it when the node becomes the leader, because
-// it does not know what the previous leader has admitted.
-func (g *Guard) ResetOverdrafts() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	clear(g.overdrafts)
 }

@@ -25,6 +25,7 @@ func ExplainCapacity(g *capacity.Guard, u capacity.Usage, reader quota.Client) *
 		return operror.New("", fmt.Sprintf("node %s is low on disk space: the cluster holds %s, and the node can hold %s with its budget of %s (%s)",
 			u.Node, byteSize(u.Used), byteSize(u.Max), byteSize(u.Budget), u.Resource.QuotaName()),
 			"give it more disk space; if its disk fills up, the cluster continues without it")
+	default:
 	}
 	noun, parts := string(u.Resource), fmt.Sprintf("%s of payloads, %s for sessions and locks", byteSize(u.Load[capacity.Payloads]), byteSize(u.Load[capacity.Coordination]))
 	if u.Resource == capacity.Memory {

@@ -26,6 +26,9 @@ const (
 	// until it finds that the connection is dead.
 	keepaliveLag = time.Minute
 
+	// handoverTime is how long a new leader keeps room for the clients that the other nodes last reported.
+	handoverTime = 30 * time.Second
+
 	// resolution is the length of the periods for which the peak usage is kept.
 	resolution = 250 * time.Millisecond
 )
@@ -107,6 +110,9 @@ type Oracle struct {
 	nodes  map[string]*node // by host
 	voters []string
 
+	term      uint64
+	termBegan time.Time
+
 	requests  map[requestKey]*request
 	instances map[core.SessionID]uint64
 	results   map[uint64]bool // hashes of the data that unary calls have returned
@@ -168,6 +174,14 @@ func (o *Oracle) findRoom(r *request, own *load) string {
 	peak := o.peak(r.arrived.Add(-releaseLag))
 	if since := r.arrived.Add(-keepaliveLag); o.disturbedSince(since) {
 		peak.open[serving] = o.peak(since).open[serving]
+	}
+	if r.arrived.Sub(o.termBegan) < handoverTime {
+		since := o.termBegan.Add(-o.reportTime)
+		if o.disturbedSince(since) { // a report can be as old as the fault
+			since = time.Time{}
+		}
+		reported := o.peak(since)
+		peak.raise(&usage{open: reported.open, sockets: reported.sockets})
 	}
 	rooms := []string{"It had room:"}
 	for _, resource := range resources() {

@@ -29,6 +29,9 @@ func (o *Oracle) Applied(term uint64, m *machine.Machine, commands []machine.Com
 	var refusals []refusal
 	var excess string
 	o.update(func() {
+		if term != o.term {
+			o.term, o.termBegan = term, time.Now()
+		}
 		o.noteEvents(events)
 		bound := payloadBound(ledger, quota.Cluster) + 2*o.unique
 		o.now.stored[payloads] = cow.Size{Memory: min(size.Payloads.Memory, bound), Encoded: min(size.Payloads.Encoded, bound)}

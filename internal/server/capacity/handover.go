@@ -1,0 +1,30 @@
+package capacity
+
+import "time"
+
+// After a leader change, session streams and watches reconnect to the new leader. Sessions are never
+// rejected when they do, so the leader must not give their room to a backlog or to new clients meanwhile.
+
+// handoverTime is how long that room is kept. A large fleet takes up to 20 s to move.
+const handoverTime = 30 * time.Second
+
+// BeginTerm tells the guard that this node has become the leader.
+func (g *Guard) BeginTerm() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	clear(g.overdrafts)
+	g.expected, g.expectedUntil = Load{}, time.Now().Add(handoverTime)
+	for _, l := range *g.limits.Load() {
+		g.expected = busiest(g.expected, l.clients())
+	}
+}
+
+// clientsFor returns the cost of the clients that a request must leave room for.
+func (g *Guard) clientsFor(r *Request) Load {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if r.Resumes || time.Now().After(g.expectedUntil) {
+		return g.clients
+	}
+	return busiest(g.clients, g.expected)
+}
