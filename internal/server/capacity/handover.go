@@ -13,10 +13,14 @@ func (g *Guard) BeginTerm() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	clear(g.overdrafts)
-	g.expected, g.expectedUntil = Load{}, time.Now().Add(handoverTime)
+	g.expected, g.expectedUntil = g.reportedClients(), time.Now().Add(handoverTime)
+}
+
+func (g *Guard) reportedClients() (clients Load) {
 	for _, l := range *g.limits.Load() {
-		g.expected = busiest(g.expected, l.clients())
+		clients = busiest(clients, l.clients())
 	}
+	return clients
 }
 
 // clientsFor returns the cost of the clients that a request must leave room for.
@@ -26,5 +30,6 @@ func (g *Guard) clientsFor(r *Request) Load {
 	if r.Resumes || time.Now().After(g.expectedUntil) {
 		return g.clients
 	}
+	g.expected = busiest(g.expected, g.reportedClients()) // a node that has just started learns them late
 	return busiest(g.clients, g.expected)
 }
