@@ -137,15 +137,26 @@ func (o *Oracle) checkError(r *request, err error) (rejected bool) {
 func (o *Oracle) Wrap(service *grpc.ServiceDesc) {
 	for i, m := range service.Methods {
 		service.Methods[i].Handler = func(srv any, ctx context.Context, decode func(any) error, in grpc.UnaryServerInterceptor) (response any, err error) {
-			finish := func(error) {}
-			defer func() { finish(err) }()
-			return m.Handler(srv, ctx, func(req any) error {
-				err := decode(req)
-				if message, ok := req.(proto.Message); ok && err == nil {
+			var finish func(error)
+			begin := func(req any) {
+				if message, ok := req.(proto.Message); ok && finish == nil {
 					finish = o.beginCall(message)
 				}
-				return err
-			}, in)
+			}
+			defer func() {
+				if finish != nil {
+					finish(err)
+				}
+			}()
+			return m.Handler(srv, ctx, decode, func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+				if proto.Size(req.(proto.Message)) > 0 {
+					begin(req)
+				}
+				return in(ctx, req, info, func(ctx context.Context, req any) (any, error) {
+					begin(req) // the JSON gateway supplies its request in the interceptor
+					return handler(ctx, req)
+				})
+			})
 		}
 	}
 	for i, s := range service.Streams {
