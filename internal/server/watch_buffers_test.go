@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -196,6 +197,27 @@ func TestStalledWatchesMakeRoomForOthers(t *testing.T) {
 		}
 		if ended == 0 || ended == len(stalled) {
 			t.Errorf("%d of %d stalled watches ended, want only some", ended, len(stalled))
+		}
+	})
+}
+
+func TestResumingWatchDisplacesAStalledOne(t *testing.T) {
+	onLeaderAndFollower(t, func(t *testing.T, r *watchRig) {
+		idle, stalled := r.open(r.connect(), "idle"), r.open(r.connect(), "stalled")
+		r.store("stalled", 3)
+		fillServing(r.guard)
+		for _, after := range []*uint64{nil, new(r.stored["stalled"][0])} {
+			before := r.serving()
+			time.Sleep(4 * time.Second)
+			w, _ := coordv1.NewInspectServiceClient(r.conns[slices.Index(r.nodes, r.node)]).Watch(t.Context(), &coordv1.WatchRequest{After: after})
+			_, err := w.Recv()
+			wantReason(t, err, coordv1.Reason_REASON_LIMIT)
+			if time.Sleep(time.Second); (r.serving() < before-watchedBytes) != (after != nil) {
+				t.Errorf("resuming: %v; the usage has changed from %d to %d", after != nil, before, r.serving())
+			}
+		}
+		if _, err := idle.Recv(); err != nil || r.readAll(stalled, "stalled") == nil {
+			t.Errorf("the stalled watch continues, or the idle one has ended: %v", err)
 		}
 	})
 }

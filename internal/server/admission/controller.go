@@ -36,7 +36,7 @@ type Config struct {
 	Refusals       *telemetry.Refusals
 
 	// ReclaimWatchBuffers is called when a watch is rejected for capacity. It must not block.
-	ReclaimWatchBuffers func()
+	ReclaimWatchBuffers func(resuming bool)
 }
 
 // A Controller decides which client calls this node admits.

@@ -23,7 +23,7 @@ func (s *Stream) admitWatch(req *coordv1.WatchRequest) error {
 	if err == nil {
 		return nil
 	}
-	c.cfg.ReclaimWatchBuffers()
+	c.cfg.ReclaimWatchBuffers(req.After != nil)
 	if req.After == nil {
 		return err
 	}

@@ -18,7 +18,7 @@
 //     responses while the pool is less than half full, and otherwise cancels the stream and resumes it later.
 //  6. A watch is stalled if a write takes longer than stallTime. When the pool is short of room, stalled
 //     watches first lose their queued responses, which their clients do not notice. If that is not enough,
-//     those that retain the most are aborted.
+//     those that retain the most are aborted. They are also aborted if other watches have no room to resume.
 //
 // The package does not decide whether a new watch is admitted; package admission does.
 package watchbuffer

@@ -22,6 +22,9 @@ const (
 
 	reclaimInterval = 500 * time.Millisecond
 
+	// maxDisplaced limits the watches that are aborted in each reclaimInterval to make room for others.
+	maxDisplaced = 64
+
 	responseOverhead = 192 // bytes of a response and its entry in Pool.shared
 	slotBytes        = 16  // of a reference in a queue
 )
@@ -52,6 +55,8 @@ type Pool struct {
 	waiting map[quota.Client][]*Queue // in awaitRoom; no list is empty
 	turns   []quota.Client            // the keys of waiting, in the order in which they are served
 	timer   *time.Timer               // runs reclaim; nil unless that is due
+
+	displaced int // watches that could not resume since reclaim last ran
 }
 
 // A response is an encoded WatchResponse.
@@ -74,10 +79,14 @@ func New(cfg Config) *Pool {
 	}
 }
 
-// Reclaim asks the pool to free the buffers of stalled watches soon, if it is short of room.
-func (p *Pool) Reclaim() {
+// Reclaim asks the pool to free the buffers of stalled watches soon, if it is short of room. Call it when a
+// watch is rejected. If that watch was resuming, a stalled watch is aborted to make room for its next attempt.
+func (p *Pool) Reclaim(resuming bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if resuming {
+		p.displaced = min(p.displaced+1, maxDisplaced)
+	}
 	p.scheduleReclaim()
 }
 
@@ -168,7 +177,7 @@ func (p *Pool) scheduleReclaim() {
 // reclaim implements invariant 6.
 func (p *Pool) reclaim() {
 	if n := p.reclaimStalled(); n > 0 {
-		p.cfg.Logger.Warn("watch buffers are full; disconnecting clients that have stopped reading their watches", "watches", n)
+		p.cfg.Logger.Warn("memory for watches is short; disconnecting clients that have stopped reading their watches", "watches", n)
 	}
 }
 
@@ -176,28 +185,26 @@ func (p *Pool) reclaimStalled() (aborted int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	defer p.grant()
-	p.timer = nil
-	if !p.isHalfFull() {
+	displaced, short := p.displaced, p.isHalfFull()
+	if p.timer, p.displaced = nil, 0; displaced == 0 && !short {
 		return 0
 	}
 	var stalled []*Queue
 	now := time.Now()
 	for q := range p.queues {
 		if !q.writingSince.IsZero() && now.Sub(q.writingSince) >= stallTime {
-			q.discardBacklog()
-			stalled = append(stalled, q)
+			if stalled = append(stalled, q); short {
+				q.discardBacklog()
+			}
 		}
 	}
-	if !p.isFull() {
-		return 0
-	}
-	return p.abort(stalled)
+	return p.abort(stalled, displaced)
 }
 
-// abort aborts the stalled watches that retain the most. It frees at most half of the guaranteed amount
-// at a time, so that their clients do not all reconnect together. It also lets stalled watches keep that
-// much, because aborting a crowd that shares one value would free almost nothing.
-func (p *Pool) abort(stalled []*Queue) (aborted int) {
+// abort aborts the stalled watches that retain the most: at least n, and more if the pool is full. It frees
+// at most half of the guaranteed amount at a time, so that their clients do not all reconnect together. It
+// also lets stalled watches keep that much, because aborting a crowd that shares one value would free almost nothing.
+func (p *Pool) abort(stalled []*Queue, n int) (aborted int) {
 	var retained int64
 	for _, q := range stalled {
 		retained += q.share()
@@ -205,7 +212,11 @@ func (p *Pool) abort(stalled []*Queue) (aborted int) {
 	slices.SortFunc(stalled, func(a, b *Queue) int {
 		return cmp.Or(cmp.Compare(b.share(), a.share()), a.writingSince.Compare(b.writingSince))
 	})
-	for excess := min(retained-p.guaranteed/2, p.guaranteed/2); excess > 0; aborted++ {
+	var excess int64
+	if p.isFull() {
+		excess = min(retained-p.guaranteed/2, p.guaranteed/2)
+	}
+	for ; excess > 0 || aborted < min(n, len(stalled)); aborted++ {
 		q := stalled[aborted]
 		excess -= q.share()
 		q.writingSince = time.Time{}

@@ -148,12 +148,12 @@ func TestStalledWatchesStayWhileThereIsRoom(t *testing.T) {
 		p := newTestPool(t)
 		p.roomy.Store(true)
 		watches := p.sendDistinct(100, never)
-		p.Reclaim()
+		p.Reclaim(false)
 		time.Sleep(time.Minute)
 		p.want("0 received, 0 aborted", watches...)
 
 		p.roomy.Store(false)
-		p.Reclaim()
+		p.Reclaim(false)
 		time.Sleep(time.Minute)
 		p.want("0 received, 8 aborted", watches...) // half of the guaranteed amount
 	})
