@@ -137,7 +137,10 @@ func TestLateSnapshot(t *testing.T) {
 		return string(res.Kvs[0].Value)
 	}
 	first := begin()
-	for _, again := range slices.Backward(late) {
+	mu.Lock() // the engine still measures etcd
+	all := slices.Clone(late)
+	mu.Unlock()
+	for _, again := range slices.Backward(all) {
 		_, _ = again(t.Context())
 	}
 	if now := begin(); now != first {
