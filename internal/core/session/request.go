@@ -117,9 +117,6 @@ func (t *Table) AddRequest(id core.ID, name string) {
 		panic("session: the request id is in use")
 	}
 	t.requests.ids.Put(id, name)
-	if st, _ := t.State(id.Session); st.resultBytes > 0 {
-		t.setOldBytes(id.Session, st.ResultBytes())
-	}
 	t.ledger.AddFor(id.Session, quota.RequestIDs, 1)
 }
 

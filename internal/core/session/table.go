@@ -167,8 +167,14 @@ func (t *Table) RequestID(id core.ID) string {
 // Attach moves a session to the stream with the given epoch.
 func (t *Table) Attach(s core.SessionID, epoch uint64) { t.modify(s).Epoch = epoch }
 
-// UseSeq records that id.Seq is the last seq that the session has used.
-func (t *Table) UseSeq(id core.ID) { t.modify(id.Session).LastSeq = id.Seq }
+// UseSeq records that id.Seq is the last seq that the session has used. In a session without a stream,
+// the data of all earlier calls becomes old (rule B10).
+func (t *Table) UseSeq(id core.ID) {
+	st := t.modify(id.Session)
+	if st.LastSeq = id.Seq; st.Epoch == 0 {
+		t.setOldBytes(id.Session, st.ResultBytes())
+	}
+}
 
 // Renew renews a lease at the given time. To keep renewals cheap, it reschedules the session's timer
 // only if the timer is due within half a TTL. Because clients renew at intervals shorter than half a
