@@ -50,17 +50,17 @@ func Isolate() (code int, done bool, err error) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags: unix.CLONE_NEWPID | unix.CLONE_NEWNS | unix.CLONE_NEWNET,
 		Pdeathsig:  syscall.SIGKILL,
-		Setpgid:    true, // so that the child gets a signal of the terminal once, through forwardSignals
+		Setpgid:    true, // so that the child gets a signal of the terminal once, through start
 	}
 	if uid, gid := os.Getuid(), os.Getgid(); uid != 0 {
 		cmd.SysProcAttr.Cloneflags |= unix.CLONE_NEWUSER
 		cmd.SysProcAttr.UidMappings = []syscall.SysProcIDMap{{HostID: uid, Size: 1}}
 		cmd.SysProcAttr.GidMappings = []syscall.SysProcIDMap{{HostID: gid, Size: 1}}
 	}
-	if err := cmd.Start(); err != nil {
+	stop, err := start(cmd)
+	if err != nil {
 		return 0, false, fmt.Errorf("create namespaces: %w", err)
 	}
-	stop := forwardSignals(cmd.Process)
 	defer stop()
 	if err := cmd.Wait(); err != nil && cmd.ProcessState == nil {
 		return 0, true, fmt.Errorf("wait for the process in the namespaces: %w", err)
@@ -99,10 +99,11 @@ func runInit() (int, error) {
 		return 0, err
 	}
 	cmd := reexec(stageMain)
-	if err := cmd.Start(); err != nil {
+	stop, err := start(cmd)
+	if err != nil {
 		return 0, fmt.Errorf("start the program in the namespaces: %w", err)
 	}
-	defer forwardSignals(cmd.Process)()
+	defer stop()
 	for {
 		var status syscall.WaitStatus
 		pid, err := syscall.Wait4(-1, &status, 0, nil)
@@ -116,22 +117,27 @@ func runInit() (int, error) {
 	}
 }
 
-// forwardSignals sends the signals that ask this process to end to p instead, until stop is called.
-func forwardSignals(p *os.Process) (stop func()) {
+// start starts cmd, and forwards termination signals to it until stop is called. It catches them first,
+// because cmd can report that it is ready before Start returns.
+func start(cmd *exec.Cmd) (stop func(), err error) {
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)
+	if err := cmd.Start(); err != nil {
+		signal.Stop(signals)
+		return nil, err
+	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		for s := range signals {
-			_ = p.Signal(s) // fails if p has ended, and then this process ends as well
+			_ = cmd.Process.Signal(s) // fails if cmd has ended, and then this process ends as well
 		}
 	}()
 	return func() {
 		signal.Stop(signals)
 		close(signals)
 		<-done
-	}
+	}, nil
 }
 
 // exitCode returns the exit code that a shell would report.
