@@ -16,7 +16,7 @@
 //     [ScalePace] lets one client stand for many.
 //
 // The program must run with GOMAXPROCS=1 and use only one bubble. Maps keyed by pointers or interfaces must have
-// fewer than 7,000 entries.
+// fewer than 28,000 entries, or the program crashes with a message that says so.
 //
 // Without the overlay, [Enabled] is false and the functions do nothing.
 package seeded

@@ -59,7 +59,7 @@ func singleEdits() []overlay.Edit {
 		return overlay.Edit{File: file, Old: line + "\n", New: line + "\n" + text + "\n"}
 	}
 	const proc, random, structs = "runtime/proc.go", "runtime/rand.go", "runtime/runtime2.go"
-	const mutex, rwmutex = "sync/mutex.go", "sync/rwmutex.go"
+	const mutex, rwmutex, table = "sync/mutex.go", "sync/rwmutex.go", "internal/runtime/maps/table.go"
 	return []overlay.Edit{
 		{File: "runtime/seeded.go", New: runtimeFile},
 
@@ -92,12 +92,20 @@ func singleEdits() []overlay.Edit {
 
 		// Random numbers, and the order of maps.
 		{File: "internal/runtime/maps/seeded.go", New: mapsFile},
-		{File: "internal/runtime/maps/table.go", Old: "const maxTableCapacity = 1024", New: "const maxTableCapacity = 8192"},
 		{File: random, Old: "globalRand.state.Init(*seed)", New: "globalRand.state.Init([32]byte{})"},
 		after(random, "func rand() uint64 {", "if getg().bubble != nil { return seeded.programs.next() }"),
 		after(random, "func maps_rand() uint64 {", "if getg().bubble != nil { return 0x5eeded<<32 | seeded.programs.next()>>32 }"),
 		{File: "runtime/select.go", Old: "cheaprandn(uint32(norder + 1))", New: "seededChoice(uint32(norder + 1))"},
 		{File: "runtime/time.go", Old: "t.rand = cheaprand()", New: "t.rand = seededBelow(1 << 31)"},
+
+		// A map whose keys all have the same hash cannot be split, so a table gets the largest capacity that fits in a uint16.
+		{File: table, Old: "const maxTableCapacity = 1024", New: "const maxTableCapacity = 32768"},
+		{File: table, Old: "t.capacity > math.MaxUint16/maxAvgGroupLoad", New: "t.capacity > math.MaxUint16/2+1"},
+		{File: table, Old: "(t.capacity * maxAvgGroupLoad) / abi.MapGroupSlots", New: "t.capacity / abi.MapGroupSlots * maxAvgGroupLoad"},
+		{File: table, Old: "(t.capacity*maxAvgGroupLoad)/abi.MapGroupSlots", New: "t.capacity/abi.MapGroupSlots*maxAvgGroupLoad"},
+		{File: table, Old: "newCapacity <= maxTableCapacity", New: "t.capacity < maxTableCapacity"},
+		after(table, "func (t *table) split(typ *abi.MapType, m *Map) {",
+			`if seededCollides(typ, m.seed) { fatal("seeded: a map with pointer or interface keys has too many entries") }`),
 
 		// A select sets the timers of its channels in the order of their addresses, which differ from run to run.
 		after("runtime/chan.go", "\tbubble   *synctestBubble", "serial uintptr"),
