@@ -15,10 +15,11 @@ import (
 
 // A model is a simple journal: it keeps all changes in a slice and searches them from the beginning.
 type model struct {
-	all      []machine.Change // since the last reset
-	last     uint64           // revision
-	limit    int              // changes that a journal keeps
-	maxBytes int              // of the texts of these changes
+	all      []machine.Change          // since the last reset
+	ever     map[uint64]machine.Change // by revision, including those before a reset
+	last     uint64                    // revision
+	limit    int                       // changes that a journal keeps
+	maxBytes int                       // of the texts of these changes
 }
 
 // first returns the oldest revision that a journal with the same limits still has.
@@ -69,7 +70,7 @@ func FuzzJournal(f *testing.F) { f.Fuzz(rapid.MakeFuzz(anyJournal)) }
 
 func anyJournal(t *rapid.T) {
 	const limit, maxBytes = 50, 400
-	j, m := newJournal(limit, maxBytes), model{limit: limit, maxBytes: maxBytes}
+	j, m := newJournal(limit, maxBytes), model{limit: limit, maxBytes: maxBytes, ever: map[uint64]machine.Change{}}
 	var readers []*reader
 	t.Repeat(map[string]func(*rapid.T){
 		"append": func(t *rapid.T) {
@@ -83,6 +84,9 @@ func anyJournal(t *rapid.T) {
 				})
 			}
 			m.all = append(m.all, changes...)
+			for _, c := range changes {
+				m.ever[c.Revision] = c
+			}
 			j.append(changes, time.Unix(int64(m.last), 0), 1)
 		},
 		"watch": func(t *rapid.T) {
@@ -132,8 +136,8 @@ func (r *reader) read(t *rapid.T, m *model) {
 		r.watcher.Rewind(r.at)
 		return
 	}
+	r.at = r.skipOthers(t, m, b.After)
 	if b.Skipped != 0 {
-		r.at = r.skipOthers(t, m, b.After)
 		if r.at+1+b.Skipped != m.first() {
 			t.Fatalf("after revision %d the watch missed %d changes, but the journal has all from %d on", r.at, b.Skipped, m.first())
 		}
@@ -165,9 +169,9 @@ func (r *reader) read(t *rapid.T, m *model) {
 
 // skipOthers checks that none of the reader's changes precede a revision, and returns that revision.
 func (r *reader) skipOthers(t *rapid.T, m *model, upTo uint64) uint64 {
-	for i := range m.all {
-		if c := &m.all[i]; c.Revision > r.at && c.Revision <= upTo && covers(r.on, c) {
-			t.Fatalf("the watch passed over change %d", c.Revision)
+	for revision := r.at + 1; revision <= upTo; revision++ {
+		if c, known := m.ever[revision]; !known || covers(r.on, &c) {
+			t.Fatalf("the watch passed over change %d", revision)
 		}
 	}
 	return upTo
