@@ -24,6 +24,7 @@ import (
 type fillRun struct {
 	teamsRun
 	steps   []*fillStep
+	leader  string           // client address
 	relay   *grpc.ClientConn // to the last follower; see watch
 	members members
 
@@ -162,7 +163,7 @@ func (r *fillRun) fillUp(ctx context.Context) error {
 // topUp repeats the steps that ended with a rejection, because killing a node frees space, such as that of watches.
 // Go clients are the exception: they reconnect by themselves.
 func (r *fillRun) topUp(ctx context.Context) error {
-	return r.addAll(ctx, func(s *fillStep) bool { return s.amount == 0 && s.kind != "clients" })
+	return r.addAll(ctx, func(s *fillStep) bool { return s.amount == 0 && s.kind != "clients" && s.kind != "holders" })
 }
 
 // addAll runs the selected steps in order, and then fills the buffers of all watches.
@@ -171,6 +172,7 @@ func (r *fillRun) addAll(ctx context.Context, selected func(*fillStep) bool) err
 	if err != nil {
 		return err
 	}
+	r.leader = leader.Client
 	for i, n := range r.cluster.Nodes() {
 		if n != leader {
 			r.relay = r.conns[i]

@@ -17,10 +17,11 @@ import (
 // memberTTL is long because this fill measures memory. The -fleet scenarios measure whether leases survive.
 const memberTTL = 2 * time.Minute
 
-// A member is one client of the "clients" fill. It has its own connections, holds a lock and watches a map.
+// A member is one client of the "clients" or "holders" fill. It has its own connections, holds a lock, and may watch a map.
 type member struct {
 	client   *client.Client
 	hold     *client.Hold
+	watches  bool
 	seen     atomic.Uint64 // revision of the last change that the watch has delivered
 	joined   chan error    // receives the outcome of starting the watch
 	watching sync.WaitGroup
@@ -52,13 +53,13 @@ func (r *fillRun) announce(ctx context.Context) error {
 	return nil
 }
 
-// addMember returns once a new member holds its lock and the cluster has accepted its watch.
-func (r *fillRun) addMember(ctx context.Context) (err error) {
-	m := &member{joined: make(chan error, 1)}
+// addMember returns once a new member holds its lock and the cluster has accepted its watch, if it has one.
+func (r *fillRun) addMember(ctx context.Context, watches bool) (err error) {
+	m := &member{watches: watches, joined: make(chan error, 1)}
 	if m.client, err = r.dial(ctx, "a", client.WithTTL(memberTTL), client.WithLogger(slog.New(slog.NewTextHandler(m, nil)))); err != nil {
 		return err
 	}
-	if m.hold, err = m.client.Mutex(fmt.Sprint("a/member/", r.names.Add(1))).LockContext(ctx); err == nil {
+	if m.hold, err = m.client.Mutex(fmt.Sprint("a/member/", r.names.Add(1))).LockContext(ctx); err == nil && watches {
 		from := r.members.changed - 1 // so that the stream delivers a change at once
 		m.watching.Go(func() { m.watch(ctx, from) })
 		select {
@@ -90,7 +91,7 @@ func (r *fillRun) checkMembers(ctx context.Context) error {
 		for _, m := range all {
 			if m.hold.Err() != nil {
 				lost++
-			} else if m.seen.Load() < uint64(r.members.changed) {
+			} else if m.watches && m.seen.Load() < uint64(r.members.changed) {
 				behind++
 			}
 		}
@@ -99,7 +100,7 @@ func (r *fillRun) checkMembers(ctx context.Context) error {
 		}
 		return nil
 	})
-	if slices.ContainsFunc(r.steps, func(s *fillStep) bool { return s.kind == "sessions" }) {
+	if slices.ContainsFunc(r.steps, func(s *fillStep) bool { return s.kind == "sessions" || s.kind == "holders" }) {
 		return err // team A has used up its room for locks on purpose
 	}
 	return errors.Join(err, all[0].client.Mutex("a/check").Do(ctx, func(context.Context, client.Token) error { return nil }))

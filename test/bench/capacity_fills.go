@@ -1,9 +1,12 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -31,13 +34,15 @@ func fillers() map[string]filler {
 		return filler{func(r *fillRun, ctx context.Context) error { return r.take(ctx, "a", resource) }, leakWorkers, cleanups[resource]}
 	}
 	return map[string]filler{
-		"payloads": take("channel_bytes"),
-		"objects":  take("channels"),
-		"sessions": {(*fillRun).openSession, 16, cleanups["sessions"]}, // concurrent calls can overshoot the limit
-		"watches":  {(*fillRun).watch, leakWorkers, ""},
-		"stalls":   {(*fillRun).stall, 8, ""},
-		"reads":    {(*fillRun).readCached, 2, cleanups["sessions"]},
-		"clients":  {(*fillRun).addMember, 8, ""},
+		"payloads":  take("channel_bytes"),
+		"objects":   take("channels"),
+		"sessions":  {(*fillRun).openSession, 16, cleanups["sessions"]}, // concurrent calls can overshoot the limit
+		"watches":   {(*fillRun).watch, leakWorkers, ""},
+		"stalls":    {(*fillRun).stall, 8, ""},
+		"observers": {(*fillRun).observe, 8, ""},
+		"reads":     {(*fillRun).readCached, 2, cleanups["sessions"]},
+		"clients":   {func(r *fillRun, ctx context.Context) error { return r.addMember(ctx, true) }, 8, ""},
+		"holders":   {func(r *fillRun, ctx context.Context) error { return r.addMember(ctx, false) }, 8, ""},
 	}
 }
 
@@ -126,6 +131,25 @@ func (r *fillRun) watch(ctx context.Context) error {
 // stall is like watch, but also changes the map. Each watch thus stalls at different values, and cannot share its buffers.
 func (r *fillRun) stall(ctx context.Context) error {
 	return errors.Join(r.watch(ctx), r.changeWatched(ctx))
+}
+
+// observe watches an election as the Python and TypeScript clients do: over JSON, on its own connection to the leader.
+func (r *fillRun) observe(ctx context.Context) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+r.leader+"/v1/objects:watch?kind=election&name=a/leader", http.NoBody)
+	if err != nil {
+		return err
+	}
+	req.Header.Set("Authorization", "Bearer "+r.principals["a"].Token)
+	response, err := (&http.Transport{TLSClientConfig: r.tls}).RoundTrip(req)
+	if err != nil || response.StatusCode == http.StatusOK { // the watch lasts until ctx is cancelled
+		return err
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if response.StatusCode == http.StatusTooManyRequests {
+		err = client.ErrLimit
+	}
+	return errors.Join(err, fmt.Errorf("%s: %s", response.Status, bytes.TrimSpace(body)))
 }
 
 // changeWatched stores a value just below gRPC's 64 KiB write quota, the size at which a watch buffers the most.

@@ -135,9 +135,11 @@
 //   - watches: watches on a map with 60 KiB values, which pass through one follower and are never read.
 //   - stalls: the same, but each watch stalls at a different value. This fill needs an amount, because the nodes
 //     disconnect the client instead of rejecting it.
+//   - observers: idle JSON watches on an election, each with its own connection to the leader.
 //   - reads: sessions without a stream that each read a 40 KB flight result or map value 128 times.
 //   - clients: Go clients with separate connections that each hold a lock and watch a map. They must keep both,
 //     and be able to acquire another lock.
+//   - holders: Go clients that only hold a lock.
 //
 // Commas separate runs, and plus signs separate the steps of one run. A step can have a fixed amount, all of which
 // must be accepted: "payloads+clients=1000" connects 1,000 clients to a cluster with a full backlog.
