@@ -48,7 +48,9 @@ func runOrphan() int {
 		fmt.Println(err)
 		return 1
 	}
-	select {}
+	for {
+		time.Sleep(time.Hour) // without cgo, the runtime reports an empty select as a deadlock
+	}
 }
 
 func runCaller(address string) int {
