@@ -119,6 +119,10 @@ func TestDelayedConnection(t *testing.T) {
 		c := connect(t, a, b)
 		for _, rule := range []Rule{{Delay: delay}, {Hold: delay}, {Rate: 250}} {
 			began := time.Now() // Hold counts from setRule
+			if rule.Rate > 0 {  // a proxy counts from the previous chunk
+				write(t, c.process, "!")
+				wantRead(t, c.server, "!")
+			}
 			setRule(t, n, rule, Link{"a", "b"})
 			write(t, c.process, "ten bytes!")
 			wantRead(t, c.server, "ten bytes!")
