@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"coordd.dev/test/overlay"
@@ -36,7 +37,7 @@ func Edits(src string) ([]overlay.Edit, error) {
 		}
 		edits = append(edits, overlay.Edit{File: file, New: strings.ReplaceAll(string(text), "typ.Hasher(", "seededHash(typ, ")})
 	}
-	return append(edits, singleEdits()...), nil
+	return slices.Concat(edits, tableEdits(), singleEdits()), nil
 }
 
 // PacePackage is the only package of the server that the overlay changes, relative to the checkout.
@@ -54,12 +55,29 @@ func PaceEdits() []overlay.Edit {
 	}
 }
 
-func singleEdits() []overlay.Edit {
-	after := func(file, line, text string) overlay.Edit {
-		return overlay.Edit{File: file, Old: line + "\n", New: line + "\n" + text + "\n"}
+// after inserts text after a line.
+func after(file, line, text string) overlay.Edit {
+	return overlay.Edit{File: file, Old: line + "\n", New: line + "\n" + text + "\n"}
+}
+
+// tableEdits give a map's table the largest capacity that fits in a uint16, because a table whose keys all have
+// the same hash cannot be split.
+func tableEdits() []overlay.Edit {
+	const table = "internal/runtime/maps/table.go"
+	return []overlay.Edit{
+		{File: table, Old: "const maxTableCapacity = 1024", New: "const maxTableCapacity = 32768"},
+		{File: table, Old: "t.capacity > math.MaxUint16/maxAvgGroupLoad", New: "t.capacity > math.MaxUint16/2+1"},
+		{File: table, Old: "(t.capacity * maxAvgGroupLoad) / abi.MapGroupSlots", New: "t.capacity / abi.MapGroupSlots * maxAvgGroupLoad"},
+		{File: table, Old: "(t.capacity*maxAvgGroupLoad)/abi.MapGroupSlots", New: "t.capacity/abi.MapGroupSlots*maxAvgGroupLoad"},
+		{File: table, Old: "newCapacity <= maxTableCapacity", New: "t.capacity < maxTableCapacity"},
+		after(table, "func (t *table) split(typ *abi.MapType, m *Map) {",
+			`if seededCollides(typ, m.seed) { fatal("seeded: a map with pointer or interface keys has too many entries") }`),
 	}
+}
+
+func singleEdits() []overlay.Edit {
 	const proc, random, structs = "runtime/proc.go", "runtime/rand.go", "runtime/runtime2.go"
-	const mutex, rwmutex, table = "sync/mutex.go", "sync/rwmutex.go", "internal/runtime/maps/table.go"
+	const mutex, rwmutex = "sync/mutex.go", "sync/rwmutex.go"
 	return []overlay.Edit{
 		{File: "runtime/seeded.go", New: runtimeFile},
 
@@ -97,15 +115,6 @@ func singleEdits() []overlay.Edit {
 		after(random, "func maps_rand() uint64 {", "if getg().bubble != nil { return 0x5eeded<<32 | seeded.programs.next()>>32 }"),
 		{File: "runtime/select.go", Old: "cheaprandn(uint32(norder + 1))", New: "seededChoice(uint32(norder + 1))"},
 		{File: "runtime/time.go", Old: "t.rand = cheaprand()", New: "t.rand = seededBelow(1 << 31)"},
-
-		// A map whose keys all have the same hash cannot be split, so a table gets the largest capacity that fits in a uint16.
-		{File: table, Old: "const maxTableCapacity = 1024", New: "const maxTableCapacity = 32768"},
-		{File: table, Old: "t.capacity > math.MaxUint16/maxAvgGroupLoad", New: "t.capacity > math.MaxUint16/2+1"},
-		{File: table, Old: "(t.capacity * maxAvgGroupLoad) / abi.MapGroupSlots", New: "t.capacity / abi.MapGroupSlots * maxAvgGroupLoad"},
-		{File: table, Old: "(t.capacity*maxAvgGroupLoad)/abi.MapGroupSlots", New: "t.capacity/abi.MapGroupSlots*maxAvgGroupLoad"},
-		{File: table, Old: "newCapacity <= maxTableCapacity", New: "t.capacity < maxTableCapacity"},
-		after(table, "func (t *table) split(typ *abi.MapType, m *Map) {",
-			`if seededCollides(typ, m.seed) { fatal("seeded: a map with pointer or interface keys has too many entries") }`),
 
 		// A select sets the timers of its channels in the order of their addresses, which differ from run to run.
 		after("runtime/chan.go", "\tbubble   *synctestBubble", "serial uintptr"),
