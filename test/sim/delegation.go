@@ -98,6 +98,9 @@ func (s *streamCall) enter(before clientsession.Usage) {
 // checkExcludes checks that no other client has the lock when a program enters its critical section.
 func (s *streamCall) checkExcludes() {
 	w := s.user.client.w
+	if w.model.isTakenAway(s) { // the client cannot know that yet (rule A9)
+		return
+	}
 	o := w.object(s.arms[0].On)
 	o.dropStaleHolds()
 	for _, other := range o.holds {
