@@ -330,6 +330,22 @@ func (g *Groups) HasBalances(s core.SessionID) bool {
 	return ok
 }
 
+// BalancesOf returns the number of unfinished tasks that a session has in each group.
+func (g *Groups) BalancesOf(s core.SessionID) map[core.Object]int64 {
+	if !g.HasBalances(s) {
+		return nil
+	}
+	tasks := make(map[core.Object]int64)
+	for at, order := range g.orders.From(sessionGroup{session: s}) {
+		if at.session != s {
+			break
+		}
+		b, _ := g.balances.Get(balanceKey{at.group, order})
+		tasks[at.group] = b.n
+	}
+	return tasks
+}
+
 // Balances yields a group's balances, oldest first. There may be up to MaxGroups of them.
 func (g *Groups) Balances(group core.Object) iter.Seq2[core.SessionID, int64] {
 	return func(yield func(core.SessionID, int64) bool) {

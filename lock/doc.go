@@ -36,9 +36,10 @@
 //     handle stays locked locally until that goroutine calls Unlock. This keeps a late Unlock from
 //     releasing another goroutine's hold. Two handles with the same name share no local state.
 //   - A hold can have a lock-delay. If the holder's session expires or is replaced, nobody can acquire
-//     the lock until the delay has elapsed, not even the replacement session. The delay does not apply
-//     if the program unlocks, cancels the call or closes the client. It is also skipped if the hold is
-//     revoked with immediate effect.
+//     the lock until the delay has elapsed, not even the replacement session. If the hold or its session
+//     is revoked, the delay starts when the client releases the hold. The delay does not apply if the
+//     program unlocks a valid hold, cancels the call or closes the client. It is also skipped if the hold
+//     is revoked with immediate effect.
 //   - A caller can specify a minimum hold time. If the lock is released or lost sooner, it remains
 //     unavailable until that time has elapsed. The minimum does not apply if the hold is revoked with
 //     immediate effect, or if the client releases a hold that its program never saw. This option
@@ -64,7 +65,7 @@
 // E6. Condition variables.
 //
 //   - Wait atomically releases the lock and joins the condition variable's queue, so it cannot miss a
-//     signal. It returns with a new hold on the lock.
+//     signal. It returns with a new hold on the lock, which has the same lock-delay.
 //   - A signal moves the first waiter to the back of the lock's queue. A broadcast moves all waiters,
 //     preserving their order.
 //   - A signalled waiter still has to reacquire the lock. If the waiter is cancelled, times out,

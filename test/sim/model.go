@@ -258,10 +258,15 @@ func (m *logModel) endSession(w *world, id core.SessionID) {
 	}
 }
 
-// release removes a hold that its client gives up, or keeps it for its minimum time (rule E1).
+// release removes a hold that its client gives up, or keeps it for its minimum time and, if it was revoked, for its
+// lock-delay (rule E1).
 func (m *logModel) release(w *world, h *holdState) {
+	revoked := m.version >= core.VersionOfLockDelays && (h.endsBy != 0 || m.sessions[h.key.Session].revoked)
 	switch {
 	case h.delayedUntil != 0:
+	case h.delay > 0 && revoked && !m.attempt.unused:
+		h.delayedUntil = max(h.minUntil, m.clock+core.Clock(h.delay))
+		w.coverage.hit(reachedLockDelay)
 	case h.minUntil > m.clock && !m.attempt.unused:
 		h.delayedUntil = h.minUntil
 		w.coverage.hit(reachedMinHold)

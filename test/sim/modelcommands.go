@@ -126,10 +126,15 @@ func (m *logModel) readOp(w *world, id core.ID, op *machine.Op) {
 	target := core.ID{Session: id.Session, Seq: op.Target}
 	switch op.Type {
 	case machine.OpCondWait:
+		wait := op.Wait
 		if h := m.holds[target]; h != nil && h.minUntil == 0 { // otherwise the wait is refused
 			m.removeHold(h)
+			if m.version >= core.VersionOfLockDelays {
+				wait.LockDelay = max(wait.LockDelay, h.delay)
+			}
 		}
-		fallthrough
+		m.addWait(&waiter{id: id, wait: &wait, cameStep: m.step})
+		return
 	case machine.OpWait:
 		m.addWait(&waiter{id: id, wait: &op.Wait, cameStep: m.step})
 		return

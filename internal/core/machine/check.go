@@ -118,8 +118,10 @@ func (c *checker) calls(s core.SessionID, st session.State) {
 		}
 	}
 	for id, h := range c.m.sessions.HoldsOf(s) {
-		if h.DelayedUntil != 0 && h.DelayedUntil == h.Since+core.Clock(h.Options.Get().MinHold) {
-			released++ // the hold stays for its minimum time, but its call is over
+		o := h.Options.Get()
+		revoked := !st.Ended && o.Delay > 0 && c.m.version >= core.VersionOfLockDelays
+		if h.DelayedUntil != 0 && (revoked || h.DelayedUntil == h.Since+core.Clock(o.MinHold)) {
+			released++ // the hold stays for its minimum time or lock-delay, but its call is over
 			continue
 		}
 		note(id, "held")

@@ -9,7 +9,7 @@ import (
 // These are the ops of conds.
 
 // condWait releases a lock and waits for a signal of its cond, in one step. Once signalled, the
-// call waits for the lock, so its result is a hold of the lock.
+// call waits for the lock, so its result is a hold of the lock. That hold inherits the lock-delay.
 func (m *Machine) condWait(id core.ID, to core.Seq, op *Wait) {
 	target := core.ID{Session: id.Session, Seq: to}
 	h, ok := m.activeHold(target)
@@ -34,7 +34,11 @@ func (m *Machine) condWait(id core.ID, to core.Seq, op *Wait) {
 		return
 	}
 	m.release(target, EndReleased)
-	m.park(id, m.newWaiter(op), op.TimeLimit)
+	wait := *op
+	if m.version >= core.VersionOfLockDelays {
+		wait.LockDelay = max(op.LockDelay, h.Options.Get().Delay)
+	}
+	m.park(id, m.newWaiter(&wait), op.TimeLimit)
 }
 
 // signal wakes up to n waiters of a cond, in their order.

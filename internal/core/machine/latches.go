@@ -30,8 +30,11 @@ func (m *Machine) addToWaitGroup(id core.ID, on core.Object, delta int64) {
 
 // returnBalances subtracts a session's outstanding tasks from the wait groups that it added them to.
 func (m *Machine) returnBalances(s core.SessionID) {
+	lost := m.waitGroups.BalancesOf(s)
 	for _, on := range m.waitGroups.Leave(s) {
-		m.addChange(ChangeCutShort, core.ID{Session: s}, core.Arm{On: on})
+		if c := m.addChange(ChangeCutShort, core.ID{Session: s}, core.Arm{On: on}); m.version >= core.VersionOfLostTasks {
+			c.N = lost[on]
+		}
 		m.markRunnable(on, core.SideNone)
 	}
 }

@@ -73,6 +73,9 @@ func (m *model) condWait(s *modelSession, op *machine.Op) {
 		s: s, seq: op.Seq, state: parked, arms: w.Arms, commit: w.Commit, prio: w.Priority, ticket: m.ticket,
 		since: m.clock, delay: w.LockDelay, note: w.Note, trace: w.Trace, namedHolds: keeps,
 	}
+	if m.version >= 11 {
+		c.delay = max(c.delay, h.delay)
+	}
 	if w.TimeLimit > 0 {
 		c.deadline = m.clock + w.TimeLimit
 	}

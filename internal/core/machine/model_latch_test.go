@@ -240,7 +240,11 @@ func (m *model) returnBalances(s *modelSession) {
 	slices.Sort(groups)
 	for _, name := range slices.Compact(groups) {
 		on := core.Object{Kind: core.WaitGroup, Name: name}
+		before, lost := len(m.added), int64(0)
 		m.added = slices.DeleteFunc(m.added, func(a modelAdded) bool { return a.s == s && a.on == on })
+		if m.version >= 11 {
+			lost = int64(before - len(m.added))
+		}
 		if !m.isCut(on) {
 			m.cutGroups[on] = s.client
 		}
@@ -248,7 +252,7 @@ func (m *model) returnBalances(s *modelSession) {
 			m.reached["cut, and others are left"]++
 		}
 		m.reachedUnary(s, "unary cut")
-		m.addChange(&modelCall{s: s}, core.Arm{On: on}, machine.Change{Type: machine.ChangeCutShort})
+		m.addChange(&modelCall{s: s}, core.Arm{On: on}, machine.Change{Type: machine.ChangeCutShort, N: lost})
 	}
 }
 

@@ -72,15 +72,15 @@ func (m *model) admitOptions(w *machine.Wait) modelResult {
 	return modelResult{}
 }
 
-// letGo takes a hold from its client. It stays for its minimum time and, if the session has failed,
-// for its lock-delay.
+// letGo takes a hold from its client. It stays for its minimum time and, if it was lost, for its
+// lock-delay.
 func (m *model) letGo(c *modelCall, how machine.Ending) {
 	until := c.since + c.minHold
 	if until > m.clock {
 		m.reached[fmt.Sprintf("before the minimum time, ending %d", how)]++
 		m.reachedUnary(c.s, "unary before the minimum time")
 	}
-	if how == machine.EndExpired || how == machine.EndReplaced {
+	if how == machine.EndExpired || how == machine.EndReplaced || m.version >= 11 && (c.s.revoked || c.recalledUntil != 0) {
 		until = max(until, m.clock+c.delay)
 	}
 	switch {

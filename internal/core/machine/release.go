@@ -32,7 +32,7 @@ func (m *Machine) activeHolds(s core.SessionID) iter.Seq2[core.ID, session.Hold]
 func (m *Machine) giveUp(id core.ID, unused bool) {
 	switch h, ok := m.activeHold(id); {
 	case !ok:
-	case !unused && m.keptUntil(&h, EndReleased) > m.clock:
+	case !unused && m.keptUntil(id, &h, EndReleased) > m.clock:
 		m.startLockDelay(id, h, EndReleased)
 		m.recordEnd(id, session.StoredResult{Code: core.Over})
 	default:
@@ -42,13 +42,13 @@ func (m *Machine) giveUp(id core.ID, unused bool) {
 
 // keptUntil returns the time until which a hold must be retained if its client loses or releases it
 // now. That time can be in the future if the hold has a lock-delay or minimum hold time (rule E1).
-func (m *Machine) keptUntil(h *session.Hold, why Ending) core.Clock {
+func (m *Machine) keptUntil(id core.ID, h *session.Hold, why Ending) core.Clock {
 	o := h.Options.Get()
 	until := h.Since + core.Clock(o.MinHold)
-	switch why {
-	case EndRevoked:
+	switch {
+	case why == EndRevoked: // with immediate effect
 		return m.clock
-	case EndExpired, EndReplaced:
+	case why == EndExpired, why == EndReplaced, o.Delay > 0 && m.version >= core.VersionOfLockDelays && m.isRevoked(id):
 		return max(until, m.clock+core.Clock(o.Delay))
 	default:
 		return until
@@ -58,7 +58,7 @@ func (m *Machine) keptUntil(h *session.Hold, why Ending) core.Clock {
 // startLockDelay keeps a lost or released hold in place until its lock-delay or minimum hold time has
 // elapsed.
 func (m *Machine) startLockDelay(id core.ID, h session.Hold, why Ending) {
-	h.DelayedUntil = m.keptUntil(&h, why)
+	h.DelayedUntil = m.keptUntil(id, &h, why)
 	m.sessions.UpdateHold(id, h)
 	m.sessions.SetTimer(h.DelayedUntil, id)
 	for _, a := range h.Arms {

@@ -256,7 +256,7 @@ func (m *Machine) endSession(s core.SessionID, why Ending) {
 	for _, id := range holds {
 		switch h, active := m.activeHold(id); {
 		case !active && why != EndRevoked: // already retained for its minimum hold time
-		case m.keptUntil(&h, why) > m.clock:
+		case m.keptUntil(id, &h, why) > m.clock:
 			m.startLockDelay(id, h, why)
 		default:
 			m.release(id, why)
