@@ -156,6 +156,7 @@ func (c *Cluster) Dial(opts ...client.Option) *client.Client {
 	opts = append([]client.Option{
 		client.WithName(host),
 		client.WithInsecure(),
+		client.WithCluster(""), // ignore COORD_CLUSTER
 		client.WithLogger(c.logger.With("client", host)),
 		client.WithDialer(func(ctx context.Context, addr string) (net.Conn, error) {
 			return c.clients.Dial(ctx, host, addr)

@@ -49,6 +49,11 @@ func TestClusterOutsideOfBubble(t *testing.T) {
 	lock(t, coordtest.NewCluster(t, 3, engine.FromEnv(t)).Dial(client.WithTTL(time.Hour)), "m")
 }
 
+func TestDialIgnoresClusterVariable(t *testing.T) {
+	t.Setenv("COORD_CLUSTER", "0123456789abcdef")
+	synctest.Test(t, func(t *testing.T) { lock(t, coordtest.New(t).Dial(), "m") })
+}
+
 // All nodes are killed and restarted. The lock is still held, because it is on their disks.
 func TestHoldSurvivesRestartOfAllNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
