@@ -39,7 +39,7 @@ export class Sender {
   /** Sends all values. An error in the input is thrown after the values before it have been sent. */
   async run(values: Values, send: Send, signal: Signal): Promise<void> {
     signal.throwIfAborted();
-    const reading = this.#read(values);
+    const reading = this.#read(values, signal);
     const end = (): void => {
       this.#inputEnded = true;
       this.#added.serve(undefined);
@@ -56,7 +56,7 @@ export class Sender {
     await reading;
   }
 
-  async #read(values: Values): Promise<void> {
+  async #read(values: Values, signal: Signal): Promise<void> {
     // Nothing can be sent while a synchronous iterator blocks, so it counts as slow until it has been timed.
     let slow = !Array.isArray(values) && !(Symbol.asyncIterator in values);
     this.#beginTimeSlice();
@@ -71,6 +71,7 @@ export class Sender {
       slow = false;
       this.#beginTimeSlice();
     }
+    signal.throwIfAborted(); // the input might have ended early because of the signal
   }
 
   /** Wakes the sending loop once the event loop runs again, so that all values that are available now share a batch. */

@@ -111,6 +111,21 @@ describe("sendAll", { concurrency: 4, timeout: 240_000 }, () => {
     await waiting("chan", "abort", 0);
   });
 
+  test("an input that ends after an abort is reported as incomplete", async (t) => {
+    const stop = new AbortController();
+    async function* watching() {
+      stop.abort();
+      yield* [];
+    }
+    await fails(connect(t).queue("short").sendAll(watching(), { signal: stop.signal }), { name: "AbortError" }, 0);
+    const late = new AbortController();
+    function* aborting() {
+      yield 1;
+      late.abort();
+    }
+    await fails(connect(t).queue("short").sendAll(aborting(), { signal: late.signal }), { name: "AbortError" }, 1);
+  });
+
   test("calls that share an error have separate counts", async (t) => {
     const [client, stop] = [connect(t), new AbortController()];
     const queue = client.queue("shared");
