@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,20 +48,37 @@ func (s *session) invokeForEvent(ctx context.Context, op string, class clientses
 // before the write takes effect, invokeInSession returns errSessionOver instead of retrying in a new
 // session. Closing the given channel interrupts the call.
 func (s *session) invokeInSession(ctx context.Context, op string, l *lease, body *coordv1.Op, closed <-chan struct{}) (*coordv1.Outcome, error) {
-	c := &call{done: make(chan clientsession.Event, 1)}
-	s.mu.Lock()
-	if s.lease != l || l.ended() || s.isClosing {
-		s.mu.Unlock()
+	if s.refuses(servedUntilClose(ctx)) {
 		return nil, errSessionOver
+	}
+	e, err := s.awaitEvent(ctx, op, clientsession.ClassChange, s.startInSession(l, body), closed)
+	if err != nil {
+		return nil, err
+	}
+	return resultInSession(op, e)
+}
+
+// startInSession starts a write that is valid only in the session that owns the lease l. Unlike other
+// calls, it is accepted while Close waits for callbacks.
+func (s *session) startInSession(l *lease, body *coordv1.Op) *call {
+	c := &call{done: make(chan clientsession.Event, 1)}
+	defer s.wakeSender()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.lease != l || s.isEnding {
+		c.complete(clientsession.Event{Status: clientsession.Lost})
+		return c
 	}
 	c.id = s.protocol.StartInSession(body)
 	s.calls[c.id] = c
 	s.applyEvents()
-	s.mu.Unlock()
-	s.wakeSender()
-	e, err := s.awaitEvent(ctx, op, clientsession.ClassChange, c, closed)
-	if err != nil || e.Status == clientsession.Lost {
-		return nil, cmp.Or(err, errSessionOver)
+	return c
+}
+
+// resultInSession is like resultOf, but for a call from startInSession.
+func resultInSession(op string, e clientsession.Event) (*coordv1.Outcome, error) {
+	if e.Status == clientsession.Lost {
+		return nil, errSessionOver
 	}
 	return resultOf(op, e)
 }

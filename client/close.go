@@ -39,10 +39,14 @@ func (c *Client) Shutdown(ctx context.Context) error {
 	s.isShutDown = true
 	noHolds := s.holds.zero()
 	s.mu.Unlock()
-	var err error
 	select {
 	case <-noHolds:
 	case <-ctx.Done():
+	}
+	var err error
+	select {
+	case <-noHolds: // even if ctx is done too
+	default:
 		err = contextEnded(ctx, "shut down: some holds have not been released or tasks are still running", nil)
 	}
 	return errors.Join(err, c.Close())
@@ -120,7 +124,7 @@ func (s *session) endWork() bool {
 	s.drain()
 	s.protocol.Advance(s.clock.now()) // so that expired holds are not reported as lost to Close
 	for _, c := range s.calls {
-		if c.hold != nil && c.hold.lease == nil && c.endsHold == nil {
+		if c.hold != nil && c.hold.lease == nil {
 			s.protocol.End(c.id) // cancel explicitly, or an in-flight grant would count as used
 		}
 	}
@@ -181,7 +185,7 @@ func (s *session) endSession() {
 // enough, because a deferred Close also runs during a panic. For jobs run by Chan.Work, however, Close
 // is enough, because Work reports panics itself.
 func (s *session) interrupts(h *hold) bool {
-	return s.isClosing && h.request.ref.Kind == KindChan && (s.isShutDown || h.request.worker)
+	return s.isClosing && h.request.ref.Kind == KindChan && (s.isShutDown || h.request.worker) && !h.owesLockDelay()
 }
 
 // refusal returns a channel that is closed when the client stops accepting calls made with ctx. For

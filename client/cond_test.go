@@ -3,14 +3,18 @@ package client_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
 )
 
 // Each Signal wakes one of several waiters, in the order in which they came. This is the test of
@@ -287,5 +291,90 @@ func TestCondLosesNoWakeUp(t *testing.T) {
 		if n := len(slices.Compact(taken)); n != processes {
 			t.Errorf("the elements are from %d processes, want %d", n, processes)
 		}
+	})
+}
+
+// The release that starts a wait cancels the hold's context. That must not end the wait, but every other
+// reason to cancel the context must.
+func TestCondWaitWithContextOfItsHold(t *testing.T) {
+	type setup = func(t *testing.T, c *client.Client, h *client.Hold) (ctx context.Context, interrupt func())
+	for name, test := range map[string]struct {
+		setup setup
+		want  error
+	}{
+		"deadline": {func(t *testing.T, _ *client.Client, h *client.Hold) (context.Context, func()) {
+			ctx, cancel := context.WithTimeout(h.Context(), time.Minute)
+			t.Cleanup(cancel)
+			return ctx, func() { time.Sleep(time.Minute) }
+		}, context.DeadlineExceeded},
+		"parent": {func(t *testing.T, _ *client.Client, h *client.Hold) (context.Context, func()) {
+			parent, cancel := context.WithCancelCause(t.Context())
+			return client.ContextWithHold(parent, h), func() { cancel(errStopped) }
+		}, errStopped},
+		"detached from the hold": {func(_ *testing.T, _ *client.Client, h *client.Hold) (context.Context, func()) {
+			return context.WithCancel(context.WithoutCancel(h.Context()))
+		}, context.Canceled},
+		"inner hold": {func(t *testing.T, c *client.Client, h *client.Hold) (context.Context, func()) {
+			inner := must(c.Mutex("inner").LockContext(t.Context()))(t)
+			return client.ContextWithHold(h.Context(), inner), func() { revokeHold(t, c, coordv1.Kind_KIND_LOCK, "inner", true) }
+		}, client.ErrLost},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+				c := cluster.Dial()
+				mu := c.Mutex("m")
+				cond, h := c.Cond("c", mu), must(mu.LockContext(t.Context()))(t)
+				ctx, interrupt := test.setup(t, c, h)
+				wakeups := 0
+				result := begin(func() (err error) {
+					for h, err = cond.WaitContext(ctx, h); err == nil; h, err = cond.WaitContext(ctx, h) {
+						wakeups++
+					}
+					return err
+				})
+				for range 3 {
+					cond.Signal()
+					synctest.Wait()
+				}
+				interrupt()
+				wantErr(t, <-result, test.want)
+				wantEqual(t, "wakeups", wakeups, 3)
+				wantHeld(t, c, client.KindCond, "c", 0, 0)
+				wantHeld(t, c, client.KindLock, "m", 0, 0)
+			})
+		})
+	}
+}
+
+// A long-running loop must not keep all of its earlier holds reachable.
+func TestCondWaitDoesNotChainContexts(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		c := cluster.Dial()
+		mu := c.Mutex("m")
+		cond, h := c.Cond("c", mu), must(mu.LockContext(t.Context()))(t)
+		depth := func() int { return strings.Count(fmt.Sprint(h.Context()), ".With") }
+		before := depth()
+		for range 3 {
+			time.AfterFunc(time.Second, cond.Signal)
+			h = must(cond.WaitContext(h.Context(), h))(t)
+		}
+		wantEqual(t, "contexts in the chain", depth(), before)
+	})
+}
+
+func TestCondWarnsOfLockDelayInOldCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log logBook
+		n, c := dialManualNode(t, log.option())
+		mu := c.Mutex("m", client.WithLockDelay(time.Minute))
+		result := begin(func() error {
+			return errOf(c.Cond("c", mu).WaitContext(t.Context(), must(mu.LockContext(t.Context()))(t)))
+		})
+		n.answer(t, <-n.ops, coordv1.Code_CODE_GRANTED)
+		wait := <-n.ops
+		n.answer(t, <-n.ops, coordv1.Code_CODE_INVALID) // the version
+		n.answer(t, wait, coordv1.Code_CODE_GRANTED)
+		testenv.Must(t, <-result)
+		log.Await(t, "WithLockDelay does not apply")
 	})
 }

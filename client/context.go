@@ -78,6 +78,9 @@ type lineage struct {
 	hold   *hold   // nil if the hold belongs to another process
 	remote holdRef // set if hold is nil
 	next   *lineage
+
+	// parent is the context that hold was added to, or nil if cancelling that context has no effect.
+	parent context.Context //nolint:containedctx // see survivingCondWaits
 }
 
 func lineageOf(ctx context.Context) *lineage {

@@ -34,7 +34,6 @@ type hold struct {
 	waitedFor []byte        // previous holder's trace context, if the caller had to wait
 	since     time.Duration // clock reading at the grant
 	id        holdID        // identifies the hold in the cluster
-	detached  bool          // being released by Cond.Wait; guarded by session.mu
 	kept      *keptHold     // nil unless a Mutex may retain the hold between Lock calls
 
 	wanted    chan struct{} // nil without WithWanted; set at the grant
@@ -55,9 +54,11 @@ type hold struct {
 	revokedMeanwhile *LostError      // set if the hold was revoked while its release was in flight
 }
 
-// A holdEnd records whether a hold was released or lost. The lost field is nil if the hold was
-// released normally.
-type holdEnd struct{ lost *LostError }
+// A holdEnd records whether a hold was released or lost.
+type holdEnd struct {
+	lost       *LostError // nil if the hold was released
+	byCondWait bool
+}
 
 // An unlockCall stores the result of the first Unlock so that later calls can return it.
 type unlockCall struct {
@@ -68,6 +69,7 @@ type unlockCall struct {
 var (
 	errClosedFirst     = errors.New("client closed before the cluster responded")
 	errLeaseEndedFirst = fmt.Errorf("%w: the lease ended before the cluster responded", ErrUnknown)
+	errReleasedByCond  = fmt.Errorf("%w: the lock was released to wait on a Cond", context.Canceled)
 	errBeingHandedOver = fmt.Errorf("the hold is being handed over: %w", ErrReleased)
 )
 
@@ -106,6 +108,13 @@ func (h *hold) Context() context.Context {
 	return h.ctx
 }
 
+// cancelContext cancels h's context without ending h.
+func (h *hold) cancelContext() {
+	h.checkLease() // a loss takes precedence as the cause
+	h.Context()
+	h.cancel(context.Canceled)
+}
+
 func (h *hold) Err() error {
 	h.checkLease()
 	return h.endError()
@@ -125,10 +134,11 @@ func (h *hold) Lost() <-chan struct{} {
 
 func (h *hold) Unlock(ctx context.Context) error { return h.unlockAs(ctx, unlockMode{}) }
 
-// unlockWithinLease is like Unlock, but returns nil if the lease ends before the cluster responds.
-// Methods such as Do use it, because their work was finished while h was still held.
+// unlockWithinLease is like Unlock, but returns nil if the lease ends before the cluster responds, and
+// does not wait if ctx is done. Methods such as Do use it, because their work was finished while h was
+// still held.
 func (h *hold) unlockWithinLease(ctx context.Context) error {
-	if err := h.Unlock(ctx); !errors.Is(err, errLeaseEndedFirst) {
+	if err := h.unlockAs(ctx, unlockMode{prompt: true}); !errors.Is(err, errLeaseEndedFirst) {
 		return err
 	}
 	return nil
@@ -136,9 +146,15 @@ func (h *hold) unlockWithinLease(ctx context.Context) error {
 
 type unlockMode struct {
 	unused bool // see releaseUnused
+	prompt bool // do not wait for the response if the context is already done
 }
 
 func (h *hold) unlockAs(ctx context.Context, mode unlockMode) error {
+	if !mode.prompt || h.isIn(ctx) {
+		var stop context.CancelFunc
+		ctx, stop = h.answerContext(ctx)
+		defer stop()
+	}
 	h.mu.Lock()
 	u := h.unlock
 	if u != nil {
@@ -154,11 +170,6 @@ func (h *hold) unlockAs(ctx context.Context, mode unlockMode) error {
 	h.unlock = u
 	h.releaseSent = make(chan struct{})
 	h.mu.Unlock()
-	if h.isIn(ctx) {
-		var stop context.CancelFunc
-		ctx, stop = outlasting(ctx)
-		defer stop()
-	}
 	u.err = h.releaseAndWait(ctx, mode)
 	if h.spanEnded != nil && h.end.Load() != nil { // the program may flush its spans and exit next
 		select {
@@ -172,7 +183,7 @@ func (h *hold) unlockAs(ctx context.Context, mode unlockMode) error {
 
 func (h *hold) releaseAndWait(ctx context.Context, mode unlockMode) error {
 	h.checkLease()
-	if !h.session.endHold(h, !mode.unused) {
+	if !h.session.endHold(h, !mode.unused || h.owesLockDelay()) {
 		return h.endError()
 	}
 	if gaveUp := h.awaitRelease(ctx); gaveUp != nil {
@@ -188,6 +199,15 @@ func (h *hold) releaseAndWait(ctx context.Context, mode unlockMode) error {
 		return h.revokedMeanwhile
 	}
 	return nil
+}
+
+// owesLockDelay reports whether h was revoked and has a lock delay. The cluster skips that delay for a
+// hold that is released as unused, so such a delivery cannot be requeued.
+func (h *hold) owesLockDelay() bool { return h.isRevoked() && h.request.lockDelay() > 0 }
+
+func (h *hold) isRevoked() bool {
+	e := h.end.Load()
+	return e != nil && e.lost != nil && e.lost.Reason == ReasonRevoked
 }
 
 // awaitRelease waits for the cluster to confirm that h was released.
@@ -247,7 +267,9 @@ func (h *hold) runUnder(ctx context.Context, f func(ctx context.Context, t Token
 // within returns a child of ctx that carries h. The child is cancelled when h is released or lost, or
 // when stop is called.
 func (h *hold) within(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
-	ctx, cancel := context.WithCancelCause(contextWithHold(ctx, h))
+	parent := ctx
+	ctx, cancel := context.WithCancelCause(contextWithHold(parent, h))
+	lineageOf(ctx).parent = parent
 	held := h.Context()
 	detach := context.AfterFunc(held, func() { cancel(context.Cause(held)) })
 	if held.Err() != nil {
@@ -284,8 +306,11 @@ func (h *hold) endError() error {
 }
 
 func (e *holdEnd) cause() error {
-	if e.lost != nil {
+	switch {
+	case e.lost != nil:
 		return e.lost
+	case e.byCondWait:
+		return errReleasedByCond
 	}
 	return context.Canceled
 }
@@ -315,7 +340,7 @@ func (h *hold) setLost(reason Reason, detail string) bool {
 		}
 		return false
 	}
-	h.setEnd(&holdEnd{lost})
+	h.setEnd(&holdEnd{lost: lost})
 	if reason == ReasonRevoked && lost.Held < instantRecall {
 		go h.session.renewNow() // in a goroutine, because it needs session.mu
 	}

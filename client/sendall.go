@@ -42,7 +42,8 @@ func (e *SendError) Unwrap() error { return e.Err }
 //
 // The iterator runs on the caller's goroutine, up to about 2,048 values or 512 KiB ahead of what has
 // been sent. A value never waits for the iterator to produce the next one. However, SendAll cannot
-// return while the iterator is blocked, so an iterator that can block should watch ctx.
+// return while the iterator is blocked, so an iterator that can block should watch ctx. If the iterator
+// ends after ctx is done, the input might be incomplete, so SendAll returns the context's error.
 //
 // If the cluster has a node that is too old for batches, SendAll sends one value at a time.
 func (ch *Chan[T]) SendAll(ctx context.Context, values iter.Seq[T]) (int, error) {
@@ -60,7 +61,7 @@ func (ch *Chan[T]) SendAll(ctx context.Context, values iter.Seq[T]) (int, error)
 	defer sending.Wait()
 	defer cancel() // stops the sender if the iterator panics
 
-	encodeErr := ch.encodeAll(values, b.queue)
+	encodeErr := ch.encodeAll(ctx, values, b.queue)
 	sending.Wait()
 	if err := cmp.Or(sendErr, encodeErr); err != nil {
 		return b.sent, &SendError{Sent: b.sent, Unknown: b.unknown, Err: err}
@@ -69,7 +70,7 @@ func (ch *Chan[T]) SendAll(ctx context.Context, values iter.Seq[T]) (int, error)
 }
 
 // encodeAll adds values to q until they run out, one cannot be encoded, or the sender fails.
-func (ch *Chan[T]) encodeAll(values iter.Seq[T], q *sendQueue) error {
+func (ch *Chan[T]) encodeAll(ctx context.Context, values iter.Seq[T], q *sendQueue) error {
 	defer q.close()
 	for v := range values {
 		element, err := encode(ch.session, ch.codec, v)
@@ -79,6 +80,9 @@ func (ch *Chan[T]) encodeAll(values iter.Seq[T], q *sendQueue) error {
 		if !q.push(bytes.Clone(element)) { // the iterator or the codec might reuse its buffer
 			break
 		}
+	}
+	if ctx.Err() != nil {
+		return contextEnded(ctx, ch.ref.String(), nil)
 	}
 	return nil
 }

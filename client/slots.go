@@ -40,6 +40,11 @@ func (h *hold) currentSlots() []int {
 func (h *Hold) ReleaseSlots(ctx context.Context, slots ...int) error {
 	defer runtime.KeepAlive(h) // see watchOwner
 	op := "release slots of " + h.hold.request.ref.String()
+	if ctx.Err() != nil {
+		var stop context.CancelFunc
+		ctx, stop = outlasting(ctx)
+		defer stop()
+	}
 	return h.hold.boundByLease(ctx, op, func(ctx context.Context) error { return h.hold.releaseSlots(ctx, op, slots) })
 }
 

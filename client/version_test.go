@@ -19,7 +19,7 @@ type manualNode struct {
 	stream coordv1.SessionService_AttachServer
 }
 
-func dialManualNode(t *testing.T) (*manualNode, *client.Client) {
+func dialManualNode(t *testing.T, opts ...client.Option) (*manualNode, *client.Client) {
 	n := &manualNode{ops: make(chan *coordv1.Op, 100)}
 	node := &scripted{stream: func(_ *coordv1.Attach, s coordv1.SessionService_AttachServer) error {
 		n.stream = s
@@ -33,7 +33,7 @@ func dialManualNode(t *testing.T) (*manualNode, *client.Client) {
 			}
 		}
 	}}
-	return n, node.dial(t)
+	return n, node.dial(t, opts...)
 }
 
 // answer returns when the client has handled the answer.

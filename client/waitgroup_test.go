@@ -209,3 +209,46 @@ func TestWaitGroupGo(t *testing.T) {
 		}
 	})
 }
+
+// A client adds two tasks and loses its session. Its late calls of Done must not complete the tasks of another
+// client, but it must still be able to complete a task on purpose.
+func TestDoneAfterLostSession(t *testing.T) {
+	for name, test := range map[string]struct {
+		before  func(own, other *client.WaitGroup)
+		after   func(t *testing.T, own *client.WaitGroup)
+		ignored int
+	}{
+		"both tasks were lost":       {ignored: 2},
+		"it had finished one":        {before: func(own, _ *client.WaitGroup) { own.Done() }, ignored: 1},
+		"another had finished one":   {before: func(_, other *client.WaitGroup) { other.Done() }, ignored: 1},
+		"another had finished both":  {before: func(_, other *client.WaitGroup) { other.Add(-2) }},
+		"Wait has reported the loss": {after: func(t *testing.T, own *client.WaitGroup) { mustPanic(t, client.ErrCutShort, own.Wait) }, ignored: 2},
+		"it has run another round": {after: func(t *testing.T, own *client.WaitGroup) {
+			mustPanic(t, client.ErrCutShort, own.Wait)
+			own.Add(1)
+			own.Done()
+			own.Wait()
+		}, ignored: 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+				a, b := cluster.Dial(), cluster.Dial()
+				own, other := a.WaitGroup("g"), b.WaitGroup("g")
+				own.Add(2)
+				if test.before != nil {
+					test.before(own, other)
+				}
+				cluster.Pause(a)
+				time.Sleep(15 * time.Second)
+				cluster.Resume(a)
+				if test.after != nil {
+					test.after(t, own)
+				}
+				other.Add(5)
+				own.Done()
+				own.Add(-2)
+				wantEqual(t, "counter", must(b.Describe(t.Context(), client.KindWaitGroup, "g"))(t).Held, int64(5-3+test.ignored))
+			})
+		})
+	}
+}

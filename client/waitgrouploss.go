@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 
 	coordv1 "coordd.dev/api/coord/v1"
@@ -19,10 +18,6 @@ import (
 // remembers the rounds in which it has added tasks. After losing a session, it asks the cluster
 // whether any of those tasks were unfinished.
 
-// maxRounds is the number of recent rounds that a client is guaranteed to remember. It matches the
-// per-session limit.
-const maxRounds = 10_000
-
 // A round records this client's latest Add call on a wait group. Each Add allocates a new, immutable
 // round, so a caller can detect a later Add by comparing pointers.
 type round struct {
@@ -33,46 +28,62 @@ type round struct {
 // openRounds tracks the wait groups to which this client has added tasks. A group is removed when the
 // client sees its counter reach zero.
 type openRounds struct {
-	mu            sync.Mutex
-	recent, older map[string]*round
+	mu     sync.Mutex
+	byName recentGroups[*round]
 }
 
 func (o *openRounds) get(name string) *round {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.getLocked(name)
-}
-
-func (o *openRounds) getLocked(name string) *round {
-	if r := o.recent[name]; r != nil {
-		return r
-	}
-	return o.older[name]
+	return o.byName.get(name)
 }
 
 // swap performs a compare-and-swap on the named wait group's round. A nil value means no round.
 func (o *openRounds) swap(name string, old, next *round) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.getLocked(name) != old {
+	if o.byName.get(name) != old {
 		return false
 	}
-	delete(o.recent, name)
-	delete(o.older, name)
-	if next == nil {
-		return true
+	if o.byName.remove(name); next != nil {
+		o.byName.put(name, next)
 	}
-	if o.recent == nil || len(o.recent) >= maxRounds {
-		o.recent, o.older = map[string]*round{}, o.recent
-	}
-	o.recent[name] = next
 	return true
 }
 
-// addTasks adds a positive delta and returns the lease of the session that owns the new tasks. Unlike
-// other calls, it checks for lost tasks before retrying in a new session.
-func (wg *WaitGroup) addTasks(ctx context.Context, op string, delta int) (*lease, error) {
+// maxGroups is the number of recent wait groups that a client is guaranteed to remember. It matches the
+// per-session limit.
+const maxGroups = 10_000
+
+// recentGroups maps the names of recently used wait groups to values. The zero value is empty.
+type recentGroups[V any] struct{ recent, older map[string]V }
+
+func (g *recentGroups[V]) get(name string) V {
+	if v, ok := g.recent[name]; ok {
+		return v
+	}
+	return g.older[name]
+}
+
+func (g *recentGroups[V]) put(name string, v V) {
+	if g.remove(name); g.recent == nil || len(g.recent) >= maxGroups {
+		g.recent, g.older = map[string]V{}, g.recent
+	}
+	g.recent[name] = v
+}
+
+func (g *recentGroups[V]) remove(name string) {
+	delete(g.recent, name)
+	delete(g.older, name)
+}
+
+// addTasks calls add to increase the counter in the current session, and returns that session's lease.
+// If add returns errSessionOver, addTasks checks for lost tasks before retrying in a new session.
+func (wg *WaitGroup) addTasks(ctx context.Context, op string, add func(in *lease) error) (*lease, error) {
 	s, name := wg.session, wg.ref.Name
+	if err := checkName(name); err != nil {
+		return nil, opError(op, err)
+	}
 	for {
 		in, err := s.awaitLease(ctx, op)
 		if err != nil {
@@ -87,8 +98,7 @@ func (wg *WaitGroup) addTasks(ctx context.Context, op string, delta int) (*lease
 		if in.ended() || !s.rounds.swap(name, last, &round{lease: in}) {
 			continue
 		}
-		_, err = s.invokeInSession(ctx, op, in, wg.addOp(delta), s.refusal(ctx))
-		if errors.Is(err, errSessionOver) {
+		if err = add(in); errors.Is(err, errSessionOver) {
 			continue
 		}
 		// A call that saw the counter at zero before this Add must not end the round.
@@ -115,21 +125,13 @@ func (s *session) awaitLease(ctx context.Context, op string) (in *lease, err err
 // checkLostRound returns ErrCutShort if any of this client's tasks in round r were lost. It is called
 // after the session that added them has ended.
 func (wg *WaitGroup) checkLostRound(ctx context.Context, op string, r *round) error {
-	try := &coordv1.Op{Op: &coordv1.Op_Wait{Wait: &coordv1.Wait{ // unlike Describe, this needs no extra permission
-		Commit: coordv1.Commit_COMMIT_ANY, Try: true, Arms: wg.arm().request.wait.GetArms(),
-	}}}
-	e, _, err := wg.session.invokeForEvent(ctx, op, clientsession.ClassRead, try)
+	cut, err := wg.isCutShort(ctx, op)
 	if err != nil {
 		return err
 	}
-	out, _ := e.Body.(*coordv1.Outcome)
-	_, err = resultOf(op, e)
-	cut := errors.Is(err, ErrCutShort) || descriptionFrom(out.GetDescription()).State == StateCut
-	if !cut && err != nil && !errors.Is(err, ErrBusy) {
-		return err
-	}
 	if !cut && !r.reported {
-		cut, _ = wg.tookBackTasks(ctx, r) // on error, rely on the group's own state
+		loss, _ := wg.findLoss(ctx, r.lease) // on error, rely on the group's own state
+		cut = loss != nil
 	}
 	if !cut {
 		return nil
@@ -139,6 +141,25 @@ func (wg *WaitGroup) checkLostRound(ctx context.Context, op string, r *round) er
 		"call WaitContext to end the round, or use another name", op, ErrCutShort)
 }
 
+// isCutShort reports whether a session has ended with unfinished tasks in the group's current round.
+func (wg *WaitGroup) isCutShort(ctx context.Context, op string) (bool, error) {
+	try := &coordv1.Op{Op: &coordv1.Op_Wait{Wait: &coordv1.Wait{ // unlike Describe, this needs no extra permission
+		Commit: coordv1.Commit_COMMIT_ANY, Try: true, Arms: wg.arm().request.wait.GetArms(),
+	}}}
+	e, _, err := wg.session.invokeForEvent(ctx, op, clientsession.ClassRead, try)
+	if err != nil {
+		return false, err
+	}
+	out, _ := e.Body.(*coordv1.Outcome)
+	switch _, err = resultOf(op, e); {
+	case errors.Is(err, ErrCutShort), descriptionFrom(out.GetDescription()).State == StateCut:
+		return true, nil
+	case errors.Is(err, ErrBusy):
+		return false, nil
+	}
+	return false, err
+}
+
 // endRound stops tracking round r after a Wait call returns. If this client's tasks might have been
 // lost, endRound returns ErrCutShort. The cluster subtracts a lost session's tasks from the counter,
 // so a successful Wait does not prove that they finished.
@@ -146,14 +167,14 @@ func (wg *WaitGroup) endRound(r *round, result error) error {
 	if last := wg.session.rounds.get(wg.ref.Name); last != nil && last.lease.ended() {
 		r = last
 	}
-	defer wg.session.rounds.swap(wg.ref.Name, r, nil)
+	defer wg.forget(r)
 	if result != nil || r == nil || !r.lease.ended() {
 		return result
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), wg.session.cfg.ttl)
 	defer cancel()
-	switch cut, err := wg.tookBackTasks(ctx, r); {
-	case cut || r.reported:
+	switch loss, err := wg.findLoss(ctx, r.lease); {
+	case loss != nil || r.reported:
 		return opError(wg.ref, fmt.Errorf("%w: this client lost its session and the tasks it had added", ErrCutShort))
 	case err != nil:
 		return opError(wg.ref, fmt.Errorf("%w: this client lost its session, and cannot tell whether its tasks were done: %w", ErrCutShort, err))
@@ -161,12 +182,13 @@ func (wg *WaitGroup) endRound(r *round, result error) error {
 	return nil
 }
 
-// tookBackTasks reports whether r's session ended with unfinished tasks. It reads the cluster's change
-// history, because another process might already have reset the wait group by starting a new round.
-func (wg *WaitGroup) tookBackTasks(ctx context.Context, r *round) (bool, error) {
+// findLoss returns the record of the tasks that were unfinished when the session of the lease l ended, or
+// nil if there were none. It reads the cluster's change history, because another process might already
+// have reset the wait group by starting a new round.
+func (wg *WaitGroup) findLoss(ctx context.Context, l *lease) (*coordv1.PastHold, error) {
 	via, err := wg.session.conn.pool.awaitRoute(ctx)
 	if err != nil {
-		return false, err
+		return nil, err
 	}
 	ctx, cancel := via.bind(ctx)
 	defer cancel()
@@ -174,7 +196,12 @@ func (wg *WaitGroup) tookBackTasks(ctx context.Context, r *round) (bool, error) 
 		Kind: coordv1.Kind_KIND_WAIT_GROUP, Name: wg.ref.Name, Limit: 1_000,
 	})
 	if err != nil {
-		return false, fmt.Errorf("read the history: %w", err)
+		return nil, fmt.Errorf("read the history: %w", err)
 	}
-	return slices.ContainsFunc(history.GetHolds(), func(h *coordv1.PastHold) bool { return h.GetSessionId() == r.lease.id }), nil
+	for _, loss := range history.GetHolds() {
+		if loss.GetSessionId() == l.id {
+			return loss, nil
+		}
+	}
+	return nil, nil
 }

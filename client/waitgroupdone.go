@@ -1,0 +1,133 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+)
+
+// When a session ends, the cluster subtracts its unfinished tasks from the counter. The program might
+// still finish those tasks and call Done, which would then complete the tasks of another process. The
+// client therefore counts the tasks that it adds in each session, and does not send Done for lost ones.
+//
+// The client's count is only an upper bound, because other processes can complete its tasks. After a
+// loss, it asks the cluster for the actual number.
+
+// A taskCount is the number of tasks that the client added with Add in one session and has not
+// completed itself.
+type taskCount struct {
+	lease   *lease
+	n       int
+	checked bool // the session has ended, and n is at most the number of lost tasks
+}
+
+// ownTasks has the task counts of each wait group, at most one per session.
+type ownTasks struct {
+	mu     sync.Mutex
+	byName recentGroups[[]taskCount]
+}
+
+// update calls f with the named group's count for the lease l.
+func (o *ownTasks) update(name string, l *lease, f func(*taskCount)) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	counts := o.byName.get(name)
+	i := slices.IndexFunc(counts, func(c taskCount) bool { return c.lease == l })
+	if i < 0 {
+		i, counts = len(counts), append(counts, taskCount{lease: l})
+	}
+	if f(&counts[i]); counts[i].n == 0 {
+		counts = slices.Delete(counts, i, i+1)
+	}
+	if o.byName.remove(name); len(counts) > 0 {
+		o.byName.put(name, counts)
+	}
+}
+
+func (o *ownTasks) add(name string, l *lease, n int) {
+	o.update(name, l, func(c *taskCount) { c.n += min(n, math.MaxInt-c.n) })
+}
+
+// take subtracts up to n tasks from the count for the lease l, and returns how many it subtracted.
+func (o *ownTasks) take(name string, l *lease, n int) int {
+	o.update(name, l, func(c *taskCount) {
+		n = min(n, c.n)
+		c.n -= n
+	})
+	return n
+}
+
+// lost returns the named group's counts for the sessions that have ended, except that of current.
+func (o *ownTasks) lost(name string, current *lease) []taskCount {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(o.byName.get(name)), func(c taskCount) bool { return c.lease == current || !c.lease.ended() })
+}
+
+// completeTasks implements Add with the delta -n. It completes the tasks of the current session first,
+// then the lost ones, and then those of other clients.
+func (wg *WaitGroup) completeTasks(ctx context.Context, op string, n int) error {
+	s, name := wg.session, wg.ref.Name
+	if err := checkName(name); err != nil {
+		return opError(op, err)
+	}
+	for {
+		in, err := s.awaitLease(ctx, op)
+		if err != nil {
+			return err
+		}
+		if err := wg.checkLostTasks(ctx, op, in); err != nil {
+			return err
+		}
+		own, lost := s.tasks.take(name, in, n), 0
+		for _, c := range s.tasks.lost(name, in) {
+			lost += s.tasks.take(name, c.lease, n-own-lost)
+		}
+		if lost > 0 {
+			s.warnOnce("ignoring Done for wait group tasks that were lost with their session; the cluster has already subtracted them")
+			if n -= lost; n == 0 {
+				return nil
+			}
+		}
+		r := s.rounds.get(name)
+		out, err := s.invokeInSession(ctx, op, in, wg.addOp(-n), s.refusal(ctx))
+		if err != nil && !errors.Is(err, ErrUnknown) {
+			s.tasks.add(name, in, own)
+		}
+		switch {
+		case errors.Is(err, ErrInvalid):
+			return opError(op, fmt.Errorf("%w: negative counter", ErrInvalid))
+		case !errors.Is(err, errSessionOver):
+			wg.forgetIfDone(r, out)
+			return err
+		}
+	}
+}
+
+// checkLostTasks lowers the counts of earlier sessions to the number of tasks that the cluster subtracted.
+// If the cluster cannot tell, the counts stay as they are, so that Wait never returns too early.
+func (wg *WaitGroup) checkLostTasks(ctx context.Context, op string, current *lease) error {
+	for _, c := range wg.session.tasks.lost(wg.ref.Name, current) {
+		if c.checked {
+			continue
+		}
+		most := math.MaxInt
+		switch loss, err := wg.findLoss(ctx, c.lease); {
+		case ctx.Err() != nil:
+			return contextEnded(ctx, op, nil)
+		case loss.GetCount() > 0:
+			most = int(loss.GetCount())
+		case loss == nil && err == nil: // no task was lost, or the history no longer has the record
+			if cut, err := wg.isCutShort(ctx, op); err != nil {
+				return err
+			} else if !cut {
+				most = 0
+			}
+		}
+		wg.session.tasks.update(wg.ref.Name, c.lease, func(c *taskCount) { c.n, c.checked = min(c.n, most), true })
+	}
+	return nil
+}
