@@ -39,7 +39,7 @@ help:
 
 ### Build, run and install
 
-.PHONY: build run install uninstall packages generate clean
+.PHONY: build run install uninstall packages client-module generate clean
 
 # The version of the programs and packages, such as v1.2.0. By default, they report the tag or the commit.
 VERSION ?=
@@ -55,11 +55,14 @@ bindir  = $(prefix)/bin
 datadir = $(prefix)/share
 mandir  = $(datadir)/man
 
-# What `make packages` builds: ONLY=deb,goproxy (or rpm, tarball, image, wheel, npm) and PLATFORMS=linux/amd64.
+# What `make packages` builds: ONLY=deb,goproxy (or rpm, tarball, image, client-module, wheel, npm) and PLATFORMS=linux/amd64.
 # DIRTY=1 allows uncommitted changes.
 ONLY      ?=
 PLATFORMS ?=
 DIRTY     ?=
+
+# Where `make client-module` writes the module.
+DIR ?=
 
 LDFLAGS := $(if $(VERSION),-X coordd.dev/internal/buildinfo.linked=$(VERSION))
 # In a checkout, record the commit even if GOFLAGS says otherwise.
@@ -89,6 +92,11 @@ uninstall: ## remove what make install has installed
 packages: ## build the packages for which this machine has the tools into dist/
 	$(SOLO) run -C deploy ./packages -out ../dist $(if $(VERSION),-version '$(VERSION)') \
 		$(if $(ONLY),-only '$(ONLY)') $(if $(PLATFORMS),-platforms '$(PLATFORMS)') $(if $(DIRTY),-dirty)
+
+# The path goes through the environment, so it may contain any character.
+client-module: export CLIENT_MODULE_DIR := $(value DIR)
+client-module: ## write a Go module with only the client, and few requirements, to DIR=/path/to/coordd-client
+	@$(SOLO) run $(BUILDVCS) -ldflags '$(LDFLAGS)' ./internal/clientmodule "$$CLIENT_MODULE_DIR"
 
 GENERATORS := tool-buf tool-protoc-gen-go tool-protoc-gen-go-grpc
 
@@ -162,7 +170,7 @@ CONCURRENT := ./client ./internal/multistream ./internal/node/redis ./internal/s
 # other programs. cluster-sim would trigger the harmless race that raftstore/hraft/doc.go describes.
 PURE      := ./channel ./election ./latch ./limiter ./lock ./table ./internal/core/... ./test/sim ./test/jepsen-lite/report \
 	$(addprefix ./internal/,cli/schedule durable node/redis/script operror server/apierror server/protocol server/redact)
-HARNESSES := ./internal/arch ./internal/buildinfo $(addprefix ./test/,cluster-sim/... compat crash differential docs drill e2e monitoring overlay planted quickstart stress)
+HARNESSES := ./internal/arch ./internal/buildinfo ./internal/clientmodule $(addprefix ./test/,cluster-sim/... compat crash differential docs drill e2e monitoring overlay planted quickstart stress)
 OTHER      = $(call except,$(CONCURRENT) $(PURE) $(HARNESSES))
 
 # Race builds share no packages with other builds, so they can use flags that compile faster.

@@ -7,7 +7,8 @@
 //  3. Map iteration order never affects a pure package's output. Ranging over a map requires an
 //     "order-free: REASON" comment.
 //  4. Only a few packages contain logic that depends on an object's kind.
-//  5. Importing the client or the API pulls in only the modules listed in light_test.go.
+//  5. Importing the client or the API pulls in only the modules listed in light_test.go. The
+//     client-only module requires each module that they import directly.
 //  6. Only commands, tests and examples import the OpenTelemetry SDK.
 //  7. The root module does not depend on the test and examples modules, and they do not raise its
 //     dependency versions.

@@ -2,6 +2,7 @@ package arch
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -35,6 +36,28 @@ func TestClientIsLight(t *testing.T) {
 	for _, m := range modulesOf(t, "./client/...", "./api/...") {
 		if !slices.Contains(lightModules, m) {
 			t.Errorf("programs that import client or api get the module %s", m)
+		}
+	}
+}
+
+// The client-only module has its own go.mod. `make test-packages` checks that the versions in it are new enough.
+func TestClientModuleRequiresImports(t *testing.T) {
+	const file = "internal/clientmodule/client.mod"
+	requirements, err := os.ReadFile("../../" + file)
+	testenv.Must(t, err)
+	providers := map[string]string{} // the other modules, by package; go list prints a package after its imports
+	for _, p := range list(t, "-deps", "./client/...", "./api/...") {
+		if p.Standard {
+			continue
+		}
+		if p.Module.Path+"/" != module {
+			providers[p.ImportPath] = p.Module.Path
+			continue
+		}
+		for _, imported := range p.Imports {
+			if m := providers[imported]; m != "" && !strings.Contains(string(requirements), "\t"+m+" ") {
+				t.Errorf("%s imports %s, but %s does not require %s", p.relativePath(), imported, file, m)
+			}
 		}
 	}
 }
