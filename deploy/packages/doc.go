@@ -4,6 +4,7 @@
 //   - tarball: archives for Linux and macOS
 //   - image: container image archives, which can be loaded without a registry
 //   - goproxy: a file-based Go module proxy that serves coordd.dev
+//   - client-module: an archive of the client-only Go module, which has the same path and so must stay out of the proxy
 //   - wheel and npm: the Python and TypeScript clients
 //
 // SHA256SUMS lists the checksum of every artifact. Builds are reproducible, because timestamps come from the commit

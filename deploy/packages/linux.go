@@ -90,7 +90,7 @@ func (r *release) packageContents(p platform, format string) (nfpmfiles.Contents
 		{Destination: "/etc/coordd", Type: nfpmfiles.TypeDir, FileInfo: &nfpmfiles.ContentFileInfo{Group: group, Mode: 0o750}},
 		{Destination: "/var/lib/coordd", Type: nfpmfiles.TypeDir, FileInfo: &nfpmfiles.ContentFileInfo{Owner: owner, Group: group, Mode: 0o750}},
 	}
-	err := r.walkStaged(p, func(name string, info fs.FileInfo) error {
+	err := walkStaged(r.staged(p), func(name string, info fs.FileInfo) error {
 		destination := installedPath(name, format)
 		if info.IsDir() || destination == "" {
 			return nil

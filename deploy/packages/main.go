@@ -78,8 +78,10 @@ type library struct {
 }
 
 func allLibraries() []library {
+	onlyGo := func(context.Context) error { return nil }
 	return []library{
-		{"goproxy", "goproxy", buildGoproxy, func(context.Context) error { return nil }},
+		{"goproxy", "goproxy", buildGoproxy, onlyGo},
+		{"client-module", "coordd-*-client-module.tar.gz", buildClientModule, onlyGo},
 		{"wheel", "coordd-*.whl", buildWheel, checkFlit},
 		{"npm", "coordd-*.tgz", buildNPM, checkNPM},
 	}

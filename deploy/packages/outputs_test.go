@@ -80,11 +80,14 @@ func TestReproducible(t *testing.T) {
 				t.Fatalf("%s: %v", p.name, err)
 			}
 		}
+		if err := buildClientModule(t.Context(), r); err != nil {
+			t.Fatal(err)
+		}
 		names, err := writeChecksums(r.out)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if len(names) != len(allParts())+1 {
+		if len(names) != len(allParts())+2 {
 			t.Errorf("built %q", names)
 		}
 		sum, err := os.ReadFile(filepath.Join(r.out, checksumsName))

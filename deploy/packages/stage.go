@@ -162,8 +162,7 @@ func installedMode(info fs.FileInfo) fs.FileMode {
 }
 
 // walkStaged calls visit for each directory and file of a staging directory, in order of their names.
-func (r *release) walkStaged(p platform, visit func(name string, info fs.FileInfo) error) error {
-	top := r.staged(p)
+func walkStaged(top string, visit func(name string, info fs.FileInfo) error) error {
 	return filepath.WalkDir(top, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || path == top {
 			return err

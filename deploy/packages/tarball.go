@@ -9,15 +9,33 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"time"
 
 	"github.com/klauspost/compress/gzip"
 )
 
-// buildTarball writes the staged files into an archive with one directory.
+// buildTarball archives the staged files of a platform.
 func buildTarball(_ context.Context, r *release, p platform) error {
-	top := fmt.Sprintf("coordd-%s-%s-%s", r.version, p.os, p.arch)
+	return r.writeTarball(fmt.Sprintf("coordd-%s-%s-%s", r.version, p.os, p.arch), r.staged(p))
+}
+
+// buildClientModule archives the output of `make client-module`.
+func buildClientModule(ctx context.Context, r *release) error {
+	dir := filepath.Join(r.work, "client-module")
+	cmd := exec.CommandContext(ctx, "go", "run", "-trimpath", "-buildvcs=false",
+		"-ldflags", "-X coordd.dev/internal/buildinfo.linked="+r.version, "./internal/clientmodule", dir)
+	cmd.Dir = r.root
+	cmd.Env = append(os.Environ(), "GOWORK=off")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("derive the module: %w\n%s", err, bytes.TrimSpace(out))
+	}
+	return r.writeTarball("coordd-"+r.version+"-client-module", dir)
+}
+
+// writeTarball writes the archive top.tar.gz, in which the directory top has the files of dir.
+func (r *release) writeTarball(top, dir string) error {
 	f, err := os.Create(filepath.Join(r.out, top+".tar.gz"))
 	if err != nil {
 		return err
@@ -26,16 +44,16 @@ func buildTarball(_ context.Context, r *release, p platform) error {
 	archive := tar.NewWriter(compressed)
 	err = addToTar(archive, tarEntry{name: top + "/", mode: 0o755, time: r.time}, nil)
 	if err == nil {
-		err = r.walkStaged(p, func(name string, info fs.FileInfo) error {
+		err = walkStaged(dir, func(name string, info fs.FileInfo) error {
 			e := tarEntry{name: top + "/" + name, mode: installedMode(info), time: r.time}
 			if info.IsDir() {
 				e.name += "/"
 				return addToTar(archive, e, nil)
 			}
 			if name == "coordd.service" {
-				return addLocalUnit(archive, e, r.staged(p, name))
+				return addLocalUnit(archive, e, filepath.Join(dir, name))
 			}
-			return addFileToTar(archive, e, r.staged(p, name))
+			return addFileToTar(archive, e, filepath.Join(dir, name))
 		})
 	}
 	return errors.Join(err, archive.Close(), compressed.Close(), f.Close())
