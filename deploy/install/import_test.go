@@ -12,10 +12,12 @@ import (
 	"testing"
 )
 
-// goDist returns a directory in which `make packages ONLY=goproxy` has run, and the version that it has built.
+// goDist returns a directory in which `make packages` has built both Go modules, and their version.
 func goDist(t *testing.T) (dist, version string) {
 	t.Helper()
-	dist = once(t, "dist", func(dir string) { shell(t, ".", nil, packagesCommand(t)+"-version v1.2.0 -only goproxy -out "+dir) })
+	dist = once(t, "dist", func(dir string) {
+		shell(t, ".", nil, packagesCommand(t)+"-version v1.2.0 -only goproxy,client-module -out "+dir)
+	})
 	return dist, strings.TrimSpace(read(t, filepath.Join(dist, "goproxy/coordd.dev/@v/list")))
 }
 

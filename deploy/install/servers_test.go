@@ -1,14 +1,21 @@
 package install
 
 import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
 	"net"
 	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"coordd.dev/internal/certs"
+	"coordd.dev/internal/testenv"
 )
 
 // gitServer returns an environment in which git finds a repository at the URL that docs/install.md names. Its
@@ -54,9 +61,32 @@ func programs(t *testing.T) string {
 // startNode starts the coordd in a directory, and returns the variable with which clients find it.
 func startNode(t *testing.T, bin string) (variable string) {
 	t.Helper()
+	return runNode(t, bin, nil)
+}
+
+// startTLSNode is like startNode, but the node requires TLS and a client certificate.
+func startTLSNode(t *testing.T, bin string) (environ []string) {
+	t.Helper()
+	dir, from, until := t.TempDir(), time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
+	ca, cert, key := filepath.Join(dir, "ca.pem"), filepath.Join(dir, "node.pem"), filepath.Join(dir, "node-key.pem")
+	authority, err := certs.NewAuthority("test", from, until)
+	testenv.Must(t, err)
+	pair, err := authority.Issue(certs.Subject{Name: "node", Hosts: []string{"127.0.0.1"}, NotBefore: from, NotAfter: until})
+	testenv.Must(t, err)
+	testenv.Must(t, errors.Join(pair.Write(cert, key), os.WriteFile(ca, authority.Cert, 0o600)))
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(authority.Cert)
+	endpoints := runNode(t, bin, &tls.Config{RootCAs: roots}, "--cert-file", cert, "--key-file", key, "--trusted-ca-file", ca, "--client-cert-auth")
+	return []string{endpoints, "COORD_CACERT=" + ca, "COORD_CERT=" + cert, "COORD_KEY=" + key}
+}
+
+// runNode starts a node with additional flags, and waits until it is ready. adminTLS is nil if the flags do not enable TLS.
+func runNode(t *testing.T, bin string, adminTLS *tls.Config, flags ...string) (variable string) {
+	t.Helper()
 	addresses := freeAddresses(t, 3)
 	node := exec.Command(filepath.Join(bin, "coordd"), "--data-dir", t.TempDir(),
 		"--listen-client", addresses[0], "--listen-peer", addresses[1], "--listen-admin", addresses[2])
+	node.Args = append(node.Args, flags...)
 	var log strings.Builder
 	node.Stderr = &log
 	if err := node.Start(); err != nil {
@@ -73,7 +103,7 @@ func startNode(t *testing.T, bin string) (variable string) {
 		_ = node.Process.Signal(syscall.SIGTERM)
 		<-ended
 	})
-	for timeout := time.After(commandTimeout); !isReady(addresses[2]); {
+	for timeout := time.After(commandTimeout); !isReady(addresses[2], adminTLS); {
 		select {
 		case <-ended:
 			t.Fatal("coordd ended before it was ready")
@@ -85,8 +115,13 @@ func startNode(t *testing.T, bin string) (variable string) {
 	return "COORD_ENDPOINTS=" + addresses[0]
 }
 
-func isReady(admin string) bool {
-	r, err := (&http.Client{Timeout: commandTimeout}).Get("http://" + admin + "/readyz")
+func isReady(admin string, config *tls.Config) bool {
+	scheme := "http://"
+	if config != nil {
+		scheme = "https://"
+	}
+	transport := &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}
+	r, err := (&http.Client{Transport: transport, Timeout: commandTimeout}).Get(scheme + admin + "/readyz")
 	if err != nil {
 		return false
 	}
