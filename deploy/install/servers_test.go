@@ -4,7 +4,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -16,6 +15,7 @@ import (
 
 	"coordd.dev/internal/certs"
 	"coordd.dev/internal/testenv"
+	"coordd.dev/internal/testenv/ports"
 )
 
 // gitServer returns an environment in which git finds a repository at the URL that docs/install.md names. Its
@@ -83,7 +83,10 @@ func startTLSNode(t *testing.T, bin string) (environ []string) {
 // runNode starts a node with additional flags, and waits until it is ready. adminTLS is nil if the flags do not enable TLS.
 func runNode(t *testing.T, bin string, adminTLS *tls.Config, flags ...string) (variable string) {
 	t.Helper()
-	addresses := freeAddresses(t, 3)
+	reserved, err := ports.Reserve(3)
+	testenv.Must(t, err)
+	t.Cleanup(func() { testenv.Must(t, reserved.Close()) })
+	addresses := reserved.Addresses()
 	node := exec.Command(filepath.Join(bin, "coordd"), "--data-dir", t.TempDir(),
 		"--listen-client", addresses[0], "--listen-peer", addresses[1], "--listen-admin", addresses[2])
 	node.Args = append(node.Args, flags...)
@@ -127,18 +130,4 @@ func isReady(admin string, config *tls.Config) bool {
 	}
 	_ = r.Body.Close()
 	return r.StatusCode == http.StatusOK
-}
-
-// freeAddresses returns addresses with ports that no program uses.
-func freeAddresses(t *testing.T, n int) (addresses []string) {
-	t.Helper()
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer l.Close() // after the last one, so that all differ
-		addresses = append(addresses, l.Addr().String())
-	}
-	return addresses
 }
