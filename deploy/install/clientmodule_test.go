@@ -20,8 +20,10 @@ func TestClientModuleMinimumVersions(t *testing.T) {
 	environ := slices.Concat(goEnviron(t), startTLSNode(t, programs(t)))
 	command(t, module, environ, "go", "mod", "tidy", "-diff") // considers all platforms and build tags
 	write(t, dir, "main.go", read(t, "testdata/oldest.go.txt"))
-	script := "go mod init example.com/shop\n" + instructions + "go build coordd.dev/...\ngo run ."
-	wantLastLine(t, shell(t, dir, environ, script), "sent under the lock")
+	// Without this requirement, go mod tidy would choose the latest protobuf for the program's own import.
+	write(t, dir, "go.mod", "module example.com/shop\n\ngo 1.26.0\n\nrequire coordd.dev v0.0.0\n")
+	wantLastLine(t, shell(t, dir, environ, instructions+"go build coordd.dev/...\ngo run ."), "sent under the lock")
+	wantModules(t, dir, environ, listModules(t, module, environ))
 }
 
 // A service with older libraries adds the client-only module from `make packages`. It keeps all its versions, starts
@@ -43,7 +45,7 @@ require (
 )
 `)
 	command(t, dir, environ, "go", "mod", "tidy")
-	before := command(t, dir, environ, "go", "list", "-m", "all")
+	before := listModules(t, dir, environ)
 
 	name := "coordd-" + version + "-client-module"
 	command(t, dist, nil, "sha256sum", "--check", "SHA256SUMS")
@@ -52,10 +54,22 @@ require (
 		t.Errorf("go.mod does not name the version %s:\n%s", version, mod)
 	}
 	takeLock(t, dir, environ, strings.ReplaceAll(block(t, "go mod edit -replace"), "/path/to/coordd-client", "./"+name))
-	after := command(t, dir, environ, "go", "list", "-m", "all")
-	for module := range strings.Lines(before) {
-		if !strings.Contains(after, module) {
-			t.Errorf("the service no longer uses %s", module)
+	wantModules(t, dir, environ, before)
+}
+
+// listModules returns the path and version of each dependency of the module in dir.
+func listModules(t *testing.T, dir string, environ []string) []string {
+	t.Helper()
+	return strings.Fields(command(t, dir, environ, "go", "list", "-m", "-f", "{{if not .Main}}{{.Path}}@{{.Version}}{{end}}", "all"))
+}
+
+// wantModules checks that the module in dir depends on these versions. It may have other dependencies too.
+func wantModules(t *testing.T, dir string, environ, want []string) {
+	t.Helper()
+	got := listModules(t, dir, environ)
+	for _, module := range want {
+		if !slices.Contains(got, module) {
+			t.Errorf("the program does not use %s", module)
 		}
 	}
 }
