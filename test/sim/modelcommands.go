@@ -127,7 +127,7 @@ func (m *logModel) readOp(w *world, id core.ID, op *machine.Op) {
 	switch op.Type {
 	case machine.OpCondWait:
 		wait := op.Wait
-		if h := m.holds[target]; h != nil && h.minUntil == 0 { // otherwise the wait is refused
+		if h := m.holds[target]; h != nil && h.minUntil == 0 && h.delayedUntil == 0 { // otherwise the wait is refused
 			m.removeHold(h)
 			if m.version >= core.VersionOfLockDelays {
 				wait.LockDelay = max(wait.LockDelay, h.delay)

@@ -59,6 +59,16 @@ func (m *logModel) readRevokeHold(w *world, c *machine.RevokeHold, r machine.Rev
 	}
 }
 
+// readRenewals notes the sessions that are revoked because they have kept a revoked hold for too long.
+func (m *logModel) readRenewals(r *machine.Renew, result any) {
+	answers, _ := result.([]machine.Renewal)
+	for i, answer := range answers {
+		if s := m.sessions[r.Sessions[i]]; answer == machine.RenewalRevoked && !s.revoked {
+			s.revoked, s.endsBy = true, m.clock+s.ttl
+		}
+	}
+}
+
 func (m *logModel) takeHold(w *world, s *sessionState, h *holdState) {
 	w.coverage.hit(reachedHoldTaken)
 	m.attempt.reason = "an operator revoked the delivery"

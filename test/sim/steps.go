@@ -30,9 +30,10 @@ type appliedEntry struct {
 // checkEntry checks an entry step by step.
 func (m *logModel) checkEntry(w *world, e *appliedEntry) {
 	var renewals []machine.Command
-	for _, c := range e.commands {
-		if _, ok := c.(*machine.Renew); ok {
+	for i, c := range e.commands {
+		if r, ok := c.(*machine.Renew); ok {
 			renewals = append(renewals, c)
+			m.readRenewals(r, e.results[i])
 		}
 	}
 	m.applyStep(w, e, step{}, e.increment, renewals...)
