@@ -31,6 +31,11 @@ type Codec interface {
 // values that it encodes. If encoding drops all of a value's contents, the client returns
 // [ErrInvalid]. It returns the same error for a value that cannot be decoded again, such as a non-nil
 // error. If encoding drops only part of a value, the client logs a warning once per type.
+//
+// A type with custom marshalers needs both MarshalJSON and UnmarshalJSON, or both of their text
+// counterparts. Give MarshalJSON a value receiver, unless you only ever pass pointers. The client
+// decodes a sample of the values that it encodes, and logs a warning once per type if one does not
+// survive the round trip. It still sends the value, because the receiver might use another type.
 func JSON() Codec { return jsonCodec{} }
 
 // Raw returns a codec that stores []byte and string values unchanged.

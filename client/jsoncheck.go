@@ -2,8 +2,7 @@ package client
 
 import (
 	"cmp"
-	"encoding"
-	"encoding/json"
+	"errors"
 	"fmt"
 	"reflect"
 	"strings"
@@ -17,31 +16,41 @@ const maxCheckedDepth = 100
 // checkJSON checks whether information was lost when v was encoded as JSON. The data argument is the
 // encoded value. checkJSON returns an error if all of v's contents were lost, or if the JSON cannot be
 // decoded into v's type. If only part of v was lost, it logs a warning once per type.
+//
+// A loss caused by a custom marshaler is only ever a warning, because the marshaler might be encoding
+// for a receiver with another type or in another language.
 func checkJSON[T any](s *session, v T, data []byte) error {
-	var loss jsonLoss
+	loss := jsonLoss{types: &s.conn.jsonTypes}
 	static, value := reflect.TypeFor[T](), reflect.ValueOf(v)
 	loss.walk(value, static.Kind() == reflect.Interface, 0)
 	if loss.suspect || static.Kind() == reflect.Interface && static.NumMethod() > 0 {
-		if err := json.Unmarshal(data, new(T)); err != nil {
+		if _, err := decodeCopy[T](data); err != nil && !errors.Is(err, errMarshalerPanicked) {
 			return fmt.Errorf("%w: a %v could not be decoded (%w); send an error as a string, use a concrete type instead of "+
-				"an interface, or implement MarshalJSON on the value and UnmarshalJSON on the pointer", ErrInvalid, static, err)
+				"an interface, use a pointer to a type such as big.Int, or %s", ErrInvalid, static, err, marshalerAdvice)
 		}
 	}
-	if loss.what == "" {
+	switch {
+	case loss.what == "" && !loss.custom:
 		return nil
-	}
-	if !loss.survives {
+	case loss.what != "" && !loss.survives:
 		return fmt.Errorf("%w: a %T would arrive empty, because JSON %s", ErrInvalid, v, loss.what)
 	}
-	if _, logged := s.conn.lossyTypes.LoadOrStore(value.Type(), true); !logged {
+	t := loss.types.of(value.Type())
+	if loss.what == "" && !t.warnedOfLoss.Load() && (t.isSampled() || loss.novel) {
+		loss.what = roundTripLoss(loss.types, v, data)
+	}
+	if loss.what != "" && !t.warnedOfLoss.Swap(true) {
 		s.cfg.network.logger.Warn("part of a value is lost in encoding", "type", value.Type().String(), "reason", "JSON "+loss.what)
 	}
 	return nil
 }
 
-// A jsonLoss records which parts of a value encoding/json drops. Fields that are omitted by a custom
-// marshaler or a "-" tag are assumed to be omitted on purpose.
+// A jsonLoss records which parts of a value encoding/json drops. Fields with a "-" tag are assumed to
+// be omitted on purpose. Custom marshalers are left to roundTripLoss.
 type jsonLoss struct {
+	types    *jsonTypes
+	custom   bool   // some part has a custom marshaler or unmarshaler
+	novel    bool   // such a part sets a field for the first time
 	survives bool   // at least some content is encoded
 	suspect  bool   // the JSON may not be decodable
 	what     string // the first loss, and its remedy
@@ -54,24 +63,27 @@ func (l *jsonLoss) walk(v reflect.Value, untyped bool, depth int) {
 		l.survives = true
 		return
 	}
+	t := l.types.of(v.Type())
+	if t.isCustom() {
+		l.custom, l.novel = true, t.setsNewField(v) || l.novel
+	}
 	switch kind := v.Kind(); {
 	case kind == reflect.Interface:
 		l.suspect = l.suspect || !v.IsNil() && v.Type().NumMethod() > 0
 		l.walk(v.Elem(), true, depth+1)
 	case kind == reflect.Pointer:
 		l.walk(v.Elem(), untyped, depth+1)
-	case hasMarshaler(v):
+	case t.usesMarshaler(v):
 		l.survives = true
-		l.checkPromotedMarshaler(v)
 	case kind == reflect.Struct:
-		l.suspect = l.suspect || isMarshaler(reflect.PointerTo(v.Type())) // for example, big.Int's marshaler has a pointer receiver
+		l.suspect = l.suspect || t.pointerMarshals // for example, big.Int's marshaler has a pointer receiver
 		l.walkFields(v, untyped, depth, map[string]bool{})
 	case kind == reflect.Map && v.Len() > 0:
 		for key, element := range v.Seq2() {
 			l.walk(key, false, depth+1)
 			l.walk(element, untyped, depth+1)
 		}
-	case (kind == reflect.Slice || kind == reflect.Array) && v.Len() > 0 && v.Type().Elem().Kind() != reflect.Uint8:
+	case (kind == reflect.Slice || kind == reflect.Array) && v.Len() > 0 && !l.isByte(v.Type().Elem()):
 		for i := range v.Len() {
 			l.walk(v.Index(i), untyped, depth+1)
 		}
@@ -79,6 +91,10 @@ func (l *jsonLoss) walk(v reflect.Value, untyped bool, depth int) {
 		l.survives = true
 		l.what = cmp.Or(l.what, scalarLoss(v, untyped))
 	}
+}
+
+func (l *jsonLoss) isByte(t reflect.Type) bool {
+	return t.Kind() == reflect.Uint8 && !l.types.of(t).isCustom()
 }
 
 func scalarLoss(v reflect.Value, untyped bool) string {
@@ -113,7 +129,7 @@ func (l *jsonLoss) walkFields(v reflect.Value, untyped bool, depth int, names ma
 			}
 		case !field.IsExported() && !embedded:
 			if l.what == "" && !isProtobuf(v.Type()) && (guarded || !value.IsZero()) {
-				l.what = fmt.Sprintf(`omits the unexported field %s of %v; export it, tag it json:"-", or implement json.Marshaler`, field.Name, v.Type())
+				l.what = fmt.Sprintf(`omits the unexported field %s of %v; export it, tag it json:"-", or %s`, field.Name, v.Type(), l.remedy(v.Type()))
 			}
 		case names[cmp.Or(name, field.Name)]:
 			l.what = cmp.Or(l.what, "keeps at most one of the fields named "+cmp.Or(name, field.Name)+"; give them different tags")
@@ -124,46 +140,12 @@ func (l *jsonLoss) walkFields(v reflect.Value, untyped bool, depth int, names ma
 	}
 }
 
-// checkPromotedMarshaler detects fields that are lost because of embedding. If a struct inherits
-// MarshalJSON from an embedded type such as time.Time, that method ignores the struct's other fields.
-func (l *jsonLoss) checkPromotedMarshaler(v reflect.Value) {
-	if v.Kind() != reflect.Struct || !v.CanInterface() || l.what != "" {
-		return
+// remedy says how to make encoding/json use a marshaler for t.
+func (l *jsonLoss) remedy(t reflect.Type) string {
+	if l.types.of(t).pointerMarshals {
+		return fmt.Sprintf("use a *%v, because its marshaler has a pointer receiver", t)
 	}
-	var embedded reflect.Value
-	others := false
-	for field, value := range v.Fields() {
-		switch {
-		case !field.IsExported() || field.Tag.Get("json") == "-":
-		case field.Anonymous && isMarshaler(field.Type):
-			embedded = value
-		default:
-			others = true
-		}
-	}
-	if !embedded.IsValid() || !others {
-		return
-	}
-	// Some structs, such as a nullable time, deliberately produce the same JSON as their embedded
-	// type. To find out whether any fields were really lost, decode the JSON and inspect the result.
-	back := reflect.New(v.Type())
-	whole, _ := json.Marshal(v.Interface()) // the caller has encoded it without an error
-	if part, _ := json.Marshal(embedded.Interface()); string(whole) != string(part) || json.Unmarshal(whole, back.Interface()) != nil {
-		return
-	}
-	for field, value := range v.Fields() {
-		if field.IsExported() && !value.IsZero() && back.Elem().FieldByIndex(field.Index).IsZero() {
-			l.what = fmt.Sprintf("omits the field %s of %v, which uses the marshaler of its embedded %v; make the embedded field a named field", field.Name, v.Type(), embedded.Type())
-		}
-	}
-}
-
-func hasMarshaler(v reflect.Value) bool {
-	return isMarshaler(v.Type()) || v.CanAddr() && isMarshaler(reflect.PointerTo(v.Type()))
-}
-
-func isMarshaler(t reflect.Type) bool {
-	return t.Implements(reflect.TypeFor[json.Marshaler]()) || t.Implements(reflect.TypeFor[encoding.TextMarshaler]())
+	return marshalerAdvice
 }
 
 // isProtobuf reports whether t is a generated message, whose unexported fields are caches.

@@ -19,10 +19,12 @@ import (
 type (
 	privateJob struct{ path string }
 	textJob    struct{ path string }
+	pointerJob struct{ path string }
 	numbered   struct{ ID int }
 )
 
-func (j textJob) MarshalText() ([]byte, error) { return []byte(j.path), nil }
+func (j textJob) MarshalText() ([]byte, error)     { return []byte(j.path), nil }
+func (j *pointerJob) MarshalText() ([]byte, error) { return []byte(j.path), nil }
 
 // checkValue passes v to everything that encodes values. Each must return an error with the text refusal, if there is one.
 // Together they must log the text warning once, or nothing.
@@ -53,7 +55,9 @@ func TestValuesThatWouldBeLostAreRefused(t *testing.T) {
 	checkValue(t, privateJob{"a"}, "unexported field path of client_test.privateJob; export it", "")
 	checkValue(t, []*privateJob{{"a"}}, "[]*client_test.privateJob would arrive empty", "")
 	checkValue(t, struct{ Err error }{errors.New("a")}, "send an error as a string", "")
-	checkValue(t, struct{ N big.Int }{}, "could not be decoded", "")
+	checkValue(t, struct{ N big.Int }{}, "use a pointer to a type such as big.Int", "")
+	checkValue(t, privateJob{"a"}, "both MarshalJSON with a value receiver and a matching UnmarshalJSON", "")
+	checkValue(t, pointerJob{"a"}, "use a *client_test.pointerJob", "")
 }
 
 func TestPartialLossIsLoggedOnce(t *testing.T) {
@@ -66,6 +70,11 @@ func TestPartialLossIsLoggedOnce(t *testing.T) {
 		time.Time
 		Name string
 	}{Name: "a"}, "", "omits the field Name")
+	checkValue(t, struct {
+		time.Time
+		Tags map[string]int
+	}{Tags: map[string]int{"a": 1}}, "", "omits the field Tags")
+	checkValue(t, textJob{"a"}, "", "a matching UnmarshalJSON")
 	checkValue(t, "\xff", "", "invalid UTF-8")
 	checkValue(t, map[string]any{"id": int64(1<<53 + 1)}, "", "large integer")
 }
@@ -83,7 +92,6 @@ func TestIntactValuesAreQuiet(t *testing.T) {
 	checkValue(t, message, "", "")
 	checkValue(t, struct{}{}, "", "")
 	checkValue(t, privateJob{}, "", "")
-	checkValue(t, textJob{"a"}, "", "")
 	checkValue(t, time.Now(), "", "")
 	checkValue(t, &struct{ N big.Int }{*big.NewInt(7)}, "", "")
 	checkValue(t, struct{ Err error }{}, "", "")
