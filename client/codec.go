@@ -14,7 +14,7 @@ import (
 // package provides [JSON] and [Raw], and package client/protocodec supports protobuf messages.
 //
 // [Map.CompareAndSwap] and [Map.CompareAndDelete] compare encoded bytes, so they require a
-// deterministic codec.
+// deterministic codec. Only with [JSON] do they also accept other encodings of the same value.
 type Codec interface {
 	// Name returns the codec's name, which must be 1 to 64 bytes long. The cluster stores the name
 	// with the object and rejects clients that use a different codec.
