@@ -79,7 +79,8 @@ func OnceValues[T1, T2 any](c *Client, name string, f func() (T1, T2)) func() (T
 		var v1 T1
 		var v2 T2
 		if err := json.Unmarshal(r.data, &pair); err != nil || len(pair) != 2 {
-			panicOnError(o.ref, fmt.Errorf("%w: the stored result does not have two values: %w", ErrMismatch, err))
+			panicOnError(o.ref, fmt.Errorf("%w: the stored result does not have two values; "+
+				"use a new name when the function's results change", ErrMismatch))
 		}
 		panicOnError(o.ref, errors.Join(unmarshal(pair[0], &v1), unmarshal(pair[1], &v2)))
 		cache1.store(v1)
