@@ -51,8 +51,9 @@
 //     the group is marked as "cut short", the extra call is ignored instead.
 //   - A session can have unfinished tasks in up to 10,000 groups. This limit bounds the cost of ending
 //     a session.
-//   - If a session is lost while a task started by WaitGroup.Go is running, the client does not call
-//     Done, because the cluster has already subtracted the task from the counter.
+//   - The Go client does not send Done for a task that was lost with its session, because the cluster
+//     has already subtracted the task from the counter. The change that reports the loss has the number
+//     of tasks.
 //
 // E5. Onces.
 //

@@ -76,7 +76,7 @@ class AsyncClient(BaseClient[Hold]):
         timeout: how many seconds `async with` waits for the lock. None waits forever. `acquire` ignores it.
         note: a description that other clients see next to this holder or waiter.
         min_hold: keep the lock held for at least this many seconds after it is granted, even if it is released sooner.
-        lock_delay: keep the lock unavailable for this many seconds if the holder's lease expires.
+        lock_delay: keep the lock unavailable for this many seconds if the holder loses it.
         """
         target = arguments.locks((arguments.check_name(name),), shared, note, min_hold, lock_delay)
         return Lock(self._runner, self._holdings, target, timeout, self._interrupts(interrupt))
@@ -130,7 +130,7 @@ class AsyncClient(BaseClient[Hold]):
     def election(self, name: str, *, interrupt: bool | None = None, lock_delay: float = 0) -> Election:
         """Return the named election.
 
-        If this client's lease expires while it is the leader, no new leader is elected for `lock_delay` seconds.
+        If this client loses its leadership, no new leader is elected for `lock_delay` seconds.
         """
         return Election(self._runner, name, self._interrupts(interrupt), lock_delay)
 
