@@ -77,7 +77,7 @@ func interruptions() []interruption {
 	cancelled := []error{context.Canceled}
 	lost := []error{client.ErrLost, client.ErrUnknown, client.ErrCutShort, client.ErrUnavailable}
 	closed := []error{client.ErrClientClosed, client.ErrLost}
-	closeClient := func(x *interruptedScene) { go x.c.Close() }
+	closeClient := func(x *interruptedScene) { go func() { x.must(x.c.Close()) }() }
 	all := []interruption{
 		{"cancellation", cancel, cancelled, brief, true, false},
 		{"lost session", func(x *interruptedScene) { x.expire() }, lost, brief, false, false},

@@ -182,10 +182,10 @@ func (p *versionPair[W, R]) sweepChannels() {
 	}
 }
 
-// work runs a worker until it has a job, or for a second. It returns the worker's warnings as an error.
+// work runs a worker until it has a job, or for about a second. It returns the worker's warnings as an error.
 func (p *versionPair[W, R]) work(ch *client.Chan[R]) (v R, err error) {
 	const warning = `job cannot be decoded(.*)`
-	ctx, stop := context.WithTimeout(p.t.Context(), time.Second)
+	ctx, stop := context.WithTimeout(p.t.Context(), 950*time.Millisecond) // between two attempts
 	defer stop()
 	before, jobs := len(p.log.find(warning)), 0
 	err = ch.Work(ctx, 1, func(_ context.Context, d *client.Delivery[R]) error {

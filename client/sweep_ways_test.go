@@ -33,14 +33,14 @@ type optionScene struct {
 	option sweptOption
 	opts   []client.HandleOption
 
-	ctx      context.Context //nolint:containedctx // for way.run
+	ctx      context.Context // for way.run
 	cancel   context.CancelFunc
 	acquired chan error
 	fail     func(error) // makes work return
 	result   chan error
 
 	hold          *client.Hold    // nil if the way has none
-	working       context.Context //nolint:containedctx // of the function that runs under the hold, or nil
+	working       context.Context // of the function that runs under the hold, or nil
 	callbacks     atomic.Int32
 	rivalAcquired atomic.Bool
 }
