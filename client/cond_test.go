@@ -314,6 +314,13 @@ func TestCondWaitWithContextOfItsHold(t *testing.T) {
 		"detached from the hold": {func(_ *testing.T, _ *client.Client, h *client.Hold) (context.Context, func()) {
 			return context.WithCancel(context.WithoutCancel(h.Context()))
 		}, context.Canceled},
+		"another Cond releases another hold": {func(t *testing.T, c *client.Client, h *client.Hold) (context.Context, func()) {
+			mu := c.Mutex("other")
+			other := must(mu.LockContext(t.Context()))(t)
+			return client.ContextWithHold(other.Context(), h), func() {
+				wantErr(t, errOf(c.Cond("other", mu).WaitContext(within(t, time.Second), other)), context.DeadlineExceeded)
+			}
+		}, context.Canceled},
 		"inner hold": {func(t *testing.T, c *client.Client, h *client.Hold) (context.Context, func()) {
 			inner := must(c.Mutex("inner").LockContext(t.Context()))(t)
 			return client.ContextWithHold(h.Context(), inner), func() { revokeHold(t, c, coordv1.Kind_KIND_LOCK, "inner", true) }
@@ -321,7 +328,8 @@ func TestCondWaitWithContextOfItsHold(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
-				c := cluster.Dial()
+				var log logBook
+				c := cluster.Dial(log.option())
 				mu := c.Mutex("m")
 				cond, h := c.Cond("c", mu), must(mu.LockContext(t.Context()))(t)
 				ctx, interrupt := test.setup(t, c, h)
@@ -341,9 +349,24 @@ func TestCondWaitWithContextOfItsHold(t *testing.T) {
 				wantEqual(t, "wakeups", wakeups, 3)
 				wantHeld(t, c, client.KindCond, "c", 0, 0)
 				wantHeld(t, c, client.KindLock, "m", 0, 0)
+				wantEqual(t, "warnings", log.String(), "")
 			})
 		})
 	}
+}
+
+func TestCondWarnsOfContextThatCannotBeCancelled(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		var log logBook
+		c := cluster.Dial(log.option())
+		mu := c.Mutex("m")
+		cond, h := c.Cond("c", mu), must(mu.LockContext(t.Context()))(t)
+		ctx, cancel := context.WithCancel(h.Context())
+		defer cancel()
+		time.AfterFunc(time.Second, cond.Signal)
+		must(cond.WaitContext(ctx, h))(t)
+		log.Await(t, "cannot notice the cancellation")
+	})
 }
 
 // A long-running loop must not keep all of its earlier holds reachable.

@@ -79,8 +79,8 @@ type lineage struct {
 	remote holdRef // set if hold is nil
 	next   *lineage
 
-	// parent is the context that hold was added to, or nil if cancelling that context has no effect.
-	parent context.Context //nolint:containedctx // see survivingCondWaits
+	// If hold.within has created the entry, parent is its argument and child is its result.
+	parent, child context.Context //nolint:containedctx // see survivingRelease
 }
 
 func lineageOf(ctx context.Context) *lineage {

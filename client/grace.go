@@ -97,40 +97,6 @@ func (h *hold) isIn(ctx context.Context) bool {
 	return false
 }
 
-// survivingCondWaits returns a context like ctx that is not cancelled when a Cond releases one of the
-// holds in ctx. Because ctx is then already done, the returned context follows the remaining reasons to
-// cancel it: its deadline, its other holds, and the context that the holds were added to.
-func survivingCondWaits(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
-	if lineageOf(ctx) == nil {
-		return ctx, func() {}
-	}
-	later, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
-	var follow func(c context.Context)
-	follow = func(c context.Context) {
-		switch l, cause := lineageOf(c), context.Cause(c); {
-		case cause == nil:
-			detach := context.AfterFunc(c, func() { follow(c) })
-			context.AfterFunc(later, func() { detach() })
-		case errors.Is(c.Err(), context.DeadlineExceeded): // the returned context has the same deadline
-		case !errors.Is(cause, errReleasedByCond):
-			cancel(cause)
-		case l != nil && l.parent != nil:
-			follow(l.parent)
-			follow(l.hold.Context())
-		}
-	}
-	follow(ctx)
-	deadline, ok := ctx.Deadline()
-	if !ok {
-		return later, func() { cancel(nil) }
-	}
-	bounded, stopTimer := context.WithDeadline(later, deadline)
-	return bounded, func() {
-		stopTimer()
-		cancel(nil)
-	}
-}
-
 // answerContext returns a context for waiting until the cluster confirms the final operation on h. The
 // returned context can outlive ctx, because the caller needs to know whether the operation succeeded
 // even if ctx is already cancelled.

@@ -56,8 +56,8 @@ type hold struct {
 
 // A holdEnd records whether a hold was released or lost.
 type holdEnd struct {
-	lost       *LostError // nil if the hold was released
-	byCondWait bool
+	lost *LostError   // nil if the hold was released
+	cond *condRelease // nil unless a Cond released the hold
 }
 
 // An unlockCall stores the result of the first Unlock so that later calls can return it.
@@ -69,7 +69,6 @@ type unlockCall struct {
 var (
 	errClosedFirst     = errors.New("client closed before the cluster responded")
 	errLeaseEndedFirst = fmt.Errorf("%w: the lease ended before the cluster responded", ErrUnknown)
-	errReleasedByCond  = fmt.Errorf("%w: the lock was released to wait on a Cond", context.Canceled)
 	errBeingHandedOver = fmt.Errorf("the hold is being handed over: %w", ErrReleased)
 )
 
@@ -269,7 +268,8 @@ func (h *hold) runUnder(ctx context.Context, f func(ctx context.Context, t Token
 func (h *hold) within(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
 	parent := ctx
 	ctx, cancel := context.WithCancelCause(contextWithHold(parent, h))
-	lineageOf(ctx).parent = parent
+	l := lineageOf(ctx)
+	l.parent, l.child = parent, ctx
 	held := h.Context()
 	detach := context.AfterFunc(held, func() { cancel(context.Cause(held)) })
 	if held.Err() != nil {
@@ -309,8 +309,8 @@ func (e *holdEnd) cause() error {
 	switch {
 	case e.lost != nil:
 		return e.lost
-	case e.byCondWait:
-		return errReleasedByCond
+	case e.cond != nil:
+		return e.cond
 	}
 	return context.Canceled
 }

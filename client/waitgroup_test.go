@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
 	"coordd.dev/internal/testenv"
@@ -215,20 +216,17 @@ func TestWaitGroupGo(t *testing.T) {
 func TestDoneAfterLostSession(t *testing.T) {
 	for name, test := range map[string]struct {
 		before  func(own, other *client.WaitGroup)
-		after   func(t *testing.T, own *client.WaitGroup)
+		after   func(t *testing.T, c *client.Client)
 		ignored int
 	}{
 		"both tasks were lost":       {ignored: 2},
 		"it had finished one":        {before: func(own, _ *client.WaitGroup) { own.Done() }, ignored: 1},
 		"another had finished one":   {before: func(_, other *client.WaitGroup) { other.Done() }, ignored: 1},
 		"another had finished both":  {before: func(_, other *client.WaitGroup) { other.Add(-2) }},
-		"Wait has reported the loss": {after: func(t *testing.T, own *client.WaitGroup) { mustPanic(t, client.ErrCutShort, own.Wait) }, ignored: 2},
-		"it has run another round": {after: func(t *testing.T, own *client.WaitGroup) {
-			mustPanic(t, client.ErrCutShort, own.Wait)
-			own.Add(1)
-			own.Done()
-			own.Wait()
-		}, ignored: 2},
+		"Wait has reported the loss": {after: func(t *testing.T, c *client.Client) { mustPanic(t, client.ErrCutShort, c.WaitGroup("g").Wait) }},
+		"it has deleted the group": {after: func(t *testing.T, c *client.Client) {
+			testenv.Must(t, c.Delete(t.Context(), client.KindWaitGroup, "g"))
+		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
@@ -242,7 +240,7 @@ func TestDoneAfterLostSession(t *testing.T) {
 				time.Sleep(15 * time.Second)
 				cluster.Resume(a)
 				if test.after != nil {
-					test.after(t, own)
+					test.after(t, a)
 				}
 				other.Add(5)
 				own.Done()
@@ -251,4 +249,25 @@ func TestDoneAfterLostSession(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Without the history, the client cannot tell a late Done from one that completes another client's task.
+func TestDoneAfterLostSessionWithoutHistory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log logBook
+		n, c := dialManualNode(t, log.option())
+		wg := c.WaitGroup("g")
+		result := begin(func() error { return wg.AddContext(t.Context(), 1) })
+		n.answer(t, <-n.ops, coordv1.Code_CODE_DONE)
+		testenv.Must(t, <-result)
+		<-c.Session().Context().Done() // at the first renewal
+		result = begin(func() error { return wg.AddContext(t.Context(), -1) })
+		op := <-n.ops
+		for ; op.GetAdd() == nil; op = <-n.ops {
+			n.answer(t, op, coordv1.Code_CODE_DONE)
+		}
+		n.answer(t, op, coordv1.Code_CODE_DONE)
+		testenv.Must(t, <-result)
+		log.Await(t, "cannot tell whether tasks were lost")
+	})
 }

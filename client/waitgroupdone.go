@@ -14,7 +14,8 @@ import (
 // client therefore counts the tasks that it adds in each session, and does not send Done for lost ones.
 //
 // The client's count is only an upper bound, because other processes can complete its tasks. After a
-// loss, it asks the cluster for the actual number.
+// loss, it therefore ignores Done only for as many tasks as the cluster confirms, and only until Wait has
+// reported the loss. Ignoring a Done that is meant for another process's task would block Wait forever.
 
 // A taskCount is the number of tasks that the client added with Add in one session and has not
 // completed itself.
@@ -60,6 +61,14 @@ func (o *ownTasks) take(name string, l *lease, n int) int {
 	return n
 }
 
+// forget drops the named group's count for the lease l, and those of all sessions that have ended.
+func (o *ownTasks) forget(name string, l *lease) {
+	o.take(name, l, math.MaxInt)
+	for _, c := range o.lost(name, l) {
+		o.take(name, c.lease, math.MaxInt)
+	}
+}
+
 // lost returns the named group's counts for the sessions that have ended, except that of current.
 func (o *ownTasks) lost(name string, current *lease) []taskCount {
 	o.mu.Lock()
@@ -86,11 +95,8 @@ func (wg *WaitGroup) completeTasks(ctx context.Context, op string, n int) error 
 		for _, c := range s.tasks.lost(name, in) {
 			lost += s.tasks.take(name, c.lease, n-own-lost)
 		}
-		if lost > 0 {
-			s.warnOnce("ignoring Done for wait group tasks that were lost with their session; the cluster has already subtracted them")
-			if n -= lost; n == 0 {
-				return nil
-			}
+		if n -= lost; n == 0 && lost > 0 {
+			return nil
 		}
 		r := s.rounds.get(name)
 		out, err := s.invokeInSession(ctx, op, in, wg.addOp(-n), s.refusal(ctx))
@@ -108,26 +114,39 @@ func (wg *WaitGroup) completeTasks(ctx context.Context, op string, n int) error 
 }
 
 // checkLostTasks lowers the counts of earlier sessions to the number of tasks that the cluster subtracted.
-// If the cluster cannot tell, the counts stay as they are, so that Wait never returns too early.
 func (wg *WaitGroup) checkLostTasks(ctx context.Context, op string, current *lease) error {
-	for _, c := range wg.session.tasks.lost(wg.ref.Name, current) {
+	s := wg.session
+	for _, c := range s.tasks.lost(wg.ref.Name, current) {
 		if c.checked {
 			continue
 		}
-		most := math.MaxInt
-		switch loss, err := wg.findLoss(ctx, c.lease); {
-		case ctx.Err() != nil:
+		lost, err := wg.countLostTasks(ctx, op, c.lease)
+		if ctx.Err() != nil {
 			return contextEnded(ctx, op, nil)
-		case loss.GetCount() > 0:
-			most = int(loss.GetCount())
-		case loss == nil && err == nil: // no task was lost, or the history no longer has the record
-			if cut, err := wg.isCutShort(ctx, op); err != nil {
-				return err
-			} else if !cut {
-				most = 0
-			}
 		}
-		wg.session.tasks.update(wg.ref.Name, c.lease, func(c *taskCount) { c.n, c.checked = min(c.n, most), true })
+		first := false
+		s.tasks.update(wg.ref.Name, c.lease, func(c *taskCount) { first, c.n, c.checked = c.n > 0 && !c.checked, min(c.n, lost), true })
+		switch logger := s.cfg.network.logger.With("object", wg.ref.String()); {
+		case !first:
+		case err != nil:
+			logger.Warn("cannot tell whether tasks were lost with their session, so Done might complete another client's task", "err", err)
+		case lost > 0:
+			logger.Warn("tasks were lost with their session; ignoring one Done for each until Wait reports the loss", "tasks", min(c.n, lost))
+		}
 	}
 	return nil
+}
+
+// countLostTasks returns how many tasks the session of the lease l is known to have lost.
+func (wg *WaitGroup) countLostTasks(ctx context.Context, op string, l *lease) (n int, err error) {
+	ctx, cancel := context.WithTimeout(ctx, wg.session.cfg.ttl)
+	defer cancel()
+	err = wg.session.newLoop(op).do(ctx, func() error {
+		loss, err := wg.findLoss(ctx, l)
+		if loss != nil {
+			n = max(1, int(loss.GetCount())) // older clusters do not record the number
+		}
+		return err
+	})
+	return n, err
 }

@@ -125,8 +125,17 @@ func (s *session) awaitLease(ctx context.Context, op string) (in *lease, err err
 // checkLostRound returns ErrCutShort if any of this client's tasks in round r were lost. It is called
 // after the session that added them has ended.
 func (wg *WaitGroup) checkLostRound(ctx context.Context, op string, r *round) error {
-	cut, err := wg.isCutShort(ctx, op)
+	try := &coordv1.Op{Op: &coordv1.Op_Wait{Wait: &coordv1.Wait{ // unlike Describe, this needs no extra permission
+		Commit: coordv1.Commit_COMMIT_ANY, Try: true, Arms: wg.arm().request.wait.GetArms(),
+	}}}
+	e, _, err := wg.session.invokeForEvent(ctx, op, clientsession.ClassRead, try)
 	if err != nil {
+		return err
+	}
+	out, _ := e.Body.(*coordv1.Outcome)
+	_, err = resultOf(op, e)
+	cut := errors.Is(err, ErrCutShort) || descriptionFrom(out.GetDescription()).State == StateCut
+	if !cut && err != nil && !errors.Is(err, ErrBusy) {
 		return err
 	}
 	if !cut && !r.reported {
@@ -139,25 +148,6 @@ func (wg *WaitGroup) checkLostRound(ctx context.Context, op string, r *round) er
 	wg.session.rounds.swap(wg.ref.Name, r, &round{lease: r.lease, reported: true})
 	return fmt.Errorf("%s: %w: this client lost its session and the tasks it had added; "+
 		"call WaitContext to end the round, or use another name", op, ErrCutShort)
-}
-
-// isCutShort reports whether a session has ended with unfinished tasks in the group's current round.
-func (wg *WaitGroup) isCutShort(ctx context.Context, op string) (bool, error) {
-	try := &coordv1.Op{Op: &coordv1.Op_Wait{Wait: &coordv1.Wait{ // unlike Describe, this needs no extra permission
-		Commit: coordv1.Commit_COMMIT_ANY, Try: true, Arms: wg.arm().request.wait.GetArms(),
-	}}}
-	e, _, err := wg.session.invokeForEvent(ctx, op, clientsession.ClassRead, try)
-	if err != nil {
-		return false, err
-	}
-	out, _ := e.Body.(*coordv1.Outcome)
-	switch _, err = resultOf(op, e); {
-	case errors.Is(err, ErrCutShort), descriptionFrom(out.GetDescription()).State == StateCut:
-		return true, nil
-	case errors.Is(err, ErrBusy):
-		return false, nil
-	}
-	return false, err
 }
 
 // endRound stops tracking round r after a Wait call returns. If this client's tasks might have been

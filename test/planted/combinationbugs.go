@@ -23,10 +23,10 @@ func combinationBugs() []bug {
 			"client/holdstate.go", "!mode.unused || h.owesLockDelay()", "!mode.unused",
 		}}},
 		{"go-cond-context", "a hold's context stays live while its Cond waits", calls, []edit{{
-			"client/cond.go", "	h.setEnd(&holdEnd{byCondWait: true}) // before another client can acquire the lock\n	s.holds.done()\n", "",
+			"client/cond.go", "	h.setEnd(&holdEnd{cond: &condRelease{h.request.ref}}) // before another client can acquire the lock\n	s.holds.done()\n", "",
 		}}},
 		{"go-cond-own-context", "Cond.WaitContext fails when it gets the context of its hold", calls, []edit{{
-			"client/grace.go", "	if lineageOf(ctx) == nil {\n", "	if true {\n",
+			"client/condcontext.go", "	if lineageOf(ctx) == nil {\n", "	if true {\n",
 		}}},
 		{"go-cond-note", "a lock loses its note in Cond.Wait", options, []edit{{
 			"client/cond.go", "cmp.Or(c.cfg.note, lock.wait.GetNote())", "cmp.Or(c.cfg.note)",

@@ -1,0 +1,69 @@
+package client
+
+import (
+	"context"
+	"errors"
+)
+
+// A condRelease is the cancellation cause of a hold that a Cond has released.
+type condRelease struct{ lock Ref }
+
+func (e *condRelease) Error() string {
+	return "context canceled: " + e.lock.String() + " was released to wait on a Cond"
+}
+
+func (e *condRelease) Unwrap() error { return context.Canceled }
+
+// survivingRelease returns a context like ctx that is not cancelled when a Cond releases the given lock,
+// in this wait or an earlier one. Because ctx is then already done, the returned context follows the
+// remaining reasons to cancel it: its deadline, its other holds, and the context that they were added to.
+func (s *session) survivingRelease(ctx context.Context, lock Ref) (_ context.Context, stop context.CancelFunc) {
+	if lineageOf(ctx) == nil {
+		return ctx, func() {}
+	}
+	later, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	deadline, hasDeadline := ctx.Deadline()
+	var follow func(c context.Context)
+	follow = func(c context.Context) {
+		cause := context.Cause(c)
+		switch released, _ := errors.AsType[*condRelease](cause); {
+		case cause == nil:
+			detach := context.AfterFunc(c, func() { follow(c) })
+			context.AfterFunc(later, func() { detach() })
+		case errors.Is(c.Err(), context.DeadlineExceeded): // the returned context has the same deadline
+		case released == nil || released.lock != lock:
+			cancel(cause)
+		default:
+			causes, complete := causesOf(c)
+			if !complete && !hasDeadline {
+				s.warnOnce("Cond.WaitContext cannot notice the cancellation of a context that is derived from its hold's context; " +
+					"set a deadline, or pass a context that does not depend on the hold")
+			}
+			for _, c := range causes {
+				follow(c)
+			}
+		}
+	}
+	follow(ctx)
+	if !hasDeadline {
+		return later, func() { cancel(nil) }
+	}
+	bounded, stopTimer := context.WithDeadline(later, deadline)
+	return bounded, func() {
+		stopTimer()
+		cancel(nil)
+	}
+}
+
+// causesOf returns the contexts whose cancellation cancels ctx, if ctx comes from hold.within. The list is
+// incomplete if the program has derived ctx from a hold's context with its own way to cancel it.
+func causesOf(ctx context.Context) (causes []context.Context, complete bool) {
+	switch l := lineageOf(ctx); {
+	case l == nil || l.hold == nil:
+		return nil, false
+	case l.parent == nil:
+		return nil, ctx.Done() == l.hold.Context().Done()
+	default:
+		return []context.Context{l.parent, l.hold.Context()}, ctx.Done() == l.child.Done()
+	}
+}
