@@ -33,11 +33,11 @@ func (m *Machine) condWait(id core.ID, to core.Seq, op *Wait) {
 	if !m.mayPark(id, op, target) {
 		return
 	}
-	m.release(target, EndReleased)
 	wait := *op
 	if m.version >= core.VersionOfLockDelays {
 		wait.LockDelay = max(op.LockDelay, h.Options.Get().Delay)
 	}
+	m.release(target, EndReleased)
 	m.park(id, m.newWaiter(&wait), op.TimeLimit)
 }
 
