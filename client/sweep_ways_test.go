@@ -117,7 +117,7 @@ func (x *optionScene) contend() {
 func (x *optionScene) occupy(f func()) {
 	name := x.name + x.suffix
 	work := func(context.Context, client.Token) error { f(); return errStopped }
-	switch x.kind {
+	switch x.way.kind {
 	case client.KindSemaphore:
 		_ = x.peer.Semaphore(name, 2).Do(x.ctx, 2, func(ctx context.Context) error { return work(ctx, 0) })
 	case client.KindElection:
