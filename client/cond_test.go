@@ -323,7 +323,10 @@ func TestCondWaitWithContextOfItsHold(t *testing.T) {
 		}, context.Canceled},
 		"inner hold": {func(t *testing.T, c *client.Client, h *client.Hold) (context.Context, func()) {
 			inner := must(c.Mutex("inner").LockContext(t.Context()))(t)
-			return client.ContextWithHold(h.Context(), inner), func() { revokeHold(t, c, coordv1.Kind_KIND_LOCK, "inner", true) }
+			return client.ContextWithHold(h.Context(), inner), func() {
+				revokeHold(t, c, coordv1.Kind_KIND_LOCK, "inner", true)
+				wantRevoked(t, inner.Unlock(t.Context()))
+			}
 		}, client.ErrLost},
 	} {
 		t.Run(name, func(t *testing.T) {
