@@ -28,12 +28,7 @@ func sweptCalls() callTable {
 var background = context.Background()
 
 // first returns the error that an iterator yields first.
-func first[T any](seq iter.Seq2[T, error]) error {
-	for _, err := range seq {
-		return err
-	}
-	return errors.New("the iterator ended without a result")
-}
+func first[T any](seq iter.Seq2[T, error]) error { return errOf(firstOf(seq)) }
 
 // keepHold keeps the result of an acquisition.
 func (x *interruptedScene) keepHold(h *client.Hold, err error) error {
