@@ -97,13 +97,14 @@ func watchForStalls(t *testing.T) (stalled func() bool) {
 }
 
 // openDevPorts opens the ports of one node as coordd dev would, and returns the first. They are
-// below the ports that the system assigns, so that no other process takes them soon.
+// below the ports that the system assigns and those that other tests reserve, so that no other
+// process takes them soon.
 func openDevPorts(t *testing.T) (int, *node.Ports) {
 	t.Helper()
 	testenv.System(t)
 	for {
 		var ports []*node.Ports
-		_, next, err := devOpenPorts(&ports, 10_000+devPortStep*rand.IntN(2_000), 1)
+		_, next, err := devOpenPorts(&ports, 10_000+devPortStep*rand.IntN(900), 1)
 		if err == nil {
 			return next - devPortStep, ports[0]
 		}

@@ -18,7 +18,8 @@ export const shortTTL = 10_000;
 /** Starts `coordd dev`, which stops after the tests of the file. */
 export async function startNode() {
   const binary = process.env.COORDD_BINARY || "coordd";
-  const flags = ["dev", "--nodes", "1", "--port", String(randomInt(10_000, 30_000))];
+  // fetch blocks port 10080 and some lower ones, and the Go tests reserve ports from 20000.
+  const flags = ["dev", "--nodes", "1", "--port", String(randomInt(11_000, 19_000))];
   const node = spawn(binary, flags, { stdio: ["ignore", "pipe", "inherit"] });
   await once(node, "spawn").catch((cause) => {
     throw new Error(`cannot run ${binary}; put coordd on the PATH, or set COORDD_BINARY`, { cause });
@@ -40,7 +41,11 @@ export async function startNode() {
   async function api(path, body) {
     const post = body && { method: "POST", body: JSON.stringify(body) };
     const headers = { "Content-Type": "application/json" };
-    return (await fetch(`http://${endpoint}/v1/${path}`, { ...post, headers })).json();
+    const url = `http://${endpoint}/v1/${path}`;
+    const response = await fetch(url, { ...post, headers }).catch((error) => {
+      throw new Error(`fetch ${url}: ${error.cause ?? error}`); // the TAP report omits the cause
+    });
+    return response.json();
   }
   const describe = async (kind, name) => (await api(`objects:describe?kind=${kind}&name=${name}`)).description ?? { holders: [], waiters: [] };
 
