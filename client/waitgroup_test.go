@@ -271,3 +271,22 @@ func TestDoneAfterLostSessionWithoutHistory(t *testing.T) {
 		log.Await(t, "cannot tell whether tasks were lost")
 	})
 }
+
+// After an outage, each client of a fleet finds its own loss, however many were recorded after it.
+func TestDoneAfterManyLostSessions(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		late, other := cluster.Dial(), cluster.Dial()
+		late.WaitGroup("g").Add(1)
+		cluster.Pause(late)
+		time.Sleep(15 * time.Second)
+		for range 30 { // more than the history returns by default
+			c := cluster.Dial()
+			c.WaitGroup("g").Add(1)
+			testenv.Must(t, c.Close())
+		}
+		other.WaitGroup("g").Add(5)
+		cluster.Resume(late)
+		late.WaitGroup("g").Done()
+		wantEqual(t, "counter", must(other.Describe(t.Context(), client.KindWaitGroup, "g"))(t).Held, int64(5))
+	})
+}

@@ -142,7 +142,7 @@ func (wg *WaitGroup) countLostTasks(ctx context.Context, op string, l *lease) (n
 	ctx, cancel := context.WithTimeout(ctx, wg.session.cfg.ttl)
 	defer cancel()
 	err = wg.session.newLoop(op).do(ctx, func() error {
-		loss, err := wg.findLoss(ctx, l)
+		loss, err := wg.findLoss(ctx, l, historyForDone)
 		if loss != nil {
 			n = max(1, int(loss.GetCount())) // older clusters do not record the number
 		}

@@ -139,7 +139,7 @@ func (wg *WaitGroup) checkLostRound(ctx context.Context, op string, r *round) er
 		return err
 	}
 	if !cut && !r.reported {
-		loss, _ := wg.findLoss(ctx, r.lease) // on error, rely on the group's own state
+		loss, _ := wg.findLoss(ctx, r.lease, maxHistory) // on error, rely on the group's own state
 		cut = loss != nil
 	}
 	if !cut {
@@ -163,7 +163,7 @@ func (wg *WaitGroup) endRound(r *round, result error) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), wg.session.cfg.ttl)
 	defer cancel()
-	switch loss, err := wg.findLoss(ctx, r.lease); {
+	switch loss, err := wg.findLoss(ctx, r.lease, maxHistory); {
 	case loss != nil || r.reported:
 		return opError(wg.ref, fmt.Errorf("%w: this client lost its session and the tasks it had added", ErrCutShort))
 	case err != nil:
@@ -172,10 +172,18 @@ func (wg *WaitGroup) endRound(r *round, result error) error {
 	return nil
 }
 
+// The number of losses to request. A node returns only the loss of the given session, but older nodes
+// ignore the session and return the latest losses of all. After an outage, a whole fleet can call Done at
+// once, so Done requests few.
+const (
+	maxHistory     = 1_000
+	historyForDone = 20
+)
+
 // findLoss returns the record of the tasks that were unfinished when the session of the lease l ended, or
 // nil if there were none. It reads the cluster's change history, because another process might already
 // have reset the wait group by starting a new round.
-func (wg *WaitGroup) findLoss(ctx context.Context, l *lease) (*coordv1.PastHold, error) {
+func (wg *WaitGroup) findLoss(ctx context.Context, l *lease, limit int32) (*coordv1.PastHold, error) {
 	via, err := wg.session.conn.pool.awaitRoute(ctx)
 	if err != nil {
 		return nil, err
@@ -183,7 +191,7 @@ func (wg *WaitGroup) findLoss(ctx context.Context, l *lease) (*coordv1.PastHold,
 	ctx, cancel := via.bind(ctx)
 	defer cancel()
 	history, err := coordv1.NewInspectServiceClient(via.link.cc).GetHistory(ctx, &coordv1.GetHistoryRequest{
-		Kind: coordv1.Kind_KIND_WAIT_GROUP, Name: wg.ref.Name, Limit: 1_000,
+		Kind: coordv1.Kind_KIND_WAIT_GROUP, Name: wg.ref.Name, SessionId: l.id, Limit: limit,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("read the history: %w", err)

@@ -158,6 +158,13 @@ func TestDescribeAndExplain(t *testing.T) {
 		if p := past.GetHolds()[0]; p.GetHeld().AsDuration() != 2*time.Second || p.GetEndReason() != coordv1.EndReason_END_REASON_RELEASED || p.GetToken() == 0 {
 			t.Errorf("the last hold is %v, want 2s, released", p)
 		}
+		holder := past.GetHolds()[0].GetSessionId()
+		for session, want := range map[uint64]int{holder: 3, holder + 1_000: 0} {
+			past, err := n.inspect.GetHistory(t.Context(), &coordv1.GetHistoryRequest{Kind: coordv1.Kind_KIND_LOCK, Name: "x", SessionId: session})
+			if err != nil || len(past.GetHolds()) != want {
+				t.Errorf("the history of session %d is %v, %v, want %d holds", session, past, err, want)
+			}
+		}
 		_, err = n.inspect.DescribeObject(t.Context(), &coordv1.DescribeObjectRequest{Kind: coordv1.Kind_KIND_LOCK, Name: "nothing"})
 		wantReason(t, err, coordv1.Reason_REASON_NOT_FOUND)
 		_, err = n.inspect.DescribeObject(t.Context(), &coordv1.DescribeObjectRequest{Name: "x"})

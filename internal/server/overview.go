@@ -141,7 +141,7 @@ func (o *overview) GetObject(ctx context.Context, req *coordv1.GetObjectRequest)
 			return &coordv1.GetObjectResponse{Explanation: explainHolds(view.Describe(on), nil), Shards: owners, Now: timestamppb.Now()}, nil
 		}
 	}
-	past := o.cfg.Replica.Journal.History(on, max(holds, explainedHolds))
+	past := o.cfg.Replica.Journal.History(on, 0, max(holds, explainedHolds))
 	out := &coordv1.GetObjectResponse{
 		Explanation: explainPage(view, on, page, past[:min(len(past), explainedHolds)]),
 		History:     historyOf(past[:min(len(past), holds)], o.cfg.Replica.EndTime).GetHolds(),

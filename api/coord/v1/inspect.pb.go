@@ -834,7 +834,9 @@ type GetHistoryRequest struct {
 	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// The maximum number of holds to return, up to 1,000. Defaults to 20. Fewer are returned if their
 	// text fields total more than 1 MiB.
-	Limit         int32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit int32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	// If set, only this session's holds are returned. Nodes of 0.4.0 and earlier ignore it over gRPC.
+	SessionId     uint64 `protobuf:"varint,4,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -886,6 +888,13 @@ func (x *GetHistoryRequest) GetName() string {
 func (x *GetHistoryRequest) GetLimit() int32 {
 	if x != nil {
 		return x.Limit
+	}
+	return 0
+}
+
+func (x *GetHistoryRequest) GetSessionId() uint64 {
+	if x != nil {
+		return x.SessionId
 	}
 	return 0
 }
@@ -1886,11 +1895,13 @@ const file_coord_v1_inspect_proto_rawDesc = "" +
 	"\x05count\x18\x01 \x01(\x03R\x05count\x121\n" +
 	"\x06median\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x06median\x12+\n" +
 	"\x03p90\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03p90\x123\n" +
-	"\alongest\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\alongest\"a\n" +
+	"\alongest\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\alongest\"\x80\x01\n" +
 	"\x11GetHistoryRequest\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
-	"\x05limit\x18\x03 \x01(\x05R\x05limit\">\n" +
+	"\x05limit\x18\x03 \x01(\x05R\x05limit\x12\x1d\n" +
+	"\n" +
+	"session_id\x18\x04 \x01(\x04R\tsessionId\">\n" +
 	"\x12GetHistoryResponse\x12(\n" +
 	"\x05holds\x18\x01 \x03(\v2\x12.coord.v1.PastHoldR\x05holds\"\xe9\x02\n" +
 	"\bPastHold\x12\x1d\n" +

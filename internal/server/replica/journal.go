@@ -57,6 +57,7 @@ type Journal struct {
 
 	mu          sync.Mutex
 	ring        [][]KeptChange // pages, allocated when they are needed
+	numCutShort []uint8        // changes of type ChangeCutShort, by page
 	numKept     uint64
 	textBytes   int    // bytes
 	start       uint64 // revision of the first change since reset, which has slot 0
@@ -99,10 +100,13 @@ func (j *Journal) keep(c KeptChange) {
 	}
 	page := j.slot(c.Revision) / pageChanges
 	if page == uint64(len(j.ring)) {
-		j.ring = append(j.ring, nil)
+		j.ring, j.numCutShort = append(j.ring, nil), append(j.numCutShort, 0)
 	}
 	if j.ring[page] == nil {
 		j.ring[page] = make([]KeptChange, pageChanges)
+	}
+	if c.Type == machine.ChangeCutShort {
+		j.numCutShort[page]++
 	}
 	*j.slotOf(c.Revision) = c
 	j.last = c.Revision
@@ -142,6 +146,9 @@ func (j *Journal) dropOldest() {
 	slot, oldest := j.slot(j.first()), j.slotOf(j.first())
 	j.textBytes -= oldest.TextBytes()
 	j.numKept--
+	if oldest.Type == machine.ChangeCutShort {
+		j.numCutShort[slot/pageChanges]--
+	}
 	*oldest = KeptChange{} // to free its texts
 	if (slot+1)%pageChanges == 0 && j.numKept+pageChanges <= j.maxChanges {
 		j.ring[slot/pageChanges] = nil // the page is empty, because the newest changes have not wrapped around into it
@@ -164,7 +171,7 @@ func (j *Journal) first() uint64 { return j.last - j.numKept + 1 }
 func (j *Journal) reset(revision uint64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.ring, j.numKept, j.textBytes, j.last = nil, 0, 0, revision
+	j.ring, j.numCutShort, j.numKept, j.textBytes, j.last = nil, nil, 0, 0, revision
 	for w := range j.watchers.all() {
 		w.fallBehind()
 	}
@@ -178,8 +185,8 @@ func (j *Journal) LastRevision() uint64 {
 }
 
 // History returns the holds of an object that ended last, the latest first. For a wait group, these are the sessions that
-// ended with open tasks.
-func (j *Journal) History(on core.Object, most int) []KeptChange {
+// ended with open tasks. If session is not zero, History returns only its holds.
+func (j *Journal) History(on core.Object, session core.SessionID, most int) []KeptChange {
 	var out []KeptChange
 	j.mu.Lock()
 	next := j.last
@@ -188,7 +195,13 @@ func (j *Journal) History(on core.Object, most int) []KeptChange {
 		j.mu.Lock()
 		stop := max(j.first(), next-min(next, maxScannedChanges)+1)
 		for ; next >= stop && len(out) < most; next-- {
-			if c := j.slotOf(next); (c.Type == machine.ChangeEnded || c.Type == machine.ChangeCutShort) && c.On == on {
+			// After an outage, every client with tasks searches its wait group's history, so that must be cheap.
+			if slot := j.slot(next); on.Kind == core.WaitGroup && j.numCutShort[slot/pageChanges] == 0 {
+				next -= slot % pageChanges
+				continue
+			}
+			c := j.slotOf(next)
+			if (c.Type == machine.ChangeEnded || c.Type == machine.ChangeCutShort) && (session == 0 || c.ID.Session == session) && c.On == on {
 				out = append(out, *c)
 			}
 		}

@@ -44,7 +44,7 @@ type reader struct {
 
 func drawObject(t *rapid.T) core.Object {
 	return core.Object{
-		Kind: core.Kind(rapid.IntRange(1, 2).Draw(t, "kind")),
+		Kind: rapid.SampledFrom([]core.Kind{core.Lock, core.WaitGroup}).Draw(t, "kind"),
 		Name: rapid.SampledFrom([]string{"a/", "a/b/c", "b"}).Draw(t, "name"),
 	}
 }
@@ -54,7 +54,8 @@ func drawFilter(t *rapid.T) machine.Filter {
 	if rapid.Bool().Draw(t, "one object") {
 		return machine.Filter{Kind: on.Kind, Name: on.Name}
 	}
-	return machine.Filter{Kind: core.Kind(rapid.IntRange(0, 2).Draw(t, "kind")), Prefix: on.Name[:rapid.IntRange(0, len(on.Name)).Draw(t, "prefix")]}
+	kind := rapid.SampledFrom([]core.Kind{0, core.Lock, core.WaitGroup}).Draw(t, "kind")
+	return machine.Filter{Kind: kind, Prefix: on.Name[:rapid.IntRange(0, len(on.Name)).Draw(t, "prefix")]}
 }
 
 func covers(on machine.Filter, c *machine.Change) bool {
@@ -77,11 +78,15 @@ func anyJournal(t *rapid.T) {
 			var changes []machine.Change
 			for range rapid.IntRange(0, 30).Draw(t, "changes") {
 				m.last++
-				changes = append(changes, machine.Change{
-					Revision: m.last, On: drawObject(t),
+				c := machine.Change{
+					Revision: m.last, On: drawObject(t), ID: core.ID{Session: core.SessionID(1 + m.last%3)},
 					Note: strings.Repeat("n", rapid.IntRange(0, 20).Draw(t, "note")),
 					Type: machine.ChangeType(rapid.IntRange(1, 2).Draw(t, "type")),
-				})
+				}
+				if c.On.Kind == core.WaitGroup && c.Type == machine.ChangeEnded {
+					c.Type = machine.ChangeCutShort
+				}
+				changes = append(changes, c)
 			}
 			m.all = append(m.all, changes...)
 			for _, c := range changes {
@@ -180,14 +185,15 @@ func (r *reader) skipOthers(t *rapid.T, m *model, upTo uint64) uint64 {
 // compareHistory compares the last ended holds of an object.
 func compareHistory(t *rapid.T, j *Journal, m *model) {
 	on, most := drawObject(t), rapid.IntRange(1, 5).Draw(t, "most")
+	session := core.SessionID(rapid.IntRange(0, 3).Draw(t, "session"))
 	var want []uint64
 	for i := len(m.all) - 1; i >= 0 && len(want) < most; i-- {
-		if c := &m.all[i]; c.Revision >= m.first() && c.Type == machine.ChangeEnded && c.On == on {
+		if c := &m.all[i]; c.Revision >= m.first() && c.Type != machine.ChangeGranted && c.On == on && (session == 0 || c.ID.Session == session) {
 			want = append(want, c.Revision)
 		}
 	}
 	var got []uint64
-	for _, c := range j.History(on, most) {
+	for _, c := range j.History(on, session, most) {
 		if c.appliedAt.Unix() < int64(c.Revision) {
 			t.Fatalf("change %d has the time %v, which is too early", c.Revision, c.appliedAt)
 		}
@@ -307,5 +313,46 @@ func TestJournalFreesEmptyPages(t *testing.T) {
 		if kept == 1 && j.ring[1] != nil {
 			t.Error("an empty page is still allocated")
 		}
+	}
+}
+
+// The search for a wait group's losses skips pages. It must find a loss at every position in the ring.
+func TestHistoryFindsSingleLoss(t *testing.T) {
+	const kept, every = 100, 101
+	j, on := newJournal(kept, maxTextBytes), core.Object{Kind: core.WaitGroup, Name: "g"}
+	for r := uint64(1); r <= kept*every; r++ {
+		c, want := machine.Change{Revision: r, Type: machine.ChangeEnded}, 0
+		if r%every == 1 {
+			c.On, c.Type = on, machine.ChangeCutShort
+		}
+		if r%every != 0 {
+			want = 1
+		}
+		j.append([]machine.Change{c}, time.Time{}, 1)
+		if got := len(j.History(on, 0, 2)); got != want {
+			t.Fatalf("at revision %d, the history has %d losses, want %d", r, got, want)
+		}
+	}
+	if slices.Max(j.numCutShort) != 0 {
+		t.Errorf("the pages still count dropped losses: %v", j.numCutShort)
+	}
+}
+
+// BenchmarkHistory searches a full journal for one session, of which it has no record.
+func BenchmarkHistory(b *testing.B) {
+	j := newJournal(maxChanges, maxTextBytes)
+	for r := range uint64(maxChanges) {
+		c := machine.Change{Revision: r + 1, Type: machine.ChangeEnded, On: core.Object{Kind: core.Lock, Name: "x"}}
+		if r >= maxChanges-5_000 {
+			c.Type, c.On.Kind = machine.ChangeCutShort, core.WaitGroup
+		}
+		j.append([]machine.Change{c}, time.Time{}, 1)
+	}
+	for _, kind := range []core.Kind{core.Lock, core.WaitGroup} {
+		b.Run(kind.String(), func(b *testing.B) {
+			for b.Loop() {
+				j.History(core.Object{Kind: kind, Name: "x"}, 1, 1)
+			}
+		})
 	}
 }

@@ -80,7 +80,7 @@ func TestHistoryTimesAfterOutages(t *testing.T) {
 		log.add(live, 4) // the log does not have the wall time of this leader yet
 
 		for name, r := range map[string]*Replica{"live": live, "restarted": log.replayed()} {
-			past := r.Journal.History(on, len(want))
+			past := r.Journal.History(on, 0, len(want))
 			if len(past) != len(want) {
 				t.Fatalf("%s: the history has %d holds, want %d", name, len(past), len(want))
 			}
