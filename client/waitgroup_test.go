@@ -290,3 +290,23 @@ func TestDoneAfterManyLostSessions(t *testing.T) {
 		wantEqual(t, "counter", must(other.Describe(t.Context(), client.KindWaitGroup, "g"))(t).Held, int64(5))
 	})
 }
+
+// A second outage keeps Done from reading the history. Done must wait for it to end, instead of guessing.
+func TestDoneDuringSecondOutage(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		late, other := cluster.Dial(), cluster.Dial()
+		late.WaitGroup("g").Add(1)
+		cluster.Pause(late)
+		time.Sleep(15 * time.Second)
+		cluster.Resume(late)
+		other.WaitGroup("g").Add(5)
+		late.WaitGroup("h").Add(0) // waits for the new session
+
+		cluster.Pause(late)
+		done := begin(func() error { return late.WaitGroup("g").AddContext(t.Context(), -1) })
+		time.Sleep(time.Minute)
+		cluster.Resume(late)
+		testenv.Must(t, <-done)
+		wantEqual(t, "counter", must(other.Describe(t.Context(), client.KindWaitGroup, "g"))(t).Held, int64(5))
+	})
+}

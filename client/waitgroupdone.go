@@ -88,7 +88,9 @@ func (wg *WaitGroup) completeTasks(ctx context.Context, op string, n int) error 
 		if err != nil {
 			return err
 		}
-		if err := wg.checkLostTasks(ctx, op, in); err != nil {
+		if err := wg.checkLostTasks(ctx, op, in); errors.Is(err, errSessionOver) {
+			continue
+		} else if err != nil {
 			return err
 		}
 		own, lost := s.tasks.take(name, in, n), 0
@@ -114,6 +116,8 @@ func (wg *WaitGroup) completeTasks(ctx context.Context, op string, n int) error 
 }
 
 // checkLostTasks lowers the counts of earlier sessions to the number of tasks that the cluster subtracted.
+// It gives up on the history only if the current session outlives the attempt to read it. Otherwise an outage
+// is the likely cause, and checkLostTasks returns errSessionOver.
 func (wg *WaitGroup) checkLostTasks(ctx context.Context, op string, current *lease) error {
 	s := wg.session
 	for _, c := range s.tasks.lost(wg.ref.Name, current) {
@@ -123,6 +127,9 @@ func (wg *WaitGroup) checkLostTasks(ctx context.Context, op string, current *lea
 		lost, err := wg.countLostTasks(ctx, op, c.lease)
 		if ctx.Err() != nil {
 			return contextEnded(ctx, op, nil)
+		}
+		if err != nil && current.ended() {
+			return errSessionOver
 		}
 		first := false
 		s.tasks.update(wg.ref.Name, c.lease, func(c *taskCount) { first, c.n, c.checked = c.n > 0 && !c.checked, min(c.n, lost), true })
