@@ -27,7 +27,7 @@ import (
 func goSamples(t *testing.T) (files, functions map[string]string) {
 	t.Helper()
 	files, functions = map[string]string{}, map[string]string{}
-	for _, page := range []string{"README.md", "docs/go.md", "docs/semantics.md", "docs/services.md", "docs/shards.md", "docs/recipes.md"} {
+	for _, page := range []string{"README.md", "docs/go.md", "docs/semantics.md", "docs/queues.md", "docs/services.md", "docs/shards.md", "docs/recipes.md"} {
 		parsed := readPage(t, page)
 		blocks := parsed.Code("go")
 		if page == "docs/recipes.md" {
