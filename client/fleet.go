@@ -10,7 +10,10 @@ import (
 
 // A fault affects all clients of a cluster at the same moment, and their renewals have only seconds to get through.
 // In a large fleet, a client therefore delays everything else by a random part of pool.spread, which it derives from
-// the size of the fleet. In a small fleet, the spread is zero, and nothing in this file has an effect.
+// the size of the fleet. This includes probes, reconnects and the attaches of idle sessions. After a late response, the
+// client also treats silence as congestion for a while, because new connections would add to the load.
+//
+// In a small fleet, the spread is zero, and nothing in this file has an effect.
 
 const maxPatience = 1500 * time.Millisecond
 

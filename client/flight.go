@@ -22,6 +22,10 @@ const (
 	// shortestKeep is how long the cluster keeps a result when caching is disabled. The result reaches
 	// the calls that are already waiting and then expires immediately. Zero cannot be used, because it
 	// means "keep forever".
+	//
+	// The Once expires with the next log entry, but the state machine keeps a copy of the result until
+	// the waiting callers acknowledge it (rule B3). A disconnected caller therefore receives the result
+	// after reconnecting, instead of running the function again.
 	shortestKeep = time.Nanosecond
 )
 

@@ -10,7 +10,7 @@ import (
 
 // This file converts between clientsession types and protobuf messages.
 
-// Nodes accept messages of up to 1 MiB.
+// Nodes accept messages of up to 2 MiB.
 const (
 	maxFrameBytes = 512 << 10 // total size of the ops in one message
 	maxFrameAcks  = 16 << 10  // ack ranges per message, up to 16 bytes each

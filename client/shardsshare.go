@@ -22,6 +22,9 @@ import (
 // A join thus starts a roll call. Every worker that sees the newcomer renews its lease immediately,
 // and the newcomer counts as an additional replica once all replicas have done so.
 //
+// A probation period for newcomers would be simpler, but it would delay every deployment and would not
+// catch a replica that crashes just after the period.
+//
 // Clients of release 0.3.0 divide by the length of the list, and answer a roll call only with their
 // next regular renewal. A share computed here is never smaller than theirs would be, except briefly
 // after a rejoin, so every shard in a mixed set still gets an owner.
@@ -104,7 +107,9 @@ func (r roster) share(n, rank, expected int) shardShare {
 //
 // If the shards do not divide evenly, the oldest workers get one extra shard each. With this ranking,
 // existing workers only release shards when a worker joins, and only acquire shards when a worker
-// leaves. They never need to exchange shards with each other.
+// leaves. They never need to exchange shards with each other. The exception is a set that already has
+// the maximum number of active workers: a worker with an older session can displace one of them, which
+// moves additional shards.
 func shareOf(n, workers, rank int) int { return (n - rank + workers - 1) / workers }
 
 // A shareTracker follows the worker list on behalf of one registration.

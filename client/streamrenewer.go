@@ -8,7 +8,8 @@ import (
 )
 
 // A streamRenewer renews a lease on its session's stream. That costs both sides about half as much as a Renew call,
-// which adds up in a fleet of mostly idle clients. Renewals never wait for a stream: without one, they use Renew.
+// which adds up in a fleet of mostly idle clients. Renewals never wait for a stream: if the session has none, or its
+// stream is busy, they use Renew.
 type streamRenewer struct {
 	session uint64
 	route   *route
