@@ -10,11 +10,17 @@ export interface Events {
   failover: { node: string; next: string; reason: string };
   /** A hold was lost for a reason other than closing the client. */
   lost: { object: string; reason: string };
-  /** A callback or block is still running although its hold was lost and the lease has expired. */
+  /**
+   * A callback or block is still running although its hold was lost and the lease has expired. Until it returns,
+   * `Election.run` does not campaign again, and `Queue.work` does not reuse the job's slot.
+   */
   overrun: { object: string };
   /** The client switched to a cluster that was restored from a backup. */
   restored: { node: string; cluster: string };
-  /** A job failed, or a long-running call such as `work` is retrying after an error. Retries are reported at most once a minute. */
+  /**
+   * A job failed, or a long-running call such as `work` is retrying after an error. Retries are reported at most once a
+   * minute. If the call has lost its credentials or permissions, it also emits a process warning.
+   */
   failed: { object: string; reason: string; error: unknown };
 }
 

@@ -8,7 +8,12 @@ export interface SendProgress {
   readonly unknown: number;
 }
 
-/** Returns the progress of the `sendAll` call that rejected with an error, or undefined if the error did not come from one. */
+/**
+ * Returns the progress of the `sendAll` call that rejected with an error, or undefined if the error did not come from one.
+ *
+ * The counts are stored on the error. If it is frozen or another `sendAll` has already used it, the call rejects with a
+ * copy. A thrown value that is not an object becomes the `cause` of a CoorddError.
+ */
 export function sendProgress(error: unknown): SendProgress | undefined {
   return (error as { sendProgress?: SendProgress } | null | undefined)?.sendProgress;
 }

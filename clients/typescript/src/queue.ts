@@ -87,6 +87,12 @@ export class Queue<T = unknown> {
    *
    * The call rejects with the same errors as `put`. If the iterable throws or a value is invalid, the earlier values are
    * sent first. Pass any error to `sendProgress` to learn how many values were sent.
+   *
+   * `timeout` applies to each value; use `AbortSignal.timeout` to limit the whole call. After an error, the iterator is
+   * closed. If it is waiting for its next value, the call rejects first, and that value is discarded.
+   *
+   * Nothing can be sent while an iterator blocks the event loop. The client flushes its buffer after each step that
+   * blocks for more than 10 ms, but values yielded in a burst before such a step must wait for it.
    */
   async sendAll(values: (Iterable<T> | AsyncIterable<T>) & object, given?: PutOptions): Promise<number> {
     const sender = new Sender();
@@ -165,7 +171,9 @@ export class Queue<T = unknown> {
 
   /**
    * Yields deliveries until the queue is closed and empty. If the loop body does not call `ack`, `nack` or `requeue`,
-   * the element returns to the queue. If that happens twice in a row, the iterator emits a warning and backs off.
+   * the element returns to the queue and the attempt counts as failed. If that happens twice in a row, the iterator
+   * emits a warning and backs off. The delay starts at 1 s and doubles up to 60 s.
+   *
    * Like `work`, it keeps retrying while the cluster is unavailable.
    */
   async *deliveries(options?: Pick<WaitOptions, "signal">): AsyncGenerator<Delivery<T>, void, undefined> {

@@ -19,7 +19,10 @@ export interface ClientOptions {
   ttl?: number | undefined;
   /** The holder name that other clients see. Default: the program's file name. */
   name?: string | undefined;
-  /** How long a call keeps retrying while no node responds. Use Infinity to retry forever. Default: 30 s. */
+  /**
+   * How long a call keeps retrying while no node responds. Use Infinity to retry forever. Default: 30 s. If the client
+   * has never reached the cluster, it retries for at most 5 s, or 15 s if its attempts time out.
+   */
   outageLimit?: number | undefined;
   /** A PEM file containing the CA certificate used to verify nodes. Enables TLS. Default: `COORD_CACERT`. */
   caFile?: string | undefined;
@@ -29,9 +32,12 @@ export interface ClientOptions {
   keyFile?: string | undefined;
   /** A file containing a bearer token. Default: `COORD_TOKEN_FILE`. Without a file, the client uses the token in `COORD_TOKEN`. */
   tokenFile?: string | undefined;
-  /** Enables TLS without a `caFile`, using Node's trusted CAs. */
+  /**
+   * Enables TLS without a `caFile`, using Node's trusted CAs. If you use `tls.setDefaultCACertificates`, call it before
+   * creating the client.
+   */
   tls?: boolean | undefined;
-  /** Allows plaintext connections to remote hosts. */
+  /** Allows plaintext connections to remote hosts. A token is never sent to a remote host without TLS. */
   insecure?: boolean | undefined;
   /** The expected cluster ID. Nodes from other clusters are ignored. Default: `COORD_CLUSTER`. */
   cluster?: string | undefined;

@@ -26,6 +26,15 @@ class AsyncClient(BaseClient[Hold]):
     Methods such as `lock` and `queue` return handles without contacting the cluster. A name is 1 to 256 bytes long and
     identifies the same object in every process and language. Pass `interrupt` when creating a handle to override the
     client's setting for that handle.
+
+    If DNS lookups or connections take several seconds, the client extends its own timeouts. Any timeout that you pass
+    must also leave time to connect.
+
+    If the `coordd` logger is not configured, errors and warnings are written to standard error, except for failed
+    nodes. If the background thread fails, the client logs the cause, marks all holds as lost and closes.
+
+    A forked child does not inherit its parent's holds. The client logs a warning the first time that a process forks
+    while it holds something, except for the child processes of `multiprocessing`, `subprocess`, gunicorn or Celery.
     """
 
     async def __aenter__(self) -> AsyncClient:
@@ -43,6 +52,12 @@ class AsyncClient(BaseClient[Hold]):
         an `async with` block is still using them. To keep other clients out while such a block runs, its hold
         remains until the block exits or the lease expires. This method waits up to 2 s for blocks in other tasks to
         exit.
+
+        If any daemon threads are still running at exit, unfinished blocks keep their locks until the leases expire.
+        Releasing those locks earlier is unsafe, because a daemon thread might still be using them.
+
+        The client also closes once it and all of its objects have been garbage collected, unless it still holds
+        something.
         """
         await _style.wait(self._runner.close(_style.current()))
 
@@ -99,6 +114,8 @@ class AsyncClient(BaseClient[Hold]):
         different number. Each acquisition takes `weight` permits atomically. Waiters in different groups, such as
         tenants, are served round-robin. See `lock` for `timeout` and `note`.
 
+        Permits are numbered: `hold.slots` lists the numbers that you hold, and `hold.slot` is the first.
+
         If `idle_timeout` is set on first use, the semaphore is deleted after that many seconds without use.
         """
         options = {"group": group, "note": note, **arguments.idle_timeout(idle_timeout)}
@@ -110,7 +127,7 @@ class AsyncClient(BaseClient[Hold]):
         return Condition(self._runner, name, self.lock(name) if lock is None else lock)
 
     def event(self, name: str) -> Event:
-        """Return the named event."""
+        """Return the named event. It is stored as a Once with the same name."""
         return Event(self._runner, name)
 
     def barrier(
@@ -120,6 +137,8 @@ class AsyncClient(BaseClient[Hold]):
 
         The last party to arrive calls `action`. `timeout` is the default timeout for `Barrier.wait`. The first client
         to use the barrier sets the number of parties, and the cluster rejects calls that specify a different number.
+
+        A barrier is stored as several objects whose names start with `NAME/barrier`.
         """
         return Barrier(self._runner, name, parties, action, timeout)
 

@@ -141,10 +141,20 @@ class _Acquirable:
 
 
 class Lock(_Acquirable, _signatures.Lock):
-    """An `asyncio.Lock` shared by all processes that use the same name. Create one with `AsyncClient.lock`."""
+    """An `asyncio.Lock` shared by all processes that use the same name. Create one with `AsyncClient.lock`.
+
+    An `async with` block always releases the hold that it acquired. This is true even with generators and
+    `AsyncExitStack`, where blocks can exit out of order or in a different task. To hand over a hold, pass it on and
+    call `hold.release()`.
+
+    When several tasks wait for the same lock, only the first joins the cluster's wait queue. The rest wait inside the
+    client. However, up to 32 consecutive readers wait in the cluster together, each in its own session.
+    """
 
     async def release(self) -> None:
         """Release the lock. After a plain `acquire`, this can be called from any task.
+
+        The client logs a warning if both the task and the Lock object differ from those that acquired the lock.
 
         Raises RuntimeError if this client does not hold the lock, or if another task holds it in an `async with` block.
         Raises HoldLost if the lock was lost.
@@ -164,6 +174,9 @@ class Semaphore(_Acquirable, _signatures.Semaphore):
 
     async def release(self, n: int = 1) -> None:
         """Release the permits taken by `n` earlier `acquire` calls. This method can be called from any task.
+
+        If the client holds several permits, it prefers those that the calling task acquired through this handle. To
+        choose the permit yourself, call `hold.release()`.
 
         Raises ValueError if this client has fewer than `n` acquisitions left to release, not counting those of other
         tasks' `async with` blocks. Raises HoldLost if any of the permits was lost.

@@ -37,6 +37,10 @@ class Flight:
         If the function raises an exception or its value cannot be encoded, callers on the same client get the original
         exception. Callers on other clients get FlightError. Errors are never cached.
 
+        Callers on the same client normally share one request to the cluster. If `detect_deadlocks` is enabled, a caller
+        inside a `with` block sends its own request instead. That caller and the client's other callers then
+        receive each other's exceptions as FlightError.
+
         The function runs in a new thread with the caller's context variables. Give the function its own timeout: it
         keeps running even if all callers stop waiting. The function can also run twice. If its hold is lost or its
         process dies, a waiting caller runs its own function with a higher `hold.token`.

@@ -29,6 +29,14 @@ class Hold:
     """One acquisition of a lock or another object. As a context manager, it is released when the block exits.
 
     If the hold is lost while the block is running, the thread is interrupted and the block raises HoldLost.
+    Read "When a hold is lost" in docs/python.md before you rely on that.
+
+    Cleanup code that is handling the interrupt runs to its end. With threads, a `finally` clause that was entered
+    normally gets 20 ms before the interrupt is forced. With asyncio, a block that swallows the cancellation at the end
+    of a grace period gets 10 s before the next one.
+
+    After a loss, the client traces the thread until the block exits. Tracing slows down everything that runs in that
+    thread. Before Python 3.12, it also replaces any debugger's trace function.
     """
 
     def __init__(
@@ -192,6 +200,7 @@ class Delivery(Hold):
     """An item received from a queue. The item is redelivered unless it is acknowledged.
 
     A `with` block acknowledges the item on normal exit, and rejects it if the block raises an exception.
+    A rejection counts as a failed attempt.
     """
 
     _worker: Worker | None = None  # learns whether its jobs succeed

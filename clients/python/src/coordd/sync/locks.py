@@ -142,10 +142,20 @@ class _Acquirable:
 
 
 class Lock(_Acquirable, _signatures.Lock):
-    """A `threading.Lock` shared by all processes that use the same name. Create one with `Client.lock`."""
+    """A `threading.Lock` shared by all processes that use the same name. Create one with `Client.lock`.
+
+    A `with` block always releases the hold that it acquired. This is true even with generators and
+    `ExitStack`, where blocks can exit out of order or in a different thread. To hand over a hold, pass it on and
+    call `hold.release()`.
+
+    When several threads wait for the same lock, only the first joins the cluster's wait queue. The rest wait inside the
+    client. However, up to 32 consecutive readers wait in the cluster together, each in its own session.
+    """
 
     def release(self) -> None:
         """Release the lock. After a plain `acquire`, this can be called from any thread.
+
+        The client logs a warning if both the thread and the Lock object differ from those that acquired the lock.
 
         Raises RuntimeError if this client does not hold the lock, or if another thread holds it in a `with` block.
         Raises HoldLost if the lock was lost.
@@ -165,6 +175,9 @@ class Semaphore(_Acquirable, _signatures.Semaphore):
 
     def release(self, n: int = 1) -> None:
         """Release the permits taken by `n` earlier `acquire` calls. This method can be called from any thread.
+
+        If the client holds several permits, it prefers those that the calling thread acquired through this handle. To
+        choose the permit yourself, call `hold.release()`.
 
         Raises ValueError if this client has fewer than `n` acquisitions left to release, not counting those of other
         threads' `with` blocks. Raises HoldLost if any of the permits was lost.

@@ -47,8 +47,8 @@ class Queue(_signatures.Queue):
         """Yield deliveries until the queue is closed and empty. Most programs should use `work` instead.
 
         Wrap each delivery in a `with` block. If you drop a delivery without acknowledging or rejecting it,
-        the client logs an error and returns the item to the queue after a backoff. Like `work`, the iterator keeps
-        retrying while the cluster is unavailable.
+        the client logs an error and returns the item to the queue after a backoff that starts at 10 s and doubles
+        with each attempt. Like `work`, the iterator keeps retrying while the cluster is unavailable.
         """
         retrier = Retrier(self._channel.what)
         while True:
@@ -97,7 +97,11 @@ class Queue(_signatures.Queue):
         item never waits for the next one.
 
         Raises the same exceptions as `put`. If the iterable raises an exception or an item is invalid, the earlier
-        items are sent first. Pass any exception to `coordd.send_progress` to learn how many items were sent.
+        items are sent first. Pass any exception to `coordd.send_progress` to learn how many items were sent. This
+        includes KeyboardInterrupt, a cancellation and HoldLost, which stop the call at once.
+
+        If sending fails while an asynchronous iterable is waiting, that wait is cancelled. A synchronous iterable
+        cannot be woken, so you get the exception when it yields its next item or ends.
         """
         sender = Sender(self._channel, delay, timeout)
         try:
