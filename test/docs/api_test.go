@@ -80,7 +80,7 @@ func TestCommands(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testLimit)
 	defer cancel()
 	node, dir := startNode(t)
-	t.Run("api", func(t *testing.T) { testAPI(ctx, t, node, "docs/api.md", 6, os.Getenv("PATH")) })
+	t.Run("api", func(t *testing.T) { testAPI(ctx, t, node, "docs/api.md", 4, os.Getenv("PATH")) })
 	t.Run("curl", func(t *testing.T) {
 		build := exec.CommandContext(ctx, "../../tools/build", "grpcurl")
 		build.Stderr = t.Output()
@@ -88,7 +88,7 @@ func TestCommands(t *testing.T) {
 		if err != nil {
 			t.Fatalf("build grpcurl: %v", err)
 		}
-		testAPI(ctx, t, node, "examples/curl/README.md", 14, filepath.Dir(string(grpcurl))+":"+os.Getenv("PATH"))
+		testAPI(ctx, t, node, "examples/curl/README.md", 16, filepath.Dir(string(grpcurl))+":"+os.Getenv("PATH"))
 	})
 	t.Run("cron", func(t *testing.T) { testCron(ctx, t, dir, node.Client) })
 	t.Run("recipes", func(t *testing.T) { testRecipes(ctx, t, dir, node.Client) })

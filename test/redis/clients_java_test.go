@@ -122,7 +122,7 @@ import redis.clients.jedis.params.SetParams;
 class Example { public static void main(String[] args) { %s } }`
 	address := b.cluster.Nodes()[0].Redis
 	host, port, _ := net.SplitHostPort(address)
-	code := markdown.Read(t, "../../docs/redis.md").Section(t, "Examples").First(t, "java")
+	code := markdown.Read(t, "../../examples/redis/README.md").First(t, "java")
 	before, after, found := strings.Cut(code, `"127.0.0.1", 7603`)
 	if !found {
 		t.Fatal("the example does not use the default address")

@@ -14,5 +14,12 @@
 //
 //	make test-redis JAVA=1
 //
+// The libraries compete for a lock while the leader is killed. These versions pass:
+//
+//	library                          version in the test                        also, with Lettuce 6.6.0
+//	Jedis                            8.0.2
+//	spring-integration-redis         7.2.1, with Lettuce 7.8.0 and with Jedis   6.5.10
+//	shedlock-provider-redis-spring   7.10.1, with Lettuce 7.8.0 and with Jedis  6.7.0
+//
 // To try another release, change its version in testdata/clients/java/pom.xml.
 package redis

@@ -12,16 +12,13 @@ process.env.COORD_ENDPOINTS = endpoint;
 const expected = {
   "A lock in five lines": ["transfer"],
   "When a hold is lost": ["computeForAMinute", "publish"],
-  "Semaphores, limiters and onces": ["train", "train", "loadRates"],
+  "Semaphores, limiters and onces": ["train", "loadRates"],
   "Elections": ["schedule", "show"],
   "Flights": ["loadRates"],
   "Shards": ["show", "show"],
   "Queues": ["send"],
-  "Bulk sends": [],
   "Maps": ["show"],
-  "Readiness probes": [],
   "Shutting down": [],
-  "Deadlocks": ["show"],
   "Logs and traces": [],
 };
 

@@ -2,15 +2,11 @@ package main
 
 import (
 	"flag"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
-
-	"github.com/google/go-cmp/cmp"
 
 	"coordd.dev/internal/testenv"
 	"coordd.dev/internal/testenv/markdown"
@@ -36,46 +32,31 @@ func TestMain(m *testing.M) {
 var languages = []struct {
 	name    string // the language tag of its code blocks
 	file    string
-	first   string                              // the text with which the first recipe begins
 	prepare func(*testing.T) (command []string) // checks and compiles the recipes
 }{
-	{"go", "recipes.go", "\nfunc ", func(*testing.T) []string { return os.Args[:1] }},
-	{"python", "../python/recipes.py", "\ndef ", preparePython},
-	{"ts", "../typescript/recipes.ts", "\nexport ", prepareTypeScript},
+	{"go", "recipes.go", func(*testing.T) []string { return os.Args[:1] }},
+	{"python", "../python/recipes.py", preparePython},
+	{"ts", "../typescript/recipes.ts", prepareTypeScript},
 }
 
-// The side-by-side part of the page has one section per check, with one code block per language. Each
-// language's blocks must match its source file, apart from the imports. The blocks in the last part
-// must match composed.go.
+// Each section in the side-by-side part of the page has a check, and one code block per language. Each
+// block must be part of that language's source file.
 func TestPage(t *testing.T) {
-	shown := map[string][]string{}
-	var titles []string
-	page := markdown.Read(t, "../../../docs/recipes.md")
-	composed := page.Section(t, "Trees, pools and groups in Go").Code()
-	_, source, _ := strings.Cut(read(t, "composed.go"), "\n)\n\n")
-	if diff := cmp.Diff(source, strings.Join(composed, "\n")); diff != "" {
-		t.Errorf("the page differs from composed.go (-file +page):\n%s", diff)
+	sections := markdown.Read(t, "../../../docs/recipes.md").Section(t, "Go, Python and TypeScript side by side").Sections
+	if len(sections) == 0 {
+		t.Error("the page has no recipes")
 	}
-	for _, section := range page.Section(t, "Go, Python and TypeScript side by side").Sections {
-		titles = append(titles, section.Title)
+	for _, section := range sections {
+		if _, ok := checks[section.Title]; !ok {
+			t.Errorf("%q has no check", section.Title)
+		}
 		if len(section.Blocks) != len(languages) {
 			t.Errorf("%q has %d code blocks, want one in each language", section.Title, len(section.Blocks))
 		}
-		for _, b := range section.Blocks {
-			shown[b.Language] = append(shown[b.Language], b.Code)
-		}
-	}
-	if diff := cmp.Diff(slices.Sorted(maps.Keys(checks)), slices.Sorted(slices.Values(titles))); diff != "" {
-		t.Errorf("the sections differ from the checks (-checks +page):\n%s", diff)
-	}
-	for _, l := range languages {
-		_, recipes, _ := strings.Cut(read(t, l.file), l.first)
-		between := "\n"
-		if l.name == "python" {
-			between = "\n\n"
-		}
-		if diff := cmp.Diff(l.first[1:]+recipes, strings.Join(shown[l.name], between)); diff != "" || len(shown[l.name]) != len(titles) {
-			t.Errorf("the %d blocks of the page differ from %s (-file +page):\n%s", len(shown[l.name]), l.file, diff)
+		for _, l := range languages {
+			if code := section.First(t, l.name); !strings.Contains(read(t, l.file)+"\n", "\n\n"+code+"\n") {
+				t.Errorf("%s lacks the code of %q:\n%s", l.file, section.Title, code)
+			}
 		}
 	}
 }

@@ -1,4 +1,4 @@
-"""The Python recipes from docs/recipes.md. See that page for explanations."""
+"""The Python recipes. docs/recipes.md explains several of them."""
 
 import signal
 import threading
@@ -52,7 +52,7 @@ def stop_on_loss(client: coordd.Client) -> None:
         with client.lock("mailbox") as hold:
             while True:
                 work("fetch mail")
-                hold.sleep(60)
+                hold.sleep(60)  # a lost lock cannot interrupt time.sleep
     except coordd.HoldLost:
         print("stopped: the lock is lost")
 

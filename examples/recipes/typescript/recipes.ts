@@ -1,4 +1,4 @@
-// The TypeScript recipes from docs/recipes.md. See that page for explanations.
+// The TypeScript recipes. docs/recipes.md explains several of them.
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Client, HoldLostError } from "coordd";
 import { work } from "./work.js";

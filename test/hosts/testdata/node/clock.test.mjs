@@ -5,7 +5,6 @@ import { Client } from "coordd";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { sleep } from "./billing.mjs";
 
-// The sample begins.
 test("a hold outlasts a day on the fake clock", async () => {
   vi.useFakeTimers();
   const client = new Client({ ttl: 30_000 });
@@ -16,7 +15,6 @@ test("a hold outlasts a day on the fake clock", async () => {
     expect(lock.lost).toBe(false);
   });
 });
-// The sample ends.
 
 test("the server works while the fake clock jumps", async () => {
   vi.useFakeTimers();

@@ -9,7 +9,6 @@ import threading
 import billing
 import coordd
 
-# The sample begins.
 client = coordd.Client(ttl=30)
 
 
@@ -22,6 +21,7 @@ def invoice(shop):
     return number
 
 
+# The sample begins.
 def main():
     with multiprocessing.Pool(8) as pool:
         serve(lambda shop: pool.apply(invoice, [shop]))

@@ -3,7 +3,6 @@ import billing
 import coordd
 from celery import Celery, signals
 
-# The sample begins.
 client = coordd.Client(ttl=30)
 app = Celery()
 
@@ -18,6 +17,7 @@ def invoice(shop):
     return number
 
 
+# The sample begins.
 @signals.worker_process_shutdown.connect
 def close_client(**_):
     client.close()

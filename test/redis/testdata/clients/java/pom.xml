@@ -5,7 +5,7 @@
   <artifactId>redis-lockers</artifactId>
   <version>0</version>
 
-  <!-- docs/redis.md lists these versions. Lettuce has the version that Spring Data Redis is built with. -->
+  <!-- test/redis/doc.go lists these versions. Lettuce has the version that Spring Data Redis is built with. -->
   <properties>
     <jedis.version>8.0.2</jedis.version>
     <lettuce.version>7.8.0.RELEASE</lettuce.version>
