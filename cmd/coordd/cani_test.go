@@ -46,6 +46,8 @@ func TestCanIAndCheckWithWorkloads(t *testing.T) {
 	own := issuer.Token("job", time.Hour, oidctest.Claims{"project_id": "7"})
 	for name, content := range map[string]string{
 		"keys": string(issuer.JWKS()), "own": own + "\r\n", "other": issuer.Token("job", time.Hour, oidctest.Claims{"project_id": "8"}),
+		"some-keys": strings.Replace(string(issuer.JWKS()), "[", `[{"kty": "OKP", "kid": "new"},`, 1), "partial": strings.Replace(file, "keys", "some-keys", 1),
+		"no-keys": strings.Replace(string(issuer.JWKS()), "ES256", "ES384", 1), "unusable": strings.Replace(file, "keys", "no-keys", 1),
 		"valid": file, "unsafe": strings.Replace(file, "project_id", "ref", 1), "keyless": strings.Replace(file, "keys", "missing", 1),
 	} {
 		if err := os.WriteFile(name, []byte(content), 0o600); err != nil {
@@ -62,6 +64,9 @@ func TestCanIAndCheckWithWorkloads(t *testing.T) {
 		{"can-i read map --token-file own", "keyless", exitUsage, "issuer gitlab: open missing"},
 		{"can-i read map --token-file " + own, "valid", exitUsage, "read --token-file"},
 		{"check --strict", "valid", 0, "no faults"},
+		{"check", "partial", 0, `issuer gitlab: some-keys: skipped key "new": its type is "OKP"`},
+		{"check", "unusable", exitUsage, `its algorithm is "ES384", not ES256`},
+		{"can-i read map --token-file own", "unusable", exitFailed, `its algorithm is "ES384", not ES256`},
 		{"check", "unsafe", exitUsage, "unsafe mapping: any GitLab user"},
 		{"check", "keyless", exitUsage, "issuer gitlab: open missing"},
 	} {

@@ -11,7 +11,7 @@ import (
 	"coordd.dev/internal/server/oidc/oidctest"
 )
 
-// The issuer's keys are missing at first, then available, and then broken.
+// The issuer's keys are missing at first, then available, then broken, and finally of an unsupported type.
 func TestNodeReportsIssuerKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, issuer := newCertDir(t), oidctest.New("https://issuer.test")
@@ -45,5 +45,11 @@ func TestNodeReportsIssuerKeys(t *testing.T) {
 		if got := p.details().GetIssuers()[0]; got.GetKeysAge().AsDuration() != time.Since(fetched) || got.GetError() == "" {
 			t.Errorf("during the outage, the status is %v", got)
 		}
+
+		w.writeFile("keys.json", []byte(`{"keys": [{"kty": "OKP"}]}`))
+		time.Sleep(15 * time.Second)
+		expect("/metrics", "", http.StatusOK, metric+"0\n")
+		expect("/v1/status", "", http.StatusOK, "not RSA or EC")
+		expect("/console/members", "", http.StatusOK, "no keys for issuer ci")
 	})
 }

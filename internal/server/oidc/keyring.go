@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -140,6 +141,8 @@ type keyCache struct {
 	wake    chan struct{}          // receives a value for each pending fetch
 	keys    atomic.Pointer[keySet] // never nil
 
+	fetchedOnce bool // since the node started; owned by run
+
 	mu        sync.Mutex
 	pending   *fetch    // nil between fetches
 	triggered time.Time // when a token last triggered a fetch
@@ -203,10 +206,11 @@ func (c *keyCache) run(ctx context.Context) {
 func (c *keyCache) refresh(ctx context.Context) bool {
 	fetching, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
-	started, first := time.Now(), c.keys.Load().Fetched.IsZero()
+	started, old := time.Now(), c.keys.Load()
 	set, err := c.source.fetch(fetching, c.keyring.cfg)
 	if err == nil {
 		set.Fetched = started
+		set.inherit(old)
 		c.keys.Store(set)
 		c.keyring.generation.Add(1)
 	}
@@ -217,17 +221,38 @@ func (c *keyCache) refresh(ctx context.Context) bool {
 	c.mu.Unlock()
 	if err != nil {
 		if !failedBefore && ctx.Err() == nil {
-			c.logger.Warn("cannot fetch the keys of a token issuer; retrying", "known_keys", len(c.keys.Load().Keys), "err", err)
+			c.logger.Warn("cannot fetch the keys of a token issuer; retrying", "known_keys", len(old.Keys), "err", err)
 		}
 		return false
 	}
-	if first || failedBefore {
-		c.logger.Info("fetched the keys of a token issuer", "keys", len(set.Keys))
-	}
+	c.logChanges(ctx, old, set, failedBefore)
 	if err := c.store(set); err != nil {
 		c.logger.Warn("cannot store the keys of a token issuer for the next restart", "err", err)
 	}
 	return true
+}
+
+// logChanges logs the result of a successful fetch, unless the previous fetch has already reported it.
+func (c *keyCache) logChanges(ctx context.Context, old, set *keySet, failedBefore bool) {
+	for _, k := range set.skipped {
+		level := slog.LevelWarn
+		if k.otherUse {
+			level = slog.LevelInfo
+		}
+		if !slices.Contains(old.skipped, k) {
+			c.logger.Log(ctx, level, "skipping a key of a token issuer", "reason", k.String())
+		}
+	}
+	if old.Issuer != "" && old.Issuer != set.Issuer {
+		c.logger.Info("the API server changed its token issuer; existing tokens remain valid", "from", old.Issuer, "to", set.Issuer)
+	}
+	switch {
+	case len(set.Keys) == 0 && (len(old.Keys) > 0 || !c.fetchedOnce || failedBefore):
+		c.logger.Warn("a token issuer publishes no RS256 or ES256 key; all its tokens are rejected")
+	case len(set.Keys) > 0 && (len(old.Keys) == 0 || failedBefore):
+		c.logger.Info("fetched the keys of a token issuer", "keys", len(set.Keys))
+	}
+	c.fetchedOnce = true
 }
 
 func (c *keyCache) lastError() error {

@@ -35,6 +35,7 @@ type fixture struct {
 	network  *hrafttest.Network
 	source   oidc.Source
 	handler  atomic.Pointer[http.HandlerFunc]
+	log      testenv.Log
 	keyring  *oidc.Keyring
 	verifier *oidc.Verifier
 }
@@ -74,7 +75,7 @@ func (f *fixture) start() {
 		}
 		return f.network.Dial(ctx, "node:0", address)
 	}
-	f.keyring = oidc.NewKeyring(oidc.Config{Dir: filepath.Join(f.dir, "keys"), Dial: dial, Logger: slog.New(slog.DiscardHandler)})
+	f.keyring = oidc.NewKeyring(oidc.Config{Dir: filepath.Join(f.dir, "keys"), Dial: dial, Logger: slog.New(slog.NewTextHandler(&f.log, nil))})
 	f.t.Cleanup(f.keyring.Close)
 	f.verifier = f.keyring.Trust([]oidc.Issuer{{Name: "test", Source: f.source, Audience: oidctest.Audience, MaxLifetime: time.Hour}})
 	time.Sleep(time.Second)
@@ -83,7 +84,7 @@ func (f *fixture) start() {
 func (f *fixture) token() string { return f.Token(subject, time.Hour, nil) }
 
 // Results for want.
-const accepted, unavailable, unpublished = "<nil>", "not available yet", "does not publish"
+const accepted, unavailable, unpublished, unlisted = "<nil>", "not available yet", "does not publish", "does not list its issuer"
 
 func (f *fixture) want(token, result string) {
 	f.t.Helper()
@@ -237,7 +238,7 @@ func TestKeysAndURLsInTokensAreIgnored(t *testing.T) {
 			t.Fatal(err)
 		}
 		f.want(token, unpublished)
-		f.want(f.Token(subject, time.Hour, oidctest.Claims{"iss": "https://elsewhere"}), "does not list its issuer")
+		f.want(f.Token(subject, time.Hour, oidctest.Claims{"iss": "https://elsewhere"}), unlisted)
 	})
 }
 
@@ -288,6 +289,10 @@ func TestKubernetes(t *testing.T) {
 		f.Down.Store(true)
 		f.start()
 		f.want(f.token(), accepted)
-		f.want(f.Token(subject, time.Hour, oidctest.Claims{"iss": "https://issuer"}), "does not list its issuer")
+		otherIssuer := f.Token(subject, time.Hour, oidctest.Claims{"iss": "https://issuer"})
+		f.want(otherIssuer, unavailable) // the API server might have changed its issuer
+		f.Down.Store(false)
+		time.Sleep(time.Minute)
+		f.want(otherIssuer, unlisted)
 	})
 }

@@ -50,10 +50,30 @@ func (s Source) CheckFiles() error {
 		return err
 	}
 	set, err := s.readKeys()
-	if err == nil && len(set.Keys) == 0 {
-		return fmt.Errorf("%s contains no RS256 or ES256 key", s.JWKSFile)
+	if err != nil {
+		return err
 	}
-	return err
+	if err := set.checkUsable(); err != nil {
+		return fmt.Errorf("%s: %w", s.JWKSFile, err)
+	}
+	return nil
+}
+
+// Warnings describes the unusable signing keys in a JWKSFile that passes CheckFiles.
+func (s Source) Warnings() (warnings []string) {
+	if s.JWKSFile == "" {
+		return nil
+	}
+	set, err := s.readKeys()
+	if err != nil || len(set.Keys) == 0 {
+		return nil
+	}
+	for _, k := range set.skipped {
+		if !k.otherUse {
+			warnings = append(warnings, fmt.Sprintf("%s: skipped %v", s.JWKSFile, k))
+		}
+	}
+	return warnings
 }
 
 func (s Source) fetch(ctx context.Context, cfg Config) (*keySet, error) {

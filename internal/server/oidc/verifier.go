@@ -1,12 +1,15 @@
 package oidc
 
 import (
+	"cmp"
 	"crypto"
 	"errors"
 	"fmt"
 	"strings"
 	"time"
 )
+
+var errUnlistedIssuer = errors.New("the credentials file does not list its issuer")
 
 // An Issuer describes the tokens that a node accepts from one platform.
 type Issuer struct {
@@ -55,15 +58,20 @@ type trustedIssuer struct {
 // Status describes an issuer's keys on this node.
 type Status struct {
 	Name    string
-	Fetched time.Time // zero if there are no keys yet
-	Err     error     // of the last fetch
+	Fetched time.Time // zero if there are no usable keys
+	Err     error     // why the last fetch failed or returned no usable keys
 }
 
 // Status returns the status of each issuer.
 func (v *Verifier) Status() []Status {
 	var all []Status
 	for _, i := range v.issuers {
-		all = append(all, Status{i.Name, i.cache.keys.Load().Fetched, i.cache.lastError()})
+		set := i.cache.keys.Load()
+		s := Status{i.Name, set.Fetched, i.cache.lastError()}
+		if len(set.Keys) == 0 && !set.Fetched.IsZero() {
+			s.Fetched, s.Err = time.Time{}, cmp.Or(s.Err, set.checkUsable())
+		}
+		all = append(all, s)
 	}
 	return all
 }
@@ -71,8 +79,8 @@ func (v *Verifier) Status() []Status {
 // Generation returns a number that changes whenever the keys might have changed.
 func (v *Verifier) Generation() uint64 { return v.keyring.generation.Load() }
 
-// Verify checks a JWT's signature and registered claims. If the key is unknown, it waits up to two seconds
-// for a fetch. All errors are of type [*Error].
+// Verify checks a JWT's signature and registered claims. If a fetch could make the token valid, it
+// waits up to two seconds for one. All errors are of type [*Error].
 func (v *Verifier) Verify(raw string) (*Token, error) {
 	t, signed, err := parse(raw)
 	if err != nil {
@@ -85,10 +93,10 @@ func (v *Verifier) Verify(raw string) (*Token, error) {
 		t.key = key
 		return true
 	}
-	received := time.Now()
-	_, lacking, err := v.find(t, received, verifies)
+	received, generation := time.Now(), v.Generation()
+	_, stale, err := v.find(t, received, verifies)
 	var fetches []*fetch
-	for _, cache := range lacking {
+	for _, cache := range stale {
 		if f := cache.trigger(); f != nil {
 			fetches = append(fetches, f)
 		}
@@ -96,7 +104,7 @@ func (v *Verifier) Verify(raw string) (*Token, error) {
 	for _, f := range fetches {
 		f.wait()
 	}
-	if len(lacking) > 0 {
+	if err != nil && (len(fetches) > 0 || v.Generation() != generation) {
 		_, _, err = v.find(t, received, verifies)
 	}
 	if err != nil {
@@ -123,7 +131,8 @@ func (v *Verifier) IssuerOf(t *Token) (*Issuer, error) {
 type stage int
 
 const (
-	wrongIssuer stage = iota + 1
+	wrongIssuer        stage = iota + 1
+	unadvertisedIssuer       // the API server might have changed its issuer
 	wrongAudience
 	unknownKey
 	wrongTime
@@ -132,10 +141,10 @@ const (
 	accepted
 )
 
-// find returns the only issuer that accepts t. If there is none, it also returns the caches that lack the
-// token's key. Keys that were fetched since the received time are known to be newer than the token.
-func (v *Verifier) find(t *Token, received time.Time, verifies func(crypto.PublicKey) bool) (found *Issuer, lacking []*keyCache, err error) {
-	latest, err := wrongIssuer, errors.New("the credentials file does not list its issuer")
+// find returns the only issuer that accepts t. If there is none, it also returns the caches in which a fetch
+// could make t valid. Keys that were fetched since the received time are known to be newer than the token.
+func (v *Verifier) find(t *Token, received time.Time, verifies func(crypto.PublicKey) bool) (found *Issuer, stale []*keyCache, err error) {
+	latest, err := wrongIssuer, errUnlistedIssuer
 	for n := range v.issuers {
 		i := &v.issuers[n]
 		reached, cause := i.check(t, received, verifies)
@@ -144,8 +153,8 @@ func (v *Verifier) find(t *Token, received time.Time, verifies func(crypto.Publi
 			return nil, nil, fmt.Errorf("it matches two issuers, %s and %s", found.Name, i.Name)
 		case reached == accepted:
 			found = &i.Issuer
-		case reached == unknownKey, reached == keyUnavailable:
-			lacking = append(lacking, i.cache)
+		case reached == unadvertisedIssuer, reached == unknownKey, reached == wrongSignature, reached == keyUnavailable:
+			stale = append(stale, i.cache)
 		}
 		if reached > latest {
 			latest, err = reached, cause
@@ -154,14 +163,21 @@ func (v *Verifier) find(t *Token, received time.Time, verifies func(crypto.Publi
 	if found != nil {
 		return found, nil, nil
 	}
-	return nil, lacking, err
+	return nil, stale, err
 }
 
 func (i *trustedIssuer) check(t *Token, received time.Time, verifies func(crypto.PublicKey) bool) (stage, error) {
 	set, claims := i.cache.keys.Load(), &t.registered
-	undiscovered := set.Issuer == "" && strings.HasPrefix(claims.Subject, "system:serviceaccount:") // the API server has not responded yet
-	if claims.Issuer != set.Issuer && !undiscovered {
-		return wrongIssuer, nil
+	fromPod := i.Source.ServiceAccount != "" && strings.HasPrefix(claims.Subject, "system:serviceaccount:")
+	undiscovered := fromPod && set.Issuer == "" // the API server has not responded yet
+	if !set.hasIssuer(t) && !undiscovered {
+		if !fromPod || !claims.Audience.Contains(i.Audience) || i.checkTimes(t, time.Now()) != nil {
+			return wrongIssuer, nil
+		}
+		if err := i.checkCurrent(set, t, received); err != nil {
+			return unadvertisedIssuer, err
+		}
+		return unadvertisedIssuer, fmt.Errorf("%w, and the API server of issuer %s advertises %.200q", errUnlistedIssuer, i.Name, set.Issuer)
 	}
 	if !claims.Audience.Contains(i.Audience) {
 		return wrongAudience, fmt.Errorf("its audience is %.100q, but issuer %s requires %q", strings.Join(claims.Audience, ", "), i.Name, i.Audience)
@@ -176,16 +192,31 @@ func (i *trustedIssuer) check(t *Token, received time.Time, verifies func(crypto
 		}
 		knownID = knownID || key.KeyID == t.keyID && t.keyID != ""
 	}
-	// The "iat" claim is rounded down to a second. It is unverified, but it only selects the error.
-	fetchedAfterSigning := claims.IssuedAt != nil && set.Fetched.After(claims.IssuedAt.Time().Add(i.ClockSkew+time.Second))
-	switch {
-	case knownID:
+	if err := i.checkCurrent(set, t, received); err != nil {
+		return keyUnavailable, err
+	}
+	if knownID {
 		return wrongSignature, errors.New("its signature is invalid")
+	}
+	for _, k := range set.skipped {
+		if k.id == t.keyID && t.keyID != "" {
+			return unknownKey, fmt.Errorf("issuer %s does not publish a usable key for it; skipped %v", i.Name, k)
+		}
+	}
+	return unknownKey, fmt.Errorf("issuer %s does not publish its signing key %.64q", i.Name, t.keyID)
+}
+
+// checkCurrent returns ErrUnavailable unless the set was fetched after t was signed (invariant 5).
+func (i *trustedIssuer) checkCurrent(set *keySet, t *Token, received time.Time) error {
+	// The "iat" claim is rounded down to a second. It is unverified, but it only selects the error.
+	issued := t.registered.IssuedAt
+	fetchedAfterSigning := issued != nil && set.Fetched.After(issued.Time().Add(i.ClockSkew+time.Second))
+	switch {
 	case !set.Fetched.IsZero() && (fetchedAfterSigning || !set.Fetched.Before(received)):
-		return unknownKey, fmt.Errorf("issuer %s does not publish its signing key %.64q", i.Name, t.keyID)
+		return nil
 	case i.cache.lastError() != nil:
-		return keyUnavailable, fmt.Errorf("%w, because this node cannot fetch the keys of issuer %s (see the node's log)", ErrUnavailable, i.Name)
+		return fmt.Errorf("%w, because this node cannot fetch the keys of issuer %s (see the node's log)", ErrUnavailable, i.Name)
 	default:
-		return keyUnavailable, ErrUnavailable
+		return ErrUnavailable
 	}
 }

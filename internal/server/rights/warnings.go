@@ -9,9 +9,18 @@ import (
 
 // This file finds rules that are valid, but probably do not say what their author meant.
 
-// Warnings returns a line for each doubtful rule of the file that is in force, with its place and what to write
-// instead. The log has them too.
-func (r *Rights) Warnings() []string { return slices.Clone(r.policy().warnings) }
+// Warnings returns a line for each suspicious entry in the current file, with its location and a suggested fix.
+// It also reads each jwks_file, and reports the unusable signing keys. A node logs the same problems.
+func (r *Rights) Warnings() []string {
+	p := r.policy()
+	warnings := slices.Clone(p.warnings)
+	for _, issuer := range p.issuers {
+		for _, warning := range issuer.Source.Warnings() {
+			warnings = append(warnings, "issuer "+issuer.Name+": "+warning)
+		}
+	}
+	return warnings
+}
 
 func (p *parser) warn(at place, doubt string) {
 	if doubt != "" {
