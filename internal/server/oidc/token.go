@@ -40,6 +40,7 @@ func (e *Error) Unwrap() error { return e.Cause }
 type Token struct {
 	Claims map[string]string // all top-level claims whose values are strings
 
+	otherTypes map[string]string // the types of the remaining claims, such as "a list"
 	registered jwt.Claims
 	keyID      string
 	key        crypto.PublicKey // verified the signature
@@ -50,12 +51,23 @@ func (t *Token) Reject(cause error) error {
 	return &Error{t.registered.Issuer, t.registered.Subject, cause}
 }
 
+// DescribeClaim formats a claim for an error message. If the claim is not in Claims, it says why.
+func (t *Token) DescribeClaim(name string) string {
+	if value, ok := t.Claims[name]; ok {
+		return fmt.Sprintf("%.100s=%.200q", name, value)
+	}
+	if kind, ok := t.otherTypes[name]; ok {
+		return fmt.Sprintf("%.100s=(%s, not a string)", name, kind)
+	}
+	return fmt.Sprintf("%.100s=(missing)", name)
+}
+
 // IsJWT reports whether a bearer token has the form of a JWT.
 func IsJWT(token string) bool { return strings.Count(token, ".") == 2 }
 
 // parse decodes a JWT without verifying it. It discards the library's errors, which can quote the input.
 func parse(raw string) (*Token, *jwt.JSONWebToken, error) {
-	t := &Token{Claims: map[string]string{}}
+	t := &Token{Claims: map[string]string{}, otherTypes: map[string]string{}}
 	if len(raw) > MaxTokenBytes {
 		return nil, nil, t.Reject(fmt.Errorf("its size of %d bytes exceeds the limit of %d", len(raw), MaxTokenBytes))
 	}
@@ -68,8 +80,19 @@ func parse(raw string) (*Token, *jwt.JSONWebToken, error) {
 		return nil, nil, t.Reject(errors.New("it is not a well-formed JWT"))
 	}
 	for name, value := range all {
-		if text, ok := value.(string); ok {
-			t.Claims[name] = text
+		switch value := value.(type) {
+		case string:
+			t.Claims[name] = value
+		case []any:
+			t.otherTypes[name] = "a list"
+		case map[string]any:
+			t.otherTypes[name] = "an object"
+		case bool:
+			t.otherTypes[name] = "a boolean"
+		case nil:
+			t.otherTypes[name] = "null"
+		default:
+			t.otherTypes[name] = "a number"
 		}
 	}
 	for _, name := range []string{"iss", "sub", "aud", "exp"} {

@@ -13,7 +13,12 @@ import (
 	"coordd.dev/internal/server/oidc"
 )
 
-const maxIssuers = 100
+const (
+	maxIssuers = 100
+
+	// defaultMaxLifetime allows for Microsoft Entra ID, which backdates its 24-hour tokens by five minutes.
+	defaultMaxLifetime = "24h5m"
+)
 
 type issuerJSON struct {
 	Name        string `json:"name"`
@@ -63,7 +68,7 @@ func (p *parser) issuer(at place, in *issuerJSON) {
 	}
 	issuer := oidc.Issuer{
 		Name: in.Name, Audience: in.Audience, Source: p.source(at, in),
-		MaxLifetime: p.duration(at.member("max_lifetime"), cmp.Or(in.MaxLifetime, "24h"), time.Second, 366*24*time.Hour),
+		MaxLifetime: p.duration(at.member("max_lifetime"), cmp.Or(in.MaxLifetime, defaultMaxLifetime), time.Second, 366*24*time.Hour),
 		ClockSkew:   p.duration(at.member("clock_skew"), cmp.Or(in.ClockSkew, "60s"), 0, time.Hour),
 	}
 	switch {

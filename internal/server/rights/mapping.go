@@ -41,10 +41,10 @@ func (m *mapping) matches(claims map[string]string) bool {
 }
 
 // mappingOf returns the first mapping that matches a token's claims. All matches must agree on the principal.
-func (p *policy) mappingOf(issuer string, claims map[string]string) (found *mapping, err error) {
+func (p *policy) mappingOf(issuer string, token *oidc.Token) (found *mapping, err error) {
 	for _, m := range p.mappings[issuer] {
 		switch {
-		case !m.matches(claims):
+		case !m.matches(token.Claims):
 		case found == nil:
 			found = m
 		case found.principal != m.principal:
@@ -55,11 +55,11 @@ func (p *policy) mappingOf(issuer string, claims map[string]string) (found *mapp
 		return found, nil
 	}
 	// Report the token's values rather than the expected ones, because the caller might be a stranger.
-	var compared []condition
+	var names, compared []string
 	for _, m := range p.mappings[issuer] {
 		for _, c := range m.conditions {
-			if c.pattern = claims[c.claim]; c.claim != "sub" && len(compared) < 8 && !slices.Contains(compared, c) {
-				compared = append(compared, c)
+			if c.claim != "sub" && len(names) < 8 && !slices.Contains(names, c.claim) {
+				names, compared = append(names, c.claim), append(compared, token.DescribeClaim(c.claim))
 			}
 		}
 	}
@@ -90,7 +90,7 @@ func (p *parser) mapping(at place, principal string, in mappingJSON) {
 		case slices.Contains([]string{"iss", "aud", "exp", "nbf", "iat"}, claim):
 			p.errorf(at, "the entry in issuers already checks this claim; remove it here")
 		case !ok:
-			p.errorf(at, "only top-level string claims can be matched; write a single value in quotes")
+			p.errorf(at, "write a single value in quotes; it matches only if the token's claim is a string, not a list, boolean, number or object")
 		case !claimPattern.MatchString(pattern):
 			p.errorf(at, "%q must be an exact value, or a prefix that ends with :* or /*", pattern)
 		default:
@@ -111,7 +111,7 @@ func (p *parser) warnOfOverlaps() {
 			for _, c := range m.conditions {
 				claims[c.claim] = c.pattern
 			}
-			if _, err := p.policy.mappingOf(issuer.Name, claims); err != nil {
+			if _, err := p.policy.mappingOf(issuer.Name, &oidc.Token{Claims: claims}); err != nil {
 				p.policy.warnings = append(p.policy.warnings, fmt.Sprintf("line %d: every token of this workload is rejected, because %v", m.line, err))
 			}
 		}

@@ -76,7 +76,7 @@ func (p *policy) identify(w *workload) (Identity, error) {
 			name:     fmt.Sprintf("%s:%.512s", issuer.Name, w.token.Claims["sub"]),
 			verifier: p.verifier, generation: generation, deadline: issuer.Deadline(w.token),
 		}
-		if b.mapping, err = p.mappingOf(issuer.Name, w.token.Claims); err != nil {
+		if b.mapping, err = p.mappingOf(issuer.Name, w.token); err != nil {
 			return Identity{Workload: b.name}, w.token.Reject(err)
 		}
 		w.last.Store(b)

@@ -61,6 +61,7 @@ func TestAcceptedJWTs(t *testing.T) {
 			"slow issuer clock":          {with("exp", fromNow(-59*time.Second)), "shop"},
 			"fast issuer clock":          {with("nbf", fromNow(time.Minute)), "shop"},
 			"maximum lifetime":           {with("exp", fromNow(24*time.Hour)), "shop"},
+			"backdated, as by Entra ID":  {prod.Token(shopPod, 24*time.Hour, oidctest.Claims{"iat": fromNow(-5 * time.Minute)}), "shop"},
 			"almost 8 KiB":               {with("padding", strings.Repeat("x", 5800)), "shop"},
 		} {
 			id, err := r.AuthenticateToken(c.token)
@@ -107,7 +108,11 @@ func TestRejectedJWTs(t *testing.T) {
 			"garbage":             {"first.second.third", "not a well-formed JWT"},
 			"similar namespace":   {with("sub", "system:serviceaccount:shop2:web"), "no principal has a matching workload for issuer prod"},
 			"one claim differs":   {withAll(oidctest.Claims{"sub": "job", "project_id": "7", "ref": "main2"}), `[project_id="7" ref="main2"]`},
-			"claim is not string": {withAll(oidctest.Claims{"sub": "job", "project_id": 7, "ref": "main"}), "no principal"},
+			"claim is not string": {withAll(oidctest.Claims{"sub": "job", "project_id": 7, "ref": "main"}), `[project_id=(a number, not a string) ref="main"]`},
+			"list claim":          {withAll(oidctest.Claims{"sub": "job", "project_id": "7", "ref": []string{"main"}}), "ref=(a list, not a string)"},
+			"boolean claim":       {withAll(oidctest.Claims{"sub": "job", "project_id": "7", "ref": true}), "ref=(a boolean, not a string)"},
+			"object claim":        {withAll(oidctest.Claims{"sub": "job", "project_id": "7", "ref": oidctest.Claims{}}), "ref=(an object, not a string)"},
+			"missing claim":       {withAll(oidctest.Claims{"sub": "job", "project_id": ""}), `[project_id="" ref=(missing)]`},
 			"two principals":      {withAll(oidctest.Claims{"project_id": "7", "ref": "main"}), "two principals, shop (line 4) and ci (line 6)"},
 		} {
 			id, err := r.AuthenticateToken(c.token)
