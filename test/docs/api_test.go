@@ -49,10 +49,12 @@ func parseExamples(text string) (examples []example, err error) {
 // matches reports whether output matches the output shown in the document. It ignores
 // whitespace, which protojson deliberately randomizes.
 func (e *example) matches(output string) bool {
-	squeeze := func(s string) string { return strings.Join(strings.Fields(s), "") }
 	pattern := strings.ReplaceAll(regexp.QuoteMeta(squeeze(e.output)), `\.\.\.`, `.*`)
 	return e.output == "" || regexp.MustCompile("^"+pattern+"$").MatchString(squeeze(output))
 }
+
+// squeeze removes all whitespace.
+func squeeze(s string) string { return strings.Join(strings.Fields(s), "") }
 
 // runExamples runs all examples in one shell, because they share variables. It returns the output of each.
 func runExamples(ctx context.Context, examples []example, env ...string) ([]string, error) {

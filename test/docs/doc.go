@@ -1,5 +1,6 @@
 // Package docs tests the documentation against the product:
 //
+//   - The tutorial is followed step by step, in three terminals.
 //   - The commands in docs/api.md, examples/curl/README.md, docs/cron.md, docs/queues.md and docs/recipes.md run
 //     against a real coordd.
 //   - The Go samples are built in a separate module, and each receives SIGTERM while it is working.
