@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"coordd.dev/internal/cmdline/manpage"
 )
@@ -24,12 +25,17 @@ func manCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			root := cmd.Root()
 			for _, c := range append(root.Commands(), root) {
-				if f := c.Flags().Lookup("name"); f != nil {
-					f.DefValue = "" // this machine's name must not get into a package
-					f.Usage += " (default: the host name)"
-				}
+				hideHostName(c.Flags())
 			}
 			return manpage.Manual{Section: 8, Version: version}.WriteTree(root, args[0])
 		},
+	}
+}
+
+// hideHostName replaces the default of --name with a description, so that generated pages are the same on every machine.
+func hideHostName(flags *pflag.FlagSet) {
+	if f := flags.Lookup("name"); f != nil {
+		f.DefValue = ""
+		f.Usage += " (default: the host name)"
 	}
 }
