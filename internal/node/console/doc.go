@@ -7,7 +7,19 @@
 // calls that function again and sends the dynamic part of the page over an event stream. In the
 // browser, static/console.js applies each update to the document.
 //
-// Invariants:
+// Live pages refresh every 2 seconds. To limit the overhead, a busy node increases this interval to as much as
+// 30 seconds. The Usage page does not refresh automatically, because each refresh scans the node's entire state.
+// Waiting times are estimated from the median of recent hold times. The graph of waits shows up to 30 objects.
+//
+// # Shard sets
+//
+// A node recognizes a semaphore as a shard set when one of the shards has an owner. It remembers up to 10,000
+// sets, but only in memory (see internal/server/replica). A user who cannot read the semaphore sees the shards as
+// ordinary elections. Up to 100 workers and 100 standbys are listed, and any further clients are included only in
+// the standby count. It is normal for workers to be on standby or waiting for a shard, so the Waits page shows a
+// count of these workers instead of listing them.
+//
+// # Invariants
 //
 //  1. Every API call carries the user's credentials, so the server authorizes, limits and audits it like
 //     any other call. The console checks permissions only to hide links that the user cannot use.
