@@ -24,7 +24,7 @@ mapping a JWT matches. It fetches the issuers' keys, so a "kubernetes" issuer wo
 
 Exit codes: 0 allowed, 1 denied, 2 invalid file or arguments, or the issuer's keys are unavailable.`
 
-// errAnswerIsNo ends a command that has printed its answer.
+// errAnswerIsNo makes a command exit with exitFailed after it has printed its result.
 var errAnswerIsNo = errors.New("no")
 
 func canICommand() *cobra.Command {

@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// registerCompletions tells cobra what shells can offer for the values of flags: the placeholder in the
-// help text has all values, or says that the value is a file.
+// registerCompletions registers shell completions for flag values. The placeholder in a flag's help
+// text either lists the possible values or says that the value is a file.
 func registerCompletions(cmd *cobra.Command) {
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		complete := cobra.NoFileCompletions

@@ -33,7 +33,7 @@ const (
 	devStallLimit = 10 * time.Second
 )
 
-// A devConfig has the settings of coordd dev.
+// A devConfig holds the settings of coordd dev.
 type devConfig struct {
 	nodes    int
 	dataDir  string // empty: a temporary directory
@@ -91,7 +91,7 @@ is deleted when the command exits, unless you set --data-dir.`,
 	return cmd
 }
 
-// dev runs the nodes until ctx ends or one of them does.
+// dev runs the nodes until ctx is cancelled or one of them exits.
 func dev(ctx context.Context, cfg devConfig, stdout, stderr io.Writer) (err error) {
 	dir, keep, err := devDir(cfg)
 	if err != nil {
@@ -132,9 +132,9 @@ func dev(ctx context.Context, cfg devConfig, stdout, stderr io.Writer) (err erro
 	return err
 }
 
-// devDir returns the data directory, and whether to keep it. It has a subdirectory for each node. A
-// directory that exists can only be used with the same number of nodes as before, because the data
-// contain the configuration of the cluster.
+// devDir returns the data directory, and whether to keep it. It has a subdirectory for each node. An
+// existing directory can only be used with the same number of nodes as before, because it stores
+// the cluster's configuration.
 func devDir(cfg devConfig) (dir string, keep bool, err error) {
 	if cfg.dataDir == "" {
 		dir, err = os.MkdirTemp("", "coordd-dev-")
@@ -154,8 +154,8 @@ func devDir(cfg devConfig) (dir string, keep bool, err error) {
 	return cfg.dataDir, true, nil
 }
 
-// devNodes opens the ports of all nodes and then creates the nodes, because each --join has the
-// ports of all.
+// devNodes opens the ports of all nodes and then creates the nodes, because each node's --join
+// lists all peer ports.
 func devNodes(cfg devConfig, dir string, keep bool, stderr io.Writer) (nodes []devNode, err error) {
 	configs := make([]node.Config, cfg.nodes)
 	ports := make([]*node.Ports, 0, cfg.nodes)
@@ -198,8 +198,8 @@ func devNodes(cfg devConfig, dir string, keep bool, stderr io.Writer) (nodes []d
 	return nodes, nil
 }
 
-// devOpenPorts opens three ports for a node, the first free ones from port on. It also returns
-// where to look for the ports of the next node.
+// devOpenPorts opens the first three free ports, starting at port. It also returns the port at
+// which to start the search for the next node.
 func devOpenPorts(ports *[]*node.Ports, port, tries int) (node.Config, int, error) {
 	for {
 		address := func(offset int) string { return net.JoinHostPort("127.0.0.1", fmt.Sprint(port+offset)) }
@@ -216,9 +216,9 @@ func devOpenPorts(ports *[]*node.Ports, port, tries int) (node.Config, int, erro
 	}
 }
 
-// devOpenRedis adds a port for Redis clients to those of a node, and returns its address. That is the
-// port after the admin port, or else any free one: the data do not contain it, and it must not keep
-// the cluster from starting.
+// devOpenRedis opens a node's Redis port and returns its address. It prefers the port after the admin
+// port, but accepts any free one. The address is not stored, and a conflict must not prevent the
+// cluster from starting.
 func devOpenRedis(ports *node.Ports) (address string, err error) {
 	next := 0
 	if admin, ok := ports.Admin.Addr().(*net.TCPAddr); ok {
@@ -232,7 +232,7 @@ func devOpenRedis(ports *node.Ports) (address string, err error) {
 	return "", fmt.Errorf("open port for Redis clients: %w", err)
 }
 
-// awaitAllReady waits until all nodes are ready. It returns false if ctx ends first.
+// awaitAllReady waits until all nodes are ready. It returns false if ctx is cancelled first.
 func awaitAllReady(ctx context.Context, nodes []devNode) bool {
 	for _, n := range nodes {
 		select {

@@ -35,7 +35,7 @@ const (
 
 func main() {
 	setVersion()
-	// Go would end a crash with exitUsage, after which a service manager does not restart the node.
+	// By default, a panic exits with the same code as exitUsage, so a service manager would not restart the node.
 	debug.SetTraceback("crash")
 	node.UseSmallBuffers()
 	signals := make(chan os.Signal, 2)
@@ -47,8 +47,8 @@ func main() {
 	os.Exit(execute(signals, os.Args, environ, os.Stdout, os.Stderr))
 }
 
-// execute runs a command line and returns the exit code. The first signal ends the context of the
-// command, which then stops in an orderly way. A second signal makes execute return at once.
+// execute runs a command line and returns the exit code. The first signal cancels the command's
+// context, which starts a graceful shutdown. A second signal makes execute return immediately.
 func execute(signals <-chan os.Signal, args, environ []string, stdout, stderr io.Writer) int {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -99,8 +99,8 @@ func exitCode(err error, stderr io.Writer) int {
 // A usageError is a mistake in the command line or the settings.
 type usageError struct{ err error }
 
-// Error replaces the texts of Go's parsers, which name Go functions, by what a value must look
-// like.
+// Error replaces strconv's messages, which name Go functions, with a description of the expected
+// value.
 func (e *usageError) Error() string {
 	text := e.err.Error()
 	for _, r := range []struct{ parser, want string }{

@@ -24,7 +24,7 @@ nodes, back up each one and restore the backup with the highest log index.
 
 The command does not modify the data directory.`
 
-// A snapshotter is the command coordd snapshot.
+// A snapshotter implements coordd snapshot.
 type snapshotter struct {
 	dataDir, prefix string
 	force           bool

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Each script gets some lines at the start of the function that does the work. PROGRAM stands for the name
+// These lines are inserted at the start of each script's main function. PROGRAM stands for the name
 // of the program.
 
 const bashStart = `    # After --, complete the command that PROGRAM is to run.
@@ -88,8 +88,8 @@ type script struct {
 	end      string // lines to append
 }
 
-// ImproveScripts changes the scripts that the commands completion bash, zsh and fish print. completes says in
-// their help texts what the scripts complete, such as "commands and flags".
+// ImproveScripts changes the scripts that the commands completion bash, zsh and fish print. Their help texts
+// use completes to describe what the scripts complete, such as "commands and flags".
 func ImproveScripts(root *cobra.Command, completes string) {
 	root.InitDefaultCompletionCmd()
 	if group, _, err := root.Find([]string{"completion"}); err == nil {
@@ -123,7 +123,7 @@ func ImproveScripts(root *cobra.Command, completes string) {
 	}
 }
 
-// named returns a text with the name of the program.
+// named inserts the program's name into a text.
 func (s script) named(text string) string { return strings.ReplaceAll(text, "PROGRAM", s.program) }
 
 func (s script) write(w io.Writer, descriptions bool) error {

@@ -46,7 +46,7 @@ func subcommands(cmd *cobra.Command) (subs []*cobra.Command) {
 	return subs
 }
 
-// page returns a page in the language of man(7).
+// page returns a page in man(7) format.
 func (m Manual) page(cmd *cobra.Command) string {
 	cmd.InitDefaultHelpFlag()
 	r := new(roff)
@@ -106,8 +106,7 @@ func (m Manual) related(cmd *cobra.Command) string {
 	return strings.Join(pages, ", ")
 }
 
-// flags adds a section with flags, unless there are none. The text of each is that of --help, with its
-// default.
+// flags adds a section that lists each flag's help text and default, unless there are no flags.
 func (r *roff) flags(title string, flags *pflag.FlagSet) {
 	if !flags.HasAvailableFlags() {
 		return

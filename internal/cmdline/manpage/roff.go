@@ -2,7 +2,7 @@ package manpage
 
 import "strings"
 
-// A roff collects a page in the language of man(7).
+// A roff builds a page in man(7) format.
 type roff struct{ strings.Builder }
 
 // escape protects characters that have a meaning in roff, or that it would replace by typographic ones,
@@ -60,8 +60,8 @@ func (r *roff) text(text string) {
 	flush()
 }
 
-// literal adds lines that are printed as they are, in a font of constant width. The indentation that
-// they have in common is replaced by that of the page.
+// literal adds lines that are printed as they are, in a monospace font. Their common indentation
+// is replaced with the page's.
 func (r *roff) literal(text string) {
 	lines := strings.Split(strings.ReplaceAll(strings.TrimRight(text, "\n"), "\t", "    "), "\n")
 	common := -1
