@@ -88,7 +88,7 @@ func (l *Limiter) Allow() bool { return l.AllowN(1) }
 // AllowN takes n tokens if they are available immediately, and reports whether it did. It panics if
 // the request is invalid or forbidden.
 //
-// AllowN also returns false if the cluster does not respond within one second, for example during a
+// AllowN also returns false if the call times out like [Mutex.TryLock], for example during a
 // leader election. The tokens might still have been consumed. Use [Limiter.AllowContext] to distinguish
 // a timeout from an empty bucket.
 func (l *Limiter) AllowN(n int) bool {
@@ -99,9 +99,9 @@ func (l *Limiter) AllowN(n int) bool {
 // AllowContext is like AllowN, but reports failure as an error. It returns a [*BusyError] if the
 // tokens are not available yet, and [ErrInvalid] if n exceeds the burst size.
 //
-// AllowContext waits for the cluster's response until ctx is done. If ctx has no deadline, it fails
-// with [ErrUnavailable] after one second. If the tokens might have been consumed, the error also matches
-// [ErrUnknown].
+// AllowContext waits for the cluster's response until ctx is done. If ctx has no deadline, it times
+// out like [Mutex.TryLock] and fails with [ErrUnavailable]. If the tokens might have been consumed, the
+// error also matches [ErrUnknown].
 func (l *Limiter) AllowContext(ctx context.Context, n int) error {
 	switch {
 	case ctx.Err() != nil:
