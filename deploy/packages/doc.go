@@ -41,8 +41,8 @@
 //
 // # The manual
 //
-// Packages and archives include the docs directory, README.md and every page they link to. Links are
-// rewritten to match the installed layout. If a link's target is not installed (a source file, for
+// Packages and archives include the docs directory, README.md as overview.md, and every page they link to.
+// Links are rewritten to match the installed layout. If a link's target is not installed (a source file, for
 // example), the link is replaced with the target's repository path. The Python and TypeScript READMEs
 // are processed the same way.
 package main

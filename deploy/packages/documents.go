@@ -39,7 +39,7 @@ func (r *release) findDocuments(ctx context.Context) (*documents, error) {
 			}
 		}
 	}
-	d.files["README.md"] = "docs/README.md"
+	d.files["README.md"] = path.Join("docs", "overview.md") // docs/README.md is the index
 	return d, d.addLinkedPages()
 }
 

@@ -1,7 +1,8 @@
 // Command bench compares the performance of coordd with other lock services and with other coordd
 // builds. It runs real processes on the local machine, and they sync their data to disk. Measurements
 // are interleaved because the speed of a shared machine varies over time. Compare results only within
-// a run. If a system or library is not installed, bench skips it.
+// a run. If a system or library is not installed, bench skips it. docs/performance.md has the main results, and
+// test/bench/RESULTS.md the others.
 //
 //	make bench                                     # everything, in about half an hour
 //	go run ./test/bench -settings local -parts pairs -only 'coordd,|etcd'

@@ -68,7 +68,7 @@
 // Commit the new directory. Never rewrite an existing recording.
 //
 // When you make a release, add its heading to the changelog, and its commit to the list in release_test.go and to
-// RELEASE in the Makefile. Update internal/buildinfo/release.txt, the version table in docs/operations.md, and
+// RELEASE in the Makefile. Update internal/buildinfo/release.txt, the version table in docs/upgrading.md, and
 // oldRelease in test/drill. List the code samples from the release's manual in samples_test.go, and add programs for
 // its new guarantees to the behavior directory. If its storage format has no recording yet, create one.
 // Finally, record its state machine with internal/core/machine/testdata/releases/record.sh.

@@ -8,12 +8,13 @@ import (
 	"strings"
 	"testing"
 
+	"coordd.dev/internal/testenv"
 	"coordd.dev/internal/testenv/markdown"
 )
 
 var (
 	link  = regexp.MustCompile(`\]\(([^)\s]+)\)`)
-	cited = regexp.MustCompile(`\b(?:(?:test/)?docs/[a-z/]+\.md|(?:clients/|examples/|raftstore/hraft/)?[A-Z]{4,}\.md)\b`)
+	cited = regexp.MustCompile(`\b(?:(?:test/)?docs/[a-z/]+\.md|(?:clients/|examples/|raftstore/hraft/|test/bench/)?[A-Z]{4,}\.md)\b`)
 )
 
 // tracked returns the files of the repository that match one of the patterns.
@@ -94,5 +95,33 @@ func TestCitedDocuments(t *testing.T) {
 	}
 	if documents < 10 {
 		t.Errorf("only %d names of documents were found", documents)
+	}
+}
+
+// Users keep running the programs and alert rules of earlier releases, so the pages and headings that these name must
+// remain. The same holds for the current ones.
+func TestReleasedLinks(t *testing.T) {
+	testenv.Needs(t, "git")
+	commits := []string{"HEAD"}
+	for _, m := range regexp.MustCompile(`(?m)^## \d\S* \(commit (\w+)\)`).FindAllStringSubmatch(read(t, "CHANGELOG.md"), -1) {
+		commits = append(commits, m[1])
+	}
+	// A reference counts if it is in a string literal other than a docstring, a runbook annotation or a systemd unit.
+	const inMessage = `^[^/#]*("|runbook:|Documentation=).*[a-z]\.md`
+	search := exec.CommandContext(t.Context(), "git", append([]string{"grep", "-hE", "-e", inMessage, "--and", "--not", "-e", `"""`}, commits...)...)
+	search.Args = append(search.Args, "--", "cmd", "internal", "client", "raftstore", "deploy/monitoring", "*.service", "clients/*/src/*", ":!*_test.go", ":!*.md")
+	search.Dir = "../.."
+	lines, err := search.Output()
+	if err != nil {
+		testenv.Missing(t, "search the releases in the git history: %v", err)
+	}
+	references := regexp.MustCompile(`\b(?:docs|doc/coordd)/([a-z]+\.md)(?:#([\w-]+))?`).FindAllStringSubmatch(string(lines), -1)
+	for _, m := range references {
+		if page := readPage(t, "docs/"+m[1]); m[2] != "" && !anchors(page)[m[2]] {
+			t.Errorf("a message or alert links to %s, but the page has no such heading", m[0])
+		}
+	}
+	if len(references) < 100 {
+		t.Errorf("only %d references were found", len(references))
 	}
 }

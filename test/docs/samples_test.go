@@ -20,8 +20,11 @@ import (
 	"coordd.dev/test/postgres"
 )
 
+// testHeader turns a test function from the manual into a file.
+const testHeader = `package main; import ("testing"; "testing/synctest"; "coordd.dev/coordtest");`
+
 // goSamples returns the Go samples from the manual and the client's package documentation. Complete
-// files are keyed by file name. Function bodies and declarations are keyed by page and position, such
+// files and tests are keyed by file name. Function bodies and declarations are keyed by page and position, such
 // as "docs/go.md 2". The last two parts of docs/recipes.md are omitted because examples/recipes/go
 // tests them.
 func goSamples(t *testing.T) (files, functions map[string]string) {
@@ -36,6 +39,8 @@ func goSamples(t *testing.T) (files, functions map[string]string) {
 		for i, block := range blocks {
 			if name := goFile.FindStringSubmatch(block); name != nil {
 				files[name[1]] = block
+			} else if strings.HasPrefix(block, "func Test") {
+				files[fmt.Sprintf("sample%d_test.go", len(files))] = testHeader + block
 			} else {
 				functions[fmt.Sprint(page, " ", i+1)] = block
 			}

@@ -84,6 +84,11 @@
 // waiting, the function passed to Flight.Do inspects the queue while it runs and records the callers
 // that it finds.
 //
+// To verify that these checkers catch known bugs, run:
+//
+//	make planted PLANTED="'shards-*' 'flight-*'"                                 # in virtual time
+//	make planted PLANTED="-jepsen '-seed 1 -workloads flight' flight-own-error"  # with real processes
+//
 // # What fails a run
 //
 //   - A checker finds a result that contradicts the documentation.
@@ -94,7 +99,8 @@
 //   - The clients do not honor the -delegation flag. If the flag is set, a client must reacquire a
 //     cached lock at least once without a Raft commit. If it is not set, no client may do so.
 //   - The cluster does not recover from a fault. Either no operation succeeds within the engine's
-//     recovery limit, or a node never becomes ready again.
+//     recovery limit, or a node never becomes ready again. The report's "unavailability" can exceed that limit
+//     in a passing run, because it includes the duration of the fault.
 //   - With etcd, throughput does not recover during a prolonged fault of one member. Such a fault lasts 5 s
 //     longer than the recovery limit, and those 5 s must reach a fifth of the throughput before the first fault.
 //   - Node states differ at the same log index, a process panics, or a node leaks files or memory

@@ -15,7 +15,8 @@
 // With the etcd engines, real etcd servers run in the bubble (etcd.go): one in each node, or three on
 // their own hosts with etcd's default timeouts (etcdexternal.go). They use real files with simulated
 // sync latency. A killed member keeps everything that it has written, so there are no disk faults.
-// All other faults apply, along with those in etcdfaults.go.
+// All other faults apply, along with those in etcdfaults.go. Slow syncs stay below 250 ms, and slow connection
+// attempts do not apply between etcd members, because etcd does not adapt its timeouts.
 //
 // The ledger does not see etcd's storage. It checks that all nodes apply the same entries, that terms
 // never decrease, and that each term has one leader (etcdledger.go). With an external etcd, calls must
