@@ -26,7 +26,7 @@ type process struct {
 	cancel context.CancelFunc
 	ended  chan error
 
-	connect func(ctx context.Context, network, address string) (net.Conn, error) // to one of its ports
+	connect func(ctx context.Context, network, address string) (net.Conn, error) // dials one of the node's ports
 }
 
 // startNode runs a node on ports that are already open.
@@ -45,8 +45,8 @@ func startNode(t *testing.T, cfg Config, ports *Ports) *process {
 	return p
 }
 
-// startInBubble runs a single node with ports in memory, so that a test in a synctest bubble can measure
-// time. change may be nil.
+// startInBubble runs a single node with in-memory ports, so that a test in a synctest bubble can measure time.
+// change may be nil.
 func startInBubble(t *testing.T, change func(*Config)) *process {
 	t.Helper()
 	cfg := memoryConfig(t, 1)
@@ -58,7 +58,7 @@ func startInBubble(t *testing.T, change func(*Config)) *process {
 	return p
 }
 
-// memoryConfig returns the configuration of the node with this number for startInMemory.
+// memoryConfig returns a configuration for startInMemory. number determines the node's name and addresses.
 func memoryConfig(t *testing.T, number int) Config {
 	t.Helper()
 	address := func(port int) string { return fmt.Sprintf("127.0.0.%d:%d", number, port) }
@@ -68,7 +68,7 @@ func memoryConfig(t *testing.T, number int) Config {
 	}
 }
 
-// startInMemory runs a node whose ports are on a network in memory.
+// startInMemory runs a node on an in-memory network.
 func startInMemory(t *testing.T, memory *hrafttest.Network, cfg Config) *process {
 	t.Helper()
 	return startWithSetupTime(t, memory, cfg, 0)
@@ -101,7 +101,7 @@ func startWithSetupTime(t *testing.T, memory *hrafttest.Network, cfg Config, set
 	return p
 }
 
-// stop stops the node. It may be called again.
+// stop stops the node. It is idempotent.
 func (p *process) stop(t *testing.T) {
 	t.Helper()
 	p.cancel()
@@ -121,15 +121,15 @@ func (p *process) awaitReady(t *testing.T) {
 	select {
 	case <-p.Ready():
 	case err := <-p.ended:
-		p.ended <- err // for stop
+		p.ended <- err // put it back for stop
 		t.Fatalf("node %s ended: %v\n%s", p.cfg.Name, err, p.log)
 	case <-time.After(testenv.Patience):
 		t.Fatalf("node %s never got ready: %v\n%s", p.cfg.Name, p.health.ready(), p.log)
 	}
 }
 
-// get sends a request to the admin port. It tries again if the port closes the connection, because
-// a busy machine was too slow.
+// get sends a request to the admin port. It retries if the port closes the connection, which can happen on a
+// busy machine.
 func (p *process) get(t *testing.T, path string) (code int, body string) {
 	t.Helper()
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
@@ -180,8 +180,8 @@ func (p *process) status(t *testing.T) (got *coordv1.StatusResponse) {
 	return got
 }
 
-// localConfig returns a configuration with reserved ports of this machine, which it opens. A node
-// that is started again has the same ports.
+// localConfig reserves and opens loopback ports, and returns them with a configuration that uses them. A
+// restarted node gets the same ports.
 func localConfig(t *testing.T, name string) (Config, *Ports) {
 	t.Helper()
 	testenv.System(t)

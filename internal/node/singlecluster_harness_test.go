@@ -51,8 +51,7 @@ func openSession(t *testing.T, conn *grpc.ClientConn) error {
 	return err
 }
 
-// wantSession opens a session. It waits for the end of an election, which a stall of the machine can cause at
-// any time.
+// wantSession opens a session. It retries during an election, which a stall on the host can cause at any time.
 func (p *process) wantSession(t *testing.T) {
 	t.Helper()
 	conn := p.dial(t)
@@ -65,8 +64,7 @@ func (p *process) wantSession(t *testing.T) {
 	})
 }
 
-// addMember adds a member like coordctl member add. It tries again while the cluster is busy with
-// another change.
+// addMember adds a member, as coordctl member add does. It retries while the cluster is busy with another change.
 func (p *process) addMember(t *testing.T, address string) {
 	t.Helper()
 	conn := p.dial(t)
@@ -76,7 +74,7 @@ func (p *process) addMember(t *testing.T, address string) {
 	})
 }
 
-// wantBlocked checks that a node opens no session, and that /readyz says why.
+// wantBlocked checks that a node rejects new sessions, and that /readyz reports why.
 func (p *process) wantBlocked(t *testing.T, texts ...string) {
 	t.Helper()
 	testenv.Eventually(t, func() error {
@@ -89,7 +87,7 @@ func (p *process) wantBlocked(t *testing.T, texts ...string) {
 		return nil
 	})
 	conn := p.dial(t)
-	testenv.Eventually(t, func() error { // during an election the node refuses for that reason
+	testenv.Eventually(t, func() error { // during an election, the node rejects the call with a different error
 		err := openSession(t, conn)
 		if err == nil {
 			t.Fatalf("node %s opens a session", p.cfg.Name)

@@ -31,7 +31,7 @@ const (
 	healthy     fault = ""
 	partitioned fault = "partitioned" // reports its status, but serves nothing else
 	leaderless  fault = "leaderless"
-	blackHoled  fault = "black-holed" // its connections stay silent, as those of a paused process do
+	blackHoled  fault = "black-holed" // its connections hang, like those of a paused process
 	dead        fault = "dead"
 	learner     fault = "learner"
 	foreign     fault = "foreign" // has another cluster ID
@@ -45,7 +45,7 @@ type fakeEtcd struct {
 
 	leader, term  atomic.Uint64
 	dials, logins atomic.Uint64
-	revoked       atomic.Uint64 // the tokens of this many logins are invalid
+	revoked       atomic.Uint64 // the number of logins whose tokens have been revoked
 
 	// Set these before connecting.
 	auth, statusNeedsRoot bool
@@ -79,7 +79,7 @@ func newFakeEtcd(t *testing.T, opts ...grpc.ServerOption) *fakeEtcd {
 		pb.RegisterLeaseServer(s, m)
 		pb.RegisterMaintenanceServer(s, m)
 		pb.RegisterWatchServer(s, m)
-		go func() { _ = s.Serve(m.listener) }() // until Stop
+		go func() { _ = s.Serve(m.listener) }() // runs until Stop is called
 		t.Cleanup(s.Stop)
 	}
 	return e
@@ -101,7 +101,7 @@ func (e *fakeEtcd) inject(f fault, members ...uint64) {
 	}
 }
 
-// config returns the configuration for some endpoints, by default those of all members.
+// config returns a configuration for the given endpoints, or for all members if there are none.
 func (e *fakeEtcd) config(endpoints ...string) Config {
 	if len(endpoints) == 0 {
 		endpoints = []string{"m1:2379", "m2:2379", "m3:2379"}

@@ -35,7 +35,7 @@ import (
 	"coordd.dev/raftstore/hraft/hrafttest"
 )
 
-// A node is a cluster of one node with a Redis port, inside a synctest bubble.
+// A node is a single-node cluster with a Redis port, running in a synctest bubble.
 type node struct {
 	t       *testing.T
 	port    *Port
@@ -43,7 +43,7 @@ type node struct {
 	engine  *heldEngine
 	dials   chan net.Conn
 	metrics *sdkmetric.ManualReader
-	log     testenv.Log // of the node, at the level debug, and its audit log
+	log     testenv.Log // the node's debug log and audit log
 }
 
 type options struct {
@@ -106,8 +106,8 @@ func startNode(t *testing.T, o options) *node {
 	return n
 }
 
-// writeCredentials writes a file in which the token of each principal is its name and "-secret". That of alice
-// expires after an hour.
+// writeCredentials writes a credentials file in which each principal's token is its name followed by "-secret".
+// The token for alice expires after an hour.
 func writeCredentials(t *testing.T) string {
 	principal := func(name, expires, pattern, verbs string) string {
 		return fmt.Sprintf(`{"name": %q, "certificates": [%[1]q], "tokens": [{"sha256": "%x"%s}], "rules": [{"kind": "lock", "name": %q, "verbs": [%s]}]}`,
@@ -128,7 +128,7 @@ func writeCredentials(t *testing.T) string {
 	return path
 }
 
-// A heldEngine commits nothing between hold and release.
+// A heldEngine blocks all appends between calls to hold and release.
 type heldEngine struct {
 	raftstore.Engine
 	mu       sync.Mutex
@@ -184,7 +184,7 @@ func (l *listener) Close() error {
 	return nil
 }
 
-// A duplex is a connection without buffers that can be half closed. It has a pipe for each direction.
+// A duplex is an unbuffered connection that supports half-close. It uses one pipe per direction.
 type duplex struct {
 	net.Conn
 	out net.Conn
@@ -223,7 +223,7 @@ func (n *node) login(principal string) *client {
 	return c
 }
 
-// encode returns commands, whose words are separated by spaces, as a client library sends them.
+// encode encodes commands as a client library would. Each command is a string of space-separated words.
 func encode(commands ...string) string {
 	var w resp.Writer
 	for _, command := range commands {
@@ -253,7 +253,7 @@ func (c *client) closeWrite() {
 	testenv.Must(c.t, c.Conn.(interface{ CloseWrite() error }).CloseWrite())
 }
 
-// want reads a line for each of lines. "..." stands for any text.
+// want reads one line for each element of lines, and checks that they match. "..." matches any text.
 func (c *client) want(lines ...string) {
 	c.t.Helper()
 	_ = c.SetReadDeadline(time.Now().Add(time.Minute)) // if it fails, so does the read
@@ -275,13 +275,13 @@ func (c *client) do(command string, lines ...string) {
 // wantEnd checks that the port closes the connection without another reply.
 func (c *client) wantEnd() {
 	c.t.Helper()
-	_ = c.SetReadDeadline(time.Now().Add(time.Minute)) // fails if the connection has ended
+	_ = c.SetReadDeadline(time.Now().Add(time.Minute)) // fails if the connection is already closed
 	if rest, err := io.ReadAll(c.in); len(rest) > 0 || err != nil {
 		c.t.Fatalf("got %.200q, %v; want the end of the connection", rest, err)
 	}
 }
 
-// count returns the value of a counter, or the number of values in a histogram. attributes are as in "a=1,b=2".
+// count returns the value of a counter, or the number of values in a histogram. attributes has the form "a=1,b=2".
 func (n *node) count(name, attributes string) (count int64) {
 	n.t.Helper()
 	synctest.Wait()
