@@ -9,11 +9,11 @@ import (
 	"strings"
 )
 
-// maxJoin bounds a join list. Each voter makes raft slower, and no cluster needs this many.
+// maxJoin limits the length of a join list. Each voter makes raft slower, and no cluster needs this many.
 const maxJoin = 64
 
-// ParseJoin checks a list of peer addresses and returns it sorted, so that nodes can compare their
-// lists. It cannot notice one node with two addresses: Form does when the node answers.
+// ParseJoin validates a list of peer addresses and returns it sorted, so that nodes can compare their lists. It
+// cannot detect that two addresses belong to the same node. Form detects that when the node responds.
 func ParseJoin(list []string) ([]string, error) {
 	var errs []error
 	join := make([]string, 0, len(list))

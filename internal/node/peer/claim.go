@@ -34,8 +34,9 @@ func (m *Mux) noteClaim(c Claim) {
 	}
 }
 
-// noteEtcdClaim reports the sender of an etcd request, and returns a reader that starts at the request again. etcd
-// redials a missing member ten times per second, whereas coordd's own polls are up to ten seconds apart.
+// noteEtcdClaim records a claim by the sender of an etcd request, and returns a reader that replays the request
+// from its start. This detects claims sooner, because etcd redials a missing member ten times per second,
+// whereas coordd's own polls are up to ten seconds apart.
 func (m *Mux) noteEtcdClaim(r io.Reader) io.Reader {
 	const maxHeaderBytes = 4 << 10
 	var consumed bytes.Buffer
@@ -50,7 +51,7 @@ func (m *Mux) noteEtcdClaim(r io.Reader) io.Reader {
 func (m *Mux) HasLeader(ctx context.Context, c Claim) bool {
 	ctx, cancel := m.withTimeout(ctx, conflictTimeout)
 	defer cancel()
-	info, err := m.fetchInfo(ctx, handshakeRequest{Purpose: purposeInfo}, c.Address) // any cluster answers a request without an id
+	info, err := m.fetchInfo(ctx, handshakeRequest{Purpose: purposeInfo}, c.Address) // any cluster responds to a request without a cluster id
 	return err == nil && info.LeaderID != "" && info.NotReady == ""
 }
 

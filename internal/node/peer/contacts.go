@@ -11,25 +11,25 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// This file remembers what members have said about themselves, so that people see the name of a node
-// that is down.
+// This file caches what members have reported about themselves, so that operators can see a node's name even
+// while the node is down.
 
-// A Contact is the name of a member, and where clients reach it. The node's record has it, so that a
-// restart does not lose it.
+// A Contact holds a member's name and client address. It is stored in this node's record, so that it survives a
+// restart.
 type Contact struct {
 	Name          string `json:"name,omitempty"`
 	ClientAddress string `json:"client_address,omitempty"`
 }
 
-// A heardContact is the Contact that a member gave to this process.
+// A heardContact is a Contact that a member has reported since this process started.
 type heardContact struct {
 	Contact
-	at     time.Time // when the member answered; zero if it did not when it was asked last
+	at     time.Time // when the member responded; zero if the latest request failed
 	limits []capacity.Limit
 }
 
-// Contact returns what a member last said about itself, and when. The time is zero if the member did
-// not answer when it was asked last. Contact does not block.
+// Contact returns what a member last reported about itself, and when. The time is zero if the member did not
+// respond to the latest request. Contact does not block.
 func (m *Mux) Contact(nodeID string) (c Contact, heard time.Time) {
 	m.mu.Lock()
 	now, ok := m.contacts[nodeID]
@@ -50,7 +50,7 @@ func (m *Mux) Limits(nodeID string) (limits []capacity.Limit, reachable bool) {
 	return c.limits, !c.at.IsZero()
 }
 
-// noteAnswer remembers the answer of a member. It ignores other nodes, whose number has no limit.
+// noteAnswer records a member's response. It ignores non-members, because there could be any number of them.
 func (m *Mux) noteAnswer(info NodeInfo) {
 	_, isMember := memberByID(m.cfg.Members(), info.NodeID)
 	if !isMember || info.ClusterID != m.cfg.Identity.ClusterID() || info.NodeID == m.cfg.Identity.NodeID() {
@@ -58,16 +58,16 @@ func (m *Mux) noteAnswer(info NodeInfo) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if info.Limits == nil && info.NotReady != "" { // a node that is starting has not measured them yet
+	if info.Limits == nil && info.NotReady != "" { // a starting node has not measured its limits yet
 		info.Limits = m.contacts[info.NodeID].limits
 	}
 	m.contacts[info.NodeID] = heardContact{Contact{info.Name, info.ClientAddress}, time.Now(), info.Limits}
 }
 
-// noteSilence remembers that the member at an address did not answer.
+// noteSilence records that the member at an address did not respond.
 func (m *Mux) noteSilence(ctx context.Context, address string) {
 	if errors.Is(ctx.Err(), context.Canceled) {
-		return // nobody waited for the answer
+		return // the caller stopped waiting for the response
 	}
 	for _, member := range m.cfg.Members() {
 		if member.Address != address {
@@ -82,8 +82,7 @@ func (m *Mux) noteSilence(ctx context.Context, address string) {
 	}
 }
 
-// storeContacts writes the contacts of the members to the record if they have changed, and forgets those
-// of other nodes.
+// storeContacts persists the members' contacts if they have changed, and discards the contacts of non-members.
 func (m *Mux) storeContacts(members []raftstore.Member) error {
 	m.mu.Lock()
 	maps.DeleteFunc(m.contacts, func(id string, _ heardContact) bool {

@@ -20,27 +20,27 @@ import (
 )
 
 const (
-	minPause     = 100 * time.Millisecond // between two rounds of questions; doubles up to maxPause
+	minPause     = 100 * time.Millisecond // initial backoff between polling rounds; doubles up to maxPause
 	maxPause     = 2 * time.Second
 	roundTimeout = 3 * time.Second
 
 	progressLogInterval = 5 * time.Second
 )
 
-// A FormConfig says how a node without a cluster finds or forms one.
+// A FormConfig specifies how a node without a cluster finds or forms one.
 type FormConfig struct {
 	Identity *Identity
 	Mux      *Mux
-	Address  string   // peer address of this node, as in Join
-	Join     []string // peer addresses of all nodes, from ParseJoin; empty: this node forms a cluster by itself
-	Expect   int      // how many nodes form the cluster; 0: only join a cluster that exists
+	Address  string   // this node's peer address, as listed in Join
+	Join     []string // peer addresses of all nodes, from ParseJoin; empty: form a single-node cluster
+	Expect   int      // number of nodes in the initial cluster; 0: only join an existing cluster
 	Logger   *slog.Logger
 
-	// Progress is called by Form's goroutine, each time with what Form waits for. It may be nil.
+	// Progress is called on Form's goroutine with a description of what Form is waiting for. It may be nil.
 	Progress func(reason string)
 }
 
-// Validate returns an error that says what to change on the command line.
+// Validate checks the configuration. Its error tells the operator which flags to change.
 func (c FormConfig) Validate() error {
 	switch {
 	case len(c.Join) == 0 && c.Expect > 1:
@@ -58,10 +58,10 @@ func (c FormConfig) Validate() error {
 	return nil
 }
 
-// Form returns once this node belongs to a cluster. That is at once if its data directory says so.
-// Otherwise the node joins a cluster that exists, or forms one with the others. Form returns the
-// members with which to bootstrap raft, if this node has decided them. The package documentation
-// explains why no node can ever be in two configurations.
+// Form waits until this node belongs to a cluster. It returns immediately if the data directory already records
+// one. Otherwise, the node joins an existing cluster or forms one with the other nodes. If this node decided
+// the initial configuration, Form returns the members with which to bootstrap raft. The package documentation
+// explains why a node can never be in two initial configurations.
 func Form(ctx context.Context, cfg FormConfig) ([]raftstore.Member, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
@@ -89,21 +89,21 @@ func Form(ctx context.Context, cfg FormConfig) ([]raftstore.Member, error) {
 	return id.InitialMembers(), err
 }
 
-// A formation is one run of Form. Only the goroutine of Form uses it.
+// A formation holds the state of one call to Form. It is used only by Form's goroutine.
 type formation struct {
 	FormConfig
-	lastLogged time.Time // when the progress was logged last
+	lastLogged time.Time // when progress was last logged
 }
 
-// A reply is the answer from one address of the join list in one round.
+// A reply is the result of polling one address in the join list.
 type reply struct {
 	address string
 	info    NodeInfo
 	err     error
 }
 
-// run asks all nodes of the list, round after round, until this node has adopted a cluster or
-// decided its own. The Mux may adopt one at any time too, when another node asks this one.
+// run polls all nodes in the join list until this node has adopted a cluster id or decided the initial
+// configuration. The Mux may also adopt a cluster id at any time, when it receives a request from another node.
 func (f *formation) run(ctx context.Context) error {
 	pause := backoff.NewExponentialBackOff()
 	pause.InitialInterval, pause.MaxInterval, pause.Multiplier = minPause, maxPause, 2
@@ -128,7 +128,7 @@ func (f *formation) run(ctx context.Context) error {
 	}
 }
 
-// done reports whether the node belongs to a cluster that it need not form any more.
+// done reports whether the node belongs to a cluster and has no formation work left.
 func (f *formation) done() bool {
 	phase := f.Identity.Phase()
 	return phase != PhaseFresh && phase != PhaseForming
@@ -151,8 +151,8 @@ func (f *formation) pause(ctx context.Context, d time.Duration) error {
 	return nil
 }
 
-// ask asks all addresses of the list at once who is there. The nodes that it asks also learn this
-// node's cluster id, if it has one.
+// ask requests a NodeInfo from all addresses in the join list concurrently. Each request carries this node's
+// cluster id, if it has one.
 func (f *formation) ask(ctx context.Context) []reply {
 	ctx, cancel := f.Mux.withTimeout(ctx, roundTimeout)
 	defer cancel()
@@ -174,8 +174,8 @@ func (f *formation) ask(ctx context.Context) []reply {
 	return replies
 }
 
-// step does what the replies of a round allow. It returns again = true after this node has created
-// a cluster id or changed the initial version, because the other nodes store both in the next round.
+// step advances the formation based on one round of replies. It returns again = true if this node has created a
+// cluster id or changed the initial version, because the other nodes need another round to store the change.
 func (f *formation) step(replies []reply) (again bool, err error) {
 	if f.Identity.Phase() == PhaseFresh {
 		candidates := slices.DeleteFunc(slices.Clone(replies), f.singleCluster)
@@ -208,7 +208,7 @@ func (f *formation) step(replies []reply) (again bool, err error) {
 	}
 	err = f.Identity.createClusterID()
 	if errors.Is(err, errAdopted) {
-		return false, nil // a node of a cluster has asked this node in the meantime
+		return false, nil // the Mux has adopted another node's cluster id in the meantime
 	}
 	return true, err
 }
@@ -219,15 +219,14 @@ func commonVersion(replies []reply) uint64 {
 	return max(oldest.info.MachineVersion, 1)
 }
 
-// formed reports whether the node that answered belongs to a cluster that has a configuration.
+// formed reports whether the responding node belongs to a cluster that has a configuration.
 func (r reply) formed() bool {
 	return r.err == nil && (r.info.Phase == PhaseDecided || r.info.Phase == PhaseMember)
 }
 
-// singleCluster reports whether a node is the only member of its cluster and was started without
-// this node in its --join. A node that is to form a cluster does not adopt the id of such a
-// cluster: the other node may still be reset when it gets its --join, and then nobody has the
-// cluster that this node adopted.
+// singleCluster reports whether r comes from a single-node cluster whose --join does not list this node. A node
+// that expects to form a cluster must not adopt such a cluster's id. The other node may still be reset when it
+// is restarted with --join, and the adopted cluster would then no longer exist.
 func (f *formation) singleCluster(r reply) bool {
 	single := len(r.info.Members) <= 1 && len(r.info.InitialMembers) <= 1
 	return f.Expect > 0 && r.formed() && single && !slices.Contains(r.info.Join, f.Address)
@@ -245,8 +244,8 @@ func formedClusters(replies []reply) []string {
 	return list
 }
 
-// adopt adopts the cluster id of the first node in the list that has one. If that cluster already
-// has a configuration without this node, only the members can add it.
+// adopt adopts the cluster id of the first node in the list that has one. If that cluster already has a
+// configuration without this node, the node must wait for the members to add it.
 func (f *formation) adopt(replies []reply) (found bool, err error) {
 	for _, r := range replies {
 		if r.err != nil || r.info.ClusterID == "" {
@@ -274,8 +273,8 @@ func (f *formation) excludes(r reply) bool {
 		!slices.ContainsFunc(slices.Concat(r.info.Members, r.info.InitialMembers), isSelf)
 }
 
-// decide fixes the first configuration of this node's cluster. All its nodes have adopted the
-// cluster id by now. No other code creates a configuration (invariant 5).
+// decide sets the initial configuration of this node's cluster. At this point, all of its nodes have adopted
+// the cluster id. No other code creates a configuration (invariant 5).
 func (f *formation) decide(replies []reply) error {
 	members := make([]raftstore.Member, 0, len(replies))
 	for _, r := range replies {
@@ -288,7 +287,7 @@ func (f *formation) decide(replies []reply) error {
 	return nil
 }
 
-// problems lists, by address, why the nodes that answered cannot form a cluster yet.
+// problems returns the reasons why the nodes cannot form a cluster yet, each prefixed with a node's address.
 func (f *formation) problems(replies []reply) []string {
 	var problems []string
 	byID := make(map[string]reply, len(replies))
@@ -326,7 +325,7 @@ func (f *formation) problem(r, twin reply) string {
 	return ""
 }
 
-// describeError leaves out what the line of progress says already.
+// describeError formats err for a progress message, omitting details that the message already includes.
 func describeError(err error) string {
 	text := err.Error()
 	var op *net.OpError
@@ -343,7 +342,7 @@ func describeError(err error) string {
 	return text
 }
 
-// report passes what Form waits for to Progress, and now and then to the log.
+// report passes the reason for waiting to Progress, and logs it at most once per progressLogInterval.
 func (f *formation) report(reason string) {
 	f.Progress(reason)
 	if now := time.Now(); now.Sub(f.lastLogged) >= progressLogInterval {

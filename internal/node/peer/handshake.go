@@ -12,7 +12,7 @@ import (
 	"coordd.dev/internal/certs"
 )
 
-// DialCalls opens a connection on which this node forwards calls of its clients to a member.
+// DialCalls opens a connection for forwarding client calls to another member.
 func (m *Mux) DialCalls(ctx context.Context, nodeID string) (net.Conn, error) {
 	member, ok := memberByID(m.cfg.Members(), nodeID)
 	if !ok {
@@ -21,7 +21,7 @@ func (m *Mux) DialCalls(ctx context.Context, nodeID string) (net.Conn, error) {
 	return m.dial(ctx, purposeCalls, member.Address, nodeID)
 }
 
-// dial connects to the node with the id target, or to any node at the address if target is empty.
+// dial connects to the node whose id is target, or to any node at the address if target is empty.
 func (m *Mux) dial(ctx context.Context, p purpose, address, target string) (net.Conn, error) {
 	ctx, cancel := m.withTimeout(ctx, handshakeTimeout)
 	defer cancel()
@@ -37,8 +37,7 @@ func (m *Mux) newRequest(p purpose, target string) handshakeRequest {
 	return req
 }
 
-// connect opens a connection and makes the handshake. The connection that it returns has no
-// deadline.
+// connect opens a connection and performs the handshake. The returned connection has no deadline.
 func (m *Mux) connect(ctx context.Context, req handshakeRequest, address string) (_ net.Conn, err error) {
 	req.Node, req.Address = m.cfg.Identity.NodeID(), m.cfg.Address
 	defer func(began time.Time) { m.observeSetup(ctx, address, began, err) }(time.Now())
@@ -46,8 +45,8 @@ func (m *Mux) connect(ctx context.Context, req handshakeRequest, address string)
 	if err != nil {
 		return nil, fmt.Errorf("dial peer %s: %w", address, err)
 	}
-	// Closing the connection ends a blocked read. A deadline would do so too, but would have to be
-	// removed.
+	// Closing the connection unblocks a pending read. A deadline would also work, but would have to be cleared
+	// afterwards.
 	plain := conn
 	stop := context.AfterFunc(ctx, func() { _ = plain.Close() })
 	conn, err = m.dialTLS(ctx, conn, address)
@@ -68,8 +67,8 @@ func (m *Mux) connect(ctx context.Context, req handshakeRequest, address string)
 	return conn, nil
 }
 
-// handshake sends the request and checks the response: the server may be anything, not only the
-// node that was meant.
+// handshake sends the request and validates the response, because the server at the address may not be the
+// intended node.
 func (m *Mux) handshake(conn net.Conn, req handshakeRequest, address string) error {
 	if _, err := conn.Write(req.encode()); err != nil {
 		return err
@@ -87,7 +86,7 @@ func (m *Mux) handshake(conn net.Conn, req handshakeRequest, address string) err
 	case req.Cluster != "" && resp.Cluster != req.Cluster:
 		return fmt.Errorf("%w: reached a node in cluster %s, expected %s", ErrWrongCluster, resp.Cluster, req.Cluster)
 	case req.Target == "":
-		return nil // the other node has not proved who it is, so its last seen index does not count
+		return nil // the other node's identity is unverified, so ignore the last seen index that it sent
 	}
 	if code, _ := m.checkLastSeen(resp.LastSeen, resp.Node, address); code == refusedOldCopy {
 		return m.Err()
@@ -95,9 +94,8 @@ func (m *Mux) handshake(conn net.Conn, req handshakeRequest, address string) err
 	return nil
 }
 
-// answerHandshake reads the request on an inbound connection and answers it. It does not answer
-// bytes that do not begin with the magic string, because their sender would not understand the
-// answer.
+// answerHandshake reads the request on an inbound connection and responds to it. It does not respond to input
+// that lacks the magic string, because the sender would not understand the response.
 func (m *Mux) answerHandshake(conn net.Conn, cert *peerCert) (handshakeRequest, error) {
 	req, err := readRequest(conn)
 	if err != nil {
@@ -111,7 +109,7 @@ func (m *Mux) answerHandshake(conn net.Conn, cert *peerCert) (handshakeRequest, 
 		return req, err
 	}
 	if req.Version != version {
-		certs.Linger(conn) // the rest of the request was not read, and closing at once could lose the answer
+		certs.Linger(conn) // the request was not fully read, so closing immediately could discard the response
 	}
 	if code != accepted {
 		return req, errors.New(text)
@@ -143,9 +141,8 @@ func (m *Mux) checkRequest(req handshakeRequest, cert *peerCert) (responseCode, 
 	return m.checkLastSeen(req.LastSeen, req.Node, req.Address)
 }
 
-// checkCluster accepts requests for this node from its own cluster. If this node belongs to no
-// cluster yet, it adopts the cluster of the other node. The id is then on disk before anything is
-// answered (invariant 4).
+// checkCluster accepts requests that are addressed to this node and come from its own cluster. If this node has
+// no cluster yet, it adopts the sender's cluster id, and persists that id before responding (invariant 4).
 func (m *Mux) checkCluster(req handshakeRequest) (responseCode, string) {
 	self, cluster := m.cfg.Identity.NodeID(), m.cfg.Identity.ClusterID()
 	switch {
@@ -154,7 +151,7 @@ func (m *Mux) checkCluster(req handshakeRequest) (responseCode, string) {
 	case req.Purpose < purposeRaft || req.Purpose > purposeCalls:
 		return refusedPurpose, fmt.Sprintf("unknown purpose %d", req.Purpose)
 	case req.Node == self && req.Purpose == purposeInfo && (req.Cluster == "" || req.Cluster == cluster):
-		return accepted, "" // NodeInfo.ProcessID tells the other node whether this is itself or a copy
+		return accepted, "" // the sender uses NodeInfo.ProcessID to tell whether it reached itself or a copy
 	case req.Node == self:
 		return refusedSameNode, "this is the same node: --join lists it with a second address, or its data directory was copied"
 	case req.Target != "" && req.Target != self:
@@ -178,7 +175,8 @@ func (m *Mux) checkCluster(req handshakeRequest) (responseCode, string) {
 	return accepted, ""
 }
 
-// versionMismatch is for the dialing node and for the log of this one.
+// versionMismatch describes a protocol version mismatch. The message is both sent to the dialing node and
+// logged by this one.
 func versionMismatch(address string, other uint8) string {
 	where := "on the dialing node"
 	if other > version {

@@ -17,14 +17,14 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// The directories of the engines in the data directory.
+// The engines' subdirectories of the data directory.
 const (
 	raftDir = "raft"
 	etcdDir = "etcd"
 )
 
-// An Identity is who this node is, as stored in its data directory. It keeps the directory locked
-// until Close. Its methods may be called by several goroutines.
+// An Identity is this node's identity, as stored in its data directory. It keeps the directory locked until
+// Close is called. It is safe for concurrent use.
 type Identity struct {
 	dir    string
 	nodeID string
@@ -34,18 +34,18 @@ type Identity struct {
 
 	// writing serializes changes. Readers take only mu, so that a slow disk does not delay handshakes.
 	writing sync.Mutex
-	reset   bool // the record on disk is that of a new node: see reset.go
+	reset   bool // the record on disk now belongs to a new node; see reset.go
 
 	mu     sync.Mutex
-	record record // as on disk; after a reset, as it was before. Changing it requires both mutexes.
+	record record // matches the disk, except after a reset; changing it requires both mutexes
 }
 
-// OpenIdentity locks a data directory and reads the identity of its node. It creates the directory
-// if needed. A directory without a node gets a new node with a new id, because a node whose data
-// were wiped must never speak for the node that it was (invariant 2).
+// OpenIdentity locks a data directory and reads the node's identity from it, creating the directory if needed.
+// An empty directory gets a new node id, because a node whose data was wiped must never act under its former
+// identity (invariant 2).
 //
-// If a newer coordd wrote the record, the error is raftstore.ErrNewerFormat and nothing in the
-// directory was changed.
+// If a newer coordd wrote the record, OpenIdentity returns raftstore.ErrNewerFormat and leaves the directory
+// unchanged.
 func OpenIdentity(dir string) (*Identity, error) {
 	if _, err := readRecord(dir); errors.Is(err, raftstore.ErrNewerFormat) {
 		return nil, err
@@ -68,7 +68,7 @@ func OpenIdentity(dir string) (*Identity, error) {
 	return id, nil
 }
 
-// openRecord reads the record of a locked directory, or creates it, and finishes a reset.
+// openRecord reads or creates the record in a locked directory, and completes any pending reset.
 func openRecord(dir string) (record, error) {
 	r, err := readRecord(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -77,16 +77,16 @@ func openRecord(dir string) (record, error) {
 	if err != nil {
 		return r, err
 	}
-	// The process that wrote the record may have been killed before it synced the directory. Other
-	// nodes are about to hear what the record says, so it must be on disk.
+	// The process that wrote the record may have been killed before it synced the directory. The record must be
+	// durable before its contents are sent to other nodes.
 	if err := durable.SyncDir(dir); err != nil {
 		return r, fmt.Errorf("sync data directory: %w", err)
 	}
 	return moveAside(dir, r)
 }
 
-// createRecord creates a new node in an empty directory. It refuses a directory that has other data
-// but no record, because the log there must not come back under another node id.
+// createRecord creates the record for a new node in an empty directory. It fails if the directory contains
+// other data, because an existing log must not be reused under a new node id.
 func createRecord(dir string) (record, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -107,8 +107,8 @@ func createRecord(dir string) (record, error) {
 	return r, err
 }
 
-// lockDir keeps a second coordd out of the directory. The kernel releases the lock when the process
-// ends, so that nothing is left behind by kill -9.
+// lockDir prevents a second coordd from using the directory. The kernel releases the lock when the process
+// exits, so even kill -9 leaves no stale lock.
 func lockDir(dir string) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(dir, lockFile), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -146,10 +146,10 @@ func (id *Identity) Close() error {
 // Dir returns the data directory.
 func (id *Identity) Dir() string { return id.dir }
 
-// RaftDir returns the directory of raft's data.
+// RaftDir returns raft's data directory.
 func (id *Identity) RaftDir() string { return filepath.Join(id.dir, raftDir) }
 
-// EtcdDir returns the directory of the data of the node's own etcd member.
+// EtcdDir returns the data directory of the node's embedded etcd member.
 func (id *Identity) EtcdDir() string { return filepath.Join(id.dir, etcdDir) }
 
 // NodeID returns the id of the node, which never changes.
@@ -162,21 +162,21 @@ func (id *Identity) ClusterID() string {
 	return cluster
 }
 
-// Phase returns how far the node has come in joining a cluster.
+// Phase returns the node's progress in joining a cluster.
 func (id *Identity) Phase() Phase {
 	_, phase := id.clusterAndPhase()
 	return phase
 }
 
-// clusterAndPhase returns ClusterID and Phase of the same moment.
+// clusterAndPhase reads ClusterID and Phase atomically.
 func (id *Identity) clusterAndPhase() (cluster string, phase Phase) {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	return id.record.ClusterID, id.record.Phase
 }
 
-// InitialMembers returns the first configuration of the cluster if this node has decided it. After
-// ConfirmMember it returns nil.
+// InitialMembers returns the cluster's initial configuration if this node decided it. After ConfirmMember, it
+// returns nil.
 func (id *Identity) InitialMembers() []raftstore.Member {
 	id.mu.Lock()
 	defer id.mu.Unlock()
@@ -202,15 +202,15 @@ func (id *Identity) limitInitialVersion(version uint64) (changed bool, err error
 	return changed, err
 }
 
-// knownMembers returns the configuration that SetMembers stored last.
+// knownMembers returns the configuration that SetMembers last stored.
 func (id *Identity) knownMembers() []raftstore.Member {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	return id.record.Members
 }
 
-// IsOnlyMember reports whether the node is in a cluster and knows no other member of it at present.
-// The cluster may have had others before.
+// IsOnlyMember reports whether the node is currently the only member of its cluster, as far as it knows. The
+// cluster may have had other members in the past.
 func (id *Identity) IsOnlyMember() bool {
 	id.mu.Lock()
 	defer id.mu.Unlock()
@@ -227,8 +227,8 @@ func (id *Identity) hasOther(members []raftstore.Member) bool {
 // Joined returns a channel that is closed once the node has a cluster id.
 func (id *Identity) Joined() <-chan struct{} { return id.joined }
 
-// Adopt makes the node one of the cluster, unless it belongs to another: then the error is
-// ErrWrongCluster.
+// Adopt stores cluster as the node's cluster id. It returns ErrWrongCluster if the node already belongs to
+// another cluster.
 func (id *Identity) Adopt(cluster string) error {
 	id.writing.Lock()
 	defer id.writing.Unlock()
@@ -245,8 +245,8 @@ func (id *Identity) Adopt(cluster string) error {
 	return err
 }
 
-// createClusterID begins a new cluster, whose id the other nodes can then adopt. It returns
-// errAdopted if this node has adopted a cluster, which the Mux may do at any moment.
+// createClusterID creates the id for a new cluster, which the other nodes can then adopt. It returns errAdopted
+// if this node has already adopted a cluster id, which the Mux may do at any time.
 func (id *Identity) createClusterID() error {
 	id.writing.Lock()
 	defer id.writing.Unlock()
@@ -260,8 +260,8 @@ func (id *Identity) createClusterID() error {
 	return err
 }
 
-// decide stores the first configuration of the cluster. That is possible only once. A fresh node
-// that forms a cluster by itself gets its cluster id in the same write.
+// decide stores the cluster's initial configuration. It can succeed only once. A fresh node that forms a
+// single-node cluster gets its cluster id in the same write.
 func (id *Identity) decide(members []raftstore.Member) error {
 	id.writing.Lock()
 	defer id.writing.Unlock()
@@ -275,8 +275,8 @@ func (id *Identity) decide(members []raftstore.Member) error {
 	return err
 }
 
-// ConfirmMember notes that the engine's own data have a configuration with this node. If the
-// engine's data are missing after that, the node has lost them.
+// ConfirmMember records that the engine has stored a configuration that includes this node. From then on,
+// missing engine data means that the node has lost it.
 func (id *Identity) ConfirmMember() error {
 	id.writing.Lock()
 	defer id.writing.Unlock()
@@ -290,8 +290,8 @@ func (id *Identity) ConfirmMember() error {
 	return err
 }
 
-// advance moves the record to its next phase. The caller holds writing. The record changes on disk first
-// and then in memory, so that no other node hears of a step that a crash could undo.
+// advance moves the record to its next phase. The caller must hold id.writing. The record is updated on disk
+// first and then in memory, so that other nodes never see a step that a crash could undo.
 func (id *Identity) advance(next record) error {
 	before := id.record
 	if id.reset {
@@ -310,7 +310,7 @@ func (id *Identity) advance(next record) error {
 	return nil
 }
 
-// publish makes a record that has been written visible to readers. The caller holds writing.
+// publish makes a persisted record visible to readers. The caller must hold id.writing.
 func (id *Identity) publish(next record) {
 	id.mu.Lock()
 	defer id.mu.Unlock()

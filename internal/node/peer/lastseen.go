@@ -19,8 +19,8 @@ const (
 	lastSeenInterval = 10 * time.Second
 	lastSeenTimeout  = 2 * time.Second
 
-	// detectTimeout bounds the questions before raft starts. A member whose machine has vanished
-	// delays the start by this much.
+	// detectTimeout limits the check that runs before raft starts. A member whose host is unreachable delays
+	// startup by this long.
 	detectTimeout = time.Second
 )
 
@@ -32,9 +32,8 @@ func (id *Identity) LastSeen(nodeID string) uint64 {
 	return id.record.LastSeen[nodeID]
 }
 
-// UpdateLastSeen stores the applied indexes that nodes have reported. A stored index never goes
-// down. The index of a node that is no longer a member is forgotten, because its id never comes
-// back.
+// UpdateLastSeen stores the applied indexes that other nodes have reported. A stored index never decreases. The
+// indexes of former members are discarded, because node ids are never reused.
 func (id *Identity) UpdateLastSeen(applied map[string]uint64, members []raftstore.Member) error {
 	id.writing.Lock()
 	defer id.writing.Unlock()
@@ -72,7 +71,7 @@ func (id *Identity) LogIndex() uint64 {
 	return id.record.LogIndex
 }
 
-// SetLogIndex stores an index that a log outside the data directory has reached. It never lowers the stored one.
+// SetLogIndex stores the index that an external log has reached. It never lowers the stored index.
 func (id *Identity) SetLogIndex(index uint64) error {
 	return id.update(func(r *record) bool {
 		changed := index > r.LogIndex
@@ -81,10 +80,10 @@ func (id *Identity) SetLogIndex(index uint64) error {
 	})
 }
 
-// TrackLastSeen asks the other members regularly for their applied index and stores it, until ctx
-// ends. It returns ErrOldCopy if this node turns out to be an old copy. If an index cannot be
-// stored, TrackLastSeen only logs that: the older index on disk is still true, and a full disk
-// should not end a node that works. In the same rounds, a node without a leader tells it its address.
+// TrackLastSeen periodically fetches and stores the other members' applied indexes, until ctx is cancelled. It
+// returns ErrOldCopy if this node's data turns out to be an old copy. A failure to store an index is only logged,
+// because the older index on disk is still valid, and a full disk should not stop a working node. Each round also
+// calls ContactLeader, so that the leader learns the address of a node that has lost contact with it.
 func (m *Mux) TrackLastSeen(ctx context.Context) error {
 	tick := time.NewTicker(lastSeenInterval)
 	defer tick.Stop()
@@ -107,15 +106,15 @@ func (m *Mux) TrackLastSeen(ctx context.Context) error {
 	}
 }
 
-// DetectOldCopy asks the members that this node knew last whether they have seen it with a higher
-// index. It returns ErrOldCopy if one has. Call it before raft starts, because raft may vote at
-// once, also for a node that does not know this one.
+// DetectOldCopy asks the last known members whether they have recorded a higher index for this node than its
+// log contains. If so, it returns ErrOldCopy. Call it before raft starts, because raft may vote immediately,
+// even for a candidate that does not know this node.
 func (m *Mux) DetectOldCopy(ctx context.Context) error {
 	m.askAppliedIndexes(ctx, m.cfg.Identity.knownMembers(), detectTimeout) // each handshake compares the indexes
 	return m.Err()
 }
 
-// askAppliedIndexes returns the applied index of each member that answers in time, by node id.
+// askAppliedIndexes returns the applied index of each member that responds in time, keyed by node id.
 func (m *Mux) askAppliedIndexes(ctx context.Context, members []raftstore.Member, timeout time.Duration) map[string]uint64 {
 	ctx, cancel := m.withTimeout(ctx, timeout)
 	defer cancel()
@@ -124,19 +123,18 @@ func (m *Mux) askAppliedIndexes(ctx context.Context, members []raftstore.Member,
 	return applied
 }
 
-// Failed returns a channel that is closed when this node turns out to be an old copy and must end.
+// Failed returns a channel that is closed when this node's data turns out to be an old copy. The node must then exit.
 func (m *Mux) Failed() <-chan struct{} { return m.failed }
 
-// Err returns why the node must end, once Failed is closed. The error is ErrOldCopy.
+// Err returns an error that wraps ErrOldCopy after the Failed channel is closed, and nil before then.
 func (m *Mux) Err() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.err
 }
 
-// checkLastSeen compares the index with which another node has seen this one with the end of this
-// node's log. It must run before any byte of raft is exchanged, and only after the handshake has
-// made sure which node the other one is.
+// checkLastSeen compares the end of this node's log with the last seen index that another node has recorded for it.
+// It must run after the handshake has verified the other node's identity, and before any raft traffic is exchanged.
 func (m *Mux) checkLastSeen(lastSeen uint64, nodeID, address string) (responseCode, string) {
 	if err := m.Err(); err != nil {
 		return refusedOldCopy, "this node's data is an old copy, so it is shutting down"
@@ -158,7 +156,7 @@ func (m *Mux) checkLastSeen(lastSeen uint64, nodeID, address string) (responseCo
 	return refusedOldCopy, fmt.Sprintf("this node's data is an old copy: its log ends at entry %d, but the node had previously applied entry %d", lastIndex, lastSeen)
 }
 
-// fail stores the first reason why the node must end.
+// fail records why the node must exit. Only the first error is kept.
 func (m *Mux) fail(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

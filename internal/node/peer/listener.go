@@ -12,9 +12,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// etcdAcceptTimeout is how long a connection waits for this node's member of etcd to start. Members
-// that start at the same time first ask each other whether they run, so a long wait would delay
-// them all. They ask again.
+// etcdAcceptTimeout is how long a connection waits for this node's etcd member to start. It is short because
+// members query each other during startup, so a long wait would delay all members that start at the same time.
+// They retry if a query fails.
 const etcdAcceptTimeout = 100 * time.Millisecond
 
 // A connListener is a net.Listener for the inbound connections of one purpose.
@@ -41,8 +41,8 @@ func (l *connListener) Accept() (net.Conn, error) {
 	return nil, fmt.Errorf("accept peer connection: %w", net.ErrClosed)
 }
 
-// deliver passes a connection to Accept. If nothing accepts it in time, deliver returns false. The
-// timeout lets other nodes connect while the server behind the listener starts.
+// deliver passes a connection to Accept, and returns false if it is not accepted in time. Waiting lets other
+// nodes connect while the listener's server is still starting.
 func (l *connListener) deliver(conn net.Conn, timeout time.Duration) bool {
 	t := time.NewTimer(timeout)
 	defer t.Stop()
@@ -56,7 +56,7 @@ func (l *connListener) deliver(conn net.Conn, timeout time.Duration) bool {
 	return false
 }
 
-// Close ends Accept. Accepted connections stay open until their users or the Mux close them.
+// Close unblocks Accept. Accepted connections stay open until their users or the Mux close them.
 func (l *connListener) Close() error {
 	l.once.Do(func() { close(l.stop) })
 	return nil
@@ -71,21 +71,20 @@ type netAddr string
 func (netAddr) Network() string  { return "tcp" }
 func (a netAddr) String() string { return string(a) }
 
-// An inboundConn takes one of the places of MuxConfig.MaxConns until it is closed.
+// An inboundConn counts against MuxConfig.MaxConns until it is closed.
 type inboundConn struct {
 	net.Conn
 	mux *Mux
 }
 
-// Close closes the connection and frees its place.
+// Close closes the connection, so that it no longer counts against the limit.
 func (c inboundConn) Close() error { return c.mux.closeConn(c.Conn) }
 
-// Calls returns the listener for connections on which other nodes forward calls of their clients.
+// Calls returns the listener for connections on which other nodes forward client calls.
 func (m *Mux) Calls() net.Listener { return m.calls }
 
-// Etcd returns the listener for connections of other members of etcd, for nodes with
-// MuxConfig.Etcd. Each call returns a new listener, and the previous one gets no more connections:
-// a member that failed to start has closed it.
+// Etcd returns a listener for connections from other etcd members. It requires MuxConfig.Etcd. Each call returns a
+// new listener that replaces the previous one, because a member that fails to start closes its listener.
 func (m *Mux) Etcd() net.Listener {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -93,7 +92,7 @@ func (m *Mux) Etcd() net.Listener {
 	return m.etcd
 }
 
-// A prefixedConn is a connection of which some bytes were read already. It reads them again first.
+// A prefixedConn is a connection that replays some bytes that were already read from it.
 type prefixedConn struct {
 	net.Conn
 	reader io.Reader
@@ -102,8 +101,8 @@ type prefixedConn struct {
 // Read implements net.Conn.
 func (c prefixedConn) Read(b []byte) (int, error) { return c.reader.Read(b) }
 
-// peekEtcd reports whether a connection is from a member of etcd. It looks at as many bytes as the
-// magic string has. Members of etcd send each other HTTP requests, with GET or POST.
+// peekEtcd reports whether a connection comes from an etcd member, which always starts with an HTTP GET or POST
+// request. It reads only len(magic) bytes.
 func peekEtcd(conn net.Conn) (peeked prefixedConn, isEtcd bool, err error) {
 	var head [len(magic)]byte
 	if _, err := io.ReadFull(conn, head[:]); err != nil {
@@ -123,8 +122,8 @@ var _ raft.StreamLayer = (*RaftLayer)(nil)
 // Raft returns the layer for raft's connections.
 func (m *Mux) Raft() *RaftLayer { return m.raft }
 
-// Dial connects to the node that raft's configuration has at the address, and to no other
-// (invariant 3).
+// Dial connects to the node that raft's configuration lists at the address. It fails if a different node
+// responds (invariant 3).
 func (l *RaftLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	nodeID := ""
 	for _, m := range l.mux.cfg.Members() {
@@ -144,7 +143,7 @@ func (l *RaftLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net
 	if timeout <= 0 {
 		timeout = handshakeTimeout
 	}
-	// When raft stops, it waits for its dials, so Close has to end them.
+	// Raft waits for pending dials when it shuts down, so Close must cancel them.
 	ctx, cancel := contextUntil(l.stop, timeout+l.mux.SetupAllowance())
 	defer cancel()
 	return l.mux.dial(ctx, purposeRaft, string(address), nodeID)

@@ -15,12 +15,12 @@ import (
 // process, and says nothing about whether other nodes can reach the leader. Each follower therefore probes
 // the leader's peer port, and deposes the leader in two cases:
 //
-//   - The port refuses a connection right after it has accepted one, so the process has exited. A port that
-//     has refused all along may be behind a firewall.
+//   - The port refuses a connection right after it has accepted one, so the process has exited. If the port has
+//     never accepted a connection, a firewall may be the cause instead.
 //   - A majority of the members can reach this follower, but not the leader. With fewer, the two sides of a
 //     broken link would depose each other forever.
 //
-// A follower that cannot reach the leader reports that it knows none, so that its clients move to other nodes.
+// A follower that cannot reach the leader reports that it has no leader, so that its clients move to other nodes.
 
 const (
 	// probeInterval is how long a follower keeps a probe's connection open, so that the operating system
@@ -28,7 +28,8 @@ const (
 	probeInterval = time.Second
 
 	// If probes end early, the backoff between them doubles from minProbeBackoff to maxProbeBackoff. The port
-	// of an exiting process can still accept a few, and releases up to 0.3.0 close each at once.
+	// of an exiting process can still accept a few connections, and releases up to 0.3.0 close each probe's
+	// connection immediately.
 	minProbeBackoff = 2 * time.Millisecond
 	maxProbeBackoff = 250 * time.Millisecond
 
@@ -36,7 +37,7 @@ const (
 	unreachableAfter = 2 * time.Second
 )
 
-// A Leadership is an engine whose leader any node can depose. Package etcdlog implements it.
+// A Leadership is an engine in which any node can depose the leader. Package etcdlog implements it.
 type Leadership interface {
 	State() (raftstore.State, <-chan struct{})
 	SetUnreachable(term uint64)
@@ -52,7 +53,7 @@ func (m *Mux) ReplaceLostLeaders(ctx context.Context, engine Leadership) {
 		if state.CaughtUp && state.LeaderID != "" && state.LeaderID != m.cfg.Identity.NodeID() {
 			probing.Go(func() { m.probeLeader(term, engine, state) })
 		}
-		// SetUnreachable hides the leader, which must not end the probes.
+		// SetUnreachable clears LeaderID in the engine's state. That change must not stop the probes.
 		hidden := state
 		hidden.LeaderID = ""
 		for now := state; ctx.Err() == nil && (now == state || now == hidden); now, changed = engine.State() {
@@ -67,7 +68,7 @@ func (m *Mux) ReplaceLostLeaders(ctx context.Context, engine Leadership) {
 	}
 }
 
-// setUnreachable publishes the term whose leader is unreachable, or 0, and reports whether that is a change.
+// setUnreachable publishes the term whose leader is unreachable, or 0 for none. It reports whether the value changed.
 func (m *Mux) setUnreachable(engine Leadership, term uint64) bool {
 	engine.SetUnreachable(term)
 	return m.unreachableTerm.Swap(term) != term
@@ -126,7 +127,8 @@ func (m *Mux) probe(ctx context.Context, nodeID string) error {
 	return nil
 }
 
-// majorityCannotReach reports whether this node and enough others cannot reach the leader of a term.
+// majorityCannotReach reports whether a majority of the members, including this node, cannot reach the leader
+// of a term.
 func (m *Mux) majorityCannotReach(ctx context.Context, term uint64) bool {
 	ctx, cancel := m.withTimeout(ctx, probeInterval)
 	defer cancel()

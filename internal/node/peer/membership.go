@@ -13,21 +13,22 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// This file answers questions that a node asks others before it serves clients: whether it is a
-// member of its cluster, how it becomes one, and whether its cluster of one node conflicts with others.
+// This file implements the queries that a node sends to other nodes before it serves clients. They determine
+// whether the node is a member of its cluster, how it can become one, and whether its single-node cluster
+// conflicts with other nodes.
 
-// membershipInterval is the time between two rounds of questions in AwaitMembership.
+// membershipInterval is how often AwaitMembership polls the other nodes.
 const membershipInterval = 250 * time.Millisecond
 
 // A Membership is a configuration that contains this node, as another node reported it.
 type Membership struct {
 	Members []raftstore.Member
-	Initial bool // the first configuration: the cluster may not have run yet
+	Initial bool // this is the initial configuration, so the cluster may not have started yet
 }
 
-// AwaitMembership waits until other nodes report that this node is a member of its cluster. Members
-// of etcd need that before they start, unlike those of raft. It may take long: until an operator adds
-// this node. After each round without success it calls waiting with the command that does so.
+// AwaitMembership waits until other nodes report that this node is a member of its cluster. Unlike raft, etcd
+// needs the membership before it can start. The wait can be long, because an operator may have to add this node
+// first. After each unsuccessful round, AwaitMembership calls waiting with the command that adds the node.
 func (m *Mux) AwaitMembership(ctx context.Context, waiting func(joinCommand string)) (Membership, error) {
 	tick := time.NewTicker(membershipInterval)
 	defer tick.Stop()
@@ -45,9 +46,9 @@ func (m *Mux) AwaitMembership(ctx context.Context, waiting func(joinCommand stri
 	}
 }
 
-// findMembership asks all nodes that may know, once. It prefers the answer of the node that decided
-// the first configuration: the other members may run already but be too few to let this node in. If
-// ok is false, found has the configuration without this node, if a node reported one.
+// findMembership queries each known address once. It prefers the response of the node that decided the initial
+// configuration, because the other members may be running but lack the quorum to let this node join. If ok is
+// false, found holds a configuration that does not include this node, if any node reported one.
 func (m *Mux) findMembership(ctx context.Context) (found Membership, ok bool) {
 	ctx, cancel := m.withTimeout(ctx, roundTimeout)
 	defer cancel()
@@ -60,7 +61,7 @@ func (m *Mux) findMembership(ctx context.Context) (found Membership, ok bool) {
 		case slices.ContainsFunc(info.Members, isSelf) && !ok:
 			found, ok = Membership{Members: info.Members}, true
 			if self, _ := memberByID(info.Members, m.cfg.Identity.NodeID()); !self.Voter {
-				cancel() // the first configuration has only voters, so no better answer can follow
+				cancel() // the initial configuration has only voters, so no better response can follow
 			}
 		case len(info.Members) > 0 && !ok:
 			found = Membership{Members: info.Members}
@@ -69,9 +70,9 @@ func (m *Mux) findMembership(ctx context.Context) (found Membership, ok bool) {
 	return found, ok
 }
 
-// JoinCommand returns the command with which an operator makes this node a member of its cluster. It
-// asks the other nodes, because a node whose data were wiped has to replace the member that it was.
-// It returns "" if they already list this node as a member.
+// JoinCommand returns the command that an operator must run to make this node a member of its cluster. It
+// queries the other nodes, because a node whose data was wiped has to replace its former member. It returns ""
+// if they already list this node as a member.
 func (m *Mux) JoinCommand(ctx context.Context) string {
 	found, isMember := m.findMembership(ctx)
 	if isMember {
@@ -90,8 +91,8 @@ func joinCommand(members []raftstore.Member, address string) string {
 	return "coordctl member add " + shell.Operand(address)
 }
 
-// knownAddresses returns the addresses of the join list and the last known addresses of members, as
-// members without ids.
+// knownAddresses returns the addresses in the join list and the members' last known addresses, except this
+// node's own. The results have no ids.
 func (m *Mux) knownAddresses() []raftstore.Member {
 	addresses := slices.Clone(m.cfg.Join)
 	for _, member := range m.cfg.Identity.knownMembers() {
@@ -107,11 +108,12 @@ func (m *Mux) knownAddresses() []raftstore.Member {
 	return all
 }
 
-// ContactLeader connects to the leader that other nodes name, if this node knows none. The handshake
-// tells the leader this node's address. Without it, the two would never meet if this node has moved,
-// and has missed that the leader was added or has moved too. The response tells whether this node was removed.
+// ContactLeader asks other nodes who the leader is, and connects to it. It does so only if this node has no
+// leader. The handshake tells the leader this node's address. Without it, the two could never connect if this
+// node has moved and does not know the leader's address, because the leader is new or has also moved. The
+// leader's response also shows whether this node was removed.
 func (m *Mux) ContactLeader(ctx context.Context) {
-	if m.cfg.SelfInfo().LeaderID != "" || len(m.cfg.Members()) == 1 { // see FindConflicts for the only member
+	if m.cfg.SelfInfo().LeaderID != "" || len(m.cfg.Members()) == 1 { // FindConflicts covers single-node clusters
 		m.removed.Store(false)
 		return
 	}
@@ -137,19 +139,19 @@ func (m *Mux) ContactLeader(ctx context.Context) {
 	})
 }
 
-// Removed reports whether the leader's configuration lacked this node when it was last asked, although the node had
-// been a member. A node that was removed while it was down cannot learn that from the log.
+// Removed reports whether this node was once a member, but was missing from the configuration in the leader's
+// latest response. A node that was removed while it was down cannot learn of its removal from the log.
 func (m *Mux) Removed() bool { return m.removed.Load() }
 
 // conflictTimeout limits FindConflicts. It is long enough for a slow DNS lookup, because the first round
 // decides whether the node serves clients, and runs before any setup time has been measured.
 const conflictTimeout = 8 * time.Second
 
-// A Conflict is a node in the join list that should be in one cluster with this node, but is not.
+// A Conflict describes a node in the join list that should be in the same cluster as this node, but is not.
 type Conflict struct {
 	Address   string
 	Kind      ConflictKind
-	Members   int    // number of members of the other node's cluster, as far as it reported them
+	Members   int    // the size of the other node's cluster, as reported by that node
 	Cluster   string // the other node's cluster id
 	HasLeader bool   // the other node knows a leader
 }
@@ -162,17 +164,16 @@ const (
 	ConflictCluster ConflictKind = iota + 1
 	// ConflictCopy means that the other node runs on a copy of this node's data directory.
 	ConflictCopy
-	// ConflictWaiting means that the other node is no member yet and waits to be added to this
-	// cluster.
+	// ConflictWaiting means that the other node is not a member yet, and is waiting to be added to this cluster.
 	ConflictWaiting
 )
 
-// FindConflicts asks all addresses of the join list who is there. Call it for a node that is the
-// only member that its cluster ever had.
+// FindConflicts queries all addresses in the join list, and returns the conflicts that it finds. Call it only
+// if this node's cluster has never had another member.
 //
-// A conflict of an earlier round (before) remains while its address cannot be reached, so that two
-// clusters do not both serve clients while the network between them is down. It ends when the host
-// refuses the connection: then no coordd runs there, and one that starts asks this node first.
+// before holds the conflicts from the previous call. Such a conflict persists while its address is unreachable,
+// so that two clusters do not both serve clients during a network partition. It is cleared if the host refuses
+// the connection: no coordd is running there, and one that starts later will query this node first.
 func (m *Mux) FindConflicts(ctx context.Context, before []Conflict) []Conflict {
 	ctx, cancel := m.withTimeout(ctx, conflictTimeout)
 	defer cancel()
@@ -201,15 +202,14 @@ func (m *Mux) FindConflicts(ctx context.Context, before []Conflict) []Conflict {
 	return all
 }
 
-// findConflict returns the conflict with the node at an address, or nil if there is none. Its
-// request has no cluster id, so that nodes of all clusters answer, and no fresh node adopts this
-// cluster.
+// findConflict returns the conflict with the node at an address, or nil if there is none. The request carries
+// no cluster id, so that nodes of any cluster respond, and fresh nodes do not adopt this cluster.
 func (m *Mux) findConflict(ctx context.Context, address string) (*Conflict, error) {
 	info, err := m.fetchInfo(ctx, handshakeRequest{Purpose: purposeInfo}, address)
 	var refused *RefusedError
 	if errors.As(err, &refused) && refused.code == refusedSameNode {
-		// The first release refuses a node with its own id. It is not this process, which would
-		// have answered.
+		// The first release rejects requests from a node that has the same id. This process would have
+		// responded, so the other node must be a copy.
 		return &Conflict{Address: address, Kind: ConflictCopy}, nil
 	}
 	if err != nil {
@@ -220,7 +220,7 @@ func (m *Mux) findConflict(ctx context.Context, address string) (*Conflict, erro
 	c := &Conflict{Address: address, Members: len(info.Members), Cluster: info.ClusterID, HasLeader: info.LeaderID != ""}
 	switch {
 	case info.NodeID == self && info.ProcessID == m.cfg.SelfInfo().ProcessID:
-		return nil, nil // this process, at another address of its host
+		return nil, nil // this process, reached at another address of its host
 	case info.NodeID == self:
 		c.Kind = ConflictCopy
 	case info.ClusterID != "" && info.ClusterID != cluster:

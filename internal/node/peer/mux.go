@@ -14,52 +14,49 @@ import (
 )
 
 const (
-	// handshakeTimeout bounds the time from the start of a connection until its handshake is done.
-	// Like the other timeouts for connections, it is extended by Mux.SetupAllowance.
+	// handshakeTimeout limits the time from opening a connection to completing its handshake. Like the other
+	// connection timeouts, it is extended by Mux.SetupAllowance.
 	handshakeTimeout = 5 * time.Second
 
-	// defaultMaxConns bounds the inbound connections. Another member opens about five.
+	// defaultMaxConns limits the number of inbound connections. Each other member opens about five.
 	defaultMaxConns = 512
 
-	// refusalLogInterval bounds how often the same kind of refusal is logged, because raft dials
-	// all the time.
+	// refusalLogInterval limits how often each kind of rejection is logged, because raft redials constantly.
 	refusalLogInterval = 10 * time.Second
 )
 
-// A MuxConfig configures a Mux. Zero values are the defaults where one is named.
+// A MuxConfig configures a Mux. Fields with a documented default use it when they are zero.
 type MuxConfig struct {
 	// Listener is the peer port. Mux.Close closes it.
 	Listener net.Listener
 	// Dial opens a connection to the peer port of another node. The default is TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// TLS secures inbound and outbound connections. Without it they are plain text, and every node
-	// is believed.
+	// TLS secures inbound and outbound connections. If it is nil, connections use plaintext and nodes are not
+	// authenticated.
 	TLS *TLS
 
 	Identity *Identity
 	Address  string   // host:port at which others reach Listener
-	Join     []string // sorted; a node without a cluster adopts only the cluster of nodes at these addresses
+	Join     []string // sorted; a fresh node adopts a cluster id only from these addresses
 
 	// SelfInfo returns the name, process id, addresses, leader and progress of this node. The Mux
 	// adds the rest.
 	SelfInfo func() NodeInfo
-	// Members returns the configuration as this node's engine knows it, or nil until the engine
-	// runs.
+	// Members returns the engine's view of the configuration, or nil until the engine is running.
 	Members func() []raftstore.Member
 
-	// LastIndex returns the last log index that this node has: what was on its disk when it
-	// started, or what it has applied since. known is false until the node has read its log, which
-	// happens before raft dials.
+	// LastIndex returns this node's last log index: the last index on disk at startup, or the applied index if
+	// that is higher. known is false until the node has read its log, which happens before raft dials.
 	LastIndex func() (index uint64, known bool)
 
-	// Etcd is whether a member of etcd runs in this node, which accepts connections from Mux.Etcd.
+	// Etcd specifies whether this node runs an embedded etcd member, which accepts connections from Mux.Etcd.
 	Etcd bool
 
-	// OnRefused is called for each refused connection with its origin, the node id that the other
-	// node claims, if any, and the reason. It may be nil.
+	// OnRefused is called for each rejected connection with the remote address, the node id that the other node
+	// claims (if any), and the reason. It may be nil.
 	OnRefused func(address, nodeID, why string)
 
-	MaxConns int // inbound; default 512
+	MaxConns int // limit on inbound connections; default 512
 	Logger   *slog.Logger
 }
 
@@ -88,8 +85,8 @@ func (c MuxConfig) withDefaults() MuxConfig {
 	return c
 }
 
-// A Mux is the peer port of a node. It makes the handshake on each connection, inbound and
-// outbound, and passes inbound connections to the listener for their purpose.
+// A Mux is a node's peer port. It performs the handshake on every inbound and outbound connection, and routes
+// each inbound connection to a listener according to the connection's purpose.
 type Mux struct {
 	cfg   MuxConfig
 	raft  *RaftLayer
@@ -106,17 +103,17 @@ type Mux struct {
 	mu                sync.Mutex
 	closed            bool
 	etcd              *connListener
-	err               error                      // why this node must end
+	err               error                      // why this node must exit
 	conns             map[net.Conn]struct{}      // open inbound connections, which Close closes
-	pending           int                        // how many of conns are in their handshake
-	refusalLogged     map[responseCode]time.Time // when each kind of refusal was logged last
-	reportedAddresses map[string]string          // node id to the address that the node reported last
-	contacts          map[string]heardContact    // by node id, of members that have answered
+	pending           int                        // number of conns that have not finished their handshake
+	refusalLogged     map[responseCode]time.Time // when each kind of rejection was last logged
+	reportedAddresses map[string]string          // the address that each node last reported, by node id
+	contacts          map[string]heardContact    // members that have responded, by node id
 	setupTimes        map[string]setupTime       // by address
 	measuring         map[string]bool            // addresses for which measureSetup is running
 }
 
-// NewMux begins to serve the listener.
+// NewMux returns a Mux that starts serving cfg.Listener immediately.
 func NewMux(cfg MuxConfig) *Mux {
 	m := &Mux{
 		cfg:               cfg.withDefaults(),
@@ -137,8 +134,8 @@ func NewMux(cfg MuxConfig) *Mux {
 	return m
 }
 
-// Close ends the inbound connections and waits for the goroutines of the Mux. Close raft's
-// transport first: it owns the outbound connections.
+// Close closes the inbound connections and waits for the Mux's goroutines to exit. Close raft's transport
+// first, because it owns the outbound connections.
 func (m *Mux) Close() error {
 	m.mu.Lock()
 	if m.closed {
@@ -164,9 +161,8 @@ func (m *Mux) Close() error {
 	return nil
 }
 
-// accept runs until the listener is closed. After any other error, for example when the process has
-// no free file descriptor, it waits and tries again, because a node without its peer port would be
-// lost.
+// accept accepts connections until the listener is closed. After any other error, such as running out of file
+// descriptors, it waits and retries, because a node cannot work without its peer port.
 func (m *Mux) accept() {
 	const retryInterval = 50 * time.Millisecond
 	for {
@@ -187,9 +183,9 @@ func (m *Mux) accept() {
 	}
 }
 
-// startHandshake handles an inbound connection in a goroutine of its own. It closes the connection
-// instead if there are too many, or if handshakes already take half of the places. Silent hosts can
-// thus keep members out for no longer than a handshake.
+// startHandshake handles an inbound connection in a new goroutine. It closes the connection instead if there
+// are already MaxConns connections, or if half that many are still in their handshake. Hosts that connect and
+// send nothing can therefore lock members out only until the handshake times out.
 func (m *Mux) startHandshake(conn net.Conn) {
 	m.mu.Lock()
 	if m.closed || len(m.conns) >= m.cfg.MaxConns || m.pending >= (m.cfg.MaxConns+1)/2 {
@@ -208,7 +204,7 @@ func (m *Mux) startHandshake(conn net.Conn) {
 	}()
 }
 
-// closeConn closes an inbound connection and frees its place.
+// closeConn closes an inbound connection, so that it no longer counts against MaxConns.
 func (m *Mux) closeConn(conn net.Conn) error {
 	m.mu.Lock()
 	delete(m.conns, underlying(conn))
@@ -216,8 +212,8 @@ func (m *Mux) closeConn(conn net.Conn) error {
 	return conn.Close()
 }
 
-// handleConn makes the handshake and then answers the connection or passes it to a listener. It
-// returns within handshakeTimeout, unless a listener has taken the connection.
+// handleConn performs the handshake, and then either responds with a NodeInfo or passes the connection to a
+// listener. It returns within handshakeTimeout, unless a listener has taken the connection.
 func (m *Mux) handleConn(conn net.Conn) {
 	deadline := time.Now().Add(handshakeTimeout + m.SetupAllowance()) // findMember may have to connect to other nodes
 	_ = conn.SetDeadline(deadline)                                    // if this fails, so does the first read
@@ -234,7 +230,7 @@ func (m *Mux) handleConn(conn net.Conn) {
 	case err != nil:
 	case to == nil:
 		if err = m.sendInfo(conn); err == nil && req.Cluster != "" && req.Target != "" {
-			_, _ = conn.Read(make([]byte, 1)) // the other node closes first, because it may be probing this one
+			_, _ = conn.Read(make([]byte, 1)) // let the other node close first, because it may be probing this one
 		}
 	default:
 		_ = conn.SetDeadline(time.Time{})
@@ -249,7 +245,7 @@ func (m *Mux) handleConn(conn net.Conn) {
 	_ = m.closeConn(conn)
 }
 
-// route returns the listener that is to get the connection, or nil if the Mux itself answers with
+// route returns the listener that should receive the connection, or nil if the Mux itself should respond with
 // its NodeInfo.
 func (m *Mux) route(conn net.Conn, cert *peerCert) (_ net.Conn, _ *connListener, req handshakeRequest, err error) {
 	if m.cfg.Etcd {
@@ -294,9 +290,8 @@ func (m *Mux) ReportedAddress(nodeID string) string {
 	return m.reportedAddresses[nodeID]
 }
 
-// storeReportedAddress notes the address that a member reports. With TLS the certificate must also
-// be valid for the member's previous address. Otherwise any node could claim to be another one that
-// has moved.
+// storeReportedAddress records the address that a member reports. With TLS, the certificate must also be valid for
+// the member's previous address. Otherwise, any node could impersonate another member and claim to have moved.
 func (m *Mux) storeReportedAddress(req handshakeRequest, cert *peerCert) {
 	member, ok := memberByID(m.cfg.Members(), req.Node)
 	if !ok || req.Node == m.cfg.Identity.NodeID() || req.Cluster == "" || CheckAddress(req.Address) != nil ||

@@ -14,17 +14,17 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// maxInfoSize bounds a NodeInfo on the wire, in bytes.
+// maxInfoSize is the maximum size of an encoded NodeInfo, in bytes.
 const maxInfoSize = 64 << 10
 
-// A NodeInfo is what a node tells other nodes about itself. On the wire it is JSON behind a length
-// of four bytes. Nodes rarely ask for it, and JSON lets a later version add fields without a new
-// protocol version.
+// A NodeInfo is what a node reports about itself to other nodes. It is encoded as JSON with a four-byte length
+// prefix. JSON is fast enough because requests are infrequent, and it lets later releases add fields without a
+// new protocol version.
 type NodeInfo struct {
 	NodeID    string `json:"node_id"`
 	ClusterID string `json:"cluster_id,omitempty"`
-	// ProcessID is random and new at each start of a node. If two nodes have the same NodeID at the
-	// same time but different ProcessIDs, their data directories are copies.
+	// ProcessID is chosen randomly each time a node starts. If two running nodes have the same NodeID but
+	// different ProcessIDs, one data directory is a copy of the other.
 	ProcessID     string `json:"process_id,omitempty"`
 	Phase         Phase  `json:"phase"`
 	Name          string `json:"name,omitempty"`
@@ -35,7 +35,7 @@ type NodeInfo struct {
 	// UnreachableTerm is the term whose leader this node currently cannot reach, or 0. It is set only with
 	// an external etcd. Releases up to 0.3.0 omit it.
 	UnreachableTerm uint64 `json:"unreachable_term,omitempty"`
-	// NotReady says why clients cannot use the node. It is empty if they can.
+	// NotReady is the reason why the node cannot serve clients, or empty if it can.
 	NotReady string `json:"not_ready,omitempty"`
 	// Replaces is the member that this node replaces after a reset.
 	Replaces string `json:"replaces,omitempty"`
@@ -43,9 +43,9 @@ type NodeInfo struct {
 	Applied uint64 `json:"applied,omitempty"`
 	// Clock is the node's wall clock in Unix milliseconds. Releases up to 0.3.0 omit it.
 	Clock int64 `json:"clock,omitempty"`
-	// MachineVersion is the highest version of the state machine that the node supports.
+	// MachineVersion is the highest state machine version that the node supports.
 	MachineVersion uint64 `json:"machine_version,omitempty"`
-	// ManualUpgrade asks the leader to leave the switch to a newer version to an operator.
+	// ManualUpgrade asks the leader not to switch to a newer state machine version until an operator requests it.
 	ManualUpgrade bool `json:"manual_upgrade,omitempty"`
 	// StateHashes are the latest hashes of the node's state. The leader compares them between
 	// members.
@@ -57,10 +57,9 @@ type NodeInfo struct {
 	Details []byte `json:"details,omitzero"`
 	// Join is the node's --join, sorted. Only nodes with the same list form a cluster.
 	Join []string `json:"join,omitempty"`
-	// Members is the configuration as the node's engine knows it.
+	// Members is the configuration according to the node's engine.
 	Members []raftstore.Member `json:"members,omitempty"`
-	// InitialMembers is the first configuration, if this node has decided it and the engine has not
-	// got it yet.
+	// InitialMembers is the initial configuration, if this node decided it and the engine has not stored it yet.
 	InitialMembers []raftstore.Member `json:"founders,omitempty"`
 }
 
@@ -70,8 +69,8 @@ type StateHash struct {
 	Hash  uint64 `json:"hash"`
 }
 
-// NodeInfo asks the node at an address about itself. If nodeID is not empty, only that node may
-// answer, and the error for any other is ErrWrongNode.
+// NodeInfo fetches the NodeInfo of the node at an address. If nodeID is not empty and a different node
+// responds, it returns ErrWrongNode.
 func (m *Mux) NodeInfo(ctx context.Context, address, nodeID string) (NodeInfo, error) {
 	ctx, cancel := m.withTimeout(ctx, handshakeTimeout)
 	defer cancel()
@@ -95,7 +94,7 @@ func (m *Mux) fetchInfo(ctx context.Context, req handshakeRequest, address strin
 	defer stop()
 	info, err = readInfo(conn)
 	if err != nil {
-		return NodeInfo{}, fmt.Errorf("ask peer %s: %w", address, cmp.Or(ctx.Err(), err)) // ctx closes the connection
+		return NodeInfo{}, fmt.Errorf("ask peer %s: %w", address, cmp.Or(ctx.Err(), err)) // cancelling ctx closes the connection
 	}
 	return info, nil
 }
@@ -120,8 +119,7 @@ func readInfo(r io.Reader) (NodeInfo, error) {
 	return info, nil
 }
 
-// sendInfo answers with this node's NodeInfo. The deadline of the handshake is still set on the
-// connection.
+// sendInfo writes this node's NodeInfo to conn. The handshake's deadline still applies.
 func (m *Mux) sendInfo(conn net.Conn) error {
 	id := m.cfg.Identity
 	info := m.cfg.SelfInfo()
@@ -137,9 +135,9 @@ func (m *Mux) sendInfo(conn net.Conn) error {
 	return err
 }
 
-// askAll asks all other members at once and passes their answers to received, one after the other.
-// Members that do not answer before ctx ends are left out. For a member without an id any node of
-// this cluster at its address may answer.
+// askAll queries all other members concurrently, and passes each response to received. Calls to received are
+// serialized. Members that do not respond before ctx is done are skipped. If a member has no id, askAll accepts
+// a response from any node of this cluster at the member's address.
 func (m *Mux) askAll(ctx context.Context, members []raftstore.Member, received func(NodeInfo)) {
 	var mu sync.Mutex
 	var asking sync.WaitGroup
@@ -156,7 +154,7 @@ func (m *Mux) askAll(ctx context.Context, members []raftstore.Member, received f
 			if err != nil || member.ID == "" && info.ClusterID != m.cfg.Identity.ClusterID() {
 				return
 			}
-			// The handshake has proved this id. The one in the answer is only a claim.
+			// Prefer member.ID, which the handshake has verified. The id in the response is unverified.
 			info.NodeID = cmp.Or(member.ID, info.NodeID)
 			mu.Lock()
 			defer mu.Unlock()
@@ -166,8 +164,8 @@ func (m *Mux) askAll(ctx context.Context, members []raftstore.Member, received f
 	asking.Wait()
 }
 
-// ClientAddress returns where a member serves clients. Only the member itself knows its
-// --advertise-client, so it is asked each time.
+// ClientAddress returns a member's client address. It queries the member on every call, because only the member
+// knows its own --advertise-client.
 func (m *Mux) ClientAddress(ctx context.Context, nodeID string) (string, error) {
 	if nodeID == m.cfg.Identity.NodeID() {
 		return m.cfg.SelfInfo().ClientAddress, nil

@@ -13,7 +13,7 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// The data directory contains these two files and one directory of the engine.
+// The data directory contains these two files and the engine's subdirectory.
 const (
 	recordFile = "node.json" // the record
 	lockFile   = "lock"      // locked by the running process
@@ -21,7 +21,8 @@ const (
 	recordVersion = 1
 )
 
-// These tell an operator how to recover from the loss of a node's data. An older copy of the data is never a remedy.
+// These messages tell an operator how to recover from the loss of a node's data. They never suggest restoring
+// an older copy of the data directory, which is unsafe.
 const (
 	AdviceReplace = "empty the data directory, start the node with --join set to the peer addresses " +
 		"of the cluster, and run the coordctl member replace command shown in its log"
@@ -32,26 +33,25 @@ const (
 		AdviceReplace + ". If this is the only node, " + AdviceRestore
 )
 
-// A Phase is how far a node has come in joining a cluster. Phases only move forward: fresh,
-// forming, decided, member for the node that forms the cluster; fresh, adopted, member for all
-// others.
+// A Phase is a node's progress in joining a cluster. Phases only move forward. The forming node goes through
+// fresh, forming, decided and member. All other nodes go through fresh, adopted and member.
 type Phase string
 
 const (
 	// PhaseFresh means that the node belongs to no cluster.
 	PhaseFresh Phase = "fresh"
-	// PhaseForming means that this node created the cluster id and waits until the others adopt it.
+	// PhaseForming means that this node created the cluster id and is waiting for the others to adopt it.
 	PhaseForming Phase = "forming"
-	// PhaseDecided means that this node has decided the first configuration, and the engine does
-	// not have it yet.
+	// PhaseDecided means that this node has decided the initial configuration, but the engine has not stored it yet.
 	PhaseDecided Phase = "decided"
-	// PhaseAdopted means that the node has the cluster id of other nodes, and is not a member yet.
+	// PhaseAdopted means that the node has adopted another node's cluster id, but is not a member yet.
 	PhaseAdopted Phase = "adopted"
-	// PhaseMember means that the engine's own data have a configuration with this node, which no leader can undo.
+	// PhaseMember means that the engine has stored a configuration that includes this node, and no leader can
+	// roll that configuration back.
 	PhaseMember Phase = "member"
 )
 
-// follows reports whether a node may go from the phase before to p.
+// follows reports whether the transition from before to p is allowed.
 func (p Phase) follows(before Phase) bool {
 	switch p {
 	case PhaseForming, PhaseAdopted:
@@ -66,34 +66,34 @@ func (p Phase) follows(before Phase) bool {
 	return false
 }
 
-// A record is the content of node.json. Formation writes nothing else, and each write of it is one
-// decision.
+// A record is the content of node.json. It is the only state that formation writes, and each step of formation
+// is a single write.
 type record struct {
 	Version   int    `json:"version"`
 	NodeID    string `json:"node_id"`
 	ClusterID string `json:"cluster_id,omitempty"`
 	Phase     Phase  `json:"phase"`
-	// InitialMembers is the first configuration of the cluster, in PhaseDecided only.
+	// InitialMembers is the cluster's initial configuration. It is set only in PhaseDecided.
 	InitialMembers []raftstore.Member `json:"servers,omitempty"`
-	// Members is the configuration as this node last knew it.
+	// Members is the last configuration known to this node.
 	Members []raftstore.Member `json:"members,omitempty"`
-	// LastSeen has, for each other member's id, the highest log index that the member ever reported
-	// as applied (invariant 8).
+	// LastSeen maps each other member's id to the highest log index that the member has reported as applied
+	// (invariant 8).
 	LastSeen map[string]uint64 `json:"floors,omitempty"`
 	// LogIndex is an index that the log in an external etcd has reached. Releases up to 0.3.0 ignore it.
 	LogIndex uint64 `json:"log_index,omitempty"`
-	// Contacts has the names of the other members, by id. Releases before it ignore it.
+	// Contacts holds the other members' names and client addresses, by node id. Older releases ignore it.
 	Contacts map[string]Contact `json:"contacts,omitempty"`
 	// InitialVersion is the state machine version that all initial members support, or 0 if it is unknown.
 	// Releases up to 0.4.0 ignore it.
 	InitialVersion uint64 `json:"initial_version,omitempty"`
-	// ClaimedBy is the address of a node that has shown this node's cluster to be a second one (see claim.go).
-	// Releases up to 0.4.0 ignore it.
+	// ClaimedBy is the address of the node whose claim revealed that this node had bootstrapped a second
+	// cluster (see claim.go). Releases up to 0.4.0 ignore it.
 	ClaimedBy string `json:"claimed_by,omitempty"`
 	// Replaces is the node that this one replaces after a reset, until PhaseMember.
 	Replaces string `json:"replaces,omitempty"`
-	// Aside is the new name for the directory with the engine's old data, until that is renamed. It
-	// begins with the old name and a dot.
+	// Aside is the name that the engine's old directory must be renamed to. It is cleared after the rename. It
+	// starts with the directory's original name and a dot.
 	Aside string `json:"aside,omitempty"`
 }
 
@@ -143,9 +143,9 @@ func readRecord(dir string) (record, error) {
 	return r, nil
 }
 
-// writeRecord replaces the record. After a crash the directory has either the old record or the new
-// one. The directory is synced too, because a power failure could otherwise undo the rename, and
-// with it a decision that other nodes have already heard of.
+// writeRecord replaces the record atomically, so a crash leaves either the old record or the new one. It also
+// syncs the directory. Otherwise, a power failure could undo the rename, and with it a decision that other
+// nodes have already seen.
 func writeRecord(dir string, r record) error {
 	data, err := json.MarshalIndent(r, "", "  ")
 	if err == nil {
@@ -157,18 +157,18 @@ func writeRecord(dir string, r record) error {
 	return nil
 }
 
-// A StoppedNode is the data directory of a node that does not run, opened for reading. No node can
-// start in the directory before Close.
+// A StoppedNode is a stopped node's data directory, opened for reading. No node can start in the directory
+// until Close is called.
 type StoppedNode struct {
 	NodeID    string
 	ClusterID string
-	RaftDir   string // data of the raft engine, if the node uses that engine
-	EtcdDir   string // data of the node's own etcd member, if it has one
+	RaftDir   string // raft's data directory, if the node uses raft
+	EtcdDir   string // etcd's data directory, if the node uses embedded etcd
 
 	lock *os.File
 }
 
-// OpenStopped opens the data directory of a stopped node. It changes nothing in the directory.
+// OpenStopped opens a stopped node's data directory without modifying it.
 func OpenStopped(dir string) (*StoppedNode, error) {
 	lock, err := os.Open(filepath.Join(dir, lockFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -194,7 +194,7 @@ func OpenStopped(dir string) (*StoppedNode, error) {
 	return &StoppedNode{NodeID: r.NodeID, ClusterID: r.ClusterID, RaftDir: id.RaftDir(), EtcdDir: id.EtcdDir(), lock: lock}, nil
 }
 
-// Close lets a node start in the directory again.
+// Close unlocks the directory, so that a node can start in it again.
 func (s *StoppedNode) Close() error {
 	if err := s.lock.Close(); err != nil {
 		return fmt.Errorf("unlock data directory: %w", err)

@@ -13,34 +13,33 @@ import (
 	"coordd.dev/internal/failpoint"
 )
 
-// A reset makes a data directory that of a new node with a new id. What the old node promised to
-// others can then never be broken, because nobody uses the old id again. The reset takes two steps:
+// A reset gives a data directory a new node id. The old id is never used again, so the new node cannot violate
+// the old node's votes or acknowledgements. A reset has two steps:
 //
-//  1. ResetDamaged or ResetUnused writes the record of the new node. The process is still the old
-//     node, and must end or reopen the directory.
-//  2. When the directory is opened next, moveAside renames the directory with the engine's old
-//     data.
+//  1. ResetDamaged or ResetUnused writes the new node's record. The running process still has the old identity,
+//     and must exit or reopen the directory.
+//  2. The next time the directory is opened, moveAside renames the engine's old directory.
 
 var (
-	// ErrNoOtherMember means that no other member could give the node its data back.
+	// ErrNoOtherMember means that there is no other member from which the node could recover its data.
 	ErrNoOtherMember = errors.New("no other member has the data")
 
 	errReset = errors.New("the data directory already belongs to a new node, because this node's data was set aside")
 )
 
-// ResetDamaged resets a node whose raft data cannot be trusted. The new node stays in the cluster,
-// gets the data from the other members, and replaces the old node there. ResetDamaged returns the
-// id of the new node and the path to which the old data will be moved.
+// ResetDamaged resets a node whose raft data cannot be trusted. The new node keeps the cluster id, fetches the
+// data from the other members, and replaces the old node in the configuration. ResetDamaged returns the new
+// node's id and the path that the old data will be moved to.
 //
-// If the node knows of no other node of its cluster, the error is ErrNoOtherMember and nothing has
-// changed.
+// If the node knows of no other node in its cluster, ResetDamaged changes nothing and returns ErrNoOtherMember.
 func (id *Identity) ResetDamaged() (newID, asidePath string, err error) {
 	id.writing.Lock()
 	defer id.writing.Unlock()
 	if id.reset {
 		return "", "", fmt.Errorf("reset node: %w", errReset)
 	}
-	// A node in PhaseAdopted got its cluster id from other nodes, even if it has not stored them yet.
+	// A node in PhaseAdopted got its cluster id from another node, so other nodes exist even if it has not
+	// stored a member list yet.
 	if id.record.Phase != PhaseAdopted && !id.hasOther(id.record.Members) {
 		return "", "", fmt.Errorf("reset node: %w", ErrNoOtherMember)
 	}
@@ -57,9 +56,8 @@ func (id *Identity) ResetDamaged() (newID, asidePath string, err error) {
 	return next.NodeID, filepath.Join(id.dir, next.Aside), nil
 }
 
-// ResetUnused resets a node that was the only member of a cluster that nobody ever used. The new
-// node has no cluster. engineDir is RaftDir or EtcdDir. ResetUnused returns the name that engineDir
-// will get.
+// ResetUnused resets a node whose single-node cluster was never used. The new node has no cluster. engineDir is
+// RaftDir or EtcdDir. ResetUnused returns the name that engineDir will be renamed to.
 func (id *Identity) ResetUnused(engineDir string) (asideName string, err error) {
 	id.writing.Lock()
 	defer id.writing.Unlock()
@@ -74,16 +72,16 @@ func (id *Identity) ResetUnused(engineDir string) (asideName string, err error) 
 	return next.Aside, nil
 }
 
-// Replaces returns the id of the member that this node replaces after a reset. It is empty for all
-// other nodes, and once this node is a member itself.
+// Replaces returns the id of the member that this node replaces after a reset. It returns "" if the node was
+// not reset or has already become a member.
 func (id *Identity) Replaces() string {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	return id.record.Replaces
 }
 
-// moveAside finishes a reset. A crash may interrupt it anywhere: the record says what is to be
-// renamed until the rename is on disk.
+// moveAside completes a reset. It is safe to crash at any point, because record.Aside is cleared only after the
+// rename is durable.
 func moveAside(dir string, r record) (record, error) {
 	if r.Aside == "" {
 		return r, nil

@@ -15,15 +15,16 @@ const (
 	// maxSetupTime is the longest connection setup that a node can adapt to.
 	maxSetupTime = 30 * time.Second
 
-	// setupLifetime is how long a measurement applies. TrackLastSeen renews those of reachable members.
+	// setupLifetime is how long a measurement remains valid. TrackLastSeen refreshes the measurements of
+	// reachable members.
 	setupLifetime = time.Minute
 )
 
-// A setupTime holds the durations of the last two connection setups to an address. Only the shorter one
-// counts, and they do not overlap in time, so attempts that outlast a partition do not extend any timeout.
+// A setupTime holds the durations of the last two non-overlapping connection setups to an address. Only the
+// shorter one counts, so attempts that were delayed by a partition do not extend any timeout.
 type setupTime struct {
 	last, previous time.Duration
-	ended          time.Time // of the last setup
+	ended          time.Time // when the last setup finished
 }
 
 // SetupAllowance returns the time to add to the timeout of an operation that connects to other nodes. It

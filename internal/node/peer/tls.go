@@ -17,7 +17,7 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// askMemberTimeout bounds how long a node asks other members about a node that it does not know.
+// askMemberTimeout limits how long a node waits when it asks other members about an unknown node.
 const askMemberTimeout = 2 * time.Second
 
 // A TLS secures a peer port, so that only nodes can use it.
@@ -29,14 +29,13 @@ type TLS struct {
 	Client func(host string) *tls.Config
 }
 
-// A peerCert is the certificate of the node that has opened a connection. It is nil without TLS,
-// and then the node is believed.
+// A peerCert is the certificate that the dialing node presented. Without TLS, it is nil and the node is trusted.
 type peerCert struct {
 	cert    *x509.Certificate
-	problem string // why no node may use the certificate; empty if nodes may
+	problem string // why this is not a valid node certificate; empty if it is valid
 }
 
-// acceptTLS makes the TLS handshake on an inbound connection.
+// acceptTLS performs the TLS handshake on an inbound connection.
 func (m *Mux) acceptTLS(conn net.Conn) (net.Conn, *peerCert, error) {
 	if m.cfg.TLS == nil {
 		return conn, nil, nil
@@ -56,17 +55,17 @@ func (m *Mux) acceptTLS(conn net.Conn) (net.Conn, *peerCert, error) {
 	return secured, &peerCert{cert: state.PeerCertificates[0]}, nil
 }
 
-// notTLS reports whether a TLS handshake failed because the other side sent no TLS, or hung up.
-// Port scanners and TCP health checks do that, so it is not worth a log line.
+// notTLS reports whether a TLS handshake failed because the other side did not speak TLS or closed the
+// connection. Port scanners and TCP health checks do that, so it is not worth a log line.
 func notTLS(err error) bool {
 	var header tls.RecordHeaderError
 	var network net.Error
 	return errors.Is(err, io.EOF) || errors.As(err, &header) || errors.As(err, &network)
 }
 
-// validForServers reports whether a certificate that was verified for a client is valid for a
-// server too. Those of clients are not, so that a client cannot pose as a node even if one CA signs
-// both.
+// validForServers reports whether a certificate that was verified for client authentication also allows server
+// authentication. Client certificates do not, so a client cannot impersonate a node even if the same CA signs
+// both kinds.
 func validForServers(chains [][]*x509.Certificate) bool {
 	clientOnly := func(c *x509.Certificate) bool {
 		anyUsage := len(c.ExtKeyUsage) == 0 && c.IsCA
@@ -75,7 +74,7 @@ func validForServers(chains [][]*x509.Certificate) bool {
 	return slices.ContainsFunc(chains, func(chain []*x509.Certificate) bool { return !slices.ContainsFunc(chain, clientOnly) })
 }
 
-// dialTLS makes the TLS handshake on an outbound connection.
+// dialTLS performs the TLS handshake on an outbound connection.
 func (m *Mux) dialTLS(ctx context.Context, conn net.Conn, address string) (net.Conn, error) {
 	if m.cfg.TLS == nil {
 		return conn, nil
@@ -94,10 +93,10 @@ func (m *Mux) dialTLS(ctx context.Context, conn net.Conn, address string) (net.C
 	return secured, nil
 }
 
-// checkAddress refuses certificates that are not for nodes, and nodes that claim an address for
-// which their certificate is not valid. A fresh node adopts a cluster because of that address.
+// checkAddress rejects a request unless its certificate is a node certificate that is valid for the claimed
+// address. The address matters because a fresh node uses it to decide whether to adopt the sender's cluster id.
 func (c *peerCert) checkAddress(req handshakeRequest) (responseCode, string) {
-	if c == nil || req.Version != version { // of another version the address was not read
+	if c == nil || req.Version != version { // the address is not parsed if the version differs
 		return accepted, ""
 	}
 	if problem := c.hostProblem(req.Address); problem != "" {
@@ -106,8 +105,8 @@ func (c *peerCert) checkAddress(req handshakeRequest) (responseCode, string) {
 	return accepted, ""
 }
 
-// hostProblem returns why a node with this certificate cannot be the one at a peer address, or ""
-// if it can.
+// hostProblem returns the reason why the certificate is not valid for a node at the given peer address, or ""
+// if it is valid.
 func (c *peerCert) hostProblem(address string) string {
 	if c.problem != "" {
 		return c.problem
@@ -122,8 +121,7 @@ func (c *peerCert) hostProblem(address string) string {
 	return ""
 }
 
-// checkMember refuses nodes that are not members, and nodes whose certificate is not valid for the
-// member's address.
+// checkMember rejects nodes that are not members, and nodes whose certificate is not valid for the member's address.
 func (m *Mux) checkMember(cert *peerCert, req handshakeRequest) (responseCode, string) {
 	member, code, text := m.findMember(cert, func(known raftstore.Member) bool { return known.ID == req.Node })
 	if code == refusedNotMember {
@@ -138,9 +136,8 @@ func (m *Mux) checkMember(cert *peerCert, req handshakeRequest) (responseCode, s
 	return accepted, ""
 }
 
-// checkEtcdCert refuses connections to this node's member of etcd unless the certificate is valid
-// for the host of some member. etcd itself checks which member sent a request, and for which member
-// it is.
+// checkEtcdCert rejects a connection to this node's etcd member unless the certificate is valid for some
+// member's host. etcd itself checks the sender and recipient of each request.
 func (m *Mux) checkEtcdCert(conn net.Conn, cert *peerCert) error {
 	if cert == nil {
 		return nil
@@ -179,7 +176,7 @@ func (m *Mux) findMember(cert *peerCert, matches func(raftstore.Member) bool) (m
 		if m.cfg.Identity.Phase() == PhaseMember {
 			return member, refusedStarting, "this node is starting and has not loaded the member list yet"
 		}
-		return member, accepted, "" // this node has only a cluster id, which it got from a node with such a certificate
+		return member, accepted, "" // this node has only a cluster id, which it got from a node with a valid certificate
 	}
 	if i := slices.IndexFunc(members, matches); i >= 0 {
 		return members[i], accepted, ""
@@ -190,7 +187,7 @@ func (m *Mux) findMember(cert *peerCert, matches func(raftstore.Member) bool) (m
 	return member, refusedNotMember, "not a member of this cluster"
 }
 
-// askForMember asks the members whether they know another member that matches.
+// askForMember asks the given members for their member lists, and returns the first entry that matches.
 func (m *Mux) askForMember(members []raftstore.Member, matches func(raftstore.Member) bool) (found raftstore.Member, ok bool) {
 	ctx, cancel := m.withTimeout(context.Background(), askMemberTimeout)
 	defer cancel()
@@ -209,8 +206,8 @@ func closedByPeer(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET)
 }
 
-// explainAlert says what a TLS alert of the other side means. Servers with TLS 1.3 send it after
-// the client has finished its handshake, so that it appears as an error of a later read.
+// explainAlert adds an explanation if err is a TLS alert from the other side. A TLS 1.3 server sends its alert
+// after the client has finished the handshake, so the alert surfaces as an error from a later read.
 func explainAlert(err error) error {
 	var alert *net.OpError
 	if errors.As(err, &alert) && alert.Op == "remote error" {
@@ -220,8 +217,7 @@ func explainAlert(err error) error {
 	return err
 }
 
-// underlying returns the connection that the Mux accepted, without the wrappers of TLS and
-// prefixedConn.
+// underlying returns the connection that the Mux accepted, without its tls.Conn and prefixedConn wrappers.
 func underlying(conn net.Conn) net.Conn {
 	if prefixed, ok := conn.(prefixedConn); ok {
 		conn = prefixed.Conn

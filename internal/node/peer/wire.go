@@ -10,38 +10,38 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// This file has the bytes of a handshake, version 1:
+// This file implements the wire format of the handshake. Version 1 is:
 //
 //	request:   "coordd" version purpose  cluster node target address  lastSeen
 //	response:  "coordd" version code     cluster node text            lastSeen
 //
-// Version, purpose and code are one byte each. A string is a length byte and its bytes. lastSeen
-// has eight bytes, the highest first.
+// Version, purpose and code are one byte each. Each string has a one-byte length prefix. lastSeen is a
+// big-endian uint64.
 //
-// A new version may change everything behind "coordd" and the version, so that nodes of any two
-// versions can tell each other why they refuse.
+// A new version may change anything after "coordd" and the version byte. Those two fields are fixed, so that
+// nodes of any two versions can report a version mismatch.
 const (
 	magic     = "coordd"
 	version   = 1
 	maxString = 255 // bytes, because the length is one byte
 )
 
-// A purpose is what a connection is for. Messages contain the values: never reorder them.
+// A purpose specifies what a connection is used for. The values are sent on the wire, so never reorder them.
 type purpose uint8
 
 const (
 	purposeRaft  purpose = iota + 1
-	purposeInfo          // the answer is a NodeInfo
-	purposeCalls         // gRPC calls that a node forwards
+	purposeInfo          // the response is a NodeInfo
+	purposeCalls         // gRPC calls forwarded by another node
 )
 
 // A handshakeRequest is the first message on a connection. The dialing node sends it.
 type handshakeRequest struct {
 	Version  uint8
 	Purpose  purpose
-	Cluster  string // of the dialing node; empty if it belongs to none yet
+	Cluster  string // the dialing node's cluster id; empty if it has none yet
 	Node     string // id of the dialing node
-	Target   string // id of the node that is meant; empty for any
+	Target   string // id of the intended recipient; empty for any node
 	Address  string // peer address of the dialing node
 	LastSeen uint64 // last seen index of the target; 0 if it is not known
 
@@ -50,18 +50,18 @@ type handshakeRequest struct {
 	InitialVersion uint64
 }
 
-// A handshakeResponse is the answer to a handshakeRequest.
+// A handshakeResponse is the accepting node's response to a handshakeRequest.
 type handshakeResponse struct {
 	Version  uint8
 	Code     responseCode
 	Cluster  string
 	Node     string
-	Text     string // why the connection is refused
+	Text     string // why the connection was rejected
 	LastSeen uint64 // last seen index of the dialing node
 }
 
-// A responseCode says whether and why a connection is refused. Messages contain the values: never
-// reorder them.
+// A responseCode indicates whether a connection was accepted, and if not, why. The values are sent on the wire,
+// so never reorder them.
 type responseCode uint8
 
 const (
@@ -84,15 +84,15 @@ var (
 	// ErrWrongCluster means that the two nodes belong to different clusters.
 	ErrWrongCluster = errors.New("wrong cluster")
 
-	// ErrWrongNode means that another node answers at the address. The node that was meant has
-	// moved, or its data directory was replaced.
+	// ErrWrongNode means that a different node responded at the address. The intended node has moved, or its
+	// data directory was replaced.
 	ErrWrongNode = errors.New("wrong node")
 
-	// ErrNotMember means that the configuration does not have the node.
+	// ErrNotMember means that the node is not in the configuration.
 	ErrNotMember = errors.New("not a member of the cluster")
 
-	// ErrOldCopy means that this node's data directory is an old copy, which lacks entries that the
-	// node has had before.
+	// ErrOldCopy means that this node's data directory is an old copy, which is missing entries that the node
+	// previously had.
 	ErrOldCopy = errors.New("an old copy")
 
 	// ErrNotPeer means that the server at the address does not speak this protocol.
@@ -101,11 +101,11 @@ var (
 	errAdopted = errors.New("this node has adopted a cluster")
 )
 
-// A RefusedError means that another node refused the connection.
+// A RefusedError means that another node rejected the connection.
 type RefusedError struct {
-	Address string // that was dialed
-	NodeID  string // of the node that answered
-	Text    string // the reason, for people
+	Address string // the address that was dialed
+	NodeID  string // id of the node that responded
+	Text    string // human-readable reason
 
 	code responseCode
 }
@@ -138,7 +138,8 @@ func (r handshakeResponse) encode() []byte {
 	return binary.BigEndian.AppendUint64(appendStrings(b, r.Cluster, r.Node, r.Text), r.LastSeen)
 }
 
-// readRequest reads a request. Of another version it reads only the version and the purpose.
+// readRequest reads a request. If the request has a different protocol version, it reads only the version and
+// the purpose.
 func readRequest(r io.Reader) (handshakeRequest, error) {
 	v, p, err := readHeader(r)
 	req := handshakeRequest{Version: v, Purpose: purpose(p)}
@@ -173,8 +174,8 @@ func readResponse(r io.Reader) (handshakeResponse, error) {
 	return resp, binary.Read(r, binary.BigEndian, &resp.LastSeen)
 }
 
-// readHeader reads the magic string, the version, and the purpose or code. If the magic string is
-// wrong, it reads nothing behind it.
+// readHeader reads the magic string, the version, and the purpose or code. If the magic string is wrong, it
+// stops reading.
 func readHeader(r io.Reader) (v, code uint8, err error) {
 	var header [len(magic) + 2]byte
 	if _, err := io.ReadFull(r, header[:len(magic)]); err != nil {
@@ -189,8 +190,8 @@ func readHeader(r io.Reader) (v, code uint8, err error) {
 	return header[len(magic)], header[len(magic)+1], nil
 }
 
-// appendStrings truncates strings that are too long. Only the text of a refusal can be, because ids
-// and addresses are checked before.
+// appendStrings appends length-prefixed strings to b, and truncates any that are too long. Only the text of a
+// rejection can be too long, because ids and addresses have already been validated.
 func appendStrings(b []byte, list ...string) []byte {
 	for _, s := range list {
 		s = s[:min(len(s), maxString)]
