@@ -7,8 +7,8 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// updateAddressAsLeader corrects this member's address in the configuration whenever it becomes etcd's leader,
-// until ctx is cancelled.
+// updateAddressAsLeader corrects this member's address in the configuration each time the member becomes etcd's
+// leader. It runs until ctx is cancelled.
 //
 // Usually coordd's leader updates the address of a node that has moved, but the node may win etcd's election first.
 // Its followers then cannot open streams to it, so it needs one HTTP request for each message. On a slow network,
@@ -28,8 +28,8 @@ func (m *Member) updateAddressAsLeader(ctx context.Context) {
 	}
 }
 
-// updateAddress proposes this member's address if the member is the leader and the configuration lacks that
-// address. It leaves a single-member cluster unchanged. Unlike SetMember, it needs no linearizable read.
+// updateAddress proposes this member's address if the member is the leader and the address is not in the
+// configuration. It leaves a single-member cluster unchanged. Unlike SetMember, it needs no linearizable read.
 func (m *Member) updateAddress(ctx context.Context, self raftstore.Member) error {
 	leads, _ := m.Leads()
 	members := m.Members()

@@ -25,7 +25,8 @@ func newClient(m *Member) *clientv3.Client {
 	return c
 }
 
-// beginCall waits for a running server. The caller must call Done on its calls.
+// beginCall waits for a running server and registers a call with it. The caller must call calls.Done on the
+// returned server.
 func (m *Member) beginCall(ctx context.Context) (*server, error) {
 	for {
 		s := m.server.Load()
@@ -65,7 +66,7 @@ func call[Req, Res any](ctx context.Context, m *Member, method func(*server, con
 	return res, err
 }
 
-// callStream is call for a streaming method.
+// callStream is like call, but for a streaming method.
 func callStream[Req, Res any](m *Member, method func(*server, grpc.BidiStreamingServer[Req, Res]) error, stream grpc.BidiStreamingServer[Req, Res]) error {
 	_, err := call(stream.Context(), m, func(s *server, ctx context.Context, _ struct{}) (*Res, error) {
 		return nil, method(s, contextStream[Req, Res]{stream, ctx})
@@ -81,7 +82,7 @@ type contextStream[Req, Res any] struct {
 
 func (s contextStream[Req, Res]) Context() context.Context { return s.ctx }
 
-// A forwarder passes the part of etcd's API that coordd uses to the running server.
+// A forwarder forwards calls to the running server. It implements only the part of etcd's API that coordd uses.
 type forwarder struct {
 	pb.UnimplementedKVServer
 	pb.UnimplementedLeaseServer

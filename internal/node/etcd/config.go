@@ -25,8 +25,8 @@ const (
 	// with the timeout, because members that draw the same value split the vote.
 	heartbeatMS = 50
 
-	// etcd grants no lease shorter than one and a half election timeouts, rounded up to seconds.
-	// With this value that is one second.
+	// etcd's minimum lease TTL is 1.5 election timeouts, rounded up to whole seconds. With this timeout, the
+	// minimum TTL is one second.
 	minElectionTimeout = 500 * time.Millisecond
 
 	// DefaultQuota is the largest quota that etcd recommends, in bytes.
@@ -36,8 +36,9 @@ const (
 	// keep several gigabytes.
 	snapshotCount = 2_000
 
-	// etcd keeps its latest entries in memory, and must send its whole database to a member that is further
-	// behind. It limits only their number, and exceeds that limit by up to trimInterval.
+	// etcd keeps its most recent entries in memory, and must send its whole database to a member that is
+	// further behind. It limits the number of these entries, but not their size, and can exceed the limit by up
+	// to trimInterval entries.
 	trimInterval  = 100
 	minLogEntries = 200
 	largeEntry    = 512 << 10 // a full batch of commands, in bytes
@@ -52,9 +53,9 @@ const (
 	maxLearners = 64
 )
 
-// A Config says which member to start. Zero values are the defaults where one is named.
+// A Config configures a member. Fields with a documented default use it when they are zero.
 type Config struct {
-	Dir       string // directory of etcd's data, for etcd alone
+	Dir       string // etcd's data directory; must not be used for anything else
 	NodeID    string
 	ClusterID string
 
@@ -66,7 +67,7 @@ type Config struct {
 
 	// PeerListener accepts the connections of other members. Member.Close closes it.
 	PeerListener net.Listener
-	// TLS secures the connections to other members; nil is plain text.
+	// TLS secures the connections to other members. If it is nil, they use plaintext.
 	TLS *certs.Source
 	// Probe connects to a node's peer port. If it fails with ECONNREFUSED for the leader, an election starts
 	// immediately. If Probe is nil, the member always waits for the election timeout, and never updates its
@@ -76,13 +77,14 @@ type Config struct {
 	// campaign first after a failed Probe.
 	CaughtUp func() bool
 
-	// ElectionTimeout is the shortest time that a member waits for the leader. The default and minimum is 500 ms.
+	// ElectionTimeout is the minimum time without contact with the leader before a member starts an election.
+	// The default and minimum is 500 ms.
 	ElectionTimeout time.Duration
 
-	// Quota is the maximal size of the database in bytes. At this size the cluster accepts no
-	// writes. The default is DefaultQuota.
+	// Quota is the maximum size of the database in bytes. At this size, the cluster rejects writes. The default
+	// is DefaultQuota.
 	Quota int64
-	// LogMemory is the memory that etcd's latest entries may use if all of them are large, in bytes. The
+	// LogMemory is how many bytes of memory etcd's most recent entries may use if all of them are large. The
 	// default and minimum is 150 MiB.
 	LogMemory int64
 
@@ -116,7 +118,7 @@ func (c Config) validate() error {
 // HasData reports whether a member has ever run in the directory.
 func HasData(dir string) bool { return wal.Exist(datadir.ToWALDir(dir)) }
 
-// peerURL returns the URL by which etcd knows a member.
+// peerURL returns a member's URL in etcd's configuration.
 func (c Config) peerURL(m raftstore.Member) string {
 	scheme := "http"
 	if c.TLS != nil {
@@ -161,12 +163,12 @@ func (c Config) embedConfig(logger *zap.Logger) (*embed.Config, error) {
 	e.SnapshotCount, e.SnapshotCatchUpEntries = snapshotCount, uint64(max(c.LogMemory/largeEntry-trimInterval, minLogEntries))
 	e.CompactionBatchLimit, e.CompactionSleepInterval = compactionBatch, compactionPause
 	e.QuotaBackendBytes, e.MaxLearners = c.Quota, maxLearners
-	// The engine compacts etcd's history when it truncates its log. This covers the time in
-	// between.
+	// The engine compacts etcd's history whenever it truncates its log. Automatic compaction limits the history
+	// between truncations.
 	e.AutoCompactionMode, e.AutoCompactionRetention = embed.CompactorModeRevision, "100000"
-	// etcd's check would refuse a new member while another is dead, which is when a new one is
-	// needed. coordd makes sure itself that enough members answer: it adds members without a vote,
-	// and removes none whose vote is needed.
+	// etcd's check would reject a new member while another member is down, which is exactly when a new one is
+	// needed. coordd protects the quorum itself: it adds members as learners, and never removes a member whose
+	// vote is needed.
 	e.StrictReconfigCheck = false
 	e.ZapLoggerBuilder = embed.NewZapLoggerBuilder(logger)
 	return e, nil

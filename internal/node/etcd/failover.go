@@ -18,16 +18,16 @@ import (
 // follower that sees both does not wait for the election timeout: it tells Raft to forget the leader, and
 // starts a pre-vote.
 //
-// A member that still knows a leader ignores pre-votes, and every heartbeat restores that knowledge. An
-// election therefore starts only if the leader's port refuses a majority of the voters. Slow disks, slow
-// links and lost packets never trigger one.
+// A member ignores pre-votes while it has a leader, and every heartbeat makes it remember the leader again. An
+// election therefore starts only if a majority of the voters get "connection refused" from the leader's port.
+// Slow disks, slow links and lost packets never trigger one.
 
 const (
 	// An exiting process may still accept connections and then reset them, so a follower repeats its probe.
 	probeInterval = 5 * time.Millisecond
 
-	// campaignStagger separates the campaigns of different voters, to avoid split votes. The duration of
-	// the probe is added twice, to allow for the round trips of a campaign.
+	// campaignStagger is the delay between the campaigns of different voters, which avoids split votes. Twice
+	// the duration of the probe is added to it, to allow for a campaign's round trips.
 	campaignStagger = 60 * time.Millisecond
 )
 
@@ -67,8 +67,8 @@ func (m *Member) probe(ctx context.Context, node raftstore.Member) (roundTrip ti
 	}
 }
 
-// campaignAgainst forgets the leader, and campaigns unless an earlier voter has won. It campaigns only once,
-// because a second attempt would abort an election that is waiting for a slow disk.
+// campaignAgainst makes Raft forget the leader, and then campaigns unless another voter has won in the meantime. It
+// campaigns only once, because a second attempt would abort an election that is waiting for a slow disk.
 func (m *Member) campaignAgainst(ctx context.Context, dead types.ID, stagger time.Duration) {
 	s := m.etcd()
 	var voters []types.ID
@@ -96,6 +96,6 @@ func (m *Member) campaignAgainst(ctx context.Context, dead types.ID, stagger tim
 // its Node, and Raft drops a local message unless its sender is local too.
 func (m *Member) stepRaft(ctx context.Context, kind raftpb.MessageType) {
 	s := m.etcd()
-	// After an error, the election timeout still applies.
+	// If this fails, the election timeout still triggers an election.
 	_ = s.Process(ctx, &raftpb.Message{Type: &kind, From: new(raft.LocalApplyThread), To: new(uint64(s.MemberID()))})
 }

@@ -20,18 +20,19 @@ import (
 // Every Raft request carries its sender's advertised URL, so a member puts a random incarnation ID in that URL's
 // password. The URLs in the cluster's configuration are not affected.
 
-// advertisedURL returns the URL with which one run of this member identifies itself.
+// advertisedURL returns the URL that identifies this incarnation of the member.
 func (c Config) advertisedURL(self raftstore.Member) string {
-	if c.Join || HasData(c.Dir) { // to found a cluster, etcd requires the URL from the configuration
+	if c.Join || HasData(c.Dir) { // to bootstrap a cluster, etcd requires the URL from the configuration
 		self.ID += ":" + rand.Text()
 	}
 	return c.peerURL(self)
 }
 
-// abandonLostSnapshots wraps etcd's peer handler. It reports a failed snapshot before next sees the first request
-// of a restarted member. Raft ignores the report unless it is waiting for that member to receive a snapshot.
+// abandonLostSnapshots wraps etcd's peer handler. When the first request from a restarted member arrives, it
+// reports a failed snapshot to Raft before passing the request to next. Raft ignores the report unless it is
+// waiting for that member to receive a snapshot.
 func abandonLostSnapshots(next http.Handler, isMember func(types.ID) bool, report func(uint64, raft.SnapshotStatus)) http.Handler {
-	var urls sync.Map // the latest advertised URL by types.ID
+	var urls sync.Map // maps each types.ID to its latest advertised URL
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if from, err := types.IDFromString(r.Header.Get("X-Server-From")); err == nil && isMember(from) {
 			url := r.Header.Get("X-PeerURLs")

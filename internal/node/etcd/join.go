@@ -9,12 +9,12 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// To join a cluster, etcd fetches the member list from the first peer that responds, and adopts the id of
-// the member that has its own address. It ignores the node ids in the URLs. If that peer has missed the
-// replacement of a wiped node, the node would become its former self without that member's log or vote.
+// To join a cluster, etcd fetches the member list from the first peer that responds, and adopts the id of the
+// member that has its own address. It ignores the node ids in the URLs. If that peer has missed the replacement
+// of a wiped node, the node would take its old member id, although it has lost that member's log and vote.
 //
-// A joining member therefore tells its peers which nodes it expects, and a peer with a different list
-// declines. The only part of the request that we control is the URL's password, which net/http sends as
+// A joining member therefore tells its peers which nodes it expects, and a peer with a different list rejects
+// the request. The only part of the request that we control is the URL's password, which net/http sends as
 // basic authentication. etcd replaces these URLs with the real ones as it catches up. Releases up to 0.3.0
 // neither send nor check the list.
 
@@ -26,7 +26,8 @@ func (c Config) initialURL(m raftstore.Member) string {
 	return c.peerURL(m)
 }
 
-// checkJoins wraps etcd's peer handler, and withholds the member list from a node that expects another one.
+// checkJoins wraps etcd's peer handler. It rejects a request for the member list if the joining node expects a
+// different list.
 func (m *Member) checkJoins(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, expected, _ := r.BasicAuth(); r.URL.Path == "/members" && expected != "" && expected != nodeList(m.Members()) {

@@ -9,14 +9,14 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// newZapLogger returns a zap.Logger for etcd that writes to a slog.Logger. After a fatal message or
-// a panic it calls fatal and ends the goroutine, not the process (invariant 3).
+// newZapLogger returns a zap.Logger for etcd that writes to a slog.Logger. After a fatal or panic message, it
+// calls fatal and terminates the goroutine instead of the process (invariant 3).
 func newZapLogger(to *slog.Logger, fatal func(message string)) *zap.Logger {
 	hook := fatalHook(fatal)
 	return zap.New(slogCore{to}, zap.WithFatalHook(hook), zap.WithPanicHook(hook))
 }
 
-// A fatalHook runs after a fatal message was logged.
+// A fatalHook is called after a fatal message has been logged.
 type fatalHook func(message string)
 
 // OnWrite implements zapcore.CheckWriteHook.
@@ -36,12 +36,12 @@ type slogCore struct{ to *slog.Logger }
 
 var _ zapcore.Core = slogCore{}
 
-// noStorageVersion is a message that etcd logs as an error although nothing is wrong. A new member
-// has no storage version until it has written something, and etcd tries again.
+// noStorageVersion is a message that etcd logs as an error although nothing is wrong. A new member has no
+// storage version until it has written something, and etcd retries.
 const noStorageVersion = "failed to update storage version"
 
-// slogLevel logs etcd's warnings as information. Most of them describe a passing state while
-// members start or stop. The engine logs the problems that last.
+// slogLevel converts a zap level to a slog level. It lowers etcd's warnings to info, because most of them
+// describe transient states while members start or stop. The engine logs persistent problems itself.
 func slogLevel(l zapcore.Level) slog.Level {
 	switch {
 	case l < zapcore.InfoLevel:
@@ -52,8 +52,7 @@ func slogLevel(l zapcore.Level) slog.Level {
 	return slog.LevelError
 }
 
-// attrs translates the fields of a message. It drops the second field that zap adds for some
-// errors.
+// attrs converts zap fields to slog attributes. It omits the extra field that zap adds for some errors.
 func attrs(fields []zapcore.Field) []slog.Attr {
 	all := make([]slog.Attr, 0, len(fields))
 	for _, f := range fields {

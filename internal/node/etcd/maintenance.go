@@ -61,8 +61,8 @@ func (m *Member) stopped() bool {
 	}
 }
 
-// takeTurn calls f, which takes this member out of service, while no other member is doing the same. If
-// the cluster cannot grant a turn, takeTurn calls f anyway, because f may be what repairs the cluster.
+// takeTurn waits until no other member is doing maintenance, and then calls f, which takes this member out of
+// service. If the cluster cannot grant a turn, takeTurn calls f anyway, because f may be what repairs the cluster.
 func (m *Member) takeTurn(ctx context.Context, f func() error) error {
 	for failures := 0; failures < maxTurnFailures; {
 		try, cancel := context.WithTimeout(ctx, turnRequestTimeout)
@@ -91,7 +91,7 @@ func (m *Member) takeTurn(ctx context.Context, f func() error) error {
 func (m *Member) endTurn() {
 	ctx, cancel := context.WithTimeout(context.Background(), turnRequestTimeout)
 	defer cancel()
-	_, _ = m.client.Revoke(ctx, turnLease) // otherwise it expires
+	_, _ = m.client.Revoke(ctx, turnLease) // if this fails, the lease expires
 }
 
 // sleep waits for d. It returns false if ctx is cancelled first.

@@ -20,16 +20,16 @@ import (
 )
 
 const (
-	// Raft aborts a leadership transfer after one election timeout. etcd itself would wait longer, and in vain if
-	// all members stop. maxTransferTime keeps a long election timeout from delaying a shutdown.
+	// Raft aborts a leadership transfer after one election timeout. etcd itself would wait longer, which is pointless
+	// if all members are stopping. maxTransferTime keeps a long election timeout from delaying a shutdown.
 	maxTransferTime = 3 * time.Second
 
-	// closeTimeout bounds how long Close waits for a member that has failed. The goroutine that
-	// reported the failure may have ended with a lock that others need. The process ends anyway.
+	// closeTimeout limits how long Close waits for a failed member. The goroutine that reported the failure may
+	// have exited while holding a lock that others need. The process is about to exit anyway.
 	closeTimeout = 5 * time.Second
 )
 
-// A Member is a running member of etcd. All methods may be called by several goroutines.
+// A Member is a running etcd member. It is safe for concurrent use.
 type Member struct {
 	cfg    Config
 	logger *zap.Logger
@@ -48,8 +48,8 @@ type Member struct {
 	failed chan struct{} // closed when err is set
 }
 
-// Start starts a member, from its data if there are any. It does not wait for other members, except
-// that a member that joins a cluster has to reach one of them.
+// Start starts a member, using its existing data if there is any. It does not wait for other members, except
+// that a joining member has to reach one of them.
 func Start(cfg Config) (*Member, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
@@ -77,9 +77,9 @@ func Start(cfg Config) (*Member, error) {
 	return m, nil
 }
 
-// StartNewCluster starts a member on the data of one whose cluster is gone, as the only member of a
-// new cluster. All entries of its log count as committed, including some that the other members may
-// never have had. It changes the data, so start it on a copy.
+// StartNewCluster starts a new single-member cluster from the data of a member whose cluster no longer exists.
+// It treats all entries in the log as committed, even those that the other members may never have received. It
+// modifies the data, so call it on a copy.
 func StartNewCluster(cfg Config) (*Member, error) {
 	cfg.newCluster = true
 	if db, err := os.Stat(datadir.ToBackendFileName(cfg.Dir)); err == nil {
@@ -88,8 +88,8 @@ func StartNewCluster(cfg Config) (*Member, error) {
 	return StartOffline(cfg)
 }
 
-// StartOffline starts the only member of a cluster without a peer port, to read its data. It fails if the
-// database shows that the cluster has had other members, because etcd would connect to them.
+// StartOffline starts a single-member cluster without a peer port, so that the caller can read its data. It
+// fails if the database shows that the cluster has had other members, because etcd would connect to them.
 func StartOffline(cfg Config) (*Member, error) {
 	cfg.Members = []raftstore.Member{{ID: cfg.NodeID, Address: "127.0.0.1:1"}}
 	cfg.PeerListener, cfg.offline = &noConnections{closed: make(chan struct{})}, true
@@ -106,28 +106,27 @@ func (m *Member) fail(message string) {
 	}
 }
 
-// Failed returns a channel that is closed when etcd can no longer run, for example because the disk
-// fails or the data are damaged. The process should end then.
+// Failed returns a channel that is closed when etcd can no longer run, for example because of a disk failure or
+// damaged data. The process should then exit.
 func (m *Member) Failed() <-chan struct{} { return m.failed }
 
-// Err returns why etcd cannot run, once Failed is closed.
+// Err returns the reason for the failure after the Failed channel is closed.
 func (m *Member) Err() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.err
 }
 
-// ClusterID returns etcd's own id of its cluster, as etcdctl prints it.
+// ClusterID returns the id of the etcd cluster, formatted as etcdctl prints it.
 func (m *Member) ClusterID() string { return m.etcd().Cluster().ID().String() }
 
-// Client returns a client of this member, which calls it directly instead of over a connection.
-// Member.Close closes the client.
+// Client returns an in-process client for this member. Member.Close closes the client.
 func (m *Member) Client() *clientv3.Client { return m.client }
 
 // Close transfers etcd's leadership to another member, stops this one and waits for its goroutines.
 func (m *Member) Close() error {
 	m.stopBackground()
-	_ = m.client.Close() // returns only that its context was canceled
+	_ = m.client.Close() // the only possible error is context.Canceled
 	closed := make(chan struct{})
 	go func() {
 		defer close(closed)

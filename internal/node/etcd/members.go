@@ -25,16 +25,16 @@ import (
 )
 
 const (
-	attemptTimeout = time.Second // of the first attempt of a membership change
+	attemptTimeout = time.Second // timeout for the first attempt at a membership change
 	retryInterval  = 50 * time.Millisecond
 )
 
-// Members returns the configuration as this member knows it, sorted by id.
+// Members returns this member's view of the configuration, sorted by id.
 func (m *Member) Members() []raftstore.Member {
 	var members []raftstore.Member
 	for _, member := range m.etcd().Cluster().Members() {
 		if len(member.PeerURLs) == 0 {
-			continue // not a node of coordd
+			continue // not a coordd node
 		}
 		node := parsePeerURL(member.PeerURLs[0])
 		node.Voter = !member.IsLearner
@@ -44,9 +44,9 @@ func (m *Member) Members() []raftstore.Member {
 	return members
 }
 
-// SetMember adds a node without a vote, or gives a member another address or a vote. It does not
-// take a vote away. It returns once this member has applied the change. Calling it again is
-// harmless, and necessary if a node was not ready for its vote.
+// SetMember adds a node as a learner, changes a member's address, or promotes a learner to a voter. It never
+// demotes a voter. It returns once this member has applied the change. SetMember is idempotent, and must be
+// retried if the learner was not yet ready for promotion.
 func (m *Member) SetMember(ctx context.Context, want raftstore.Member) error {
 	urls := []string{m.cfg.peerURL(want)}
 	err := retry(ctx, func(ctx context.Context) error {
@@ -73,7 +73,7 @@ func (m *Member) SetMember(ctx context.Context, want raftstore.Member) error {
 	return nil
 }
 
-// RemoveMember removes a node. It succeeds if the node is no member.
+// RemoveMember removes a node. It succeeds even if the node is not a member.
 func (m *Member) RemoveMember(ctx context.Context, nodeID string) error {
 	err := retry(ctx, func(ctx context.Context) error {
 		id, _, err := m.findMember(ctx, nodeID)
@@ -111,8 +111,8 @@ func retry(ctx context.Context, f func(context.Context) error) error {
 	}
 }
 
-// findMember asks the cluster for a node. It returns etcd's own id of the member, or 0 if the node
-// is none.
+// findMember looks up a node in the cluster's member list. It returns the node's etcd member id, or 0 if the
+// node is not a member.
 func (m *Member) findMember(ctx context.Context, nodeID string) (id uint64, member raftstore.Member, err error) {
 	list, err := m.client.MemberList(ctx)
 	if err != nil {
@@ -129,16 +129,16 @@ func (m *Member) findMember(ctx context.Context, nodeID string) (id uint64, memb
 	return list.Members[i].ID, member, nil
 }
 
-// Leads reports whether this member leads etcd. The channel is closed when that may have changed.
+// Leads reports whether this member is etcd's leader. The channel is closed when that may have changed.
 func (m *Member) Leads() (bool, <-chan struct{}) {
-	changed := m.leaderChanged.Receive() // before the question, so that no change is missed
+	changed := m.leaderChanged.Receive() // subscribe before checking, so that no change is missed
 	s := m.etcd()
 	return s.Leader() == s.MemberID() && !m.stopped(), changed
 }
 
-// Transfer makes the member of another node the leader of etcd, if this one leads. An empty nodeID
-// means any other. It returns once this member no longer leads, or with an error after
-// one election timeout, or maxTransferTime if that is shorter.
+// Transfer transfers etcd's leadership to the given node, or to any other voter if nodeID is empty. It returns
+// nil as soon as this member is not the leader. It times out after one election timeout or maxTransferTime,
+// whichever is shorter.
 func (m *Member) Transfer(ctx context.Context, nodeID string) error {
 	ctx, cancel := context.WithTimeout(ctx, min(m.cfg.ElectionTimeout, maxTransferTime))
 	defer cancel()
@@ -159,7 +159,7 @@ func (m *Member) Transfer(ctx context.Context, nodeID string) error {
 			return nil
 		}
 		select {
-		case <-changed: // sooner than moved, because etcd only polls for the new leader
+		case <-changed: // fires before moved, because etcd only polls for the new leader
 		case err := <-moved:
 			return err
 		case <-ctx.Done():
@@ -168,7 +168,7 @@ func (m *Member) Transfer(ctx context.Context, nodeID string) error {
 	}
 }
 
-// moveToAnyVoter lets etcd choose its next leader. It may wait longer than ctx.
+// moveToAnyVoter lets etcd choose its next leader. It may continue to block after ctx is done.
 //
 // After one failed request, etcd considers a peer inactive until it reconnects, although its streams still work. If that
 // leaves no candidate, moveToAnyVoter tries a random one.

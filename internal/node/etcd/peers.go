@@ -15,23 +15,25 @@ import (
 )
 
 const (
-	// readTimeout bounds a request of another member. It is etcd's own, because a request may
-	// contain a whole database.
+	// readTimeout limits a request from another member. It matches etcd's own timeout, which is long because a
+	// request may contain a whole database.
 	readTimeout = 5 * time.Minute
 
-	// idleTimeout closes unused connections. etcd's HTTP clients never do, and one of them keeps its
-	// connections even after its server has stopped. etcd's periodic requests are more frequent than this.
+	// idleTimeout is how long an unused connection stays open. etcd's HTTP clients never close idle
+	// connections, and one of them keeps its connections even after its server has stopped. etcd's periodic
+	// requests are more frequent than this.
 	idleTimeout = 12 * time.Second
 
-	// shutdownTimeout is how long Close lets requests of other members finish.
+	// shutdownTimeout is how long Close waits for requests from other members to finish.
 	shutdownTimeout = time.Second
 )
 
-// A peerServer answers the requests of other members. It runs before the member does, and refuses
-// requests until then: members that start at the same time first ask each other, and would wait.
+// A peerServer serves requests from other members. It starts before the member, and rejects requests until the
+// member is running. Members query each other during startup, so they would otherwise wait for each other if
+// they started at the same time.
 type peerServer struct {
 	http    http.Server
-	handler atomic.Pointer[http.Handler] // nil unless the member runs
+	handler atomic.Pointer[http.Handler] // nil unless the member is running
 	serving sync.WaitGroup
 
 	streamClosed chan struct{} // signalled when another member's Raft stream is closed
@@ -40,14 +42,14 @@ type peerServer struct {
 func servePeers(l net.Listener) *peerServer {
 	p := &peerServer{streamClosed: make(chan struct{}, 1)}
 	p.http = http.Server{Handler: p, ReadTimeout: readTimeout, IdleTimeout: idleTimeout, ErrorLog: log.New(io.Discard, "", 0)}
-	p.serving.Go(func() { _ = p.http.Serve(l) }) // until close
+	p.serving.Go(func() { _ = p.http.Serve(l) }) // runs until close is called
 	return p
 }
 
-// setMember lets the member answer requests from now on.
+// setMember starts passing requests to the member's handler.
 func (p *peerServer) setMember(handler http.Handler) { p.handler.Store(&handler) }
 
-// unsetMember refuses all further requests.
+// unsetMember makes the server reject all further requests.
 func (p *peerServer) unsetMember() { p.handler.Store(nil) }
 
 // ServeHTTP implements http.Handler.
@@ -73,7 +75,7 @@ func (p *peerServer) close() {
 	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
 	defer cancel()
 	if p.http.Shutdown(ctx) != nil {
-		_ = p.http.Close() // ends the requests that did not finish in time
+		_ = p.http.Close() // aborts the requests that did not finish in time
 	}
 	p.serving.Wait()
 }
@@ -84,7 +86,7 @@ type noConnections struct {
 	closed chan struct{}
 }
 
-// Accept implements net.Listener. It waits until Close.
+// Accept implements net.Listener. It blocks until Close is called.
 func (n *noConnections) Accept() (net.Conn, error) {
 	<-n.closed
 	return nil, net.ErrClosed

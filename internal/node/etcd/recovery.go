@@ -22,25 +22,22 @@ import (
 	"coordd.dev/internal/durable"
 )
 
-// This file puts a member's data in order before etcd reads them (invariant 4). etcd has two gaps
-// there: it takes all that it can read for synced, and it does not sync all directories.
+// This file prepares a member's data before etcd reads it (invariant 4). It works around two problems: etcd
+// assumes that any readable data has been synced, and it does not sync all directories.
 
 const (
-	blockSize = 1 << 20 // of reads and writes
+	blockSize = 1 << 20 // size of each read and write
 
-	// metaPagesSize is the size of the two pages at the start of a database that describe its
-	// content. A page has at most 64 KiB.
+	// metaPagesSize covers the two meta pages at the start of a database. A page is at most 64 KiB.
 	metaPagesSize = 128 << 10
 )
 
-// rewriteUnsynced writes the data again that may be only in the kernel's memory, and syncs them.
-// That is so if the previous process was killed, or if a sync failed: after a failed sync the
-// kernel takes the data for written. Without this, a member could continue from entries that the
-// next power failure takes away.
+// rewriteUnsynced rewrites and syncs the data that may exist only in the kernel's page cache. Such data remains
+// if the previous process was killed, or if a sync failed, because the kernel then marks the pages as clean.
+// Without this step, a member could rely on entries that the next power failure would lose.
 //
-// Two parts of the data can be concerned. One is the last file of the log, because a failed sync
-// ends the member. The other is the meta pages of the database, which are written last and in a
-// sync of their own.
+// Two parts of the data can be affected. One is the last WAL file; earlier files are safe because a failed sync
+// stops the member. The other is the database's meta pages, which are written last and synced separately.
 func rewriteUnsynced(dir string) error {
 	logs, err := filepath.Glob(filepath.Join(datadir.ToWALDir(dir), "*.wal"))
 	if err != nil {
@@ -55,8 +52,8 @@ func rewriteUnsynced(dir string) error {
 	return nil
 }
 
-// rewriteFile writes the first limit bytes of a file to the same place again and syncs the file, if
-// it exists. It leaves out blocks of zeros, so that a sparse file stays sparse.
+// rewriteFile rewrites the first limit bytes of a file in place, and syncs the file. It skips blocks of zeros,
+// so that a sparse file stays sparse. It does nothing if the file does not exist.
 func rewriteFile(path string, limit int64) (err error) {
 	file, err := os.OpenFile(path, os.O_RDWR, 0)
 	if errors.Is(err, os.ErrNotExist) {
@@ -84,14 +81,13 @@ func rewriteFile(path string, limit int64) (err error) {
 	return file.Sync()
 }
 
-// installDatabase repeats the installation of a database that this member got from the leader. It
-// does so if that database still lies beside the old one and has everything that the log does not
-// have.
+// installDatabase reinstalls a database that this member received from the leader. It does so if the received
+// file still exists next to the old database, and contains all entries that precede the log.
 //
-// etcd renames the new database over the old one without syncing the directory. While it closes the
-// old one, it also writes the index of the new one into it. After a power failure the old database
-// may be there again, with that index. etcd would take it for the newer one, and this member's
-// state would lack entries that all others have.
+// etcd renames the new database over the old one without syncing the directory. When it closes the old
+// database, it also writes the new database's index into it. A power failure can therefore bring back the old
+// database with the new index. etcd would mistake it for the new database, and this member's state would be
+// missing entries that all other members have.
 func installDatabase(dir string, logger *zap.Logger) error {
 	received, err := filepath.Glob(filepath.Join(datadir.ToSnapDir(dir), "*.snap.db"))
 	if err != nil || len(received) == 0 || !wal.Exist(datadir.ToWALDir(dir)) {
@@ -111,8 +107,8 @@ func installDatabase(dir string, logger *zap.Logger) error {
 		if err != nil {
 			return err
 		}
-		if newest := snapshots[len(snapshots)-1]; applied < newest.GetIndex() { // the log is read from there on
-			continue // an older database that was received once more
+		if newest := snapshots[len(snapshots)-1]; applied < newest.GetIndex() { // the log is replayed from the newest snapshot
+			continue // an outdated database that was received again
 		}
 		if err := os.Rename(database, datadir.ToBackendFileName(dir)); err != nil {
 			return err
@@ -122,7 +118,7 @@ func installDatabase(dir string, logger *zap.Logger) error {
 	return nil
 }
 
-// appliedIndex returns the index of the last log entry that is in a database.
+// appliedIndex returns the index of the last log entry that was applied to a database.
 func appliedIndex(database string, logger *zap.Logger) (uint64, error) {
 	b := backend.NewDefaultBackend(logger, database)
 	applied, _ := schema.ReadConsistentIndex(b.ReadTx())
@@ -132,9 +128,8 @@ func appliedIndex(database string, logger *zap.Logger) (uint64, error) {
 	return applied, nil
 }
 
-// syncDirs syncs the directory and all directories below it. etcd syncs the content of its files
-// but not all directories that it creates, so that a power failure could remove a new member's
-// files altogether.
+// syncDirs syncs dir, its subdirectories and its parent. etcd syncs the contents of its files, but not all the
+// directories that it creates, so a power failure could otherwise lose a new member's files entirely.
 func syncDirs(dir string) error {
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || !e.IsDir() {
@@ -148,8 +143,8 @@ func syncDirs(dir string) error {
 	return nil
 }
 
-// commitLog marks all entries of the log as committed, for StartNewCluster. etcd itself would drop
-// the entries of which this member has not heard yet that they are.
+// commitLog marks all entries in the log as committed, for StartNewCluster. Otherwise, etcd would drop the
+// entries that this member does not yet know to be committed.
 func commitLog(dir string, logger *zap.Logger) error {
 	walDir := datadir.ToWALDir(dir)
 	snapshots, err := wal.ValidSnapshotEntries(logger, walDir)
@@ -203,7 +198,7 @@ func DiscardUnstarted(dir string) error {
 	if !Unstarted(dir) {
 		return nil
 	}
-	for _, part := range []string{datadir.ToSnapDir(dir), datadir.ToWALDir(dir)} { // the log last, in case of another crash
+	for _, part := range []string{datadir.ToSnapDir(dir), datadir.ToWALDir(dir)} { // remove the log last, in case of another crash
 		if err := os.RemoveAll(part); err != nil {
 			return fmt.Errorf("discard an incomplete etcd member: %w", err)
 		}

@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3rpc"
 )
 
-// A server is one run of etcd. A Member replaces its server when the trusted CAs change.
+// A server is one instance of the etcd server. A Member replaces its server when the trusted CAs change.
 type server struct {
 	etcd *embed.Etcd
 
@@ -27,7 +27,7 @@ type server struct {
 
 	running  context.Context    //nolint:containedctx // cancels the calls in progress
 	cancel   context.CancelFunc // cancels running; requires Member.mu
-	calls    sync.WaitGroup     // of the client, which must return before the database is closed
+	calls    sync.WaitGroup     // client calls in progress, which must return before the database is closed
 	database sync.RWMutex       // locked forever when etcd stops, because reading its closed database panics
 	replaced chan struct{}      // closed when the next server is running
 }
@@ -114,8 +114,8 @@ func (m *Member) startServer() error {
 	return nil
 }
 
-// startEtcd prepares the data on disk and starts etcd. It does so in a goroutine of its own,
-// because a fatal error of etcd ends the goroutine.
+// startEtcd prepares the data on disk and starts etcd. It uses a separate goroutine, because a fatal etcd error
+// terminates the goroutine in which it occurs.
 func (m *Member) startEtcd(c *embed.Config) (e *embed.Etcd, err error) {
 	var starting sync.WaitGroup
 	starting.Go(func() {
@@ -167,7 +167,7 @@ func (m *Member) stopServer() {
 	s.cancel()
 	m.mu.Unlock()
 	s.calls.Wait()
-	s.etcd.Server.HardStop() // also ends a transfer that is under way
+	s.etcd.Server.HardStop() // also aborts any leadership transfer in progress
 	s.etcd.Close()
 }
 

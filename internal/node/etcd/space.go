@@ -15,11 +15,10 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// This file keeps etcd's database below its quota. The database is a file that never shrinks by
-// itself: etcd uses freed pages again, but counts the whole file. When the file reaches the quota,
-// etcd raises an alarm, and the cluster accepts no writes until somebody disarms the alarm. No
-// operator can reach this etcd, so each member defragments its own file, and the leader disarms the
-// alarm.
+// This file keeps etcd's database below its quota. The database file never shrinks by itself: etcd reuses freed
+// pages, but the whole file counts against the quota. When the file reaches the quota, etcd raises an alarm,
+// and the cluster rejects writes until the alarm is disarmed. Operators cannot access the embedded etcd, so
+// each member defragments its own file, and the leader disarms the alarm.
 //
 // Defragmenting copies the data in use, in transactions of 10,000 keys that are built in memory. With a
 // large state, it takes gigabytes of memory and stops the member for many seconds, and the next snapshot
@@ -35,7 +34,7 @@ const (
 
 const largeDatabase = 128 << 20 // bytes
 
-// A dbSize is how much of the quota a member's database takes, in bytes.
+// A dbSize holds a database's file size, used space and quota, in bytes.
 type dbSize struct{ file, used, quota int64 }
 
 func (s dbSize) fileAtLeast(percent int64) bool { return s.file >= s.quota/100*percent }
@@ -58,7 +57,7 @@ func (m *Member) dbSize() dbSize {
 	return dbSize{file: b.Size(), used: b.SizeInUse(), quota: m.cfg.Quota}
 }
 
-// freeSpace makes the file smaller if that is necessary and possible.
+// freeSpace shrinks the database file if that is necessary and possible.
 func (m *Member) freeSpace(ctx context.Context) error {
 	full := slices.ContainsFunc(m.etcd().Alarms(), func(a *etcdserverpb.AlarmMember) bool {
 		return a.GetAlarm() == etcdserverpb.AlarmType_NOSPACE
@@ -108,7 +107,7 @@ func (m *Member) compact(ctx context.Context) error {
 	return nil
 }
 
-// defragment rewrites the database without its free pages. Meanwhile this member applies nothing.
+// defragment rewrites the database without its free pages. The member cannot apply entries until it finishes.
 func (m *Member) defragment() error {
 	before := m.dbSize()
 	if err := m.etcd().Defragment(); err != nil {
@@ -122,7 +121,7 @@ func (m *Member) defragment() error {
 	return nil
 }
 
-// disarm ends the alarms of all members. A member that still has no room raises its alarm again.
+// disarm clears the NOSPACE alarms of all members. A member that is still full raises its alarm again.
 func (m *Member) disarm(ctx context.Context) error {
 	for _, a := range m.etcd().Alarms() {
 		if a.GetAlarm() != etcdserverpb.AlarmType_NOSPACE {

@@ -23,7 +23,7 @@ import (
 // once. If it does change again, clients have had time to renew their sessions.
 const leaderRestartDelay = 5 * time.Second
 
-// tlsFiles are the copies that etcd reads.
+// tlsFiles holds the private copies of the TLS files that etcd reads.
 type tlsFiles struct {
 	source       *certs.Source
 	keyPair, cas privateFile

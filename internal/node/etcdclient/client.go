@@ -30,7 +30,7 @@ type Client struct {
 	cfg       Config
 	endpoints []*endpoint
 	current   atomic.Pointer[conn]
-	lastTLS   atomic.Pointer[tls.Config] // from the last time that the files were readable
+	lastTLS   atomic.Pointer[tls.Config] // the last configuration that was read successfully
 
 	cluster    atomic.Uint64          // 0 until the first response
 	probeValue atomic.Pointer[string] // nil until a probe finds Config.ProbeKey
@@ -98,7 +98,7 @@ func IsPermanent(err error) bool {
 	return err != nil && etcderr.Classify(err) == etcderr.Permanent && status.Code(err) != codes.Unimplemented
 }
 
-// explain rewrites the error of a probe for the operator.
+// explain converts a probe's error into a message for the operator.
 func explain(err error) error {
 	switch err = rpctypes.Error(err); {
 	case IsPermanent(err):

@@ -23,7 +23,7 @@ type conn struct {
 	client   *Client
 	endpoint *endpoint
 	grpc     *grpc.ClientConn
-	header   atomic.Pointer[etcdserverpb.ResponseHeader] // of the last successful probe
+	header   atomic.Pointer[etcdserverpb.ResponseHeader] // from the last successful probe
 
 	closed atomic.Bool // set under endpoint.login.mu, so that no login starts afterwards
 	logins sync.WaitGroup
@@ -73,7 +73,7 @@ func (c *conn) close() {
 	c.logins.Wait()
 }
 
-// translate replaces the errors that close causes, which clientv3 would not retry.
+// translate replaces errors caused by close with errAbandoned, because clientv3 would not retry the original errors.
 func (c *conn) translate(err error) error {
 	if err != nil && c.closed.Load() {
 		return errAbandoned

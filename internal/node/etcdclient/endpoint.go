@@ -40,7 +40,7 @@ func (e *endpoint) dial(ctx context.Context) (net.Conn, error) {
 		return nil, err
 	}
 	hosts := []string{host}
-	if host != "" { // which means the local system
+	if host != "" { // an empty host means the local system
 		if hosts, err = net.DefaultResolver.LookupHost(ctx, host); err != nil {
 			return nil, err
 		}

@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Leaving an unresponsive member takes at most probeInterval + minPatience + retryInterval, plus the time to
-// connect. That must be well below the 1.5 s that remain of the node's lease when a renewal is due.
+// Failing over from an unresponsive member takes at most probeInterval + minPatience + retryInterval, plus the time
+// to connect. The total must be well below 1.5 s, which is the time left on the node's lease when a renewal is due.
 const (
 	probeInterval = 250 * time.Millisecond
 	retryInterval = 100 * time.Millisecond
@@ -66,8 +66,8 @@ func (c *Client) monitor(ctx context.Context) {
 	}
 }
 
-// findReplacement probes old until it succeeds, and then returns nil. If a new connection proves healthy
-// first, findReplacement returns it, along with what was wrong with old.
+// findReplacement probes old until a probe succeeds, and then returns nil. If a new connection proves healthy
+// first, findReplacement returns that connection and the reason for abandoning old.
 func (c *Client) findReplacement(ctx context.Context, old *conn, patience time.Duration) (next *conn, reason error) {
 	var probing sync.WaitGroup
 	defer probing.Wait()
@@ -91,7 +91,7 @@ func (c *Client) findReplacement(ctx context.Context, old *conn, patience time.D
 		return nil, nil
 	}
 	next, err := c.search(ctx, (*conn).admitReplacement)
-	if err != nil { // the callers of old report their own errors
+	if err != nil { // calls on old report their own errors
 		sleep(ctx, maxSearchInterval)
 	}
 	return next, reason
@@ -134,8 +134,8 @@ func (c *Client) followLeader(ctx context.Context) {
 	}
 }
 
-// findLeader returns a connection to the leader, which may be current, or nil if it finds none. That
-// includes the case that etcd does not let this user ask who leads.
+// findLeader returns a connection to etcd's leader, which may be the current connection. It returns nil if it
+// cannot find the leader, for example because this user is not allowed to query etcd's status.
 func (c *Client) findLeader(ctx context.Context, current *conn) *conn {
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
@@ -145,7 +145,7 @@ func (c *Client) findLeader(ctx context.Context, current *conn) *conn {
 	case !errors.Is(err, errFollower):
 		return nil
 	}
-	leader, _ := c.search(ctx, (*conn).admitLeader) // a follower works too
+	leader, _ := c.search(ctx, (*conn).admitLeader) // on failure, the client stays on the follower
 	return leader
 }
 
@@ -172,7 +172,7 @@ func (c *Client) search(ctx context.Context, admit admitFunc) (*conn, error) {
 			if r.err == nil {
 				return r.conn, nil
 			}
-			if errs[r.endpoint] == nil || status.Code(r.err) != codes.DeadlineExceeded { // a timeout explains the least
+			if errs[r.endpoint] == nil || status.Code(r.err) != codes.DeadlineExceeded { // a timeout is the least informative error
 				errs[r.endpoint] = r.err
 			}
 			if !slices.ContainsFunc(errs, func(err error) bool { return !IsPermanent(err) }) {

@@ -50,7 +50,7 @@ func (a *loginAttempt) usableBy(c *conn) bool {
 	}
 }
 
-// finish publishes the result of a. A token supersedes any attempt that has started in the meantime.
+// finish publishes the result of a. If a succeeded, it supersedes any attempt that has started in the meantime.
 func (l *login) finish(a *loginAttempt) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -129,8 +129,8 @@ func (c *conn) authenticate() (string, error) {
 	return res.GetToken(), nil
 }
 
-// rejectsToken reports whether an error message, or the reason for cancelling a watch, asks for a new token.
-// That happens when a member restarts, when the token expires, and when users or roles change.
+// rejectsToken reports whether an error message, or the reason for cancelling a watch, means that a new token
+// is needed. This happens when a member restarts, when the token expires, and when users or roles change.
 func rejectsToken(message string) bool {
 	for _, e := range []error{rpctypes.ErrInvalidAuthToken, rpctypes.ErrAuthOldRevision, rpctypes.ErrUserEmpty} {
 		if strings.Contains(message, e.Error()) {

@@ -14,7 +14,7 @@ var errFollower = errors.New("the member is not etcd's leader")
 
 // probe returns nil if the member can serve this client.
 func (c *conn) probe(ctx context.Context) error {
-	want := c.client.probeValue.Load() // before the read, because the key may be created at any time
+	want := c.client.probeValue.Load() // load before reading, because the key may be created at any time
 	res, err := c.readProbeKey(ctx, c)
 	if err != nil {
 		return err
@@ -80,7 +80,7 @@ func (c *conn) checkLeader(ctx context.Context) error {
 	return err
 }
 
-// sleep reports whether d elapsed before ctx was cancelled.
+// sleep waits for d. It returns false if ctx is cancelled first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d):
