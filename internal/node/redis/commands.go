@@ -8,39 +8,39 @@ import (
 	"coordd.dev/internal/telemetry"
 )
 
-// A handler executes a command and writes its reply, or returns an error and writes nothing. args does not have
-// the name of the command. ctx ends with the connection.
+// A handler either executes a command and writes its reply, or returns an error and writes nothing. args does
+// not include the command name. ctx is cancelled when the connection closes.
 type handler func(c *conn, ctx context.Context, args []string) error
 
-// An access says who may send a command, and what COMMAND tells clients about its keys.
+// An access specifies who may send a command, and what COMMAND reports about the command's keys.
 type access uint8
 
 const (
-	anybody    access = iota + 1 // also before AUTH
-	noKeys                       // it names no key
-	transacts                    // it begins, guards or ends a transaction, and is never queued
-	readsKey                     // its first argument
-	readsKeys                    // all its arguments
-	writesKey                    // its first argument
-	writesKeys                   // all its arguments
-	runsScript                   // an argument says how many keys follow
+	anybody    access = iota + 1 // allowed even before AUTH
+	noKeys                       // takes no keys
+	transacts                    // begins, guards or ends a transaction, and is never queued
+	readsKey                     // the first argument is a key
+	readsKeys                    // all arguments are keys
+	writesKey                    // the first argument is a key
+	writesKeys                   // all arguments are keys
+	runsScript                   // an argument specifies how many keys follow
 )
 
-// A command is a row of the table of commands.
+// A command is an entry in the command table.
 type command struct {
-	name    string // in capitals
+	name    string // uppercase
 	arity   int    // number of arguments including the name; -n for at least n
 	access  access
-	run     handler // nil for the row that stands for all unknown commands
-	usage   string  // the arguments, for help in redis-cli
-	summary string  // likewise
+	run     handler // nil for the entry that represents all unknown commands
+	usage   string  // argument syntax, for redis-cli's help
+	summary string  // description, for redis-cli's help
 	metric  telemetry.RedisCommand
 }
 
-// A commandTable has all commands that the port serves.
+// A commandTable holds all commands that the port supports.
 type commandTable struct {
 	all     []*command
-	byName  map[string]*command // in capitals and in lower case
+	byName  map[string]*command // keyed by both the uppercase and the lowercase name
 	unknown *command
 }
 
@@ -92,7 +92,7 @@ func newCommandTable() commandTable {
 	return t
 }
 
-// find returns the command with this name in any case, or the row for unknown commands.
+// find looks up a command by name, ignoring case. It returns t.unknown if there is no such command.
 func (t *commandTable) find(name string) *command {
 	if cmd := t.byName[name]; cmd != nil {
 		return cmd
@@ -103,7 +103,8 @@ func (t *commandTable) find(name string) *command {
 	return t.unknown
 }
 
-// upper returns a command or an option in capitals. Unlike strings.ToUpper, it changes only ASCII, as Redis does.
+// upper converts a command or option to uppercase. Like Redis, and unlike strings.ToUpper, it changes only
+// ASCII letters.
 func upper(word string) string {
 	return strings.Map(func(r rune) rune {
 		if 'a' <= r && r <= 'z' {

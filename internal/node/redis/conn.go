@@ -17,29 +17,29 @@ import (
 	"coordd.dev/internal/telemetry"
 )
 
-// Limits of a connection.
+// Per-connection limits.
 const (
-	// maxCommand is the size of a command, and of the input that may wait behind it. It is enough for a
-	// script with as many keys as an op can have.
+	// maxCommand limits the size of a command, and also the input that can be buffered after it. It is large
+	// enough for a script with keyop.MaxKeys keys.
 	maxCommand = 64 << 10
 
-	// These apply until a connection is authenticated.
+	// These limits apply until a connection is authenticated.
 	maxGreeting = 9 << 10 // fits a HELLO with the largest token, a user and a client name
 	authTimeout = 30 * time.Second
 
-	flushSize    = 16 << 10               // of replies that are sent although more commands wait
+	flushSize    = 16 << 10               // replies are flushed at this size, even if more commands are pending
 	writeTimeout = 10 * time.Second       // for a client that does not read its replies
-	lingerTime   = time.Second            // for a client to read the last reply and to close
-	resetTime    = 100 * time.Millisecond // for the host of a client that has left to reset the connection
+	lingerTime   = time.Second            // how long a client has to read the last reply and close the connection
+	resetTime    = 100 * time.Millisecond // how long to wait for a TCP reset from a client that may have disconnected
 )
 
-// These end a connection after the replies so far.
+// These errors close a connection after its pending replies have been sent.
 var (
 	errQuit = errors.New("the client sent QUIT")
 	errHTTP = errors.New("the client sent an HTTP request")
 )
 
-// A conn is the connection of one client. Only the goroutine of serve changes its plain fields.
+// A conn is one client's connection. Its non-atomic fields are modified only by the goroutine that runs serve.
 type conn struct {
 	port   *Port
 	raw    net.Conn
@@ -48,18 +48,18 @@ type conn struct {
 
 	in       *input
 	commands *resp.Reader
-	limit    int // size of a command
+	limit    int // maximum size of a command
 	out      resp.Writer
 	writeErr error // once it is set, replies are dropped
 
 	mayHaveLeft atomic.Bool // the client has closed its sending side, and perhaps the whole connection
-	dismissed   atomic.Bool // no further command is executed
+	dismissed   atomic.Bool // no more commands will be executed
 
-	tx    *transaction // nil unless MULTI has begun one
+	tx    *transaction // nil outside MULTI
 	watch *watch       // nil without WATCH
 
-	command *command // that is being executed
-	refused bool     // its op has changed no key
+	command *command // the command being executed
+	refused bool     // the current command's op did not change any key
 
 	id             int64
 	opened         time.Time
@@ -79,19 +79,19 @@ func newConn(p *Port, raw, stream net.Conn, state *tls.ConnectionState) *conn {
 		c.limit = maxGreeting
 		_ = stream.SetReadDeadline(c.opened.Add(authTimeout)) // fails only if the connection is closed
 	}
-	c.in = newInput(c.limit, func() { _ = c.flush() }) // a failed write ends the input too
+	c.in = newInput(c.limit, func() { _ = c.flush() }) // a failed write also closes the input
 	c.commands = resp.NewReader(c.in)
 	return c
 }
 
-// liftLimits ends the limits of a connection that is not authenticated.
+// liftLimits removes the stricter limits that apply before authentication.
 func (c *conn) liftLimits() {
 	c.limit = maxCommand
 	c.in.setLimit(maxCommand)
 	_ = c.stream.SetReadDeadline(time.Time{}) // fails only if the connection is closed
 }
 
-// serve executes commands until the connection or the port ends.
+// serve executes commands until the connection closes or the port stops.
 func (c *conn) serve() {
 	connected, disconnect := context.WithCancel(c.port.closing)
 	defer disconnect()
@@ -123,7 +123,7 @@ func (c *conn) serve() {
 	reading.Wait()
 }
 
-// dismiss ends the connection after the command that is under way. Any goroutine may call it.
+// dismiss closes the connection after the current command finishes. It may be called from any goroutine.
 func (c *conn) dismiss() {
 	c.dismissed.Store(true)
 	c.in.close()
@@ -137,7 +137,7 @@ func (c *conn) closeWrite() error {
 	return errors.ErrUnsupported
 }
 
-// serveCommand reads one command and answers it. An error ends the connection.
+// serveCommand reads one command and replies to it. If it returns an error, the connection must be closed.
 func (c *conn) serveCommand(ctx context.Context) error {
 	args, err := c.commands.Read(c.limit)
 	if err != nil {
@@ -155,12 +155,13 @@ func (c *conn) serveCommand(ctx context.Context) error {
 	}
 	c.port.metrics.RecordCommand(c.command.metric, result, time.Since(start))
 	if len(c.out.Bytes()) >= flushSize {
-		_ = c.flush() // the commands that have arrived are executed in any case
+		_ = c.flush() // commands that have arrived are executed even if the write fails
 	}
 	return err
 }
 
-// refuseInput answers input that is no command. It returns nil if the next command can be read.
+// refuseInput replies to input that could not be read as a command. It returns nil if the next command can
+// still be read.
 func (c *conn) refuseInput(err error) error {
 	if errors.Is(err, resp.ErrTooLarge) {
 		c.failTransaction()
@@ -194,7 +195,7 @@ func (c *conn) dispatch(ctx context.Context, args []string) error {
 	return cmd.run(c, ctx, args[1:])
 }
 
-// checkCommand makes the checks that all commands share, in the order of Redis.
+// checkCommand performs the checks that are common to all commands, in the same order as Redis.
 func (c *conn) checkCommand(args []string) error {
 	cmd := c.command
 	switch {
@@ -211,17 +212,18 @@ func (c *conn) checkCommand(args []string) error {
 	return nil
 }
 
-// flush sends the replies so far.
+// flush sends the buffered replies.
 func (c *conn) flush() error {
 	c.write(c.out.Bytes())
 	c.out.Reset()
 	return c.writeErr
 }
 
-// flushGrant is flush for a reply that grants a lock. It fails if the client has left (rule R6).
+// flushGrant is like flush, but for a reply that grants a lock. It fails if the client has disconnected (rule R6).
 //
-// A client that has left looks like one that has only closed its sending side, until its host answers some data with
-// a reset. A reset after the whole reply would prove nothing, so the first byte goes ahead alone.
+// A closed connection looks the same as a half-closed one until the client's host responds to some data with a
+// TCP reset. A reset after the whole reply would not show whether the client had read it, so flushGrant first
+// sends only one byte, and waits for a reset.
 func (c *conn) flushGrant() error {
 	if !c.mayHaveLeft.Swap(false) {
 		return c.flush()
@@ -235,7 +237,7 @@ func (c *conn) flushGrant() error {
 	return c.writeErr
 }
 
-// write sends data. After a failure it closes the connection, and drops all further data.
+// write sends data. If a write fails, it closes the connection and discards all further data.
 func (c *conn) write(data []byte) {
 	if len(data) == 0 || c.writeErr != nil {
 		return

@@ -10,12 +10,12 @@ import (
 	"coordd.dev/internal/telemetry"
 )
 
-// An errorReply is an error that is sent to the client as it is. It begins with its code.
+// An errorReply is an error that is sent to the client verbatim. It starts with a Redis error code.
 type errorReply string
 
 func (e errorReply) Error() string { return string(e) }
 
-// Clients recognize errors by their text, so these are the words of Redis.
+// Clients recognize errors by their text, so these messages match Redis exactly.
 const (
 	errSyntax        errorReply = "ERR syntax error"
 	errNotInteger    errorReply = "ERR value is not an integer or out of range"
@@ -25,7 +25,8 @@ const (
 	errNoCluster     errorReply = "ERR This instance has cluster support disabled"
 )
 
-// Errors that only coordd has. Some begin with the words after which clients try another way.
+// These errors are specific to coordd. Some start with the same words as a Redis error, which makes clients
+// fall back to another method.
 const (
 	errNoPasswords errorReply = "ERR AUTH <password> called without any password configured for the default user. " +
 		"Remove the password from the client, or start coordd with --credentials-file"
@@ -39,13 +40,14 @@ const (
 )
 
 const (
-	maxQuoted    = 128   // bytes of a client's text in an error
-	maxErrorText = 1_024 // bytes of an error from another package
+	maxQuoted    = 128   // maximum bytes of client input to quote in an error
+	maxErrorText = 1_024 // maximum bytes of an error message from another package
 )
 
 func errorf(format string, args ...any) errorReply { return errorReply(fmt.Sprintf(format, args...)) }
 
-// shorten returns at most n bytes of s, as valid UTF-8: some clients fail on an error that is not.
+// shorten truncates s to n bytes and makes it valid UTF-8, because some clients fail on errors that contain
+// invalid UTF-8.
 func shorten(s string, n int) string { return strings.ToValidUTF8(s[:min(len(s), n)], "?") }
 
 // pubSubAdvice is for libraries that announce a release to their waiters, such as Spring's PUB_SUB_LOCK.
@@ -84,8 +86,8 @@ func invalidExpiry(command string) errorReply {
 	return errorf("ERR invalid expire time in '%s' command", strings.ToLower(command))
 }
 
-// answerError writes the reply for the error of a command. It returns the error if the command may have had an
-// effect: the connection must then be closed without a reply.
+// answerError writes the reply for a command that failed with err. If the command may have taken effect,
+// answerError returns the error instead, and the connection must be closed without a reply.
 func (c *conn) answerError(err error) (telemetry.RedisResult, error) {
 	reply, isReply := errors.AsType[errorReply](err)
 	withCode := func(code string) errorReply { return errorReply(code + " " + shorten(err.Error(), maxErrorText)) }

@@ -11,18 +11,18 @@ import (
 	"coordd.dev/internal/node/redis/script"
 )
 
-// maxRemembered is the number of SHA1s that a scriptCache keeps. A client whose script was forgotten gets NOSCRIPT,
-// as after a restart of Redis, and sends the text again.
+// maxRemembered is the number of SHA1s that a scriptCache keeps. If a script has been evicted, the client gets
+// NOSCRIPT, as it would after a Redis restart, and sends the source again.
 const maxRemembered = 1_024
 
-// A scriptCache remembers the SHA1s of texts that differ from a known script only in their form (rule S2).
+// A scriptCache stores the SHA1s of scripts that match a known script only after reduction (rule S2).
 type scriptCache struct {
 	mu    sync.RWMutex
 	bySum map[string]*script.Script
-	sums  []string // the oldest first
+	sums  []string // oldest first
 }
 
-// find returns the script with this SHA1 in either case, or nil.
+// find returns the script with the given SHA1, ignoring case, or nil if there is none.
 func (sc *scriptCache) find(sum string) *script.Script {
 	sum = strings.ToLower(sum)
 	if s, ok := script.BySHA1(sum); ok {
@@ -33,7 +33,8 @@ func (sc *scriptCache) find(sum string) *script.Script {
 	return sc.bySum[sum]
 }
 
-// load returns the script with this text and its SHA1, by which find then knows it (rule S4).
+// load looks up a script by its source, and returns the script and its SHA1. It caches the SHA1 for later calls
+// to find (rule S4).
 func (sc *scriptCache) load(text string) (*script.Script, string, error) {
 	s, sum, ok := script.ByText(text)
 	if !ok {
@@ -61,7 +62,7 @@ func (sc *scriptCache) remember(sum string, s *script.Script) {
 	sc.bySum[sum], sc.sums = s, append(sc.sums, sum)
 }
 
-// eval is EVAL text numkeys [key ...] [arg ...].
+// eval implements EVAL text numkeys [key ...] [arg ...].
 func (c *conn) eval(ctx context.Context, args []string) error {
 	keys, argv, err := splitScriptArguments(args[1:])
 	if err != nil {
@@ -74,7 +75,7 @@ func (c *conn) eval(ctx context.Context, args []string) error {
 	return c.runScript(ctx, s, keys, argv)
 }
 
-// evalSHA is EVALSHA sha1 numkeys [key ...] [arg ...] (rule S3).
+// evalSHA implements EVALSHA sha1 numkeys [key ...] [arg ...] (rule S3).
 func (c *conn) evalSHA(ctx context.Context, args []string) error {
 	keys, argv, err := splitScriptArguments(args[1:])
 	if err != nil {
@@ -131,8 +132,8 @@ func (c *conn) writeScriptReply(r script.Reply) {
 	}
 }
 
-// script is SCRIPT LOAD text, SCRIPT EXISTS sha1 [sha1 ...] and SCRIPT FLUSH [ASYNC|SYNC]. FLUSH forgets nothing,
-// so that one client cannot take scripts away from others.
+// script implements SCRIPT LOAD text, SCRIPT EXISTS sha1 [sha1 ...] and SCRIPT FLUSH [ASYNC|SYNC]. FLUSH does
+// nothing, so that one client cannot remove scripts that others use.
 func (c *conn) script(_ context.Context, args []string) error {
 	switch sub, rest := upper(args[0]), args[1:]; {
 	case sub == "LOAD" && len(rest) == 1:

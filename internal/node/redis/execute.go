@@ -10,14 +10,14 @@ import (
 	"coordd.dev/internal/telemetry"
 )
 
-// A step is the op of a command, and the way to word its result.
+// A step holds a command's op and the function that writes its reply.
 type step struct {
-	op    keyop.Op // its Names have the prefix of the database, and may have duplicates
+	op    keyop.Op // Names include the database prefix, and may contain duplicates
 	reply func([]keyop.Key)
 }
 
-// execute has the cluster execute an op whose Names are keys as the client gave them, perhaps with duplicates. It
-// calls reply with one element for each of them. In a transaction it only notes the step for EXEC.
+// execute runs an op on the cluster. op.Names are the keys as the client sent them, and may contain duplicates.
+// execute calls reply with one result per name. Inside a transaction, it only records the step for EXEC.
 func (c *conn) execute(ctx context.Context, op keyop.Op, reply func([]keyop.Key)) error {
 	if len(op.Names) > keyop.MaxKeys {
 		return c.tooLarge(errTooManyKeys)
@@ -37,7 +37,7 @@ func (c *conn) execute(ctx context.Context, op keyop.Op, reply func([]keyop.Key)
 	return c.runStep(ctx, step{op, reply})
 }
 
-// runStep has the cluster execute a step, and writes its reply.
+// runStep runs a step on the cluster and writes its reply.
 func (c *conn) runStep(ctx context.Context, s step) error {
 	op := s.op
 	op.Names = distinct(op.Names)
@@ -48,19 +48,19 @@ func (c *conn) runStep(ctx context.Context, s step) error {
 		c.refused = op.Verb != keyop.Read && r.NumApplied() == 0
 		s.reply(expand(&op, r.Keys, s.op.Names))
 		if slices.ContainsFunc(r.Keys, func(k keyop.Key) bool { return k.Created }) {
-			return c.flushGrant() // if the client cannot learn that it has the lock, Do frees it (rule R6)
+			return c.flushGrant() // if the reply cannot be delivered, Do releases the lock (rule R6)
 		}
 		return nil
 	})
 }
 
-// tooLarge counts a refusal because of a size, and returns its reply.
+// tooLarge records a size limit rejection in the metrics, and returns reply.
 func (c *conn) tooLarge(reply errorReply) error {
 	c.port.metrics.Refusals.Add(telemetry.LimitSize, 1)
 	return reply
 }
 
-// withDatabase returns a key with the prefix of the selected database (rule R1).
+// withDatabase adds the selected database's prefix to a key (rule R1).
 func (c *conn) withDatabase(key string) string {
 	if c.database == 0 {
 		return key
@@ -82,8 +82,9 @@ func distinct(names []string) []string {
 	return first
 }
 
-// expand returns what an op did to each of names, from its results for op.Names. A key that is named twice is freed
-// only once. Holders that are no keys of the client get the value that GET shows (rule R10).
+// expand maps the results for op.Names back to names, which may contain duplicates. A key that is named twice
+// is reported as freed only once. A lock with a foreign holder (keyop.HolderOther) gets the placeholder value
+// that GET returns (rule R10).
 func expand(op *keyop.Op, results []keyop.Key, names []string) []keyop.Key {
 	if len(names) == len(results) && !op.Reveal {
 		return results
@@ -102,7 +103,7 @@ func expand(op *keyop.Op, results []keyop.Key, names []string) []keyop.Key {
 	return all
 }
 
-// countApplied replies to how many keys an op was applied.
+// countApplied replies with the number of keys that an op was applied to.
 func (c *conn) countApplied(results []keyop.Key) {
 	c.out.Int(int64(keyop.Result{Keys: results}.NumApplied()))
 }

@@ -7,7 +7,7 @@ import (
 	"coordd.dev/internal/core/keyop"
 )
 
-// An expiry is a way in which a command says when a key ends.
+// An expiry is the format in which a command specifies a key's expiration time.
 type expiry uint8
 
 const (
@@ -17,8 +17,8 @@ const (
 	atMillisecond                    // PXAT
 )
 
-// ttl converts the number in a command into a TTL, which is 0 if the time has passed. A Unix time is compared with
-// the wall clock of this node once, so that all nodes apply the same TTL.
+// ttl converts a command's time argument into a TTL, which is 0 if the time has passed. A Unix time is
+// converted once, using this node's wall clock, so that all nodes apply the same TTL.
 func (e expiry) ttl(command string, n int64, now time.Time) (time.Duration, error) {
 	if e == inSeconds || e == atSecond {
 		if n > math.MaxInt64/1000 || n < math.MinInt64/1000 {

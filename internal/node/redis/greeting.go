@@ -11,14 +11,14 @@ import (
 )
 
 const (
-	// maxLabel is how many bytes are kept of the name of a connection, and of its library and that version.
+	// maxLabel is the length in bytes to which a connection's name, library name and library version are truncated.
 	maxLabel = 256
 
 	// masterChangedChannel is the channel to which StackExchange.Redis subscribes on connecting.
 	masterChangedChannel = "__Booksleeve_MasterChanged"
 )
 
-// hello is HELLO [2|3 [AUTH user password] [SETNAME name]].
+// hello implements HELLO [2|3 [AUTH user password] [SETNAME name]].
 func (c *conn) hello(_ context.Context, args []string) error {
 	protocol := c.protocol()
 	if len(args) > 0 {
@@ -60,7 +60,8 @@ func (c *conn) hello(_ context.Context, args []string) error {
 	return nil
 }
 
-// parseHelloOptions returns the user and the password, or nil, and the name that the connection is to have.
+// parseHelloOptions returns the user and password, or nil if there is no AUTH option. It also returns the
+// connection's new name.
 func parseHelloOptions(args []string, oldName string) (credentials []string, name string, err error) {
 	for name = oldName; len(args) > 0 && err == nil; {
 		switch option := upper(args[0]); {
@@ -83,7 +84,7 @@ func (c *conn) protocol() int64 {
 	return 2
 }
 
-// auth is AUTH [user] password (rule R12).
+// auth implements AUTH [user] password (rule R12).
 func (c *conn) auth(_ context.Context, args []string) error {
 	if len(args) > 2 {
 		return errSyntax
@@ -107,13 +108,13 @@ func (c *conn) authenticate(user, password string) error {
 	return nil
 }
 
-// quit is QUIT.
+// quit implements QUIT.
 func (c *conn) quit(context.Context, []string) error {
 	c.out.Status("OK")
 	return errQuit
 }
 
-// ping is PING [message]. It fails while the node cannot serve (rule R19).
+// ping implements PING [message]. It fails while the node is unavailable (rule R19).
 func (c *conn) ping(_ context.Context, args []string) error {
 	c.client.ProbeLeader()
 	switch err := c.port.trouble(); {
@@ -121,7 +122,7 @@ func (c *conn) ping(_ context.Context, args []string) error {
 		return wrongArity(c.command.name)
 	case err != nil:
 		return err
-	case c.subscribed && !c.out.RESP3: // the client expects the form of a message
+	case c.subscribed && !c.out.RESP3: // a subscribed client expects the reply in pub/sub format
 		c.out.Array(2)
 		c.out.Bulk("pong")
 		c.out.Bulk(strings.Join(args, ""))
@@ -133,13 +134,14 @@ func (c *conn) ping(_ context.Context, args []string) error {
 	return nil
 }
 
-// echo is ECHO message.
+// echo implements ECHO message.
 func (c *conn) echo(_ context.Context, args []string) error {
 	c.out.Bulk(args[0])
 	return nil
 }
 
-// selectDatabase is SELECT n. There is no fixed number of databases, because each is only a prefix of names.
+// selectDatabase implements SELECT n. There is no fixed number of databases, because a database is only a
+// prefix for lock names.
 func (c *conn) selectDatabase(_ context.Context, args []string) error {
 	n, ok := resp.ParseInt(args[0])
 	if !ok {
@@ -153,7 +155,7 @@ func (c *conn) selectDatabase(_ context.Context, args []string) error {
 	return nil
 }
 
-// clientCommand is CLIENT ID, INFO, GETNAME, SETNAME name, and SETINFO LIB-NAME|LIB-VER value.
+// clientCommand implements CLIENT ID, INFO, GETNAME, SETNAME name, and SETINFO LIB-NAME|LIB-VER value.
 func (c *conn) clientCommand(_ context.Context, args []string) error {
 	switch sub, rest := upper(args[0]), args[1:]; {
 	case sub == "ID" && len(rest) == 0:
@@ -183,7 +185,8 @@ func (c *conn) clientCommand(_ context.Context, args []string) error {
 	return nil
 }
 
-// setLabel sets a text by which people recognize the connection. what names it in an error.
+// setLabel validates value and stores it in one of the fields that describe the connection. what is the field's
+// name in error messages.
 func (c *conn) setLabel(field *string, what, value string) error {
 	value, err := label(what, value)
 	if err != nil {
@@ -195,7 +198,7 @@ func (c *conn) setLabel(field *string, what, value string) error {
 	return nil
 }
 
-// label returns as much of value as a connection keeps, or an error unless it is one word of printable ASCII.
+// label truncates value to maxLabel bytes. It returns an error unless value is printable ASCII without spaces.
 func label(what, value string) (string, error) {
 	if strings.ContainsFunc(value, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		return "", errorf("ERR %s cannot contain spaces, newlines or special characters.", what)
@@ -207,7 +210,8 @@ func (c *conn) describe() {
 	c.client.Describe(c.name, strings.TrimSpace(c.library+" "+c.libraryVersion))
 }
 
-// wait is WAIT replicas timeout. Every change that was answered is committed already.
+// wait implements WAIT replicas timeout. It returns immediately, because every acknowledged change is already
+// committed.
 func (c *conn) wait(_ context.Context, args []string) error {
 	if _, ok := resp.ParseInt(args[0]); !ok {
 		return errNotInteger
@@ -222,11 +226,11 @@ func (c *conn) wait(_ context.Context, args []string) error {
 	return nil
 }
 
-// cluster is CLUSTER. By its error, clients recognize a single server.
+// cluster implements CLUSTER. It always returns an error, which tells clients that this is a standalone server.
 func (c *conn) cluster(context.Context, []string) error { return errNoCluster }
 
-// subscribe is SUBSCRIBE __Booksleeve_MasterChanged. No message ever follows. Other channels are refused, because
-// their subscribers would wait in vain.
+// subscribe implements SUBSCRIBE __Booksleeve_MasterChanged. No message is ever published. Other channels are
+// rejected, because their subscribers would wait forever.
 func (c *conn) subscribe(_ context.Context, args []string) error {
 	if len(args) != 1 || args[0] != masterChangedChannel {
 		return unknownCommand(c.command.name)

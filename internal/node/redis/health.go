@@ -8,15 +8,16 @@ import (
 	"time"
 )
 
-// The times of rule R19.
+// The intervals for rule R19.
 const (
 	monitorInterval = 250 * time.Millisecond
-	failAfter       = time.Second     // longer than a usual election
-	dismissAfter    = 2 * time.Second // as long as a command waits for a leader
-	loginInterval   = time.Second     // between checks of all credentials; a client has as long for another AUTH
+	failAfter       = time.Second     // longer than a typical election
+	dismissAfter    = 2 * time.Second // matches how long a command waits for a leader
+	loginInterval   = time.Second     // interval between credential checks, and a client's time to reauthenticate
 )
 
-// trouble returns the reason if the node cannot serve, and has not been able to for failAfter.
+// trouble returns the reason why the node is unavailable, if it has been unavailable for at least failAfter.
+// Otherwise, it returns nil.
 func (p *Port) trouble() error {
 	if !p.failing.Load() {
 		return nil
@@ -24,12 +25,12 @@ func (p *Port) trouble() error {
 	return p.cfg.Keys.Ready()
 }
 
-// monitor ends the connections on which no command can succeed, so that their clients connect again: to another
-// node, or with another token. It returns when ctx ends.
+// monitor closes connections on which no command can succeed, so that their clients reconnect to another node
+// or with another token. It returns when ctx is cancelled.
 func (p *Port) monitor(ctx context.Context) {
 	ticker := time.NewTicker(monitorInterval)
 	defer ticker.Stop()
-	var elapsed, unready time.Duration // counted in ticks, so that a pause of the process ends no connection
+	var elapsed, unready time.Duration // counted in ticks, so that pausing the process does not close connections
 	var lapsed map[*conn]bool
 	for {
 		select {
@@ -57,8 +58,8 @@ func (p *Port) monitor(ctx context.Context) {
 	}
 }
 
-// dismissLapsed returns the connections whose credentials are not valid any more, and ends those that the call
-// before has returned too.
+// dismissLapsed returns the connections whose credentials are no longer valid. It closes those that are also in
+// before, which is the result of the previous call.
 func (p *Port) dismissLapsed(before map[*conn]bool) map[*conn]bool {
 	lapsed := make(map[*conn]bool)
 	for _, c := range p.conns.all() {
@@ -73,7 +74,7 @@ func (p *Port) dismissLapsed(before map[*conn]bool) map[*conn]bool {
 	return lapsed
 }
 
-// A connSet has the open connections of a port. The zero value is empty.
+// A connSet holds a port's open connections. The zero value is an empty set.
 type connSet struct {
 	mu    sync.Mutex
 	conns map[*conn]struct{}

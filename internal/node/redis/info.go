@@ -8,11 +8,12 @@ import (
 	"time"
 )
 
-// redisVersion is the version that the port claims (rule R14). With a lower one, StackExchange.Redis would free
-// locks with WATCH and MULTI instead of DELEX.
+// redisVersion is the Redis version that the port reports (rule R14). With a lower version, StackExchange.Redis
+// would release locks with WATCH and MULTI instead of DELEX.
 const redisVersion = "8.4.0"
 
-// info is INFO [section ...]. It has the fields by which clients decide whether they can use a server.
+// info implements INFO [section ...]. The reply includes the fields that clients check to decide whether they
+// can use a server.
 func (c *conn) info(_ context.Context, args []string) error {
 	p := c.port
 	var sections []string
@@ -39,7 +40,7 @@ func (c *conn) info(_ context.Context, args []string) error {
 	return nil
 }
 
-// describeCommands is COMMAND, and COMMAND COUNT, LIST, INFO [name ...] and DOCS [name ...].
+// describeCommands implements COMMAND, and COMMAND COUNT, LIST, INFO [name ...] and DOCS [name ...].
 func (c *conn) describeCommands(_ context.Context, args []string) error {
 	table := &c.port.commands
 	if len(args) == 0 {
@@ -75,7 +76,7 @@ func (c *conn) describeCommands(_ context.Context, args []string) error {
 	return nil
 }
 
-// named returns a new slice with the row for each name, or with all commands if there are no names.
+// named returns a new slice with the table entry for each name, or with all commands if names is empty.
 func (t *commandTable) named(names []string) (commands []*command) {
 	if len(names) == 0 {
 		return slices.Clone(t.all)
@@ -121,7 +122,7 @@ func (c *conn) writeCommandInfo(cmd *command) {
 	}
 	c.out.Int(first)
 	c.out.Int(last)
-	c.out.Int(first) // the step from key to key
+	c.out.Int(first) // the step between keys
 	for range 4 {    // ACL categories, tips, key specifications, subcommands
 		c.out.Set(0)
 	}

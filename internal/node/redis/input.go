@@ -7,15 +7,15 @@ import (
 	"sync"
 )
 
-// readSize is how many bytes one read from a connection may return.
+// readSize is the maximum number of bytes in one read from a connection.
 const readSize = 4 << 10
 
 var errInputClosed = errors.New("the port has stopped reading commands")
 
 // An input is a bounded queue of the bytes that a client has sent. One goroutine fills it, and another reads it.
 //
-// While the queue is full, the end of the connection cannot be seen. A lock that is taken then is like one whose
-// reply is lost on its way: it lasts until its TTL ends (rule R6).
+// While the queue is full, a disconnect cannot be detected. A lock that is acquired during that time is treated
+// as if its reply had been lost in transit: it is held until its TTL expires (rule R6).
 type input struct {
 	beforeWait func() // called by Read before it waits for the client
 
@@ -32,7 +32,8 @@ func newInput(limit int, beforeWait func()) *input {
 	return in
 }
 
-// fill copies from r until r fails or ends, and returns that error. After close it drops what it reads.
+// fill copies from r into the queue until a read fails, and returns that error, which may be io.EOF. After
+// close is called, it discards what it reads.
 func (in *input) fill(r io.Reader) error {
 	buf := make([]byte, readSize)
 	for {

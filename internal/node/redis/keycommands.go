@@ -12,7 +12,7 @@ import (
 // tieBreakerKey is read by StackExchange.Redis on each connection, to choose among several masters.
 const tieBreakerKey = "__Booksleeve_TieBreak"
 
-// get is GET key.
+// get implements GET key.
 func (c *conn) get(ctx context.Context, args []string) error {
 	if args[0] == tieBreakerKey && c.tx == nil {
 		c.out.Nil()
@@ -22,7 +22,7 @@ func (c *conn) get(ctx context.Context, args []string) error {
 	return c.execute(ctx, op, func(results []keyop.Key) { c.writeValue(results[0]) })
 }
 
-// mget is MGET key [key ...].
+// mget implements MGET key [key ...].
 func (c *conn) mget(ctx context.Context, args []string) error {
 	op := keyop.Op{Verb: keyop.Read, Names: args, Match: keyop.MatchOwner, Reveal: true}
 	return c.execute(ctx, op, func(results []keyop.Key) {
@@ -33,8 +33,8 @@ func (c *conn) mget(ctx context.Context, args []string) error {
 	})
 }
 
-// exists is EXISTS key [key ...]. Like TTL it matches no key: its reply tells nobody that they are the holder, so it
-// must not keep a take from being undone (rule R6).
+// exists implements EXISTS key [key ...]. Like TTL, it uses MatchNothing. Its reply does not tell a client that
+// it holds the lock, so it must not prevent an acquisition from being undone (rule R6).
 func (c *conn) exists(ctx context.Context, args []string) error {
 	return c.execute(ctx, keyop.Op{Verb: keyop.Read, Names: args, Match: keyop.MatchNothing}, func(results []keyop.Key) {
 		var held int64
@@ -47,8 +47,8 @@ func (c *conn) exists(ctx context.Context, args []string) error {
 	})
 }
 
-// remaining returns the handler of TTL key or PTTL key. PTTL never says more than remains. TTL rounds that to the
-// nearest second, as Redis does.
+// remaining returns the handler for TTL key or PTTL key. PTTL rounds down, so it never overstates the remaining
+// time. TTL rounds that value to the nearest second, as Redis does.
 func remaining(unit time.Duration) handler {
 	return func(c *conn, ctx context.Context, args []string) error {
 		return c.execute(ctx, keyop.Op{Verb: keyop.Read, Names: args, Match: keyop.MatchNothing}, func(results []keyop.Key) {
@@ -64,7 +64,7 @@ func remaining(unit time.Duration) handler {
 	}
 }
 
-// token is COORD.TOKEN key value (rule R11).
+// token implements COORD.TOKEN key value (rule R11).
 func (c *conn) token(ctx context.Context, args []string) error {
 	op := keyop.Op{Verb: keyop.Read, Names: args[:1], Match: keyop.MatchValue, Compare: args[1]}
 	return c.execute(ctx, op, func(results []keyop.Key) {
@@ -76,7 +76,7 @@ func (c *conn) token(ctx context.Context, args []string) error {
 	})
 }
 
-// expire returns the handler of EXPIRE key time [NX|XX|GT|LT], or of one of its variants.
+// expire returns the handler for EXPIRE key time [NX|XX|GT|LT] or one of its variants.
 func expire(e expiry) handler {
 	return func(c *conn, ctx context.Context, args []string) (err error) {
 		op := keyop.Op{Verb: keyop.ExtendTo, Names: args[:1], Match: keyop.MatchOwner}
@@ -121,17 +121,17 @@ func parseConditions(options []string) (all keyop.Condition, err error) {
 	return all, nil
 }
 
-// persist is PERSIST key.
+// persist implements PERSIST key.
 func (c *conn) persist(ctx context.Context, args []string) error {
 	return c.execute(ctx, keyop.Op{Verb: keyop.ExtendTo, Names: args, Match: keyop.MatchOwner, If: keyop.IfTTL}, c.countApplied)
 }
 
-// del is DEL key [key ...], and UNLINK.
+// del implements DEL key [key ...], and UNLINK.
 func (c *conn) del(ctx context.Context, args []string) error {
 	return c.execute(ctx, keyop.Op{Verb: keyop.Free, Names: args, Match: keyop.MatchOwner}, c.countApplied)
 }
 
-// delEx is DELEX key [IFEQ value].
+// delEx implements DELEX key [IFEQ value].
 func (c *conn) delEx(ctx context.Context, args []string) error {
 	switch {
 	case len(args) == 1:
@@ -144,7 +144,7 @@ func (c *conn) delEx(ctx context.Context, args []string) error {
 	return c.delIfEq(ctx, []string{args[0], args[2]})
 }
 
-// delIfEq is DELIFEQ key value.
+// delIfEq implements DELIFEQ key value.
 func (c *conn) delIfEq(ctx context.Context, args []string) error {
 	return c.execute(ctx, keyop.Op{Verb: keyop.Free, Names: args[:1], Match: keyop.MatchValue, Compare: args[1]}, c.countApplied)
 }

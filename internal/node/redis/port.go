@@ -19,25 +19,25 @@ import (
 )
 
 const (
-	acceptPause  = 50 * time.Millisecond // after a failure, such as a lack of file descriptors
-	stopGrace    = time.Second           // in which a command that is under way may still be answered
-	warnInterval = time.Minute           // between warnings about HTTP requests
+	acceptPause  = 50 * time.Millisecond // backoff after an Accept error, such as running out of file descriptors
+	stopGrace    = time.Second           // how long a running command has to reply during shutdown
+	warnInterval = time.Minute           // minimum time between warnings about HTTP requests
 )
 
 // Config configures a Port.
 type Config struct {
 	Keys *keys.Service
 
-	// Credentials says that Keys serves only authenticated clients. Until a connection is authenticated, the
-	// port then gives it little memory and time.
+	// Credentials specifies that Keys serves only authenticated clients. If it is set, the port applies
+	// stricter size and time limits to a connection until the client authenticates.
 	Credentials bool
 
-	TLS        *tls.Config       // nil: plain text
+	TLS        *tls.Config       // nil: plaintext
 	Handshaker *certs.Handshaker // default: one handshake at a time
-	Version    string            // of coordd, for INFO
+	Version    string            // coordd's version, for INFO
 
 	Logger        *slog.Logger         // default slog.Default
-	MeterProvider metric.MeterProvider // default OpenTelemetry's global one
+	MeterProvider metric.MeterProvider // default: OpenTelemetry's global provider
 }
 
 // A Port serves Redis clients.
@@ -48,7 +48,7 @@ type Port struct {
 	metrics  *telemetry.Redis
 	started  time.Time
 
-	lastID  atomic.Int64 // of a connection
+	lastID  atomic.Int64 // the most recently assigned connection id
 	conns   connSet
 	failing atomic.Bool  // the node has not been ready for failAfter
 	warned  atomic.Int64 // Unix time of the last warning about an HTTP request
@@ -58,11 +58,11 @@ type Port struct {
 	stop     context.CancelFunc
 	closeAll context.CancelFunc
 
-	mu      sync.Mutex // orders the start of Serve and of Stop
+	mu      sync.Mutex // orders the beginning of Serve relative to Stop
 	serving sync.WaitGroup
 }
 
-// New returns a Port. Call Serve to accept connections, and Stop to end them.
+// New returns a Port. Call Serve to accept connections, and Stop to close them.
 func New(cfg Config) *Port {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
@@ -76,8 +76,8 @@ func New(cfg Config) *Port {
 	return p
 }
 
-// Serve serves the connections that l accepts, until Stop is called or l is closed. It closes l, and returns when
-// all its connections have ended. Idle connections stay open, so l should turn on TCP keep-alive, as net.Listen does.
+// Serve serves the connections that l accepts, until Stop is called or l is closed. It closes l, and returns when all
+// its connections are closed. Idle connections stay open, so l should turn on TCP keep-alive, as net.Listen does.
 func (p *Port) Serve(l net.Listener) {
 	defer l.Close()
 	p.mu.Lock()
@@ -109,8 +109,9 @@ func (p *Port) Serve(l net.Listener) {
 	}
 }
 
-// Stop closes the listeners and all connections. A command that is under way has a second to be answered. Stop
-// then waits until ctx ends for commands that still wait for the cluster. They end at the latest with the server.
+// Stop closes the listeners and all connections. Running commands get one second to reply. Stop then waits,
+// until ctx is done, for commands that are still blocked on the cluster. Those commands finish when the server
+// stops, if not before.
 func (p *Port) Stop(ctx context.Context) error {
 	p.mu.Lock()
 	p.stop()
@@ -118,7 +119,7 @@ func (p *Port) Stop(ctx context.Context) error {
 	defer p.closeAll()
 	defer time.AfterFunc(stopGrace, p.closeAll).Stop()
 	done := make(chan struct{})
-	go func() { // ends with the last call of Serve
+	go func() { // exits when the last call to Serve returns
 		p.serving.Wait()
 		close(done)
 	}()
@@ -147,7 +148,7 @@ func (p *Port) serveConn(raw net.Conn) {
 	newConn(p, raw, secured, &state).serve()
 }
 
-// refuseHandshake lets a client learn why its handshake failed.
+// refuseHandshake tells a client why its TLS handshake failed.
 func (p *Port) refuseHandshake(raw net.Conn, err error) {
 	p.cfg.Logger.Debug("the TLS handshake of a Redis client failed", "client", raw.RemoteAddr(), "err", err)
 	if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && plain.Conn != nil {
@@ -157,7 +158,7 @@ func (p *Port) refuseHandshake(raw net.Conn, err error) {
 	certs.Linger(raw)
 }
 
-// warnOfHTTP logs that a client has sent an HTTP request, unless that was logged a short time ago.
+// warnOfHTTP logs that a client has sent an HTTP request. It logs at most once per warnInterval.
 func (p *Port) warnOfHTTP(client net.Addr) {
 	now, last := time.Now(), p.warned.Load()
 	if now.Sub(time.Unix(last, 0)) >= warnInterval && p.warned.CompareAndSwap(last, now.Unix()) {

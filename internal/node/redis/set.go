@@ -11,11 +11,11 @@ import (
 // setOptions are the arguments of SET after the key and the value.
 type setOptions struct {
 	condition string // NX, XX, IFEQ or empty
-	compare   string // of IFEQ
+	compare   string // the argument of IFEQ
 	get       bool
 	keepTTL   bool
 	expiry    expiry // 0 if there is none
-	time      string // of expiry
+	time      string // the argument of the expiry option
 }
 
 func parseSetOptions(args []string) (o setOptions, err error) {
@@ -41,7 +41,7 @@ func parseSetOptions(args []string) (o setOptions, err error) {
 	return o, nil
 }
 
-// expiryNamed returns the expiry for an option of SET, or 0.
+// expiryNamed returns the expiry for a SET option, or 0 if the option is not an expiry.
 func expiryNamed(option string) expiry {
 	switch option {
 	case "EX":
@@ -56,7 +56,7 @@ func expiryNamed(option string) expiry {
 	return 0
 }
 
-// op returns what SET does with these options, without the name of the key.
+// op returns the op for SET with these options. The caller must fill in the key.
 func (o *setOptions) op(value string, now time.Time) (op keyop.Op, err error) {
 	if o.expiry != 0 {
 		n, ok := resp.ParseInt(o.time)
@@ -77,11 +77,11 @@ func (o *setOptions) op(value string, now time.Time) (op keyop.Op, err error) {
 	case "NX":
 		op.Verb, op.Match, op.Value, op.Reveal = keyop.Take, keyop.MatchNothing, value, o.get
 		if passed {
-			op.TTL = keyop.MinTTL // 0 would be a key that never ends
+			op.TTL = keyop.MinTTL // 0 would mean that the key never expires
 		}
 		return op, nil
 	case "XX":
-		op.Compare, op.Reveal = value, true // it never takes over the lock of another client
+		op.Compare, op.Reveal = value, true // XX never takes over another client's lock
 	default:
 		op.Compare, op.Reveal = o.compare, o.get
 		if !passed {
@@ -97,7 +97,7 @@ func (o *setOptions) op(value string, now time.Time) (op keyop.Op, err error) {
 	return op, nil
 }
 
-// set is SET key value NX|XX|IFEQ old [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL].
+// set implements SET key value NX|XX|IFEQ old [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL].
 func (c *conn) set(ctx context.Context, args []string) error {
 	o, err := parseSetOptions(args[2:])
 	if err != nil {
@@ -115,7 +115,7 @@ func (c *conn) set(ctx context.Context, args []string) error {
 		case k.Applied && o.condition != "NX":
 			c.out.Bulk(op.Compare)
 		case o.condition == "XX" && k.Holder == keyop.HolderKey && k.Value != op.Compare:
-			c.out.Error(string(errOtherValue)) // nil would say that there is no such key
+			c.out.Error(string(errOtherValue)) // nil would mean that the key does not exist
 		case k.Applied, !o.get, o.condition == "XX":
 			c.out.Nil()
 		case o.condition == "NX":
@@ -126,7 +126,7 @@ func (c *conn) set(ctx context.Context, args []string) error {
 	})
 }
 
-// setNX is SETNX key value.
+// setNX implements SETNX key value.
 func (c *conn) setNX(ctx context.Context, args []string) error {
 	return c.execute(ctx, keyop.Op{Verb: keyop.Take, Names: args[:1], Match: keyop.MatchNothing, Value: args[1]}, c.countApplied)
 }

@@ -7,7 +7,7 @@ import (
 	"coordd.dev/internal/core/keyop"
 )
 
-// maxQueued is the number of commands in the longest transaction that can be one op.
+// maxQueued is the length of the longest transaction that can be translated into a single op.
 const maxQueued = 2
 
 const (
@@ -19,11 +19,11 @@ const (
 	errNotOneOp  errorReply = "EXECABORT Transaction discarded because of: " + servedForms
 )
 
-// A transaction has the commands since MULTI (rule R20).
+// A transaction holds the commands that have been queued since MULTI (rule R20).
 type transaction struct {
 	queued []queuedCommand
-	failed bool   // a command was refused, so EXEC executes none
-	steps  []step // what the queued commands do; EXEC collects them
+	failed bool   // a command was rejected, so EXEC will abort
+	steps  []step // the steps of the queued commands, collected by EXEC
 }
 
 type queuedCommand struct {
@@ -31,15 +31,15 @@ type queuedCommand struct {
 	args []string
 }
 
-// A watch is the state of a key at its WATCH.
+// A watch records the state of a key at the time of WATCH.
 type watch struct {
-	name    string    // with the prefix of the database
+	name    string    // includes the database prefix
 	key     keyop.Key // its Value is the stamp
 	failed  bool      // WATCH got an error
 	several bool      // other keys are watched too
 }
 
-// multi is MULTI.
+// multi implements MULTI.
 func (c *conn) multi(context.Context, []string) error {
 	if c.tx != nil {
 		return errorReply("ERR MULTI calls can not be nested")
@@ -60,14 +60,14 @@ func (c *conn) enqueue(args []string) error {
 	return nil
 }
 
-// failTransaction makes EXEC refuse the transaction, if there is one.
+// failTransaction makes EXEC reject the transaction, if there is one.
 func (c *conn) failTransaction() {
 	if c.tx != nil {
 		c.tx.failed = true
 	}
 }
 
-// discard is DISCARD.
+// discard implements DISCARD.
 func (c *conn) discard(context.Context, []string) error {
 	if c.tx == nil {
 		return errorReply("ERR DISCARD without MULTI")
@@ -77,7 +77,8 @@ func (c *conn) discard(context.Context, []string) error {
 	return nil
 }
 
-// watchKey is WATCH key [key ...]. If it fails, so does the next EXEC, which the client may have sent already.
+// watchKey implements WATCH key [key ...]. If it fails, the next EXEC fails too, because the client may already
+// have sent it.
 func (c *conn) watchKey(ctx context.Context, args []string) error {
 	if c.tx != nil {
 		return errorReply("ERR WATCH inside MULTI is not allowed")
@@ -96,14 +97,14 @@ func (c *conn) watchKey(ctx context.Context, args []string) error {
 	return nil
 }
 
-// unwatch is UNWATCH.
+// unwatch implements UNWATCH.
 func (c *conn) unwatch(context.Context, []string) error {
 	c.watch = nil
 	c.out.Status("OK")
 	return nil
 }
 
-// exec is EXEC.
+// exec implements EXEC.
 func (c *conn) exec(ctx context.Context, _ []string) error {
 	if c.tx == nil {
 		return errorReply("ERR EXEC without MULTI")
@@ -133,11 +134,12 @@ func (c *conn) exec(ctx context.Context, _ []string) error {
 		expire.Verb != keyop.ExtendTo || expire.Match != keyop.MatchOwner || expire.If != 0 {
 		return errNotOneOp
 	}
-	take.TTL = expire.TTL // unlike in Redis, a rival that is refused does not change the TTL of the holder
+	take.TTL = expire.TTL // unlike in Redis, a failed attempt does not change the holder's TTL
 	return c.runStep(ctx, step{take, replyAll})
 }
 
-// collectSteps runs the handlers of the queued commands. Each only checks its arguments and notes one step.
+// collectSteps runs the handlers of the queued commands. Inside a transaction, each handler only validates its
+// arguments and records one step.
 func (c *conn) collectSteps(ctx context.Context) ([]step, error) {
 	if c.tx.failed {
 		return nil, errAborted
@@ -152,7 +154,7 @@ func (c *conn) collectSteps(ctx context.Context) ([]step, error) {
 	return c.tx.steps, nil
 }
 
-// execWatched executes steps if the watched key has not changed, and otherwise answers nil.
+// execWatched executes steps if the watched key has not changed, and otherwise replies with nil.
 func (c *conn) execWatched(ctx context.Context, steps []step, reply func([]keyop.Key)) error {
 	w := c.watch
 	op := keyop.Op{Verb: keyop.Read, Names: []string{w.name}}

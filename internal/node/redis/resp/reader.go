@@ -11,25 +11,28 @@ import (
 )
 
 const (
-	// ArgumentCost is what each argument adds to the size of a command, besides its bytes.
+	// ArgumentCost is the overhead that each argument adds to a command's size, in addition to its length.
 	ArgumentCost = 16
 
-	// A command that announces more is no mistake of a client, but another protocol. Redis has the same limits.
+	// Input that declares larger sizes is treated as a protocol error rather than as an oversized command.
+	// Redis has the same limits.
 	maxArguments = 1<<31 - 1
 	maxBulk      = 512 << 20
 
-	maxHeader = 32 // bytes in the line with the length of an array or a string
+	maxHeader = 32 // maximum size of the line that declares an array's or a string's length
 )
 
-// ErrTooLarge says that a command was larger than its limit. The Reader has skipped it, and can read the next one.
+// ErrTooLarge means that a command exceeded the size limit. The Reader has skipped the command, and can read
+// the next one.
 var ErrTooLarge = errors.New("command is too large")
 
-// A ProtocolError says that the input is not RESP. The Reader cannot be used afterwards.
+// A ProtocolError means that the input is not RESP. The Reader cannot be used afterwards.
 type ProtocolError string
 
 func (e ProtocolError) Error() string { return "Protocol error: " + string(e) }
 
-// A Reader reads commands: arrays of bulk strings as programs send them, or inline commands as people type them.
+// A Reader reads commands. It supports both arrays of bulk strings, which client libraries send, and inline
+// commands, which people type.
 type Reader struct {
 	in   *bufio.Reader
 	args []string
@@ -38,8 +41,8 @@ type Reader struct {
 // NewReader returns a Reader that reads from r only when it needs more bytes for the current command.
 func NewReader(r io.Reader) *Reader { return &Reader{in: bufio.NewReader(r)} }
 
-// Read returns the name and the arguments of the next command, whose size may be limit bytes. It skips empty
-// commands. The next call reuses the slice, but not its strings.
+// Read returns the name and arguments of the next command, which may be at most limit bytes. It skips empty
+// commands. The next call reuses the slice, but the strings remain valid.
 func (r *Reader) Read(limit int) ([]string, error) {
 	for {
 		clear(r.args)
@@ -62,7 +65,7 @@ func (r *Reader) Read(limit int) ([]string, error) {
 	}
 }
 
-// Buffered returns how many bytes the Reader has got and not used yet.
+// Buffered returns the number of bytes that have been read from the input but not yet parsed.
 func (r *Reader) Buffered() int { return r.in.Buffered() }
 
 func (r *Reader) readArray(room int) error {
@@ -188,9 +191,9 @@ func (r *Reader) readInline(room int) error {
 
 const blanks = " \t\r\n"
 
-// cutWord returns the first word of an inline command. A word may end with a part in quotes.
+// cutWord returns the first word of an inline command. A word may end with a quoted string.
 func cutWord(s string) (word, rest string, err error) {
-	i := strings.IndexAny(s, blanks+`"'`) // finds something, because the line ends with LF
+	i := strings.IndexAny(s, blanks+`"'`) // always matches, because the line ends with LF
 	quote := s[i]
 	if quote != '"' && quote != '\'' {
 		return strings.Clone(s[:i]), s[i:], nil
@@ -209,8 +212,8 @@ func cutWord(s string) (word, rest string, err error) {
 	return "", "", ProtocolError("unbalanced quotes in request")
 }
 
-// unescape returns the first byte that s stands for between quotes, and how many bytes of s that takes. s has at
-// least two.
+// unescape decodes the first byte or escape sequence of s, which is inside a quoted string. It returns the
+// decoded byte and the number of bytes consumed. s must be at least two bytes long.
 func unescape(s string, quote byte) (c byte, size int) {
 	if s[0] != '\\' || quote == '\'' && s[1] != '\'' {
 		return s[0], 1

@@ -2,7 +2,7 @@ package resp
 
 import "strconv"
 
-// keptBuffer is the size of the largest buffer that a Writer uses again.
+// keptBuffer is the size of the largest buffer that a Writer reuses.
 const keptBuffer = 32 << 10
 
 // A Writer collects replies in memory. The zero value writes RESP2.
@@ -14,7 +14,7 @@ type Writer struct {
 // Bytes returns the replies since the last Reset.
 func (w *Writer) Bytes() []byte { return w.buf }
 
-// Reset forgets the replies.
+// Reset discards the buffered replies.
 func (w *Writer) Reset() {
 	if w.buf = w.buf[:0]; cap(w.buf) > keptBuffer {
 		w.buf = nil
@@ -30,10 +30,10 @@ func (w *Writer) Error(s string) { w.line('-', s) }
 // Int writes an integer.
 func (w *Writer) Int(n int64) { w.number(':', n) }
 
-// Bulk writes a string, which may have any bytes.
+// Bulk writes a binary-safe string.
 func (w *Writer) Bulk(s string) { w.sized('$', s) }
 
-// Text writes a string that is meant for people. With RESP3, redis-cli prints it without quotes.
+// Text writes a human-readable string. With RESP3, redis-cli prints it without quotes.
 func (w *Writer) Text(s string) {
 	if w.RESP3 {
 		w.sized('=', "txt:"+s)
@@ -42,7 +42,7 @@ func (w *Writer) Text(s string) {
 	}
 }
 
-// Nil writes that there is no value.
+// Nil writes a null value.
 func (w *Writer) Nil() {
 	if w.RESP3 {
 		w.line('_', "")
@@ -51,7 +51,7 @@ func (w *Writer) Nil() {
 	}
 }
 
-// NilArray writes that there is no array.
+// NilArray writes a null array.
 func (w *Writer) NilArray() {
 	if w.RESP3 {
 		w.Nil()
@@ -66,7 +66,7 @@ func (w *Writer) Array(n int) { w.number('*', int64(n)) }
 // Set begins a set of n elements, which is an array in RESP2.
 func (w *Writer) Set(n int) { w.aggregate('~', n, n) }
 
-// Push begins a message of n elements that needs no command, which is an array in RESP2.
+// Push begins an out-of-band message of n elements, which is an array in RESP2.
 func (w *Writer) Push(n int) { w.aggregate('>', n, n) }
 
 // Map begins a map of n keys, each followed by its value. It is an array in RESP2.

@@ -2,9 +2,9 @@ package script
 
 import "coordd.dev/internal/core/keyop"
 
-// This file says what scripts answer, given what their op has done to each key. There is at least one key.
+// This file computes the replies of scripts from their op's result for each key. There is always at least one key.
 
-// either answers yes if the op has applied to all keys, and otherwise no.
+// either replies with yes if the op was applied to all keys, and with no otherwise.
 func either(yes, no Reply) func([]keyop.Key) Reply {
 	return func(keys []keyop.Key) Reply {
 		if numApplied(keys) == len(keys) {
@@ -18,7 +18,8 @@ func numApplied(keys []keyop.Key) int { return keyop.Result{Keys: keys}.NumAppli
 
 func howMany(keys []keyop.Key) Reply { return integer(int64(numApplied(keys))) }
 
-// minusOneIfAbsent tells a key that has ended from one that has another value.
+// minusOneIfAbsent is like howMany, but replies with -1 if the key does not exist. This distinguishes an
+// expired key from one that has another value.
 func minusOneIfAbsent(keys []keyop.Key) Reply {
 	if keys[0].Holder == keyop.HolderNone {
 		return integer(-1)
@@ -26,7 +27,7 @@ func minusOneIfAbsent(keys []keyop.Key) Reply {
 	return howMany(keys)
 }
 
-// bulkIfRenewed answers OK as a status if it has taken the key, but as a string if it has renewed it.
+// bulkIfRenewed replies with OK as a status if the op acquired the key, and as a bulk string if the op renewed it.
 func bulkIfRenewed(keys []keyop.Key) Reply {
 	switch {
 	case keys[0].Created:
@@ -37,7 +38,7 @@ func bulkIfRenewed(keys []keyop.Key) Reply {
 	return null()
 }
 
-// pttl returns what PTTL answers.
+// pttl returns the value that PTTL would return for k.
 func pttl(k keyop.Key) int64 {
 	switch {
 	case k.Holder == keyop.HolderNone:
@@ -55,7 +56,8 @@ func pttlOrMinusThree(keys []keyop.Key) Reply {
 	return integer(pttl(keys[0]))
 }
 
-// shortestTTL answers the shortest positive PTTL, or 0 if there is none. It answers no unless all keys match.
+// shortestTTL replies with the shortest positive PTTL, or 0 if there is none. If any key does not match, it
+// replies with the no argument instead.
 func shortestTTL(no Reply) func([]keyop.Key) Reply {
 	return func(keys []keyop.Key) Reply {
 		var shortest int64
@@ -71,7 +73,7 @@ func shortestTTL(no Reply) func([]keyop.Key) Reply {
 	}
 }
 
-// valueAndPTTL answers with GET and PTTL of a key that exists, and otherwise with absent.
+// valueAndPTTL replies with a key's value and PTTL, or with absent if the key does not exist.
 func valueAndPTTL(absent Reply) func([]keyop.Key) Reply {
 	return func(keys []keyop.Key) Reply {
 		if keys[0].Holder == keyop.HolderNone {

@@ -19,11 +19,11 @@ var (
 	errPrefix     = errors.New("the token passed to this script must not be empty")
 )
 
-// A call is one execution of a script. Its methods read KEYS and ARGV, counting from 1 as Lua does. They
-// keep the first error. Like Lua, they ignore further keys and arguments.
+// A call is one execution of a script. Its methods read KEYS and ARGV, which are indexed from 1 as in Lua, and
+// record the first error. As in Lua, extra keys and arguments are ignored.
 type call struct {
 	keys, args []string
-	now        int64 // milliseconds since 1970
+	now        int64 // Unix time in milliseconds
 	err        error
 }
 
@@ -33,7 +33,7 @@ func (c *call) fail(err error) {
 	}
 }
 
-// firstKey returns KEYS[1] as the only name.
+// firstKey returns a slice that contains only KEYS[1].
 func (c *call) firstKey() []string {
 	if len(c.keys) == 0 {
 		c.fail(errTooFew)
@@ -55,7 +55,7 @@ func (c *call) allKeys() []string {
 	return nil
 }
 
-// distinctKeys returns KEYS without duplicates, for scripts to which these make no difference.
+// distinctKeys returns KEYS without duplicates. Use it for scripts whose behavior does not depend on duplicates.
 func (c *call) distinctKeys() []string {
 	names := c.allKeys()
 	slices.Sort(names)
@@ -70,10 +70,10 @@ func (c *call) arg(i int) string {
 	return c.args[i-1]
 }
 
-// argIs compares an argument, which may be absent, with a text.
+// argIs reports whether argument i exists and equals text.
 func (c *call) argIs(i int, text string) bool { return i <= len(c.args) && c.args[i-1] == text }
 
-// integer accepts what Redis accepts: no plus sign, no leading zeros.
+// integer parses argument i as Redis does, rejecting plus signs and leading zeros.
 func (c *call) integer(i int) int64 {
 	text := c.arg(i)
 	n, err := strconv.ParseInt(text, 10, 64)
@@ -93,12 +93,12 @@ func (c *call) duration(n int64, unit time.Duration) time.Duration {
 	return time.Duration(max(n, 0)) * unit
 }
 
-// remaining reads an argument as PEXPIRE and EXPIRE do. 0 means that the key ends now.
+// remaining reads an argument as PEXPIRE and EXPIRE do. 0 means that the key expires immediately.
 func (c *call) remaining(i int, unit time.Duration) time.Duration {
 	return c.duration(c.integer(i), unit)
 }
 
-// remainingUntil reads an argument as PEXPIREAT does. 0 means that the key ends now.
+// remainingUntil reads an argument as PEXPIREAT does. 0 means that the key expires immediately.
 func (c *call) remainingUntil(i int) time.Duration {
 	return c.duration(max(c.integer(i), c.now)-c.now, time.Millisecond)
 }

@@ -6,17 +6,17 @@ import (
 	"coordd.dev/internal/core/keyop"
 )
 
-// This file says what scripts do. Unless a comment says otherwise, the lock is KEYS[1], the caller's value
-// is ARGV[1], and ARGV[2] is a number of milliseconds.
+// This file translates scripts into ops. Unless a comment says otherwise, the lock is KEYS[1], the caller's
+// value is ARGV[1], and ARGV[2] is a number of milliseconds.
 
 const ms = time.Millisecond
 
-// ifEqual is an op on those keys that have the value.
+// ifEqual returns an op that applies only to keys with the given value.
 func ifEqual(verb keyop.Verb, names []string, value string) keyop.Op {
 	return keyop.Op{Verb: verb, Names: names, Match: keyop.MatchValue, Compare: value}
 }
 
-// expire is PEXPIRE on the keys that have the value. It frees them if no time remains.
+// expire runs PEXPIRE on the keys that have the given value. It releases them if remaining is 0.
 func expire(names []string, value string, remaining time.Duration) keyop.Op {
 	if remaining == 0 {
 		return ifEqual(keyop.Free, names, value)
@@ -26,7 +26,7 @@ func expire(names []string, value string, remaining time.Duration) keyop.Op {
 	return op
 }
 
-// setIfAbsent is SET NX on all keys or none.
+// setIfAbsent runs SET NX atomically: it sets either all keys or none.
 func setIfAbsent(names []string, value string, ttl time.Duration) keyop.Op {
 	return keyop.Op{Verb: keyop.Take, Names: names, Match: keyop.MatchNothing, Value: value, TTL: ttl}
 }
@@ -46,14 +46,14 @@ func takeSeconds(c *call) keyop.Op { return setIfAbsent(c.firstKey(), c.arg(1), 
 func takeUntil(c *call) keyop.Op   { return setIfAbsent(c.firstKey(), c.arg(1), c.ttlUntil(2)) }
 func takeAll(c *call) keyop.Op     { return setIfAbsent(c.allKeys(), c.arg(1), c.ttl(2, ms)) }
 
-// takeOrRenew also succeeds if the key has the value already.
+// takeOrRenew is like take, but also succeeds if the key already has the caller's value.
 func takeOrRenew(c *call) keyop.Op {
 	op := take(c)
 	op.Match, op.Compare = keyop.MatchValue, op.Value
 	return op
 }
 
-// takeIfAskedOrRenew takes an absent key only if ARGV[3] is "yes".
+// takeIfAskedOrRenew renews the key. If the key is absent, it acquires the key only if ARGV[3] is "yes".
 func takeIfAskedOrRenew(c *call) keyop.Op {
 	if c.argIs(3, "yes") {
 		return takeOrRenew(c)
@@ -61,14 +61,14 @@ func takeIfAskedOrRenew(c *call) keyop.Op {
 	return renew(c)
 }
 
-// takeOrReplace takes the key for ARGV[3] milliseconds. It also succeeds if the first ARGV[2] bytes of the
-// values, the token, are equal; the rest is metadata, which it replaces.
+// takeOrReplace acquires the key for ARGV[3] milliseconds. The first ARGV[2] bytes of the value are a token, and the
+// rest is metadata. If the key already has the same token, the op also succeeds, and replaces the metadata.
 func takeOrReplace(c *call) keyop.Op {
 	op := setIfAbsent(c.firstKey(), c.arg(1), c.ttl(3, ms))
 	switch n := c.integer(2); {
 	case n <= 0 || op.Value == "":
 		c.fail(errPrefix)
-	case n > int64(len(op.Value)): // only the whole value is equal to that many bytes
+	case n > int64(len(op.Value)): // the value is shorter than the token length, so it must match in full
 		op.Match, op.Compare = keyop.MatchValue, op.Value
 	default:
 		op.Match, op.Compare = keyop.MatchPrefix, op.Value[:n]
@@ -76,7 +76,8 @@ func takeOrReplace(c *call) keyop.Op {
 	return op
 }
 
-// takeAllOrReplace is takeOrReplace for all keys. It refuses if some are absent and the others have the token.
+// takeAllOrReplace is like takeOrReplace, but for all keys. It fails if some keys are absent while the others
+// have the token.
 func takeAllOrReplace(c *call) keyop.Op {
 	op := takeOrReplace(c)
 	op.Names = c.distinctKeys()
@@ -91,19 +92,19 @@ func extendAll(c *call) keyop.Op {
 	return allOrNone(expire(c.distinctKeys(), c.arg(1), c.remaining(2, ms)))
 }
 
-// extendKeyInArgument has the key in ARGV[1], and the other arguments after it.
+// extendKeyInArgument is like extend, but the key is ARGV[1] and the other arguments follow it.
 func extendKeyInArgument(c *call) keyop.Op {
 	return expire([]string{c.arg(1)}, c.arg(2), c.remaining(3, ms))
 }
 
-// extendSecondsOrPersist removes the TTL if ARGV[2], a number of seconds, is not positive.
+// extendSecondsOrPersist sets the TTL to ARGV[2] seconds, or removes the TTL if that number is not positive.
 func extendSecondsOrPersist(c *call) keyop.Op {
 	op := ifEqual(keyop.ExtendTo, c.firstKey(), c.arg(1))
 	op.TTL = c.remaining(2, time.Second)
 	return op
 }
 
-// addTime adds to the TTL of a key that has one. No op subtracts from it.
+// addTime adds to a key's existing TTL. It rejects a negative time, because no op subtracts from a TTL.
 func addTime(c *call) keyop.Op {
 	op := ifEqual(keyop.ExtendBy, c.firstKey(), c.arg(1))
 	if c.integer(2) < 0 {
@@ -113,7 +114,7 @@ func addTime(c *call) keyop.Op {
 	return onlyWithTTL(op)
 }
 
-// addTimeOrExtend adds if ARGV[3] is "0".
+// addTimeOrExtend adds to the TTL if ARGV[3] is "0", and otherwise replaces the TTL.
 func addTimeOrExtend(c *call) keyop.Op {
 	if c.argIs(3, "0") {
 		return addTime(c)
@@ -121,23 +122,24 @@ func addTimeOrExtend(c *call) keyop.Op {
 	return extendIfTTL(c)
 }
 
-// renew and renewAll extend by means of SET, which needs a positive TTL.
+// renew and renewAll are for scripts that extend a key with SET, which requires a positive TTL.
 func renew(c *call) keyop.Op    { return expire(c.firstKey(), c.arg(1), c.ttl(2, ms)) }
 func renewAll(c *call) keyop.Op { return allOrNone(expire(c.allKeys(), c.arg(1), c.ttl(2, ms))) }
 
 func free(c *call) keyop.Op    { return ifEqual(keyop.Free, c.firstKey(), c.arg(1)) }
 func freeAll(c *call) keyop.Op { return allOrNone(ifEqual(keyop.Free, c.distinctKeys(), c.arg(1))) }
 
-// freeEach frees those keys that have the value. A key that is named twice is freed, and counted, once.
+// freeEach releases each key that has the caller's value. A key that is named twice is released and counted
+// only once.
 func freeEach(c *call) keyop.Op { return ifEqual(keyop.Free, c.distinctKeys(), c.arg(1)) }
 
-// freeKeyInArgument has the key in ARGV[1], and the value in ARGV[2].
+// freeKeyInArgument is like free, but the key is ARGV[1] and the value is ARGV[2].
 func freeKeyInArgument(c *call) keyop.Op { return ifEqual(keyop.Free, []string{c.arg(1)}, c.arg(2)) }
 
 func read(c *call) keyop.Op    { return ifEqual(keyop.Read, c.firstKey(), c.arg(1)) }
 func readAll(c *call) keyop.Op { return ifEqual(keyop.Read, c.allKeys(), c.arg(1)) }
 
-// reveal reads the key whoever holds it, as GET does. It has no arguments.
+// reveal reads the key regardless of who holds it, as GET does. It takes no arguments.
 func reveal(c *call) keyop.Op {
 	return keyop.Op{Verb: keyop.Read, Names: c.firstKey(), Match: keyop.MatchOwner, Reveal: true}
 }

@@ -6,15 +6,16 @@ import (
 	"strings"
 )
 
-// Limits of the reduction. The longest known script has about 1,100 bytes, and a depth below 10.
+// Limits on the scripts that reduce accepts. The longest known script is about 1,100 bytes, and its nesting
+// depth is below 10.
 const (
 	maxReducedText = 8 << 10
-	maxDepth       = 40 // of blocks and expressions in each other
+	maxDepth       = 40 // nesting depth of blocks and expressions
 )
 
-// reduce returns the form of a text (rule S2): its tokens, with one space between them, and with _1, _2 and so
-// on for its local variables. The form is a script that does what the text does, apart from the names and
-// line numbers in Lua's error messages. reduce refuses a text if it cannot be sure of that.
+// reduce returns the canonical form of a script (rule S2). The form consists of the script's tokens, separated by
+// single spaces, with local variables renamed to _1, _2 and so on. It behaves like the original script, apart from
+// the names and line numbers in Lua's error messages. If reduce cannot guarantee that, it returns false.
 func reduce(text string) (form string, ok bool) {
 	if len(text) > maxReducedText {
 		return "", false
@@ -34,13 +35,12 @@ func reduce(text string) (form string, ok bool) {
 	return strings.Join(words, " "), true
 }
 
-// A renamer gives the local variables their new names, in place. It follows Lua's grammar, because only that
-// tells a variable from a field, and shows where the scope of a variable begins and ends. It refuses repeat,
-// and function statements that are not local. It may accept a text that Lua refuses, but then Lua refuses the
-// form too.
+// A renamer renames local variables in place. It has to parse Lua's grammar to distinguish variables from
+// fields and to find each variable's scope. It rejects repeat loops and non-local function statements. It may
+// accept a script that Lua rejects, but Lua then rejects the canonical form too.
 type renamer struct {
-	rest     []token    // what it has not read yet
-	scope    []variable // the visible local variables; the innermost is the last
+	rest     []token    // the unread tokens
+	scope    []variable // the visible local variables, innermost last
 	declared int
 	depth    int
 	failed   bool
@@ -48,12 +48,12 @@ type renamer struct {
 
 type variable struct{ name, newName string }
 
-// fail also drops the remaining tokens, which ends all loops.
+// fail marks the script as rejected. It also discards the remaining tokens, which terminates all loops.
 func (r *renamer) fail() { r.failed, r.rest = true, nil }
 
 func (r *renamer) atKind(kind tokenKind) bool { return len(r.rest) > 0 && r.rest[0].kind == kind }
 
-// at reports whether the next token is one of these keywords or signs.
+// at reports whether the next token is one of the given keywords or symbols.
 func (r *renamer) at(texts ...string) bool {
 	return r.atKind(fixed) && slices.Contains(texts, r.rest[0].text)
 }
@@ -83,7 +83,8 @@ func (r *renamer) name() *token {
 	return t
 }
 
-// declaration reads the names of new variables. The caller adds them to the scope where Lua does.
+// declaration reads the names of new variables. The caller must add them to the scope at the point where Lua
+// makes them visible.
 func (r *renamer) declaration() (variables []variable) {
 	for more := true; more; more = r.accept(",") {
 		t := r.name()
@@ -94,7 +95,8 @@ func (r *renamer) declaration() (variables []variable) {
 	return variables
 }
 
-// variable reads the use of a variable. A global one keeps its name, which must differ from all new names.
+// variable reads a reference to a variable. A global variable keeps its name, which must not collide with the
+// generated names.
 func (r *renamer) variable() {
 	t := r.name()
 	for _, v := range slices.Backward(r.scope) {
@@ -108,7 +110,7 @@ func (r *renamer) variable() {
 	}
 }
 
-// nest counts one more level until the caller calls leave.
+// nest increments the nesting depth until the caller calls leave.
 func (r *renamer) nest() (leave func()) {
 	if r.depth++; r.depth > maxDepth {
 		r.fail()
@@ -116,7 +118,7 @@ func (r *renamer) nest() (leave func()) {
 	return func() { r.depth-- }
 }
 
-// block reads statements, in whose scope the given variables are.
+// block reads a sequence of statements, with the given variables in scope.
 func (r *renamer) block(variables ...variable) {
 	defer r.nest()()
 	outer := len(r.scope)
@@ -207,7 +209,7 @@ func (r *renamer) expressions() {
 	}
 }
 
-// expression reads operands with operators between them. Their precedence does not matter for names.
+// expression reads operands separated by operators. It ignores precedence, which does not affect renaming.
 func (r *renamer) expression() {
 	defer r.nest()()
 	for more := true; more; more = r.accept("+", "-", "*", "/", "%", "^", "..", "==", "~=", "<", "<=", ">", ">=", "and", "or") {
@@ -242,7 +244,7 @@ func (r *renamer) chain() {
 		case r.accept("["):
 			r.expression()
 			r.expect("]")
-		case r.at("(") && r.rest[0].startsLine: // Lua 5.1 refuses this call, but would accept its form
+		case r.at("(") && r.rest[0].startsLine: // Lua 5.1 rejects this call, but would accept its canonical form
 			r.fail()
 		case r.accept("("):
 			if !r.at(")") {

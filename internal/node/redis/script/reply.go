@@ -1,7 +1,7 @@
 package script
 
-// A Reply is the answer of a script. It is the same in RESP2 and RESP3, except for the encoding of Nil:
-// Redis answers Nil for Lua's false and nil, and the integer 1 for true, in both.
+// A Reply is a script's result. It is the same in RESP2 and RESP3, except for the encoding of Nil. In both
+// versions, Redis converts Lua's false and nil to Nil, and true to the integer 1.
 type Reply struct {
 	Kind  Kind
 	Int   int64   // for Integer

@@ -8,12 +8,12 @@ import (
 	"coordd.dev/internal/core/keyop"
 )
 
-// A Script is the meaning of one or more Lua texts. It never changes.
+// A Script describes the behavior of one or more equivalent Lua scripts. It is immutable.
 type Script struct {
 	op     func(*call) keyop.Op
 	answer func([]keyop.Key) Reply
 
-	// selects says that ARGV[1] names the database. op then counts the arguments from the next one.
+	// selects specifies that ARGV[1] is the database number. op then sees only the remaining arguments.
 	selects bool
 }
 
@@ -36,18 +36,19 @@ func ByText(text string) (s *Script, sum string, ok bool) {
 	return s, sum, ok
 }
 
-// hash returns the name that Redis gives to a text.
+// hash returns the SHA1 by which Redis identifies a script.
 func hash(text string) string {
 	sum := sha1.Sum([]byte(text))
 	return hex.EncodeToString(sum[:])
 }
 
-// Op returns what the script does with these KEYS and ARGV. now is the Unix time in milliseconds, for scripts
-// that name the time at which a key ends. Op.Names are the keys that are locks, as given: perhaps not all of
-// keys, and perhaps with duplicates. They are in the database of the connection, unless Database names another.
+// Op returns the op that the script performs for the given KEYS and ARGV. now is the Unix time in milliseconds,
+// for scripts that take an absolute expiration time. Op.Names lists the keys that are locks, as the client sent
+// them. It may omit some of keys, and may contain duplicates. The names refer to the connection's database,
+// unless Database returns another one.
 //
-// The text of an error is meant for the client, after "ERR ". Unlike Redis, Op checks all arguments,
-// whatever the state of the keys.
+// An error's text is meant to be sent to the client, prefixed with "ERR ". Unlike Redis, Op validates all
+// arguments regardless of the state of the keys.
 func (s *Script) Op(keys, args []string, now int64) (keyop.Op, error) {
 	c := &call{keys: keys, args: args, now: now}
 	if s.selects {
@@ -63,8 +64,8 @@ func (s *Script) Op(keys, args []string, now int64) (keyop.Op, error) {
 	return op, nil
 }
 
-// Database returns the database that the script selects for itself, if it does. The database of the
-// connection stays as it is. args are those for which Op has succeeded.
+// Database returns the database that the script selects, if any. The selection does not affect the connection's
+// database. args must be arguments that Op has accepted.
 func (s *Script) Database(args []string) (n int64, selects bool) {
 	if !s.selects {
 		return 0, false
@@ -72,6 +73,6 @@ func (s *Script) Database(args []string) (n int64, selects bool) {
 	return (&call{args: args}).integer(1), true
 }
 
-// Reply returns the answer of the script. keys has one element for each of the names that Op has returned,
-// also for duplicates. For a keyop.HolderOther, Key.Value must be what GET shows.
+// Reply returns the script's reply. keys must have one element for each name that Op returned, including
+// duplicates. For a keyop.HolderOther, Key.Value must be the value that GET returns.
 func (s *Script) Reply(keys []keyop.Key) Reply { return s.answer(keys) }

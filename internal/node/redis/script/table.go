@@ -2,17 +2,17 @@ package script
 
 import "slices"
 
-// A meaning is a Script with the texts that are known to have it.
+// A meaning pairs a Script with the known Lua sources that behave that way.
 type meaning struct {
 	script Script
 	texts  []text
 }
 
-// A text identifies a script of a client library. The hashes were computed from the sources of the library.
+// A text identifies a client library's script. The hashes were computed from the library's source code.
 type text struct {
-	sha1   string // of the text as the client sends it
+	sha1   string // the SHA1 of the script as the client sends it
 	form   string // the SHA1 of its reduced form
-	source string // the library, and the versions that were seen to have the text
+	source string // the library, and the versions that are known to use this script
 }
 
 // table lists all known scripts. ops.go and answers.go explain the names.
@@ -193,7 +193,7 @@ func scriptsThatFree() []meaning {
 	}
 }
 
-// known finds the scripts of the table.
+// known indexes the scripts in the table.
 var known = newIndex(table()) //nolint:gochecknoglobals // It never changes.
 
 type index struct{ bySHA1, byForm map[string]*Script }

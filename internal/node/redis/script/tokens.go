@@ -2,23 +2,23 @@ package script
 
 import "strings"
 
-// A token is a word or sign of Lua 5.1, which is the version in Redis.
+// A token is a lexical token of Lua 5.1, the version that Redis uses.
 type token struct {
 	kind       tokenKind
 	text       string
-	startsLine bool // a line ends between this token and the one before it
+	startsLine bool // there is a line break between this token and the previous one
 }
 
 type tokenKind uint8
 
 const (
 	fixed   tokenKind = iota + 1 // a keyword, an operator or punctuation
-	name                         // of a variable or a field
+	name                         // the name of a variable or field
 	literal                      // a number, or a string with its quotes
 )
 
-// tokenize splits a text into tokens, without its comments. It accepts only the part of Lua that lock scripts
-// use: it refuses long strings, escapes in strings, and numbers other than decimal integers.
+// tokenize splits a script into tokens, and drops comments. It supports only the subset of Lua that lock
+// scripts use: it rejects long strings, escape sequences, and numbers other than decimal integers.
 func tokenize(text string) (tokens []token, ok bool) {
 	for {
 		rest, ok := skipBlanks(text)
@@ -34,7 +34,7 @@ func tokenize(text string) (tokens []token, ok bool) {
 	}
 }
 
-// skipBlanks removes the spaces and comments at the beginning of a text.
+// skipBlanks removes leading whitespace and comments from text.
 func skipBlanks(text string) (rest string, ok bool) {
 	for {
 		text = strings.TrimLeft(text, " \t\r\n\v\f")
@@ -44,7 +44,7 @@ func skipBlanks(text string) (rest string, ok bool) {
 		}
 		if level, long := longBracket(comment); long {
 			body, after, closed := strings.Cut(comment[len(level)+2:], "]"+level+"]")
-			if !closed || level == "" && strings.Contains(body, "[[") { // Lua 5.1 refuses to nest these
+			if !closed || level == "" && strings.Contains(body, "[[") { // Lua 5.1 does not allow nested long brackets
 				return "", false
 			}
 			text = after
@@ -68,7 +68,7 @@ const (
 	wordBytes = digits + "_abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
 )
 
-// firstToken returns the token with which a text begins, and its size in the text, or 0 if it is refused.
+// firstToken returns the first token in text and its length in bytes. The length is 0 if the token is not supported.
 func firstToken(text string) (t token, size int) {
 	if text[0] == '"' || text[0] == '\'' {
 		return firstString(text)
@@ -90,7 +90,8 @@ func firstToken(text string) (t token, size int) {
 
 func beginsWithDigit(text string) bool { return text != "" && strings.IndexByte(digits, text[0]) >= 0 }
 
-// firstString returns the string in double quotes, unless it contains one.
+// firstString reads the string literal at the start of text. It normalizes the literal to double quotes, unless
+// the string contains a double quote.
 func firstString(text string) (t token, size int) {
 	content, _, closed := strings.Cut(text[1:], text[:1])
 	if !closed || strings.ContainsAny(content, "\\\r\n") {
