@@ -12,7 +12,7 @@ import (
 	"coordd.dev/internal/server/rights"
 )
 
-// ErrCredentialsFile says that a node did not start because its credentials file is missing or wrong.
+// ErrCredentialsFile means that a node did not start because its credentials file is missing or invalid.
 var ErrCredentialsFile = errors.New("--credentials-file")
 
 // issuersDir is the subdirectory of the data directory that stores the public keys of token issuers.
@@ -20,7 +20,7 @@ const issuersDir = "issuers"
 
 const plainTokensWarning = "clients may send their tokens in plain text, because --insecure-allow-remote is combined with --credentials-file"
 
-// An access has the rights of clients and the audit log. Either may be nil.
+// An access holds the clients' permissions and the audit log. Either may be nil.
 type access struct {
 	rights *rights.Rights
 	audit  *audit.Log
@@ -30,8 +30,8 @@ type access struct {
 	running sync.WaitGroup // the goroutine that waits for SIGHUP
 }
 
-// openAccess reads the credentials file and opens the audit log. From then on SIGHUP opens the
-// audit log again, whose file may have been renamed.
+// openAccess reads the credentials file and opens the audit log. From then on, SIGHUP reopens the audit log, so
+// that its file can be rotated.
 func (n *Node) openAccess() (*access, error) {
 	keys := oidc.NewKeyring(oidc.Config{Dir: filepath.Join(n.cfg.DataDir, issuersDir), Dial: n.ports.DialPeer, Proxy: n.cfg.proxy, Logger: n.logger})
 	a := &access{keys: keys, stop: make(chan struct{})}

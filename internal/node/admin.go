@@ -25,7 +25,7 @@ type httpServer struct {
 	serving sync.WaitGroup
 }
 
-// openAdmin serves the admin port, with TLS if the client port has it. pages may be nil.
+// openAdmin serves the admin port. It uses TLS if the client port does. pages may be nil.
 func (n *Node) openAdmin(handler http.Handler, pages *console.Console) *httpServer {
 	handler = withConsole(pages, handler)
 	l := n.ports.Admin
@@ -46,7 +46,7 @@ func (n *Node) openAdmin(handler http.Handler, pages *console.Console) *httpServ
 func (n *Node) newHTTPServer(handler http.Handler) *httpServer {
 	return &httpServer{http: &http.Server{
 		Handler:           handler,
-		ErrorLog:          slog.NewLogLogger(n.logger.Handler(), slog.LevelDebug), // mistakes of clients
+		ErrorLog:          slog.NewLogLogger(n.logger.Handler(), slog.LevelDebug), // these errors are caused by clients
 		ReadHeaderTimeout: 5 * time.Second,
 		IdleTimeout:       time.Minute,
 		MaxHeaderBytes:    16 << 10,
@@ -54,10 +54,10 @@ func (n *Node) newHTTPServer(handler http.Handler) *httpServer {
 }
 
 func (a *httpServer) start(l net.Listener) {
-	a.serving.Go(func() { _ = a.http.Serve(l) }) // until close
+	a.serving.Go(func() { _ = a.http.Serve(l) }) // runs until close is called
 }
 
-// close lets requests finish for up to a second.
+// close shuts down the server, and gives requests in progress up to a second to finish.
 func (a *httpServer) close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
@@ -72,11 +72,11 @@ func (a *httpServer) close() error {
 	return nil
 }
 
-// adminHandler serves /livez, /readyz, /metrics, the API as JSON below /v1/, and Go's profiles if
-// --pprof is set. access is used only with --metrics-auth.
+// adminHandler serves /livez, /readyz, /metrics, the JSON API under /v1/, and Go's profiles if --pprof is set.
+// access is used only with --metrics-auth.
 //
-// /livez and /readyz follow the conventions of Kubernetes. A process is alive if it answers at all:
-// anything else would make a supervisor restart a node that a restart does not help.
+// /livez and /readyz follow the Kubernetes conventions. A process is alive if it responds at all. A stricter
+// liveness check would make a supervisor restart nodes whose problems a restart cannot fix.
 func (c *Config) adminHandler(h *health, access *access, metrics, api http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/v1/", whenServing(h, api))
@@ -99,8 +99,8 @@ func (c *Config) adminHandler(h *health, access *access, metrics, api http.Handl
 	return mux
 }
 
-// whenServing answers API requests with an error while the node has no server: before it is ready
-// for the first time, and when it stops. In between, the server itself reports what it cannot do.
+// whenServing rejects API requests while the node has no server, which is the case during startup and shutdown.
+// At all other times, the server reports its own errors.
 func whenServing(h *health, api http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := h.serving(); err != nil {
@@ -111,8 +111,8 @@ func whenServing(h *health, api http.Handler) http.Handler {
 	})
 }
 
-// requireCertificate refuses requests without a client certificate, except for /livez and /readyz.
-// Health checks have no certificate, and these two paths reveal nothing that needs one.
+// requireCertificate rejects requests without a client certificate, except for /livez and /readyz. Health
+// checks have no certificate, and these two paths reveal nothing sensitive.
 func requireCertificate(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
@@ -124,7 +124,7 @@ func requireCertificate(next http.Handler) http.Handler {
 	})
 }
 
-// readyz answers with ok or the first check that failed. With ?verbose it lists all checks.
+// readyz responds with "ok" or with the first check that failed. With ?verbose, it also lists all checks.
 func readyz(w http.ResponseWriter, r *http.Request, checks []check) {
 	status, result := http.StatusOK, "ok\n"
 	if i := slices.IndexFunc(checks, func(c check) bool { return c.err != nil }); i >= 0 {
@@ -136,7 +136,7 @@ func readyz(w http.ResponseWriter, r *http.Request, checks []check) {
 	reply(w, status, result)
 }
 
-// listChecks returns a line for each check.
+// listChecks formats the checks, one per line.
 func listChecks(checks []check) string {
 	var list strings.Builder
 	for _, c := range checks {
@@ -153,5 +153,5 @@ func reply(w http.ResponseWriter, status int, text string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(status)
-	_, _ = w.Write([]byte(text)) // fails if the client has gone
+	_, _ = w.Write([]byte(text)) // fails if the client has disconnected
 }

@@ -11,14 +11,15 @@ import (
 	"coordd.dev/internal/server/rights"
 )
 
-// A RightsAnswer says whether a credentials file gives a principal a right.
+// A RightsAnswer reports whether a credentials file grants a permission to a principal.
 type RightsAnswer struct {
 	Allowed  bool
-	Text     string   // lines for people, with the rule that decides
-	Warnings []string // about the whole file
+	Text     string   // human-readable explanation, including the rule that applies
+	Warnings []string // warnings about the file as a whole
 }
 
-// AskRights decides as a node with this credentials file would. resource has the form kind/name.
+// AskRights checks a permission in the same way as a node with this credentials file. resource has the form
+// kind/name.
 func AskRights(file, principal, verb, resource string) (RightsAnswer, error) {
 	v, on, err := rights.ParseRight(verb, resource)
 	if err != nil {
@@ -28,7 +29,7 @@ func AskRights(file, principal, verb, resource string) (RightsAnswer, error) {
 	if err != nil {
 		return RightsAnswer{}, err
 	}
-	if !r.HasPrincipal(principal) { // a test that expects no must not pass because of a typing error
+	if !r.HasPrincipal(principal) { // a test that expects a denial must not pass because of a typo
 		return RightsAnswer{}, fmt.Errorf("%s has no principal %q", file, principal)
 	}
 	return newRightsAnswer(r, r.Explain(principal, v, on)), nil

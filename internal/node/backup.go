@@ -15,30 +15,30 @@ import (
 	"coordd.dev/raftstore/hraft"
 )
 
-// A BackupConfig says of which node [Backup] makes a backup, and where it writes it.
+// A BackupConfig specifies which node [Backup] backs up, and where it writes the backup.
 type BackupConfig struct {
-	DataDir    string // of the stopped node
-	EtcdPrefix string // with which the node ran, if it has a member of etcd
+	DataDir    string // the stopped node's data directory
+	EtcdPrefix string // the node's --etcd-prefix, if it used embedded etcd
 	File       string // replaced if it exists
-	Version    string // of this program, for the header of the backup
+	Version    string // this program's version, for the backup's header
 
-	// Progress is called before each slow step, with its description.
+	// Progress is called before each slow step with a description of the step.
 	Progress func(step string)
 }
 
-// Backup writes a backup of everything in the data directory of a stopped node, and returns its header. It
-// does not change that directory. While it runs, it keeps a copy of the data beside the file.
+// Backup writes a backup of a stopped node's data directory, and returns the backup's header. It does not
+// modify that directory. While it runs, it keeps a temporary copy of the data next to the backup file.
 func Backup(ctx context.Context, cfg BackupConfig) (backup.Header, error) {
 	stopped, err := peer.OpenStopped(cfg.DataDir)
 	if err != nil {
 		return backup.Header{}, err
 	}
-	defer func() { _ = stopped.Close() }() // it only unlocks the directory
+	defer func() { _ = stopped.Close() }() // Close only unlocks the directory
 	copied, err := os.MkdirTemp(filepath.Dir(cfg.File), ".coordd-snapshot-")
 	if err != nil {
 		return backup.Header{}, fmt.Errorf("copy data: %w", err)
 	}
-	defer func() { _ = os.RemoveAll(copied) }() // only a copy would remain
+	defer func() { _ = os.RemoveAll(copied) }() // a failure only leaves the temporary copy behind
 	cfg.Progress("reading the data of node " + stopped.NodeID + " in " + cfg.DataDir)
 	replica, term, err := replay(ctx, stopped, copied, cfg.EtcdPrefix)
 	if err != nil {
@@ -55,8 +55,8 @@ func Backup(ctx context.Context, cfg BackupConfig) (backup.Header, error) {
 	return header, nil
 }
 
-// replay applies the log to a new replica. It reads a copy of the data, because an engine changes
-// its data when it opens them.
+// replay applies the log to a new replica. It works on a copy of the data, because opening an engine modifies
+// the engine's files.
 func replay(ctx context.Context, stopped *peer.StoppedNode, copied, etcdPrefix string) (*replica.Replica, uint64, error) {
 	hasRaft, hasEtcd := dirExists(stopped.RaftDir), dirExists(stopped.EtcdDir)
 	switch {
@@ -91,7 +91,7 @@ func replayRaft(dir string) (*replica.Replica, uint64, error) {
 	return replica, term, nil
 }
 
-// copyTree copies a directory with everything below it.
+// copyTree copies a directory recursively.
 func copyTree(from, to string) error {
 	return filepath.WalkDir(from, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
@@ -108,8 +108,7 @@ func copyTree(from, to string) error {
 	})
 }
 
-// copyFile copies a file. It leaves out blocks of zeros, so that the large empty parts of log files
-// take no space.
+// copyFile copies a file. It skips blocks of zeros, so that the large empty parts of log files use no disk space.
 func copyFile(from, to string) (err error) {
 	in, err := os.Open(from)
 	if err != nil {

@@ -30,8 +30,8 @@ func (n *Node) trackCapacity(ctx context.Context) {
 	}
 }
 
-// updateCapacity measures this node's limits, and gives the guard the limits that result from them and
-// from those that the other voters last reported.
+// updateCapacity measures this node's limits, combines them with the limits that the other voters last
+// reported, and passes the result to the capacity guard.
 func (n *Node) updateCapacity() {
 	own := n.measureLimits()
 	for i := range own {
@@ -77,8 +77,8 @@ func (n *Node) reportedLimits() (limits []capacity.Limit) {
 	return limits
 }
 
-// connectionLimits returns the limits for a port whose connections cost up to maxCost. Their number does
-// not depend on the current usage, so that clients can reconnect to a full node and release what they hold.
+// connectionLimits returns the limits for a port whose connections each cost up to maxCost. The connection
+// limit does not depend on current usage, so that clients can reconnect to a full node and release their holds.
 func (n *Node) connectionLimits(maxCost int64, refusals *telemetry.Refusals) admission.ConnectionLimits {
 	return admission.ConnectionLimits{
 		Total: n.cfg.maxConnections(maxCost, int64(cap(n.clientFiles))), Files: n.clientFiles,
@@ -90,7 +90,7 @@ func (n *Node) connectionLimits(maxCost int64, refusals *telemetry.Refusals) adm
 // newClientFiles returns a semaphore for the file descriptors that the client and Redis ports may use together.
 func newClientFiles() chan struct{} {
 	limit := unix.Rlimit{Cur: math.MaxInt32}
-	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) // on failure, only memory counts
+	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) // if this fails, only the memory limit applies
 	files := min(limit.Cur, math.MaxInt32)
 	return make(chan struct{}, files-files/8) // the rest is for the log, the peers and the admin port
 }
@@ -104,7 +104,7 @@ func (c *Config) maxConnections(maxCost, files int64) int {
 	return int(c.Memory.share(4*maxCost, files))
 }
 
-// perClient returns the limits of one client at this node.
+// perClient returns this node's per-client limits.
 func (c *Config) perClient() admission.Quota {
 	return admission.Quota{Streams: c.MaxStreamsPerClient, Calls: c.MaxCallsPerClient, Room: int(c.memoryLimit().Bytes / capacity.StreamCost)}
 }

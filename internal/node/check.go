@@ -19,7 +19,7 @@ import (
 
 // Findings are the result of [Config.Check].
 type Findings struct {
-	Faults   []error  // the node would not start, or not do what the settings say
+	Faults   []error  // the node would fail to start, or would not behave as configured
 	Warnings []string // the node would work, but perhaps not as intended
 }
 
@@ -39,8 +39,8 @@ func (f *Findings) warn(format string, args ...any) {
 	f.Warnings = append(f.Warnings, fmt.Sprintf(format, args...))
 }
 
-// Check completes the settings as [Config.Load] does, reads the files that they name, and returns all that is
-// wrong or doubtful. It writes nothing, uses no network, and does not look at the data directory.
+// Check merges the settings as [Config.Load] does, reads the files that they refer to, and returns all errors
+// and warnings. It does not write anything, use the network, or read the data directory.
 func (c *Config) Check(flags *pflag.FlagSet, environ []string) Findings {
 	warnings, err := mergeSettings(flags, environ)
 	f := Findings{Warnings: warnings}
@@ -65,7 +65,7 @@ func (c *Config) Check(flags *pflag.FlagSet, environ []string) Findings {
 	return f
 }
 
-// checkAdvertised returns the address at which others would reach a port, or "" if there is none.
+// checkAdvertised returns the address that the node would advertise for a port, or "" if there is none.
 func (f *Findings) checkAdvertised(port, advertise, listen string) string {
 	if _, _, err := net.SplitHostPort(listen); err != nil {
 		return advertise // Validate reports it
@@ -75,7 +75,7 @@ func (f *Findings) checkAdvertised(port, advertise, listen string) string {
 	return address
 }
 
-// checkPorts finds addresses that could not be opened, whatever else runs on the machine.
+// checkPorts reports listen addresses that can never work, because a port is invalid or is used twice.
 func (f *Findings) checkPorts(c *Config) {
 	type listener struct{ flag, host string }
 	taken := make(map[int][]listener)
@@ -101,7 +101,7 @@ func (f *Findings) checkPorts(c *Config) {
 }
 
 func (f *Findings) checkTLS(c Config, clientAddress, peerAddress string) {
-	// Validate reports flags that are missing.
+	// Validate reports missing flags.
 	if c.KeyFile == "" {
 		c.CertFile = ""
 	}
@@ -111,7 +111,7 @@ func (f *Findings) checkTLS(c Config, clientAddress, peerAddress string) {
 	t, err := c.openTLS(clientAddress, peerAddress, slog.New(slog.DiscardHandler))
 	f.addErrors(err)
 	if c.Etcd.CertFile != "" {
-		if _, err := c.Etcd.openCertificate(); err != nil { // the node still starts with an expired one
+		if _, err := c.Etcd.openCertificate(); err != nil { // an expired certificate does not prevent startup
 			f.warn("--etcd-cert-file: %v", err)
 		}
 	}
@@ -147,7 +147,7 @@ func (f *Findings) checkCredentials(c *Config) {
 	}
 }
 
-// checkPaths checks where the node would write, besides its data directory.
+// checkPaths checks the paths that the node would write to, other than its data directory.
 func (f *Findings) checkPaths(c *Config) {
 	if c.AuditLog != "" && c.AuditLog != "stderr" {
 		if info, err := os.Stat(c.AuditLog); err == nil && info.IsDir() {

@@ -11,8 +11,8 @@ import (
 	"coordd.dev/internal/telemetry"
 )
 
-// openClientPort serves the API as JSON on the client port, and returns the listener for the port's
-// gRPC connections. Closing that listener closes the port.
+// openClientPort serves the JSON API on the client port, and returns a listener for the port's gRPC
+// connections. Closing that listener closes the port.
 func (n *Node) openClientPort(api http.Handler, refusals *telemetry.Refusals) (net.Listener, *httpServer) {
 	limited := admission.LimitConnections(n.ports.Client, n.connectionLimits(capacity.ConnectionCost+capacity.TransportCost, refusals))
 	port := clientport.Split(certs.CloseOnExpiry(limited), n.tls.client, n.tls.handshaker)

@@ -18,12 +18,12 @@ const (
 // DefaultEtcdPrefix is the default of --etcd-prefix.
 const DefaultEtcdPrefix = "/coordd/"
 
-// A Config has the settings of a node. The help texts of its flags document them: see [Config.AddFlags].
+// A Config holds a node's settings. They are documented in the help text of their flags; see [Config.AddFlags].
 type Config struct {
 	Name    string
 	DataDir string
 
-	ListenClient string // host:port; port 0 takes a free one
+	ListenClient string // host:port; port 0 selects a free port
 	ListenPeer   string
 	ListenAdmin  string
 	ListenRedis  string // empty: no port for Redis clients
@@ -54,38 +54,38 @@ type Config struct {
 	LogFormat string // "text" or "json"
 	LogLevel  slog.Level
 
-	// Files for TLS on the client, admin and Redis ports, and on the peer port. If they are empty,
-	// the ports are plain text.
+	// TLS files for the client, admin and Redis ports, and for the peer port. If they are not set, the ports
+	// use plaintext.
 	CertFile, KeyFile, TrustedCAFile             string
 	ClientCertAuth                               bool
 	PeerCertFile, PeerKeyFile, PeerTrustedCAFile string
 
-	CredentialsFile string // empty: every client may do everything
+	CredentialsFile string // empty: every client has full access
 	AuditLog        string // a file or "stderr"; empty: none
 	AuditAll        bool
 	MetricsAuth     bool
 
 	MaxStreamsPerClient, MaxCallsPerClient int // 0: the server's defaults
 
-	APIHosts []string // further names by which JSON clients may ask for the node on loopback
+	APIHosts []string // additional host names that JSON clients may use on loopback
 
 	NoConsole    bool
-	ConsoleHosts []string // further names by which browsers may ask for the console
+	ConsoleHosts []string // additional host names that browsers may use for the console
 
 	Pprof               bool
 	InsecureAllowRemote bool
 
-	Version string // of the program, for other nodes, clients and telemetry; empty: that of package buildinfo
+	Version string // program version, reported to peers, clients and telemetry; empty: buildinfo.Version
 
 	Memory MemoryBudget // from ManageMemory; not a flag
 
-	source *settingsSource   // from which SIGHUP reads the settings again; nil: they cannot change
+	source *settingsSource   // reloads the settings on SIGHUP; nil: they cannot be reloaded
 	proxy  *httpproxy.Config // the original proxy settings, if bypassProxy has changed them
 }
 
-// An EtcdConfig has the settings for --engine etcd.
+// An EtcdConfig holds the settings for --engine etcd.
 type EtcdConfig struct {
-	Endpoints  []string // of an external etcd; empty: each node runs a member of the cluster's own etcd
+	Endpoints  []string // addresses of an external etcd; empty: each node runs an embedded etcd member
 	Prefix     string
 	Compact    bool
 	QuotaBytes int64 // sets an embedded etcd's quota, or declares an external one's; 0: the default
@@ -94,9 +94,9 @@ type EtcdConfig struct {
 	CertFile, KeyFile, TrustedCAFile string
 }
 
-// embedded reports whether each node runs a member of etcd itself.
+// embedded reports whether each node runs an embedded etcd member.
 func (c *EtcdConfig) embedded() bool { return len(c.Endpoints) == 0 }
 
-// usesExternalEtcd reports whether the log is in an etcd that does not belong to coordd. Its nodes
-// become members as soon as they reach that etcd.
+// usesExternalEtcd reports whether the log is stored in an external etcd. In that case, a node becomes a member
+// as soon as it reaches etcd.
 func (c *Config) usesExternalEtcd() bool { return c.Engine == EngineEtcd && !c.Etcd.embedded() }

@@ -8,7 +8,7 @@ import (
 	"coordd.dev/internal/node/gateway"
 )
 
-// newConsole returns the console of this node, or nil if it is turned off.
+// newConsole returns this node's console, or nil if the console is disabled.
 func (n *Node) newConsole(api *gateway.Gateway, access *access) *console.Console {
 	if n.cfg.NoConsole {
 		return nil
@@ -29,7 +29,7 @@ func (n *Node) inCertificate(host string) bool {
 	return err == nil && present.Certificates[0].Leaf.VerifyHostname(host) == nil
 }
 
-// withConsole serves the console beside the other paths of the admin port. c may be nil.
+// withConsole adds the console's routes to the admin port's handler. c may be nil.
 func withConsole(c *console.Console, others http.Handler) http.Handler {
 	if c == nil {
 		return others

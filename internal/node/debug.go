@@ -21,12 +21,12 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// maxFullStacks is the number of goroutines up to which their stacks are written one by one, with the time
-// that each has waited. That stops the process for a moment, which grows with their number.
+// maxFullStacks is the largest number of goroutines for which each stack is dumped individually, with its wait
+// time. Such a dump stops the world, and the pause grows with the number of goroutines.
 const maxFullStacks = 10_000
 
-// debugFiles returns the function that adds the files about this process and its machine to those of
-// CollectDebug. No file has the content of another file, a password or a token.
+// debugFiles returns the function that CollectDebug calls to add diagnostic files about this process and its
+// host. These files never include passwords, tokens, or the contents of the files that the settings refer to.
 func (n *Node) debugFiles(metrics http.Handler) func(context.Context, *redact.Redactor, func(string, []byte) error) error {
 	return func(ctx context.Context, r *redact.Redactor, add func(file string, data []byte) error) error {
 		r.AddSecrets(n.secrets()...)
@@ -67,7 +67,7 @@ func asJSON(r *redact.Redactor, v any) []byte {
 	return []byte(r.Secrets(b.String()))
 }
 
-// secrets returns the secrets that this process knows, so that they are removed wherever they stand.
+// secrets returns the secrets that this process knows, so that they can be redacted wherever they appear.
 func (n *Node) secrets() (secrets []string) {
 	if path := n.cfg.Etcd.PasswordFile; path != "" {
 		if password, err := input.ReadFile(path); err == nil {
@@ -86,7 +86,7 @@ func (n *Node) secrets() (secrets []string) {
 				plain = secret
 			}
 			secrets = append(secrets, secret, plain)
-			if _, credentials, ok := strings.Cut(plain, " "); ok { // behind Bearer or Basic
+			if _, credentials, ok := strings.Cut(plain, " "); ok { // the part after "Bearer" or "Basic"
 				secrets = append(secrets, credentials)
 			}
 		}
@@ -118,11 +118,12 @@ func (n *Node) describeBuild() buildFacts {
 }
 
 type settingFacts struct {
-	Flags       map[string]string `json:"flags"`       // in force, wherever they were set
-	Environment map[string]string `json:"environment"` // variables that change the process but are no settings of coordd
+	Flags       map[string]string `json:"flags"`       // effective values, from any source
+	Environment map[string]string `json:"environment"` // variables that affect the process but are not coordd settings
 }
 
-// describeSettings returns the settings in force. Secrets are in files, of which it has the paths only.
+// describeSettings returns the effective settings. Secrets are stored in files, and the settings contain only
+// the paths of those files.
 func (n *Node) describeSettings() settingFacts {
 	s := settingFacts{Flags: make(map[string]string), Environment: make(map[string]string)}
 	var c Config
@@ -130,7 +131,7 @@ func (n *Node) describeSettings() settingFacts {
 	c.AddFlags(flags)
 	c = n.cfg // the flags point into c
 	flags.VisitAll(func(f *pflag.Flag) { s.Flags[f.Name] = f.Value.String() })
-	delete(s.Flags, "config") // no field has it
+	delete(s.Flags, "config") // Config has no field for this flag
 	for _, kv := range os.Environ() {
 		key, value, _ := strings.Cut(kv, "=")
 		switch {
@@ -143,8 +144,8 @@ func (n *Node) describeSettings() settingFacts {
 	return s
 }
 
-// isHarmlessVariable reports whether a variable of the environment is of interest and never has a secret
-// that a Redactor would not find.
+// isHarmlessVariable reports whether an environment variable is useful for debugging and safe to include. It is
+// safe if a Redactor would find any secret that it can contain.
 func isHarmlessVariable(key string) bool {
 	if slices.Contains([]string{"GOGC", "GOMEMLIMIT", "GOMAXPROCS", "GODEBUG", "GOTRACEBACK", "NOTIFY_SOCKET"}, key) {
 		return true
@@ -162,7 +163,7 @@ type engineFacts struct {
 }
 
 func (n *Node) describeEngine() engineFacts {
-	e := *n.engine.Load() // the server runs, and so does the engine
+	e := *n.engine.Load() // the server is running, so the engine is open
 	state, _ := e.State()
 	f := engineFacts{Name: e.Name(), State: state, Stats: e.Stats(), Members: e.Members()}
 	if err := e.Trouble(); err != nil {
@@ -171,7 +172,7 @@ func (n *Node) describeEngine() engineFacts {
 	return f
 }
 
-// scrape returns the metrics as Prometheus reads them.
+// scrape returns the metrics in the Prometheus text format.
 func scrape(ctx context.Context, metrics http.Handler) string {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -184,7 +185,7 @@ func scrape(ctx context.Context, metrics http.Handler) string {
 	return w.String()
 }
 
-// A responseBuffer is an http.ResponseWriter in memory.
+// A responseBuffer is an in-memory http.ResponseWriter.
 type responseBuffer struct {
 	bytes.Buffer
 	header http.Header
@@ -193,11 +194,11 @@ type responseBuffer struct {
 func (b *responseBuffer) Header() http.Header { return b.header }
 func (b *responseBuffer) WriteHeader(int)     {}
 
-// writeStacks returns the stacks of all goroutines. They have no texts of the program, only addresses.
+// writeStacks returns the stacks of all goroutines. Stacks show addresses, but not the contents of strings.
 func writeStacks() []byte {
-	style := 2 // each goroutine
+	style := 2 // one stack per goroutine
 	if runtime.NumGoroutine() > maxFullStacks {
-		style = 1 // the number of goroutines with the same stack
+		style = 1 // identical stacks are grouped and counted
 	}
 	var b bytes.Buffer
 	if err := pprof.Lookup("goroutine").WriteTo(&b, style); err != nil {
@@ -206,7 +207,7 @@ func writeStacks() []byte {
 	return b.Bytes()
 }
 
-// writeHeap returns the memory profile: where the program has allocated how much, without any data.
+// writeHeap returns the heap profile, which shows allocation sites and sizes but no data.
 func writeHeap() []byte {
 	var b bytes.Buffer
 	if err := pprof.Lookup("heap").WriteTo(&b, 0); err != nil {

@@ -14,15 +14,15 @@ import (
 )
 
 const (
-	maxRecentBytes = 1 << 20 // memory of a logRing; a line has some 200 bytes
+	maxRecentBytes = 1 << 20 // memory limit of a logRing; a typical line is about 200 bytes
 	maxRecentLine  = 8 << 10
 )
 
-// A logRing keeps the last lines of a node's log in memory, at most 1 MiB, for CollectDebug. It has the
-// level info even if the node logs only errors. The zero logRing is empty.
+// A logRing keeps the most recent 1 MiB of a node's log in memory for CollectDebug. It records at the info
+// level even if the node logs only errors. The zero value is an empty ring.
 type logRing struct {
 	mu    sync.Mutex
-	lines [][]byte // JSON, the oldest first
+	lines [][]byte // JSON, oldest first
 	bytes int
 }
 
@@ -35,7 +35,7 @@ func (l *logRing) tee(logger *slog.Logger) *slog.Logger {
 // Write implements io.Writer. slog calls it once for each line.
 func (l *logRing) Write(line []byte) (int, error) {
 	if len(line) > maxRecentLine {
-		return len(line), nil // it would not be JSON any more
+		return len(line), nil // drop the line, because truncating it would produce invalid JSON
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -49,7 +49,7 @@ func (l *logRing) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// text returns the lines as slog.TextHandler writes them, without secrets and names.
+// text returns the lines in the format of slog.TextHandler, with secrets and names redacted.
 func (l *logRing) text(r *redact.Redactor) []byte {
 	l.mu.Lock()
 	lines := append([][]byte(nil), l.lines...)
@@ -63,7 +63,7 @@ func (l *logRing) text(r *redact.Redactor) []byte {
 	return out.Bytes()
 }
 
-// writeLogLine writes one line. The value of a number or a list stays as it is in JSON.
+// writeLogLine converts one JSON line to text. Numbers and lists keep their JSON encoding.
 func writeLogLine(out *bytes.Buffer, line []byte, r *redact.Redactor) error {
 	d := json.NewDecoder(bytes.NewReader(line))
 	if _, err := d.Token(); err != nil { // the opening brace
@@ -88,8 +88,8 @@ func writeLogLine(out *bytes.Buffer, line []byte, r *redact.Redactor) error {
 		case key == slog.MessageKey:
 			aboutCredentials = value == rights.LogUnreadable || value == rights.LogInvalid
 			value = r.Text(value)
-		case key == "client" && strings.Contains(value, " "), // a principal or a host, and not the address of this node
-			key == "principal", key == "detail", // the detail of a warning about usage names a client in free text
+		case key == "client" && strings.Contains(value, " "), // a principal or a host, as opposed to this node's address
+			key == "principal", key == "detail", // the detail of a usage warning names a client in free text
 			key == "err" && aboutCredentials: // the error can quote the file
 			value = r.Name(value)
 		default:

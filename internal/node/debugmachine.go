@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// machineFacts describe the machine of a node. What the operating system does not tell is left out.
+// machineFacts describe a node's host. Facts that the operating system does not provide are omitted.
 type machineFacts struct {
 	Processors int               `json:"processors"`
 	GOMAXPROCS int               `json:"gomaxprocs"`
@@ -20,7 +20,7 @@ type machineFacts struct {
 	Disk       map[string]uint64 `json:"disk_of_data_dir"` // bytes
 	OpenFiles  map[string]uint64 `json:"limit_of_open_files"`
 	GoMemory   map[string]uint64 `json:"go_memory"` // bytes
-	Files      map[string]string `json:"files"`     // of the kernel, such as /proc/meminfo
+	Files      map[string]string `json:"files"`     // kernel files, such as /proc/meminfo
 }
 
 func describeMachine(dataDir string) machineFacts {
@@ -65,8 +65,8 @@ type certificateFact struct {
 	SerialNo string    `json:"serial,omitempty"`
 }
 
-// describeCertificates describes the certificates in the files that the settings name. It reads these
-// files only for the certificates in them, and no file with a key.
+// describeCertificates describes the certificates in the configured certificate and CA files. It ignores
+// anything else in those files, and does not read the key files.
 func (c *Config) describeCertificates() (facts []certificateFact) {
 	facts = []certificateFact{}
 	for _, file := range []string{

@@ -48,7 +48,7 @@ func ageOf(t time.Time) *durationpb.Duration {
 	return durationpb.New(time.Since(t))
 }
 
-// shortError makes an error message fit for a protobuf string.
+// shortError truncates an error message and makes it valid UTF-8, as a protobuf string requires.
 func shortError(message string) string {
 	const maxBytes = 512
 	return strings.ToValidUTF8(message[:min(len(message), maxBytes)], "?")

@@ -15,11 +15,11 @@ import (
 	"coordd.dev/raftstore/hraft"
 )
 
-// logIndexInterval is how often a node on an external etcd stores how far the log has reached.
+// logIndexInterval is how often a node that uses an external etcd persists its log index.
 const logIndexInterval = 10 * time.Second
 
-// openEngine opens the engine once this node belongs to a cluster. storage is what the engine uses;
-// close it after the engine. Both are nil after an error, and if ctx ends first.
+// openEngine waits until this node belongs to a cluster, and then opens the engine. The caller must close the
+// engine first and then its storage. Both are nil if there is an error or ctx is cancelled first.
 func (n *Node) openEngine(ctx context.Context) (engine raftstore.Engine, storage io.Closer, err error) {
 	if by := n.identity.ClaimedBy(); by != "" {
 		return nil, nil, n.claimedError(by)
@@ -37,8 +37,8 @@ func (n *Node) openEngine(ctx context.Context) (engine raftstore.Engine, storage
 	return engine, storage, err
 }
 
-// checkEngineDirs returns an error if the data directory has data of another engine, which are in
-// the given directories.
+// checkEngineDirs returns an error if any of the given directories exists, which means that the data directory
+// was used with another engine.
 func (n *Node) checkEngineDirs(otherEngines ...string) error {
 	for _, dir := range otherEngines {
 		if dirExists(dir) {
@@ -49,7 +49,7 @@ func (n *Node) checkEngineDirs(otherEngines ...string) error {
 	return nil
 }
 
-// missingData returns the error of a member whose directory lacks the data of its engine.
+// missingData returns the error to report when the engine's data is missing from a member's directory.
 func (n *Node) missingData(engine string) error {
 	if n.identity.LogIndex() > 0 {
 		return fmt.Errorf("directory %s belongs to cluster %s, whose log is in an external etcd: start this node with --engine etcd "+
@@ -63,8 +63,8 @@ func (n *Node) missingData(engine string) error {
 		"you moved the data, move it back (never use an older copy). Otherwise %s", n.cfg.DataDir, n.identity.ClusterID(), engine, advice)
 }
 
-// explainEtcdPanic adds instructions if the embedded etcd has found its log shorter than the leader remembers it. etcd
-// has no error value for that.
+// explainEtcdPanic adds recovery instructions to err if the embedded etcd found that its log is shorter than
+// the leader expects. It matches the message text because etcd has no error value for this case.
 func explainEtcdPanic(err error) error {
 	if err == nil || !strings.Contains(err.Error(), "etcd: tocommit(") {
 		return err
@@ -84,7 +84,8 @@ func (n *Node) trackLogIndex(ctx context.Context) {
 	}
 }
 
-// storeLogIndex lets the next start detect that an external etcd was rolled back.
+// storeLogIndex persists the log index, so that after a restart the node can detect that an external etcd was
+// rolled back.
 func (n *Node) storeLogIndex() {
 	if !n.cfg.usesExternalEtcd() {
 		return
@@ -99,12 +100,12 @@ func dirExists(dir string) bool {
 	return err == nil
 }
 
-// resetIfDamaged returns the error with which the node ends. If its data cannot be trusted, the
-// data directory becomes that of a new node, which takes the place of this one when it is started.
-// Damaged data must not vote, and the other members have everything that was acknowledged.
+// resetIfDamaged returns the error that the node exits with. If failure shows that the node's data cannot be
+// trusted, resetIfDamaged gives the data directory a new identity. On the next start, the new node replaces
+// this one. A node with damaged data must not vote, and the other members have every acknowledged entry.
 //
-// There are two exceptions. Data in a newer format are intact, and wait for a newer coordd. And with
-// etcd the data directory contains no state of the machine: the node reads the log again.
+// There are two exceptions. Data in a newer format is intact, and only needs a newer coordd. With etcd, the
+// data directory does not contain the state machine's state, so the node only has to replay the log.
 func (n *Node) resetIfDamaged(failure error) error {
 	if errors.Is(failure, raftstore.ErrNewerFormat) {
 		return failure

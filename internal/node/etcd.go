@@ -23,15 +23,15 @@ import (
 )
 
 const (
-	etcdTimeout       = 3 * time.Second // for one attempt to reach an etcd at the start
+	etcdTimeout       = 3 * time.Second // limits one attempt to reach etcd at startup
 	etcdRetryInterval = time.Second
 
 	// externalEtcdTimeout limits each step of joining an external etcd. It includes a login, which is slow
 	// when etcd has many passwords to check after a restart.
 	externalEtcdTimeout = 10 * time.Second
 
-	// endpointGrace is how long the other endpoints may take to answer once one has. An endpoint
-	// that is down cannot be checked, and delays the start by no more than this.
+	// endpointGrace is how long to wait for the other endpoints after the first one has responded. An endpoint
+	// that is down cannot be checked, and delays startup by at most this long.
 	endpointGrace = time.Second
 )
 
@@ -41,8 +41,8 @@ var (
 	errDifferentEtcds = errors.New("--etcd-endpoints point to different etcd clusters")
 )
 
-// openEtcd opens the engine that keeps its log in etcd, and what the engine uses: a client of an
-// external etcd, or this node's member of the cluster's own. If ctx has ended, both may be nil.
+// openEtcd opens the etcd engine. It also returns the engine's storage, which is either a client for an
+// external etcd or this node's embedded member. Both may be nil if ctx is cancelled.
 func (n *Node) openEtcd(ctx context.Context) (raftstore.Engine, io.Closer, error) {
 	if n.cfg.Etcd.embedded() {
 		return n.openEmbeddedEtcd(ctx)
@@ -57,7 +57,7 @@ func (n *Node) openExternalEtcd(ctx context.Context) (raftstore.Engine, io.Close
 	if len(n.join) > 0 {
 		n.logger.Info("--join has no effect with --etcd-endpoints, because the nodes find each other in etcd")
 	}
-	lastIndex := uint64(math.MaxUint64) // the log is not in the data directory, so an old copy of that lacks no entries
+	lastIndex := uint64(math.MaxUint64) // the log is stored elsewhere, so an old copy of the data directory loses no entries
 	n.lastIndex.Store(&lastIndex)
 	client, err := n.connectEtcd(ctx)
 	if err != nil || client == nil {
@@ -71,8 +71,8 @@ func (n *Node) openExternalEtcd(ctx context.Context) (raftstore.Engine, io.Close
 	return engine, client, nil
 }
 
-// connectEtcd returns once etcd has answered and this node belongs to the cluster there. It returns
-// nil if ctx has ended.
+// connectEtcd retries until it has connected to etcd and this node belongs to the cluster that is stored there.
+// It gives up after a permanent error, and returns nil if ctx is cancelled.
 func (n *Node) connectEtcd(ctx context.Context) (*etcdclient.Client, error) {
 	endpoints := strings.Join(n.cfg.Etcd.Endpoints, ", ")
 	for warned := false; ctx.Err() == nil; warned = true {
@@ -96,8 +96,8 @@ func (n *Node) connectEtcd(ctx context.Context) (*etcdclient.Client, error) {
 	return nil, nil
 }
 
-// tryEtcd returns a client of the etcd to which all endpoints belong, after this node has joined
-// the cluster below the prefix, or founded it.
+// tryEtcd checks that all endpoints belong to the same etcd, and connects to it. It then joins the cluster
+// under the configured prefix, or bootstraps that cluster, and returns the client.
 func (n *Node) tryEtcd(ctx context.Context) (*etcdclient.Client, error) {
 	if err := n.cfg.Etcd.checkFiles(); err != nil {
 		return nil, err
@@ -136,8 +136,8 @@ func (n *Node) joinEtcdCluster(ctx context.Context, client *etcdclient.Client) e
 		if err != nil {
 			return err
 		}
-		// Only now can commonCluster tell two etcds apart that have the same id: just one of them
-		// has the new log.
+		// Check again, because commonCluster can now distinguish two etcd clusters that have the same id: only
+		// one of them has the new log.
 		if _, err := n.cfg.Etcd.commonCluster(ctx, n.ports.DialPeer); err != nil {
 			return err
 		}
@@ -151,8 +151,9 @@ func (n *Node) joinEtcdCluster(ctx context.Context, client *etcdclient.Client) e
 	return n.identity.Adopt(cluster)
 }
 
-// checkEtcdCompaction checks that etcd's history will be compacted. An existing member only warns, so that it
-// can always restart. So does a new node of an existing cluster if etcd's first compaction may not be due yet.
+// checkEtcdCompaction checks that etcd's history will be compacted. An existing member only logs a warning, so
+// that it can always restart. A new node of an existing cluster also only warns if etcd has never compacted,
+// because the first compaction may not be due yet.
 func (n *Node) checkEtcdCompaction(ctx context.Context, client *clientv3.Client, logExists bool) error {
 	check := etcdlog.CheckCompaction
 	if n.cfg.Etcd.Compact {
@@ -182,7 +183,7 @@ func (c *EtcdConfig) clientConfig(dial dialFunc) etcdclient.Config {
 	}
 }
 
-// checkFiles reads the files that a client needs.
+// checkFiles checks that the etcd client's password and TLS files are readable.
 func (c *EtcdConfig) checkFiles() error {
 	cfg := c.clientConfig(nil)
 	if err := cfg.CheckFiles(); err != nil {
@@ -191,7 +192,7 @@ func (c *EtcdConfig) checkFiles() error {
 	return nil
 }
 
-// isPermanent reports whether an error stays until somebody changes something.
+// isPermanent reports whether an error will persist until an operator intervenes.
 func isPermanent(err error) bool {
 	for _, e := range []error{
 		peer.ErrWrongCluster, etcdlog.ErrNeverCompacted, etcdlog.ErrMayNotCompact, errNoLogInEtcd, errDifferentEtcds, errInvalidSetting,
@@ -203,7 +204,7 @@ func isPermanent(err error) bool {
 	return etcdclient.IsPermanent(err)
 }
 
-// hint says what to do about an error of etcd, whose own text does not.
+// hint returns advice to append to an etcd error, or "" if there is none.
 func (c *EtcdConfig) hint(err error) string {
 	switch {
 	case errors.Is(err, rpctypes.ErrAuthFailed), errors.Is(err, rpctypes.ErrUserEmpty):
@@ -214,8 +215,8 @@ func (c *EtcdConfig) hint(err error) string {
 	return ""
 }
 
-// An endpointState tells the etcd behind one endpoint from others. Two etcds that were started with
-// default flags have the same id, so the state includes coordd's log there.
+// An endpointState identifies the etcd cluster behind an endpoint. Two etcd clusters that were started with the
+// default flags have the same id, so the state also identifies the coordd log in that cluster.
 type endpointState struct {
 	cluster uint64
 	log     etcdlog.Founding
@@ -228,9 +229,9 @@ func (s endpointState) String() string {
 	return fmt.Sprintf("etcd cluster %s with the log of coordd cluster %s", etcdclient.FormatID(s.cluster), s.log.Cluster)
 }
 
-// commonCluster returns the id of the etcd cluster to which all endpoints belong. It returns an
-// error if none answers or if they belong to different clusters. It asks twice before it reports
-// that, because another node may have founded the log between two answers.
+// commonCluster returns the id of the etcd cluster that all endpoints belong to. It returns an error if no
+// endpoint responds, or if they belong to different clusters. It retries once before reporting a mismatch,
+// because another node may have created the log between two responses.
 func (c *EtcdConfig) commonCluster(ctx context.Context, dial dialFunc) (cluster uint64, err error) {
 	for range 2 {
 		if cluster, err = c.askEndpoints(ctx, dial); !errors.Is(err, errDifferentEtcds) {

@@ -23,15 +23,15 @@ import (
 )
 
 const (
-	// etcdHistoryTimeout bounds how long a node reads the history of its cluster before it starts.
+	// etcdHistoryTimeout limits how long a node may spend reading its cluster's history at startup.
 	etcdHistoryTimeout = 30 * time.Second
 
 	// replayTimeout bounds how long coordd snapshot reads etcd's data, which may be large.
 	replayTimeout = 10 * time.Minute
 )
 
-// openEmbeddedEtcd opens the engine on the cluster's own etcd, of which this node runs a member. If
-// ctx has ended, both results may be nil.
+// openEmbeddedEtcd starts this node's embedded etcd member and opens the engine on it. The engine and the
+// member may both be nil if ctx is cancelled.
 func (n *Node) openEmbeddedEtcd(ctx context.Context) (raftstore.Engine, io.Closer, error) {
 	if err := n.checkEngineDirs(n.identity.RaftDir()); err != nil {
 		return nil, nil, err
@@ -110,9 +110,9 @@ func (n *Node) reportEtcdWait(err error) time.Duration {
 	return repeatAfter
 }
 
-// startEtcdMember starts this node's member of etcd, from its data if there are any. A new member
-// starts with the first configuration, if this node has decided it. Otherwise it waits until other
-// nodes know it as a member. If ctx has ended, startEtcdMember returns nil.
+// startEtcdMember starts this node's etcd member, using its existing data if there is any. A new member starts
+// with the initial configuration if this node decided that configuration. Otherwise, it waits until other nodes
+// list it as a member. startEtcdMember returns nil if ctx is cancelled.
 func (n *Node) startEtcdMember(ctx context.Context, initial []raftstore.Member) (*etcd.Member, error) {
 	cfg := etcd.Config{
 		Dir: n.identity.EtcdDir(), NodeID: n.identity.NodeID(), ClusterID: n.identity.ClusterID(), Members: initial,
@@ -148,8 +148,9 @@ func (n *Node) startEtcdMember(ctx context.Context, initial []raftstore.Member) 
 	return etcd.Start(cfg)
 }
 
-// joinEtcdMembers starts a member after other nodes have reported that this node is one. The start
-// may fail, because the members have changed again or too few of them run. Then it asks again.
+// joinEtcdMembers waits until other nodes report that this node is a member, and then starts the etcd member.
+// Starting can fail if the membership has changed again or too few members are running. In that case,
+// joinEtcdMembers starts over.
 func (n *Node) joinEtcdMembers(ctx context.Context, cfg etcd.Config) (*etcd.Member, error) {
 	status := statusLog{when: time.Now()}
 	for {
@@ -181,7 +182,8 @@ func (n *Node) joinEtcdMembers(ctx context.Context, cfg etcd.Config) (*etcd.Memb
 	}
 }
 
-// foundEtcdLog creates coordd's log unless etcd has it. A member that has the log does not need the others to know that.
+// foundEtcdLog creates coordd's log in etcd if it does not exist. If the local member already has the log, no
+// quorum is needed.
 func (n *Node) foundEtcdLog(ctx context.Context, member *etcd.Member) error {
 	ctx, cancel := context.WithTimeout(ctx, etcdTimeout)
 	defer cancel()
@@ -197,8 +199,8 @@ func (n *Node) foundEtcdLog(ctx context.Context, member *etcd.Member) error {
 	return err
 }
 
-// readEtcdHistory returns the history of a cluster whose only member is this node. etcd has to run
-// for that. This is harmless, because no other member can notice it.
+// readEtcdHistory returns the history of a cluster whose only member is this node. It has to start etcd
+// temporarily, which is safe because there is no other member to notice.
 func (n *Node) readEtcdHistory(ctx context.Context) clusterHistory {
 	ctx, cancel := context.WithTimeout(ctx, etcdHistoryTimeout)
 	defer cancel()
@@ -213,14 +215,14 @@ func (n *Node) readEtcdHistory(ctx context.Context) clusterHistory {
 		return clusterHistory{}
 	}
 	unused := etcdIsUnused(ctx, member, n.identity.NodeID(), n.cfg.Etcd.Prefix)
-	alwaysSingle := member.AlwaysAlone() // asked last: by now etcd has applied all changes of its members
+	alwaysSingle := member.AlwaysAlone() // checked last, when etcd has applied all membership changes
 	if err := member.Close(); err != nil {
 		return clusterHistory{}
 	}
 	return clusterHistory{alwaysSingle: alwaysSingle, unused: alwaysSingle && unused}
 }
 
-// etcdIsUnused reports whether etcd has only a log that nobody has used.
+// etcdIsUnused reports whether etcd contains only coordd's log, and that log has never been used.
 func etcdIsUnused(ctx context.Context, member *etcd.Member, nodeID, prefix string) bool {
 	if _, err := replayEtcdLog(ctx, member, nodeID, prefix, unusedChecker{}); err != nil {
 		return false
@@ -235,8 +237,8 @@ func etcdIsUnused(ctx context.Context, member *etcd.Member, nodeID, prefix strin
 
 var errClusterUsed = errors.New("the cluster has already been used")
 
-// An unusedChecker is a machine that fails at the first entry that shows use of the cluster, or at
-// a snapshot, since only long use leads to one.
+// An unusedChecker is a state machine that fails on the first entry which shows that the cluster was used. It
+// also fails on a snapshot, because only a cluster that has been in use for some time has one.
 type unusedChecker struct{}
 
 // Apply implements raftstore.Machine.
@@ -253,14 +255,14 @@ func (unusedChecker) Restore(io.Reader) error { return errClusterUsed }
 // Snapshot implements raftstore.Machine.
 func (unusedChecker) Snapshot() raftstore.Snapshot { return noSnapshot{} }
 
-// A noSnapshot cannot be written.
+// A noSnapshot is a snapshot whose Persist method always fails.
 type noSnapshot struct{}
 
 // Persist implements raftstore.Snapshot.
 func (noSnapshot) Persist(io.Writer) error { return errClusterUsed }
 
-// replayEtcd reads the log from a copy of a stopped node's etcd data. It starts the member without
-// the others.
+// replayEtcd reads the log from a copy of a stopped node's etcd data. It starts the member as a single-member
+// cluster.
 func replayEtcd(ctx context.Context, stopped *peer.StoppedNode, copiedDir, prefix string) (_ *replica.Replica, term uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, replayTimeout)
 	defer cancel()
@@ -282,7 +284,7 @@ func replayEtcd(ctx context.Context, stopped *peer.StoppedNode, copiedDir, prefi
 	return replica, term, nil
 }
 
-// replayEtcdLog applies the whole log to a machine. member must be the only member of its etcd.
+// replayEtcdLog applies the whole log to a state machine. member must be the only member of its etcd cluster.
 func replayEtcdLog(ctx context.Context, member *etcd.Member, nodeID, prefix string, to raftstore.Machine) (term uint64, err error) {
 	engine, err := etcdlog.Open(etcdlog.Config{
 		Client: member.Client(), Embedded: member, Prefix: prefix, Machine: to,

@@ -13,12 +13,12 @@ import (
 
 // etcdPorts holds the fields of Ports that exist only in a build with etcd.
 type etcdPorts struct {
-	// OpenEtcdLog lets a simulation watch the node's engine. The default is etcdlog.Open.
+	// OpenEtcdLog lets a simulation observe the node's engine. The default is etcdlog.Open.
 	OpenEtcdLog func(etcdlog.Config) (*etcdlog.Engine, error)
 }
 
-// openEtcdLog adds the settings that embedded and external etcd share to cfg, opens the engine, and reports
-// its space to the capacity guard.
+// openEtcdLog completes cfg with the settings that are common to embedded and external etcd, and opens the
+// engine. It also arranges for the capacity guard to track etcd's space.
 func (n *Node) openEtcdLog(cfg etcdlog.Config) (*etcdlog.Engine, error) {
 	cfg.Self = raftstore.Member{ID: n.identity.NodeID(), Address: n.peerAddress, Voter: true}
 	cfg.Prefix, cfg.Quota, cfg.SnapshotEntries = n.cfg.Etcd.Prefix, n.cfg.Etcd.QuotaBytes, n.cfg.SnapshotEntries
@@ -45,7 +45,8 @@ func etcdStateLimit(s raftstore.Stats) capacity.Limit {
 	return l
 }
 
-// etcdDatabaseUsage returns the usage of etcd's database. Its reserve ends before the engine paces the log.
+// etcdDatabaseUsage returns the space usage of etcd's database. The reserve is small enough to run out before
+// the engine starts to throttle the log.
 func etcdDatabaseUsage(s raftstore.Stats) capacity.Usage {
 	quota := cmp.Or(s.EtcdQuota, etcdlog.DefaultQuota)
 	return capacity.Usage{Used: s.EtcdUsed, Limit: capacity.Limit{

@@ -68,8 +68,8 @@ func (n *Node) watchCertificates(ctx context.Context) (stop func()) {
 	}
 }
 
-// logExpiry logs an overdue renewal, unless nothing has changed since a recent message. It takes and
-// returns the time of the last message.
+// logExpiry logs that a certificate's renewal is overdue, unless the same message was logged recently. last is
+// the time of the previous message, and the result is the value to pass next time.
 func (n *Node) logExpiry(ctx context.Context, port telemetry.Port, v certs.Validity, last time.Time) time.Time {
 	if !v.RenewalOverdue() {
 		return time.Time{}

@@ -21,13 +21,14 @@ import (
 	"coordd.dev/internal/input"
 )
 
-// This file chooses exporters by OpenTelemetry's variables. The library for that, autoexport, takes neither
-// lists nor capitals, and does not know OTEL_SDK_DISABLED.
+// This file selects exporters based on OpenTelemetry's environment variables. It does not use the autoexport
+// library, which does not support lists, uppercase values or OTEL_SDK_DISABLED.
 
 var errUnknownExporter = errors.New("coordd supports only the otlp and console exporters")
 
-// openExporters returns the exporters of a signal, which is TRACES or METRICS. fallback names those for an
-// environment that names none. The metrics for Prometheus are on the admin port in any case.
+// openExporters returns the exporters for a signal, which is TRACES or METRICS. If the environment names no
+// exporters, fallback is used instead. Prometheus metrics are always served on the admin port, regardless of
+// this setting.
 func openExporters[E any](ctx context.Context, logger *slog.Logger, signal, fallback string, open func(ctx context.Context, kind string) (E, error)) (all []E) {
 	if lowerEnv("OTEL_SDK_DISABLED") == "true" {
 		return nil

@@ -13,7 +13,7 @@ import (
 	"coordd.dev/internal/server"
 )
 
-// AddFlags adds the flags of all settings to f, and sets c to their defaults.
+// AddFlags adds a flag for each setting to f, and sets the fields of c to their defaults.
 func (c *Config) AddFlags(f *pflag.FlagSet) {
 	host, err := os.Hostname()
 	if err != nil {
@@ -103,7 +103,7 @@ func AddLogLevelFlag(f *pflag.FlagSet, level *slog.Level) {
 	f.Var(&levelFlag{level}, "log-level", "minimum log level: `debug|info|warn|error`")
 }
 
-// A lowercaseFlag is a flag with a few possible values. It accepts them in capitals too.
+// A lowercaseFlag is a string flag that converts its value to lowercase, so that the value is case-insensitive.
 type lowercaseFlag string
 
 func (l *lowercaseFlag) String() string { return string(*l) }
@@ -114,8 +114,8 @@ func (l *lowercaseFlag) Set(s string) error {
 	return nil
 }
 
-// A levelFlag reads a slog.Level. It accepts only the names in the help text, in capitals too, and
-// not the offsets that slog would accept.
+// A levelFlag parses a slog.Level. It accepts only the names in the help text, ignoring case. Unlike slog, it
+// does not accept offsets such as "info+2".
 type levelFlag struct{ to *slog.Level }
 
 func (l *levelFlag) String() string { return strings.ToLower(l.to.String()) }

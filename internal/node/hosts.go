@@ -9,15 +9,15 @@ import (
 	"coordd.dev/internal/node/gateway"
 )
 
-// apiHosts returns the names by which JSON clients may ask for this node on loopback. The name of the
-// machine is among them, because Debian resolves it to 127.0.1.1.
+// apiHosts returns the host names that JSON clients may use to reach this node on loopback. They include the
+// machine's host name, because Debian resolves it to 127.0.1.1.
 func (n *Node) apiHosts() gateway.Hosts {
 	machine, _ := os.Hostname() // an empty name allows nothing
 	short, _, _ := strings.Cut(machine, ".")
 	return append(gateway.Hosts{machine, short, n.clientAddress, n.cfg.ListenClient, n.cfg.ListenAdmin}, n.cfg.APIHosts...)
 }
 
-// hostErrors returns the faults of a flag that lists host names.
+// hostErrors validates a flag whose value is a list of host names.
 func hostErrors(flag string, hosts []string) (errs []error) {
 	name := regexp.MustCompile(`^[\w.-]+(:\d+)?$`)
 	for _, host := range hosts {

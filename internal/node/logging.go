@@ -16,8 +16,8 @@ import (
 	"coordd.dev/internal/logqueue"
 )
 
-// Logger returns a logger with the configured level and format. After [Config.Load], its level follows
-// the settings whenever the node reads them again.
+// Logger returns a logger with the configured level and format. If c was loaded with [Config.Load], the level
+// is updated whenever the node reloads its settings.
 func (c *Config) Logger(w io.Writer) *slog.Logger {
 	var level slog.Leveler = c.LogLevel
 	if c.source != nil {
@@ -30,13 +30,12 @@ func (c *Config) Logger(w io.Writer) *slog.Logger {
 	return slog.New(traceHandler{slog.NewTextHandler(w, options)})
 }
 
-// LogQueue returns a writer for [Config.Logger] that does not wait if w stalls.
+// LogQueue returns a writer for [Config.Logger] that does not block if w stalls.
 func (c *Config) LogQueue(w io.Writer) *logqueue.Writer {
 	return logqueue.NewWriter(w, func(w io.Writer, n int64) error { return logqueue.ReportDropped(c.Logger(w).Handler(), n) })
 }
 
-// formatAddress writes an address as host:port in every format. JSON would otherwise have its
-// parts.
+// formatAddress formats a net.Addr as host:port. The JSON handler would otherwise encode its fields separately.
 func formatAddress(_ []string, a slog.Attr) slog.Attr {
 	if address, ok := a.Value.Any().(net.Addr); ok {
 		a.Value = slog.StringValue(address.String())
@@ -70,26 +69,26 @@ func (h traceHandler) WithGroup(name string) slog.Handler {
 }
 
 const (
-	// repeatWindow is how long a limitedHandler drops repetitions of a message.
+	// repeatWindow is how long a limitedHandler suppresses duplicates of a message.
 	repeatWindow = 10 * time.Second
 
-	// restartTime is how long another node may be unreachable before that is logged.
+	// restartTime is how long another node must be unreachable before its connection errors are logged.
 	restartTime = 30 * time.Second
 
-	// maxRecentLines bounds the memory of a limitedHandler. When it has so many messages, it
+	// maxRecentLines limits the memory of a limitedHandler. When the handler has tracked this many messages, it
 	// forgets them all.
 	maxRecentLines = 256
 )
 
-// A limitedHandler reduces what a library logs. It is for raft, which repeats several times a
-// second that another node is down, and for OpenTelemetry.
+// A limitedHandler reduces the log output of a library. It is used for OpenTelemetry and for raft, which logs
+// several times a second while another node is down.
 //
-//   - Information becomes debug output, and so does what raft warns of in normal operation.
-//   - An error about the connection to another node becomes a warning, because alerts on errors should
-//     be about this node. It is logged only once it has lasted for restartTime: the other node may just
-//     be restarting.
-//   - Warnings and errors are logged once in repeatWindow.
-//   - Nothing is logged once muted is closed: while a node stops, every connection breaks.
+//   - Info messages, and the warnings that raft logs during normal operation, are lowered to the debug level.
+//   - Errors about the connection to another node are lowered to warnings, because alerts on errors should
+//     concern this node. They are logged only after they have persisted for restartTime, because the other node
+//     may just be restarting.
+//   - Each warning or error is logged at most once per repeatWindow.
+//   - Nothing is logged after muted is closed, because every connection breaks during shutdown.
 type limitedHandler struct {
 	next   slog.Handler
 	muted  <-chan struct{}
@@ -154,10 +153,10 @@ func (h *limitedHandler) WithGroup(name string) slog.Handler {
 	return &limitedHandler{next: h.next.WithGroup(name), muted: h.muted, recent: h.recent}
 }
 
-// isRoutine reports whether raft logs a message in normal operation: when a node starts or ends, when
-// a follower lacks entries, and while a snapshot is written.
+// isRoutine reports whether r is a message that raft logs during normal operation: when a node starts or stops,
+// when a follower is missing entries, or while a snapshot is being written.
 func isRoutine(r *slog.Record) bool {
-	if r.Message == "failed to get log" { // the leader sends a snapshot instead of an entry that it has deleted
+	if r.Message == "failed to get log" { // the entry has been deleted, so the leader sends a snapshot instead
 		missing := false
 		r.Attrs(func(a slog.Attr) bool {
 			missing = missing || a.Value.String() == raft.ErrLogNotFound.Error()
@@ -180,8 +179,8 @@ func isRoutine(r *slog.Record) bool {
 	return false
 }
 
-// aboutPeer reports whether a message of raft is about the connection to another node. raft then
-// has the node as the first attribute, except in a few messages.
+// aboutPeer reports whether a raft message is about the connection to another node. With a few exceptions, such
+// messages name that node in their first attribute.
 func aboutPeer(r slog.Record) bool {
 	about := slices.Contains([]string{
 		"failed to decode incoming command", "failed to flush response", "failed to copy snapshot", "failed to receive whole snapshot",
@@ -193,8 +192,7 @@ func aboutPeer(r slog.Record) bool {
 	return about
 }
 
-// lineKey returns what two repetitions of a message have in common: the text and the first
-// attribute.
+// lineKey returns the key that identifies duplicates of a message: its text and its first attribute.
 func lineKey(r slog.Record) string {
 	key := r.Message
 	r.Attrs(func(a slog.Attr) bool {
@@ -204,22 +202,21 @@ func lineKey(r slog.Record) string {
 	return key
 }
 
-// A recentLines has the messages that a handler, and all handlers derived from it, have logged
-// lately.
+// A recentLines tracks recently logged messages. It is shared by a handler and all handlers derived from it.
 type recentLines struct {
 	mu    sync.Mutex
 	lines map[string]recentLine
 }
 
 type recentLine struct {
-	began   time.Time // when the first of a series of repetitions came
-	last    time.Time // when the last one came
-	logged  time.Time // when one was last logged
-	dropped int       // since then
+	began   time.Time // first occurrence in the current series
+	last    time.Time // most recent occurrence
+	logged  time.Time // when the message was last logged
+	dropped int       // occurrences dropped since then
 }
 
-// allow reports whether to log a message now, and if so, how many repetitions of it were dropped
-// since the last time. It returns false until the message has been repeated for the given delay.
+// allow reports whether to log a message now, and if so, how many duplicates were dropped since it was last
+// logged. It returns false until the message has been recurring for the given delay.
 func (l *recentLines) allow(key string, now time.Time, delay time.Duration) (dropped int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -21,8 +21,8 @@ type MemoryBudget struct {
 	Source string // "GOMEMLIMIT", "cgroup" or "machine"
 }
 
-// ManageMemory returns the memory budget of the process, and adapts the garbage collector to it until
-// stop is called. Call it once per process.
+// ManageMemory returns the process's memory budget, and tunes the garbage collector for that budget until stop
+// is called. Call it once per process.
 func ManageMemory() (budget MemoryBudget, stop func()) {
 	fromEnv := debug.SetMemoryLimit(-1)
 	budget = budget.lower("GOMEMLIMIT", memlimit.Limit(uint64(fromEnv))).lower("cgroup", memlimit.FromCgroup).lower("machine", memlimit.FromSystem)
@@ -68,16 +68,17 @@ func (b MemoryBudget) lower(source string, read memlimit.Provider) MemoryBudget 
 // does not count, such as the executable, and for allocations during a collection.
 func (b MemoryBudget) runtimeLimit() int64 { return max(b.Bytes-48<<20-b.Bytes/16, b.Bytes/2) }
 
-// limit returns how much state fits in the budget. A node has two copies of the state while it installs
-// a snapshot, or if all data is replaced while it writes one. The remaining third is for the reserves
-// and for garbage. engine is the memory that the engine needs in addition.
+// limit returns how much state fits in the budget. A node has two copies of the state while it installs a
+// snapshot, or if all data is replaced while it writes one. The remaining third is for the reserves and for
+// garbage. engine is the additional memory that the engine needs.
 func (b MemoryBudget) limit(engine int64) capacity.Limit {
 	const fixed = 160 << 20 // the executable, caches and buffers
 	return capacity.NewLimit(capacity.Memory, b.Bytes, max((b.Bytes-fixed-engine)/3, b.Bytes/8))
 }
 
-// etcdLog returns the memory for embedded etcd's latest entries. Fewer entries make it more likely that
-// a slow member needs a copy of the database, but a node with a small budget also has a small database.
+// etcdLog returns how much memory embedded etcd may use for its most recent entries. With fewer entries, a slow
+// member is more likely to need a full copy of the database. That is acceptable because a node with a small
+// budget also has a small database.
 func (b MemoryBudget) etcdLog() int64 { return max(b.share(8, 550<<20), 150<<20) }
 
 // memoryLimit returns how much state fits in this node's memory. Embedded etcd's database does not count,
@@ -90,7 +91,7 @@ func (c *Config) memoryLimit() capacity.Limit {
 	return c.Memory.limit(c.Memory.etcdLog() + etcdBuffers)
 }
 
-// share returns the size for a cache or buffer: 1/divisor of the budget, but no more than most.
+// share returns the size for a cache or buffer: 1/divisor of the budget, capped at most.
 func (b MemoryBudget) share(divisor, most int64) int64 {
 	if b.Bytes == 0 {
 		return most

@@ -32,56 +32,56 @@ import (
 )
 
 const (
-	// drainTimeout bounds the first part of a stop, in which the server hands over its leadership
-	// and ends its streams.
+	// drainTimeout limits the first phase of a shutdown, in which the server transfers its leadership and
+	// closes its streams.
 	drainTimeout = 8 * time.Second
 
-	// stopTimeout bounds the whole stop. If the disk hangs, the process would otherwise never end,
-	// and would keep the data directory locked.
+	// stopTimeout limits the whole shutdown. Without it, a process with a hung disk would never exit, and would
+	// keep the data directory locked.
 	stopTimeout = 20 * time.Second
 
-	// failTimeout is stopTimeout for a node that has failed. A leader whose disk hangs still sends
-	// heartbeats until its process ends, and no other node can lead meanwhile.
+	// failTimeout replaces stopTimeout if the node has failed. A leader with a hung disk keeps sending
+	// heartbeats until its process exits, which prevents other nodes from taking over.
 	failTimeout = time.Second
 )
 
-// A Node is one node of a cluster. It connects the parts that other packages implement. [New] prepares it,
-// and [Node.Run] runs it once.
+// A Node is one node of a cluster. It wires together components that are implemented in other packages. Create
+// a Node with [New], and call [Node.Run] once.
 type Node struct {
 	cfg          Config
 	ports        *Ports
 	tls          portTLS
 	logger       *slog.Logger
-	engineLogger *slog.Logger     // for the libraries below the engine
-	recentLog    logRing          // the last lines of logger
+	engineLogger *slog.Logger     // for the libraries that the engine uses
+	recentLog    logRing          // the most recent output of logger
 	join         []string         // --join, sorted
 	hangups      <-chan os.Signal // receives each SIGHUP; nil unless Serve runs the node
-	log          *logqueue.Writer // to which logger writes; nil unless Serve runs the node
+	log          *logqueue.Writer // the destination of logger; nil unless Serve runs the node
 	service      *service         // reports to systemd; may be nil
 
-	processID                  string // random: a node on a copy of the data directory has another one
-	clientAddress, peerAddress string // at which others reach this node
+	processID                  string // random, to distinguish nodes that run on copies of one data directory
+	clientAddress, peerAddress string // the advertised addresses
 
 	tokenFloor  tokenFloor
 	clientFiles chan struct{} // see newClientFiles
 
 	health   *health
 	ready    chan struct{} // closed when the node is ready for the first time
-	stopping chan struct{} // closed when the node begins to stop
-	failure  error         // why the node stops by itself; set before stopping is closed
+	stopping chan struct{} // closed when shutdown begins
+	failure  error         // the error that caused the shutdown, if any; set before stopping is closed
 
-	// runParts sets these in this order.
+	// runParts sets the following fields in this order.
 	identity      *peer.Identity
 	backups       *backup.Schedule // nil without --backup-dir
 	rights        *rights.Rights   // nil without --credentials-file
 	replica       *replica.Replica
 	capacity      *capacity.Guard
 	mux           *peer.Mux
-	lastIndex     atomic.Pointer[uint64]  // last log index on disk at the start; nil until it is known
-	etcdClusterID string                  // id of the etcd cluster that has the log; empty with --engine raft
-	storageLimits func() []capacity.Limit // the engine's report of its space
+	lastIndex     atomic.Pointer[uint64]  // last log index on disk at startup; nil until it is known
+	etcdClusterID string                  // id of the etcd cluster that stores the log; empty with --engine raft
+	storageLimits func() []capacity.Limit // returns the limits of the engine's storage
 	engine        atomic.Pointer[raftstore.Engine]
-	limits        atomic.Pointer[[]capacity.Limit]    // of this node, as last measured
+	limits        atomic.Pointer[[]capacity.Limit]    // this node's limits, as last measured
 	memory        atomic.Pointer[coordv1.MemoryUsage] // as last measured
 	server        atomic.Pointer[server.Server]
 
@@ -89,13 +89,13 @@ type Node struct {
 	bootstrapped   time.Time // when this process bootstrapped a single-node cluster, or zero
 
 	alwaysSingle bool            // the cluster never had another member
-	conflicts    []peer.Conflict // with nodes that should be in the same cluster
-	blocked      *blockReason    // why the node accepts no clients, although its cluster works
+	conflicts    []peer.Conflict // conflicts with nodes that should be in the same cluster
+	blocked      *blockReason    // why the node rejects clients even though its cluster works
 }
 
-// New prepares a node with valid settings and the ports that [Config.Listen] has opened for them. It reads the
-// certificates, but neither touches the data directory nor starts a goroutine. The caller must close the
-// ports unless it calls [Node.Run].
+// New creates a node from valid settings and the ports that [Config.Listen] opened. It reads the certificates,
+// but does not access the data directory or start any goroutines. The caller must close the ports unless it
+// calls [Node.Run].
 func New(cfg Config, ports *Ports, logger *slog.Logger) (*Node, error) {
 	cfg.Version = cmp.Or(cfg.Version, buildinfo.Version())
 	n := &Node{
@@ -130,13 +130,13 @@ func New(cfg Config, ports *Ports, logger *slog.Logger) (*Node, error) {
 	return n, nil
 }
 
-// Ready returns a channel that is closed when clients can use the node for the first time. It stays open if
-// the node stops before that.
+// Ready returns a channel that is closed when the node first becomes ready to serve clients. If the node stops
+// before then, the channel is never closed.
 func (n *Node) Ready() <-chan struct{} { return n.ready }
 
-// Run runs the node until ctx ends or the node fails, and closes its ports. It returns nil after an orderly
-// stop. If a part of the node hangs while it stops, Run returns an error after a time limit and leaves that
-// part running; the process must end then.
+// Run runs the node until ctx is cancelled or the node fails, and then closes its ports. It returns nil after a
+// graceful shutdown. If a component hangs during shutdown, Run returns an error after a timeout and leaves that
+// component running. The process must then exit.
 func (n *Node) Run(ctx context.Context) error {
 	stopped := make(chan error, 1)
 	go func() { stopped <- n.runParts(ctx) }()
@@ -173,17 +173,16 @@ func waitStopped(stopped <-chan error, timeout time.Duration) error {
 	}
 }
 
-// runParts starts the parts of the node from top to bottom, and serves clients. Then the deferred
-// calls stop the parts in the reverse order:
+// runParts starts the node's components in order, and serves clients. Its deferred calls then stop the
+// components in reverse order:
 //
-//   - The Redis port and the server first. The server hands over its leadership, for which it needs
-//     all other parts. The client port then delivers the last answers in JSON.
-//   - The log fails the commands that still wait, the engine stops writing, and its files are
-//     closed.
-//   - The peer port closes, which raft needed until here, and then the admin port, which reported
-//     until here that the node stops.
-//   - Telemetry exports its last data.
-//   - The data directory is unlocked last, when nothing uses it any more.
+//   - The Redis port and the server stop first, because the server needs all other components to transfer its
+//     leadership. The client port then delivers the remaining JSON responses.
+//   - The log fails all pending commands, the engine stops writing, and its files are closed.
+//   - The peer port closes now that raft no longer needs it. The admin port, which has been reporting the
+//     shutdown, closes next.
+//   - Telemetry exports its remaining data.
+//   - The data directory is unlocked last, when it is no longer in use.
 func (n *Node) runParts(ctx context.Context) (err error) {
 	closing := func(part string, closePart func() error) {
 		if e := closePart(); e != nil {
@@ -227,7 +226,7 @@ func (n *Node) runParts(ctx context.Context) (err error) {
 
 	engine, storage, err := n.openEngine(ctx) // waits until this node belongs to a cluster
 	if engine == nil {
-		return n.resetIfDamaged(err) // err is nil if ctx has ended
+		return n.resetIfDamaged(err) // err is nil if ctx was cancelled
 	}
 	defer failpoint.Here(failpoint.StopDiskClosed)
 	defer closing("disk", storage.Close)
@@ -287,7 +286,7 @@ func (n *Node) serverConfig(log *raftstore.Log, access *access, telemetry *expor
 	}
 }
 
-// serve runs the server until ctx ends or a part of the node fails, and then stops the server.
+// serve runs the server until ctx is cancelled or a component fails, and then stops the server.
 func (n *Node) serve(ctx context.Context, srv *server.Server, redis *redisPort, log *raftstore.Log, listeners []net.Listener) error {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -327,7 +326,7 @@ func (n *Node) serve(ctx context.Context, srv *server.Server, redis *redisPort, 
 	defer cancel()
 	if failure != nil {
 		n.logger.Error("stopping", "err", failure)
-		cancel() // a node that has failed cannot hand over anything
+		cancel() // a failed node cannot shut down gracefully
 	}
 	if err := errors.Join(redis.stop(drain), srv.Stop(drain)); err != nil && failure == nil {
 		n.logger.Warn("some calls were aborted", "err", err)

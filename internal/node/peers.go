@@ -14,10 +14,11 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// maxDetailsBytes keeps the errors of many issuers from making a NodeInfo too large for its receivers.
+// maxDetailsBytes limits NodeInfo.Details. Otherwise, errors from many issuers could make a NodeInfo too large
+// for other nodes to accept.
 const maxDetailsBytes = 16 << 10
 
-// openPeerPort begins to serve the peer port. The audit log records the nodes that it refuses.
+// openPeerPort starts serving the peer port. Rejected connections are recorded in the audit log.
 func (n *Node) openPeerPort(log *audit.Log) {
 	n.peerPortOpened = time.Now()
 	n.mux = peer.NewMux(peer.MuxConfig{
@@ -62,8 +63,8 @@ func (n *Node) selfInfo() peer.NodeInfo {
 	return info
 }
 
-// members returns the configuration as the engine knows it. Until the engine is open, it returns
-// nil, and raft does not dial.
+// members returns the engine's view of the configuration. It returns nil until the engine is open, and raft
+// does not dial before then.
 func (n *Node) members() []raftstore.Member {
 	if e := n.engine.Load(); e != nil {
 		return (*e).Members()
@@ -71,9 +72,8 @@ func (n *Node) members() []raftstore.Member {
 	return nil
 }
 
-// lastLogIndex returns the last log index that this node has. Other nodes remember the index that
-// this node had applied. If it applied that entry in an earlier process, the entry was on disk when
-// this process started.
+// lastLogIndex returns this node's last log index, for comparison with the applied index that other nodes have
+// recorded for it. Any entry that an earlier process applied must have been on disk when this process started.
 func (n *Node) lastLogIndex() (index uint64, known bool) {
 	onDisk := n.lastIndex.Load()
 	if onDisk == nil {
@@ -82,7 +82,8 @@ func (n *Node) lastLogIndex() (index uint64, known bool) {
 	return max(*onDisk, n.replica.Progress().Applied), true
 }
 
-// locate returns a member's client address. Each Status call needs this node's own, for which the Mux would call selfInfo.
+// locate returns a member's client address. Every Status call needs this node's own address, so that case
+// bypasses the Mux, which would call selfInfo.
 func (n *Node) locate(ctx context.Context, nodeID string) (string, error) {
 	if nodeID == n.identity.NodeID() {
 		return n.clientAddress, nil
@@ -90,7 +91,7 @@ func (n *Node) locate(ctx context.Context, nodeID string) (string, error) {
 	return n.mux.ClientAddress(ctx, nodeID)
 }
 
-// askPeer asks the node at a peer address about itself, for the server.
+// askPeer fetches the NodeInfo from a peer address, and converts it to the server's type.
 func (n *Node) askPeer(ctx context.Context, address string) (membership.Peer, error) {
 	info, err := n.mux.NodeInfo(ctx, address, "")
 	if err != nil {
@@ -111,7 +112,7 @@ func (n *Node) askPeer(ctx context.Context, address string) (membership.Peer, er
 	return p, nil
 }
 
-// contact returns what this node knows about another member, for the server.
+// contact returns what this node knows about another member, converted to the server's type.
 func (n *Node) contact(nodeID string) membership.Contact {
 	c, heard := n.mux.Contact(nodeID)
 	return membership.Contact{Name: c.Name, Client: c.ClientAddress, Heard: heard}

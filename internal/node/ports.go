@@ -16,17 +16,18 @@ import (
 	"coordd.dev/raftstore/hraft"
 )
 
-// Ports are the open ports of a node, before TLS. [Config.Listen] opens them; a test may use listeners in memory.
+// Ports holds a node's listeners, before they are wrapped with TLS. [Config.Listen] opens them. Tests may use
+// in-memory listeners instead.
 type Ports struct {
 	Client, Peer, Admin net.Listener
 	Redis               net.Listener // nil without --listen-redis
 
-	// DialPeer connects to another node's peer port, an external etcd or a token issuer, on the network of these
-	// ports. The default is TCP.
+	// DialPeer connects to another node's peer port, an external etcd or a token issuer. It must use the same
+	// network as the listeners. The default is TCP.
 	DialPeer func(ctx context.Context, address string) (net.Conn, error)
 
-	// OpenDisk and OpenRaft let a simulation give the node a disk in memory, and watch its engine. The defaults
-	// are hraft.OpenDisk and hraft.Open.
+	// OpenDisk and OpenRaft let a simulation give the node an in-memory disk and observe its engine. The
+	// defaults are hraft.OpenDisk and hraft.Open.
 	OpenDisk func(dir string, logger *slog.Logger) (*hraft.Disk, error)
 	OpenRaft func(hraft.Config) (*hraft.Engine, error)
 	etcdPorts
@@ -38,8 +39,8 @@ type Ports struct {
 	ScaleLimit func(capacity.Limit) capacity.Limit
 }
 
-// Listen opens the ports. That is the first thing that a node does, so that a port in use is
-// reported at once and not after the node has joined a cluster.
+// Listen opens the ports. A node does this first, so that a port conflict is reported immediately, before the
+// node joins a cluster.
 func (c *Config) Listen() (_ *Ports, err error) {
 	l := new(Ports)
 	defer func() {
@@ -85,7 +86,7 @@ func (l *Ports) Close() error {
 	return errors.Join(errs...)
 }
 
-// logFailures makes the ports log why they cannot accept connections.
+// logFailures wraps the listeners so that they log Accept errors.
 func (l *Ports) logFailures(logger *slog.Logger) {
 	l.Client = &loggedListener{Listener: l.Client, name: "client", logger: logger}
 	l.Peer = &loggedListener{Listener: l.Peer, name: "peer", logger: logger}
@@ -95,19 +96,18 @@ func (l *Ports) logFailures(logger *slog.Logger) {
 	}
 }
 
-// acceptLogInterval bounds how often a port logs that it cannot accept connections. Servers try
-// again many times a second.
+// acceptLogInterval limits how often a port logs Accept errors, because servers retry many times a second.
 const acceptLogInterval = 10 * time.Second
 
-// A loggedListener logs why it cannot accept connections, for example because the process has no
-// free file descriptor. The servers that use it try again, but log nothing.
+// A loggedListener logs Accept errors, such as running out of file descriptors. The servers that use it retry
+// after such errors, but do not log them.
 type loggedListener struct {
 	net.Listener
 	name   string
 	logger *slog.Logger
 
 	mu     sync.Mutex
-	logged time.Time // the last time
+	logged time.Time // when a failure was last logged
 	failed int       // number of failures since then
 }
 
@@ -144,12 +144,12 @@ func (l *loggedListener) SetDeadline(t time.Time) error {
 	return errors.ErrUnsupported
 }
 
-// refuseConnections closes every new connection until stop is called. A port is open before its
-// server runs. A client that had to wait there would not try another node meanwhile.
+// refuseConnections closes every new connection until stop is called. A port is opened before its server
+// starts. Without this, a client would wait on that port instead of trying another node.
 func refuseConnections(l net.Listener) (stop func()) {
 	d, ok := l.(interface{ SetDeadline(time.Time) error })
 	if !ok || d.SetDeadline(time.Time{}) != nil {
-		return func() {} // l is nil, or Accept could not be interrupted
+		return func() {} // l is nil, or its Accept cannot be interrupted
 	}
 	var refusing sync.WaitGroup
 	refusing.Go(func() {
@@ -162,14 +162,14 @@ func refuseConnections(l net.Listener) (stop func()) {
 		}
 	})
 	return sync.OnceFunc(func() {
-		_ = d.SetDeadline(time.Unix(1, 0)) // fails only if the port is closed, which ends Accept too
+		_ = d.SetDeadline(time.Unix(1, 0)) // fails only if the port is closed, which also unblocks Accept
 		refusing.Wait()
 		_ = d.SetDeadline(time.Time{})
 	})
 }
 
-// advertisedAddress returns the address at which others reach a port: the value of its --advertise
-// flag, or else the listen address, with the real port in place of port 0.
+// advertisedAddress returns the address that others use to reach a port. This is the value of the port's
+// --advertise flag if it is set. Otherwise, it is the listen address, with port 0 replaced by the actual port.
 func advertisedAddress(port, advertise, listen string, opened net.Addr) (string, error) {
 	if advertise != "" {
 		return advertise, nil // Validate has checked it

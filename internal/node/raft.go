@@ -15,7 +15,7 @@ import (
 	"coordd.dev/raftstore/hraft"
 )
 
-// openRaft opens raft and its data on this node's own disk.
+// openRaft opens the raft engine and its storage on this node's disk.
 func (n *Node) openRaft(ctx context.Context) (raftstore.Engine, io.Closer, error) {
 	if err := n.checkEngineDirs(n.identity.EtcdDir()); err != nil {
 		return nil, nil, err
@@ -66,8 +66,8 @@ func (n *Node) openRaft(ctx context.Context) (raftstore.Engine, io.Closer, error
 	return engine, disk, nil
 }
 
-// joinCluster returns once this node belongs to a cluster or ctx has ended. It returns the first
-// configuration if this node has to start the cluster with it.
+// joinCluster waits until this node belongs to a cluster or ctx is cancelled. If this node must bootstrap the
+// cluster, joinCluster returns the initial configuration.
 func (n *Node) joinCluster(ctx context.Context) ([]raftstore.Member, error) {
 	if len(n.join) > 0 && n.identity.ClusterID() != "" {
 		n.logger.Info("this node already belongs to a cluster, so --join has no effect", "cluster", n.identity.ClusterID())
@@ -87,14 +87,15 @@ func (n *Node) joinCluster(ctx context.Context) ([]raftstore.Member, error) {
 	return initial, nil
 }
 
-// openDisk opens raft's data. It refuses a member that has lost all or some of them, because such a
-// node could vote twice in one term.
+// openDisk opens raft's storage. It returns an error if a member has lost some or all of its data, because such
+// a node could vote twice in one term.
 func (n *Node) openDisk(ctx context.Context) (*hraft.Disk, error) {
 	dir := n.identity.RaftDir()
 	missing := n.missingData("raft")
 	member := n.identity.Phase() == peer.PhaseMember
 	if member && !dirExists(dir) {
-		// OpenDisk would create the directory, and then mv would put the old one into it.
+		// OpenDisk would create the directory. If the operator then moved the old one back with mv, it would
+		// end up inside the new one.
 		return nil, fmt.Errorf("open disk: %w", missing)
 	}
 	if err := checkMachineFormat(dir); err != nil {
@@ -117,8 +118,7 @@ func (n *Node) openDisk(ctx context.Context) (*hraft.Disk, error) {
 	return disk, nil
 }
 
-// detectOldCopy asks the other members whether they have seen this node with entries that it does
-// not have.
+// detectOldCopy asks the other members whether this node previously had entries that are now missing from its log.
 func (n *Node) detectOldCopy(ctx context.Context, disk *hraft.Disk) error {
 	lastIndex, err := disk.LastIndex()
 	if err != nil {
@@ -128,15 +128,15 @@ func (n *Node) detectOldCopy(ctx context.Context, disk *hraft.Disk) error {
 	return n.mux.DetectOldCopy(ctx)
 }
 
-// checkMachineFormat returns raftstore.ErrNewerFormat if only a newer coordd can read the newest
-// snapshot. OpenDisk checks all other formats, but does not know that of the machine.
+// checkMachineFormat returns raftstore.ErrNewerFormat if the latest snapshot requires a newer coordd. OpenDisk
+// checks all other formats, but does not know the state machine's format.
 func checkMachineFormat(raftDir string) error {
-	const headerSize = 64 // bytes that contain the format
+	const headerSize = 64 // enough bytes to include the format version
 	err := hraft.CheckSnapshot(raftDir, func(r io.Reader) error {
 		return replica.New().Restore(io.LimitReader(r, headerSize))
 	})
 	if errors.Is(err, raftstore.ErrNewerFormat) {
 		return err
 	}
-	return nil // any other error is because the rest of the snapshot was left out
+	return nil // other errors are expected, because only the snapshot's header was read
 }

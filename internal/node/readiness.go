@@ -18,8 +18,8 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// A health knows whether the node can be used, and if not, why. The parts of the node report to it.
-// The admin port and the log read it.
+// A health tracks whether the node is ready, and if not, why. The node's components update it, and the admin
+// port and the readiness log read it.
 type health struct {
 	// certificate is the client port's, or nil. An expired peer certificate does not affect readiness,
 	// because the node keeps working over its existing peer connections.
@@ -27,12 +27,12 @@ type health struct {
 
 	mu       sync.Mutex
 	cluster  error        // why the node has no cluster yet
-	engine   error        // why the engine does not run
-	server   func() error // why the server cannot be used; nil until there is a server
+	engine   error        // why the engine is not running
+	server   func() error // returns why the server is not ready; nil until there is a server
 	stopping bool
 }
 
-// What a health reports until the node knows more.
+// The initial errors of a health.
 var (
 	errStarting   = errors.New("starting")
 	errNotStarted = errors.New("not started")
@@ -42,8 +42,8 @@ func newHealth() *health {
 	return &health{cluster: errStarting, engine: errNotStarted}
 }
 
-// started reports whether the engine runs, or waits for something outside this node, or the node waits to
-// belong to a cluster.
+// started reports whether the node has finished its own part of the startup. This is the case if the engine is
+// running, if the engine is waiting for something outside this node, or if the node is waiting to join a cluster.
 func (h *health) started() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -98,7 +98,7 @@ func (h *health) checks() []check {
 	return checks
 }
 
-// ready returns the first reason why the node cannot be used, or nil if it can.
+// ready returns nil if the node is ready, and otherwise the error of the first check that fails.
 func (h *health) ready() error {
 	for _, c := range h.checks() {
 		if c.err != nil {
@@ -108,7 +108,8 @@ func (h *health) ready() error {
 	return nil
 }
 
-// serving returns why there is no server, or nil if there is one. The server need not be ready.
+// serving returns nil if the node has a server and is not shutting down, even if that server is not ready.
+// Otherwise, it returns the reason.
 func (h *health) serving() error {
 	h.mu.Lock()
 	serving := h.server != nil && !h.stopping
@@ -120,18 +121,17 @@ func (h *health) serving() error {
 }
 
 const (
-	readyInterval   = 10 * time.Second // between two checks while the node is ready
+	readyInterval   = 10 * time.Second // interval between checks while the node is ready
 	unreadyInterval = 250 * time.Millisecond
 
-	repeatAfter = 30 * time.Second // the log repeats a state that lasts
-	settleTime  = time.Second      // the log leaves out states that last less, such as an election
+	repeatAfter = 30 * time.Second // how often an unchanged state is logged again
+	settleTime  = time.Second      // shorter states, such as an election, are not logged
 )
 
 const stateReady = "ready"
 
-// watchReadiness logs whether the node is ready, closes n.ready when it is for the first time, and
-// stores changes of its membership. It checks when the leader changes, and regularly, because other
-// causes are not announced.
+// watchReadiness logs the node's readiness, closes n.ready when the node first becomes ready, and persists membership
+// changes. It checks after every leader change. It also polls, because there are no notifications for other changes.
 func (n *Node) watchReadiness(ctx context.Context, log *raftstore.Log) error {
 	first := sync.OnceFunc(func() { close(n.ready) })
 	firstIndex := sync.OnceValue(func() uint64 { return n.replica.State().Index })
@@ -149,7 +149,7 @@ func (n *Node) watchReadiness(ctx context.Context, log *raftstore.Log) error {
 			n.tokenFloor.warm.Store(firstIndex() < n.replica.State().Index)
 		}
 		if n.identity.Phase() == peer.PhaseAdopted {
-			interval = unreadyInterval // it waits for its vote
+			interval = unreadyInterval // the node is waiting to become a voter
 		}
 		if status.shouldLog(state, time.Now()) {
 			n.logReadiness(ctx, status.level, state, log.Engine())
@@ -163,9 +163,8 @@ func (n *Node) watchReadiness(ctx context.Context, log *raftstore.Log) error {
 	}
 }
 
-// storeMembership stores in the data directory that this node is a member, and the other members.
-// It does so only while there is a leader: until then other nodes may still have to ask this one
-// for the first configuration.
+// storeMembership records in the data directory that this node is a member, along with the member list. It does
+// nothing while there is no leader, because other nodes may still need to ask this one for the initial configuration.
 func (n *Node) storeMembership(engine raftstore.Engine) error {
 	if state, _ := engine.State(); state.LeaderID == "" || !isMember(engine, n.identity) {
 		return nil
@@ -176,8 +175,9 @@ func (n *Node) storeMembership(engine raftstore.Engine) error {
 	} else if err != nil {
 		return err
 	}
-	// Another leader can undo the entry that adds a node, which must then be able to join again. A node gets its
-	// vote only after that entry is committed. etcd reports no members before that.
+	// A new leader can discard the uncommitted entry that adds a node, and the node must then be able to join
+	// again. A node becomes a voter only after that entry is committed. etcd needs no such check, because it
+	// reports only committed members.
 	hasVote := func(m raftstore.Member) bool { return m.ID == n.identity.NodeID() && m.Voter }
 	if n.cfg.Engine == EngineRaft && !slices.ContainsFunc(engine.Members(), hasVote) {
 		return nil
@@ -201,13 +201,13 @@ func (n *Node) wasRemoved() bool {
 
 // A statusLog decides when to log the state of the node.
 type statusLog struct {
-	last  string // state that was logged last
+	last  string // the most recently logged state
 	when  time.Time
-	level slog.Level // for that state: INFO when it is new, WARN when it has lasted for repeatAfter
+	level slog.Level // level for that state: INFO when it is new, WARN after it has lasted for repeatAfter
 }
 
-// shouldLog reports whether to log the state now, and remembers it if so. States that differ only
-// in digits are the same, for example while a time counts down.
+// shouldLog reports whether to log the state now, and if so, records it as logged. States that differ only in
+// their digits, such as the steps of a countdown, are considered equal.
 func (l *statusLog) shouldLog(state string, now time.Time) bool {
 	since := now.Sub(l.when)
 	same := withoutDigits(state) == withoutDigits(l.last)

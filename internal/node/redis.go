@@ -12,7 +12,7 @@ import (
 	"coordd.dev/internal/server/capacity"
 )
 
-// redisStopTimeout is the part of drainTimeout that commands of Redis clients may take.
+// redisStopTimeout is how much of drainTimeout is spent waiting for Redis commands to finish.
 const redisStopTimeout = 2 * time.Second
 
 // A redisPort serves Redis clients. Without --listen-redis its methods do nothing.
@@ -21,7 +21,7 @@ type redisPort struct {
 	serving sync.WaitGroup
 }
 
-// openRedis begins to serve the Redis port, with the certificates and limits of the client port.
+// openRedis starts serving the Redis port, with the same certificates and limits as the client port.
 func (n *Node) openRedis(srv *server.Server, telemetry *exporter) *redisPort {
 	r := new(redisPort)
 	if n.ports.Redis == nil {
@@ -47,5 +47,5 @@ func (r *redisPort) stop(ctx context.Context) error {
 	return r.port.Stop(ctx)
 }
 
-// wait waits for the commands that stop has left. They end with the server.
+// wait waits for any commands that were still running when stop returned. They finish when the server stops.
 func (r *redisPort) wait() { r.serving.Wait() }

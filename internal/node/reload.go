@@ -10,8 +10,8 @@ import (
 	"coordd.dev/internal/server/audit"
 )
 
-// reload does what SIGHUP asks for. The audit log is opened again even if the settings have a fault,
-// because its old file may have been renamed.
+// reload handles SIGHUP. It reopens the audit log even if the settings are invalid, because the log file may
+// have been rotated.
 func (n *Node) reload(log *audit.Log) {
 	n.service.reload(func() {
 		n.reopenAuditLog(log)
@@ -21,18 +21,18 @@ func (n *Node) reload(log *audit.Log) {
 	})
 }
 
-// A settingsSource reads the settings of a running node again. It applies a new log level, which is the
-// only setting that can change while the node runs.
+// A settingsSource reloads the settings of a running node. It applies only the log level, because no other
+// setting can change without a restart.
 type settingsSource struct {
-	flags   *pflag.FlagSet // all settings with which the node was started
-	line    []string       // names of the flags that the command line had
+	flags   *pflag.FlagSet // the settings that the node was started with
+	line    []string       // names of the flags that were set on the command line
 	environ []string
-	level   *slog.LevelVar // of the node's log
+	level   *slog.LevelVar // the node's log level
 
-	warnings []string // about the settings at the start
+	warnings []string // warnings about the settings at startup
 }
 
-// newSettingsSource takes the flags of the command line, before mergeSettings adds the other settings.
+// newSettingsSource records which flags were set on the command line. Call it before mergeSettings sets other flags.
 func newSettingsSource(flags *pflag.FlagSet, environ []string) *settingsSource {
 	s := &settingsSource{flags: flags, environ: environ, level: new(slog.LevelVar)}
 	flags.Visit(func(f *pflag.Flag) { s.line = append(s.line, f.Name) })

@@ -24,7 +24,8 @@ func (c *Config) backupErrors() (errs []error) {
 	return errs
 }
 
-// newSchedule returns the schedule of --backup-dir, or nil. Run it only once the node has its server.
+// newSchedule returns the backup schedule, or nil if --backup-dir is not set. Do not run the schedule until the
+// node's server has been created.
 func (n *Node) newSchedule() *backup.Schedule {
 	if n.cfg.BackupDir == "" {
 		return nil

@@ -11,9 +11,10 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// A member that has no --join bootstraps a second cluster if it loses its data directory, and would then grant locks
-// that are held. Its former peers reveal this by connecting to it. However, a stale node connects in the same way,
-// and must not stop a cluster that is in use. So whether a single node yields to a claim depends on both sides:
+// If a member without --join loses its data directory, it bootstraps a second cluster, which could grant locks
+// that are already held. The node can detect this because its former peers keep connecting to it; such a
+// connection is called a claim. However, a stale node connects in the same way, and must not stop a cluster
+// that is in use. Whether a single node yields to a claim therefore depends on both sides:
 //
 //	this node's cluster               the caller has a leader    the caller has none
 //	never used                        yields                     yields

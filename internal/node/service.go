@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	// statusInterval is how often a service looks for a new state of the node.
+	// statusInterval is how often a service polls the node's state.
 	statusInterval = 250 * time.Millisecond
 
-	// longestStart is when a service reports that the node has started, although it still reads its data.
-	// systemd would end it after 90 seconds.
+	// longestStart is how long a service waits before it reports the node as started, even if the node is still
+	// reading its data. Otherwise, systemd would kill the node after 90 seconds.
 	longestStart = 30 * time.Second
 )
 
@@ -79,12 +79,12 @@ func (n *Node) runAsService(ctx context.Context) error {
 
 // A service reports the state of its node to systemd, if systemd has set NOTIFY_SOCKET. A nil service does nothing.
 //
-// The node counts as started when its engine runs, or when all that is missing is other nodes or an
-// external etcd. So systemctl start fails for wrong settings and damaged data, and returns on the first
-// machine of a new cluster before the second one is started. Whether clients can use the node is in the
-// status, and at /readyz.
+// The node counts as started when its engine is running, or when it is waiting only for other nodes or an
+// external etcd. As a result, systemctl start fails if the settings are invalid or the data is damaged, but on
+// the first machine of a new cluster it returns without waiting for the second. Readiness is reported
+// separately, in the status line and at /readyz.
 //
-// coordd starts no other programs, so none of them inherits NOTIFY_SOCKET.
+// coordd starts no child processes, so NOTIFY_SOCKET is never inherited.
 type service struct {
 	health  *health
 	logger  *slog.Logger
@@ -92,7 +92,7 @@ type service struct {
 	running sync.WaitGroup
 }
 
-// watch reports the state of the node until ctx ends or the node stops by itself.
+// watch reports the node's state until ctx is cancelled or the node starts to shut down.
 func (s *service) watch(ctx context.Context, stopping <-chan struct{}) {
 	began, last := time.Now(), ""
 	tick := time.NewTicker(statusInterval)
@@ -127,7 +127,8 @@ func (s *service) status() string {
 	return statusLine("Ready")
 }
 
-// statusLine returns a status without line breaks, which would begin another message.
+// statusLine formats a STATUS message. It replaces control characters, because a line break would start another
+// message.
 func statusLine(text string) string {
 	return "STATUS=" + strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {
@@ -137,7 +138,7 @@ func statusLine(text string) string {
 	}, text)
 }
 
-// reload runs f, and tells systemd that the node reads its settings again meanwhile.
+// reload calls f, and tells systemd that the node is reloading until f returns.
 func (s *service) reload(f func()) {
 	if s == nil || !s.started.Load() {
 		f()

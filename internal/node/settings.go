@@ -18,9 +18,9 @@ import (
 
 const envPrefix = "COORDD_"
 
-// Load completes and validates the settings, after the command line was parsed into the flags that
-// [Config.AddFlags] has added. Settings that the command line does not have come from environ, or else from
-// the file of --config. [Serve] logs what is doubtful in them, and reads the same sources again at each SIGHUP.
+// Load completes and validates the settings. Call it after parsing the command line into the flags that
+// [Config.AddFlags] added. Settings that are not on the command line are taken from environ, and then from the
+// --config file. [Serve] logs any warnings about the settings, and reloads the same sources on each SIGHUP.
 func (c *Config) Load(flags *pflag.FlagSet, environ []string) (err error) {
 	source := newSettingsSource(flags, environ)
 	if source.warnings, err = mergeSettings(flags, environ); err != nil {
@@ -34,12 +34,11 @@ func (c *Config) Load(flags *pflag.FlagSet, environ []string) (err error) {
 	return nil
 }
 
-// mergeSettings sets all flags that the command line does not have, from the environment or else
-// from the file of --config.
+// mergeSettings sets the flags that were not given on the command line. Environment variables take precedence
+// over the --config file.
 //
-// An unknown key in the file is an error. An unknown variable is only a warning, because it need not
-// be a mistake: Kubernetes adds variables such as COORDD_PORT to each pod if a Service is named
-// coordd.
+// An unknown key in the file is an error. An unknown environment variable is only a warning, because it may not
+// be a mistake: if a Kubernetes Service is named coordd, every pod gets variables such as COORDD_PORT.
 func mergeSettings(flags *pflag.FlagSet, environ []string) (warnings []string, err error) {
 	var errs []error
 	for _, kv := range environ {
@@ -96,7 +95,7 @@ func mergeFile(flags *pflag.FlagSet, path string) (warnings []string, err error)
 	return warnings, errors.Join(errs...)
 }
 
-// setFromFile sets a flag to the value of a key in the file, unless the flag is set already.
+// setFromFile sets a flag to a value from the config file, unless the flag is already set.
 func setFromFile(flags *pflag.FlagSet, key string, value any) error {
 	f := flags.Lookup(key)
 	if f == nil || key == "help" || key == "config" {
@@ -109,7 +108,7 @@ func setFromFile(flags *pflag.FlagSet, key string, value any) error {
 	return flags.Set(key, text)
 }
 
-// flagText returns a JSON value as it would be on the command line.
+// flagText converts a JSON value to its command-line form.
 func flagText(value any) (string, error) {
 	switch v := value.(type) {
 	case string:
@@ -133,10 +132,10 @@ func flagText(value any) (string, error) {
 	}
 }
 
-// bypassProxy makes the etcd members in the nodes connect to each other directly, even if the
-// environment names a proxy. etcd has no option for this: it uses net/http, which reads the
-// environment once. If traces or metrics are exported, which may need the proxy, only the nodes of
-// --join are excepted from it.
+// bypassProxy makes embedded etcd members connect to each other directly, even if the environment configures a
+// proxy. It has to set NO_PROXY because etcd has no option for this, and uses net/http, which reads the
+// environment only once. If traces or metrics are exported, the exporter may need the proxy, so only the
+// addresses in --join bypass it.
 func (c *Config) bypassProxy() error {
 	if c.Engine != EngineEtcd || !c.Etcd.embedded() {
 		return nil
@@ -150,7 +149,7 @@ func (c *Config) bypassProxy() error {
 		}
 		direct = strings.Join(append(join, os.Getenv("NO_PROXY"), os.Getenv("no_proxy")), ",")
 	}
-	// It depends on the version of net/http which of the two names it reads first.
+	// Set both names, because their precedence depends on the version of net/http.
 	if err := errors.Join(os.Setenv("NO_PROXY", direct), os.Setenv("no_proxy", direct)); err != nil {
 		return fmt.Errorf("bypass proxy: %w", err)
 	}

@@ -20,16 +20,16 @@ import (
 	"coordd.dev/raftstore/hraft"
 )
 
-// This file handles nodes that formed a cluster by themselves and then get a --join that names
-// others. That happens when a package starts coordd at install, before it is configured. Clients
-// would take the clusters of such nodes for one, and each cluster would grant the same lock. If
-// nobody has used the cluster of a node, the node starts again as a new one and joins the others.
-// Otherwise it accepts no clients until an operator has decided which data to keep.
+// This file handles nodes that formed a single-node cluster and are later restarted with a --join that lists
+// other nodes. This happens when installing a package starts coordd before it is configured. Clients would
+// mistake these separate clusters for one, and each cluster could grant the same lock. If a node's cluster was
+// never used, the node takes a new identity and joins the others. Otherwise, it rejects clients until an
+// operator has decided which data to keep.
 
-// A clusterHistory is what the data of a cluster's only member tell about the cluster.
+// A clusterHistory describes the past of a single-node cluster, based on the node's data.
 type clusterHistory struct {
 	alwaysSingle bool // the cluster never had another member
-	unused       bool // and nobody ever opened a session or changed anything
+	unused       bool // in addition, no client ever opened a session or changed anything
 }
 
 // openIdentity opens the data directory. If the node is the only member of an unused cluster and
@@ -64,8 +64,8 @@ func (n *Node) openIdentity(ctx context.Context) (err error) {
 	return err
 }
 
-// readHistory returns the history of the cluster and the directory that has it. If it cannot read
-// the data, it returns an empty history: the engine reads them next and returns the error.
+// readHistory returns the cluster's history and the engine's directory. If it cannot read the data, it returns
+// an empty history. The error is reported later, when the engine reads the same data.
 func (n *Node) readHistory(ctx context.Context) (engineDir string, h clusterHistory) {
 	raftDir, etcdDir := n.identity.RaftDir(), n.identity.EtcdDir()
 	switch {
@@ -89,9 +89,8 @@ func (n *Node) readHistory(ctx context.Context) (engineDir string, h clusterHist
 	return raftDir, h
 }
 
-// scanRaftLog reads the whole log. Entry 1 has the first configuration of a cluster, and each
-// change of the configuration is an entry of its own. A snapshot has the index of its
-// configuration.
+// scanRaftLog derives the cluster's history from the whole log. Entry 1 holds the initial configuration, and
+// each configuration change is a separate entry. A snapshot records the index of its configuration.
 func scanRaftLog(disk *hraft.Disk) (clusterHistory, error) {
 	snapshots, err := disk.SnapshotStore.List()
 	if err != nil {
@@ -124,17 +123,17 @@ func scanRaftLog(disk *hraft.Disk) (clusterHistory, error) {
 		case raft.LogCommand:
 			e, err := raftstore.DecodeEntry(entry.Data)
 			h.unused = h.unused && err == nil && replica.Unused(e)
-		default: // entries that only raft needs
+		default: // raft's internal entries
 		}
 	}
 	return h, nil
 }
 
-// conflictInterval is how often a node that accepts no clients checks whether the conflict is over.
+// conflictInterval is how often a blocked node checks whether its conflicts have been resolved.
 const conflictInterval = time.Second
 
-// A blockReason is why a node accepts no clients, although its cluster works. The server waits for
-// changes of it.
+// A blockReason holds the reason why a node rejects clients even though its cluster works. The server watches
+// it for changes.
 type blockReason struct {
 	mu      sync.Mutex
 	err     error         // nil if the node accepts clients
@@ -160,11 +159,11 @@ func (b *blockReason) set(err error) {
 	b.changed = make(chan struct{})
 }
 
-// checkConflicts blocks clients if this node is a cluster of its own, and a node at an address of
-// --join should be in it but is not.
+// checkConflicts blocks clients if this node has always been a single-node cluster and conflicts with a node
+// that is listed in --join.
 func (n *Node) checkConflicts(ctx context.Context, storage io.Closer) {
-	// With raft, openIdentity has read this from the log. A member of etcd knows it only while it
-	// runs.
+	// With raft, openIdentity has already read alwaysSingle from the log. An etcd member can report it only
+	// while the member is running.
 	if s, ok := storage.(interface{ AlwaysAlone() bool }); ok && len(n.join) > 0 {
 		n.alwaysSingle = s.AlwaysAlone()
 	}
@@ -174,8 +173,7 @@ func (n *Node) checkConflicts(ctx context.Context, storage io.Closer) {
 	}
 }
 
-// watchConflicts accepts clients again once there is no conflict any more, or once the cluster has
-// another member.
+// watchConflicts unblocks clients when all conflicts are resolved or the cluster gains another member.
 func (n *Node) watchConflicts(ctx context.Context, engine raftstore.Engine) {
 	tick := time.NewTicker(conflictInterval)
 	defer tick.Stop()
@@ -199,10 +197,10 @@ func (n *Node) isLeftover(c peer.Conflict) bool {
 	return !c.HasLeader && slices.Contains(n.replica.Sources(), c.Cluster)
 }
 
-// conflictError describes the conflicts and how to end them. It returns nil if there are none.
+// conflictError describes the conflicts and how to resolve them. It returns nil if there are none.
 func (n *Node) conflictError() error {
 	var others, copies, waiting, addCommands []string
-	formed := false // another cluster has several members, and works
+	formed := false // another cluster has several members and a leader
 	for _, c := range n.conflicts {
 		switch c.Kind {
 		case peer.ConflictCluster:

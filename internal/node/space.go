@@ -12,10 +12,11 @@ import (
 	"coordd.dev/internal/server/capacity"
 )
 
-// logRoom is the space that the log takes between two snapshots, in bytes.
+// logRoom is the disk space that the log uses between two snapshots, in bytes.
 const logRoom = 256 << 20
 
-// diskSpace returns the free bytes and the size of the file system with dir. Both are 0 if they are unknown.
+// diskSpace returns the free space and total size, in bytes, of the file system that contains dir. Both are 0
+// if they are unknown.
 func diskSpace(dir string) (available, size int64) {
 	var disk syscall.Statfs_t
 	if syscall.Statfs(dir, &disk) != nil {
@@ -39,8 +40,8 @@ func sameFileSystem(a, b string) bool {
 	return syscall.Stat(a, &first) == nil && syscall.Stat(b, &second) == nil && first.Dev == second.Dev
 }
 
-// SnapshotBytes returns the log growth that triggers a snapshot on a disk with the given budget, which is the
-// space that other files leave to the Raft log and the snapshots.
+// SnapshotBytes returns how much the log may grow before a snapshot is triggered. budget is the disk space that
+// is available for the Raft log and the snapshots.
 func SnapshotBytes(budget int64) int64 { return min(max(budget/16, 8<<20), logRoom/2) }
 
 // DiskLimit returns how much state fits on a disk with the given budget. Besides the usual log, a node needs
@@ -54,14 +55,15 @@ func DiskLimit(budget int64) capacity.Limit {
 	return capacity.NewLimit(capacity.Disk, budget, (budget-partialSegments-2*SnapshotBytes(budget))/4)
 }
 
-// A raftSpace fits the Raft log and its snapshots to the current budget of a disk.
+// A raftSpace derives the limits for the Raft log and its snapshots from the current disk budget.
 type raftSpace struct {
 	measure    func() (budget int64, known bool)
-	lastBudget int64        // measured by the previous call of limits
-	budget     atomic.Int64 // behind the latest limit; read by the engine
+	lastBudget int64        // the measurement from the previous call to limits
+	budget     atomic.Int64 // the budget that the latest limit is based on; read by the engine
 }
 
-// newRaftSpace returns the space in dir. used returns the size of the log and the snapshots.
+// newRaftSpace returns a raftSpace for the disk that contains dir. used returns the size of the log and the
+// snapshots.
 func newRaftSpace(dir string, used func() int64) *raftSpace {
 	s := &raftSpace{measure: func() (int64, bool) {
 		available, total := diskSpace(dir)
@@ -83,7 +85,7 @@ func (s *raftSpace) limits() []capacity.Limit {
 	return []capacity.Limit{DiskLimit(budget)}
 }
 
-// snapshotBytes returns the log growth that the latest limit allows for.
+// snapshotBytes returns SnapshotBytes for the current budget.
 func (s *raftSpace) snapshotBytes() int64 { return SnapshotBytes(s.budget.Load()) }
 
 // isDiskFull reports whether a write failed for lack of space. etcd and bbolt do not always wrap that error.
@@ -99,10 +101,10 @@ func (n *Node) explainFullDisk(err error) error {
 	return fmt.Errorf("%w; free up space on the disk of %s without deleting anything in that directory, and start the node again", err, n.cfg.DataDir)
 }
 
-// checkRoom returns an error if the restore of a backup of this size would fill the node's disk or etcd,
-// which would stop the cluster.
+// checkRoom returns an error if restoring a backup of this size would fill the node's disk or etcd, which would
+// stop the cluster.
 func (n *Node) checkRoom(size int64) error {
-	mib := size >> 20 // so that no product overflows
+	mib := size >> 20 // use MiB so that the multiplications cannot overflow
 	if n.cfg.Engine == EngineEtcd {
 		stats, flag := (*n.engine.Load()).Stats(), "etcd's members with a larger --quota-backend-bytes"
 		quota := stats.EtcdQuota
@@ -125,8 +127,9 @@ func (n *Node) checkRoom(size int64) error {
 	return nil
 }
 
-// A reservingWriter writes a backup to the file system that has the node's data. It fails before it takes the
-// space for the log and for the next snapshot, which is as large as the backup, because the node would stop.
+// A reservingWriter writes a backup to the same file system as the node's data. It fails rather than use the
+// space that is needed for the log and the next snapshot, because the node would stop without that space. The
+// snapshot is as large as the backup.
 type reservingWriter struct {
 	to      io.Writer
 	dataDir string

@@ -25,13 +25,11 @@ import (
 	"coordd.dev/internal/telemetry"
 )
 
-// flushTimeout bounds the last export, so that a collector that does not answer does not delay the
-// stop.
+// flushTimeout limits the final export, so that an unresponsive collector cannot delay the shutdown.
 const flushTimeout = 2 * time.Second
 
-// An exporter exports the traces and metrics of a node. Each node has its own, because coordd dev
-// runs several in one process. The libraries read the OTEL_ variables from the environment of the
-// process.
+// An exporter exports a node's traces and metrics. Each node has its own exporter, because coordd dev runs
+// several nodes in one process. The libraries read their OTEL_ variables from the process's environment.
 type exporter struct {
 	logger     *slog.Logger
 	tracers    trace.TracerProvider
@@ -86,8 +84,8 @@ func (t *exporter) openTraces(ctx context.Context, res *resource.Resource) {
 	}
 }
 
-// openMetrics serves the metrics on the admin port, for Prometheus, and also exports them if the
-// environment says so.
+// openMetrics sets up the Prometheus handler for the admin port, and any metric exporters that the environment
+// configures.
 func (t *exporter) openMetrics(ctx context.Context, res *resource.Resource) error {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(
@@ -109,12 +107,12 @@ func (t *exporter) openMetrics(ctx context.Context, res *resource.Resource) erro
 	return nil
 }
 
-// observe adds the metrics of the node, whose values read returns at each collection.
+// observe registers the node's metrics. Each collection calls read to get their values.
 func (t *exporter) observe(read func() telemetry.NodeState) *telemetry.Node {
 	return telemetry.NewNode(t.meters, read)
 }
 
-// anySet reports whether one of the environment variables is set and not empty.
+// anySet reports whether any of the environment variables has a non-empty value.
 func anySet(names ...string) bool {
 	for _, name := range names {
 		if os.Getenv(name) != "" {
@@ -124,8 +122,7 @@ func anySet(names ...string) bool {
 	return false
 }
 
-// close exports the remaining data. An error is only logged, because it should not make the stop
-// fail.
+// close flushes the remaining data. It only logs errors, because they should not make the shutdown fail.
 func (t *exporter) close() {
 	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 	defer cancel()
@@ -134,7 +131,7 @@ func (t *exporter) close() {
 	}
 }
 
-// stop exports the remaining data until ctx ends.
+// stop flushes the remaining data, and gives up when ctx is done.
 func (t *exporter) stop(ctx context.Context) error {
 	var errs []error
 	for _, stop := range t.stops {
@@ -143,18 +140,18 @@ func (t *exporter) stop(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// LogTelemetryErrors makes this node's log the one that gets the errors of exports. OpenTelemetry has one
-// handler of errors for the whole process, so a program with several nodes calls it for one of them.
+// LogTelemetryErrors sends export errors to this node's log. OpenTelemetry's error handler is global, so a
+// program that runs several nodes should call this method on only one of them.
 func (n *Node) LogTelemetryErrors() { logTelemetryErrors(n.logger) }
 
-// logTelemetryErrors logs errors of exports for the whole process, and drops repetitions.
+// logTelemetryErrors installs a global handler that logs export errors and suppresses duplicates.
 func logTelemetryErrors(logger *slog.Logger) {
 	limited := slog.New(newLimitedHandler(logger.Handler(), nil))
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { limited.Warn("telemetry", "err", err) }))
 }
 
-// metricState returns the values of the node's own metrics. It is called at each collection, from the
-// start of the process until telemetry closes, and must not wait for other nodes.
+// metricState returns the values of the node's own metrics. It must not wait for other nodes. It is called for
+// every collection, including those during startup and shutdown.
 func (n *Node) metricState() telemetry.NodeState {
 	s := telemetry.NodeState{Ready: n.health.ready() == nil, IssuerKeys: make(map[string]time.Time)}
 	for _, issuer := range n.issuers() {
@@ -185,7 +182,7 @@ func (n *Node) metricState() telemetry.NodeState {
 		if m.Voter {
 			s.Voters++
 		}
-		// A node that waits for a snapshot learns only from the other nodes how far the log reaches.
+		// While a node waits for a snapshot, only the other nodes' applied indexes show how far behind it is.
 		if seen := n.identity.LastSeen(m.ID); seen > applied {
 			log.Behind = max(log.Behind, seen-applied)
 		}

@@ -13,7 +13,7 @@ import (
 	"coordd.dev/internal/telemetry"
 )
 
-// A portTLS has the TLS configurations of a node's ports. A port without one is plain text.
+// A portTLS holds the TLS configurations of a node's ports. A port without a configuration uses plaintext.
 type portTLS struct {
 	client, admin, redis *tls.Config
 	peer                 *peer.TLS
@@ -24,9 +24,8 @@ type portTLS struct {
 	certificates map[telemetry.Port]*certs.Source
 }
 
-// openTLS reads the certificates. It returns an error for a certificate that other nodes could not
-// use, instead of letting them fail later. clientAddress and peerAddress are the addresses at which
-// others reach this node.
+// openTLS loads the certificates. If other nodes would reject the peer certificate, it returns an error now instead
+// of letting their connections fail later. clientAddress and peerAddress are this node's advertised addresses.
 func (c *Config) openTLS(clientAddress, peerAddress string, logger *slog.Logger) (t portTLS, err error) {
 	t.certificates = make(map[telemetry.Port]*certs.Source)
 	t.handshaker = certs.NewHandshaker(max(1, runtime.GOMAXPROCS(0)*3/4))

@@ -14,15 +14,16 @@ import (
 )
 
 const (
-	// maxClockSpread is how far apart clocks may be and still agree.
+	// maxClockSpread is the largest difference at which two clocks are considered to agree.
 	maxClockSpread = time.Minute
 
 	// clockTimeout limits how long a cold start waits for the clocks of the other members.
 	clockTimeout = 2 * time.Second
 )
 
-// A tokenFloor raises the fencing tokens to the wall clock after a cold start of the cluster (rule C1). No node can tell
-// whether all storage was rolled back while the cluster was down, in which case tokens would otherwise repeat.
+// A tokenFloor advances the fencing tokens to a value based on the wall clock after a cold start of the cluster
+// (rule C1). No node can tell whether all storage was rolled back while the cluster was down. Without the
+// floor, such a rollback would make tokens repeat.
 type tokenFloor struct {
 	node *Node
 	warm atomic.Bool // this process has seen the log grow while the cluster served clients
@@ -47,8 +48,8 @@ func (f *tokenFloor) Command(ctx context.Context) []byte {
 	return machine.AppendCommand(nil, &machine.Bootstrap{Cluster: f.node.identity.ClusterID(), Floor: core.Token(now) << replica.TokensPerMilli})
 }
 
-// askClocks returns how far the clocks of a majority are ahead of this node's. One wrong clock must not count, because
-// tokens never decrease again.
+// askClocks returns how far the clocks of a majority are ahead of this node's clock. It requires a majority to
+// agree because tokens never decrease, so the effect of one wrong clock would be permanent.
 func (f *tokenFloor) askClocks(ctx context.Context) (offset time.Duration, agreed bool) {
 	n := f.node
 	others := slices.DeleteFunc(slices.Clone(n.members()), func(m raftstore.Member) bool { return !m.Voter || m.ID == n.identity.NodeID() })
@@ -77,7 +78,8 @@ func (f *tokenFloor) askClocks(ctx context.Context) (offset time.Duration, agree
 	return agreedOffset(offsets, voters)
 }
 
-// agreedOffset sorts the offsets, and returns the highest one of a majority that is within maxClockSpread.
+// agreedOffset looks for a majority of the voters whose offsets are within maxClockSpread of each other, and
+// returns the highest offset in that majority. It sorts offsets in place.
 func agreedOffset(offsets []time.Duration, voters int) (offset time.Duration, agreed bool) {
 	slices.Sort(offsets)
 	for high := len(offsets) - 1; high >= voters/2; high-- {

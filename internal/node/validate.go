@@ -22,7 +22,7 @@ const (
 	minEtcdQuota       = 128 << 20 // below this, the reserves would not fit
 )
 
-// Validate returns all errors in the settings that can be found before anything is opened.
+// Validate checks the settings without opening any files or ports, and returns all errors that it finds.
 func (c *Config) Validate() error {
 	errs := slices.Concat(c.listenErrors(), c.tlsErrors(), c.etcdErrors(), c.backupErrors(),
 		hostErrors("--api-hosts", c.APIHosts), hostErrors("--console-hosts", c.ConsoleHosts))
@@ -83,7 +83,7 @@ func (c *Config) Validate() error {
 	return errors.Join(errs...)
 }
 
-// listenErrors refuses malformed addresses, and ports that other machines could use without TLS.
+// listenErrors reports malformed addresses, and ports that other machines could reach without TLS.
 func (c *Config) listenErrors() (errs []error) {
 	const certAndKey = "--cert-file and --key-file"
 	for _, l := range []struct {
@@ -108,9 +108,9 @@ func (c *Config) listenErrors() (errs []error) {
 	return errs
 }
 
-// tlsErrors finds TLS flags that need others which are missing.
+// tlsErrors reports TLS flags that are set without the other flags that they require.
 func (c *Config) tlsErrors() (errs []error) {
-	// split takes pairs of a flag and its value, and returns which flags are set and which are not.
+	// split takes alternating flag names and values, and returns which flags are set and which are not.
 	split := func(flags ...string) (set, missing []string) {
 		for i := 0; i < len(flags); i += 2 {
 			if flags[i+1] != "" {
