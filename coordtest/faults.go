@@ -16,8 +16,8 @@ import (
 // faults records the active network faults.
 type faults struct {
 	sides    map[string]int  // maps each node passed to Partition to its group; nil without a partition
-	isolated map[string]bool // nodes
-	paused   map[string]bool // nodes and clients
+	isolated map[string]bool // by node name
+	paused   map[string]bool // by node or client name
 }
 
 func newFaults() faults {

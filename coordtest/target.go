@@ -31,14 +31,14 @@ type proxy struct {
 
 	mu     sync.Mutex
 	closed bool
-	conns  map[net.Conn]struct{} // on both sides
+	conns  map[net.Conn]struct{} // open connections on both sides of the proxy
 }
 
 func (p *proxy) accept(ctx context.Context) {
 	for {
 		conn, err := p.lis.Accept()
 		if err != nil {
-			return // close has closed the listener
+			return // the listener was closed
 		}
 		if p.add(conn) {
 			p.running.Go(func() { p.forward(ctx, conn) })
@@ -62,7 +62,7 @@ func (p *proxy) forward(ctx context.Context, conn net.Conn) {
 	defer p.remove(node)
 	var upstream sync.WaitGroup
 	upstream.Go(func() {
-		_, _ = io.Copy(node, conn) // an error ends the connection like io.EOF
+		_, _ = io.Copy(node, conn) // an error is handled like io.EOF
 		_ = node.Close()
 	})
 	_, _ = io.Copy(conn, node)

@@ -51,7 +51,7 @@ type engine struct {
 	cutOff map[string]bool // nodes that cannot reach etcd
 }
 
-// A conn is the connection of a node to etcd.
+// A conn is a node's connection to etcd.
 type conn struct {
 	link   *etcdtest.Link
 	client *clientv3.Client
@@ -85,7 +85,7 @@ func (e *engine) Open(node raftstore.Member, _ []raftstore.Member, machine rafts
 func (e *engine) Kill(node string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	_ = e.conns[node].client.Close() // always returns an error: the context is cancelled
+	_ = e.conns[node].client.Close() // always returns context.Canceled
 	delete(e.conns, node)
 }
 

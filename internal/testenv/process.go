@@ -46,7 +46,7 @@ func TryStart(t testing.TB, cmd *exec.Cmd) (*Process, error) {
 	p := &Process{Cmd: cmd, In: in, Out: bufio.NewScanner(out), t: t}
 	t.Cleanup(func() {
 		if cmd.Process.Kill() == nil { // otherwise the test has already waited for it
-			_ = p.Close() // reports the signal
+			_ = p.Close() // the error only reports the signal
 		}
 	})
 	return p, nil

@@ -6,8 +6,9 @@ import (
 	"syscall"
 )
 
-// ResetSignals prevents child processes from inheriting the signals that are ignored under nohup or in a script's
-// background job. It catches them instead, which gives them their default action in a child.
+// ResetSignals keeps child processes from inheriting ignored signals, as they would under nohup or in a
+// script's background job. It installs a handler for those signals, because a handled signal reverts to its
+// default action in a child.
 func ResetSignals() {
 	for _, sig := range []os.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT} {
 		if signal.Ignored(sig) {

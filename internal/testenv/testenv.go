@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Patience is how long a test waits for something that must happen. It only ends a test that would hang, so
-// it is far longer than any stall of a busy machine.
+// Patience is how long a test waits for something that must happen. Its only purpose is to fail a test that
+// would otherwise hang, so it is far longer than any stall on a busy machine.
 const Patience = 2 * time.Minute
 
 // System skips the test under -short. A test calls it if it starts a program, opens a port or waits for the
@@ -21,7 +21,8 @@ func System(t testing.TB) {
 	}
 }
 
-// Needs is [System] for a test that runs these programs. It calls [Missing] if one of them is not on the PATH.
+// Needs is like [System], for a test that runs the given programs. It calls [Missing] if one of them is not on
+// the PATH.
 func Needs(t testing.TB, programs ...string) {
 	t.Helper()
 	System(t)
@@ -32,8 +33,8 @@ func Needs(t testing.TB, programs ...string) {
 	}
 }
 
-// Missing ends a test for which the machine lacks something. It skips the test, or fails it if the
-// environment variable CI is set, because CI must run everything.
+// Missing skips a test because the machine lacks a prerequisite. If the CI environment variable is set, it
+// fails the test instead, because CI must run everything.
 func Missing(t testing.TB, format string, args ...any) {
 	t.Helper()
 	if os.Getenv("CI") != "" {
@@ -43,12 +44,12 @@ func Missing(t testing.TB, format string, args ...any) {
 }
 
 // Eventually calls check until it returns nil, and fails the test with the last error after [Patience]. Use it
-// for a state that announces itself by no event, such as a file that another process writes.
+// when there is no event to wait for, such as when another process writes a file.
 func Eventually(t testing.TB, check func() error) {
 	t.Helper()
 	deadline := time.Now().Add(Patience)
 	for pause := time.Millisecond; ; pause = min(2*pause, 50*time.Millisecond) {
-		late := time.Now().After(deadline) // before the check, so that a stall is followed by one more
+		late := time.Now().After(deadline) // read the clock first, so that check runs once more after a stall
 		err := check()
 		if err == nil {
 			return
@@ -60,8 +61,9 @@ func Eventually(t testing.TB, check func() error) {
 	}
 }
 
-// Size returns full, or short under -short and under the race detector, which makes code about ten times as
-// slow. A test that is slow only because of its size takes its number of rounds or objects from here.
+// Size returns full by default. It returns short under -short, and under the race detector, which slows code
+// down about tenfold. A test that is slow only because of its size should use Size for its number of iterations
+// or objects.
 func Size(short, full int) int {
 	if testing.Short() || raceDetector {
 		return short

@@ -16,40 +16,40 @@ import (
 )
 
 const (
-	startTimeout = time.Minute           // for a process to become ready
-	stopTimeout  = time.Minute           // before a process that was asked to stop is killed
-	pollInterval = 50 * time.Millisecond // between questions to a process that is not ready
-	askTimeout   = time.Second           // for one answer
-	stallLimit   = "1m"                  // flag of coordd; compilers beside a test can delay a write by more than the default of 2s
+	startTimeout = time.Minute           // how long a process may take to become ready
+	stopTimeout  = time.Minute           // how long a process may take to stop before it is killed
+	pollInterval = 50 * time.Millisecond // interval between readiness checks
+	askTimeout   = time.Second           // timeout for one request
+	stallLimit   = "1m"                  // --disk-stall-limit; concurrent builds can delay a write by more than the default of 2s
 )
 
-// A Cluster is some coordd processes. Its methods must not be called at the same time.
+// A Cluster is a set of coordd processes. It is not safe for concurrent use.
 type Cluster struct {
 	nodes  []*Node
-	ports  []*ports.Block // none after Stop
+	ports  []*ports.Block // nil after Stop
 	binary string
-	dir    string // of data and logs, unless a NodeConfig names another
+	dir    string // holds the logs, and the data unless NodeConfig.Data is set
 	flags  []string
 }
 
-// A NodeConfig says where a node runs, for clusters whose nodes do not simply share the loopback
+// A NodeConfig specifies where a node runs. Use it for clusters whose nodes do not simply share the loopback
 // interface. The test must be able to reach all addresses.
 type NodeConfig struct {
 	Name string
-	Data string // data directory; "" is one below that of the cluster
+	Data string // data directory; "" means a subdirectory of the cluster's directory
 
 	Client, Peer, Admin string // addresses on which the node listens
-	Redis               string // the same for Redis clients; "" for none, which old releases need
+	Redis               string // listen address for Redis clients; "" for none, as old releases require
 
-	// These are the addresses that the node tells others, if they differ.
+	// The advertised addresses, if they differ from the listen addresses.
 	AdvertiseClient, AdvertisePeer string
 
-	Flags  []string // in addition to those of the cluster
+	Flags  []string // added to the cluster's flags
 	Launch Launcher // see Process
 }
 
-// New makes a cluster of up to five nodes without starting them. Their data and logs are below dir.
-// The flags of coordd come in addition to those that form the cluster.
+// New creates a cluster of up to five nodes without starting them. Their data and logs are stored in dir. The
+// given coordd flags are added to those that form the cluster.
 func New(binary, dir string, n int, flags ...string) (*Cluster, error) {
 	block, err := ports.Reserve(3 * n)
 	if err != nil {
@@ -67,7 +67,7 @@ func New(binary, dir string, n int, flags ...string) (*Cluster, error) {
 	return c, nil
 }
 
-// NewFromConfigs is New with a node for each config.
+// NewFromConfigs is like New, but creates one node per config.
 func NewFromConfigs(binary, dir string, configs []NodeConfig, flags ...string) *Cluster {
 	c := &Cluster{binary: binary, dir: dir, flags: flags}
 	for _, config := range configs {
@@ -80,7 +80,7 @@ func NewFromConfigs(binary, dir string, configs []NodeConfig, flags ...string) *
 	return c
 }
 
-// newNode makes a node without the flags with which it finds the others.
+// newNode creates a node. The caller adds the flags for joining the cluster.
 func (c *Cluster) newNode(config NodeConfig) *Node {
 	n := &Node{
 		Process: Process{
@@ -118,7 +118,7 @@ func (c *Cluster) peers() []string {
 	return peers
 }
 
-// Start is New and then Cluster.Start.
+// Start calls New and then Cluster.Start.
 func Start(ctx context.Context, binary, dir string, n int, flags ...string) (*Cluster, error) {
 	c, err := New(binary, dir, n, flags...)
 	if err != nil {
@@ -130,7 +130,7 @@ func Start(ctx context.Context, binary, dir string, n int, flags ...string) (*Cl
 	return c, nil
 }
 
-// StartWithRedis is Start with a port for Redis clients on each node: see Node.Redis.
+// StartWithRedis is like Start, but gives each node a Redis port. See Node.Redis.
 func StartWithRedis(ctx context.Context, binary, dir string, n int, flags ...string) (*Cluster, error) {
 	c, err := New(binary, dir, n, flags...)
 	if err != nil {
@@ -145,8 +145,8 @@ func StartWithRedis(ctx context.Context, binary, dir string, n int, flags ...str
 	return c, nil
 }
 
-// ListenRedis gives each node that has no port for Redis clients one on loopback, from its next start
-// on. Releases without the flag --listen-redis cannot be started then.
+// ListenRedis assigns a loopback Redis port to each node that has none. It takes effect when the node next
+// starts. Afterwards, the nodes cannot run releases that lack the --listen-redis flag.
 func (c *Cluster) ListenRedis() error {
 	block, err := ports.Reserve(len(c.nodes))
 	if err != nil {
@@ -161,8 +161,8 @@ func (c *Cluster) ListenRedis() error {
 	return nil
 }
 
-// Add makes a node that asks to join the cluster, without starting it. Somebody has to add it as a
-// member.
+// Add creates a node that is configured to join the cluster, but does not start it. The caller must also add
+// the node as a member.
 func (c *Cluster) Add(name string) (*Node, error) {
 	block, err := ports.Reserve(3)
 	if err != nil {
@@ -173,7 +173,7 @@ func (c *Cluster) Add(name string) (*Node, error) {
 	return c.AddFromConfig(NodeConfig{Name: name, Client: addresses[0], Peer: addresses[1], Admin: addresses[2]}), nil
 }
 
-// AddFromConfig is Add with a config.
+// AddFromConfig is like Add, but uses the given config.
 func (c *Cluster) AddFromConfig(config NodeConfig) *Node {
 	n := c.newNode(config)
 	n.Args = slices.Concat(n.Args, []string{"--join", strings.Join(c.peers(), ",")}, c.flags)
@@ -181,7 +181,7 @@ func (c *Cluster) AddFromConfig(config NodeConfig) *Node {
 	return n
 }
 
-// Remove forgets a node, which must not run any more.
+// Remove removes a node from c. The node must already be stopped.
 func (c *Cluster) Remove(node *Node) {
 	c.nodes = slices.DeleteFunc(c.nodes, func(n *Node) bool { return n == node })
 }
@@ -193,14 +193,15 @@ func (c *Cluster) Setenv(env ...string) {
 	}
 }
 
-// UseTLS sets how the methods of this package connect to nodes whose flags demand TLS.
+// UseTLS sets the TLS configuration that this package uses to connect to the nodes. Call it if their flags
+// enable TLS.
 func (c *Cluster) UseTLS(conf *tls.Config) {
 	for _, n := range c.nodes {
 		n.tls = conf
 	}
 }
 
-// Start starts all nodes and waits until they are ready. If one of them fails, it stops all.
+// Start starts all nodes and waits until they are ready. If one of them fails, Start stops all of them.
 func (c *Cluster) Start(ctx context.Context) error {
 	if err := startAll(ctx, c.nodes); err != nil {
 		return errors.Join(err, c.Stop())
@@ -208,10 +209,10 @@ func (c *Cluster) Start(ctx context.Context) error {
 	return nil
 }
 
-// Nodes returns the nodes in the order in which they were made.
+// Nodes returns the nodes in creation order.
 func (c *Cluster) Nodes() []*Node { return c.nodes }
 
-// Target returns the client addresses of all nodes, in the form of COORD_ENDPOINTS.
+// Target returns the client addresses of all nodes, in the format of COORD_ENDPOINTS.
 func (c *Cluster) Target() string {
 	var addresses []string
 	for _, n := range c.nodes {
@@ -220,7 +221,7 @@ func (c *Cluster) Target() string {
 	return strings.Join(addresses, ",")
 }
 
-// Leader waits until a node leads.
+// Leader waits until there is a leader, and returns it.
 func (c *Cluster) Leader(ctx context.Context) (leader *Node, err error) {
 	err = poll(ctx, func(ctx context.Context) error {
 		for _, n := range c.nodes {
@@ -234,8 +235,8 @@ func (c *Cluster) Leader(ctx context.Context) (leader *Node, err error) {
 	return leader, err
 }
 
-// Stop stops all nodes that run with SIGTERM. It returns an error if a node does not exit with 0 in
-// time. It may be called again.
+// Stop sends SIGTERM to all running nodes. It returns an error unless each of them exits with code 0 in time.
+// It is idempotent.
 func (c *Cluster) Stop() error {
 	var errs []error
 	for _, n := range c.nodes {

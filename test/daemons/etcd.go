@@ -16,28 +16,26 @@ import (
 	"coordd.dev/internal/testenv/ports"
 )
 
-// An Etcd is a cluster of etcd processes in which coordd can keep its log. It elects leaders twice
-// as fast as usual, and compacts everything that is older than a second or two. Its methods must
-// not be called at the same time.
+// An Etcd is a cluster of etcd processes that can store coordd's log. It elects leaders twice as fast as by
+// default, and compacts all history that is older than a second or two. It is not safe for concurrent use.
 type Etcd struct {
 	members []*EtcdMember
-	ports   *ports.Block // nil with NewEtcdFromConfigs, and after Stop
+	ports   *ports.Block // nil after Stop, or if created by NewEtcdFromConfigs
 }
 
-// An EtcdMember is an etcd process, which may run or not. Stop it with Kill, which does not harm
-// its data: after SIGTERM etcd ends with that signal, which Terminate takes for a failure.
+// An EtcdMember is an etcd process, which may or may not be running. Stop it with Kill, which does not damage
+// its data. Terminate would report a failure, because etcd handles SIGTERM by exiting with that signal.
 type EtcdMember struct {
 	Process
 	Client string // host:port for clients
 	Data   string // data directory
 
-	listenClient string // Client as this machine reaches it
+	listenClient string // the client address to use from this machine
 	tls          *tls.Config
 }
 
-// NewEtcd makes a cluster of up to seven members without starting them. Their data and logs are
-// below dir. The flags of etcd come in addition to those that form the cluster. If they contain
-// --cert-file, call UseTLS before Start.
+// NewEtcd creates a cluster of up to seven members without starting them. Their data and logs are stored in dir. The
+// given etcd flags are added to those that form the cluster. If they include --cert-file, call UseTLS before Start.
 func NewEtcd(binary, dir string, n int, flags ...string) (*Etcd, error) {
 	block, err := ports.Reserve(2 * n)
 	if err != nil {
@@ -53,8 +51,8 @@ func NewEtcd(binary, dir string, n int, flags ...string) (*Etcd, error) {
 	return e, nil
 }
 
-// NewEtcdFromConfigs is NewEtcd with a member for each config. It ignores Admin and Flags, which
-// are for coordd.
+// NewEtcdFromConfigs is like NewEtcd, but creates one member per config. It ignores Admin and Flags, which
+// apply only to coordd.
 func NewEtcdFromConfigs(binary, dir string, configs []NodeConfig, flags ...string) *Etcd {
 	scheme := "http://"
 	if slices.Contains(flags, "--cert-file") {
@@ -84,14 +82,14 @@ func NewEtcdFromConfigs(binary, dir string, configs []NodeConfig, flags ...strin
 	return e
 }
 
-// UseTLS sets how the methods of this package connect to the members.
+// UseTLS sets the TLS configuration that this package uses to connect to the members.
 func (e *Etcd) UseTLS(conf *tls.Config) {
 	for _, m := range e.members {
 		m.tls = conf
 	}
 }
 
-// Start starts all members and waits until they are ready. If one of them fails, it stops all.
+// Start starts all members and waits until they are ready. If one of them fails, Start stops all of them.
 func (e *Etcd) Start(ctx context.Context) error {
 	if err := startAll(ctx, e.members); err != nil {
 		return errors.Join(err, e.Stop())
@@ -99,7 +97,7 @@ func (e *Etcd) Start(ctx context.Context) error {
 	return nil
 }
 
-// Members returns the members in the order in which they were made.
+// Members returns the members in creation order.
 func (e *Etcd) Members() []*EtcdMember { return e.members }
 
 // Endpoints returns the client address of each member.
@@ -111,7 +109,7 @@ func (e *Etcd) Endpoints() []string {
 	return addresses
 }
 
-// Leader waits until a member leads.
+// Leader waits until there is a leader, and returns it.
 func (e *Etcd) Leader(ctx context.Context) (leader *EtcdMember, err error) {
 	err = poll(ctx, func(ctx context.Context) error {
 		for _, m := range e.members {
@@ -125,8 +123,7 @@ func (e *Etcd) Leader(ctx context.Context) (leader *EtcdMember, err error) {
 	return leader, err
 }
 
-// Stop kills all members that run. It returns an error if a member has ended by itself. It may be
-// called again.
+// Stop kills all running members. It returns an error if a member has exited unexpectedly. It is idempotent.
 func (e *Etcd) Stop() error {
 	var errs []error
 	for _, m := range e.members {
@@ -141,7 +138,7 @@ func (e *Etcd) Stop() error {
 	return errors.Join(errs...)
 }
 
-// AwaitReady waits until the member knows a leader.
+// AwaitReady waits until the member has a leader.
 func (m *EtcdMember) AwaitReady(ctx context.Context) error {
 	err := poll(ctx, func(ctx context.Context) error {
 		st, err := m.status(ctx)
@@ -156,7 +153,7 @@ func (m *EtcdMember) AwaitReady(ctx context.Context) error {
 	return nil
 }
 
-// Compact removes the whole history of etcd. It writes a key first, so that there is some history.
+// Compact removes all of etcd's history. It writes a key first, so that there is something to compact.
 func (m *EtcdMember) Compact(ctx context.Context) error {
 	return ask(ctx, m.Name, m.listenClient, m.tls, func(ctx context.Context, conn *grpc.ClientConn) error {
 		kv := etcdserverpb.NewKVClient(conn)
@@ -169,7 +166,7 @@ func (m *EtcdMember) Compact(ctx context.Context) error {
 	})
 }
 
-// status does not use etcd's own client, because that waits for a member that does not run.
+// status returns the member's status. It does not use etcd's own client, which would block if the member is down.
 func (m *EtcdMember) status(ctx context.Context) (st *etcdserverpb.StatusResponse, err error) {
 	err = ask(ctx, m.Name, m.listenClient, m.tls, func(ctx context.Context, conn *grpc.ClientConn) error {
 		st, err = etcdserverpb.NewMaintenanceClient(conn).Status(ctx, &etcdserverpb.StatusRequest{})

@@ -16,7 +16,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 )
 
-// A Node is a coordd process, which may run or not.
+// A Node is a coordd process, which may or may not be running.
 type Node struct {
 	Process
 	Client string // host:port for clients
@@ -25,11 +25,11 @@ type Node struct {
 	Redis  string // host:port for Redis clients; empty unless the node has that port
 	Data   string // data directory
 
-	listenClient string // Client as this machine reaches it
+	listenClient string // the client address to use from this machine
 	tls          *tls.Config
 }
 
-// listenRedis gives the node a port for Redis clients, from its next start on.
+// listenRedis gives the node a Redis port, which takes effect when the node next starts.
 func (n *Node) listenRedis(address string) {
 	n.Redis, n.Args = address, append(n.Args, "--listen-redis", address)
 }
@@ -42,8 +42,8 @@ func (n *Node) AwaitReady(ctx context.Context) error {
 	return nil
 }
 
-// AwaitServing waits until the node answers, ready or not. A new node with an etcd of its own
-// answers no calls before it is a member. Then it is enough that it waits for that.
+// AwaitServing waits until the node responds to calls, even if it is not ready. A new node with embedded etcd
+// does not serve calls until it is a member, so AwaitServing also returns if the node is waiting to be added.
 func (n *Node) AwaitServing(ctx context.Context) error {
 	err := poll(ctx, func(ctx context.Context) error {
 		_, err := n.Status(ctx)
@@ -61,7 +61,7 @@ func (n *Node) AwaitServing(ctx context.Context) error {
 	return nil
 }
 
-// Ready asks /readyz once. The error has the node's reason.
+// Ready checks /readyz once. If the node is not ready, the error includes its reason.
 func (n *Node) Ready(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
@@ -88,7 +88,7 @@ func (n *Node) Ready(ctx context.Context) error {
 	return nil
 }
 
-// Status asks the node once for the status of the cluster.
+// Status requests the cluster's status from the node, without retrying.
 func (n *Node) Status(ctx context.Context) (st *coordv1.StatusResponse, err error) {
 	err = ask(ctx, n.Name, n.listenClient, n.tls, func(ctx context.Context, conn *grpc.ClientConn) error {
 		st, err = coordv1.NewClusterServiceClient(conn).Status(ctx, &coordv1.StatusRequest{})
@@ -97,7 +97,7 @@ func (n *Node) Status(ctx context.Context) (st *coordv1.StatusResponse, err erro
 	return st, err
 }
 
-// AwaitStatus calls Status until the node answers.
+// AwaitStatus calls Status until the node responds.
 func (n *Node) AwaitStatus(ctx context.Context) (st *coordv1.StatusResponse, err error) {
 	err = poll(ctx, func(ctx context.Context) error {
 		st, err = n.Status(ctx)
@@ -106,7 +106,7 @@ func (n *Node) AwaitStatus(ctx context.Context) (st *coordv1.StatusResponse, err
 	return st, err
 }
 
-// ask makes a call on a connection of its own, in plain text if conf is nil.
+// ask makes a call on a new connection. It uses plaintext if conf is nil.
 func ask(ctx context.Context, name, address string, conf *tls.Config, call func(context.Context, *grpc.ClientConn) error) error {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()

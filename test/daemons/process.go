@@ -12,29 +12,29 @@ import (
 	"time"
 )
 
-// A Process is a program that can be started again and again. A change of its fields has effect
-// from the next Start on. Goroutines may call the methods at the same time, for example one that
-// kills the process and one that waits for its end.
+// A Process is a program that can be started repeatedly. Changes to its fields take effect at the next Start.
+// Its methods are safe for concurrent use; for example, one goroutine can kill the process while another waits
+// for it to exit.
 type Process struct {
 	Name    string // for messages
 	Binary  string
 	Args    []string
 	Env     []string // in addition to the environment of this process
-	LogFile string   // gets the output of the process, after what is already there
-	Launch  Launcher // nil is (*exec.Cmd).Start
+	LogFile string   // the process's output is appended to this file
+	Launch  Launcher // nil means (*exec.Cmd).Start
 
 	mu   sync.Mutex
-	last *run // nil if it has ended and a method has returned how
+	last *run // nil once a method has reported the run's exit
 }
 
 // A Launcher starts a command, for example in a network namespace.
 type Launcher func(*exec.Cmd) error
 
-// A run is the process from one start to its end.
+// A run is one execution of the process, from start to exit.
 type run struct {
 	cmd   *exec.Cmd
-	ended chan struct{} // closed at the end
-	err   error         // of cmd.Wait; set before ended is closed
+	ended chan struct{} // closed when the process exits
+	err   error         // the result of cmd.Wait; set before ended is closed
 }
 
 func (r *run) isRunning() bool {
@@ -49,7 +49,7 @@ func (r *run) isRunning() bool {
 	}
 }
 
-// Start starts the process. It returns an error if the process already runs.
+// Start starts the process. It returns an error if the process is already running.
 func (p *Process) Start() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -80,14 +80,14 @@ func (p *Process) Start() error {
 	return nil
 }
 
-// lastRun returns the last run, or nil if a method has returned how it ended.
+// lastRun returns the most recent run, or nil if a method has already reported its exit.
 func (p *Process) lastRun() *run {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.last
 }
 
-// forget makes lastRun return nil, because the caller returns how the run has ended.
+// forget makes lastRun return nil. The caller is responsible for reporting the run's exit.
 func (p *Process) forget(r *run) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -96,7 +96,7 @@ func (p *Process) forget(r *run) {
 	}
 }
 
-// PID returns the id of the process, or 0 if it does not run.
+// PID returns the process id, or 0 if the process is not running.
 func (p *Process) PID() int {
 	if r := p.lastRun(); r.isRunning() {
 		return r.cmd.Process.Pid
@@ -116,7 +116,7 @@ func (p *Process) Signal(s syscall.Signal) error {
 	return nil
 }
 
-// Kill ends the process with SIGKILL and waits until it has ended.
+// Kill sends SIGKILL to the process and waits for it to exit.
 func (p *Process) Kill() error {
 	r := p.lastRun()
 	if err := p.Signal(syscall.SIGKILL); err != nil {
@@ -127,8 +127,7 @@ func (p *Process) Kill() error {
 	return nil
 }
 
-// Terminate ends the process with SIGTERM and waits until it has ended. It returns an error if the
-// exit code is not 0.
+// Terminate sends SIGTERM to the process and waits for it to exit. It returns an error if the exit code is not 0.
 func (p *Process) Terminate() error {
 	if err := p.Signal(syscall.SIGTERM); err != nil {
 		return err
@@ -136,8 +135,7 @@ func (p *Process) Terminate() error {
 	return p.awaitStop()
 }
 
-// awaitStop waits for the end of a process that was sent SIGTERM, and kills it if that takes too
-// long.
+// awaitStop waits for a process to exit after SIGTERM, and kills it if that takes too long.
 func (p *Process) awaitStop() error {
 	r := p.lastRun()
 	if r == nil {
@@ -153,8 +151,8 @@ func (p *Process) awaitStop() error {
 	return nil
 }
 
-// AwaitExit waits until the process ends by itself. It returns the exit code, or -1 if a signal
-// ended the process. If ctx ends first, it kills the process and returns an error.
+// AwaitExit waits for the process to exit by itself. It returns the exit code, or -1 if the process was
+// terminated by a signal. If ctx is done first, AwaitExit kills the process and returns an error.
 func (p *Process) AwaitExit(ctx context.Context) (code int, err error) {
 	r := p.lastRun()
 	if r == nil {
@@ -175,7 +173,7 @@ func (p *Process) AwaitExit(ctx context.Context) (code int, err error) {
 	return 0, nil
 }
 
-// Done returns a channel that is closed when the process has ended, or nil if it does not run.
+// Done returns a channel that is closed when the process exits, or nil if the process is not running.
 func (p *Process) Done() <-chan struct{} {
 	if r := p.lastRun(); r != nil {
 		return r.ended
@@ -183,8 +181,8 @@ func (p *Process) Done() <-chan struct{} {
 	return nil
 }
 
-// Starve makes the process slow: until stop is called, it runs for only this share of the time,
-// from 0 to 1. It may end and be started again meanwhile. Do not send it SIGSTOP or SIGCONT.
+// Starve slows the process down until stop is called, by letting it run for only the given fraction of the
+// time, from 0 to 1. The process may exit and be restarted in the meantime. Do not send it SIGSTOP or SIGCONT.
 func (p *Process) Starve(share float64) (stop func() error, err error) {
 	if share < 0 || share > 1 {
 		return nil, fmt.Errorf("starve %s: the share %v is not between 0 and 1", p.Name, share)
@@ -195,7 +193,7 @@ func (p *Process) Starve(share float64) (stop func() error, err error) {
 	go func() {
 		defer close(done)
 		for {
-			// A signal fails only while the process does not run.
+			// Signal fails only while the process is not running.
 			_ = p.Signal(syscall.SIGSTOP)
 			if !sleep(period-running, stopping) {
 				return
@@ -216,7 +214,7 @@ func (p *Process) Starve(share float64) (stop func() error, err error) {
 	}, nil
 }
 
-// sleep returns false if stopping is closed before the time is over.
+// sleep waits for d. It returns false if stopping is closed first.
 func sleep(d time.Duration, stopping <-chan struct{}) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -228,14 +226,14 @@ func sleep(d time.Duration, stopping <-chan struct{}) bool {
 	}
 }
 
-// A Usage is what a process uses of the system.
+// A Usage describes a process's resource usage.
 type Usage struct {
 	Files      int   // open descriptors
 	Memory     int64 // resident bytes
-	PeakMemory int64 // the most since its start
+	PeakMemory int64 // peak resident bytes since the process started
 }
 
-// Usage reads the usage of the process from /proc, which only Linux has.
+// Usage reads the process's resource usage from /proc, so it works only on Linux.
 func (p *Process) Usage() (Usage, error) {
 	dir := fmt.Sprintf("/proc/%d", p.PID())
 	files, err := os.ReadDir(dir + "/fd")

@@ -15,7 +15,7 @@ import (
 	"coordd.dev/test/overlay"
 )
 
-// nginxMain surrounds the manual's configuration, so that nginx needs no file outside its directory.
+// nginxMain wraps the configuration from the manual, so that nginx needs no files outside its directory.
 const nginxMain = `daemon off; pid master.pid; worker_processes 4; events {}
 http {
 access_log off; client_body_temp_path tmp; proxy_temp_path tmp; fastcgi_temp_path tmp; uwsgi_temp_path tmp; scgi_temp_path tmp;
@@ -31,8 +31,9 @@ func ProxyConfigs(t testing.TB, program string) []string {
 	return markdown.Read(t, filepath.Join(root, "docs", "proxies.md")).Code(program)
 }
 
-// StartProxy runs nginx or haproxy in dir until the test finishes. The configuration is from [ProxyConfigs]. Its
-// example nodes are replaced with nodes, and its listen addresses (ports 7700 and up) with listen.
+// StartProxy runs nginx or haproxy in dir until the test finishes. config must come from [ProxyConfigs].
+// StartProxy replaces the example node addresses in it with those of nodes, and the listen addresses (ports
+// 7700 and up) with listen.
 func StartProxy(t testing.TB, dir, program, config string, listen []string, nodes []*Node) *Process {
 	t.Helper()
 	binary, err := exec.LookPath(program)

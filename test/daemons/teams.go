@@ -15,8 +15,9 @@ type Principal struct {
 	TokenFile string
 }
 
-// WriteTeams writes a credentials file into dir. Its principals "a" and "b" have all rights for the prefixes a/ and b/,
-// and "root" for everything. clusterQuota is the JSON of the field cluster_quota.
+// WriteTeams writes a credentials file to dir. The principals "a" and "b" have all permissions on the prefixes
+// a/ and b/ respectively, and "root" has all permissions on everything. clusterQuota is the JSON value of the
+// cluster_quota field.
 func WriteTeams(dir, clusterQuota string) (file string, principals map[string]Principal, err error) {
 	principals = map[string]Principal{}
 	var entries []string

@@ -28,7 +28,7 @@ func StartForTest(t testing.TB, n int, flags ...string) *Cluster {
 	return c
 }
 
-// NewForTest is [StartForTest] for a test that starts the nodes itself, or needs another binary.
+// NewForTest is like [StartForTest], but for a test that starts the nodes itself or needs another binary.
 func NewForTest(t testing.TB, binary string, n int, flags ...string) *Cluster {
 	t.Helper()
 	c, err := New(binary, t.TempDir(), n, flags...)
@@ -39,8 +39,8 @@ func NewForTest(t testing.TB, binary string, n int, flags ...string) *Cluster {
 	return c
 }
 
-// StopAfter stops the cluster at the end of the test, which fails unless all nodes exit with 0. If the test
-// has failed, it prints the logs.
+// StopAfter arranges for the cluster to stop at the end of the test. The test fails unless all nodes exit with
+// code 0. If the test has failed, the nodes' logs are printed.
 func (c *Cluster) StopAfter(t testing.TB) {
 	t.Cleanup(func() {
 		if err := c.Stop(); err != nil {
@@ -50,7 +50,7 @@ func (c *Cluster) StopAfter(t testing.TB) {
 	})
 }
 
-// PrintLogsIfFailed prints the end of each file *.log in dir, if the test has failed.
+// PrintLogsIfFailed prints the end of each *.log file in dir if the test has failed.
 func PrintLogsIfFailed(t testing.TB, dir string) {
 	if !t.Failed() {
 		return
@@ -65,7 +65,7 @@ func PrintLogsIfFailed(t testing.TB, dir string) {
 	}
 }
 
-// builds has a func() (string, error) for each command that the tests of this process have asked for.
+// builds caches a func() (string, error) for each command that a test in this process has requested.
 var builds sync.Map //nolint:gochecknoglobals // all tests of a package share it
 
 // BuildForTest builds a command from the current source with the given edits applied, and returns the
@@ -81,7 +81,7 @@ func BuildForTest(t testing.TB, pkg string, edits ...overlay.Edit) string {
 		return binary
 	}
 	build, _ := builds.LoadOrStore(fmt.Sprint(pkg, edits), sync.OnceValues(func() (string, error) {
-		return buildShared(context.Background(), pkg, edits) // other tests may wait for it
+		return buildShared(context.Background(), pkg, edits) // not t.Context, because other tests may be waiting for this build
 	}))
 	binary, err := build.(func() (string, error))()
 	if err != nil {
@@ -103,7 +103,8 @@ func BuildRelease(t testing.TB, commit string) (coordd, coordctl string) {
 	return filepath.Join(dir, "coordd"), filepath.Join(dir, "coordctl")
 }
 
-// buildRelease checks out a commit into the directory source, and returns the directory with its binaries.
+// buildRelease checks out a commit into the source directory, builds it, and returns the directory that
+// contains the binaries.
 func buildRelease(ctx context.Context, commit, source string) (string, error) {
 	root, err := overlay.Root(ctx)
 	if err != nil {
@@ -112,7 +113,7 @@ func buildRelease(ctx context.Context, commit, source string) (string, error) {
 	if err := overlay.Checkout(ctx, root, commit, source); err != nil {
 		return "", err
 	}
-	lock, err := lockFile(filepath.Join(root, "bin", "test", "releases.lock")) // each build fills the cache for the next
+	lock, err := lockFile(filepath.Join(root, "bin", "test", "releases.lock")) // serialize the builds, so that each can reuse the cache of the previous one
 	if err != nil {
 		return "", fmt.Errorf("build %s: %w", commit, err)
 	}
@@ -151,7 +152,8 @@ func buildShared(ctx context.Context, pkg string, edits []overlay.Edit) (string,
 	return out, buildTo(ctx, pkg, out, "-overlay", list)
 }
 
-// lockFile creates a file and waits until no other process has locked it. Close releases the lock.
+// lockFile creates a file and locks it, waiting for any other process that holds the lock. Closing the file
+// releases the lock.
 func lockFile(path string) (*os.File, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o750); err != nil {
 		return nil, err

@@ -21,7 +21,7 @@ import (
 // exportTimeout is how long Await waits for spans.
 const exportTimeout = time.Minute
 
-// A Collector has all spans that were exported to it. It stops at the end of the test.
+// A Collector stores the spans that are exported to it. It stops at the end of the test.
 type Collector struct {
 	collectorv1.UnimplementedTraceServiceServer
 
@@ -43,7 +43,7 @@ type Span struct {
 	Links   []Link
 	Start   time.Time
 	End     time.Time
-	Error   string // description of the status
+	Error   string // the status message
 
 	Attributes map[string]string
 	Resource   map[string]string // attributes of the process that exported it
@@ -73,7 +73,7 @@ func New(t testing.TB) *Collector {
 	return c
 }
 
-// Environ returns environment variables with which a process exports its spans to c without delay.
+// Environ returns the environment variables that make a process export its spans to c promptly.
 func (c *Collector) Environ() []string {
 	return []string{
 		"OTEL_TRACES_EXPORTER=otlp",
@@ -83,7 +83,7 @@ func (c *Collector) Environ() []string {
 	}
 }
 
-// Export implements the service of OTLP.
+// Export implements the OTLP trace service.
 func (c *Collector) Export(_ context.Context, r *collectorv1.ExportTraceServiceRequest) (*collectorv1.ExportTraceServiceResponse, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -113,8 +113,8 @@ func (c *Collector) snapshot() ([]Span, <-chan struct{}) {
 	return c.spans[:len(c.spans):len(c.spans)], c.added
 }
 
-// Await calls check with all spans so far, again after each export, until it returns nil. Then
-// Await returns these spans. After a minute it fails the test.
+// Await calls check with all spans received so far, and again after each export, until check returns nil. It
+// then returns those spans. It fails the test after a minute.
 func (c *Collector) Await(check func([]Span) error) []Span {
 	c.t.Helper()
 	limit := time.NewTimer(exportTimeout)
@@ -143,7 +143,7 @@ func Named(spans []Span, name string) (some []Span) {
 	return some
 }
 
-// list returns a line for each span.
+// list formats the spans, one per line.
 func list(spans []Span) (text string) {
 	for _, s := range spans {
 		text += fmt.Sprintf("%s %s %s of %q: %s %v\n", s.TraceID, s.ID, s.Resource["service.name"], s.Parent, s.Name, s.Attributes)

@@ -20,20 +20,20 @@ import (
 const (
 	firstPort = 20000
 	lastPort  = 31999
-	blockSize = 16 // with the first port
+	blockSize = 16 // includes the first port, which guards the block
 	numBlocks = (lastPort + 1 - firstPort) / blockSize
 
-	// MaxPorts is the greatest number of ports that Reserve returns.
+	// MaxPorts is the maximum number of ports that Reserve returns.
 	MaxPorts = blockSize - 1
 )
 
-// A Block is some ports of 127.0.0.1. They are reserved until Close.
+// A Block is a set of ports on 127.0.0.1 that are reserved until Close is called.
 type Block struct {
-	guard     net.Listener // on the first port
+	guard     net.Listener // listens on the first port
 	addresses []string
 }
 
-// Reserve reserves 1 to MaxPorts ports on which no server listens.
+// Reserve reserves n unused ports. n must be between 1 and MaxPorts.
 func Reserve(n int) (*Block, error) {
 	if n < 1 || n > MaxPorts {
 		return nil, fmt.Errorf("reserve %d ports: the number must be from 1 to %d", n, MaxPorts)
@@ -45,13 +45,13 @@ func Reserve(n int) (*Block, error) {
 			return b, nil
 		}
 		if errs = append(errs, err); len(errs) == 100 {
-			break // so many failures have another reason than ports in use
+			break // this many failures cannot be explained by busy ports
 		}
 	}
 	return nil, fmt.Errorf("reserve ports: %w", errors.Join(errs...))
 }
 
-// reserveBlock reserves the block that begins with this port, unless one of its n ports is in use.
+// reserveBlock reserves n ports in the block that starts at first. It fails if any of them is in use.
 func reserveBlock(first, n int) (*Block, error) {
 	guard, err := net.Listen("tcp", loopback(first))
 	if err != nil {

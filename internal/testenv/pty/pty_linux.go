@@ -10,8 +10,8 @@ import (
 	"coordd.dev/internal/testenv"
 )
 
-// Open returns a new terminal: master is its keyboard and screen, and tty is the file for a command. Both are
-// closed when the test ends. To close master hangs the terminal up.
+// Open returns a new terminal. master acts as its keyboard and screen, and tty is the file to pass to a
+// command. Both are closed when the test ends. Closing master hangs up the terminal.
 func Open(t testing.TB) (master, tty *os.File) {
 	t.Helper()
 	testenv.System(t)
