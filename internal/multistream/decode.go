@@ -9,7 +9,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 )
 
-// UnmarshalRequest decodes a message. It keeps nothing of b.
+// UnmarshalRequest decodes a message. It does not retain b.
 func UnmarshalRequest(b []byte, m *coordv1.AttachRequest) error {
 	if ops := decodeOps(b); ops != nil {
 		m.Reset()
@@ -19,10 +19,10 @@ func UnmarshalRequest(b []byte, m *coordv1.AttachRequest) error {
 	return proto.Unmarshal(b, m)
 }
 
-// decodeOps returns nil if the library has to decode the message.
+// decodeOps is the fast path of UnmarshalRequest. It returns nil if the protobuf library must decode the message.
 func decodeOps(b []byte) *coordv1.AttachRequest_Ops {
 	elements := reader{rest: onlyField(b, requestOps)}
-	m := new(struct { // one allocation for all
+	m := new(struct { // a single allocation for all three
 		frame coordv1.AttachRequest_Ops
 		ops   coordv1.Ops
 		first [1]*coordv1.Op
@@ -137,7 +137,7 @@ func decodeArm(r reader, arm *coordv1.Arm) bool {
 	return !r.failed
 }
 
-// UnmarshalResponse decodes a message. It keeps nothing of b.
+// UnmarshalResponse decodes a message. It does not retain b.
 func UnmarshalResponse(b []byte, m *coordv1.AttachResponse) error {
 	if outcomes := decodeOutcomes(b); outcomes != nil {
 		m.Reset()
@@ -147,7 +147,8 @@ func UnmarshalResponse(b []byte, m *coordv1.AttachResponse) error {
 	return proto.Unmarshal(b, m)
 }
 
-// decodeOutcomes returns nil if the library has to decode the message.
+// decodeOutcomes is the fast path of UnmarshalResponse. It returns nil if the protobuf library must decode the
+// message.
 func decodeOutcomes(b []byte) *coordv1.AttachResponse_Outcomes {
 	elements, n := reader{rest: onlyField(b, responseOutcomes)}, 0
 	for count := elements; count.more(); n++ {
@@ -172,7 +173,7 @@ func decodeOutcomes(b []byte) *coordv1.AttachResponse_Outcomes {
 	return frame
 }
 
-// NewOutcomes returns a frame with n empty outcomes. Most frames have one, and take a single allocation.
+// NewOutcomes returns a frame with n empty outcomes. The common case of one outcome needs only one allocation.
 func NewOutcomes(n int) *coordv1.AttachResponse_Outcomes {
 	if n == 1 {
 		m := new(struct {
@@ -226,7 +227,7 @@ func onlyField(b []byte, key uint64) []byte {
 	return content
 }
 
-// A reader reads the fields of a message. If the message is malformed, it fails and returns zero values.
+// A reader reads the fields of a message. If the message is malformed, it sets failed and returns zero values.
 type reader struct {
 	rest   []byte
 	failed bool
@@ -250,7 +251,7 @@ func (r *reader) bytes() []byte {
 	return v
 }
 
-// advance passes n bytes. A negative n is an error of package protowire.
+// advance skips n bytes. A negative n is an error code from package protowire.
 func (r *reader) advance(n int) {
 	if n < 0 {
 		r.failed = true

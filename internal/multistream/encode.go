@@ -9,15 +9,14 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 )
 
-// Nearly all messages of a session are about locks: one is waited for, granted, or released. For these,
-// this file and decode.go do without the reflection of the protobuf library, which takes more time than all
-// other work for a message. They leave every message that has anything else to the library. The tests compare
-// both.
+// Nearly all of a session's messages request, grant or release a lock. This file and decode.go encode and
+// decode those messages by hand, because the protobuf library's reflection costs more than all other work on a
+// message. Any other message falls back to the library. The tests compare the two implementations.
 
-// Keys of fields: the number of the field and its type.
+// Field keys, which combine a field number and a wire type.
 const (
 	varint = uint64(protowire.VarintType)
-	nested = uint64(protowire.BytesType) // also texts and bytes
+	nested = uint64(protowire.BytesType) // also used for strings and bytes
 
 	requestOps = 2<<3 | nested
 	opsOps     = 1<<3 | nested
@@ -66,7 +65,7 @@ func MarshalRequest(m *coordv1.AttachRequest) ([]byte, error) {
 	return proto.Marshal(m)
 }
 
-// appendOp returns false if the library has to encode the message.
+// appendOp appends an op to b. It returns false if the protobuf library must encode the message.
 func appendOp(b []byte, op *coordv1.Op) ([]byte, bool) {
 	b, start := begin(b, opsOps)
 	b = appendUint(b, opSeq, op.GetSeq())
@@ -145,14 +144,14 @@ func appendBool(b []byte, key uint64, v bool) []byte {
 	return appendUint(b, key, protowire.EncodeBool(v))
 }
 
-// begin appends the key of a message in another one, with one byte for its size. start is where the message
-// starts.
+// begin appends the key of a nested message, and reserves one byte for its length. start is the offset of the
+// nested message's content.
 func begin(b []byte, key uint64) (_ []byte, start int) {
 	b = append(protowire.AppendVarint(b, key), 0)
 	return b, len(b)
 }
 
-// end completes a message that begin has begun.
+// end completes a nested message by filling in the length that begin reserved.
 func end(b []byte, start int) []byte {
 	size := len(b) - start
 	more := protowire.SizeVarint(uint64(size)) - 1

@@ -17,38 +17,38 @@ import (
 )
 
 const (
-	// windowBytes is how many bytes of messages a stream may send that the other end has not read. One
-	// message may exceed it.
+	// windowBytes is how many bytes of messages a stream may send before the other end reads them. The last
+	// message sent may exceed the window.
 	windowBytes = 1 << 20
 
-	// batchBytes is the size at which a message gets no more parts. A single part may be larger, and then is
-	// the only one, so that the limits for messages need no allowance for other streams.
+	// batchBytes is the maximum size of a batch of parts. A larger part is sent by itself, so that message size
+	// limits need no allowance for other streams.
 	batchBytes = 256 << 10
 
-	// maxQueueBytes is how many bytes of messages all streams together may queue. Then they wait until the
-	// connection has taken half of them. Without this limit, a client with many streams that does not read could
-	// fill the memory of a server.
+	// maxQueueBytes limits the bytes that all streams together may queue. When it is reached, senders wait
+	// until half of the queue has been sent. Without this limit, a client that opens many streams and does not
+	// read them could exhaust a server's memory.
 	maxQueueBytes = 4 << 20
 
-	// partBytes is at least what surrounds a message in a part.
+	// partBytes is an upper bound on the overhead of wrapping a message in a part.
 	partBytes = 16
 )
 
 // ErrClosed is the error of a stream whose Link was closed without a reason.
 var ErrClosed = errors.New("connection closed")
 
-// A Link is one end of the stream that carries the others. The user of a Link runs Write and one loop that
-// calls Deliver with what it receives.
+// A Link is one end of the underlying stream. Its owner must run Write, and a single loop that passes received
+// parts to Deliver.
 type Link struct {
-	wake chan struct{} // has a token if there may be something to send
+	wake chan struct{} // signalled when there may be something to send
 
 	mu        sync.Mutex
-	queue     []*coordv1.StreamPart // in the order in which they are sent
+	queue     []*coordv1.StreamPart // in sending order
 	queued    int                   // bytes in queue
-	ready     []*Stream             // whose function of SendWith may have something to send
-	full      bool                  // the streams wait until queued has fallen
+	ready     []*Stream             // streams whose SendWith callback may have something to send
+	full      bool                  // senders must wait until the queue has drained by half
 	streams   map[uint32]*Stream
-	last      uint32 // id of the last stream that Open has made
+	last      uint32 // id of the most recently opened stream
 	finishing bool   // Finish was called
 	err       error  // not nil after Close
 	over      chan struct{}
@@ -59,8 +59,8 @@ func New() *Link {
 	return &Link{wake: make(chan struct{}, 1), streams: make(map[uint32]*Stream), over: make(chan struct{})}
 }
 
-// Write sends what the streams have queued, until Close is called or send fails. After Close it sends the
-// rest of the queue. It returns the error of send.
+// Write sends the parts that the streams have queued, until Close is called or send fails. After Close, it
+// flushes the rest of the queue. It returns the error from send, if any.
 func (l *Link) Write(send func([]*coordv1.StreamPart) error) error {
 	for open := true; open; {
 		select {
@@ -68,8 +68,8 @@ func (l *Link) Write(send func([]*coordv1.StreamPart) error) error {
 		case <-l.over:
 			open = false
 		}
-		// Many streams often have something to send at the same time, such as the answers of one log entry. Let the
-		// goroutines that bring it run first, so that it shares a message.
+		// Many streams often have something to send at the same time, such as the results of one log entry.
+		// Yield to the goroutines that produce those messages, so that they end up in one batch.
 		runtime.Gosched()
 		for parts := l.nextBatch(); len(parts) > 0; parts = l.nextBatch() {
 			if err := send(parts); err != nil {
@@ -80,7 +80,7 @@ func (l *Link) Write(send func([]*coordv1.StreamPart) error) error {
 	return nil
 }
 
-// nextBatch has ready streams queue what they have to send until that fills a message, and returns its parts.
+// nextBatch runs the callbacks of ready streams until a batch is full or none is left, and returns the batch.
 func (l *Link) nextBatch() []*coordv1.StreamPart {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -91,7 +91,7 @@ func (l *Link) nextBatch() []*coordv1.StreamPart {
 		} else {
 			l.ready = l.ready[:0]
 		}
-		s.woken.Store(false) // before send looks for something to send
+		s.woken.Store(false) // clear the flag before send checks for work
 		switch {
 		case s.send == nil || s.err != nil:
 		case s.credit <= 0:
@@ -103,7 +103,7 @@ func (l *Link) nextBatch() []*coordv1.StreamPart {
 	return l.takeBatch()
 }
 
-// takeBatch removes as many parts from the queue as one message may have. mu is held.
+// takeBatch removes as many parts from the queue as fit in one batch. The caller must hold l.mu.
 func (l *Link) takeBatch() []*coordv1.StreamPart {
 	n, size := 0, 0
 	for n < len(l.queue) && (n == 0 || size+sizeOf(l.queue[n]) <= batchBytes) {
@@ -129,7 +129,7 @@ func (l *Link) takeBatch() []*coordv1.StreamPart {
 	return parts
 }
 
-// push queues a part. mu is held.
+// push queues a part. The caller must hold l.mu.
 func (l *Link) push(p *coordv1.StreamPart) {
 	l.queue = append(l.queue, p)
 	l.queued += sizeOf(p)
@@ -137,16 +137,16 @@ func (l *Link) push(p *coordv1.StreamPart) {
 	signal(l.wake)
 }
 
-// Deliver passes received parts to their streams. If a part begins a stream, Deliver calls accept with it, but
-// not after Close has returned. accept must not block or use the Link, and is nil at the end that opens the
-// streams. Parts of streams that have ended are ignored.
+// Deliver passes received parts to their streams. If a part opens a new stream, Deliver calls accept with that
+// stream, but never after Close has returned. accept must not block or use the Link. It is nil on the side that
+// opens streams. Parts for streams that have ended are ignored.
 func (l *Link) Deliver(parts []*coordv1.StreamPart, accept func(*Stream)) {
 	for _, s := range l.sort(parts, accept) {
 		s.receiveAll()
 	}
 }
 
-// sort is the part of Deliver that needs mu. It returns the streams whose function of ReceiveWith has to be called.
+// sort is the part of Deliver that holds l.mu. It returns the streams whose ReceiveWith callback must be called.
 func (l *Link) sort(parts []*coordv1.StreamPart, accept func(*Stream)) []*Stream {
 	receivers := make([]*Stream, 0, len(parts))
 	l.mu.Lock()
@@ -165,8 +165,8 @@ func (l *Link) sort(parts []*coordv1.StreamPart, accept func(*Stream)) []*Stream
 	return receivers
 }
 
-// Open opens a stream. It tells the other end at once, so that the streams begin there in the order of their
-// numbers.
+// Open opens a stream. It notifies the other end immediately, so that streams are accepted there in the order
+// of their ids.
 func (l *Link) Open() (*Stream, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -187,7 +187,7 @@ func (l *Link) add(id uint32) *Stream {
 	return s
 }
 
-// Close ends all streams with err, or with ErrClosed if err is nil. Only the first call counts.
+// Close ends all streams with err, or with ErrClosed if err is nil. Later calls have no effect.
 func (l *Link) Close(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

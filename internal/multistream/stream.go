@@ -13,37 +13,37 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 )
 
-// errWindow ends a stream whose other end does not heed the window. It could fill the memory otherwise.
+// errWindow ends a stream whose peer ignores the flow-control window. Such a peer could otherwise exhaust memory.
 var errWindow = status.Error(codes.ResourceExhausted, "the stream has too many unread messages; wait until they are read")
 
 // A Stream is one of the streams of a [Link]. One goroutine may send while another one receives.
 //
-// With Send and Recv, each message wakes a goroutine of its stream. A busy stream does without that: its user
-// calls ReceiveWith and SendWith, and the goroutines of the Link then do the work for all streams.
+// With Send and Recv, every message wakes one of the stream's goroutines. A busy stream can avoid this cost by
+// registering callbacks with ReceiveWith and SendWith. The Link's goroutines then do the work for all streams.
 type Stream struct {
 	link *Link
 	id   uint32
 
-	// Each of these channels has room for one token.
+	// Each of these channels buffers one signal.
 	readable, writable chan struct{}
 
-	woken atomic.Bool // the stream is in the ready list of the Link
+	woken atomic.Bool // the stream is in link.ready
 
-	// Guarded by the mu of the Link.
-	inbox     [][]byte    // messages that were received and not read
-	unread    int64       // bytes that were read, and that the other end does not know of yet
-	held      int64       // bytes that were received, without those that the other end knows to be read
+	// The following fields are guarded by link.mu.
+	inbox     [][]byte    // messages that have been received but not read
+	unread    int64       // bytes that have been read but not yet acknowledged to the other end
+	held      int64       // bytes that have been received but not yet acknowledged
 	credit    int64       // bytes that may still be sent
-	finished  bool        // the other end sends nothing more
-	err       error       // why the stream has ended; nil before
-	receive   func() bool // of ReceiveWith, or nil
-	receiving bool        // receive runs, or is about to; if not, and there is one, the inbox is empty
-	send      func() bool // of SendWith, or nil
-	sending   bool        // send runs
-	starved   bool        // send has to be called when there is credit again
+	finished  bool        // the other end has finished sending
+	err       error       // why the stream ended; nil while it is open
+	receive   func() bool // the ReceiveWith callback, or nil
+	receiving bool        // receive is running or about to run; otherwise, if receive is set, the inbox is empty
+	send      func() bool // the SendWith callback, or nil
+	sending   bool        // send is running
+	starved   bool        // send must be called when credit is available again
 }
 
-// deliver handles a part for the stream. It reports whether receive has to be called. The mu of the Link is held.
+// deliver handles a part for the stream, and reports whether receive must be called. The caller must hold s.link.mu.
 func (s *Stream) deliver(p *coordv1.StreamPart) (receives bool) {
 	if m := p.GetMessage(); len(m) > 0 && s.err == nil {
 		if s.held >= windowBytes {
@@ -76,7 +76,8 @@ func (s *Stream) deliver(p *coordv1.StreamPart) (receives bool) {
 	return receives
 }
 
-// end ends the stream with an error. What was received before can still be read. The mu of the Link is held.
+// end ends the stream with an error. Messages that were already received can still be read. The caller must
+// hold s.link.mu.
 func (s *Stream) end(err error) {
 	if s.err == nil {
 		s.err = err
@@ -85,10 +86,10 @@ func (s *Stream) end(err error) {
 	signal(s.writable)
 }
 
-// Send queues a message. It waits while the other end has too much to read, or the Link has too much to send,
-// until ctx ends. A function that SendWith calls does not wait, and sends at most one message.
+// Send queues a message. It blocks while the stream's window is exhausted or the Link's queue is full, until ctx is
+// done. When called from a SendWith callback, it never blocks, but the callback may send at most one message.
 //
-// The message must not be empty, and not change any more.
+// The message must not be empty, and must not be modified afterwards.
 func (s *Stream) Send(ctx context.Context, message []byte) error {
 	for {
 		s.link.mu.Lock()
@@ -109,13 +110,14 @@ func (s *Stream) Send(ctx context.Context, message []byte) error {
 	}
 }
 
-// SendWith has the goroutine of [Link.Write] call send soon, and again after each Wake, when the other end can
-// take more. send must not block; it may queue one message with Send. SendWith returns nil once send has returned
-// false, or the error with which the stream has ended. send does not run any more then.
+// SendWith registers send as a callback. The goroutine that runs [Link.Write] calls it once initially and again
+// after each Wake, as soon as the window has room. send must not block, and may queue one message with Send.
+// SendWith blocks until send returns false, and then returns nil. If the stream ends first, SendWith returns
+// the stream's error. send is not called after SendWith returns.
 func (s *Stream) SendWith(send func() bool) error { return s.sendWhile(send, func() {}) }
 
-// Serve is like SendWith, but calls read meanwhile, so that a stream needs only one goroutine. When send returns
-// false, the reader sees the end of the stream.
+// Serve is like SendWith, but also calls read while it waits, so that a stream needs only one goroutine. When
+// send returns false, read sees the end of the stream.
 func (s *Stream) Serve(send func() bool, read func()) error {
 	return s.sendWhile(func() bool {
 		if send() {
@@ -154,7 +156,7 @@ func (s *Stream) sendWhile(send func() bool, meanwhile func()) error {
 	}
 }
 
-// runSend calls the function of SendWith. The mu of the Link is held, but not meanwhile.
+// runSend calls the SendWith callback. The caller must hold s.link.mu, which is released during the call.
 func (s *Stream) runSend() {
 	send := s.send
 	s.sending = true
@@ -170,7 +172,7 @@ func (s *Stream) runSend() {
 	}
 }
 
-// Wake says that there may be something to send for the function of SendWith. It does not block.
+// Wake signals that the SendWith callback may have something to send. It does not block.
 func (s *Stream) Wake() {
 	if s.woken.Load() {
 		return
@@ -180,7 +182,7 @@ func (s *Stream) Wake() {
 	s.wake()
 }
 
-// wake is Wake with the mu of the Link held.
+// wake is like Wake, but the caller must hold s.link.mu.
 func (s *Stream) wake() {
 	if !s.woken.Swap(true) {
 		s.link.ready = append(s.link.ready, s)
@@ -188,8 +190,8 @@ func (s *Stream) wake() {
 	}
 }
 
-// Recv returns the next message. It returns io.EOF when the other end has sent its last one, and the error
-// with which the stream has ended.
+// Recv returns the next message. After the last message, it returns io.EOF if the other end finished normally,
+// and otherwise the error that ended the stream.
 func (s *Stream) Recv(ctx context.Context) ([]byte, error) {
 	for {
 		s.link.mu.Lock()
@@ -218,15 +220,16 @@ func (s *Stream) Recv(ctx context.Context) ([]byte, error) {
 	}
 }
 
-// ReceiveWith has the goroutine that calls [Link.Deliver] call receive whenever there is a message for Recv.
-// receive must not block. ReceiveWith returns nil once receive has returned false, or the error that Recv would
-// return at the end of the stream. receive does not run any more then.
+// ReceiveWith registers receive as a callback. The goroutine that runs [Link.Deliver] calls it whenever a
+// message is available to Recv. receive must not block. ReceiveWith blocks until receive returns false, and
+// then returns nil. If the stream ends first, ReceiveWith returns the same error as Recv would. receive is not
+// called after ReceiveWith returns.
 func (s *Stream) ReceiveWith(receive func() bool) error {
 	mu := &s.link.mu
 	mu.Lock()
 	s.receive, s.receiving = receive, true
 	mu.Unlock()
-	s.receiveAll() // what has come before
+	s.receiveAll() // handle the messages that have already arrived
 	for {
 		mu.Lock()
 		stopped, err := s.receive == nil, s.ended()
@@ -245,7 +248,7 @@ func (s *Stream) ReceiveWith(receive func() bool) error {
 	}
 }
 
-// receiveAll calls receive until it has read all messages. The caller has set receiving.
+// receiveAll calls receive until it has read all messages. The caller must have set s.receiving.
 func (s *Stream) receiveAll() {
 	for goesOn := true; ; {
 		s.link.mu.Lock()
@@ -265,7 +268,8 @@ func (s *Stream) receiveAll() {
 	}
 }
 
-// ended returns why no further messages come, or nil if they may. The mu of the Link is held.
+// ended returns the reason why no more messages will arrive, or nil if more may arrive. The caller must hold
+// s.link.mu.
 func (s *Stream) ended() error {
 	if s.err == nil && s.finished {
 		return io.EOF
@@ -273,7 +277,8 @@ func (s *Stream) ended() error {
 	return s.err
 }
 
-// read tells the other end from time to time how much was read. The mu of the Link is held.
+// read records that n bytes were read, and periodically acknowledges them to the other end. The caller must
+// hold s.link.mu.
 func (s *Stream) read(n int64) {
 	if s.unread += n; s.unread < windowBytes/4 || s.err != nil {
 		return
@@ -283,14 +288,14 @@ func (s *Stream) read(n int64) {
 	s.unread = 0
 }
 
-// Close ends the stream at both ends. The other end gets err, or a normal end if it is nil.
+// Close closes the stream at both ends. The other end receives err, or io.EOF if err is nil.
 func (s *Stream) Close(err error) {
 	s.link.mu.Lock()
 	defer s.link.mu.Unlock()
 	s.close(err)
 }
 
-// close is Close with the mu of the Link held.
+// close is like Close, but the caller must hold s.link.mu.
 func (s *Stream) close(err error) {
 	l := s.link
 	if l.streams[s.id] != s {
@@ -304,7 +309,7 @@ func (s *Stream) close(err error) {
 	l.closeIfFinished()
 }
 
-// errorBytes encodes the status of an error. It returns nil for nil.
+// errorBytes encodes an error as a gRPC status. It returns nil if err is nil.
 func errorBytes(err error) []byte {
 	if err == nil {
 		return nil
