@@ -9,24 +9,24 @@ import (
 	"go.opentelemetry.io/otel/metric"
 )
 
-// A NodeState has the values of a node that are read each time the metrics are collected. They exist
-// from the start of the process, also while the node has no cluster.
+// A NodeState holds the values that are read from a node on each metrics collection. They are available as soon
+// as the process starts, even while the node has no cluster.
 type NodeState struct {
 	Ready       bool // clients can use the node
 	LeaderKnown bool
 
-	Members, Voters int64 // in the configuration of the cluster, as this node knows it
-	Unreachable     int64 // members that do not answer the leader; 0 on other nodes
+	Members, Voters int64 // according to this node's view of the configuration
+	Unreachable     int64 // members that the leader cannot reach; 0 on other nodes
 
 	EntriesBehind int64     // committed entries that this node has not applied
-	LogEntries    int64     // in the log
-	StorageBytes  int64     // of the log and the snapshots
-	SnapshotBytes int64     // of the newest snapshot
+	LogEntries    int64     // number of entries in the log
+	StorageBytes  int64     // size of the log and the snapshots
+	SnapshotBytes int64     // size of the newest snapshot
 	SnapshotTime  time.Time // when it was taken; zero if there is none
 
 	EtcdMember string // name of the etcd member in use; empty with Raft
 
-	DiskAvailable, DiskSize int64 // of the file system with the data directory, in bytes
+	DiskAvailable, DiskSize int64 // of the file system that contains the data directory, in bytes
 
 	BackupInterval time.Duration // between scheduled backups; 0 if the node writes none
 	BackupTime     time.Time     // when the last good one was taken; zero if there is none
@@ -53,7 +53,7 @@ const (
 	ClientPort Port = iota + 1
 	PeerPort
 	AdminPort
-	EtcdPort // of an external etcd, to which the node presents a client certificate
+	EtcdPort // an external etcd's port, to which the node presents a client certificate
 	ports    // one above the last port
 )
 
@@ -68,8 +68,8 @@ const (
 // A Node reports the state of a node.
 type Node struct{ gauges metric.Registration }
 
-// NewNode returns a Node that calls read at each collection of the metrics, until Close. A provider
-// that is nil stands for OpenTelemetry's global one.
+// NewNode returns a Node that calls read on each metrics collection, until Close is called. If mp is nil, it
+// uses OpenTelemetry's global provider.
 func NewNode(mp metric.MeterProvider, read func() NodeState) *Node {
 	m := meter(mp)
 	var all []metric.Observable
@@ -140,7 +140,7 @@ func NewNode(mp metric.MeterProvider, read func() NodeState) *Node {
 	}, append(all, dropped, expiry, lifetime, keys, member)...))}
 }
 
-// Close unregisters the gauges. Afterwards the function passed to NewNode is not called any more.
+// Close unregisters the gauges. After it returns, the function passed to NewNode is no longer called.
 func (n *Node) Close() error {
 	if err := n.gauges.Unregister(); err != nil {
 		return fmt.Errorf("unregister gauges: %w", err)

@@ -17,7 +17,7 @@ const (
 // A RedisCommand is a command of the Redis port.
 type RedisCommand uint8
 
-// redisCommands is one above the last command.
+// redisCommands is one greater than the last RedisCommand.
 const redisCommands RedisCommand = 39
 
 func (c RedisCommand) String() string {
@@ -26,7 +26,7 @@ func (c RedisCommand) String() string {
 		"echo", "select", "client", "info", "command", "wait", "cluster", "subscribe", "multi", "exec", "discard", "watch", "unwatch", "other")
 }
 
-// RedisCommandNamed returns the command with this name in lower case, or the one that stands for all others.
+// RedisCommandNamed returns the command with the given lowercase name, or the "other" command if there is none.
 func RedisCommandNamed(name string) RedisCommand {
 	c := RedisCommand(1)
 	for c < redisCommands-1 && c.String() != name {
@@ -35,13 +35,13 @@ func RedisCommandNamed(name string) RedisCommand {
 	return c
 }
 
-// A RedisResult says how a command of the Redis port ended.
+// A RedisResult classifies the outcome of a Redis command.
 type RedisResult uint8
 
 // Results.
 const (
 	RedisOK          RedisResult = iota + 1
-	RedisRefused                 // it was to take, extend or free keys, and changed none
+	RedisRefused                 // the command tried to acquire, extend or release keys, but changed none
 	RedisDenied                  // NOAUTH, WRONGPASS or NOPERM
 	RedisUnavailable             // LOADING
 	RedisError                   // any other error reply
@@ -53,7 +53,7 @@ func (r RedisResult) String() string {
 	return nameOf(uint8(r), "ok", "refused", "denied", "unavailable", "error", "unanswered")
 }
 
-// A Redis records the metrics of the port for Redis clients. Several goroutines may use it at once.
+// A Redis records the Redis port's metrics. It is safe for concurrent use.
 type Redis struct {
 	connections metric.Int64UpDownCounter
 	duration    metric.Float64Histogram
@@ -62,7 +62,7 @@ type Redis struct {
 	Refusals *Refusals
 }
 
-// NewRedis returns a Redis. A provider that is nil stands for OpenTelemetry's global one.
+// NewRedis returns a Redis. If mp is nil, it uses OpenTelemetry's global provider.
 func NewRedis(mp metric.MeterProvider) *Redis {
 	m := meter(mp)
 	r := &Redis{
@@ -89,7 +89,7 @@ func NewRedis(mp metric.MeterProvider) *Redis {
 // AddConnections records that n connections were opened, or closed if n is negative.
 func (r *Redis) AddConnections(n int64) { r.connections.Add(context.Background(), n) }
 
-// RecordCommand records the end of a command.
+// RecordCommand records a command's result and duration.
 func (r *Redis) RecordCommand(c RedisCommand, result RedisResult, d time.Duration) {
 	r.duration.Record(context.Background(), d.Seconds(), r.attributes[index(c, redisCommands)][index(result, redisResults)]...)
 }

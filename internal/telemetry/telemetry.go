@@ -32,8 +32,8 @@ func meter(mp metric.MeterProvider) metric.Meter {
 	return mp.Meter(scope)
 }
 
-// instrument returns i even if the meter reports an error, because i is usable in any case. The error
-// goes to OpenTelemetry's handler: faulty telemetry must not stop a node.
+// instrument returns i even if the meter reported an error, because i is still usable. The error goes to
+// OpenTelemetry's handler, because a telemetry problem must not stop a node.
 func instrument[T any](i T, err error) T {
 	if err != nil {
 		otel.Handle(err)
@@ -50,7 +50,7 @@ type Log struct {
 	Refusals *Refusals
 }
 
-// NewLog returns a Log. A provider that is nil stands for OpenTelemetry's global one.
+// NewLog returns a Log. If a provider is nil, it uses OpenTelemetry's global provider.
 func NewLog(tp trace.TracerProvider, mp metric.MeterProvider) *Log {
 	m := meter(mp)
 	return &Log{
@@ -82,15 +82,15 @@ func (l *Log) RecordCommit(e Entry) {
 	l.batch.Record(ctx, int64(e.Commands))
 }
 
-// A Proposal is a traced command on its way through the log. A command can belong to several traces,
-// because it can contain waits of several callers. A nil Proposal stands for an untraced command.
+// A Proposal traces a command on its way through the log. A command can belong to several traces, because it
+// can contain waits from several callers. A nil Proposal represents an untraced command.
 type Proposal struct {
 	tracer    trace.Tracer
 	parents   []trace.SpanContext
 	submitted time.Time
 }
 
-// StartProposal returns a Proposal with those parents that are sampled, or nil if none is.
+// StartProposal returns a Proposal for the parents that are sampled, or nil if none is.
 func (l *Log) StartProposal(parents ...trace.SpanContext) *Proposal {
 	for i, sc := range parents {
 		if !sampled(sc) {
@@ -107,8 +107,8 @@ func (l *Log) StartProposal(parents ...trace.SpanContext) *Proposal {
 	return nil
 }
 
-// End creates a span coord.propose for each parent, from StartProposal until now, and inside it a
-// span coord.commit for the entry. e is nil if the command ended before it became part of an entry.
+// End creates a coord.propose span for each parent, covering the time since StartProposal. Each has a
+// coord.commit child span for the entry. e is nil if the command finished without being added to an entry.
 func (p *Proposal) End(e *Entry, err error) {
 	if p == nil {
 		return
@@ -143,14 +143,14 @@ func indexAttribute(index uint64) attribute.KeyValue {
 
 // Gauges are values that are read each time the metrics are collected.
 type Gauges struct {
-	Sessions, Holds, Waiters int64 // in the state of this node's replica
+	Sessions, Holds, Waiters int64 // counted in this node's replica
 	Streams                  int64 // session streams that this node serves
 
 	Quotas []Quota
-	Queues *Queues // nil unless this node leads
+	Queues *Queues // nil unless this node is the leader
 }
 
-// A Server records the metrics and spans of a node. Several goroutines may use it at once.
+// A Server records a node's metrics and spans. It is safe for concurrent use.
 type Server struct {
 	tracer     trace.Tracer
 	wait       metric.Float64Histogram
@@ -165,8 +165,8 @@ type Server struct {
 	Refusals *Refusals
 }
 
-// NewServer returns a Server that calls read at each collection of the metrics, until Close. A
-// provider that is nil stands for OpenTelemetry's global one.
+// NewServer returns a Server that calls read on each metrics collection, until Close is called. If a provider
+// is nil, it uses OpenTelemetry's global provider.
 func NewServer(tp trace.TracerProvider, mp metric.MeterProvider, read func() Gauges) *Server {
 	m := meter(mp)
 	s := &Server{
@@ -193,14 +193,13 @@ func NewServer(tp trace.TracerProvider, mp metric.MeterProvider, read func() Gau
 			metric.WithDescription("Number of leader changes seen by this node."))),
 	}
 	s.gauges = s.observe(m, read)
-	// Without a first value the two counters would not be exported, and their first increase would be
-	// invisible.
+	// Without an initial value, these counters would not be exported, and their first increase would be invisible.
 	s.expired.Add(context.Background(), 0)
 	s.changes.Add(context.Background(), 0)
 	return s
 }
 
-// observe registers the gauges with one callback, so that all values are of the same moment.
+// observe registers the gauges with a single callback, so that all values are read at the same time.
 func (s *Server) observe(m metric.Meter, read func() Gauges) metric.Registration {
 	sessions := instrument(m.Int64ObservableGauge("coord.sessions",
 		metric.WithUnit("{session}"), metric.WithDescription("Number of live sessions in the cluster, as seen by this node.")))
@@ -225,7 +224,7 @@ func (s *Server) observe(m metric.Meter, read func() Gauges) metric.Registration
 	}, append(usage, sessions, holds, waiters, streams, leading)...))
 }
 
-// Close unregisters the gauges. Afterwards the function passed to NewServer is not called any more.
+// Close unregisters the gauges. After it returns, the function passed to NewServer is no longer called.
 func (s *Server) Close() error {
 	if err := s.gauges.Unregister(); err != nil {
 		return fmt.Errorf("unregister gauges: %w", err)
@@ -233,8 +232,7 @@ func (s *Server) Close() error {
 	return nil
 }
 
-// SetLeading tells s whether this node is the leader. Only then s records what happens once in the
-// whole cluster.
+// SetLeading tells s whether this node is the leader. Only the leader records cluster-wide events.
 func (s *Server) SetLeading(leading bool) { s.leading.Store(leading) }
 
 // Leading returns the last value passed to SetLeading. While it is false, callers can skip the work
@@ -270,7 +268,7 @@ func (s *Server) RecordHold(k core.Kind, m Mode, e End, d time.Duration) {
 	}
 }
 
-// TraceApply creates a span coord.apply for the log entry that contained a traced command.
+// TraceApply creates a coord.apply span for the log entry that contained a traced command.
 func (s *Server) TraceApply(parent trace.SpanContext, index uint64, start, end time.Time) {
 	if !sampled(parent) {
 		return
@@ -287,14 +285,14 @@ func commitSeconds() []float64 {
 	}
 }
 
-// lockSeconds returns the bucket boundaries for waits and holds. The shortest last as long as a
-// commit, the longest are holds of jobs that run for an hour.
+// lockSeconds returns the bucket boundaries for waits and holds. They range from the duration of a commit to an
+// hour-long job.
 func lockSeconds() []float64 {
 	return append(commitSeconds(), 30, 60, 300, 900, 3600)
 }
 
-// applySeconds returns the bucket boundaries for applying an entry, which contains one command or
-// thousands.
+// applySeconds returns the bucket boundaries for applying an entry, which can contain anywhere from one command
+// to thousands.
 func applySeconds() []float64 {
 	return append([]float64{0.000001, 0.0000025, 0.000005, 0.00001, 0.000025, 0.00005}, commitSeconds()...)
 }
@@ -304,7 +302,7 @@ func batchCommands() []float64 {
 	return []float64{0, 1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 2048, 4096, 8192}
 }
 
-// Attributes of the metrics coord.lock.*.
+// Attributes of the coord.lock.* metrics.
 const (
 	keyKind    = attribute.Key("coord.kind")
 	keyMode    = attribute.Key("coord.mode")
@@ -312,7 +310,7 @@ const (
 	keyEnd     = attribute.Key("coord.end")
 )
 
-// A Mode says whether others can hold an object at the same time.
+// A Mode specifies whether others can hold an object at the same time.
 type Mode uint8
 
 // Modes. Holds of a semaphore are always Shared.
@@ -324,7 +322,7 @@ const (
 
 func (m Mode) String() string { return nameOf(uint8(m), "exclusive", "shared") }
 
-// An Outcome says how a wait ended.
+// An Outcome describes how a wait ended.
 type Outcome uint8
 
 // Outcomes.
@@ -335,20 +333,20 @@ const (
 
 func (o Outcome) String() string { return nameOf(uint8(o), "granted") }
 
-// An End says how a hold ended.
+// An End describes how a hold ended.
 type End uint8
 
-// Ends. They have the values that package machine reports.
+// The values of End match those that package machine reports.
 const (
 	Released     End = iota + 1
-	Expired          // the lease of the session expired
+	Expired          // the session's lease expired
 	Replaced         // the client lost the session and opened another
 	Revoked          // by an operator
 	Left             // the client closed its session without releasing the hold
 	Transferred      // a leader handed over to another candidate
 	DelayOver        // the lock-delay after a hold is over; this is not recorded as the end of a hold
-	Acknowledged     // of a channel's element
-	Completed        // of a once's function
+	Acknowledged     // a channel element was acknowledged
+	Completed        // a once's function completed
 	ends
 )
 
@@ -356,8 +354,8 @@ func (e End) String() string {
 	return nameOf(uint8(e), "released", "expired", "replaced", "revoked", "left", "transferred", "delay_over", "acknowledged", "completed")
 }
 
-// nameOf returns names[i-1], or "other" for a value that this version does not know. Such an event is
-// still counted, in one more series.
+// nameOf returns names[i-1], or "other" for a value that this version does not know. Such events are still
+// counted, in a separate series.
 func nameOf(i uint8, names ...string) string {
 	if i == 0 || int(i) > len(names) {
 		return "other"
@@ -365,11 +363,11 @@ func nameOf(i uint8, names ...string) string {
 	return names[i-1]
 }
 
-// numKinds is one above the last kind. Index 0 of each array below stands for unknown values.
+// numKinds is one greater than the last kind. Index 0 of each array below is used for unknown values.
 const numKinds = core.Kind(core.NumKinds + 1)
 
-// attributes has the attributes for each combination of values. They are created once, because
-// creating them takes longer than recording a value.
+// attributes holds the precomputed attribute set for each combination of values, because creating a set takes
+// longer than recording a value.
 type attributes struct {
 	waits [numKinds][modes][outcomes][]metric.RecordOption
 	holds [numKinds][modes][ends][]metric.RecordOption

@@ -4,8 +4,8 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// An encoded trace context has the fields of a W3C traceparent in binary: the trace id (16 bytes),
-// the span id (8 bytes) and the flags (1 byte).
+// An encoded trace context contains the fields of a W3C traceparent in binary: the trace id (16 bytes), the
+// span id (8 bytes) and the flags (1 byte).
 const (
 	spanIDOffset = 16
 	flagsOffset  = 24
@@ -14,8 +14,8 @@ const (
 	ContextSize = 25
 )
 
-// EncodeContext returns sc in ContextSize bytes. It returns nil if sc is not sampled, because no node
-// would create a span for it.
+// EncodeContext encodes sc in ContextSize bytes. It returns nil if sc is not sampled, because no node would
+// create a span for it.
 func EncodeContext(sc trace.SpanContext) []byte {
 	if !sampled(sc) {
 		return nil
@@ -28,8 +28,8 @@ func EncodeContext(sc trace.SpanContext) []byte {
 	return b
 }
 
-// DecodeContext returns the trace context that EncodeContext encoded. b comes from other processes:
-// if it is malformed, the result is not valid.
+// DecodeContext decodes the result of EncodeContext. b comes from another process and may be malformed, in
+// which case DecodeContext returns an invalid span context.
 func DecodeContext[B ~[]byte | ~string](b B) trace.SpanContext {
 	if len(b) != ContextSize {
 		return trace.SpanContext{}
@@ -43,5 +43,5 @@ func DecodeContext[B ~[]byte | ~string](b B) trace.SpanContext {
 	return trace.SpanContext{}
 }
 
-// sampled reports whether spans below sc are recorded.
+// sampled reports whether child spans of sc are recorded.
 func sampled(sc trace.SpanContext) bool { return sc.IsSampled() && sc.IsValid() }

@@ -14,23 +14,23 @@ const (
 	keyChannel  = attribute.Key("channel")
 )
 
-// A Quota says how much of a resource a client, or the cluster, uses and may use.
+// A Quota holds the usage and limit of a resource, for one client or for the whole cluster.
 type Quota struct {
 	Client, Resource string
 	Used, Limit      int64
 }
 
-// Queues has the sums over all channels, and a bounded number of single ones.
+// Queues holds the totals for all channels, and details for a limited number of individual channels.
 type Queues struct {
 	Depth, DeadLetters int64
 	Worst              []Queue
 }
 
-// A Queue says how far the receivers of a channel are behind.
+// A Queue describes a channel's backlog.
 type Queue struct {
 	Channel     string
-	Depth       int64   // includes the dead letters, because they take room too
-	Utilization float64 // the used fraction of its capacity or of its bytes, whichever is larger
+	Depth       int64   // includes dead letters, because they also take up space
+	Utilization float64 // the fraction of its element limit or byte limit in use, whichever is larger
 	DeadLetters int64
 	OldestAge   time.Duration
 }
