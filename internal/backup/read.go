@@ -13,7 +13,7 @@ import (
 )
 
 var (
-	// ErrDamaged means that a file is not a backup, or that its content has changed.
+	// ErrDamaged means that a file is corrupt or is not a backup.
 	ErrDamaged = errors.New("damaged backup")
 
 	// ErrNewer means that a file is an intact backup in a later format, which this version cannot
@@ -21,8 +21,8 @@ var (
 	ErrNewer = errors.New("a later version of coordd wrote this backup")
 )
 
-// Inspect reads a backup to its end and verifies it. Even with an error, the header is valid if it
-// has been read. size is the number of bytes that were verified.
+// Inspect reads and verifies a whole backup. If the header could be read, it is valid even when Inspect returns
+// an error. size is the number of bytes that were verified.
 func Inspect(r io.Reader) (h Header, size int64, err error) {
 	in, err := NewReader(r)
 	if err != nil {
@@ -32,14 +32,13 @@ func Inspect(r io.Reader) (h Header, size int64, err error) {
 	return in.header, in.bytesRead, err
 }
 
-// A Reader reads and verifies a backup. Its method Read returns the snapshot. Create it with
-// NewReader.
+// A Reader reads and verifies a backup. Reading from it yields the snapshot. Create it with NewReader.
 type Reader struct {
 	header    Header
 	r         io.Reader
 	buf       []byte // holds one frame
 	unread    []byte // the part of buf that Read has not returned yet
-	crc       uint32 // of the contents of all frames so far
+	crc       uint32 // running checksum of all frames so far
 	sum       hash.Hash
 	bytesRead int64
 	err       error // what Read returns when unread is empty
@@ -73,7 +72,7 @@ func NewReader(r io.Reader) (*Reader, error) {
 	return in, nil
 }
 
-// decode refuses a header with unknown fields, because a restore might have to obey them.
+// decode rejects a header with unknown fields, because they might affect how the backup must be restored.
 func (h *Header) decode(text []byte) error {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
@@ -86,16 +85,15 @@ func (h *Header) decode(text []byte) error {
 	return fmt.Errorf("%w: the header is missing", ErrDamaged)
 }
 
-// isLaterFormat reports whether a file begins like one of a later format.
+// isLaterFormat reports whether the first bytes of a file indicate a later format.
 func isLaterFormat(first []byte) bool {
 	var format int
 	_, err := fmt.Sscanf(string(first), "coordd backup %d", &format)
 	return err == nil && format > 1
 }
 
-// verifyLaterFormat reads a file of a later format to its end. It returns ErrNewer if the SHA-256
-// there is right. Otherwise the number of the format may itself be damaged, and the error is
-// ErrDamaged.
+// verifyLaterFormat reads the rest of a file that claims to have a later format. It returns ErrNewer if the
+// trailing SHA-256 matches. Otherwise, it returns ErrDamaged, because the format number itself may be corrupt.
 func (r *Reader) verifyLaterFormat(first []byte) error {
 	r.add(first)
 	var tail []byte // the last bytes so far, which may be the SHA-256
@@ -162,7 +160,7 @@ func (r *Reader) readFrame() ([]byte, error) {
 	return nil, r.verifyEnd()
 }
 
-// verifyEnd returns io.EOF if the SHA-256 is right and nothing follows it.
+// verifyEnd returns io.EOF if the SHA-256 matches and nothing follows it.
 func (r *Reader) verifyEnd() error {
 	want := r.sum.Sum(nil)
 	var got [sha256.Size]byte

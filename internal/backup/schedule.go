@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	retryInterval = 5 * time.Minute // after a failure, unless the interval of the schedule is shorter
-	readyInterval = time.Second     // between two calls of Ready while a backup is due
+	retryInterval = 5 * time.Minute // delay after a failure, unless the schedule's interval is shorter
+	readyInterval = time.Second     // how often Ready is polled while a backup is due
 
-	// nameLayout begins the name of a scheduled backup, so that the names sort by time.
+	// nameLayout is the time layout for the start of a scheduled backup's name, so that names sort chronologically.
 	nameLayout = "coordd-20060102T150405Z"
 )
 
@@ -31,17 +31,17 @@ type ScheduleConfig struct {
 	Interval time.Duration
 	Keep     int // at least 1
 
-	// NodeID is part of the names of the files. So nodes can share a directory, and a new, empty cluster does
-	// not displace the backups of a lost one.
+	// NodeID is included in the file names. This lets nodes share a directory, and keeps a new, empty cluster
+	// from displacing the backups of a lost one.
 	NodeID string
 
-	Ready  func() bool                            // a backup waits until the node has a current state
+	Ready  func() bool                            // reports whether the node's state is current; a backup waits until it is
 	Write  func(context.Context, io.Writer) error // writes a backup
 	Logger *slog.Logger
 }
 
-// A Schedule writes backups into a directory, and deletes its old ones. The directory is all that it stores, so
-// a restart neither delays a backup nor causes one. A nil Schedule does nothing.
+// A Schedule writes backups to a directory, and deletes its old ones. It keeps no state outside that directory,
+// so a restart neither delays nor triggers a backup. A nil Schedule does nothing.
 type Schedule struct {
 	cfg    ScheduleConfig
 	status atomic.Pointer[Status]
@@ -69,7 +69,7 @@ func (s *Schedule) Status() Status {
 	return *s.status.Load()
 }
 
-// Run writes backups until ctx ends. It logs failures, and tries again.
+// Run writes backups until ctx is cancelled. It logs failures and retries.
 func (s *Schedule) Run(ctx context.Context) {
 	if s == nil {
 		return
@@ -97,7 +97,7 @@ func (s *Schedule) attempt(ctx context.Context) time.Duration {
 	next := min(s.cfg.Interval, retryInterval)
 	err := s.write(ctx, began)
 	if err == nil {
-		// If only this fails, an early attempt would fill the directory faster.
+		// If only the cleanup fails, do not retry early, because that would fill the directory faster.
 		err = removeFiles(s.list(began, ""), s.cfg.Keep)
 		status.Last, next = began, s.cfg.Interval-time.Since(began)
 	}
@@ -116,7 +116,7 @@ func (s *Schedule) write(ctx context.Context, now time.Time) error {
 	if _, err := os.ReadDir(s.cfg.Dir); err != nil {
 		return fmt.Errorf("list backups: %w", err)
 	}
-	if err := removeFiles(s.list(now, partialSuffix), 0); err != nil { // of a process that was killed
+	if err := removeFiles(s.list(now, partialSuffix), 0); err != nil { // left behind by a process that was killed
 		return err
 	}
 	path := filepath.Join(s.cfg.Dir, now.UTC().Format(nameLayout)+s.nameSuffix())
@@ -136,10 +136,10 @@ type scheduledFile struct {
 	taken time.Time
 }
 
-// list returns the files of this schedule whose names end in extension, the newest first. It leaves out those
-// from after now, which a wrong clock has named, because they would take the place of the really newest ones.
+// list returns this schedule's files whose names end in extension, newest first. It omits files that are dated
+// after now. Those were named by a wrong clock, and would displace the backups that really are the newest.
 func (s *Schedule) list(now time.Time, extension string) (files []scheduledFile) {
-	entries, _ := os.ReadDir(s.cfg.Dir) // write reports an error
+	entries, _ := os.ReadDir(s.cfg.Dir) // the write method reports this error
 	for _, e := range slices.Backward(entries) {
 		stamp, own := strings.CutSuffix(e.Name(), s.nameSuffix()+extension)
 		if taken, err := time.Parse(nameLayout, stamp); own && err == nil && e.Type().IsRegular() && !taken.After(now) {
@@ -149,7 +149,7 @@ func (s *Schedule) list(now time.Time, extension string) (files []scheduledFile)
 	return files
 }
 
-// removeFiles deletes all files but the first keep, and returns the last error.
+// removeFiles deletes files[keep:], and returns the last error.
 func removeFiles(files []scheduledFile, keep int) (last error) {
 	for _, f := range files[min(keep, len(files)):] {
 		if err := os.Remove(f.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -165,7 +165,7 @@ func (s *Schedule) lastGood(ctx context.Context) time.Time {
 		file, err := os.Open(f.path)
 		if err == nil {
 			_, _, err = Inspect(io.TeeReader(file, stopWriter(ctx.Err)))
-			_ = file.Close() // it was only read
+			_ = file.Close() // the file was only read
 		}
 		if err == nil {
 			return f.taken

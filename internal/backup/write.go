@@ -15,8 +15,7 @@ import (
 	"coordd.dev/internal/durable"
 )
 
-// MaxFrame is the greatest length of a frame's content, in bytes. A Writer fills each frame but the
-// last.
+// MaxFrame is the maximum length of a frame's content, in bytes. A Writer fills every frame except the last.
 const MaxFrame = 64 << 10
 
 const (
@@ -24,7 +23,7 @@ const (
 	frameHeaderSize = 8
 
 	partialSuffix = ".partial"
-	syncBytes     = 4 << 20 // written between two syncs of a file
+	syncBytes     = 4 << 20 // bytes to write between syncs
 )
 
 // A Header describes a backup. Numbers that some JSON tools would round are written as strings.
@@ -41,12 +40,12 @@ type Header struct {
 	StateHash     string `json:"state_hash"`
 }
 
-// WriteFile creates a backup file that only the owner can read. write must write a backup, for
-// example with a [Writer]. WriteFile returns its header and size.
+// WriteFile creates a backup file that only its owner can read, and returns the file's header and size. The
+// write function must produce a backup, for example with a [Writer].
 //
-// The file is written as path.partial, synced, and read again to verify it. Only then is it renamed
-// to path, so a file with this name is always complete. After an error the partial file is removed.
-// verified gets the bytes that are read again, so that it can show progress, or stop with an error.
+// The file is written as path.partial, synced, and read back to verify it. Only then is it renamed to path, so
+// a file with that name is always complete. After an error, the partial file is removed. The bytes that are
+// read back are also written to verified, which can show progress or abort by returning an error.
 func WriteFile(path string, write func(io.Writer) error, verified io.Writer) (Header, int64, error) {
 	partial := path + partialSuffix
 	header, size, err := writePartial(partial, write, verified)
@@ -79,8 +78,8 @@ func writePartial(path string, write func(io.Writer) error, verified io.Writer) 
 	return Inspect(io.TeeReader(f, verified))
 }
 
-// A syncingWriter syncs a file while it is written. One sync of gigabytes at the end would hold up the log
-// of a node on the same disk for so long that the node stops.
+// A syncingWriter syncs a file periodically while writing it. A single sync of several gigabytes could stall
+// the log of a node on the same disk for so long that the node exits.
 type syncingWriter struct {
 	file     *os.File
 	unsynced int // bytes
@@ -94,12 +93,12 @@ func (w *syncingWriter) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// A Writer writes a backup. What is written to it becomes the snapshot. Create it with NewWriter,
-// and call Close at the end.
+// A Writer writes a backup. The data written to it becomes the snapshot. Create it with NewWriter, and call
+// Close when done.
 type Writer struct {
 	w     io.Writer
 	frame []byte // header and content of the frame that is being filled
-	crc   uint32 // of the contents of all frames so far
+	crc   uint32 // running checksum of all frames so far
 	sum   hash.Hash
 	err   error // the first error; nothing is written after it
 }
@@ -139,7 +138,7 @@ func (w *Writer) Close() error {
 	if len(w.frame) > frameHeaderSize {
 		w.writeFrame()
 	}
-	w.writeFrame() // the empty one that marks the end
+	w.writeFrame() // an empty frame marks the end
 	w.write(w.sum.Sum(nil))
 	return w.err
 }

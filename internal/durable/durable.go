@@ -15,9 +15,8 @@ const (
 	dirMode  = 0o700
 )
 
-// WriteFile creates the file at path or replaces its content. After a crash the file has either the
-// old content or the new one. WriteFile writes to path.new first, so only one goroutine may write a
-// path at a time.
+// WriteFile atomically creates or replaces the file at path, so a crash leaves either the old or the new
+// content. It uses path.new as a temporary file, so it must not be called concurrently for the same path.
 func WriteFile(path string, data []byte) error {
 	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, fileMode)
 	if err != nil {
@@ -34,8 +33,8 @@ func WriteFile(path string, data []byte) error {
 	return SyncDir(filepath.Dir(path))
 }
 
-// CreateFile creates a file. If the file exists, the error is fs.ErrExist. If the data cannot be
-// written, the file is removed again.
+// CreateFile creates a new file. It returns fs.ErrExist if the file already exists. If the data cannot be
+// written, it removes the file.
 func CreateFile(path string, data []byte) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, fileMode)
 	if err != nil {
@@ -47,7 +46,7 @@ func CreateFile(path string, data []byte) error {
 	return SyncDir(filepath.Dir(path))
 }
 
-// writeAndClose writes data to f, syncs it, and closes it in any case.
+// writeAndClose writes data to f and syncs it. It closes f even after an error.
 func writeAndClose(f *os.File, data []byte) error {
 	_, err := f.Write(data)
 	failpoint.Here(failpoint.FileWritten)
@@ -61,9 +60,8 @@ func writeAndClose(f *os.File, data []byte) error {
 func MakeDir(dir string) error {
 	parent := filepath.Dir(filepath.Clean(dir))
 	if _, err := os.Stat(dir); err == nil {
-		// A process that created dir may have died before it synced the parent, so sync it now.
-		// Only an I/O error counts. With any other error, for example if the parent may not be
-		// read, the user created dir, and not this program.
+		// The process that created dir may have crashed before syncing the parent, so sync it now. Only I/O
+		// errors are reported. Any other error, such as an unreadable parent, means that the user created dir.
 		if err := SyncDir(parent); errors.Is(err, syscall.EIO) {
 			return err
 		}
@@ -81,7 +79,7 @@ func MakeDir(dir string) error {
 	return SyncDir(parent)
 }
 
-// SyncDir syncs the names of the files in dir, but not their content.
+// SyncDir syncs the directory entries of dir, but not the contents of its files.
 func SyncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {

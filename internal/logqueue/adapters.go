@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// A Writer puts a queue before an [io.Writer]. Each call of Write is one line.
+// A Writer queues writes to an [io.Writer]. Each call to Write is treated as one line.
 type Writer struct {
 	queue
 	next io.Writer
 }
 
-// NewWriter returns a Writer for w. report writes the line about dropped lines to its argument.
+// NewWriter returns a Writer for w. The Writer calls report to log how many lines it has dropped.
 func NewWriter(w io.Writer, report func(w io.Writer, dropped int64) error) *Writer {
 	return &Writer{queue{reportDropped: func(n int64) error { return report(w, n) }}, w}
 }
@@ -39,7 +39,7 @@ func (w *Writer) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// A Handler puts a queue before a [slog.Handler]. The handlers that are derived from it share the queue.
+// A Handler queues records for a [slog.Handler]. Handlers derived from it share its queue.
 type Handler struct {
 	*queue
 	next slog.Handler
@@ -57,7 +57,7 @@ func ReportDropped(h slog.Handler, lines int64) error {
 	return h.Handle(context.Background(), r)
 }
 
-// Unwrap returns the handler behind the queue.
+// Unwrap returns the underlying handler.
 func (h Handler) Unwrap() slog.Handler { return h.next }
 
 // Enabled implements [slog.Handler].

@@ -11,19 +11,19 @@ const (
 	flushTimeout = time.Second
 )
 
-// A queue calls the functions that write lines.
+// A queue holds pending lines. Each line is represented by a function that writes it.
 type queue struct {
 	reportDropped func(lines int64) error
 
 	mu         sync.Mutex
 	lines      []func() error
-	idle       chan struct{} // closed when the goroutine ends; nil while there is none
-	stalled    bool          // a caller has given up waiting since the goroutine began
+	idle       chan struct{} // closed when the goroutine exits; nil while no goroutine is running
+	stalled    bool          // a caller has given up waiting since the goroutine started
 	dropped    int64
-	unreported int64 // of dropped
+	unreported int64 // dropped lines that have not been reported yet
 }
 
-// add has write called, unless the queue is full.
+// add queues a call to write, or drops it if the queue is full.
 func (q *queue) add(write func() error) {
 	written := make(chan struct{})
 	q.mu.Lock()
@@ -67,14 +67,14 @@ func (q *queue) run() {
 	q.idle, q.stalled = nil, false
 }
 
-// call gives up mu while it calls write, and reports whether that succeeded.
+// call calls write with q.mu released, and reports whether the write succeeded.
 func (q *queue) call(write func() error) bool {
 	q.mu.Unlock()
 	defer q.mu.Lock()
 	return write() == nil
 }
 
-// Flush waits until all lines are written, but not longer than a second. Call it before the program exits.
+// Flush waits up to a second for all lines to be written. Call it before the program exits.
 func (q *queue) Flush() {
 	q.mu.Lock()
 	idle := q.idle

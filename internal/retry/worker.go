@@ -36,7 +36,7 @@ func (b *WorkerBackoff) Succeeded() { b.pause, b.limit = 0, MinFailurePause }
 
 // Failed records that a job failed on the given attempt. Attempts are numbered from 1.
 func (b *WorkerBackoff) Failed(attempt int) {
-	limit := cmp.Or(b.limit, b.Max) // a worker that has never succeeded may be broken from its start
+	limit := cmp.Or(b.limit, b.Max) // a worker that has never succeeded may have been broken from the start
 	if attempt == 1 {
 		limit *= 4
 	}

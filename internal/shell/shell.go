@@ -7,14 +7,14 @@ import (
 	"unicode/utf8"
 )
 
-// IsWord reports whether every shell takes s as it is, and no command takes it for a flag.
+// IsWord reports whether s needs no quoting in any shell, and cannot be mistaken for a flag.
 func IsWord(s string) bool {
 	return s != "" && s[0] != '-' && !strings.ContainsFunc(s, func(r rune) bool {
 		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("_-./:+%,@", r)
 	})
 }
 
-// Quote returns s as one word of a command line. The result has only visible characters and spaces.
+// Quote quotes s as a single shell word. The result contains only visible characters and spaces.
 func Quote(s string) string {
 	if IsWord(s) {
 		return s
@@ -24,7 +24,7 @@ func Quote(s string) string {
 	for len(s) > 0 {
 		r, size := utf8.DecodeRuneInString(s)
 		switch {
-		case r == '\'' || r == '\\': // fish has escapes within single quotes
+		case r == '\'' || r == '\\': // fish interprets escapes inside single quotes
 			b.WriteString(`'\` + s[:size] + `'`)
 		case unicode.IsPrint(r) && r != utf8.RuneError:
 			b.WriteRune(r)
@@ -40,7 +40,8 @@ func Quote(s string) string {
 	return b.String() + "'"
 }
 
-// Operand is [Quote] for an argument that no flag follows. It puts "--" before one that looks like a flag.
+// Operand is like [Quote], for a positional argument that is not followed by any flags. If s looks like a flag,
+// Operand puts "--" before it.
 func Operand(s string) string {
 	if strings.HasPrefix(s, "-") {
 		return "-- " + Quote(s)
