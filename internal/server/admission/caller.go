@@ -34,7 +34,7 @@ const (
 	authorizationKey = "authorization"
 )
 
-// A Caller is the client that makes a call, as authenticated.
+// A Caller is the authenticated client of a call.
 type Caller struct {
 	identity rights.Identity
 	address  string
@@ -47,7 +47,7 @@ type Caller struct {
 	clientOnce sync.Once
 	client     quota.Client // see clientOf
 
-	index  atomic.Uint64 // of the log entry that the call made; 0 if none
+	index  atomic.Uint64 // of the call's log entry; 0 if none
 	detail string        // see SetDetail
 }
 
@@ -85,24 +85,23 @@ func ForwarderOf(ctx context.Context) string {
 	return ""
 }
 
-// SetIndex notes the log index of the entry that the call made, for the audit log.
+// SetIndex records the index of the call's log entry, for the audit log.
 func SetIndex(ctx context.Context, index uint64) {
 	if caller := CallerOf(ctx); caller != nil {
 		caller.index.Store(index)
 	}
 }
 
-// SetDetail notes for the audit log what a call does to its resource. Only the handler of a call
-// without a stream may call it.
+// SetDetail records what a call did to its resource, for the audit log. Only unary handlers may call it.
 func SetDetail(ctx context.Context, detail string) {
 	if caller := CallerOf(ctx); caller != nil {
 		caller.detail = detail
 	}
 }
 
-// BindSecret combines the secret of a session with the caller's principal, so that the secret is of
-// no use to another principal on any node: the log and the state machine have only the result.
-// Without a principal the secret stays as it is.
+// BindSecret combines a session's secret with the caller's principal, so that no other principal can use the secret
+// on any node. The log and the state machine see only the result. If the caller has no principal, the secret is
+// returned unchanged.
 func BindSecret(ctx context.Context, secret machine.Secret) machine.Secret {
 	principal := PrincipalOf(ctx)
 	if principal == "" {
@@ -112,8 +111,8 @@ func BindSecret(ctx context.Context, secret machine.Secret) machine.Secret {
 	return machine.Secret(sum[:len(secret)])
 }
 
-// identify finds out who makes a call. For a forwarded call the other node says so; otherwise the
-// token or the certificate of the client does. known is false if the client has neither.
+// identify determines the caller from the client's token or certificate, or from the metadata of a forwarded call.
+// known is false if the client has no credentials.
 func (c *Controller) identify(ctx context.Context) (caller *Caller, known bool, err error) {
 	caller = &Caller{}
 	p, _ := peer.FromContext(ctx)
@@ -145,9 +144,8 @@ func (c *Controller) identify(ctx context.Context) (caller *Caller, known bool, 
 	return caller, err == nil, err
 }
 
-// identifyForwarded takes the caller from the metadata that the forwarding node has set. It refuses
-// a principal that this node does not know: if the credentials files of the nodes differ, the
-// stricter one counts.
+// identifyForwarded reads the caller from the metadata that the forwarding node set. It rejects a principal that
+// this node does not know, so the stricter file applies if the nodes' credentials files differ.
 func (c *Controller) identifyForwarded(ctx context.Context, caller *Caller) error {
 	value := func(key string) string {
 		v := metadata.ValueFromIncomingContext(ctx, key)
@@ -196,9 +194,8 @@ func certificateName(p *peer.Peer) (string, error) {
 	return certs.Principal(&info.State)
 }
 
-// ForwardIdentity puts the caller into the metadata of a call that this node forwards. It replaces
-// what the client may have sent under these keys. The token stays here, because the other node does
-// not need it.
+// ForwardIdentity adds the caller to the metadata of a forwarded call, overwriting any values that the client sent
+// under the same keys. It does not forward the token, because the other node does not need it.
 func ForwardIdentity(ctx context.Context, out metadata.MD, nodeID string) {
 	for _, key := range []string{principalKey, addressKey, workloadKey, mappingKey, certificateKey, nodeKey, ownCallKey, authorizationKey} {
 		out.Delete(key)
@@ -222,8 +219,8 @@ func ForwardIdentity(ctx context.Context, out metadata.MD, nodeID string) {
 	}
 }
 
-// countedClient returns the client to which a call counts at this node. A forwarded call counts at
-// the node that forwarded it.
+// countedClient returns the client whose quota a call counts against on this node. A forwarded call is counted only
+// by the node that forwarded it.
 func (c *Controller) countedClient(ctx context.Context) quota.Client {
 	if IsForwarded(ctx) {
 		return quota.Nobody
@@ -231,12 +228,12 @@ func (c *Controller) countedClient(ctx context.Context) quota.Client {
 	return c.clientOf(CallerOf(ctx))
 }
 
-// clientOf returns the client of a caller, no matter to which node it is connected.
+// clientOf returns the client that a caller belongs to, whichever node it is connected to.
 func (c *Controller) clientOf(a *Caller) quota.Client {
 	if a == nil {
 		return quota.Nobody
 	}
-	a.clientOnce.Do(func() { a.client = c.findClient(a) }) // a stream asks for each frame
+	a.clientOnce.Do(func() { a.client = c.findClient(a) }) // streams call this for every frame
 	return a.client
 }
 

@@ -20,13 +20,13 @@ import (
 	"coordd.dev/internal/telemetry"
 )
 
-// Limits of calls that wait. Each of them needs a goroutine.
+// Limits on blocked calls, each of which needs a goroutine.
 const (
-	maxWaitingCalls = 200    // of one connection, including calls that are forwarded to the leader
-	maxGatewayCalls = 10_000 // the same for all direct calls of the gateway together, unless Quota.Calls needs more
+	maxWaitingCalls = 200    // per connection, including calls that are forwarded to the leader
+	maxGatewayCalls = 10_000 // for all of the gateway's direct calls together, unless Quota.Calls needs more
 )
 
-// A connection is what this node knows of a connection of a client or another node.
+// A connection holds this node's state for a connection from a client or another node.
 type connection struct {
 	fromNode     bool
 	maxWaiting   int64
@@ -47,12 +47,12 @@ func (c *Controller) connectionOf(ctx context.Context) *connection {
 
 type connectionKey struct{}
 
-// FromNodes marks the connections that l accepts as those of other nodes. They forward calls, and
-// are trusted to say whose calls these are.
+// FromNodes marks the connections that l accepts as coming from other nodes. Nodes forward calls, and are trusted to
+// identify the original caller.
 func FromNodes(l net.Listener) net.Listener { return markedListener{l} }
 
-// A markedListener marks its connections by the type of their remote address, because gRPC passes
-// on nothing else about a connection.
+// A markedListener marks its connections through the type of their remote address, because gRPC exposes nothing else
+// about a connection.
 type markedListener struct{ net.Listener }
 
 // Accept implements net.Listener.
@@ -71,8 +71,8 @@ func (c markedConn) RemoteAddr() net.Addr { return nodeAddr{c.Conn.RemoteAddr()}
 
 type nodeAddr struct{ net.Addr }
 
-// ConnectionTagger is a stats.Handler that gives each connection its state. gRPC has no other hook
-// for new connections. It also counts messages that are refused because of their size.
+// ConnectionTagger is a stats.Handler that attaches state to each connection, because gRPC has no other hook for new
+// connections. It also counts messages that are rejected as too large.
 type ConnectionTagger struct {
 	Refusals *telemetry.Refusals
 	Capacity *capacity.Guard
@@ -105,8 +105,8 @@ func (t ConnectionTagger) HandleConn(_ context.Context, s stats.ConnStats) {
 	}
 }
 
-// LimitWaitingCall counts a call that may wait until leave is called, or refuses it because the
-// connection has too many. The node that forwards a call has counted it.
+// LimitWaitingCall counts a potentially blocking call until leave is called. It rejects the call if the connection
+// has too many. Forwarded calls have already been counted by the forwarding node.
 func (c *Controller) LimitWaitingCall(ctx context.Context, req any) (leave func(), err error) {
 	_, waits := req.(protocol.WaitRequest)
 	if q, ok := req.(protocol.QueuedRequest); !waits || ok && q.GetTry() {
@@ -149,15 +149,14 @@ type connectionInfo struct{ credentials.CommonAuthInfo }
 // AuthType implements credentials.AuthInfo.
 func (connectionInfo) AuthType() string { return "passed" }
 
-// serverCredentials authenticate connections. A gRPC server has only one kind of credentials for
-// all its listeners, so connections of other nodes are recognized by their Go
-// type. All others are clients, which need TLS if it is configured. An address would not do,
-// because a client could have any.
+// serverCredentials authenticate connections. A gRPC server uses the same credentials for all its listeners, so
+// connections from other nodes are recognized by their Go type. An address would not be reliable, because a client
+// could have any. All other connections are from clients, which must use TLS if it is configured.
 type serverCredentials struct {
 	credentials.TransportCredentials
 }
 
-// NewCredentials returns credentials that require TLS of clients, or plain text if conf is nil.
+// NewCredentials returns credentials that require clients to use TLS, or plaintext if conf is nil.
 func NewCredentials(conf *tls.Config) credentials.TransportCredentials {
 	if conf == nil {
 		return serverCredentials{insecure.NewCredentials()}
@@ -181,8 +180,8 @@ func (d serverCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials
 	return conn, connectionInfo{credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}, nil
 }
 
-// A handshakeConn is the connection of a client during the TLS handshake. If that fails, Close
-// first delivers the alert that tells the client why.
+// A handshakeConn wraps a client connection during the TLS handshake. If the handshake fails, Close first delivers
+// the TLS alert that tells the client why.
 type handshakeConn struct {
 	net.Conn
 	done bool // the handshake succeeded; set before others see the connection

@@ -10,9 +10,9 @@ import (
 	"coordd.dev/internal/server/rights"
 )
 
-// A receiver that acknowledges can move elements into the dead-letter channel, by failing. So it needs the
-// right to acquire that channel too, and so does a caller that replaces the policy. The name comes from the
-// policy at the time of the call; like a change of the rights, a later policy does not affect the call.
+// A receiver that acknowledges elements can move them to the dead-letter channel by failing them. It therefore needs
+// permission to acquire that channel too, as does a caller that replaces the retry policy. The channel's name comes
+// from the policy at the time of the call. Later changes to the policy or the permissions do not affect the call.
 
 // appendDeadLetter appends the permission for the dead-letter channel of a channel, if it has one.
 func (c *Controller) appendDeadLetter(to []Permission, channel string) []Permission {
@@ -28,7 +28,7 @@ func appendChannel(to []Permission, name string) []Permission {
 	return append(to, p)
 }
 
-// appendDeadLettersOfOp appends what an op needs because of stored retry policies.
+// appendDeadLettersOfOp appends the permissions that an op needs because of stored retry policies.
 func (c *Controller) appendDeadLettersOfOp(to []Permission, op *machine.Op) []Permission {
 	if op.Type == machine.OpSetPolicy {
 		return c.appendDeadLetter(to, op.On.Name)
@@ -41,7 +41,7 @@ func (c *Controller) appendDeadLettersOfOp(to []Permission, op *machine.Op) []Pe
 	return to
 }
 
-// appendDeadLettersOfRequest appends what a unary call needs because of stored retry policies.
+// appendDeadLettersOfRequest is like appendDeadLettersOfOp, but for a unary call.
 func (c *Controller) appendDeadLettersOfRequest(to []Permission, req any) []Permission {
 	switch r := req.(type) {
 	case *coordv1.SetRetryPolicyRequest:
@@ -57,7 +57,7 @@ func (c *Controller) appendDeadLettersOfRequest(to []Permission, req any) []Perm
 			to = c.appendDeadLetter(to, r.GetName())
 		}
 	case *coordv1.SelectRequest:
-		for _, a := range r.GetArms()[:min(len(r.GetArms()), core.MaxArms)] { // Select refuses more
+		for _, a := range r.GetArms()[:min(len(r.GetArms()), core.MaxArms)] { // Select rejects any more
 			if a.GetAcknowledge() && a.GetKind() == coordv1.Kind_KIND_CHAN {
 				to = c.appendDeadLetter(to, a.GetName())
 			}

@@ -10,7 +10,7 @@ import (
 	"coordd.dev/internal/telemetry"
 )
 
-// ConnectionLimits are how many connections a listener may have open.
+// ConnectionLimits limit the number of open connections on a listener.
 type ConnectionLimits struct {
 	Total   int
 	PerHost int // from one host, except the node's own; default 7/8 of Total, because a fleet may be behind one proxy
@@ -39,9 +39,9 @@ func (b ConnectionLimits) withDefaults() ConnectionLimits {
 	return b
 }
 
-// LimitConnections returns a listener that closes new connections beyond the limits at once. A
-// connection takes memory before its client is known, and the process has a limited number of file
-// descriptors, which its disk and the other nodes need as well.
+// LimitConnections returns a listener that immediately closes connections that exceed the limits. A connection uses
+// memory before its client is authenticated, and takes a file descriptor that storage and peer connections might
+// need.
 func LimitConnections(l net.Listener, b ConnectionLimits) net.Listener {
 	return &limitedListener{Listener: l, limits: b.withDefaults(), perHost: make(map[string]int)}
 }
@@ -53,11 +53,11 @@ type limitedListener struct {
 	mu      sync.Mutex
 	open    int
 	perHost map[string]int // open connections by host
-	warned  time.Time      // when add last logged that there are too many
+	warned  time.Time      // when add last logged a rejection
 	refused int            // since then
 }
 
-// warnInterval is how often it is said that there are too many.
+// warnInterval is the minimum time between warnings about rejections.
 const warnInterval = 10 * time.Second
 
 // Accept implements net.Listener.
@@ -133,7 +133,7 @@ type countedConn struct {
 	remove func()
 }
 
-// CloseWrite is what certs.Linger needs.
+// CloseWrite is required by certs.Linger.
 func (c *countedConn) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()

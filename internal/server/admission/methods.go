@@ -14,8 +14,8 @@ import (
 	"coordd.dev/internal/server/rights"
 )
 
-// This file has the permissions that each method and each op needs. A method that is not in the
-// table is refused, and a test fails.
+// This file lists the permissions that each method and op requires. Methods that are not listed are rejected, and a
+// test fails.
 
 // A Permission is the right to do something with a resource.
 type Permission struct {
@@ -29,14 +29,14 @@ type MethodRule struct {
 	nodesOnly      bool                       // needs a caller from WithNodeCaller
 	permissions    []Permission               // of every request
 	permissionsFor func(req any) []Permission // of one request; if it returns none, nobody may make the call
-	opensSession   bool                       // the audit log records the session
+	opensSession   bool                       // the audit log records the new session
 	awaitsLeader   bool                       // each program keeps one such call open, which must not use up the quota of its other calls
-	alwaysAudited  bool                       // it is an operator's change, although it needs no admin
+	alwaysAudited  bool                       // an operator's change that does not require admin
 	neverLimited   bool                       // it renews or releases, or checks the node: load never prevents it (rule H1)
 }
 
-// anyPrincipal is the rule of methods that every principal may call. Most of them concern the calls
-// of a session, for which the caller needs the secret of that session.
+// anyPrincipal is the rule for methods that every principal may call. Most of them act on a session, so the caller
+// also needs that session's secret.
 func anyPrincipal() MethodRule { return MethodRule{} }
 
 // neverLimited is anyPrincipal for methods that no quota limits.
@@ -53,8 +53,8 @@ func (r MethodRule) exempt() MethodRule {
 	return r
 }
 
-// isExempt reports whether a request does not count for the quota of calls. protocol.OpUrgency does
-// the same for the ops of streams.
+// isExempt reports whether a request is exempt from the call quota. protocol.OpUrgency does the same for ops on
+// streams.
 func isExempt(row MethodRule, req any) bool {
 	switch r := req.(type) {
 	case *coordv1.AddRequest:
@@ -67,7 +67,7 @@ func isExempt(row MethodRule, req any) bool {
 	return row.neverLimited
 }
 
-// namedObject is the rule of methods about the object of kind k that the request names.
+// namedObject is the rule for methods whose request names an object of kind k.
 func namedObject(v rights.Verb, k core.Kind) MethodRule {
 	return MethodRule{permissionsFor: func(req any) []Permission {
 		r, ok := req.(interface{ GetName() string })
@@ -78,7 +78,7 @@ func namedObject(v rights.Verb, k core.Kind) MethodRule {
 	}}
 }
 
-// objectOfKind is the rule of methods whose request has the kind and the name of an object.
+// objectOfKind is the rule for methods whose request specifies both an object's kind and its name.
 func objectOfKind(v rights.Verb) MethodRule {
 	return MethodRule{permissionsFor: func(req any) []Permission {
 		r, ok := req.(interface {
@@ -92,7 +92,7 @@ func objectOfKind(v rights.Verb) MethodRule {
 	}}
 }
 
-// eachArm is the rule of methods that wait for several objects.
+// eachArm is the rule for methods that wait for several objects.
 func eachArm() MethodRule {
 	return MethodRule{permissionsFor: func(req any) []Permission {
 		r, ok := req.(interface{ GetArms() []*coordv1.Arm })
@@ -107,7 +107,7 @@ func eachArm() MethodRule {
 	}}
 }
 
-// fromRequest is the rule of methods whose permissions depend on a request of type R.
+// fromRequest is the rule for methods whose permissions depend on a request of type R.
 func fromRequest[R any](of func(R) []Permission) MethodRule {
 	return MethodRule{permissionsFor: func(req any) []Permission {
 		r, ok := req.(R)
@@ -118,12 +118,12 @@ func fromRequest[R any](of func(R) []Permission) MethodRule {
 	}}
 }
 
-// clusterAdmin is the rule of methods that change the cluster or read all of its state.
+// clusterAdmin is the rule for methods that change the cluster or read all of its state.
 func clusterAdmin() MethodRule {
 	return MethodRule{permissions: []Permission{{rights.Admin, rights.Resource{Kind: rights.Cluster}}}}
 }
 
-// resource returns one object. A name that is too long is cut as in the log.
+// resource returns the Resource for one object. It truncates long names as the log does.
 func resource(k core.Kind, name string) rights.Resource {
 	return rights.Resource{Kind: rights.Kind(k), Name: protocol.Clip(name, core.MaxName)}
 }
@@ -274,8 +274,8 @@ func lockPermissions(r *coordv1.LockRequest) []Permission {
 	return out
 }
 
-// awaitSignalPermissions needs the condition, and the lock that the caller gets back with the
-// signal.
+// awaitSignalPermissions requires permission on the condition variable, and on the lock that the caller reacquires
+// when it is signalled.
 func awaitSignalPermissions(r *coordv1.AwaitSignalRequest) []Permission {
 	return []Permission{
 		{rights.Acquire, resource(core.Cond, r.GetName())},
@@ -307,13 +307,13 @@ type listRequest interface {
 	GetPrefix() string
 }
 
-// listPermissions needs all objects that the list could have. If objects were left out, the page
-// tokens and the number of objects on a page would still reveal them.
+// listPermissions requires permission on every object that the list could contain. Omitting forbidden objects would
+// not hide them, because page tokens and page sizes would still reveal them.
 func listPermissions(r listRequest) []Permission {
 	return []Permission{{rights.Read, withPrefix(r.GetKind(), r.GetPrefix())}}
 }
 
-// watchPermissions needs all objects that match the watch, for the same reason as listPermissions.
+// watchPermissions requires permission on every object that the watch could match, as listPermissions does.
 func watchPermissions(r *coordv1.WatchRequest) []Permission {
 	if r.GetName() == "" {
 		return []Permission{{rights.Read, withPrefix(r.GetKind(), r.GetPrefix())}}
@@ -332,8 +332,8 @@ func waitGraphPermissions(r *coordv1.GetWaitGraphRequest) []Permission {
 // noResource is a kind of resource to which no rule of the credentials file applies.
 const noResource = rights.AnyKind + 1
 
-// opPermissions appends what an op of a stream needs to to. It looks at the op as it will be in the
-// log, so that the checked op is the one that is done. Nobody may do an op that is not listed here.
+// opPermissions appends the permissions that a stream's op requires. It inspects the op in the form that goes into
+// the log, so the op that is checked is the one that is applied. Ops that are not listed here are forbidden.
 func opPermissions(to []Permission, op *machine.Op) []Permission {
 	on := func(v rights.Verb, o core.Object) []Permission {
 		return append(to, Permission{v, rights.Resource{Kind: rights.Kind(o.Kind), Name: o.Name}})

@@ -29,7 +29,7 @@ func (c *Controller) isAboutCaller(ctx context.Context, req any) bool {
 	switch r := req.(type) {
 	case *coordv1.CheckRightRequest:
 		return r.GetPrincipal() == "" || r.GetPrincipal() == PrincipalOf(ctx)
-	case *coordv1.GetUsageRequest: // the answer has other clients only if SeesAllClients
+	case *coordv1.GetUsageRequest: // the response includes other clients only if SeesAllClients
 		return r.GetHost() == "" && (r.GetPrincipal() == "" || r.GetPrincipal() == PrincipalOf(ctx))
 	case *coordv1.ListSessionsRequest:
 		return ownSessions(r)

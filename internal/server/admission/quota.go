@@ -14,22 +14,22 @@ import (
 	"coordd.dev/internal/telemetry"
 )
 
-// A Quota limits how much of a node one client may use. A client is a principal if the node has
-// rights, otherwise a host. Programs on the node's own host are not counted.
+// A Quota limits how much of a node one client may use. A client is a principal if access control is enabled, and
+// otherwise a host. Programs on the node's own host are not counted.
 //
-// The limits do not depend on what is free, so a client is always refused at the same point, and never
-// loses what it has when others come. Package capacity limits all clients together.
+// The limits do not depend on free capacity, so a client is always rejected at the same point, and never loses
+// anything when other clients arrive. Package capacity limits all clients together.
 //
-// A node counts the clients that are connected to it. The leader does not count forwarded calls
-// again, so a client of n nodes can have n times as much at the leader. The state machine applies
-// the quotas that hold for the whole cluster.
+// Each node counts only the clients that are connected to it. The leader does not count forwarded calls again, so a
+// client that connects to n nodes can use n times its quota on the leader. The state machine enforces the
+// cluster-wide quotas.
 type Quota struct {
-	Streams int // streams of sessions, and as many calls of AwaitLeader; default 8,192
+	Streams int // session streams, and separately AwaitLeader calls; default 8,192
 	Calls   int // unary calls, including those that wait; default 4,096
 	Watches int // watches and other streams; default 1,024
 
-	// Opens is how many sessions it may open in a second, and Burst how many at once after a pause.
-	// The defaults are 500 and 2,000.
+	// Opens is the number of sessions that a client may open per second, and Burst is the size of that token bucket. The
+	// defaults are 500 and 2,000.
 	Opens, Burst int
 
 	// Room is how many streams fit in the node's memory. It raises the defaults of Streams, Calls, Watches
@@ -62,7 +62,7 @@ func (q Quota) withDefaults() Quota {
 	return q
 }
 
-// A usageKind is a thing of which each client has a quota.
+// A usageKind is a resource with a per-client quota.
 type usageKind uint8
 
 const (
@@ -70,7 +70,7 @@ const (
 	usageCalls
 	usageWatches
 	usageAwaitLeader
-	usagePending // bytes that wait for their commit
+	usagePending // bytes waiting to be committed
 	numUsageKinds
 )
 
@@ -85,7 +85,7 @@ type nodeUsage struct {
 	intervalEnd time.Time
 }
 
-// refill adds the sessions that the client may open for the time since asOf.
+// refill adds the tokens for opening sessions that have accrued since asOf.
 func (u *nodeUsage) refill(now time.Time) {
 	u.opens = min(float64(u.quota.Burst), u.opens+now.Sub(u.asOf).Seconds()*float64(u.quota.Opens))
 	u.asOf = now
@@ -100,7 +100,7 @@ func (u *nodeUsage) idle(now time.Time) bool {
 	return u.opens == float64(u.quota.Burst)
 }
 
-// A quotaTable has the usage of all clients of a node.
+// A quotaTable tracks the usage of all of a node's clients.
 type quotaTable struct {
 	quota    Quota
 	logger   *slog.Logger
@@ -108,7 +108,7 @@ type quotaTable struct {
 
 	mu        sync.Mutex
 	usages    map[quota.Client]*nodeUsage
-	sweepSize int       // with so many usages, remove the idle ones
+	sweepSize int       // the table size at which idle usages are removed
 	warned    time.Time // when warn last logged
 	refused   int       // since then
 }
@@ -142,7 +142,7 @@ func (q *quotaTable) of(client quota.Client) *nodeUsage {
 	return made
 }
 
-// acquire counts one more of a kind, or returns false if the client has reached the limit.
+// acquire increments the client's usage, or returns false if it has reached the limit.
 func (q *quotaTable) acquire(client quota.Client, r usageKind, limit int) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -164,8 +164,7 @@ func (q *quotaTable) release(client quota.Client, r usageKind) {
 	q.usages[client].open[r]--
 }
 
-// openSession counts a session that the client opens, or returns false if it opens too many in a
-// short time.
+// openSession counts a new session, or returns false if the client is opening sessions too quickly.
 func (q *quotaTable) openSession(client quota.Client) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -179,7 +178,7 @@ func (q *quotaTable) openSession(client quota.Client) bool {
 	return true
 }
 
-// refuse counts a refusal, and logs refusals at most once in warnInterval. It requires mu.
+// refuse counts a rejection, and logs at most once per warnInterval. It requires mu.
 func (q *quotaTable) refuse(client quota.Client, limit telemetry.Limit) {
 	q.refusals.Add(limit, 1)
 	q.refused++
@@ -191,8 +190,8 @@ func (q *quotaTable) refuse(client quota.Client, limit telemetry.Limit) {
 	}
 }
 
-// NodeWarnings returns a sentence for each quota at this node of which a client uses 80%. It looks only at one client,
-// unless that is quota.Nobody.
+// NodeWarnings returns a warning for each of this node's quotas that a client has used to 80%. It checks only the
+// given client, or all clients for quota.Nobody.
 func (c *Controller) NodeWarnings(only quota.Client) (warnings []string) {
 	q := c.quotas
 	q.mu.Lock()
@@ -211,8 +210,8 @@ func (c *Controller) NodeWarnings(only quota.Client) (warnings []string) {
 	return warnings
 }
 
-// LimitCall counts a unary call until leave is called, or refuses it. Renewals and releases are not
-// counted, because load must never prevent them (rule H1).
+// LimitCall counts a unary call until leave is called, or rejects it. Renewals and releases are not counted, because
+// load must never prevent them (rule H1).
 func (c *Controller) LimitCall(ctx context.Context, method string, rule MethodRule, req any) (leave func(), err error) {
 	client := c.countedClient(ctx)
 	if client == quota.Nobody || isExempt(rule, req) {
@@ -230,7 +229,7 @@ func (c *Controller) LimitCall(ctx context.Context, method string, rule MethodRu
 	return c.countCall(method, client)
 }
 
-// countCall counts a call of a client until leave is called, or refuses it.
+// countCall counts a client's call until leave is called, or rejects it.
 func (c *Controller) countCall(method string, client quota.Client) (leave func(), err error) {
 	if !c.quotas.acquire(client, usageCalls, c.quotas.quota.Calls) {
 		return nil, errQuota(method, client, c.quotas.quota.Calls, "calls in progress")
@@ -238,13 +237,13 @@ func (c *Controller) countCall(method string, client quota.Client) (leave func()
 	return func() { c.quotas.release(client, usageCalls) }, nil
 }
 
-// errQuota refuses a call because the client has reached a limit.
+// errQuota is the error for a client that has reached a limit.
 func errQuota(method string, client quota.Client, limit int, unit string) error {
 	return apierror.Limit(path.Base(method), apierror.LimitClient,
 		fmt.Sprintf("%s has %d %s at this node, which is the per-client limit", client, limit, unit), "cancel some of them, or retry later")
 }
 
-// errOpensTooFast refuses to open a session for now.
+// errOpensTooFast is the error for a client that is opening sessions too quickly.
 func (c *Controller) errOpensTooFast(method string, client quota.Client) error {
 	return apierror.Overloaded(path.Base(method),
 		fmt.Sprintf("%s is opening more than %d sessions per second at this node", client, c.quotas.quota.Opens))

@@ -16,10 +16,10 @@ import (
 	"coordd.dev/internal/server/rights"
 )
 
-// This file admits the commands of Redis clients (rule R12). The node to which such a client is connected
-// checks its rights too, because it sends the commands of many clients to the leader in one session.
+// This file admits Redis commands (rule R12). The node that a Redis client is connected to checks its permissions
+// too, because it sends many clients' commands to the leader in one session.
 
-// defaultUser is the user of a Redis client that names none.
+// defaultUser is the user name of a Redis client that does not specify one.
 const defaultUser = "default"
 
 // HasRights reports whether the node has a credentials file.
@@ -38,8 +38,8 @@ func (c *Controller) IdentifyConnection(address string, state *tls.ConnectionSta
 	return caller
 }
 
-// Login returns the caller with the principal of a token. It fails if the token is not valid or belongs to
-// another user. The node must have rights.
+// Login authenticates the caller with a token. It fails if the token is invalid or belongs to another user. Access
+// control must be enabled.
 func (c *Controller) Login(caller *Caller, method, user, token string) (*Caller, error) {
 	id, err := c.cfg.Rights.AuthenticateToken(token)
 	if err == nil && user != "" && user != defaultUser && user != id.Principal {
@@ -53,8 +53,8 @@ func (c *Controller) Login(caller *Caller, method, user, token string) (*Caller,
 	return &Caller{identity: id, address: caller.address}, nil
 }
 
-// CheckLogin refuses a Redis client that needs a principal and has none, or whose credentials are not valid
-// any more.
+// CheckLogin returns an error if a Redis client must authenticate and has not, or if its credentials are no longer
+// valid.
 func (c *Controller) CheckLogin(caller *Caller, method string) error {
 	switch {
 	case c.cfg.Rights == nil:
@@ -68,14 +68,14 @@ func (c *Controller) CheckLogin(caller *Caller, method string) error {
 	return nil
 }
 
-// LoginLapsed reports whether a Redis client has logged in with credentials that are not valid any more.
+// LoginLapsed reports whether a Redis client logged in with credentials that are no longer valid.
 func (c *Controller) LoginLapsed(caller *Caller) bool {
 	return caller.identity.Principal != "" && c.cfg.Rights.Revalidate(caller.identity) != nil
 }
 
-// AdmitKeyOp checks the rights and the quota of a Redis client, and counts the op until leave is called. It
-// fills in the owner and the client of op, and lets an administrator match the keys of other owners. keys has the
-// whole key for each of op.Names.
+// AdmitKeyOp checks a Redis client's permissions and quota, and counts the op until leave is called. It sets the
+// op's owner and client, and lets an administrator match other owners' keys. keys holds the full key for each of
+// op.Names.
 func (c *Controller) AdmitKeyOp(caller *Caller, method string, op *keyop.Op, keys []string) (leave func(), err error) {
 	if c.cfg.Rights != nil {
 		if n, why := c.missingKeyPermission(caller, keyVerb(op), op.Names, keys); why != "" {
@@ -126,13 +126,13 @@ func (c *Controller) missingKeyPermission(caller *Caller, v rights.Verb, names, 
 	return c.missingPermission(caller, permissions)
 }
 
-// RecordKeyOp records an op that was admitted, with its result. It returns an error if the op was refused
-// because a key belongs to another principal. index is that of the entry that has changed keys, or 0.
+// RecordKeyOp audits an admitted op and its result. It returns an error if the op was rejected because a key belongs
+// to another principal. index is that of the log entry that changed keys, or 0.
 func (c *Controller) RecordKeyOp(caller *Caller, method string, op *keyop.Op, r keyop.Result, index uint64) error {
 	if r.Status == keyop.Forbidden {
 		needed := keyPermissions(rights.Admin, op.Names)
 		missing, _ := c.missingPermission(caller, needed)
-		n := cmp.Or(missing, &needed[0]) // the rights may have changed since the op was admitted
+		n := cmp.Or(missing, &needed[0]) // the permissions might have changed since the op was admitted
 		return c.forbidden(caller, method, *n, fmt.Sprintf("the key belongs to another principal, so %s needs the admin permission on %s to change it",
 			cmp.Or(op.Owner, "the caller"), n.on))
 	}
@@ -149,8 +149,8 @@ func (c *Controller) RecordKeyOp(caller *Caller, method string, op *keyop.Op, r 
 	return nil
 }
 
-// keyVerb returns the right that an op needs. A client that may take a lock also learns who holds it, so it
-// may ask whether it is the holder itself.
+// keyVerb returns the verb that an op requires. A client that may acquire a lock can also see who holds it, so it
+// may check whether it is the holder.
 func keyVerb(op *keyop.Op) rights.Verb {
 	if op.Verb == keyop.Read && op.Match != keyop.MatchValue && op.Match != keyop.MatchPrefix {
 		return rights.Read
@@ -166,13 +166,13 @@ func keyPermissions(v rights.Verb, names []string) []Permission {
 	return permissions
 }
 
-// WithNodeCaller returns a context for the calls that this node makes itself, for its Redis clients with this
-// principal. Only such calls may have ops on keys. address is that of the client that causes them, or "".
+// WithNodeCaller returns a context for the calls that this node makes on behalf of a principal's Redis clients. Only
+// such calls may contain key ops. address is that of the originating client, or "".
 func WithNodeCaller(ctx context.Context, principal, address, nodeID string) context.Context {
 	return context.WithValue(ctx, callerKey{}, &Caller{identity: rights.Identity{Principal: principal}, address: address, via: nodeID, isNode: true})
 }
 
-// errNodesOnly refuses a method that is not for clients.
+// errNodesOnly is the error for a client that calls a method reserved for nodes.
 func errNodesOnly(method string) error {
 	return apierror.New(coordv1.Reason_REASON_FORBIDDEN, method, "only cluster nodes may call this method", "use LockService or the Redis port", nil)
 }

@@ -14,25 +14,25 @@ import (
 	"coordd.dev/internal/server/usage"
 )
 
-// This file has a node's part in sharing the cluster. The state machine counts and refuses (package quota).
+// This file implements a node's part of the cluster-wide quotas. The state machine enforces them (package quota).
 
 const (
-	// A client gets quickRefusals in each refusalInterval at once, and further ones at its end. So a loop that ignores
-	// them does not keep the log and the processors busy.
+	// In each refusalInterval, a client's first quickRefusals rejections are sent immediately, and the rest at the end
+	// of the interval. A tight retry loop therefore cannot keep the log and the CPUs busy.
 	quickRefusals   = 20
 	refusalInterval = time.Second
 
-	// maxPendingBytes is how much of one client may wait for its commit: half of what the log accepts.
+	// maxPendingBytes limits one client's uncommitted data to half of what the log accepts.
 	maxPendingBytes = 32 << 20
 
 	commandOverhead = 64 // as the log counts it
 )
 
-// SessionClient returns the client to which a new session of the caller counts (rule Q1).
+// SessionClient returns the client whose quota the caller's new session counts against (rule Q1).
 func (c *Controller) SessionClient(ctx context.Context) quota.Client {
 	switch caller := CallerOf(ctx); {
 	case c.cfg.MachineVersion() < core.VersionOfQuotas:
-		return quota.Nobody // an older node would stop at the field
+		return quota.Nobody // an older node would fail on this field
 	case caller != nil && caller.isNode:
 		return quota.Nodes
 	default:
@@ -57,7 +57,7 @@ func readCluster() []Permission {
 	return []Permission{{rights.Read, rights.Resource{Kind: rights.Cluster}}}
 }
 
-// ReadableKinds returns the kinds of which the caller may read all objects with a prefix.
+// ReadableKinds returns the kinds for which the caller may read every object under a prefix.
 func (c *Controller) ReadableKinds(ctx context.Context, prefix string) (kinds []core.Kind) {
 	for k := range core.Kinds() {
 		all := rights.Resource{Kind: rights.Kind(k), Name: prefix, Prefix: true}
@@ -68,7 +68,7 @@ func (c *Controller) ReadableKinds(ctx context.Context, prefix string) (kinds []
 	return kinds
 }
 
-// ExplainQuota says why a quota has refused a call, as far as the caller may know that.
+// ExplainQuota explains why a quota rejected a call, revealing only what the caller may know.
 func (c *Controller) ExplainQuota(caller *Caller, u quota.Usage) *operror.Error {
 	if u.Client == quota.Cluster && c.seesAllClients(caller) {
 		return usage.Explain(u, c.cfg.Ledger())
@@ -83,7 +83,7 @@ func (c *Controller) TooManySessions(caller *Caller, action, data string) error 
 	return protocol.QuotaError(action, why.Cause.Error(), why.Hint, u)
 }
 
-// RefusalDelay notes that a limit has refused n calls of the caller, and returns for how long the answers should wait.
+// RefusalDelay records that a limit rejected n of the caller's calls, and returns how long to delay the responses.
 func (c *Controller) RefusalDelay(caller *Caller, n int) time.Duration {
 	c.quotas.mu.Lock()
 	defer c.quotas.mu.Unlock()
@@ -97,7 +97,7 @@ func (c *Controller) RefusalDelay(caller *Caller, n int) time.Duration {
 	return 0
 }
 
-// DelayRefusal waits for RefusalDelay, or until ctx ends.
+// DelayRefusal waits for RefusalDelay, or until ctx is cancelled.
 func (c *Controller) DelayRefusal(ctx context.Context, caller *Caller) {
 	select {
 	case <-time.After(c.RefusalDelay(caller, 1)):
@@ -105,8 +105,8 @@ func (c *Controller) DelayRefusal(ctx context.Context, caller *Caller) {
 	}
 }
 
-// AdmitProposal counts a command of the caller until ProposalEnded. It refuses one that is not urgent if too much of
-// the caller waits for the log, so that the log does not have to refuse other clients.
+// AdmitProposal counts the caller's command until ProposalEnded is called. It rejects a non-urgent command if the
+// caller has too much uncommitted data, so that the log does not have to reject other clients.
 func (c *Controller) AdmitProposal(caller *Caller, action string, bytes int, urgent bool) error {
 	client := c.clientOf(caller)
 	if client == quota.Nobody {
@@ -122,7 +122,7 @@ func (c *Controller) AdmitProposal(caller *Caller, action string, bytes int, urg
 	return nil
 }
 
-// ProposalEnded ends what AdmitProposal has counted.
+// ProposalEnded releases what AdmitProposal counted.
 func (c *Controller) ProposalEnded(caller *Caller, bytes int) {
 	if client := c.clientOf(caller); client != quota.Nobody {
 		c.quotas.mu.Lock()

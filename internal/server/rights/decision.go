@@ -10,14 +10,14 @@ import (
 	"coordd.dev/internal/operror"
 )
 
-// Authorize reports whether the principal may apply a verb to a resource. If not, reason says why, in
-// words for the caller.
+// Authorize reports whether the principal may apply a verb to a resource. If not, it also returns a reason that can
+// be shown to the caller.
 func (r *Rights) Authorize(principal string, v Verb, on Resource) (allowed bool, reason string) {
 	_, reason = r.policy().decide(principal, v, on)
 	return reason == "", reason
 }
 
-// A Decision answers whether a principal has a right.
+// A Decision says whether a principal has a permission, and why.
 type Decision struct {
 	Allowed bool
 	Reason  string
@@ -33,7 +33,7 @@ func (d Decision) ForWorkload(workload, mapping string) Decision {
 	return d
 }
 
-// Explain is Authorize for people: it also names the rule that decides.
+// Explain is like Authorize, but also returns the deciding rule.
 func (r *Rights) Explain(principal string, v Verb, on Resource) Decision {
 	by, refusal := r.policy().decide(principal, v, on)
 	d := Decision{Allowed: refusal == "", Reason: cmp.Or(refusal, fmt.Sprintf("a rule for %s allows %s on %s", principal, v, on))}
@@ -46,7 +46,8 @@ func (r *Rights) Explain(principal string, v Verb, on Resource) Decision {
 	return d
 }
 
-// ParseRight parses a verb, and a resource as [Resource.String] writes it. A kind alone stands for all its names.
+// ParseRight parses a verb, and a resource in the format of [Resource.String]. A kind without a name means all
+// resources of that kind.
 func ParseRight(verb, resource string) (v Verb, on Resource, err error) {
 	v, ok := parseVerb(verb)
 	if !ok {
@@ -72,8 +73,7 @@ func ParseRight(verb, resource string) (v Verb, on Resource, err error) {
 	return v, on, nil
 }
 
-// MayListOwnSessions reports whether a principal may read its own sessions. It needs no rule for that, but a
-// rule can deny it.
+// MayListOwnSessions reports whether a principal may read its own sessions. This is allowed unless a rule denies it.
 func (r *Rights) MayListOwnSessions(principal string) bool {
 	rules, ok := r.policy().principals[principal]
 	if !ok {
@@ -83,7 +83,7 @@ func (r *Rights) MayListOwnSessions(principal string) bool {
 	return !by.denies() && !slices.ContainsFunc(rules.list, func(r rule) bool { return r.deny && r.kind == Session && r.verbs.has(Read) })
 }
 
-// decide returns the rule that decides, if there is one, and why the principal is refused, or "" if it is not.
+// decide returns the deciding rule, if any, and the reason for a denial. The reason is empty if access is allowed.
 func (p *policy) decide(principal string, v Verb, on Resource) (by *rule, refusal string) {
 	rules, ok := p.principals[principal]
 	switch {
@@ -112,14 +112,15 @@ func (p *policy) decide(principal string, v Verb, on Resource) (by *rule, refusa
 
 func (r *rule) denies() bool { return r != nil && r.deny }
 
-// cronPrefix comes before the name of a job of coordctl cron, in the names of its lock and its map. All releases
-// must use these names to exclude each other, so the rights follow the job there (invariant 7).
+// cronPrefix is prepended to a cron job's name to form the names of its lock and map. The names cannot change, or
+// different releases would not exclude each other. Permissions on the job's name therefore extend to them (invariant
+// 7).
 const cronPrefix = "cron/"
 
 func (r *rule) isForCron() bool { return r != nil && strings.HasPrefix(r.name, cronPrefix) }
 
-// ruleForJob returns a rule if on is the lock or the map of a job, and rules for a prefix allow the verb for both
-// the lock and the map with the name of that job.
+// ruleForJob returns the prefix rule that grants access to a cron job's lock or map through the job's own name. It
+// returns nil unless prefix rules allow the verb on both a lock and a map of that name.
 func (r *ruleSet) ruleForJob(v Verb, on Resource) (by *rule) {
 	kinds := []Kind{Kind(core.Lock), Kind(core.Map)}
 	job, ok := strings.CutPrefix(on.Name, cronPrefix)
@@ -138,8 +139,8 @@ func (r *ruleSet) ruleForJob(v Verb, on Resource) (by *rule) {
 	return by
 }
 
-// hasOnlyJob reports whether the rules give the lock or the map of a job to a principal that does not share the
-// prefix of its name. The job may then be that of another team.
+// hasOnlyJob reports whether a cron/ rule grants a job's lock or map to a principal that has no access to the job's
+// own name. Such a job might belong to a different team than its name suggests.
 func (r *ruleSet) hasOnlyJob(on Resource) bool {
 	allowed, by := r.decide(Acquire, on)
 	return allowed && by.isForCron() && r.ruleForJob(Acquire, on) == nil

@@ -23,7 +23,7 @@ const (
 	maxRules      = 10_000
 	maxPrincipals = 10_000
 	maxNameLength = 256 // bytes
-	maxErrors     = 20  // that are reported
+	maxErrors     = 20  // reported for one file
 )
 
 // The content of a credentials file.
@@ -58,7 +58,7 @@ type ruleJSON struct {
 // A hash is the SHA-256 of a token.
 type hash [sha256.Size]byte
 
-// A policy is a credentials file arranged for lookups. Once it is in force, only its cache changes.
+// A policy is a credentials file indexed for lookups. Once it is in use, only its cache changes.
 type policy struct {
 	principals   map[string]*ruleSet
 	tokens       map[hash]tokenOwner
@@ -80,7 +80,7 @@ type tokenOwner struct {
 	expires   time.Time // zero if the token does not expire
 }
 
-// ownerOf returns the principal that has a token.
+// ownerOf returns the principal that a token belongs to.
 func (p *policy) ownerOf(token hash) (string, error) {
 	owner, ok := p.tokens[token]
 	switch {
@@ -101,7 +101,7 @@ func parse(data []byte, dir string) (*policy, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(doc.Doubts) > 0 { // rights must not depend on a guess
+	if len(doc.Doubts) > 0 { // permissions must not depend on a guess
 		return nil, doc.Doubts[0]
 	}
 	var in fileJSON
@@ -116,7 +116,7 @@ func parse(data []byte, dir string) (*policy, error) {
 	return p.policy, p.err()
 }
 
-// A place says where a value stands in the file.
+// A place is the location of a value in the file.
 type place struct {
 	path string // such as principals[2].rules[0]
 	node *input.Node
@@ -136,13 +136,13 @@ func (at place) item(key string, i int) place {
 	return place{fmt.Sprintf("%s[%d]", list.path, i), list.node.Children[i]}
 }
 
-// A parser turns a fileJSON into a policy and collects all faults.
+// A parser converts a fileJSON to a policy and collects all errors.
 type parser struct {
 	policy      *policy
 	dir         string // the base for relative paths
 	numMappings int
 	errs        []error
-	unreported  int // faults beyond maxErrors
+	unreported  int // errors beyond maxErrors
 }
 
 func (p *parser) errorf(at place, format string, args ...any) {
@@ -153,7 +153,7 @@ func (p *parser) errorf(at place, format string, args ...any) {
 	p.errs = append(p.errs, fmt.Errorf("%s: %s", at, fmt.Sprintf(format, args...)))
 }
 
-// checkKeys reports the keys of an object that are not known.
+// checkKeys reports an error for each unknown key in an object.
 func (p *parser) checkKeys(at place, known ...string) {
 	for _, m := range at.node.Children {
 		if !slices.ContainsFunc(known, func(key string) bool { return strings.EqualFold(key, m.Key) }) {
@@ -278,7 +278,7 @@ func (p *parser) rules(at place, in []ruleJSON) []rule {
 		out = append(out, r)
 	}
 	if len(out) < len(in) {
-		return nil // the file is faulty
+		return nil // the file is invalid
 	}
 	for i := range out {
 		r, name := &out[i], in[i].Name
@@ -351,9 +351,8 @@ func parseHash(text string) (h hash, ok bool) {
 	return hash(sum), true
 }
 
-// parseTime parses a time in one of several common formats. It accepts only unambiguous ones: the
-// date begins with the year or has the name of the month, and there is a time zone, namely UTC,
-// GMT, Z or an offset.
+// parseTime parses a time in one of several common formats. To avoid ambiguity, the date must start with the year or
+// spell out the month, and the time zone must be UTC, GMT, Z or an offset.
 func parseTime(text string) (t time.Time, ok bool) {
 	text = strings.Join(strings.Fields(strings.ToUpper(text)), " ")
 	for _, zone := range []string{"UTC", "GMT"} {

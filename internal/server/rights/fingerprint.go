@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// Fingerprint returns a short hash of the principals and issuers in force, for comparing the files of several nodes.
+// Fingerprint returns a short hash of the current principals and issuers, so that nodes can compare their files.
 func (r *Rights) Fingerprint() string { return r.policy().fingerprint }
 
 // fingerprint ignores comments, layout, local paths, quotas and the order of entries. Every principal can read the

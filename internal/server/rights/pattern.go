@@ -6,21 +6,21 @@ import (
 	"unicode"
 )
 
-// A pattern has the names that a deny rule stands for beyond its literal name or prefix.
+// A pattern matches the names that a deny rule covers in addition to its literal name or prefix.
 type pattern struct {
-	head string         // all these names begin with it
+	head string         // the literal prefix of all matching names
 	rest *regexp.Regexp // matches what follows; nil if nothing does
 }
 
 var (
-	// wildcards matches the wildcards of a shell. Braces without a comma are ordinary in keys of Redis.
+	// wildcards matches shell wildcards. Braces without a comma are literal, because Redis keys often contain them.
 	wildcards = regexp.MustCompile(`\*\*/|\*+|\?|\[[^\[\]]+\]|\{[^{}]*,[^{}]*\}`)
 
 	spacedSeparator = regexp.MustCompile(`\pZ*([/*])\pZ*`)
 )
 
-// tidy returns a name without invisible characters, and without white space at its ends and beside slashes
-// and stars. Other white space becomes a plain space.
+// tidy removes invisible characters from a name, as well as whitespace at either end or next to a slash or star. It
+// replaces any other whitespace with a plain space.
 func tidy(name string) string {
 	name = strings.Map(func(c rune) rune {
 		switch {
@@ -34,7 +34,7 @@ func tidy(name string) string {
 	return spacedSeparator.ReplaceAllString(strings.TrimSpace(name), "$1")
 }
 
-// intended returns the name that the author of a rule has most likely meant.
+// intended returns the name that the rule's author most likely meant.
 func intended(k Kind, name string) string {
 	switch name = tidy(name); {
 	case k == Cluster:
@@ -47,7 +47,7 @@ func intended(k Kind, name string) string {
 	return name
 }
 
-// hasWildcards reports whether a name has other wildcards than the star of a prefix.
+// hasWildcards reports whether a name contains wildcards other than a trailing star.
 func hasWildcards(name string) bool { return wildcards.MatchString(strings.TrimSuffix(name, "*")) }
 
 func newPattern(name string) *pattern {
@@ -94,7 +94,7 @@ func (p *pattern) matches(name string) bool {
 	return ok && p.rest.MatchString(rest)
 }
 
-// mayBeginWith reports whether a name with this prefix may match. It takes the first wildcard for a star.
+// mayBeginWith reports whether a name with this prefix could match. It treats the first wildcard as a star.
 func (p *pattern) mayBeginWith(prefix string) bool {
 	return strings.HasPrefix(p.head, prefix) || p.rest != nil && strings.HasPrefix(prefix, p.head)
 }

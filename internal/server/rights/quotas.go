@@ -13,13 +13,13 @@ import (
 	"coordd.dev/internal/core/quota"
 )
 
-// A quotaJSON has limits by the names of their resources.
+// A quotaJSON maps resource names to limits.
 type quotaJSON map[string]json.RawMessage
 
 // Quotas yields the quotas of the principals and of the cluster that differ from the default.
 func (r *Rights) Quotas() iter.Seq2[quota.Client, quota.Quota] { return maps.All(r.policy().quotas) }
 
-// quotas reads the quotas of a file whose principals have their rules.
+// quotas parses a file's quotas. The principals' rules must already have been parsed.
 func (p *parser) quotas(at place, in *fileJSON) {
 	all := map[quota.Client]quota.Quota{quota.Cluster: {Limits: p.limits(at.member("cluster_quota"), in.ClusterQuota, quota.Amounts{})}}
 	defaults := p.limits(at.member("default_quota"), in.DefaultQuota, quota.Amounts{})
@@ -35,7 +35,7 @@ func (p *parser) quotas(at place, in *fileJSON) {
 	p.policy.quotas = all
 }
 
-// limits returns defaults, with the limits that a quota sets.
+// limits returns the defaults, overridden by the limits that a quota sets.
 func (p *parser) limits(at place, in quotaJSON, defaults quota.Amounts) quota.Amounts {
 	if len(in) == 0 {
 		return defaults
@@ -62,7 +62,7 @@ func (p *parser) limits(at place, in quotaJSON, defaults quota.Amounts) quota.Am
 	return defaults
 }
 
-// sizePattern leaves out commas, because "1,5 MiB" has two meanings.
+// sizePattern rejects commas, because they can be decimal or thousands separators.
 var sizePattern = regexp.MustCompile(`^\d{1,10}(\.\d{1,2})? ?[kKmMgG]?[iI]?[bB]?$`)
 
 // parseAmount returns a number or a size, with or without quotes. The result is out of range if it is neither.

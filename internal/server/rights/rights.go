@@ -24,23 +24,22 @@ const (
 )
 
 const (
-	// checkInterval is the shortest time between two checks whether the file has changed.
+	// checkInterval is the minimum time between checks for changes to the file.
 	checkInterval = time.Second
 
-	// mtimeGranularity bounds how long a file system may give the same modification time to two
-	// writes. If a file was read so soon after its last write, the time does not show a further
-	// write, and the file is read again.
+	// mtimeGranularity is the coarsest expected resolution of modification times. If the file was read within this time
+	// of its last write, a later write might not change the timestamp, so the file is read again.
 	mtimeGranularity = 2 * time.Second
 )
 
-// Reasons why a token or a certificate is refused.
+// Reasons for rejecting a token or certificate.
 var (
-	ErrUnknown = errors.New("not known here") // the credentials file does not have it
+	ErrUnknown = errors.New("not known here") // the credentials file does not list it
 	ErrExpired = oidc.ErrExpired
 )
 
-// Rights applies a credentials file, and reads it again when it changes. Several goroutines may use
-// it at once. Create it with Open.
+// Rights enforces a credentials file, and reloads it when it changes. It is safe for concurrent use. Create it with
+// Open.
 type Rights struct {
 	path   string
 	keys   *oidc.Keyring
@@ -76,7 +75,7 @@ func Open(path string, keys *oidc.Keyring, logger *slog.Logger) (*Rights, error)
 	return r, nil
 }
 
-// use puts a policy in force, and logs its first warnings.
+// use activates a policy and logs its first few warnings.
 func (r *Rights) use(p *policy) {
 	if r.keys != nil {
 		p.verifier = r.keys.Trust(p.issuers)
@@ -102,9 +101,9 @@ type Identity struct {
 // Errors about a JWT are of type [*oidc.Error]. If a verified JWT has no principal, the result still names
 // the workload.
 //
-// The hash of the token is the key of a map, so the duration of the lookup may reveal how much of a
-// hash was right. That helps nobody to guess a token, because a caller cannot choose the hash of its
-// guess. A comparison in constant time is therefore not needed. For JWTs, see cacheKey.
+// Tokens are looked up by their hash, so timing might reveal how much of a hash matched. That does not help to guess
+// a token, because a caller cannot choose the hash of a guess. A constant-time comparison is therefore unnecessary.
+// For JWTs, see cacheKey.
 func (r *Rights) AuthenticateToken(token string) (Identity, error) {
 	p := r.policy()
 	isJWT := p.verifier != nil && oidc.IsJWT(token)
@@ -135,9 +134,8 @@ func (r *Rights) AuthenticateCertificate(name string) (Identity, error) {
 	return Identity{Principal: principal, certificate: name}, nil
 }
 
-// Revalidate returns an error if the token or certificate behind id is not valid any more. Streams
-// need it, because they can last longer than a token. If another node authenticated the caller, id
-// has neither, and the result is nil.
+// Revalidate returns an error if the token or certificate behind id is no longer valid. Streams call it because they
+// can outlive a token. It returns nil if another node authenticated the caller.
 func (r *Rights) Revalidate(id Identity) error {
 	p := r.policy()
 	switch {
@@ -162,15 +160,15 @@ func (r *Rights) Revalidate(id Identity) error {
 	return nil
 }
 
-// HasPrincipal reports whether the credentials file has the principal.
+// HasPrincipal reports whether the credentials file lists the principal.
 func (r *Rights) HasPrincipal(principal string) bool {
 	_, ok := r.policy().principals[principal]
 	return ok
 }
 
-// Readable returns up to most prefixes and names of objects that the rules of a principal name, and that it
-// may read. They are sorted by name, and no one is part of another. A name in a rule for all kinds comes once
-// for each kind.
+// Readable returns the prefixes and object names that appear in a principal's rules and that it may read. They
+// are sorted by name, and none contains another. An exact name in a rule for all kinds is returned once per kind.
+// The argument most limits the number of results.
 func (r *Rights) Readable(principal string, most int) []Resource {
 	rules, ok := r.policy().principals[principal]
 	if !ok {
@@ -179,8 +177,8 @@ func (r *Rights) Readable(principal string, most int) []Resource {
 	return rules.readable(most)
 }
 
-// policy returns the rules in force. The first caller in each checkInterval reads the file again if
-// it has changed; other callers do not wait for this.
+// policy returns the current policy. The first caller in each checkInterval reloads the file if it has changed;
+// other callers do not wait for the reload.
 func (r *Rights) policy() *policy {
 	now := int64(time.Since(r.opened))
 	last := r.lastCheck.Load()
@@ -222,8 +220,7 @@ func (r *Rights) reload() {
 	r.logger.Info("credentials file has changed; the new rules are in force", "file", r.path, "principals", len(p.principals), "rules", p.numRules)
 }
 
-// isUnchanged reports whether info proves that the file still has the content that was read. The
-// caller holds mu.
+// isUnchanged reports whether info proves that the file has not changed since it was read. It requires mu.
 func (r *Rights) isUnchanged(info fs.FileInfo) bool {
 	return r.info != nil && os.SameFile(info, r.info) && info.Size() == r.info.Size() &&
 		info.ModTime().Equal(r.info.ModTime()) && r.readAt.Sub(info.ModTime()) > mtimeGranularity

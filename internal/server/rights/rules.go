@@ -17,7 +17,7 @@ type Verb uint8
 const (
 	Read    Verb = iota + 1 // describe, list, watch or load the resource
 	Acquire                 // use the resource: lock it, campaign, send, receive or store
-	Admin                   // take the resource away from others, or change it for all
+	Admin                   // revoke other clients' holds, or change the resource for everyone
 )
 
 func (v Verb) String() string {
@@ -55,7 +55,7 @@ type Kind uint8
 const (
 	Session = Kind(core.NumKinds) + 1 + iota // its name is the id of the session
 	Cluster                                  // members and backups; it has no name
-	AnyKind                                  // in a rule all kinds, in a Resource all kinds of objects
+	AnyKind                                  // in a rule, all kinds; in a Resource, all object kinds
 )
 
 func (k Kind) String() string {
@@ -82,14 +82,14 @@ func parseKind(text string) (Kind, bool) {
 	return 0, false
 }
 
-// fold removes capitals, spaces, hyphens and underscores, so that "Wait Group" in the file means
+// fold converts to lower case and removes spaces, hyphens and underscores, so that "Wait Group" in the file means
 // the same as "waitgroup".
 func fold(text string) string {
 	return strings.NewReplacer(" ", "", "\t", "", "-", "", "_", "").Replace(strings.ToLower(text))
 }
 
-// A Resource is what a call is about: the object, session or cluster with that name, or with Prefix
-// all those whose name begins with Name.
+// A Resource is the target of a call: the object, session or cluster with that name. If Prefix is set, it is all
+// those whose names begin with Name.
 type Resource struct {
 	Kind   Kind
 	Name   string
@@ -119,11 +119,11 @@ type rule struct {
 	verbs  verbSet
 	deny   bool
 
-	pattern *pattern // the further names of a rule that denies, or nil
+	pattern *pattern // additional names that a deny rule covers, or nil
 	line    int      // in the file
 }
 
-// String returns the rule as the file has it.
+// String returns the rule in the format of the file.
 func (r *rule) String() string {
 	var verbs []string
 	for v := Read; v <= Admin; v++ {
@@ -141,21 +141,21 @@ func (r *rule) String() string {
 	return fmt.Sprintf(`{"kind": %q, "name": %q, "verbs": [%s]%s}`, r.kind, name, strings.Join(verbs, ", "), deny)
 }
 
-// A ruleSet has the rules of one principal, arranged for lookups. It never changes.
+// A ruleSet holds one principal's rules, indexed for lookups. It is immutable.
 type ruleSet struct {
 	list   []rule
 	byKind [AnyKind + 1]kindRules
 }
 
-// kindRules has the rules for one kind. A decision needs one lookup for the name and one for each
-// different length of a prefix, however many rules there are. Only patterns are tried one by one.
+// kindRules holds the rules for one kind. A decision takes one lookup for the name and one per distinct prefix
+// length, regardless of the number of rules. Only patterns are tried one by one.
 type kindRules struct {
 	names, prefixes map[string]permission
 	prefixLengths   []int // the longest first
 	patterns        []*rule
 }
 
-// A permission has the verbs that the rules for one name, or one prefix, allow and deny.
+// A permission holds the verbs that are allowed and denied for one name or prefix.
 type permission struct {
 	allow, deny         verbSet
 	allowRule, denyRule *rule
@@ -198,8 +198,8 @@ func newRuleSet(list []rule) *ruleSet {
 	return out
 }
 
-// A match collects the rules that match a resource. It keeps one that denies the verb, and of those that
-// allow something only the most specific.
+// A match accumulates the rules that match a resource. It keeps one rule that denies the verb, and the most specific
+// allow rule.
 type match struct {
 	verb Verb
 	permission
@@ -215,7 +215,7 @@ func (m *match) add(p permission, specificity int) {
 	}
 }
 
-// result returns whether the matching rules allow the verb, and the rule that decides, if there is one.
+// result reports whether the matching rules allow the verb, and returns the deciding rule, if any.
 func (m *match) result() (allowed bool, by *rule) {
 	if m.denyRule != nil {
 		return false, m.denyRule
@@ -223,8 +223,8 @@ func (m *match) result() (allowed bool, by *rule) {
 	return m.allow.has(m.verb), m.allowRule
 }
 
-// earlier chooses between two rules with the same effect, so that an answer does not depend on the order of
-// a map. a may be nil.
+// earlier chooses between two rules with the same effect, so that the result does not depend on map iteration order.
+// a may be nil.
 func earlier(a, b *rule) *rule {
 	if a == nil || cmp.Or(cmp.Compare(b.line, a.line), cmp.Compare(b.name, a.name)) < 0 {
 		return b
@@ -245,7 +245,7 @@ func specificity(k Kind, length int, fullName bool) int {
 	return s
 }
 
-// decideName returns whether the rules allow a verb for one name, and the rule that decides, if there is one.
+// decideName reports whether the rules allow a verb on one name, and returns the deciding rule, if any.
 func (r *ruleSet) decideName(v Verb, k Kind, name string) (allowed bool, by *rule) {
 	m := match{verb: v}
 	for _, k := range []Kind{k, AnyKind} {
@@ -270,17 +270,16 @@ func (r *ruleSet) decideName(v Verb, k Kind, name string) (allowed bool, by *rul
 	return m.result()
 }
 
-// decidePrefix returns whether the rules allow a verb for all names that begin with prefix, and
-// the rule that decides. AnyKind stands for all kinds of objects that are not optional.
+// decidePrefix reports whether the rules allow a verb on all names that begin with prefix, and returns the deciding
+// rule. AnyKind means all object kinds that are not optional.
 //
-// It looks at all rules, because such calls are rare. It may refuse too much, but never allows too
-// much: a rule for all kinds counts as taking a verb away even where a rule for the kind takes
-// precedence.
+// It scans all rules, because such calls are rare. It errs on the side of denial: a rule for all kinds counts as
+// withholding a verb even where a rule for the specific kind takes precedence.
 func (r *ruleSet) decidePrefix(v Verb, k Kind, prefix string) (allowed bool, by *rule) {
 	if k == AnyKind {
 		for each := range core.Kinds() {
 			if each.Optional() {
-				continue // the server leaves them out of the answer instead
+				continue // the server omits them from the response instead
 			}
 			if allowed, by = r.decidePrefix(v, Kind(each), prefix); !allowed {
 				break
@@ -364,14 +363,14 @@ func (r *ruleSet) readable(most int) []Resource {
 	return found
 }
 
-// maxCandidates is how many rules readable tries, because each try may look at all rules.
+// maxCandidates limits the rules that readable checks, because each check can scan all rules.
 const maxCandidates = 1_000
 
 func (r Resource) isPartOf(whole Resource) bool {
 	return r == whole || whole.Prefix && strings.HasPrefix(r.Name, whole.Name) && (whole.Kind == AnyKind || whole.Kind == r.Kind)
 }
 
-// decide returns whether the rules allow a verb for a resource, and the rule that decides, if there is one.
+// decide reports whether the rules allow a verb on a resource, and returns the deciding rule, if any.
 func (r *ruleSet) decide(v Verb, on Resource) (allowed bool, by *rule) {
 	if on.Prefix || on.Kind == AnyKind {
 		return r.decidePrefix(v, on.Kind, on.Name)

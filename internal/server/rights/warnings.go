@@ -29,13 +29,13 @@ func (p *parser) warn(at place, doubt string) {
 }
 
 var (
-	// otherSyntax matches the signs of a regular expression, a variable, a list or a quotation.
+	// otherSyntax matches characters that suggest a regular expression, a variable, a list or a quoted string.
 	otherSyntax = regexp.MustCompile(`[$^|\\,"']|(^|/)\.[*+]|\*\+|%$|<\w+>|/\.\.\.$`)
 
 	sessionName = regexp.MustCompile(`^[0-9a-f]{16}$|^[0-9a-f]*\*`)
 )
 
-// doubt returns what is doubtful about a rule by itself, or "". name is as the file has it.
+// doubt returns a warning about a rule taken on its own, or "". name is the name as written in the file.
 func (r *rule) doubt(name string) string {
 	meant := intended(r.kind, name)
 	switch {
@@ -59,7 +59,7 @@ func (r *rule) doubt(name string) string {
 	return ""
 }
 
-// takesFrom reports whether a deny rule may take something away that another rule allows.
+// takesFrom reports whether a deny rule might deny something that another rule allows.
 func (r *rule) takesFrom(allow *rule) bool {
 	switch {
 	case allow.deny, r.kind != allow.kind && r.kind != AnyKind && allow.kind != AnyKind, r.verbs&allow.verbs == 0 && !allow.verbs.has(Admin):
