@@ -51,12 +51,12 @@ type Link struct {
 	last      uint32 // id of the most recently opened stream
 	finishing bool   // Finish was called
 	err       error  // not nil after Close
-	over      chan struct{}
+	closed    chan struct{}
 }
 
 // New returns a Link without streams.
 func New() *Link {
-	return &Link{wake: make(chan struct{}, 1), streams: make(map[uint32]*Stream), over: make(chan struct{})}
+	return &Link{wake: make(chan struct{}, 1), streams: make(map[uint32]*Stream), closed: make(chan struct{})}
 }
 
 // Write sends the parts that the streams have queued, until Close is called or send fails. After Close, it
@@ -65,7 +65,7 @@ func (l *Link) Write(send func([]*coordv1.StreamPart) error) error {
 	for open := true; open; {
 		select {
 		case <-l.wake:
-		case <-l.over:
+		case <-l.closed:
 			open = false
 		}
 		// Many streams often have something to send at the same time, such as the results of one log entry.
@@ -141,13 +141,13 @@ func (l *Link) push(p *coordv1.StreamPart) {
 // stream, but never after Close has returned. accept must not block or use the Link. It is nil on the side that
 // opens streams. Parts for streams that have ended are ignored.
 func (l *Link) Deliver(parts []*coordv1.StreamPart, accept func(*Stream)) {
-	for _, s := range l.sort(parts, accept) {
+	for _, s := range l.route(parts, accept) {
 		s.receiveAll()
 	}
 }
 
-// sort is the part of Deliver that holds l.mu. It returns the streams whose ReceiveWith callback must be called.
-func (l *Link) sort(parts []*coordv1.StreamPart, accept func(*Stream)) []*Stream {
+// route is the part of Deliver that holds l.mu. It returns the streams whose ReceiveWith callback must be called.
+func (l *Link) route(parts []*coordv1.StreamPart, accept func(*Stream)) []*Stream {
 	receivers := make([]*Stream, 0, len(parts))
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -215,7 +215,7 @@ func (l *Link) close(err error) {
 	if l.err = err; err == nil {
 		l.err = ErrClosed
 	}
-	close(l.over)
+	close(l.closed)
 	for id, s := range l.streams {
 		s.end(l.err)
 		delete(l.streams, id)

@@ -31,7 +31,7 @@ type Stream struct {
 
 	// The following fields are guarded by link.mu.
 	inbox     [][]byte    // messages that have been received but not read
-	unread    int64       // bytes that have been read but not yet acknowledged to the other end
+	consumed  int64       // bytes that have been read but not yet acknowledged to the other end
 	held      int64       // bytes that have been received but not yet acknowledged
 	credit    int64       // bytes that may still be sent
 	finished  bool        // the other end has finished sending
@@ -161,13 +161,13 @@ func (s *Stream) runSend() {
 	send := s.send
 	s.sending = true
 	s.link.mu.Unlock()
-	goesOn := send()
+	more := send()
 	s.link.mu.Lock()
 	s.sending = false
-	if !goesOn {
+	if !more {
 		s.send = nil
 	}
-	if !goesOn || s.err != nil {
+	if !more || s.err != nil {
 		signal(s.writable)
 	}
 }
@@ -250,21 +250,21 @@ func (s *Stream) ReceiveWith(receive func() bool) error {
 
 // receiveAll calls receive until it has read all messages. The caller must have set s.receiving.
 func (s *Stream) receiveAll() {
-	for goesOn := true; ; {
+	for more := true; ; {
 		s.link.mu.Lock()
-		if !goesOn {
+		if !more {
 			s.receive = nil
 		}
 		receive := s.receive
-		if s.receiving = goesOn && len(s.inbox) > 0; !s.receiving {
-			if !goesOn || s.ended() != nil {
+		if s.receiving = more && len(s.inbox) > 0; !s.receiving {
+			if !more || s.ended() != nil {
 				signal(s.readable)
 			}
 			s.link.mu.Unlock()
 			return
 		}
 		s.link.mu.Unlock()
-		goesOn = receive()
+		more = receive()
 	}
 }
 
@@ -280,12 +280,12 @@ func (s *Stream) ended() error {
 // read records that n bytes were read, and periodically acknowledges them to the other end. The caller must
 // hold s.link.mu.
 func (s *Stream) read(n int64) {
-	if s.unread += n; s.unread < windowBytes/4 || s.err != nil {
+	if s.consumed += n; s.consumed < windowBytes/4 || s.err != nil {
 		return
 	}
-	s.link.push(&coordv1.StreamPart{Stream: s.id, ReadBytes: s.unread})
-	s.held -= s.unread
-	s.unread = 0
+	s.link.push(&coordv1.StreamPart{Stream: s.id, ReadBytes: s.consumed})
+	s.held -= s.consumed
+	s.consumed = 0
 }
 
 // Close closes the stream at both ends. The other end receives err, or io.EOF if err is nil.

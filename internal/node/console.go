@@ -25,8 +25,8 @@ func (n *Node) newConsole(api *gateway.Gateway, access *access) *console.Console
 
 // inCertificate reports whether the admin port's current certificate is valid for host.
 func (n *Node) inCertificate(host string) bool {
-	present, err := n.tls.admin.GetConfigForClient(&tls.ClientHelloInfo{})
-	return err == nil && present.Certificates[0].Leaf.VerifyHostname(host) == nil
+	current, err := n.tls.admin.GetConfigForClient(&tls.ClientHelloInfo{})
+	return err == nil && current.Certificates[0].Leaf.VerifyHostname(host) == nil
 }
 
 // withConsole adds the console's routes to the admin port's handler. c may be nil.

@@ -84,7 +84,7 @@ func (n *Node) keepContactingLeader(ctx context.Context) (stop func()) {
 // awaitEtcdLog waits until etcd has coordd's log. It returns nil if ctx is cancelled first.
 func (n *Node) awaitEtcdLog(ctx context.Context, member *etcd.Member) error {
 	for {
-		err := n.foundEtcdLog(ctx, member)
+		err := n.ensureEtcdLog(ctx, member)
 		if err == nil || errors.Is(err, errInvalidSetting) {
 			return err
 		}
@@ -182,9 +182,9 @@ func (n *Node) joinEtcdMembers(ctx context.Context, cfg etcd.Config) (*etcd.Memb
 	}
 }
 
-// foundEtcdLog creates coordd's log in etcd if it does not exist. If the local member already has the log, no
+// ensureEtcdLog creates coordd's log in etcd if it does not exist. If the local member already has the log, no
 // quorum is needed.
-func (n *Node) foundEtcdLog(ctx context.Context, member *etcd.Member) error {
+func (n *Node) ensureEtcdLog(ctx context.Context, member *etcd.Member) error {
 	ctx, cancel := context.WithTimeout(ctx, etcdTimeout)
 	defer cancel()
 	prefix := n.cfg.Etcd.Prefix

@@ -91,12 +91,12 @@ func (c *Config) memoryLimit() capacity.Limit {
 	return c.Memory.limit(c.Memory.etcdLog() + etcdBuffers)
 }
 
-// share returns the size for a cache or buffer: 1/divisor of the budget, capped at most.
-func (b MemoryBudget) share(divisor, most int64) int64 {
+// share returns the size for a cache or buffer: 1/divisor of the budget, capped at maxBytes.
+func (b MemoryBudget) share(divisor, maxBytes int64) int64 {
 	if b.Bytes == 0 {
-		return most
+		return maxBytes
 	}
-	return min(max(b.Bytes, 128<<20)/divisor, most)
+	return min(max(b.Bytes, 128<<20)/divisor, maxBytes)
 }
 
 // paceGC adjusts the garbage collection target after each collection, until ctx is cancelled.

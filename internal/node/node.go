@@ -215,7 +215,7 @@ func (n *Node) runParts(ctx context.Context) (err error) {
 	}
 	admin := n.openAdmin(n.cfg.adminHandler(n.health, access, telemetry.metrics, api), n.newConsole(api, access))
 	defer closing("admin port", admin.close)
-	acceptClients, acceptRedis := refuseConnections(n.ports.Client), refuseConnections(n.ports.Redis)
+	acceptClients, acceptRedis := rejectConnections(n.ports.Client), rejectConnections(n.ports.Redis)
 	defer acceptClients()
 	defer acceptRedis()
 

@@ -136,7 +136,7 @@ func (l *loggedListener) logFailure(err error) {
 	l.logged, l.failed = now, 0
 }
 
-// SetDeadline lets refuseConnections interrupt Accept.
+// SetDeadline lets rejectConnections interrupt Accept.
 func (l *loggedListener) SetDeadline(t time.Time) error {
 	if d, ok := l.Listener.(interface{ SetDeadline(time.Time) error }); ok {
 		return d.SetDeadline(t)
@@ -144,15 +144,15 @@ func (l *loggedListener) SetDeadline(t time.Time) error {
 	return errors.ErrUnsupported
 }
 
-// refuseConnections closes every new connection until stop is called. A port is opened before its server
+// rejectConnections closes every new connection until stop is called. A port is opened before its server
 // starts. Without this, a client would wait on that port instead of trying another node.
-func refuseConnections(l net.Listener) (stop func()) {
+func rejectConnections(l net.Listener) (stop func()) {
 	d, ok := l.(interface{ SetDeadline(time.Time) error })
 	if !ok || d.SetDeadline(time.Time{}) != nil {
 		return func() {} // l is nil, or its Accept cannot be interrupted
 	}
-	var refusing sync.WaitGroup
-	refusing.Go(func() {
+	var rejecting sync.WaitGroup
+	rejecting.Go(func() {
 		for {
 			conn, err := l.Accept()
 			if err != nil {
@@ -163,7 +163,7 @@ func refuseConnections(l net.Listener) (stop func()) {
 	})
 	return sync.OnceFunc(func() {
 		_ = d.SetDeadline(time.Unix(1, 0)) // fails only if the port is closed, which also unblocks Accept
-		refusing.Wait()
+		rejecting.Wait()
 		_ = d.SetDeadline(time.Time{})
 	})
 }

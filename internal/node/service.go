@@ -19,9 +19,9 @@ const (
 	// statusInterval is how often a service polls the node's state.
 	statusInterval = 250 * time.Millisecond
 
-	// longestStart is how long a service waits before it reports the node as started, even if the node is still
+	// maxStartupWait is how long a service waits before it reports the node as started, even if the node is still
 	// reading its data. Otherwise, systemd would kill the node after 90 seconds.
-	longestStart = 30 * time.Second
+	maxStartupWait = 30 * time.Second
 )
 
 // Serve runs a node until ctx is cancelled or the node fails. It opens the ports, logs to w, and
@@ -98,16 +98,16 @@ func (s *service) watch(ctx context.Context, stopping <-chan struct{}) {
 	tick := time.NewTicker(statusInterval)
 	defer tick.Stop()
 	for {
-		var news []string
-		if !s.started.Load() && (s.health.started() || time.Since(began) > longestStart) {
+		var lines []string
+		if !s.started.Load() && (s.health.started() || time.Since(began) > maxStartupWait) {
 			s.started.Store(true)
-			news = append(news, daemon.SdNotifyReady)
+			lines = append(lines, daemon.SdNotifyReady)
 		}
 		if status := s.status(); status != last {
 			last = status
-			news = append(news, status)
+			lines = append(lines, status)
 		}
-		s.send(news...)
+		s.send(lines...)
 		select {
 		case <-tick.C:
 			continue

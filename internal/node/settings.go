@@ -59,8 +59,8 @@ func mergeSettings(flags *pflag.FlagSet, environ []string) (warnings []string, e
 	}
 	slices.Sort(warnings)
 	if f := flags.Lookup("config"); f != nil && f.Value.String() != "" {
-		doubts, err := mergeFile(flags, f.Value.String())
-		warnings, errs = append(warnings, doubts...), append(errs, err)
+		fileWarnings, err := mergeFile(flags, f.Value.String())
+		warnings, errs = append(warnings, fileWarnings...), append(errs, err)
 	}
 	return warnings, errors.Join(errs...)
 }

@@ -77,17 +77,17 @@ func (m *Member) campaignAgainst(ctx context.Context, dead types.ID, stagger tim
 			voters = append(voters, member.ID)
 		}
 	}
-	place := slices.Index(voters, s.MemberID())
-	if place < 0 {
+	rank := slices.Index(voters, s.MemberID())
+	if rank < 0 {
 		return
 	}
 	if m.cfg.CaughtUp != nil && !m.cfg.CaughtUp() {
-		place += len(voters)
+		rank += len(voters)
 	}
 	m.cfg.Logger.Info("the leader's process has ended", "leader", dead.String())
 	m.stepRaft(ctx, raftpb.MsgForgetLeader)
 	// Even the first voter waits, so that the others can finish their probes.
-	if sleep(ctx, stagger/2+time.Duration(place)*stagger) && (s.Lead() == raft.None || s.Leader() == dead) {
+	if sleep(ctx, stagger/2+time.Duration(rank)*stagger) && (s.Lead() == raft.None || s.Leader() == dead) {
 		m.stepRaft(ctx, raftpb.MsgHup)
 	}
 }

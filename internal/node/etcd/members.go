@@ -50,19 +50,19 @@ func (m *Member) Members() []raftstore.Member {
 func (m *Member) SetMember(ctx context.Context, want raftstore.Member) error {
 	urls := []string{m.cfg.peerURL(want)}
 	err := retry(ctx, func(ctx context.Context) error {
-		id, present, err := m.findMember(ctx, want.ID)
+		id, current, err := m.findMember(ctx, want.ID)
 		switch {
 		case err != nil:
 			return err
 		case id == 0:
 			_, err = m.client.MemberAddAsLearner(ctx, urls)
 			return err
-		case present.Address != want.Address:
+		case current.Address != want.Address:
 			if _, err := m.client.MemberUpdate(ctx, id, urls); err != nil {
 				return err
 			}
 		}
-		if want.Voter && !present.Voter {
+		if want.Voter && !current.Voter {
 			_, err = m.client.MemberPromote(ctx, id)
 		}
 		return err

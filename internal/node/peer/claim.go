@@ -24,7 +24,7 @@ type Claim struct {
 // retrying. The receiver must ignore claims by this node's own etcd cluster, whose id the Mux does not know.
 func (m *Mux) Claims() <-chan Claim { return m.claims }
 
-func (m *Mux) noteClaim(c Claim) {
+func (m *Mux) recordClaim(c Claim) {
 	if c.Cluster == "" || CheckAddress(c.Address) != nil {
 		return
 	}
@@ -34,15 +34,15 @@ func (m *Mux) noteClaim(c Claim) {
 	}
 }
 
-// noteEtcdClaim records a claim by the sender of an etcd request, and returns a reader that replays the request
+// recordEtcdClaim records a claim by the sender of an etcd request, and returns a reader that replays the request
 // from its start. This detects claims sooner, because etcd redials a missing member ten times per second,
 // whereas coordd's own polls are up to ten seconds apart.
-func (m *Mux) noteEtcdClaim(r io.Reader) io.Reader {
+func (m *Mux) recordEtcdClaim(r io.Reader) io.Reader {
 	const maxHeaderBytes = 4 << 10
 	var consumed bytes.Buffer
 	if req, err := http.ReadRequest(bufio.NewReader(io.TeeReader(io.LimitReader(r, maxHeaderBytes), &consumed))); err == nil {
 		_, address, _ := strings.Cut(req.Header.Get("X-PeerURLs"), "@") // scheme://id@address
-		m.noteClaim(Claim{Cluster: req.Header.Get("X-Etcd-Cluster-ID"), Address: address})
+		m.recordClaim(Claim{Cluster: req.Header.Get("X-Etcd-Cluster-ID"), Address: address})
 	}
 	return io.MultiReader(&consumed, r)
 }

@@ -21,8 +21,8 @@ type Contact struct {
 	ClientAddress string `json:"client_address,omitempty"`
 }
 
-// A heardContact is a Contact that a member has reported since this process started.
-type heardContact struct {
+// A reportedContact is a Contact that a member has reported since this process started.
+type reportedContact struct {
 	Contact
 	at     time.Time // when the member responded; zero if the latest request failed
 	limits []capacity.Limit
@@ -50,8 +50,8 @@ func (m *Mux) Limits(nodeID string) (limits []capacity.Limit, reachable bool) {
 	return c.limits, !c.at.IsZero()
 }
 
-// noteAnswer records a member's response. It ignores non-members, because there could be any number of them.
-func (m *Mux) noteAnswer(info NodeInfo) {
+// recordResponse records a member's response. It ignores non-members, because there could be any number of them.
+func (m *Mux) recordResponse(info NodeInfo) {
 	_, isMember := memberByID(m.cfg.Members(), info.NodeID)
 	if !isMember || info.ClusterID != m.cfg.Identity.ClusterID() || info.NodeID == m.cfg.Identity.NodeID() {
 		return
@@ -61,11 +61,11 @@ func (m *Mux) noteAnswer(info NodeInfo) {
 	if info.Limits == nil && info.NotReady != "" { // a starting node has not measured its limits yet
 		info.Limits = m.contacts[info.NodeID].limits
 	}
-	m.contacts[info.NodeID] = heardContact{Contact{info.Name, info.ClientAddress}, time.Now(), info.Limits}
+	m.contacts[info.NodeID] = reportedContact{Contact{info.Name, info.ClientAddress}, time.Now(), info.Limits}
 }
 
-// noteSilence records that the member at an address did not respond.
-func (m *Mux) noteSilence(ctx context.Context, address string) {
+// recordNoResponse records that the member at an address did not respond.
+func (m *Mux) recordNoResponse(ctx context.Context, address string) {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return // the caller stopped waiting for the response
 	}
@@ -85,7 +85,7 @@ func (m *Mux) noteSilence(ctx context.Context, address string) {
 // storeContacts persists the members' contacts if they have changed, and discards the contacts of non-members.
 func (m *Mux) storeContacts(members []raftstore.Member) error {
 	m.mu.Lock()
-	maps.DeleteFunc(m.contacts, func(id string, _ heardContact) bool {
+	maps.DeleteFunc(m.contacts, func(id string, _ reportedContact) bool {
 		_, isMember := memberByID(members, id)
 		return !isMember
 	})

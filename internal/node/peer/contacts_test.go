@@ -29,7 +29,7 @@ func TestContact(t *testing.T) {
 		if err := a.storeContacts(members); err != nil {
 			t.Fatal(err)
 		}
-		a.noteSilence(t.Context(), "b:1")
+		a.recordNoResponse(t.Context(), "b:1")
 		if c, heard := a.Contact(b.id()); c != want || !heard.IsZero() {
 			t.Errorf("after silence: %+v, heard at %v", c, heard)
 		}

@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	minPause     = 100 * time.Millisecond // initial backoff between polling rounds; doubles up to maxPause
-	maxPause     = 2 * time.Second
-	roundTimeout = 3 * time.Second
+	minRoundBackoff = 100 * time.Millisecond // initial backoff between polling rounds; doubles up to maxRoundBackoff
+	maxRoundBackoff = 2 * time.Second
+	roundTimeout    = 3 * time.Second
 
 	progressLogInterval = 5 * time.Second
 )
@@ -106,7 +106,7 @@ type reply struct {
 // configuration. The Mux may also adopt a cluster id at any time, when it receives a request from another node.
 func (f *formation) run(ctx context.Context) error {
 	pause := backoff.NewExponentialBackOff()
-	pause.InitialInterval, pause.MaxInterval, pause.Multiplier = minPause, maxPause, 2
+	pause.InitialInterval, pause.MaxInterval, pause.Multiplier = minRoundBackoff, maxRoundBackoff, 2
 	for {
 		replies := f.ask(ctx)
 		if ctx.Err() != nil {

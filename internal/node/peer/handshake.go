@@ -94,15 +94,15 @@ func (m *Mux) handshake(conn net.Conn, req handshakeRequest, address string) err
 	return nil
 }
 
-// answerHandshake reads the request on an inbound connection and responds to it. It does not respond to input
+// acceptHandshake reads the request on an inbound connection and responds to it. It does not respond to input
 // that lacks the magic string, because the sender would not understand the response.
-func (m *Mux) answerHandshake(conn net.Conn, cert *peerCert) (handshakeRequest, error) {
+func (m *Mux) acceptHandshake(conn net.Conn, cert *peerCert) (handshakeRequest, error) {
 	req, err := readRequest(conn)
 	if err != nil {
 		return req, err
 	}
 	code, text := m.checkRequest(req, cert)
-	m.logRefusal(code, text, req, conn.RemoteAddr())
+	m.logRejection(code, text, req, conn.RemoteAddr())
 	resp := handshakeResponse{Code: code, Cluster: m.cfg.Identity.ClusterID(), Node: m.cfg.Identity.NodeID(), Text: text,
 		LastSeen: m.cfg.Identity.LastSeen(req.Node)}
 	if _, err := conn.Write(resp.encode()); err != nil {
@@ -124,7 +124,7 @@ func (m *Mux) checkRequest(req handshakeRequest, cert *peerCert) (responseCode, 
 		code, text = m.checkCluster(req)
 	}
 	if code == refusedWrongNode && req.Cluster != m.cfg.Identity.ClusterID() {
-		m.noteClaim(Claim{Cluster: req.Cluster, Address: req.Address})
+		m.recordClaim(Claim{Cluster: req.Cluster, Address: req.Address})
 	}
 	if code == accepted && req.InitialVersion != 0 && req.Cluster != "" {
 		if _, err := m.cfg.Identity.limitInitialVersion(req.InitialVersion); err != nil {
@@ -186,9 +186,9 @@ func versionMismatch(address string, other uint8) string {
 		address, version, other, where)
 }
 
-// logRefusal reports a rejected connection to MuxConfig.OnRefused. It also logs rejections that need
-// an operator's attention. Each kind of rejection is logged at most once per refusalLogInterval.
-func (m *Mux) logRefusal(code responseCode, text string, req handshakeRequest, from net.Addr) {
+// logRejection reports a rejected connection to MuxConfig.OnRefused. It also logs rejections that need
+// an operator's attention. Each kind of rejection is logged at most once per rejectionLogInterval.
+func (m *Mux) logRejection(code responseCode, text string, req handshakeRequest, from net.Addr) {
 	if code != accepted {
 		m.cfg.OnRefused(from.String(), req.Node, text)
 	}
@@ -199,9 +199,9 @@ func (m *Mux) logRefusal(code responseCode, text string, req handshakeRequest, f
 	}
 	m.mu.Lock()
 	now := time.Now()
-	recent := now.Sub(m.refusalLogged[code]) < refusalLogInterval
+	recent := now.Sub(m.rejectionLogged[code]) < rejectionLogInterval
 	if !recent {
-		m.refusalLogged[code] = now
+		m.rejectionLogged[code] = now
 	}
 	m.mu.Unlock()
 	if !recent {

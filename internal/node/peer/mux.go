@@ -21,8 +21,8 @@ const (
 	// defaultMaxConns limits the number of inbound connections. Each other member opens about five.
 	defaultMaxConns = 512
 
-	// refusalLogInterval limits how often each kind of rejection is logged, because raft redials constantly.
-	refusalLogInterval = 10 * time.Second
+	// rejectionLogInterval limits how often each kind of rejection is logged, because raft redials constantly.
+	rejectionLogInterval = 10 * time.Second
 )
 
 // A MuxConfig configures a Mux. Fields with a documented default use it when they are zero.
@@ -106,9 +106,9 @@ type Mux struct {
 	err               error                      // why this node must exit
 	conns             map[net.Conn]struct{}      // open inbound connections, which Close closes
 	pending           int                        // number of conns that have not finished their handshake
-	refusalLogged     map[responseCode]time.Time // when each kind of rejection was last logged
+	rejectionLogged   map[responseCode]time.Time // when each kind of rejection was last logged
 	reportedAddresses map[string]string          // the address that each node last reported, by node id
-	contacts          map[string]heardContact    // members that have responded, by node id
+	contacts          map[string]reportedContact // members that have responded, by node id
 	setupTimes        map[string]setupTime       // by address
 	measuring         map[string]bool            // addresses for which measureSetup is running
 }
@@ -121,9 +121,9 @@ func NewMux(cfg MuxConfig) *Mux {
 		failed:            make(chan struct{}),
 		claims:            make(chan Claim, 1),
 		conns:             make(map[net.Conn]struct{}),
-		refusalLogged:     make(map[responseCode]time.Time),
+		rejectionLogged:   make(map[responseCode]time.Time),
 		reportedAddresses: make(map[string]string),
-		contacts:          make(map[string]heardContact),
+		contacts:          make(map[string]reportedContact),
 		setupTimes:        make(map[string]setupTime),
 		measuring:         make(map[string]bool),
 	}
@@ -255,7 +255,7 @@ func (m *Mux) route(conn net.Conn, cert *peerCert) (_ net.Conn, _ *connListener,
 		}
 		if isEtcd {
 			if m.cfg.Identity.IsOnlyMember() && (cert == nil || cert.problem == "") {
-				peeked.reader = m.noteEtcdClaim(peeked.reader)
+				peeked.reader = m.recordEtcdClaim(peeked.reader)
 			}
 			m.mu.Lock()
 			etcd := m.etcd
@@ -264,7 +264,7 @@ func (m *Mux) route(conn net.Conn, cert *peerCert) (_ net.Conn, _ *connListener,
 		}
 		conn = peeked
 	}
-	req, err = m.answerHandshake(conn, cert)
+	req, err = m.acceptHandshake(conn, cert)
 	if err != nil {
 		return conn, nil, req, err
 	}

@@ -80,9 +80,9 @@ func (m *Mux) NodeInfo(ctx context.Context, address, nodeID string) (NodeInfo, e
 func (m *Mux) fetchInfo(ctx context.Context, req handshakeRequest, address string) (info NodeInfo, err error) {
 	defer func() {
 		if err != nil {
-			m.noteSilence(ctx, address)
+			m.recordNoResponse(ctx, address)
 		} else {
-			m.noteAnswer(info)
+			m.recordResponse(info)
 		}
 	}()
 	conn, err := m.connect(ctx, req, address)

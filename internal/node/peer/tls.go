@@ -44,7 +44,7 @@ func (m *Mux) acceptTLS(conn net.Conn) (net.Conn, *peerCert, error) {
 	if err := secured.Handshake(); err != nil {
 		if !notTLS(err) {
 			certs.Linger(conn)
-			m.logRefusal(refusedCertificate, "the peer's certificate is not accepted by this node: "+err.Error(), handshakeRequest{}, conn.RemoteAddr())
+			m.logRejection(refusedCertificate, "the peer's certificate is not accepted by this node: "+err.Error(), handshakeRequest{}, conn.RemoteAddr())
 		}
 		return conn, nil, err
 	}
@@ -152,7 +152,7 @@ func (m *Mux) checkEtcdCert(conn net.Conn, cert *peerCert) error {
 	if code == accepted {
 		return nil
 	}
-	m.logRefusal(code, text, handshakeRequest{}, conn.RemoteAddr())
+	m.logRejection(code, text, handshakeRequest{}, conn.RemoteAddr())
 	return errors.New(text)
 }
 

@@ -141,7 +141,7 @@ func (c *conn) closeWrite() error {
 func (c *conn) serveCommand(ctx context.Context) error {
 	args, err := c.commands.Read(c.limit)
 	if err != nil {
-		return c.refuseInput(err)
+		return c.rejectInput(err)
 	}
 	start := time.Now()
 	c.command, c.refused = c.port.commands.find(args[0]), false
@@ -151,7 +151,7 @@ func (c *conn) serveCommand(ctx context.Context) error {
 		result = telemetry.RedisRefused
 	}
 	if err != nil {
-		result, err = c.answerError(err)
+		result, err = c.replyWithError(err)
 	}
 	c.port.metrics.RecordCommand(c.command.metric, result, time.Since(start))
 	if len(c.out.Bytes()) >= flushSize {
@@ -160,9 +160,9 @@ func (c *conn) serveCommand(ctx context.Context) error {
 	return err
 }
 
-// refuseInput replies to input that could not be read as a command. It returns nil if the next command can
+// rejectInput replies to input that could not be read as a command. It returns nil if the next command can
 // still be read.
-func (c *conn) refuseInput(err error) error {
+func (c *conn) rejectInput(err error) error {
 	if errors.Is(err, resp.ErrTooLarge) {
 		c.failTransaction()
 		c.port.metrics.Refusals.Add(telemetry.LimitSize, 1)
@@ -200,7 +200,7 @@ func (c *conn) checkCommand(args []string) error {
 	cmd := c.command
 	switch {
 	case cmd.run == nil && (strings.EqualFold(args[0], "POST") || strings.EqualFold(args[0], "Host:")):
-		c.port.warnOfHTTP(c.raw.RemoteAddr())
+		c.port.warnAboutHTTP(c.raw.RemoteAddr())
 		return errHTTP
 	case cmd.run == nil:
 		return unknownCommand(args[0])

@@ -86,9 +86,9 @@ func invalidExpiry(command string) errorReply {
 	return errorf("ERR invalid expire time in '%s' command", strings.ToLower(command))
 }
 
-// answerError writes the reply for a command that failed with err. If the command may have taken effect,
-// answerError returns the error instead, and the connection must be closed without a reply.
-func (c *conn) answerError(err error) (telemetry.RedisResult, error) {
+// replyWithError writes the reply for a command that failed with err. If the command may have taken effect,
+// replyWithError returns the error instead, and the connection must be closed without a reply.
+func (c *conn) replyWithError(err error) (telemetry.RedisResult, error) {
 	reply, isReply := errors.AsType[errorReply](err)
 	withCode := func(code string) errorReply { return errorReply(code + " " + shorten(err.Error(), maxErrorText)) }
 	result := telemetry.RedisError

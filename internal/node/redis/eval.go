@@ -11,9 +11,9 @@ import (
 	"coordd.dev/internal/node/redis/script"
 )
 
-// maxRemembered is the number of SHA1s that a scriptCache keeps. If a script has been evicted, the client gets
+// maxCachedScripts is the number of SHA1s that a scriptCache keeps. If a script has been evicted, the client gets
 // NOSCRIPT, as it would after a Redis restart, and sends the source again.
-const maxRemembered = 1_024
+const maxCachedScripts = 1_024
 
 // A scriptCache stores the SHA1s of scripts that match a known script only after reduction (rule S2).
 type scriptCache struct {
@@ -55,7 +55,7 @@ func (sc *scriptCache) remember(sum string, s *script.Script) {
 	if sc.bySum == nil {
 		sc.bySum = make(map[string]*script.Script)
 	}
-	if len(sc.sums) == maxRemembered {
+	if len(sc.sums) == maxCachedScripts {
 		delete(sc.bySum, sc.sums[0])
 		sc.sums = sc.sums[1:]
 	}

@@ -117,7 +117,7 @@ func (c *conn) quit(context.Context, []string) error {
 // ping implements PING [message]. It fails while the node is unavailable (rule R19).
 func (c *conn) ping(_ context.Context, args []string) error {
 	c.client.ProbeLeader()
-	switch err := c.port.trouble(); {
+	switch err := c.port.unavailable(); {
 	case len(args) > 1:
 		return wrongArity(c.command.name)
 	case err != nil:

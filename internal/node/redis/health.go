@@ -16,9 +16,9 @@ const (
 	loginInterval   = time.Second     // interval between credential checks, and a client's time to reauthenticate
 )
 
-// trouble returns the reason why the node is unavailable, if it has been unavailable for at least failAfter.
+// unavailable returns the reason why the node is unavailable, if it has been unavailable for at least failAfter.
 // Otherwise, it returns nil.
-func (p *Port) trouble() error {
+func (p *Port) unavailable() error {
 	if !p.failing.Load() {
 		return nil
 	}

@@ -29,7 +29,7 @@ func (c *conn) info(_ context.Context, args []string) error {
 		fmt.Sprintf("uptime_in_seconds:%d", time.Since(p.started)/time.Second))
 	add("Clients", fmt.Sprintf("connected_clients:%d", p.conns.len()))
 	add("Memory", "maxmemory_policy:noeviction")
-	if p.trouble() == nil {
+	if p.unavailable() == nil {
 		add("Persistence", "loading:0")
 	} else {
 		add("Persistence", "loading:1")

@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	acceptPause  = 50 * time.Millisecond // backoff after an Accept error, such as running out of file descriptors
-	stopGrace    = time.Second           // how long a running command has to reply during shutdown
-	warnInterval = time.Minute           // minimum time between warnings about HTTP requests
+	acceptBackoff = 50 * time.Millisecond // backoff after an Accept error, such as running out of file descriptors
+	stopGrace     = time.Second           // how long a running command has to reply during shutdown
+	warnInterval  = time.Minute           // minimum time between warnings about HTTP requests
 )
 
 // Config configures a Port.
@@ -104,7 +104,7 @@ func (p *Port) Serve(l net.Listener) {
 		case errors.Is(err, net.ErrClosed):
 			return
 		default:
-			time.Sleep(acceptPause)
+			time.Sleep(acceptBackoff)
 		}
 	}
 }
@@ -141,15 +141,15 @@ func (p *Port) serveConn(raw net.Conn) {
 	}
 	secured, _, err := p.cfg.Handshaker.Handshake(p.stopping, raw, p.cfg.TLS)
 	if err != nil {
-		p.refuseHandshake(raw, err)
+		p.rejectHandshake(raw, err)
 		return
 	}
 	state := secured.ConnectionState()
 	newConn(p, raw, secured, &state).serve()
 }
 
-// refuseHandshake tells a client why its TLS handshake failed.
-func (p *Port) refuseHandshake(raw net.Conn, err error) {
+// rejectHandshake tells a client why its TLS handshake failed.
+func (p *Port) rejectHandshake(raw net.Conn, err error) {
 	p.cfg.Logger.Debug("the TLS handshake of a Redis client failed", "client", raw.RemoteAddr(), "err", err)
 	if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && plain.Conn != nil {
 		_ = raw.SetWriteDeadline(time.Now().Add(writeTimeout))
@@ -158,8 +158,8 @@ func (p *Port) refuseHandshake(raw net.Conn, err error) {
 	certs.Linger(raw)
 }
 
-// warnOfHTTP logs that a client has sent an HTTP request. It logs at most once per warnInterval.
-func (p *Port) warnOfHTTP(client net.Addr) {
+// warnAboutHTTP logs that a client has sent an HTTP request. It logs at most once per warnInterval.
+func (p *Port) warnAboutHTTP(client net.Addr) {
 	now, last := time.Now(), p.warned.Load()
 	if now.Sub(time.Unix(last, 0)) >= warnInterval && p.warned.CompareAndSwap(last, now.Unix()) {
 		p.cfg.Logger.Warn("closed a connection to the Redis port that sent an HTTP request: it may come from a web page, "+

@@ -101,7 +101,7 @@ func (r *Reader) readArray(room int) error {
 }
 
 // readLength reads a line such as "$5". It returns -1 for every negative number.
-func (r *Reader) readLength(kind byte, most int64, invalid ProtocolError) (int, error) {
+func (r *Reader) readLength(kind byte, limit int64, invalid ProtocolError) (int, error) {
 	first, err := r.in.ReadByte()
 	if err != nil {
 		return 0, err
@@ -115,7 +115,7 @@ func (r *Reader) readLength(kind byte, most int64, invalid ProtocolError) (int, 
 	}
 	digits, ok := bytes.CutSuffix(line, []byte("\r\n"))
 	n, isInt := ParseInt(string(digits))
-	if !ok || !isInt || n > most {
+	if !ok || !isInt || n > limit {
 		return 0, invalid
 	}
 	return int(max(n, -1)), nil

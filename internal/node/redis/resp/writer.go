@@ -2,8 +2,8 @@ package resp
 
 import "strconv"
 
-// keptBuffer is the size of the largest buffer that a Writer reuses.
-const keptBuffer = 32 << 10
+// maxReusedBuffer is the size of the largest buffer that a Writer reuses.
+const maxReusedBuffer = 32 << 10
 
 // A Writer collects replies in memory. The zero value writes RESP2.
 type Writer struct {
@@ -16,7 +16,7 @@ func (w *Writer) Bytes() []byte { return w.buf }
 
 // Reset discards the buffered replies.
 func (w *Writer) Reset() {
-	if w.buf = w.buf[:0]; cap(w.buf) > keptBuffer {
+	if w.buf = w.buf[:0]; cap(w.buf) > maxReusedBuffer {
 		w.buf = nil
 	}
 }

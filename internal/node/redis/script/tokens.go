@@ -77,7 +77,7 @@ func firstToken(text string) (t token, size int) {
 	word := text[:len(text)-len(rest)]
 	switch {
 	case word == "":
-		return firstSign(text)
+		return firstSymbol(text)
 	case isKeyword(word):
 		return token{kind: fixed, text: word}, len(word)
 	case !beginsWithDigit(word):
@@ -104,7 +104,7 @@ func firstString(text string) (t token, size int) {
 	return token{kind: literal, text: quote + content + quote}, len(content) + 2
 }
 
-func firstSign(text string) (t token, size int) {
+func firstSymbol(text string) (t token, size int) {
 	switch two := text[:min(2, len(text))]; {
 	case two == "[[", two == "[=", strings.HasPrefix(text, "..."), text[0] == '.' && beginsWithDigit(text[1:]):
 		return token{}, 0
