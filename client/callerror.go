@@ -255,9 +255,9 @@ func refFrom(r *coordv1.Ref) Ref {
 	return Ref{Kind: Kind(r.GetKind()), Name: r.GetName(), At: r.GetSite()}
 }
 
-// connectionFault briefly describes why an endpoint is unusable. It takes both the gRPC error (err)
+// connectionError briefly describes why an endpoint is unusable. It takes both the gRPC error (err)
 // and the dialer's error (dialled, which can be nil), because gRPC does not wrap the dialer's error.
-func connectionFault(err, dialled error) error {
+func connectionError(err, dialled error) error {
 	var errno syscall.Errno
 	var dns *net.DNSError
 	st, isStatus := status.FromError(err)

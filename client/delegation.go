@@ -134,9 +134,9 @@ func (l *localLock) takeUpKept() bool {
 
 func (h *hold) isIdle() bool { return h.kept != nil && h.kept.load().State() == clientsession.Idle }
 
-// putDown tries to retain h after Unlock and reports whether it succeeded. A retained hold either
+// retain tries to retain h after Unlock and reports whether it succeeded. A retained hold either
 // becomes idle or passes to a waiting local goroutine. The caller must still hold writeSem.
-func (l *localLock) putDown(h *hold) bool {
+func (l *localLock) retain(h *hold) bool {
 	u, now := h.kept.load(), h.session.clock.now()
 	if !u.InProgram() || h.end.Load() != nil || !h.lease.validAt(now) {
 		return false // the caller has to panic, or to report the loss

@@ -193,7 +193,7 @@ func (l *link) fault(err error) error {
 	if p := l.lastDialError.Load(); p != nil {
 		dialled = *p
 	}
-	return connectionFault(err, dialled)
+	return connectionError(err, dialled)
 }
 
 // close closes the link. It is idempotent, and ignores gRPC's error for an already closed connection.

@@ -126,7 +126,7 @@ func TestCostlyPagesAreUpdatedLessOften(t *testing.T) {
 			{time.Second, maxUpdateInterval},
 			{time.Millisecond, updateInterval},
 		} {
-			if p.made(c.took); time.Until(p.next) != c.pause {
+			if p.recordDuration(c.took); time.Until(p.next) != c.pause {
 				t.Errorf("after %v, the pause is %v, want %v", c.took, time.Until(p.next), c.pause)
 			}
 		}

@@ -51,7 +51,7 @@ func (c *Console) serveEvents(w http.ResponseWriter, r *http.Request, first *vie
 			v := *first
 			c.load(r, &v, p)
 			content, err = c.render(&v, p.template, "live")
-			pace.made(time.Since(began) - v.idle)
+			pace.recordDuration(time.Since(began) - v.idle)
 		}
 		switch {
 		case first.User.Check() != nil: // after the load, so that nothing is sent that is newer than the credentials
@@ -84,8 +84,8 @@ type pacer struct {
 	took time.Duration // by the last one
 }
 
-// made notes how long an update took. One slow update does not count, since the node may just have been busy.
-func (p *pacer) made(took time.Duration) {
+// recordDuration records how long an update took. One slow update does not count, since the node may just have been busy.
+func (p *pacer) recordDuration(took time.Duration) {
 	p.next = time.Now().Add(min(max(pauseFactor*min(took, p.took), updateInterval), maxUpdateInterval))
 	p.took = took
 }
