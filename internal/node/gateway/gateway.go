@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -85,8 +86,8 @@ func parseRequest(r *http.Request, body []byte, req proto.Message) error {
 		return nil
 	}
 	// This slower decoder also accepts an empty body, and text after the message.
-	if err := new(runtime.JSONPb).NewDecoder(bytes.NewReader(body)).Decode(req); !errors.Is(err, io.EOF) {
-		return askToCorrect(err)
+	if err := new(runtime.JSONPb).NewDecoder(bytes.NewReader(body)).Decode(req); err != nil && !errors.Is(err, io.EOF) {
+		return cmp.Or(explainJSON(body, req.ProtoReflect(), ""), askToCorrect(err))
 	}
 	return nil
 }

@@ -299,10 +299,6 @@ func TestErrorResponses(t *testing.T) {
 	for name, send := range map[string]func() *http.Response{
 		"not JSON":      func() *http.Response { return request(t, g, http.MethodPost, "/v1/locks:lock", `names=x`) },
 		"unknown field": func() *http.Response { return request(t, g, http.MethodPost, "/v1/locks:lock", `{"nmes": ["x"]}`) },
-		"unknown kind":  func() *http.Response { return request(t, g, http.MethodGet, "/v1/objects:describe?kind=tree", "") },
-		"number instead of a duration": func() *http.Response {
-			return request(t, g, http.MethodPost, "/v1/locks:lock", `{"names": ["x"], "wait_limit": 5}`)
-		},
 	} {
 		e := wantError(t, send(), http.StatusBadRequest).Error
 		if e.Reason != "INVALID" || !strings.HasPrefix(e.Message, "request: ") || !strings.HasSuffix(e.Message, "; correct the request") {

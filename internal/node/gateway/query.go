@@ -34,7 +34,7 @@ func parseQuery(raw string, req proto.Message) error {
 		return askToCorrect(err)
 	}
 	if err := runtime.PopulateQueryParameters(req, query, &utilities.DoubleArray{}); err != nil {
-		return askToCorrect(err)
+		return cmp.Or(explainQuery(query, req), askToCorrect(err))
 	}
 	return checkUTF8(req)
 }
@@ -50,7 +50,7 @@ func checkUTF8(req proto.Message) error {
 // so a misspelled filter would select everything.
 func checkQuery(query url.Values, fields protoreflect.FieldDescriptors) error {
 	for _, name := range slices.Sorted(maps.Keys(query)) {
-		if !hasField(fields, name) {
+		if findField(fields, name) == nil {
 			known := make([]string, fields.Len())
 			for i := range known {
 				known[i] = fields.Get(i).TextName()
@@ -59,11 +59,4 @@ func checkQuery(query url.Values, fields protoreflect.FieldDescriptors) error {
 		}
 	}
 	return nil
-}
-
-// hasField reports whether a path such as page_size, pageSize or older_than.seconds names a field.
-func hasField(fields protoreflect.FieldDescriptors, path string) bool {
-	name, rest, nested := strings.Cut(path, ".")
-	field := cmp.Or(fields.ByTextName(name), fields.ByJSONName(name))
-	return field != nil && (!nested || field.Message() != nil && hasField(field.Message().Fields(), rest))
 }
