@@ -99,6 +99,7 @@ func addLargestUsage(to map[string][]proto.Message) {
 	report := usage.Report(ledger, ledger.Clients(), true)
 	for _, c := range report.GetClients() {
 		report.Prefixes = append(report.Prefixes, &coordv1.PrefixUsage{Prefix: c.GetName(), Resources: c.GetResources()})
+		report.Objects = append(report.Objects, &coordv1.ObjectUsage{Name: c.GetName(), Resources: c.GetResources()})
 	}
 	letter := &coordv1.DeadLetterContent{
 		Element: make([]byte, core.MaxElement), DeadLetter: &coordv1.DeadLetter{Channel: longName(0), Reason: strings.Repeat("r", core.MaxReason)},

@@ -93,7 +93,7 @@ func (s *usageService) GetUsage(ctx context.Context, req *coordv1.GetUsageReques
 	prefix := protocol.Clip(req.GetPrefix(), core.MaxName)
 	readable := s.admission.ReadableKinds(ctx, prefix)
 	return out, s.scan(ctx, func() {
-		out.Prefixes, out.MorePrefixes = usage.ByPrefix(view, prefix, func(c quota.Charge) bool {
+		usage.AddPrefixes(out, view, prefix, func(c quota.Charge) bool {
 			return (named == quota.Nobody || c.Client == named) && (c.Client == own || slices.Contains(readable, c.On.Kind))
 		})
 	})

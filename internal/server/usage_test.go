@@ -90,21 +90,26 @@ func TestWhoSeesWhichUsage(t *testing.T) {
 		n.newStreamClientAs("b", 2).wantMap("b/1", coordv1.Code_CODE_DONE)
 		n.newStreamClientAs("root", 3).wantMap("b/gift:1", coordv1.Code_CODE_DONE)
 		for _, test := range []struct{ caller, principal, prefix, want string }{
-			{"root", "", "", "[a b root] [b/ a/] 1"},
-			{"root", "a", "a/", "[a] [a/secret/] 1"},
-			{"a", "", "", "[a] [a/] 1"},
-			{"b", "", "a/", "[b] [] 0"},
-			{"b", "", "b/", "[b] [b/ b/gift:] 0"},
+			{"root", "", "", "[a b root] [b/ a/] [] 1"},
+			{"root", "a", "a/", "[a] [a/secret/] [] 1"},
+			{"a", "", "", "[a] [a/] [] 1"},
+			{"a", "", "a/secret/", "[a] [a/secret/] [a/secret/1] 1"},
+			{"b", "", "a/secret/", "[b] [] [] 0"},
+			{"b", "", "a/", "[b] [] [] 0"},
+			{"b", "", "b/", "[b] [b/ b/gift:] [b/1] 0"},
 		} {
 			r, err := n.usageAs(test.caller).GetUsage(t.Context(), &coordv1.GetUsageRequest{ByPrefix: true, Principal: test.principal, Prefix: test.prefix})
-			var clients, prefixes []string
+			var clients, prefixes, objects []string
 			for _, c := range r.GetClients() {
 				clients = append(clients, c.GetPrincipal())
 			}
 			for _, p := range r.GetPrefixes() {
 				prefixes = append(prefixes, p.GetPrefix())
 			}
-			if got := fmt.Sprint(clients, prefixes, len(r.GetWarnings())); got != test.want {
+			for _, o := range r.GetObjects() {
+				objects = append(objects, o.GetName())
+			}
+			if got := fmt.Sprint(clients, prefixes, objects, len(r.GetWarnings())); got != test.want {
 				t.Errorf("%+v: %s, %v", test, got, err)
 			}
 		}

@@ -120,7 +120,11 @@ type GetUsageResponse struct {
 	// command to address the problem. At most 20 warnings are returned.
 	Warnings []string `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// True if the cluster tracks usage per client and enforces quotas, which requires cluster version 9.
-	QuotasApply   bool `protobuf:"varint,7,opt,name=quotas_apply,json=quotasApply,proto3" json:"quotas_apply,omitempty"`
+	QuotasApply bool `protobuf:"varint,7,opt,name=quotas_apply,json=quotasApply,proto3" json:"quotas_apply,omitempty"`
+	// The 20 largest objects that have no further prefix, starting with the largest. Only objects that
+	// can be deleted are listed. Their usage is also included in `prefixes`, under the requested prefix.
+	// If there are more than 10,000 such objects, the list is approximate and amounts might be too low.
+	Objects       []*ObjectUsage `protobuf:"bytes,8,rep,name=objects,proto3" json:"objects,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -202,6 +206,13 @@ func (x *GetUsageResponse) GetQuotasApply() bool {
 		return x.QuotasApply
 	}
 	return false
+}
+
+func (x *GetUsageResponse) GetObjects() []*ObjectUsage {
+	if x != nil {
+		return x.Objects
+	}
+	return nil
 }
 
 type ResourceUsage struct {
@@ -396,6 +407,67 @@ func (x *PrefixUsage) GetResources() []*ResourceUsage {
 	return nil
 }
 
+type ObjectUsage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
+	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// Like PrefixUsage.resources.
+	Resources     []*ResourceUsage `protobuf:"bytes,3,rep,name=resources,proto3" json:"resources,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ObjectUsage) Reset() {
+	*x = ObjectUsage{}
+	mi := &file_coord_v1_usage_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ObjectUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ObjectUsage) ProtoMessage() {}
+
+func (x *ObjectUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_usage_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ObjectUsage.ProtoReflect.Descriptor instead.
+func (*ObjectUsage) Descriptor() ([]byte, []int) {
+	return file_coord_v1_usage_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ObjectUsage) GetKind() Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return Kind_KIND_UNSPECIFIED
+}
+
+func (x *ObjectUsage) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ObjectUsage) GetResources() []*ResourceUsage {
+	if x != nil {
+		return x.Resources
+	}
+	return nil
+}
+
 // CleanupProgress reports what one cleanup call did. For a dry run, it reports what the entire cleanup
 // would do.
 type CleanupProgress struct {
@@ -418,7 +490,7 @@ type CleanupProgress struct {
 
 func (x *CleanupProgress) Reset() {
 	*x = CleanupProgress{}
-	mi := &file_coord_v1_usage_proto_msgTypes[5]
+	mi := &file_coord_v1_usage_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -430,7 +502,7 @@ func (x *CleanupProgress) String() string {
 func (*CleanupProgress) ProtoMessage() {}
 
 func (x *CleanupProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_usage_proto_msgTypes[5]
+	mi := &file_coord_v1_usage_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -443,7 +515,7 @@ func (x *CleanupProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanupProgress.ProtoReflect.Descriptor instead.
 func (*CleanupProgress) Descriptor() ([]byte, []int) {
-	return file_coord_v1_usage_proto_rawDescGZIP(), []int{5}
+	return file_coord_v1_usage_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *CleanupProgress) GetRemoved() int64 {
@@ -494,7 +566,7 @@ type DeleteObjectsRequest struct {
 
 func (x *DeleteObjectsRequest) Reset() {
 	*x = DeleteObjectsRequest{}
-	mi := &file_coord_v1_usage_proto_msgTypes[6]
+	mi := &file_coord_v1_usage_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -506,7 +578,7 @@ func (x *DeleteObjectsRequest) String() string {
 func (*DeleteObjectsRequest) ProtoMessage() {}
 
 func (x *DeleteObjectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_usage_proto_msgTypes[6]
+	mi := &file_coord_v1_usage_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -519,7 +591,7 @@ func (x *DeleteObjectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteObjectsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteObjectsRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_usage_proto_rawDescGZIP(), []int{6}
+	return file_coord_v1_usage_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DeleteObjectsRequest) GetKind() Kind {
@@ -562,7 +634,7 @@ type DeleteObjectsResponse struct {
 
 func (x *DeleteObjectsResponse) Reset() {
 	*x = DeleteObjectsResponse{}
-	mi := &file_coord_v1_usage_proto_msgTypes[7]
+	mi := &file_coord_v1_usage_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -574,7 +646,7 @@ func (x *DeleteObjectsResponse) String() string {
 func (*DeleteObjectsResponse) ProtoMessage() {}
 
 func (x *DeleteObjectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_usage_proto_msgTypes[7]
+	mi := &file_coord_v1_usage_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -587,7 +659,7 @@ func (x *DeleteObjectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteObjectsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteObjectsResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_usage_proto_rawDescGZIP(), []int{7}
+	return file_coord_v1_usage_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DeleteObjectsResponse) GetProgress() *CleanupProgress {
@@ -620,7 +692,7 @@ type RevokeSessionsRequest struct {
 
 func (x *RevokeSessionsRequest) Reset() {
 	*x = RevokeSessionsRequest{}
-	mi := &file_coord_v1_usage_proto_msgTypes[8]
+	mi := &file_coord_v1_usage_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -632,7 +704,7 @@ func (x *RevokeSessionsRequest) String() string {
 func (*RevokeSessionsRequest) ProtoMessage() {}
 
 func (x *RevokeSessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_usage_proto_msgTypes[8]
+	mi := &file_coord_v1_usage_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -645,7 +717,7 @@ func (x *RevokeSessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeSessionsRequest.ProtoReflect.Descriptor instead.
 func (*RevokeSessionsRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_usage_proto_rawDescGZIP(), []int{8}
+	return file_coord_v1_usage_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RevokeSessionsRequest) GetPrincipal() string {
@@ -685,7 +757,7 @@ type RevokeSessionsResponse struct {
 
 func (x *RevokeSessionsResponse) Reset() {
 	*x = RevokeSessionsResponse{}
-	mi := &file_coord_v1_usage_proto_msgTypes[9]
+	mi := &file_coord_v1_usage_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -697,7 +769,7 @@ func (x *RevokeSessionsResponse) String() string {
 func (*RevokeSessionsResponse) ProtoMessage() {}
 
 func (x *RevokeSessionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_usage_proto_msgTypes[9]
+	mi := &file_coord_v1_usage_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -710,7 +782,7 @@ func (x *RevokeSessionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeSessionsResponse.ProtoReflect.Descriptor instead.
 func (*RevokeSessionsResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_usage_proto_rawDescGZIP(), []int{9}
+	return file_coord_v1_usage_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RevokeSessionsResponse) GetProgress() *CleanupProgress {
@@ -732,7 +804,7 @@ type PurgeChannelRequest struct {
 
 func (x *PurgeChannelRequest) Reset() {
 	*x = PurgeChannelRequest{}
-	mi := &file_coord_v1_usage_proto_msgTypes[10]
+	mi := &file_coord_v1_usage_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -744,7 +816,7 @@ func (x *PurgeChannelRequest) String() string {
 func (*PurgeChannelRequest) ProtoMessage() {}
 
 func (x *PurgeChannelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_usage_proto_msgTypes[10]
+	mi := &file_coord_v1_usage_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -757,7 +829,7 @@ func (x *PurgeChannelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeChannelRequest.ProtoReflect.Descriptor instead.
 func (*PurgeChannelRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_usage_proto_rawDescGZIP(), []int{10}
+	return file_coord_v1_usage_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PurgeChannelRequest) GetName() string {
@@ -790,7 +862,7 @@ type PurgeChannelResponse struct {
 
 func (x *PurgeChannelResponse) Reset() {
 	*x = PurgeChannelResponse{}
-	mi := &file_coord_v1_usage_proto_msgTypes[11]
+	mi := &file_coord_v1_usage_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -802,7 +874,7 @@ func (x *PurgeChannelResponse) String() string {
 func (*PurgeChannelResponse) ProtoMessage() {}
 
 func (x *PurgeChannelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_usage_proto_msgTypes[11]
+	mi := &file_coord_v1_usage_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -815,7 +887,7 @@ func (x *PurgeChannelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeChannelResponse.ProtoReflect.Descriptor instead.
 func (*PurgeChannelResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_usage_proto_rawDescGZIP(), []int{11}
+	return file_coord_v1_usage_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PurgeChannelResponse) GetProgress() *CleanupProgress {
@@ -840,7 +912,7 @@ type ListDeadLettersRequest struct {
 
 func (x *ListDeadLettersRequest) Reset() {
 	*x = ListDeadLettersRequest{}
-	mi := &file_coord_v1_usage_proto_msgTypes[12]
+	mi := &file_coord_v1_usage_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -852,7 +924,7 @@ func (x *ListDeadLettersRequest) String() string {
 func (*ListDeadLettersRequest) ProtoMessage() {}
 
 func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_usage_proto_msgTypes[12]
+	mi := &file_coord_v1_usage_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -865,7 +937,7 @@ func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_usage_proto_rawDescGZIP(), []int{12}
+	return file_coord_v1_usage_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListDeadLettersRequest) GetName() string {
@@ -907,7 +979,7 @@ type ListDeadLettersResponse struct {
 
 func (x *ListDeadLettersResponse) Reset() {
 	*x = ListDeadLettersResponse{}
-	mi := &file_coord_v1_usage_proto_msgTypes[13]
+	mi := &file_coord_v1_usage_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -919,7 +991,7 @@ func (x *ListDeadLettersResponse) String() string {
 func (*ListDeadLettersResponse) ProtoMessage() {}
 
 func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_usage_proto_msgTypes[13]
+	mi := &file_coord_v1_usage_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -932,7 +1004,7 @@ func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_usage_proto_rawDescGZIP(), []int{13}
+	return file_coord_v1_usage_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListDeadLettersResponse) GetLetters() []*DeadLetterContent {
@@ -964,7 +1036,7 @@ type DeadLetterContent struct {
 
 func (x *DeadLetterContent) Reset() {
 	*x = DeadLetterContent{}
-	mi := &file_coord_v1_usage_proto_msgTypes[14]
+	mi := &file_coord_v1_usage_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -976,7 +1048,7 @@ func (x *DeadLetterContent) String() string {
 func (*DeadLetterContent) ProtoMessage() {}
 
 func (x *DeadLetterContent) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_usage_proto_msgTypes[14]
+	mi := &file_coord_v1_usage_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -989,7 +1061,7 @@ func (x *DeadLetterContent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterContent.ProtoReflect.Descriptor instead.
 func (*DeadLetterContent) Descriptor() ([]byte, []int) {
-	return file_coord_v1_usage_proto_rawDescGZIP(), []int{14}
+	return file_coord_v1_usage_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DeadLetterContent) GetId() string {
@@ -1030,7 +1102,7 @@ type RedriveDeadLetterRequest struct {
 
 func (x *RedriveDeadLetterRequest) Reset() {
 	*x = RedriveDeadLetterRequest{}
-	mi := &file_coord_v1_usage_proto_msgTypes[15]
+	mi := &file_coord_v1_usage_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1042,7 +1114,7 @@ func (x *RedriveDeadLetterRequest) String() string {
 func (*RedriveDeadLetterRequest) ProtoMessage() {}
 
 func (x *RedriveDeadLetterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_usage_proto_msgTypes[15]
+	mi := &file_coord_v1_usage_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1055,7 +1127,7 @@ func (x *RedriveDeadLetterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveDeadLetterRequest.ProtoReflect.Descriptor instead.
 func (*RedriveDeadLetterRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_usage_proto_rawDescGZIP(), []int{15}
+	return file_coord_v1_usage_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RedriveDeadLetterRequest) GetName() string {
@@ -1080,7 +1152,7 @@ type RedriveDeadLetterResponse struct {
 
 func (x *RedriveDeadLetterResponse) Reset() {
 	*x = RedriveDeadLetterResponse{}
-	mi := &file_coord_v1_usage_proto_msgTypes[16]
+	mi := &file_coord_v1_usage_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1092,7 +1164,7 @@ func (x *RedriveDeadLetterResponse) String() string {
 func (*RedriveDeadLetterResponse) ProtoMessage() {}
 
 func (x *RedriveDeadLetterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_usage_proto_msgTypes[16]
+	mi := &file_coord_v1_usage_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1105,7 +1177,7 @@ func (x *RedriveDeadLetterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveDeadLetterResponse.ProtoReflect.Descriptor instead.
 func (*RedriveDeadLetterResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_usage_proto_rawDescGZIP(), []int{16}
+	return file_coord_v1_usage_proto_rawDescGZIP(), []int{17}
 }
 
 var File_coord_v1_usage_proto protoreflect.FileDescriptor
@@ -1118,7 +1190,7 @@ const file_coord_v1_usage_proto_rawDesc = "" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x1b\n" +
 	"\tby_prefix\x18\x03 \x01(\bR\bbyPrefix\x12\x16\n" +
 	"\x06prefix\x18\x04 \x01(\tR\x06prefix\x12\x14\n" +
-	"\x05stale\x18\x05 \x01(\bR\x05stale\"\xb0\x02\n" +
+	"\x05stale\x18\x05 \x01(\bR\x05stale\"\xe1\x02\n" +
 	"\x10GetUsageResponse\x121\n" +
 	"\acluster\x18\x01 \x03(\v2\x17.coord.v1.ResourceUsageR\acluster\x12/\n" +
 	"\aclients\x18\x02 \x03(\v2\x15.coord.v1.ClientUsageR\aclients\x12!\n" +
@@ -1126,7 +1198,8 @@ const file_coord_v1_usage_proto_rawDesc = "" +
 	"\bprefixes\x18\x04 \x03(\v2\x15.coord.v1.PrefixUsageR\bprefixes\x12#\n" +
 	"\rmore_prefixes\x18\x05 \x01(\x03R\fmorePrefixes\x12\x1a\n" +
 	"\bwarnings\x18\x06 \x03(\tR\bwarnings\x12!\n" +
-	"\fquotas_apply\x18\a \x01(\bR\vquotasApply\"U\n" +
+	"\fquotas_apply\x18\a \x01(\bR\vquotasApply\x12/\n" +
+	"\aobjects\x18\b \x03(\v2\x15.coord.v1.ObjectUsageR\aobjects\"U\n" +
 	"\rResourceUsage\x12\x1a\n" +
 	"\bresource\x18\x01 \x01(\tR\bresource\x12\x12\n" +
 	"\x04used\x18\x02 \x01(\x03R\x04used\x12\x14\n" +
@@ -1138,7 +1211,11 @@ const file_coord_v1_usage_proto_rawDesc = "" +
 	"\tresources\x18\x04 \x03(\v2\x17.coord.v1.ResourceUsageR\tresources\"\\\n" +
 	"\vPrefixUsage\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x125\n" +
-	"\tresources\x18\x02 \x03(\v2\x17.coord.v1.ResourceUsageR\tresources\"\x83\x01\n" +
+	"\tresources\x18\x02 \x03(\v2\x17.coord.v1.ResourceUsageR\tresources\"|\n" +
+	"\vObjectUsage\x12\"\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x125\n" +
+	"\tresources\x18\x03 \x03(\v2\x17.coord.v1.ResourceUsageR\tresources\"\x83\x01\n" +
 	"\x0fCleanupProgress\x12\x18\n" +
 	"\aremoved\x18\x01 \x01(\x03R\aremoved\x12\x12\n" +
 	"\x04left\x18\x02 \x01(\x03R\x04left\x12\x1a\n" +
@@ -1208,59 +1285,63 @@ func file_coord_v1_usage_proto_rawDescGZIP() []byte {
 	return file_coord_v1_usage_proto_rawDescData
 }
 
-var file_coord_v1_usage_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_coord_v1_usage_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_coord_v1_usage_proto_goTypes = []any{
 	(*GetUsageRequest)(nil),           // 0: coord.v1.GetUsageRequest
 	(*GetUsageResponse)(nil),          // 1: coord.v1.GetUsageResponse
 	(*ResourceUsage)(nil),             // 2: coord.v1.ResourceUsage
 	(*ClientUsage)(nil),               // 3: coord.v1.ClientUsage
 	(*PrefixUsage)(nil),               // 4: coord.v1.PrefixUsage
-	(*CleanupProgress)(nil),           // 5: coord.v1.CleanupProgress
-	(*DeleteObjectsRequest)(nil),      // 6: coord.v1.DeleteObjectsRequest
-	(*DeleteObjectsResponse)(nil),     // 7: coord.v1.DeleteObjectsResponse
-	(*RevokeSessionsRequest)(nil),     // 8: coord.v1.RevokeSessionsRequest
-	(*RevokeSessionsResponse)(nil),    // 9: coord.v1.RevokeSessionsResponse
-	(*PurgeChannelRequest)(nil),       // 10: coord.v1.PurgeChannelRequest
-	(*PurgeChannelResponse)(nil),      // 11: coord.v1.PurgeChannelResponse
-	(*ListDeadLettersRequest)(nil),    // 12: coord.v1.ListDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),   // 13: coord.v1.ListDeadLettersResponse
-	(*DeadLetterContent)(nil),         // 14: coord.v1.DeadLetterContent
-	(*RedriveDeadLetterRequest)(nil),  // 15: coord.v1.RedriveDeadLetterRequest
-	(*RedriveDeadLetterResponse)(nil), // 16: coord.v1.RedriveDeadLetterResponse
-	(Kind)(0),                         // 17: coord.v1.Kind
-	(*DeadLetter)(nil),                // 18: coord.v1.DeadLetter
-	(*timestamppb.Timestamp)(nil),     // 19: google.protobuf.Timestamp
+	(*ObjectUsage)(nil),               // 5: coord.v1.ObjectUsage
+	(*CleanupProgress)(nil),           // 6: coord.v1.CleanupProgress
+	(*DeleteObjectsRequest)(nil),      // 7: coord.v1.DeleteObjectsRequest
+	(*DeleteObjectsResponse)(nil),     // 8: coord.v1.DeleteObjectsResponse
+	(*RevokeSessionsRequest)(nil),     // 9: coord.v1.RevokeSessionsRequest
+	(*RevokeSessionsResponse)(nil),    // 10: coord.v1.RevokeSessionsResponse
+	(*PurgeChannelRequest)(nil),       // 11: coord.v1.PurgeChannelRequest
+	(*PurgeChannelResponse)(nil),      // 12: coord.v1.PurgeChannelResponse
+	(*ListDeadLettersRequest)(nil),    // 13: coord.v1.ListDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),   // 14: coord.v1.ListDeadLettersResponse
+	(*DeadLetterContent)(nil),         // 15: coord.v1.DeadLetterContent
+	(*RedriveDeadLetterRequest)(nil),  // 16: coord.v1.RedriveDeadLetterRequest
+	(*RedriveDeadLetterResponse)(nil), // 17: coord.v1.RedriveDeadLetterResponse
+	(Kind)(0),                         // 18: coord.v1.Kind
+	(*DeadLetter)(nil),                // 19: coord.v1.DeadLetter
+	(*timestamppb.Timestamp)(nil),     // 20: google.protobuf.Timestamp
 }
 var file_coord_v1_usage_proto_depIdxs = []int32{
 	2,  // 0: coord.v1.GetUsageResponse.cluster:type_name -> coord.v1.ResourceUsage
 	3,  // 1: coord.v1.GetUsageResponse.clients:type_name -> coord.v1.ClientUsage
 	4,  // 2: coord.v1.GetUsageResponse.prefixes:type_name -> coord.v1.PrefixUsage
-	2,  // 3: coord.v1.ClientUsage.resources:type_name -> coord.v1.ResourceUsage
-	2,  // 4: coord.v1.PrefixUsage.resources:type_name -> coord.v1.ResourceUsage
-	17, // 5: coord.v1.DeleteObjectsRequest.kind:type_name -> coord.v1.Kind
-	5,  // 6: coord.v1.DeleteObjectsResponse.progress:type_name -> coord.v1.CleanupProgress
-	5,  // 7: coord.v1.RevokeSessionsResponse.progress:type_name -> coord.v1.CleanupProgress
-	5,  // 8: coord.v1.PurgeChannelResponse.progress:type_name -> coord.v1.CleanupProgress
-	14, // 9: coord.v1.ListDeadLettersResponse.letters:type_name -> coord.v1.DeadLetterContent
-	18, // 10: coord.v1.DeadLetterContent.dead_letter:type_name -> coord.v1.DeadLetter
-	19, // 11: coord.v1.DeadLetterContent.time:type_name -> google.protobuf.Timestamp
-	0,  // 12: coord.v1.UsageService.GetUsage:input_type -> coord.v1.GetUsageRequest
-	6,  // 13: coord.v1.UsageService.DeleteObjects:input_type -> coord.v1.DeleteObjectsRequest
-	8,  // 14: coord.v1.UsageService.RevokeSessions:input_type -> coord.v1.RevokeSessionsRequest
-	10, // 15: coord.v1.UsageService.PurgeChannel:input_type -> coord.v1.PurgeChannelRequest
-	12, // 16: coord.v1.UsageService.ListDeadLetters:input_type -> coord.v1.ListDeadLettersRequest
-	15, // 17: coord.v1.UsageService.RedriveDeadLetter:input_type -> coord.v1.RedriveDeadLetterRequest
-	1,  // 18: coord.v1.UsageService.GetUsage:output_type -> coord.v1.GetUsageResponse
-	7,  // 19: coord.v1.UsageService.DeleteObjects:output_type -> coord.v1.DeleteObjectsResponse
-	9,  // 20: coord.v1.UsageService.RevokeSessions:output_type -> coord.v1.RevokeSessionsResponse
-	11, // 21: coord.v1.UsageService.PurgeChannel:output_type -> coord.v1.PurgeChannelResponse
-	13, // 22: coord.v1.UsageService.ListDeadLetters:output_type -> coord.v1.ListDeadLettersResponse
-	16, // 23: coord.v1.UsageService.RedriveDeadLetter:output_type -> coord.v1.RedriveDeadLetterResponse
-	18, // [18:24] is the sub-list for method output_type
-	12, // [12:18] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	5,  // 3: coord.v1.GetUsageResponse.objects:type_name -> coord.v1.ObjectUsage
+	2,  // 4: coord.v1.ClientUsage.resources:type_name -> coord.v1.ResourceUsage
+	2,  // 5: coord.v1.PrefixUsage.resources:type_name -> coord.v1.ResourceUsage
+	18, // 6: coord.v1.ObjectUsage.kind:type_name -> coord.v1.Kind
+	2,  // 7: coord.v1.ObjectUsage.resources:type_name -> coord.v1.ResourceUsage
+	18, // 8: coord.v1.DeleteObjectsRequest.kind:type_name -> coord.v1.Kind
+	6,  // 9: coord.v1.DeleteObjectsResponse.progress:type_name -> coord.v1.CleanupProgress
+	6,  // 10: coord.v1.RevokeSessionsResponse.progress:type_name -> coord.v1.CleanupProgress
+	6,  // 11: coord.v1.PurgeChannelResponse.progress:type_name -> coord.v1.CleanupProgress
+	15, // 12: coord.v1.ListDeadLettersResponse.letters:type_name -> coord.v1.DeadLetterContent
+	19, // 13: coord.v1.DeadLetterContent.dead_letter:type_name -> coord.v1.DeadLetter
+	20, // 14: coord.v1.DeadLetterContent.time:type_name -> google.protobuf.Timestamp
+	0,  // 15: coord.v1.UsageService.GetUsage:input_type -> coord.v1.GetUsageRequest
+	7,  // 16: coord.v1.UsageService.DeleteObjects:input_type -> coord.v1.DeleteObjectsRequest
+	9,  // 17: coord.v1.UsageService.RevokeSessions:input_type -> coord.v1.RevokeSessionsRequest
+	11, // 18: coord.v1.UsageService.PurgeChannel:input_type -> coord.v1.PurgeChannelRequest
+	13, // 19: coord.v1.UsageService.ListDeadLetters:input_type -> coord.v1.ListDeadLettersRequest
+	16, // 20: coord.v1.UsageService.RedriveDeadLetter:input_type -> coord.v1.RedriveDeadLetterRequest
+	1,  // 21: coord.v1.UsageService.GetUsage:output_type -> coord.v1.GetUsageResponse
+	8,  // 22: coord.v1.UsageService.DeleteObjects:output_type -> coord.v1.DeleteObjectsResponse
+	10, // 23: coord.v1.UsageService.RevokeSessions:output_type -> coord.v1.RevokeSessionsResponse
+	12, // 24: coord.v1.UsageService.PurgeChannel:output_type -> coord.v1.PurgeChannelResponse
+	14, // 25: coord.v1.UsageService.ListDeadLetters:output_type -> coord.v1.ListDeadLettersResponse
+	17, // 26: coord.v1.UsageService.RedriveDeadLetter:output_type -> coord.v1.RedriveDeadLetterResponse
+	21, // [21:27] is the sub-list for method output_type
+	15, // [15:21] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_coord_v1_usage_proto_init() }
@@ -1269,14 +1350,14 @@ func file_coord_v1_usage_proto_init() {
 		return
 	}
 	file_coord_v1_session_proto_init()
-	file_coord_v1_usage_proto_msgTypes[6].OneofWrappers = []any{}
+	file_coord_v1_usage_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coord_v1_usage_proto_rawDesc), len(file_coord_v1_usage_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   17,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -23,6 +23,7 @@ Clients are identified by principal, or by host if the cluster has no credential
 When usage reaches 80% of a limit, a warning suggests a command to run.
 
 A name's prefix ends at its first slash or colon. Pass PREFIX to drill down one level.
+The 20 largest objects that have no further prefix are listed by name.
 
 Viewing other clients requires read permission on the cluster. Because the leader scans
 its entire state for this command, --timeout defaults to 30s.`,
@@ -71,6 +72,7 @@ type usageJSON struct {
 	MoreClients  int64          `json:"more_clients"`
 	Prefixes     []prefixJSON   `json:"prefixes"`
 	MorePrefixes int64          `json:"more_prefixes"`
+	Objects      []objectJSON   `json:"objects"`
 	Warnings     []string       `json:"warnings"`
 	QuotasApply  bool           `json:"quotas_apply"`
 }
@@ -87,6 +89,12 @@ type prefixJSON struct {
 	Resources []resourceJSON `json:"resources"`
 }
 
+type objectJSON struct {
+	Kind      string         `json:"kind"`
+	Name      string         `json:"name"`
+	Resources []resourceJSON `json:"resources"`
+}
+
 type resourceJSON struct {
 	Resource string `json:"resource"`
 	Used     int64  `json:"used"`
@@ -97,7 +105,7 @@ type resourceJSON struct {
 func newUsageJSON(r *coordv1.GetUsageResponse) *usageJSON {
 	u := &usageJSON{
 		Cluster: newResourcesJSON(r.GetCluster()), Clients: []clientJSON{}, MoreClients: r.GetMoreClients(),
-		Prefixes: []prefixJSON{}, MorePrefixes: r.GetMorePrefixes(),
+		Prefixes: []prefixJSON{}, MorePrefixes: r.GetMorePrefixes(), Objects: []objectJSON{},
 		Warnings: append([]string{}, r.GetWarnings()...), QuotasApply: r.GetQuotasApply(),
 	}
 	for _, c := range r.GetClients() {
@@ -105,6 +113,9 @@ func newUsageJSON(r *coordv1.GetUsageResponse) *usageJSON {
 	}
 	for _, p := range r.GetPrefixes() {
 		u.Prefixes = append(u.Prefixes, prefixJSON{p.GetPrefix(), newResourcesJSON(p.GetResources())})
+	}
+	for _, o := range r.GetObjects() {
+		u.Objects = append(u.Objects, objectJSON{humanize.Kind(o.GetKind()), o.GetName(), newResourcesJSON(o.GetResources())})
 	}
 	return u
 }
@@ -143,6 +154,13 @@ func (u *usageJSON) write(t *app.Table, prefix string) {
 	}
 	if u.MorePrefixes > 0 {
 		t.Row("and " + humanize.Count(u.MorePrefixes) + " more; use a longer PREFIX")
+	}
+	if len(u.Objects) > 0 {
+		t.Row("\nOBJECT", "RESOURCE", "USED", "CLUSTER LIMIT", "USE%")
+		for _, o := range u.Objects {
+			writeResources(t, o.Resources, o.Kind+" "+humanize.QuoteFull(o.Name))
+		}
+		t.Row("to clean up one object, run `coordctl delete KIND NAME`, or `coordctl purge NAME` for a channel in use")
 	}
 	if !u.QuotasApply {
 		t.Row("\nQuotas do not apply, and usage is not tracked per client, until the cluster is upgraded; see coordctl status")

@@ -55,30 +55,39 @@ func Report(l *quota.Ledger, clients []quota.Client, seesAll bool) *coordv1.GetU
 	return out
 }
 
-// ByPrefix adds up the charges that counts accepts by the next part of their names after prefix. It returns the
-// largest sums, and the number of the others. It reads the whole state.
-func ByPrefix(v machine.View, prefix string, counts func(quota.Charge) bool) (rows []*coordv1.PrefixUsage, more int64) {
-	sums := map[string]*quota.Amounts{prefix: {}}
+// AddPrefixes adds up the charges that counts accepts by the next part of their names after prefix. It adds the
+// largest sums to out, along with the largest objects whose names have no further part. It reads the whole state.
+func AddPrefixes(out *coordv1.GetUsageResponse, v machine.View, prefix string, counts func(quota.Charge) bool) {
+	sums, objects := map[string]*quota.Amounts{prefix: {}}, objectSums{}
 	v.Charges(func(c quota.Charge) {
 		if c.N == 0 || c.On.Name == "" || !strings.HasPrefix(c.On.Name, prefix) || !counts(c) {
 			return
 		}
 		group := NextPrefix(c.On.Name, prefix)
+		if group == prefix {
+			objects.add(c)
+		}
 		if sums[group] == nil && len(sums) <= maxPrefixes {
 			sums[group] = new(quota.Amounts)
 		}
 		cmp.Or(sums[group], sums[prefix])[c.Resource] += c.N
 	})
+	var rows []*coordv1.PrefixUsage
 	for group, sum := range sums {
-		used := usedResources(func(r quota.Resource) quota.Usage {
-			return quota.Usage{Resource: r, Used: sum[r], Limit: v.Ledger().Usage(quota.Cluster, r).Limit}
-		})
-		if used != nil {
+		if used := shareOfCluster(v.Ledger(), sum); used != nil {
 			rows = append(rows, &coordv1.PrefixUsage{Prefix: group, Resources: used})
 		}
 	}
 	slices.SortFunc(rows, func(a, b *coordv1.PrefixUsage) int { return strings.Compare(a.GetPrefix(), b.GetPrefix()) })
-	return fullest(rows)
+	out.Prefixes, out.MorePrefixes = fullest(rows)
+	out.Objects = objects.largest(v.Ledger())
+}
+
+// shareOfCluster compares sum with the cluster-wide limits.
+func shareOfCluster(l *quota.Ledger, sum *quota.Amounts) []*coordv1.ResourceUsage {
+	return usedResources(func(r quota.Resource) quota.Usage {
+		return quota.Usage{Resource: r, Used: sum[r], Limit: l.Usage(quota.Cluster, r).Limit}
+	})
 }
 
 // NextPrefix returns a name that begins with prefix up to the next slash or colon, or prefix if there is none.
