@@ -60,7 +60,7 @@ func commandSynonyms() map[string][]string {
 		"coordctl recv":           {"receive", "consume", "pop", "dequeue"},
 		"coordctl waitgroup":      {"wg"},
 		"coordctl get":            {"ls", "list", "show"},
-		"coordctl delete":         {"rm", "del", "remove"},
+		"coordctl delete":         {"del"},
 		"coordctl purge":          {"clear", "flush", "drain"},
 		"coordctl usage":          {"quota", "quotas", "df", "du"},
 		"coordctl status":         {"health", "info", "endpoint", "cluster"},
@@ -68,21 +68,26 @@ func commandSynonyms() map[string][]string {
 		"coordctl bench":          {"benchmark", "perf", "load"},
 		"coordctl session":        {"lease", "sessions"},
 		"coordctl unlock":         {"release", "revoke", "break", "steal"},
-		"coordctl session ls":     {"list", "get"},
+		"coordctl session ls":     {"get"},
 		"coordctl session revoke": {"rm", "delete", "kill", "end", "unlock"},
 		"coordctl member":         {"node", "peer", "members"},
-		"coordctl member ls":      {"list", "get"},
-		"coordctl member rm":      {"remove", "delete", "leave"},
+		"coordctl member ls":      {"get"},
+		"coordctl member rm":      {"leave"},
 		"coordctl member add":     {"join"},
 		"coordctl snapshot":       {"backup", "restore", "save"},
-		"coordctl map list":       {"ls", "keys"},
+		"coordctl map list":       {"keys"},
 		"coordctl map put":        {"set"},
-		"coordctl map delete":     {"rm", "del", "remove"},
+		"coordctl map delete":     {"del"},
 	}
 }
 
-// addSynonyms lets cobra suggest a command for its synonyms.
+// addSynonyms lets cobra suggest a command for its synonyms. Names that are mere spellings of one verb become aliases.
 func addSynonyms(cmd *cobra.Command) {
+	for _, names := range [][]string{{"ls", "list"}, {"rm", "remove", "delete"}} {
+		if i := slices.Index(names, cmd.Name()); i >= 0 {
+			cmd.Aliases = slices.Delete(names, i, i+1)
+		}
+	}
 	cmd.SuggestFor = commandSynonyms()[cmd.CommandPath()]
 	for _, sub := range cmd.Commands() {
 		addSynonyms(sub)
