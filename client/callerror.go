@@ -20,6 +20,7 @@ import (
 	"coordd.dev/internal/certs"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/clientsession"
+	"coordd.dev/internal/endpoint"
 	"coordd.dev/internal/operror"
 )
 
@@ -273,12 +274,15 @@ func connectionError(err, dialled error) error {
 	case certs.ParseFault(st.Message()) != "":
 		return certs.ParseFault(st.Message())
 	case st.Code() == codes.Unimplemented, strings.Contains(st.Message(), "preface"): // not HTTP/2
-		return errors.New("the endpoint responded, but is not a coordd server")
+		return errNotCoordd
 	}
 	return errors.New(strings.TrimPrefix(st.Message(), "connection error: desc = "))
 }
 
-var errSilentEndpoint = errors.New("no answer")
+var (
+	errSilentEndpoint = errors.New("no answer")
+	errNotCoordd      = errors.New("the endpoint responded, but is not a coordd server")
+)
 
 // An unreachableError reports a failed leader search, with the error from each endpoint.
 type unreachableError struct {
@@ -293,7 +297,9 @@ type endpointFault struct {
 }
 
 // isTLS reports whether the endpoint accepted the connection but the handshake failed.
-func (f endpointFault) isTLS() bool { return errors.As(f.fault, new(certs.Fault)) }
+func (f endpointFault) isTLS() bool {
+	return errors.As(f.fault, new(certs.Fault)) && !errors.Is(f.fault, certs.FaultOtherProtocol)
+}
 
 // isMisconfigured reports whether the handshake will keep failing until someone fixes the TLS setup.
 func (f endpointFault) isMisconfigured() bool {
@@ -318,10 +324,27 @@ func (e *unreachableError) Parts() *operror.Error {
 		}
 		fmt.Fprintf(&b, " at %s: %s", f.addr, f.fault)
 	}
-	if !e.answered && !e.otherCluster && !slices.ContainsFunc(e.faults, endpointFault.isTLS) {
-		return operror.New("", b.String(), "start one: coordd dev")
+	return operror.New("", b.String(), e.hint())
+}
+
+// hint returns what the user can do, unless the error already says what is wrong.
+func (e *unreachableError) hint() string {
+	if e.answered || e.otherCluster || slices.ContainsFunc(e.faults, endpointFault.isTLS) {
+		return ""
 	}
-	return operror.New("", b.String(), "")
+	var silent []string
+	for _, f := range e.faults {
+		switch {
+		case errors.Is(f.fault, certs.FaultOtherProtocol), errors.Is(f.fault, errNotCoordd):
+			return endpoint.WrongPortHint
+		case errors.Is(f.fault, errSilentEndpoint), errors.As(f.fault, new(syscall.Errno)):
+			silent = append(silent, f.addr)
+		}
+	}
+	if len(silent) < len(e.faults) { // for example, a proxy has no backend
+		return endpoint.CheckNodesHint
+	}
+	return endpoint.NoResponseHint(silent)
 }
 
 // tlsRefused reports whether TLS is misconfigured. Two conditions must hold: the handshake failed on

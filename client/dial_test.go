@@ -76,7 +76,17 @@ func TestDialGarbage(t *testing.T) {
 		defer cancel()
 		_, err := client.Dial(ctx, "127.0.0.8:22", client.WithDialer(refuse))
 		wantErr(t, err, client.ErrUnavailable)
-		if got := err.Error(); got != "no coordd at 127.0.0.8:22: the endpoint responded, but is not a coordd server; start one: coordd dev" {
+		if got := err.Error(); !strings.HasPrefix(got, "no coordd at 127.0.0.8:22: the endpoint responded, but is not a coordd server; use a node's client port") {
+			t.Error(got)
+		}
+	})
+}
+
+// A development cluster on this machine is no substitute for a remote one.
+func TestDialNobodyOnAnotherHost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, err := client.Dial(t.Context(), "n1.example:7600", client.WithDialer(refuse), client.WithInsecure())
+		if got := err.Error(); got != "no coordd at n1.example:7600: connection refused; check the address, and that the node is running and reachable" {
 			t.Error(got)
 		}
 	})

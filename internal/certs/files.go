@@ -13,6 +13,8 @@ import (
 	"coordd.dev/internal/input"
 )
 
+const createHint = "create certificates for a new cluster with: coordctl cert init"
+
 func (f Files) stat() (infos fileInfos) {
 	for i, path := range []string{f.Cert, f.Key, f.CA} {
 		if path == "" {
@@ -56,7 +58,7 @@ func (f Files) load() (loaded, error) {
 func loadCert(certFile, keyFile string) (*tls.Certificate, []byte, error) {
 	cert, encoded, err := readKeyPair(certFile, keyFile)
 	if err != nil {
-		return nil, nil, fmt.Errorf("read certificate %s and its key %s: %w; to create both files, run: coordctl cert init", certFile, keyFile, err)
+		return nil, nil, fmt.Errorf("read certificate %s and its key %s: %w; %s", certFile, keyFile, err, input.FileHint(err, createHint))
 	}
 	if err := checkValidity(cert.Leaf); err != nil {
 		command := "coordctl cert client"
@@ -95,7 +97,7 @@ func readKeyPair(certFile, keyFile string) (tls.Certificate, []byte, error) {
 func loadCAs(file string) (*x509.CertPool, []byte, error) {
 	data, err := input.ReadFile(file)
 	if err != nil {
-		return nil, nil, fmt.Errorf("read CA certificates: %w; to create a CA, run: coordctl cert init", err)
+		return nil, nil, fmt.Errorf("read CA certificates: %w; %s", err, input.FileHint(err, createHint))
 	}
 	pool, valid := x509.NewCertPool(), 0
 	var encoded []byte
@@ -122,7 +124,7 @@ func loadCAs(file string) (*x509.CertPool, []byte, error) {
 	case len(errs) > 0:
 		return nil, nil, fmt.Errorf("read CA certificates from %s: %w", file, errors.Join(errs...))
 	}
-	return nil, nil, fmt.Errorf("read CA certificates from %s: the file contains no PEM certificate; to create a CA, run: coordctl cert init", file)
+	return nil, nil, fmt.Errorf("read CA certificates from %s: the file contains no PEM certificate; use the CA's certificate, such as the ca.pem from coordctl cert init", file)
 }
 
 // checkValidity returns an error if the certificate has expired or is not valid yet.

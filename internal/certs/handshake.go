@@ -45,7 +45,8 @@ const (
 	FaultClientCertExpired  Fault = "the client certificate has expired, or is not valid yet"
 	FaultClientCertRefused  Fault = "it rejected the client certificate"
 	FaultTLSVersion         Fault = "it does not support TLS 1.3"
-	FaultConnectionClosed   Fault = "it closed the connection: it is not ready, has too many connections, or requires TLS or another certificate"
+	FaultOtherProtocol      Fault = "it responded, but not with gRPC"
+	FaultConnectionClosed   Fault = "it closed the connection: it is not ready, is not a client port, has too many connections, or requires TLS or another certificate"
 )
 
 // ParseFault finds the fault in the text of a gRPC error, which does not wrap the error of
@@ -64,6 +65,8 @@ func ParseFault(message string) Fault {
 		{"remote error: tls: bad certificate", FaultClientCertRefused},
 		{"remote error: tls: unsupported certificate", FaultClientCertRefused},
 		{"protocol version not supported", FaultTLSVersion},
+		{"remote error: tls: no application protocol", FaultOtherProtocol},
+		{"missing selected ALPN property", FaultOtherProtocol},
 	} {
 		if strings.Contains(message, f.text) {
 			return f.fault
@@ -72,10 +75,14 @@ func ParseFault(message string) Fault {
 	if _, detail, found := strings.Cut(message, "failed to verify certificate: x509: "); found {
 		return FaultWrongHost + Fault(": "+strings.Trim(detail, `"`))
 	}
+	if strings.Contains(message, "error reading server preface") && strings.Contains(message, "frame too large") {
+		return FaultOtherProtocol // HTTP/2 took the start of a text response for a frame's length
+	}
 	// The alert that says why the server closed the connection may have been lost.
 	closed := strings.Contains(message, "EOF") || strings.Contains(message, "connection reset")
 	inHandshake := strings.Contains(message, "error reading server preface") || strings.Contains(message, "authentication handshake failed")
-	if closed && inHandshake || strings.Contains(message, "broken pipe") {
+	// gRPC reports a failed write only while it opens the connection.
+	if closed && inHandshake || strings.Contains(message, "broken pipe") || strings.Contains(message, "write: connection reset") {
 		return FaultConnectionClosed
 	}
 	return ""

@@ -20,6 +20,11 @@ func TestParseFault(t *testing.T) {
 		handshake + `remote error: tls: protocol version not supported"`:                                               FaultTLSVersion,
 		`connection error: desc = "transport: Error while dialing: dial tcp 127.0.0.1:1: connect: connection refused"`: "",
 		"read tcp 127.0.0.1:1->127.0.0.1:2: read: connection reset by peer":                                            "",
+		handshake + `remote error: tls: no application protocol"`:                                                      FaultOtherProtocol,
+		handshake + `credentials: cannot check peer: missing selected ALPN property."`:                                 FaultOtherProtocol,
+		preface + `http2: frame too large"`:                                                                            FaultOtherProtocol,
+		"connection error: http2: frame too large":                                                                     "", // a call may have been sent
+		"write tcp 127.0.0.1:1->127.0.0.1:2: write: connection reset by peer":                                          FaultConnectionClosed,
 		"": "",
 	} {
 		if got := ParseFault(message); got != want {

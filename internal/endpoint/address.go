@@ -1,10 +1,30 @@
 package endpoint
 
-import "net/netip"
+import (
+	"net"
+	"net/netip"
+)
 
 // IsLoopback reports whether host is an address of this machine that no other machine can reach. It looks up
 // no names: the only one for which it returns true is localhost.
 func IsLoopback(host string) bool {
 	ip, err := netip.ParseAddr(host)
 	return host == "localhost" || err == nil && ip.IsLoopback()
+}
+
+// Hints for endpoints at which no node responds.
+const (
+	StartClusterHint = "start one: coordd dev"
+	CheckNodesHint   = "check the address, and that the node is running and reachable"
+	WrongPortHint    = "use a node's client port (7600 by default), not its peer, admin or Redis port, and make sure that any proxy supports HTTP/2"
+)
+
+// NoResponseHint returns the hint for endpoints of which none responds. A development cluster can help only on this machine.
+func NoResponseHint(addresses []string) string {
+	for _, address := range addresses {
+		if host, _, _ := net.SplitHostPort(address); !IsLoopback(host) {
+			return CheckNodesHint
+		}
+	}
+	return StartClusterHint
 }

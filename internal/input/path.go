@@ -1,8 +1,11 @@
 package input
 
 import (
+	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 )
 
@@ -22,4 +25,21 @@ func AbsPath(path string) string {
 		return path // for example, the process may not search a parent directory
 	}
 	return abs
+}
+
+// FileHint returns advice for an error from reading a file. It includes create, which says how to create the file, only
+// if an absolute path does not exist. A missing relative path is more likely due to the working directory, and new
+// credentials would not be accepted in place of existing ones.
+func FileHint(err error, create string) string {
+	path, ok := errors.AsType[*fs.PathError](err)
+	switch {
+	case ok && errors.Is(err, fs.ErrPermission):
+		return "check the file's owner and permissions"
+	case !ok || !errors.Is(err, fs.ErrNotExist):
+		return "check that the path names the right file"
+	case filepath.IsAbs(path.Path):
+		return "check the path, or " + create
+	}
+	dir, _ := os.Getwd() // the hint is still true without it
+	return strings.TrimSpace("check the path, which is relative to the working directory " + dir)
 }

@@ -111,10 +111,7 @@ func TestMutualTLS(t *testing.T) {
 		fault, advice string
 	}{
 		"no certificate": {noCert, "it requires a client certificate", "pass a certificate with --cert FILE --key FILE"},
-		"no TLS": {
-			nil, "it closed the connection: it is not ready, has too many connections, or requires TLS or another certificate",
-			"check the node's /readyz; if it uses TLS, pass --cacert FILE",
-		},
+		"no TLS":         {nil, "it closed the connection", c.Nodes()[0].Client + " requires TLS: pass --cacert FILE"},
 		"another CA for the node": {
 			other.clientFlags("client-alice"), "its certificate is signed by an untrusted CA",
 			"pass the nodes' CA certificate with --cacert FILE",
@@ -164,7 +161,7 @@ func TestTLSClientOfPlainNode(t *testing.T) {
 	c := daemons.StartForTest(t, 1)
 	for _, command := range [][]string{{"session", "ls"}, {"status"}, {"lock", "-w", "5", "demo", "--", "true"}} {
 		out, err := run(ctx, t, slices.Concat([]string{"--endpoints", c.Target()}, flags, command)...)
-		if err == nil || !strings.Contains(out, "it does not use TLS; omit --cacert and --cert, or start the node with --cert-file") {
+		if err == nil || !strings.Contains(out, "it does not use TLS; omit --cacert, --cert and --key") {
 			t.Errorf("%v: %v\n%s", command, err, out)
 		}
 	}

@@ -198,7 +198,7 @@ func (c *certIssuer) issue(name string, s certs.Subject) error {
 	ca, err := certs.ReadAuthority(c.path("ca"), c.keyPath("ca"))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return c.failure(fmt.Errorf("there is no CA in %s", c.dir), "to create a CA, run: coordctl cert init --dir "+shell.Quote(c.dir))
+		return c.failure(fmt.Errorf("there is no CA in %s", c.dir), "pass your CA's directory with --dir, or create a CA for a new cluster with: coordctl cert init --dir "+shell.Quote(c.dir))
 	case err != nil:
 		return c.failure(err, "")
 	}
@@ -248,10 +248,10 @@ func (c *certIssuer) printInstructions(hosts []string, client string) error {
 	if c.Output == app.FormatJSON {
 		return c.PrintResult(files, nil)
 	}
-	quoted := func(v certJSON) certJSON {
-		return certJSON{CA: shell.Quote(v.CA), Cert: shell.Quote(v.Cert), Key: shell.Quote(v.Key)}
-	}
-	nodeFiles, clientFiles := quoted(files.Node), quoted(files.Client)
+	// Exported paths are absolute, because commands in other directories inherit them.
+	exported := func(path string) string { return shell.Quote(input.AbsPath(path)) }
+	nodeFiles := certJSON{CA: shell.Quote(files.Node.CA), Cert: shell.Quote(files.Node.Cert), Key: shell.Quote(files.Node.Key)}
+	clientFiles := certJSON{CA: exported(files.Client.CA), Cert: exported(files.Client.Cert), Key: exported(files.Client.Key)}
 	return c.PrintText(fmt.Sprintf(`Made in %s: a CA, a certificate for nodes at %s, and one for the client %q.
 Keep ca-key.pem secret: anyone who has it can issue node and client certificates.
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net"
 	"strconv"
@@ -25,7 +24,8 @@ import (
 const defaultEndpoint = endpoint.Default
 
 // Targets returns the node addresses from --endpoints, falling back to the environment and then the
-// default. It fails on the first invalid address.
+// default. It fails on the first invalid address. An address may be a URL whose scheme agrees with the
+// TLS settings.
 func (a *App) Targets() ([]string, error) {
 	from, list := "--endpoints", a.Endpoints
 	if list == "" {
@@ -38,12 +38,32 @@ func (a *App) Targets() ([]string, error) {
 	if len(targets) == 0 {
 		targets = []string{list}
 	}
-	for _, target := range targets {
-		if err := a.CheckEndpoint(target); err != nil {
-			return nil, &Failure{Action: fmt.Sprintf("%s: %s %v", from, humanize.Quote(target), err), Hint: "use host:port[,host:port...]", Code: ExitUsage}
+	for i, target := range targets {
+		invalid := func(reason, hint string) error {
+			return &Failure{Action: from + ": " + humanize.Quote(target) + " " + reason, Hint: hint, Code: ExitUsage}
+		}
+		switch scheme, address := cutScheme(target); {
+		case scheme == "https" && !a.UsesTLS():
+			return nil, invalid("requires TLS, which is not configured", "pass --cacert FILE")
+		case scheme == "http" && a.UsesTLS():
+			return nil, invalid("is a plaintext URL, but TLS is configured", "use https://, or "+omitTLSHint)
+		default:
+			targets[i] = address
+		}
+		if err := a.CheckEndpoint(targets[i]); err != nil {
+			return nil, invalid(err.Error(), "use host:port[,host:port...]")
 		}
 	}
 	return targets, nil
+}
+
+// cutScheme splits an http or https URL into its scheme and address. Any other target is returned as the address.
+func cutScheme(target string) (scheme, address string) {
+	scheme, address, isURL := strings.Cut(target, "://")
+	if scheme = strings.ToLower(scheme); !isURL || scheme != "http" && scheme != "https" {
+		return "", target
+	}
+	return scheme, strings.TrimSuffix(address, "/")
 }
 
 // CheckEndpoint returns an error if address is malformed or the flags do not permit connecting to it.

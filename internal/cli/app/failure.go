@@ -120,9 +120,11 @@ func AsFailure(err error) *Failure {
 // Hints that several failures share.
 const (
 	AskAdminHint       = "ask the administrator of the credentials file for this right"
-	StartClusterHint   = "start one: coordd dev"
+	StartClusterHint   = endpoint.StartClusterHint
 	UpgradeHint        = "upgrade all nodes (check their versions with coordctl status)"
 	OutcomeUnknownHint = "the operation may have taken effect: check before retrying"
+
+	omitTLSHint = "omit --cacert, --cert and --key and unset their COORD_ variables"
 )
 
 // NotUpgraded is the Reason reported when an operation requires a newer release on the nodes.
@@ -130,8 +132,15 @@ const NotUpgraded = "the cluster has a node that is too old for this operation"
 
 // WithEndpointsHint adds a hint about configuring endpoints if coordctl fell back to the default
 // endpoint and could not reach it. Services and cron jobs often have this problem, because they do not
-// inherit COORD_ENDPOINTS from the user's shell.
+// inherit COORD_ENDPOINTS from the user's shell. It also withdraws the advice to start a development
+// cluster if the connection settings could not reach one.
 func (a *App) WithEndpointsHint(f *Failure) *Failure {
+	if f.Hint == StartClusterHint {
+		targets, _ := a.Targets() // the command has checked them
+		if f.Hint = endpoint.NoResponseHint(targets); a.UsesTLS() {
+			f.Hint = endpoint.CheckNodesHint
+		}
+	}
 	if !f.Unreachable || a.Endpoints != "" || a.Getenv(endpoint.EnvEndpoints) != "" {
 		return f
 	}

@@ -11,6 +11,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/certs"
+	"coordd.dev/internal/endpoint"
 	"coordd.dev/internal/humanize"
 	"coordd.dev/internal/operror"
 )
@@ -56,6 +57,13 @@ func (f *Failure) explainTransport(targets string) {
 	case codes.Unavailable:
 		f.Action, f.Code, f.Unreachable = "no coordd at "+targets, ExitUnavailable, true
 		f.Reason, f.Hint = humanize.Sanitize(transportReason(s.Message())), connectionHint(certs.ParseFault(s.Message()))
+		if f.Hint == StartClusterHint && !strings.Contains(s.Message(), "while dialing") { // something accepted the connection
+			f.Hint = endpoint.CheckNodesHint
+		}
+	case codes.Unimplemented:
+		if strings.HasPrefix(s.Message(), httpStatusPrefix) {
+			f.Reason, f.Hint = transportReason(s.Message()), endpoint.WrongPortHint
+		}
 	case codes.DeadlineExceeded:
 		f.Reason, f.Code = "no response from "+targets+" in time", ExitTimeout
 	case codes.NotFound:
@@ -85,13 +93,16 @@ func WithOutcomeHint(err error) error {
 	return f
 }
 
+// httpStatusPrefix begins gRPC's error for a response from a proxy or another HTTP server.
+const httpStatusPrefix = "unexpected HTTP status code received from server: "
+
 // transportReason extracts the root cause from a gRPC transport error. For example, it reduces
 // "connection error: desc = ... connect: connection refused" to "connection refused".
 func transportReason(message string) string {
 	if f := certs.ParseFault(message); f != "" {
 		return string(f)
 	}
-	if rest, ok := strings.CutPrefix(message, "unexpected HTTP status code received from server: "); ok {
+	if rest, ok := strings.CutPrefix(message, httpStatusPrefix); ok {
 		code, _, _ := strings.Cut(rest, ")") // a proxy's error page may follow
 		return "HTTP status " + code + ")"
 	}
@@ -100,32 +111,6 @@ func transportReason(message string) string {
 		message = message[i+2:]
 	}
 	return strings.Trim(message, `"`)
-}
-
-// connectionHint suggests a fix for a connection failure.
-func connectionHint(fault certs.Fault) string {
-	switch fault {
-	case "":
-		return StartClusterHint
-	case certs.FaultUntrustedCA:
-		return "pass the nodes' CA certificate with --cacert FILE"
-	case certs.FaultExpired:
-		return "check this machine's clock, or issue a new certificate with coordctl cert node (the node reloads it automatically)"
-	case certs.FaultPlaintext:
-		return "omit --cacert and --cert, or start the node with --cert-file"
-	case certs.FaultClientCertRequired:
-		return "pass a certificate with --cert FILE --key FILE"
-	case certs.FaultClientCAUntrusted, certs.FaultClientCertRefused:
-		return "use --cert FILE --key FILE with a certificate signed by a CA in the node's --trusted-ca-file"
-	case certs.FaultClientCertExpired:
-		return "issue a new certificate with coordctl cert client"
-	case certs.FaultTLSVersion:
-		return "check which program is listening on that port"
-	case certs.FaultConnectionClosed:
-		return "check the node's /readyz; if it uses TLS, pass --cacert FILE"
-	default: // host name mismatch; the message lists the valid names
-		return "use one of the certificate's names in --endpoints or --server-name"
-	}
 }
 
 // MayHaveHappened reports whether a failed call might have taken effect. It returns false only if the

@@ -85,6 +85,13 @@ func TestRefusedConnectionHasNotHappened(t *testing.T) {
 	}
 }
 
+func TestNoDevelopmentClusterForRemoteEndpoints(t *testing.T) {
+	a := &App{Endpoints: "127.0.0.1:7600,n1.example:7600", Insecure: true}
+	if f := a.WithEndpointsHint(&Failure{Hint: StartClusterHint, Unreachable: true}); f.Hint == StartClusterHint {
+		t.Errorf("the hint is %q", f.Hint)
+	}
+}
+
 // Services and cron jobs often lack an environment variable that a shell has.
 func TestEndpointsHint(t *testing.T) {
 	a := &App{}

@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io/fs"
 	"net/http"
 	"sync"
 
 	"github.com/spf13/cobra"
 
 	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/input"
 )
 
 // UsesToken reports whether calls carry a token.
@@ -41,6 +43,9 @@ func (a *App) loadToken(ctx context.Context, cmd *cobra.Command) (err error) {
 	if err != nil {
 		fail := UsageError(cmd, "read token: "+err.Error())
 		fail.Hint = "to create a token, run: coordctl token new FILE"
+		if errors.As(err, new(*fs.PathError)) {
+			fail.Hint = input.FileHint(err, "create a token with: coordctl token new FILE")
+		}
 		return fail
 	}
 	return nil
