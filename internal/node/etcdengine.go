@@ -36,8 +36,8 @@ func (n *Node) openEtcdLog(cfg etcdlog.Config) (*etcdlog.Engine, error) {
 	return engine, nil
 }
 
-// etcdStateLimit returns how much state fits in etcd's quota. etcd needs room for two snapshots, and as much
-// again for the log and the reserves.
+// etcdStateLimit returns how much state fits in etcd's quota. etcd needs room for two snapshots, and the same
+// amount again for the log and the reserves.
 func etcdStateLimit(s raftstore.Stats) capacity.Limit {
 	quota := cmp.Or(s.EtcdQuota, etcdlog.DefaultQuota)
 	l := capacity.NewLimit(capacity.Etcd, quota, max((quota-logRoom)/3, quota/4))

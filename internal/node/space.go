@@ -44,9 +44,10 @@ func sameFileSystem(a, b string) bool {
 // is available for the Raft log and the snapshots.
 func SnapshotBytes(budget int64) int64 { return min(max(budget/16, 8<<20), logRoom/2) }
 
-// DiskLimit returns how much state fits on a disk with the given budget. Besides the usual log, a node needs
-// room for two snapshots. It needs as much again for the entries that arrive while they are written, or for
-// a third snapshot and the reserves. See "Disk use" in package hraft.
+// DiskLimit returns how much state fits on a disk with the given budget. In addition to the usual log, a node
+// needs room for four times the size of its state. Half of that is for two snapshots. The other half is for the
+// entries that arrive while snapshots are being written, or for a third snapshot and the reserves. See "Disk
+// use" in package hraft.
 //
 // Below 512 MiB, the minimum reserves might not fit. A smaller limit would reject ordinary work to protect space
 // that is rarely used, so such a node relies on the engine's handling of a full disk instead.

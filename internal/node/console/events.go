@@ -84,7 +84,8 @@ type pacer struct {
 	took time.Duration // by the last one
 }
 
-// recordDuration records how long an update took. One slow update does not count, since the node may just have been busy.
+// recordDuration records how long an update took. One slow update does not count, since the node may just have
+// been busy.
 func (p *pacer) recordDuration(took time.Duration) {
 	p.next = time.Now().Add(min(max(pauseFactor*min(took, p.took), updateInterval), maxUpdateInterval))
 	p.took = took

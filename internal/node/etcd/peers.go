@@ -56,7 +56,7 @@ func (p *peerServer) unsetMember() { p.handler.Store(nil) }
 func (p *peerServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if handler := p.handler.Load(); handler != nil {
 		if strings.HasPrefix(r.URL.Path, rafthttp.RaftStreamPrefix) {
-			context.AfterFunc(r.Context(), p.signalStreamClosed) // etcd's handler would notice only at its next write
+			context.AfterFunc(r.Context(), p.signalStreamClosed) // etcd's handler would not notice the close until its next write
 		}
 		(*handler).ServeHTTP(w, r)
 		return

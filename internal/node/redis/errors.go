@@ -50,7 +50,8 @@ func errorf(format string, args ...any) errorReply { return errorReply(fmt.Sprin
 // invalid UTF-8.
 func shorten(s string, n int) string { return strings.ToValidUTF8(s[:min(len(s), n)], "?") }
 
-// pubSubAdvice is for libraries that announce a release to their waiters, such as Spring's PUB_SUB_LOCK.
+// pubSubAdvice is the advice for libraries that use pub/sub to notify waiters of a release, as Spring's
+// PUB_SUB_LOCK does.
 const pubSubAdvice = "pub/sub is not supported, so clients must poll; with Spring's RedisLockRegistry, use SPIN_LOCK"
 
 func unknownCommand(name string) errorReply {

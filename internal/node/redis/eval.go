@@ -11,8 +11,8 @@ import (
 	"coordd.dev/internal/node/redis/script"
 )
 
-// maxCachedScripts is the number of SHA1s that a scriptCache keeps. If a script has been evicted, the client gets
-// NOSCRIPT, as it would after a Redis restart, and sends the source again.
+// maxCachedScripts is the number of SHA1s that a scriptCache keeps. If a script has been evicted, the client
+// gets NOSCRIPT, as it would after a Redis restart, and sends the source again.
 const maxCachedScripts = 1_024
 
 // A scriptCache stores the SHA1s of scripts that match a known script only after reduction (rule S2).

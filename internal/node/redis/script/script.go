@@ -44,8 +44,8 @@ func hash(text string) string {
 
 // Op returns the op that the script performs for the given KEYS and ARGV. now is the Unix time in milliseconds,
 // for scripts that take an absolute expiration time. Op.Names lists the keys that are locks, as the client sent
-// them. It may omit some of keys, and may contain duplicates. The names refer to the connection's database,
-// unless Database returns another one.
+// them. It may contain duplicates, and need not include every element of KEYS. The names refer to the
+// connection's database, unless Database returns another one.
 //
 // An error's text is meant to be sent to the client, prefixed with "ERR ". Unlike Redis, Op validates all
 // arguments regardless of the state of the keys.
