@@ -9,7 +9,7 @@ import (
 	"coordd.dev/raftstore/internal/latest"
 )
 
-// A fakeEngine is an engine on which the test decides who leads and what becomes of each entry.
+// A fakeEngine lets the test control the leadership and the outcome of each entry.
 type fakeEngine struct {
 	raftstore.Engine
 	t         *testing.T
@@ -18,7 +18,7 @@ type fakeEngine struct {
 	transfers chan struct{}
 }
 
-// A proposedEntry is an entry that waits until the test commits it or lets it fail.
+// A proposedEntry is an entry that is pending until the test commits or fails it.
 type proposedEntry struct {
 	raftstore.Entry
 	answer chan appendResult
@@ -66,7 +66,7 @@ func (e *fakeEngine) Transfer(context.Context, string) error {
 	return raftstore.ErrUnknown
 }
 
-// commit answers that the entry was applied. The result of each command is its own text.
+// commit reports that the entry was applied. Each command's result is its own text.
 func (a *proposedEntry) commit(index uint64) {
 	results := make([]any, len(a.Commands))
 	for i, c := range a.Commands {
@@ -86,7 +86,7 @@ func (a *proposedEntry) commands() []string {
 	return s
 }
 
-// startLog starts a log on a fake engine that leads term 1, and commits the barrier.
+// startLog starts a log on a fake engine that is the leader in term 1, and commits the barrier.
 func startLog(t *testing.T, cfg raftstore.Config) (*fakeEngine, *raftstore.Log) {
 	e := newFakeEngine(t)
 	l := raftstore.NewLog(e, cfg)
@@ -99,7 +99,7 @@ func startLog(t *testing.T, cfg raftstore.Config) (*fakeEngine, *raftstore.Log) 
 	return e, l
 }
 
-// lead makes the engine the leader of a term, and commits the barrier.
+// lead makes the engine the leader in the given term, and commits the barrier.
 func (e *fakeEngine) lead(t *testing.T, l *raftstore.Log, term uint64) {
 	t.Helper()
 	e.state.Set(raftstore.State{Term: term, Leader: true, LeaderID: "me"})
@@ -114,7 +114,7 @@ func (e *fakeEngine) lead(t *testing.T, l *raftstore.Log, term uint64) {
 	awaitLeading(l, true)
 }
 
-// awaitLeading waits until the log leads, or until it does not lead.
+// awaitLeading waits until Leadership.Leading has the given value.
 func awaitLeading(l *raftstore.Log, leading bool) raftstore.Leadership {
 	for {
 		lead, changed := l.Leadership()
@@ -125,7 +125,7 @@ func awaitLeading(l *raftstore.Log, leading bool) raftstore.Leadership {
 	}
 }
 
-// answers collects what the callers of Submit were told, in the order of the answers.
+// answers collects the results of Submit calls, in the order in which they arrive.
 type answers struct{ received []string }
 
 func (o *answers) submit(l *raftstore.Log, command string) {

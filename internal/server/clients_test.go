@@ -20,9 +20,9 @@ type streamClient struct {
 	stream   grpc.BidiStreamingClient[coordv1.AttachRequest, coordv1.AttachResponse]
 	instance uint64
 	epoch    uint64
-	id       uint64             // of the session
-	seq      uint64             // of the last op
-	outcomes []*coordv1.Outcome // received, but not returned by receive yet
+	id       uint64             // session id
+	seq      uint64             // seq of the last op
+	outcomes []*coordv1.Outcome // received, but not yet returned by receive
 }
 
 const testTTL = 10 * time.Second
@@ -42,7 +42,7 @@ func (n *node) newStreamClient(instance uint64) *streamClient {
 	return newStreamClient(n.t, n.sessions, instance)
 }
 
-// tryStreamClient is newStreamClient for a session that may be refused.
+// tryStreamClient is like newStreamClient, but returns an error if the session is rejected.
 func tryStreamClient(t *testing.T, service coordv1.SessionServiceClient, instance uint64, ttl time.Duration) (*streamClient, error) {
 	t.Helper()
 	c := &streamClient{t: t, service: service, instance: instance}
@@ -60,7 +60,7 @@ func (c *streamClient) lease() *coordv1.Lease {
 	return &coordv1.Lease{SessionId: c.id, Secret: c.secret()}
 }
 
-// attach begins a stream with the next epoch. It sets the secret, the instance and the epoch of a.
+// attach opens a stream with the next epoch. It fills in a's secret, instance and epoch.
 func (c *streamClient) attach(a *coordv1.Attach) (*coordv1.Attached, error) {
 	c.t.Helper()
 	stream, err := c.service.Attach(context.Background())
@@ -83,8 +83,8 @@ func (c *streamClient) attach(a *coordv1.Attach) (*coordv1.Attached, error) {
 	return attached, nil
 }
 
-// reattach resumes the session on a new stream, with the calls that are listed. The cluster ends all
-// others.
+// reattach resumes the session on a new stream and keeps the listed calls. The cluster ends all
+// other calls.
 func (c *streamClient) reattach(calls ...uint64) *coordv1.Attached {
 	c.t.Helper()
 	attached, err := c.attach(&coordv1.Attach{SessionId: c.id, Wanted: seqRanges(calls...)})
@@ -120,7 +120,7 @@ func opsFrame(ops ...*coordv1.Op) *coordv1.AttachRequest {
 	return &coordv1.AttachRequest{Frame: &coordv1.AttachRequest_Ops{Ops: &coordv1.Ops{Ops: ops}}}
 }
 
-// mustLock locks a lock that must be free.
+// mustLock acquires a lock, which must be free.
 func (c *streamClient) mustLock(name string) *coordv1.Outcome {
 	c.t.Helper()
 	return c.wantOutcome(c.send(lockOp(name)), coordv1.Code_CODE_GRANTED)
@@ -140,7 +140,7 @@ func (c *streamClient) receive() (*coordv1.Outcome, error) {
 	return next, nil
 }
 
-// wantOutcome checks that the next outcome has a seq and a code, and returns it.
+// wantOutcome checks that the next outcome has the given seq and code, and returns it.
 func (c *streamClient) wantOutcome(seq uint64, code coordv1.Code) *coordv1.Outcome {
 	c.t.Helper()
 	o, err := c.receive()
@@ -183,7 +183,7 @@ func lockObject(name string) core.Object {
 	return core.Object{Kind: core.Lock, Name: name}
 }
 
-// renew renews leases, and returns an answer for each.
+// renew renews leases, and returns the result for each one.
 func renew(t *testing.T, service coordv1.SessionServiceClient, leases ...*coordv1.Lease) []coordv1.Renewal {
 	t.Helper()
 	r, err := service.Renew(t.Context(), &coordv1.RenewRequest{Leases: leases})
@@ -194,7 +194,7 @@ func renew(t *testing.T, service coordv1.SessionServiceClient, leases ...*coordv
 	return r.GetRenewals()
 }
 
-// revoke revokes a session. Without now, the session ends at the end of its lease.
+// revoke revokes a session. Unless now is set, the session ends only when its lease expires.
 func (n *node) revoke(session uint64, now bool) error {
 	_, err := n.sessions.RevokeSession(n.t.Context(), &coordv1.RevokeSessionRequest{SessionId: session, Now: now})
 	return err
@@ -242,7 +242,7 @@ func (n *node) newUnaryClient() *unaryClient {
 	return newUnaryClient(n.t, n.conn)
 }
 
-// withConn returns a client that has the same session and another connection.
+// withConn returns a client that uses the same session on a different connection.
 func (p *unaryClient) withConn(conn grpc.ClientConnInterface) *unaryClient {
 	return &unaryClient{
 		t: p.t, lease: p.lease,
@@ -265,13 +265,13 @@ func (p *unaryClient) lock(ctx context.Context, id string, names ...string) (uin
 	return r.GetToken(), err
 }
 
-// tryLock is lock for a lock that may be taken: it does not wait.
+// tryLock is like lock, but does not wait if the lock is held.
 func (p *unaryClient) tryLock(id string, names ...string) (uint64, error) {
 	r, err := p.locks.Lock(p.t.Context(), &coordv1.LockRequest{Lease: p.lease, RequestId: id, Names: names, Try: true})
 	return r.GetToken(), err
 }
 
-// mustLock is lock that has it.
+// mustLock is like lock, but fails the test on error.
 func (p *unaryClient) mustLock(id string, names ...string) uint64 {
 	p.t.Helper()
 	token, err := p.lock(p.t.Context(), id, names...)
@@ -311,7 +311,7 @@ func (p *unaryClient) startLock(id string, names ...string) <-chan lockResult {
 	return done
 }
 
-// startBlockedLock calls lock in another goroutine, and returns when the call waits in the cluster.
+// startBlockedLock calls lock in another goroutine, and returns once the call is queued in the cluster.
 func (n *node) startBlockedLock(p *unaryClient, id, name string) <-chan lockResult {
 	n.t.Helper()
 	before := int(n.replica.State().Counts.Waiters)

@@ -23,10 +23,10 @@ import (
 	"coordd.dev/raftstore/hraft/hrafttest"
 )
 
-// A redisCluster is a raftCluster that uses the latest version of the machine.
+// A redisCluster is a raftCluster that uses the latest state machine version.
 type redisCluster struct {
 	*raftCluster
-	beforeKeyOp atomic.Pointer[func()] // is called once, when the first node is about to apply an op on keys
+	beforeKeyOp atomic.Pointer[func()] // called once, just before the first node applies a key op
 	stall       atomic.Pointer[stalledReplica]
 }
 
@@ -78,7 +78,7 @@ func (c *redisCluster) redis(node int) redisClient { return connectRedis(c.t, c.
 
 func (c *redisCluster) counts() machine.Counts { return c.nodes[c.leader()].replica.State().Counts }
 
-// The leader dies between the commit of a take without TTL and its answer.
+// The leader dies after committing a take without a TTL, but before responding.
 func TestLeaderDiesBeforeTheAnswerOfATake(t *testing.T) {
 	for _, connectionEnds := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -100,7 +100,7 @@ func TestLeaderDiesBeforeTheAnswerOfATake(t *testing.T) {
 					t.Errorf("the error is %v, want that of the connection", err)
 				}
 				c.leader()
-				c.redis(follower).want(true, takeOp("k", "1", 0)) // the repetition
+				c.redis(follower).want(true, takeOp("k", "1", 0)) // the retry
 			} else if err != nil || !k.Created {
 				t.Errorf("the take has the result %+v and the error %v, want the key", k, err)
 			}
@@ -112,7 +112,7 @@ func TestLeaderDiesBeforeTheAnswerOfATake(t *testing.T) {
 	}
 }
 
-// A free that is executed again would free the key of the next client with the same value.
+// If a release were executed twice, it would release the key of the next client that uses the same value.
 func TestFreeTakesEffectOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startRedisCluster(t, keys.Options{})
@@ -132,7 +132,7 @@ func TestFreeTakesEffectOnce(t *testing.T) {
 	})
 }
 
-// A repetition at another node may rely on the key, so the first node must not undo its take any more.
+// A retry on another node may already rely on the key, so the first node must no longer roll back its take.
 func TestUndoLeavesAConfirmedKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startRedisCluster(t, keys.Options{UniqueValues: true})
@@ -153,7 +153,7 @@ func TestKeysWithoutALeader(t *testing.T) {
 			c.redis(i).want(i == 0, takeOp("k", "a", time.Second))
 		}
 		c.network.Partition([]string{"n1"}, []string{"n2"}, []string{"n3"})
-		for _, i := range []int{leader, (leader + 1) % 3} { // the leader does not know yet that it is none
+		for _, i := range []int{leader, (leader + 1) % 3} { // the leader does not know yet that it has lost its quorum
 			for _, op := range []keyop.Op{takeOp("k", "b", 0), freeOp("k", "a"), getOp("k")} {
 				began := time.Now()
 				c.redis(i).wantError(keys.ErrUnavailable, op)
@@ -168,8 +168,8 @@ func TestKeysWithoutALeader(t *testing.T) {
 	})
 }
 
-// Two rivals with the value 1 lose their connections all the time, and leaders come and go. Neither frees a
-// key before it has stopped relying on it.
+// Two competing clients that both use the value 1 keep losing their connections, while the leader keeps
+// changing. Neither releases a key while it still relies on it.
 func TestRivalsWithAConstantValue(t *testing.T) {
 	for _, options := range []keys.Options{{}, {Queue: true}} {
 		synctest.Test(t, func(t *testing.T) {
@@ -210,8 +210,8 @@ func TestRivalsWithAConstantValue(t *testing.T) {
 	}
 }
 
-// takeOverBadConnection takes the key with the value 1 for 10 s. With fault 1 the answer cannot be written, and
-// with fault 2 the connection ends while the take is under way.
+// takeOverBadConnection acquires the key with the value 1 for 10 s. With fault 1, the response cannot be
+// written. With fault 2, the connection closes while the take is in progress.
 func takeOverBadConnection(redis redisClient, fault int) (taken bool) {
 	ctx, cancel := context.WithCancel(redis.t.Context())
 	defer cancel()
@@ -227,7 +227,7 @@ func takeOverBadConnection(redis redisClient, fault int) (taken bool) {
 	return taken && err == nil
 }
 
-// A thousand clients poll a held lock at all nodes. After each refusal they try to free it, as redsync does.
+// A thousand clients poll a held lock on all nodes. After each rejection they try to release it, as redsync does.
 func TestPollingMakesNoEntries(t *testing.T) {
 	for _, options := range []keys.Options{{}, {Queue: true}} {
 		synctest.Test(t, func(t *testing.T) {
@@ -245,7 +245,7 @@ func TestPollingMakesNoEntries(t *testing.T) {
 					}
 				})
 			}
-			time.Sleep(750 * time.Millisecond) // the second try gets a place
+			time.Sleep(750 * time.Millisecond) // the second attempt joins the queue
 			before := leader.replica.State()
 			time.Sleep(2 * time.Second)
 			after := leader.replica.State()
@@ -261,8 +261,8 @@ func TestPollingMakesNoEntries(t *testing.T) {
 	}
 }
 
-// Rule R9: Redis clients and native ones get the lock in the order in which they came, also if the leader
-// changes while they wait.
+// Rule R9: Redis and native clients acquire the lock in arrival order, even if the leader changes while
+// they wait.
 func TestPlacesKeepTheirOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startRedisCluster(t, keys.Options{Queue: true})

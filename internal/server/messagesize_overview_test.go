@@ -19,7 +19,7 @@ import (
 	"coordd.dev/internal/server/usage"
 )
 
-// addLargestOverviews adds the largest answers of OverviewService.
+// addLargestOverviews adds the largest responses of OverviewService.
 func addLargestOverviews(tb testing.TB, to map[string][]proto.Message) {
 	m := newFullMachine(tb)
 	election := func(i int) core.Arm {
@@ -66,8 +66,8 @@ func addLargestOverviews(tb testing.TB, to map[string][]proto.Message) {
 	to["OverviewService.SurveyMembers"] = []proto.Message{&coordv1.SurveyMembersResponse{Members: slices.Repeat([]*coordv1.MemberHealth{member}, maxMembers)}}
 }
 
-// largestContention returns a graph in which all edges continue a chain, so that it has as many as it
-// can. No graph has more clients than edges.
+// largestContention returns a graph with the maximum number of edges, by making every edge part of a
+// chain. A graph never has more clients than edges.
 func largestContention(tb testing.TB) *coordv1.GetContentionResponse {
 	const locks, each = 30, 10
 	m := newFullMachine(tb)
@@ -88,7 +88,7 @@ func largestContention(tb testing.TB) *coordv1.GetContentionResponse {
 	return out
 }
 
-// addLargestUsage adds the largest answers of UsageService.
+// addLargestUsage adds the largest responses of UsageService.
 func addLargestUsage(to map[string][]proto.Message) {
 	ledger := quota.NewLedger()
 	for i := range 300 {

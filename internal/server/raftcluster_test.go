@@ -24,14 +24,14 @@ import (
 	"coordd.dev/raftstore/hraft/hrafttest"
 )
 
-// A raftCluster has three nodes with the real raft engine, on a network in memory.
+// A raftCluster has three nodes with the real raft engine, on an in-memory network.
 type raftCluster struct {
 	t         *testing.T
 	network   *hrafttest.Network
 	nodes     []*clusterNode
-	conns     []*grpc.ClientConn // of clients, one for each node
+	conns     []*grpc.ClientConn // client connections, one per node
 	configure func(*server.Config, *raftstore.Config)
-	bootstrap []raftstore.Member // first configuration of nodes that have none
+	bootstrap []raftstore.Member // initial configuration for nodes that have none
 	machine   func(*replica.Replica) raftstore.Machine
 }
 
@@ -126,7 +126,7 @@ func (c *raftCluster) dialAddress(address string) *grpc.ClientConn {
 	conn, err := grpc.NewClient("passthrough:///"+address,
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithConnectParams(grpc.ConnectParams{
-			// Without a delay, gRPC dials again and again while the time in the bubble stands still.
+			// Without a backoff, gRPC redials in a busy loop, and the bubble's clock never advances.
 			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 2, MaxDelay: time.Second},
 			MinConnectTimeout: time.Second,
 		}),
@@ -170,7 +170,7 @@ func (c *raftCluster) stopNode(n *clusterNode) {
 	}
 }
 
-// crash ends a node like a power failure, and returns it. Its disk keeps what was synced.
+// crash simulates a power failure on a node, and returns the node. Its disk keeps only the synced data.
 func (c *raftCluster) crash(i int) *clusterNode {
 	c.t.Helper()
 	n := c.nodes[i]
@@ -186,7 +186,7 @@ func (c *raftCluster) leader() int {
 	c.t.Helper()
 	for range 1000 {
 		leader, running := -1, 0
-		followers := make(map[string]int) // by the leader that they follow
+		followers := make(map[string]int) // keyed by the leader that they follow
 		for i, n := range c.nodes {
 			if n.stopped {
 				continue
@@ -214,11 +214,11 @@ func (c *raftCluster) sessions(i int) coordv1.SessionServiceClient {
 	return coordv1.NewSessionServiceClient(c.conns[i])
 }
 
-// wantSameState checks that all nodes have applied the same entries with the same result, and that
-// no call holds or waits any more.
+// wantSameState checks that all nodes have applied the same entries with the same result, and that no
+// holds or waiters remain.
 func (c *raftCluster) wantSameState() {
 	c.t.Helper()
-	time.Sleep(time.Second) // until the followers know the last commit
+	time.Sleep(time.Second) // let the followers learn of the last commit
 	first := c.nodes[0].replica.State()
 	for _, n := range c.nodes[1:] {
 		if got := n.replica.State(); got != first {
@@ -230,14 +230,14 @@ func (c *raftCluster) wantSameState() {
 	}
 }
 
-// A managedCluster is a raftCluster whose members can change, because its nodes answer Config.Ask.
+// A managedCluster is a raftCluster whose members can change, because it provides Config.Ask.
 type managedCluster struct {
 	*raftCluster
 
 	mu                sync.Mutex
-	peers             map[string]membership.Peer  // answers by peer address; other addresses do not answer
-	replicas          map[string]*replica.Replica // of all nodes that ever ran
-	reportedAddresses map[string]string           // by node, for Config.Heard
+	peers             map[string]membership.Peer  // responses by peer address; other addresses are unreachable
+	replicas          map[string]*replica.Replica // includes nodes that have stopped
+	reportedAddresses map[string]string           // keyed by node id, for Config.Heard
 }
 
 func startManagedCluster(t *testing.T) *managedCluster {
@@ -255,8 +255,8 @@ func newManagedCluster(t *testing.T, machine func(*replica.Replica) raftstore.Ma
 	return c
 }
 
-// setVersions makes the three members answer that they know a version of the machine, or their real
-// one if version is 0.
+// setVersions makes the three members report the given state machine version, or their real one if
+// version is 0.
 func (c *managedCluster) setVersions(version uint64) {
 	for _, id := range []string{"n1", "n2", "n3"} {
 		c.setPeer(membership.Peer{
@@ -278,15 +278,15 @@ func (c *managedCluster) configureNode(cfg *server.Config, _ *raftstore.Config) 
 	}
 }
 
-// setPeer sets the answer of the node at p.Address. Its progress is that of the node's replica, but a
-// version in p takes precedence.
+// setPeer sets the response of the node at p.Address. The progress comes from the node's replica,
+// except that a nonzero p.Version takes precedence.
 func (c *managedCluster) setPeer(p membership.Peer) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.peers[p.Address] = p
 }
 
-// removePeer makes an address not answer any more.
+// removePeer makes an address unreachable.
 func (c *managedCluster) removePeer(address string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -324,8 +324,8 @@ func (c *managedCluster) clusterService(i int) coordv1.ClusterServiceClient {
 	return coordv1.NewClusterServiceClient(c.conns[i])
 }
 
-// members returns the members that the leader has, such as "n1 n2? n3@new:7601": n2 has no vote, and n3 is
-// not at its first address.
+// members formats the leader's member list. For example, "n1 n2? n3@new:7601" means that n2 is a
+// non-voter and n3 has moved to a new address.
 func (c *managedCluster) members() string {
 	var words []string
 	for _, m := range c.nodes[c.leader()].engine.Members() {
@@ -352,7 +352,7 @@ func (c *managedCluster) waitForMembers(want string) {
 	c.t.Fatalf("the members are %q, want %q", c.members(), want)
 }
 
-// wantServing checks that the cluster commits a read that a client sends to a node.
+// wantServing checks that a linearizable read through node i succeeds.
 func (c *managedCluster) wantServing(i int) {
 	c.t.Helper()
 	if _, err := c.sessions(i).ListSessions(c.t.Context(), &coordv1.ListSessionsRequest{}); err != nil {

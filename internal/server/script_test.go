@@ -17,8 +17,9 @@ import (
 	"coordd.dev/internal/server/apierror"
 )
 
-// A script is a session without a stream whose calls are written as text: the name of a method, and its
-// request in the text format of protobuf. It adds the lease, and a new request id if the call has none.
+// A script makes unary calls in one session. Each call is written as a method name followed by the
+// request in protobuf text format. The script adds the lease, and a new request id if the call has
+// none.
 type script struct {
 	t     *testing.T
 	conn  grpc.ClientConnInterface
@@ -31,7 +32,7 @@ func newScript(t *testing.T, conn grpc.ClientConnInterface) *script {
 	return &script{t: t, conn: conn, lease: newUnaryClient(t, conn).lease}
 }
 
-// runScript runs a test in a bubble, with a leader that uses the latest version of the machine.
+// runScript runs a test in a bubble, with a leader that uses the latest state machine version.
 func runScript(t *testing.T, test func(*node, *script)) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startLeader(t)
@@ -48,7 +49,7 @@ func parseText[M proto.Message](t *testing.T, m M, text string) M {
 	return m
 }
 
-// wantText compares a message with one in the text format.
+// wantText compares a message with the expected one, given in protobuf text format.
 func wantText(t *testing.T, got proto.Message, want string) {
 	t.Helper()
 	if !proto.Equal(got, parseText(t, got.ProtoReflect().New().Interface(), want)) {
@@ -83,7 +84,7 @@ func (s *script) do(call string) proto.Message {
 	return response
 }
 
-// want makes a call and compares its response, except for the fencing token and the seq.
+// want makes a call and checks its response, ignoring the fencing token and the seq.
 func (s *script) want(call, response string) {
 	s.t.Helper()
 	got := s.do(call).ProtoReflect()
@@ -95,7 +96,7 @@ func (s *script) want(call, response string) {
 	wantText(s.t, got.Interface(), response)
 }
 
-// refused makes a call that must fail with a reason, and with a message that contains text.
+// refused makes a call that must fail with the given reason and a message that contains text.
 func (s *script) refused(call, reason, text string) {
 	s.t.Helper()
 	_, err := s.prepare(call)()
@@ -104,7 +105,7 @@ func (s *script) refused(call, reason, text string) {
 	}
 }
 
-// park begins a call that waits. Repeat it with its request id to get the result.
+// park starts a call that blocks. To get its result, retry the call with the same request id.
 func (s *script) park(call string) {
 	s.t.Helper()
 	s.start(call)
@@ -122,7 +123,7 @@ func (s *script) start(call string) <-chan error {
 	return result
 }
 
-// wantOp sends an op in the text format, and checks the code of its outcome.
+// wantOp sends an op given in protobuf text format, and checks its outcome's code.
 func (c *streamClient) wantOp(op string, code coordv1.Code) *coordv1.Outcome {
 	c.t.Helper()
 	return c.wantOutcome(c.send(parseText(c.t, new(coordv1.Op), op)), code)

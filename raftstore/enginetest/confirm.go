@@ -11,7 +11,7 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// A delayingEngine lets a test delay the result of a confirmation, as a pause of the process does.
+// A delayingEngine lets a test delay the result of a confirmation, to simulate a process pause.
 type delayingEngine struct {
 	raftstore.Engine
 	confirmer raftstore.Confirmer
@@ -27,7 +27,7 @@ func (e *delayingEngine) Confirm(ctx context.Context, term uint64) error {
 	return err
 }
 
-// confirm calls Confirm, and fails the test if the call does not end.
+// confirm calls Confirm, and fails the test if the call does not return in time.
 func (h *harness) confirm(n *node, term uint64) error {
 	ctx, cancel := context.WithTimeout(h.t.Context(), patience)
 	defer cancel()
@@ -38,7 +38,8 @@ func (h *harness) confirm(n *node, term uint64) error {
 	return err
 }
 
-// The leader confirms its term for many callers, and adds no entry. No other node or term is confirmed.
+// The leader confirms its term for many callers without appending an entry. Confirm fails on other nodes and
+// for other terms.
 func testConfirm(h *harness) {
 	h.withStableLeader(func(leader *node) error {
 		term, before, began := leader.leadingTerm(), leader.machine.current().Entries, time.Now()
@@ -70,8 +71,8 @@ func testConfirm(h *harness) {
 	})
 }
 
-// The leader needs only a majority. Once it is cut off it confirms nothing, and neither when it returns after
-// another node has led.
+// The leader needs only a majority. Once it is partitioned, Confirm fails, and it keeps failing when the node
+// rejoins after another node has become the leader.
 func testConfirmDeposed(h *harness) {
 	h.withStableLeader(func(leader *node) error {
 		term, others := leader.leadingTerm(), allExcept(h, leader.number)
@@ -102,7 +103,8 @@ func testConfirmDeposed(h *harness) {
 	})
 }
 
-// The answers of a round count for the calls before it, but not for a call that begins before they are seen.
+// A round's responses are valid only for calls that began before the round. They must not confirm a later
+// call, even if that call begins before the responses are processed.
 func testConfirmLateAnswers(h *harness) {
 	h.withStableLeader(func(leader *node) error {
 		if leader.delaying == nil {
@@ -118,7 +120,7 @@ func testConfirmLateAnswers(h *harness) {
 					h.t.Error("a leader that is cut off confirms its term with answers from before the call")
 				}
 			})
-			h.pause(h.t.Context()) // the test also passes if the call begins later, but shows less
+			h.pause(h.t.Context()) // if the call begins later, the test still passes but proves less
 		}
 		leader.delaying.delay.Store(&delay)
 		err := h.confirm(leader, term)

@@ -25,10 +25,10 @@ type node struct {
 	engine  raftstore.Engine
 	log     *raftstore.Log
 
-	delaying *delayingEngine // between log and engine; nil if the engine is no Confirmer
+	delaying *delayingEngine // sits between log and engine; nil if the engine is not a Confirmer
 }
 
-// A harness runs one test. It records what the callers were told.
+// A harness runs one test. It records the result that each caller received.
 type harness struct {
 	t       *testing.T
 	cluster Cluster
@@ -37,11 +37,11 @@ type harness struct {
 	began   time.Time
 
 	mu      sync.Mutex
-	results map[string]commandResult // by command
+	results map[string]commandResult // keyed by command
 	calls   int
 }
 
-// A commandResult is what the caller of a command was told.
+// A commandResult is the result that a command's caller received.
 type commandResult struct {
 	place int
 	err   error
@@ -74,8 +74,8 @@ func (h *harness) awaitMembers() {
 	}
 }
 
-// membersOf returns the members that a node knows, once it knows all of them. Engines do not report
-// such changes, so it polls.
+// membersOf waits until a node knows all members, and returns them. It polls, because engines do not
+// announce membership changes.
 func (h *harness) membersOf(n *node) []raftstore.Member {
 	h.t.Helper()
 	for began := time.Now(); time.Since(began) < patience; <-time.After(10 * time.Millisecond) {
@@ -124,7 +124,7 @@ func (h *harness) running() []*node {
 	return nodes
 }
 
-// kill kills a node while its log is open, as a crash does.
+// kill simulates a crash by killing a node without closing its log first.
 func (h *harness) kill(i int) {
 	n := h.nodes[i]
 	h.setNode(i, nil)
@@ -141,14 +141,14 @@ func (h *harness) stopAll() {
 	}
 }
 
-// awaitLeader waits until a node leads, other than those in except, and returns it.
+// awaitLeader waits for a leader that is not listed in except, and returns it.
 func (h *harness) awaitLeader(except ...int) *node {
 	h.t.Helper()
 	return h.awaitLeaderWhere(nil, func(n *node, _ uint64) bool { return !slices.Contains(except, n.number) })
 }
 
-// awaitLeaderWhere waits until a node leads that accept accepts, and returns it. It returns nil if stop
-// delivers a node first.
+// awaitLeaderWhere waits for a leader for which accept returns true, and returns it. It returns nil if
+// it receives from stop first.
 func (h *harness) awaitLeaderWhere(stop <-chan *node, accept func(n *node, term uint64) bool) *node {
 	h.t.Helper()
 	receive := func(from any) reflect.SelectCase {
@@ -173,9 +173,9 @@ func (h *harness) awaitLeaderWhere(stop <-chan *node, accept func(n *node, term 
 	}
 }
 
-// withStableLeader calls do with the leader. do must return an error if the leadership changed while it
-// ran, and is then called again with the next leader. In a bubble no node stalls, so there the first
-// call must succeed.
+// withStableLeader calls do with the leader. If the leadership changes while do is running, do must
+// return an error, and it is then called again with the next leader. In a bubble, nodes never stall,
+// so the first call must succeed.
 func (h *harness) withStableLeader(do func(leader *node) error) {
 	h.t.Helper()
 	for began := time.Now(); ; {
@@ -191,15 +191,15 @@ func (h *harness) withStableLeader(do func(leader *node) error) {
 	}
 }
 
-// leaderMayHaveChanged reports whether an error is one that a leader returns if its leadership ends.
-// Outside of a bubble, a busy machine can stall a node for longer than an election takes, which is no
-// fault of the engine. checkAll still verifies the results of the commands.
+// leaderMayHaveChanged reports whether err could be the result of an unplanned leader change. Outside
+// a bubble, a busy host can stall a node for longer than the election timeout, which is not a bug in
+// the engine. checkAll still verifies the commands' results.
 func (h *harness) leaderMayHaveChanged(err error) bool {
 	expected := func(e error) bool { return errors.Is(err, e) }
 	return !h.bubble && slices.ContainsFunc([]error{raftstore.ErrNotLeader, raftstore.ErrUnknown, raftstore.ErrNoVoter}, expected)
 }
 
-// leadingTerm returns the term in which a node leads, or 0 if it does not lead.
+// leadingTerm returns the term in which n is the leader, or 0 if it is not the leader.
 func (n *node) leadingTerm() uint64 {
 	if lead, _ := n.log.Leadership(); lead.Leading {
 		return lead.Term
@@ -207,7 +207,7 @@ func (n *node) leadingTerm() uint64 {
 	return 0
 }
 
-// newCommand returns a command that no other call returns.
+// newCommand returns a unique command.
 func (h *harness) newCommand() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -235,7 +235,7 @@ func (h *harness) propose(ctx context.Context, n *node) commandResult {
 	return h.record(command, result, err)
 }
 
-// submit submits a new command and returns it. done gets the result.
+// submit submits a new command and returns it. done is called with the result.
 func (h *harness) submit(n *node, done func(commandResult)) string {
 	command := h.newCommand()
 	n.log.Submit([]byte(command), 0, raftstore.Ordinary, func(_ uint64, result any, err error) {
@@ -244,7 +244,7 @@ func (h *harness) submit(n *node, done func(commandResult)) string {
 	return command
 }
 
-// startLoad starts several callers that propose commands on whichever node leads, until stop is called.
+// startLoad starts several callers that propose commands on the current leader, until stop is called.
 func (h *harness) startLoad() (stop func()) {
 	ctx, cancel := context.WithCancel(h.t.Context())
 	var callers sync.WaitGroup
@@ -266,8 +266,9 @@ func (h *harness) startLoad() (stop func()) {
 	}
 }
 
-// pause lets time pass between two commands. In a bubble, time stands still while a goroutine can run. Elsewhere the
-// callers would take the processor from the nodes while there is no leader.
+// pause lets time pass between two commands. In a bubble, the clock advances only when all goroutines
+// are blocked. In real time, callers that never paused would starve the nodes of CPU while there is
+// no leader.
 func (h *harness) pause(ctx context.Context) {
 	d := time.Millisecond
 	if h.bubble {
@@ -279,7 +280,7 @@ func (h *harness) pause(ctx context.Context) {
 	}
 }
 
-// rounds returns how often a test repeats its scenario: less often in real time.
+// rounds returns how many times a test repeats its scenario. Tests in real time use fewer rounds.
 func (h *harness) rounds() int {
 	if h.bubble {
 		return 5
@@ -300,7 +301,7 @@ func (h *harness) succeeded() []string {
 	return commands
 }
 
-// wantApplied fails the test if a node has not applied one of the commands.
+// wantApplied fails the test unless a node has applied all of the commands.
 func (h *harness) wantApplied(n *node, commands []string) {
 	h.t.Helper()
 	applied := make(map[string]bool)
@@ -314,8 +315,8 @@ func (h *harness) wantApplied(n *node, commands []string) {
 	}
 }
 
-// commit proposes commands on whichever node leads, other than those in except, until one succeeds. It
-// returns the node.
+// commit proposes commands until one succeeds, using any leader that is not listed in except. It
+// returns that leader.
 func (h *harness) commit(except ...int) *node {
 	h.t.Helper()
 	ctx, cancel := context.WithTimeout(h.t.Context(), patience)
@@ -350,7 +351,7 @@ func (h *harness) checkAll() {
 	}
 }
 
-// awaitCommands waits until a node has applied a number of commands.
+// awaitCommands waits until a node has applied at least length commands.
 func (h *harness) awaitCommands(n *node, length int) {
 	h.t.Helper()
 	deadline := time.After(patience)

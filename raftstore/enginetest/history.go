@@ -13,15 +13,15 @@ import (
 	"coordd.dev/raftstore/internal/latest"
 )
 
-// poison is a command that a history refuses.
+// poison is a command that a history rejects.
 const poison = "poison"
 
 var errPoison = errors.New("poisoned")
 
 // A history is a Machine that records all its commands.
 type history struct {
-	length  *latest.Value[int] // of state.Commands
-	entries *latest.Value[int] // state.Entries
+	length  *latest.Value[int] // tracks len(state.Commands)
+	entries *latest.Value[int] // tracks state.Entries
 
 	mu       sync.Mutex
 	state    state
@@ -31,7 +31,7 @@ type history struct {
 // A state is the replicated part of a history.
 type state struct {
 	Commands []string
-	Index    uint64 // of the last entry
+	Index    uint64 // index of the last entry
 	Clock    time.Duration
 	Entries  int
 }
@@ -95,7 +95,7 @@ func (h *history) Restore(r io.Reader) error {
 	return nil
 }
 
-// restored returns how often Restore has succeeded.
+// restored returns how many times Restore has succeeded.
 func (h *history) restored() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// When a node reports that it leads, it has applied all commands that succeeded before.
+// By the time a node reports that it is the leader, it has applied all commands that succeeded earlier.
 func testBarrier(h *harness) {
 	stop := h.startLoad()
 	for range h.rounds() {
@@ -36,7 +36,7 @@ func testTransfer(h *harness) {
 			if n == leader {
 				continue
 			}
-			// Outside of a bubble this node may lead by now.
+			// Outside a bubble, this node may have become the leader by now.
 			if err := n.engine.Transfer(ctx, ""); h.bubble && !errors.Is(err, raftstore.ErrNotLeader) {
 				h.t.Errorf("transfer from a follower: %v", err)
 			}
@@ -54,7 +54,7 @@ func testTransfer(h *harness) {
 	h.checkAll()
 }
 
-// submissions collects the results of several commands, in the order in which they came.
+// submissions collects the results of several commands, in arrival order.
 type submissions struct {
 	mu      sync.Mutex
 	results []commandResult
@@ -71,8 +71,8 @@ func (a *submissions) submit(h *harness, n *node) string {
 	})
 }
 
-// A leader that is cut off cannot commit. For commands that it had written, the outcome is unknown. The
-// others are refused.
+// A partitioned leader cannot commit. The commands that it has already written have an unknown
+// outcome, and the others are rejected.
 func testDeposed(h *harness) {
 	h.withStableLeader(func(leader *node) error {
 		if o := h.propose(h.t.Context(), leader); o.err != nil {
@@ -81,7 +81,7 @@ func testDeposed(h *harness) {
 		h.cluster.Partition(allExcept(h, leader.number))
 		defer h.cluster.Heal()
 		var got submissions
-		got.submit(h, leader) // this command is in flight at once; the others wait
+		got.submit(h, leader) // this command is proposed immediately; the others are queued
 		for range 100 {
 			got.submit(h, leader)
 		}
@@ -101,9 +101,9 @@ func testDeposed(h *harness) {
 	h.checkAll()
 }
 
-// checkCutOff checks the results from a leader that was cut off: first ErrUnknown, then only
-// ErrNotLeader. If there is no ErrUnknown, it returns an error, because the node did not lead when it
-// was cut off.
+// checkCutOff checks that the results from a partitioned leader are ErrUnknown at first, and only
+// ErrNotLeader after that. It returns an error if there is no ErrUnknown, because that means that
+// the node was no longer the leader when it was partitioned.
 func (h *harness) checkCutOff(outcomes []commandResult) error {
 	unknown := 0
 	for i, o := range outcomes {
@@ -132,8 +132,8 @@ func allExcept(h *harness, except int) []int {
 	return numbers
 }
 
-// One goroutine submits commands to a leader that is then lost. The first commands are applied up to
-// some command, and none after it.
+// One goroutine submits commands to a leader, which is then partitioned. The cluster applies a
+// prefix of the commands.
 func testLostBatch(h *harness) {
 	for range 3 {
 		leader := h.awaitLeader()
@@ -156,8 +156,8 @@ func testLostBatch(h *harness) {
 	}
 }
 
-// wantPrefixApplied checks that of commands that were submitted in order, only the first ones were
-// applied, and in that order.
+// wantPrefixApplied checks that the applied commands are a prefix of the submitted ones, in the
+// same order.
 func (h *harness) wantPrefixApplied(commands []string) {
 	h.t.Helper()
 	places := make(map[string]int)
@@ -181,7 +181,7 @@ func (h *harness) wantPrefixApplied(commands []string) {
 	}
 }
 
-// Under load the leader changes again and again, through partitions, crashes and transfers.
+// The leader changes repeatedly under load, through partitions, crashes and transfers.
 func testFlapping(h *harness) {
 	stop := h.startLoad()
 	for i := range 9 {
@@ -205,7 +205,7 @@ func testFlapping(h *harness) {
 	h.checkAll()
 }
 
-// Close answers all commands, either with ErrUnknown or with ErrClosed.
+// Close fails all pending commands with either ErrUnknown or ErrClosed.
 func testCloseLog(h *harness) {
 	leader := h.awaitLeader()
 	h.cluster.Partition(allExcept(h, leader.number))
@@ -231,8 +231,8 @@ func testCloseLog(h *harness) {
 	h.checkAll()
 }
 
-// Under load a follower is removed, added without a vote, gets its vote, and then leads. Only the
-// leader can make these changes, and each can be repeated.
+// Under load, a follower is removed, added back as a non-voter, promoted, and then made the leader.
+// Only the leader can make these changes, and each one is idempotent.
 func testChanges(h *harness) {
 	stop := h.startLoad()
 	ctx, cancel := context.WithTimeout(h.t.Context(), patience)
@@ -249,7 +249,7 @@ func testChanges(h *harness) {
 		{func(e raftstore.Engine) error { return e.RemoveMember(ctx, m.ID) }, nil},
 		{func(e raftstore.Engine) error { return e.SetMember(ctx, without) }, &without},
 		{func(e raftstore.Engine) error { return e.SetMember(ctx, m) }, &m},
-		{func(e raftstore.Engine) error { return e.SetMember(ctx, without) }, &m}, // SetMember takes no vote away
+		{func(e raftstore.Engine) error { return e.SetMember(ctx, without) }, &m}, // SetMember never demotes a voter
 	} {
 		h.withStableLeader(func(leader *node) error { return h.changeMember(leader, m.ID, step.do, step.want) })
 	}
@@ -264,7 +264,7 @@ func testChanges(h *harness) {
 		if err := leader.engine.Transfer(ctx, m.ID); err != nil {
 			return err
 		}
-		// Outside of a bubble the new leader may stall, and the old one lead again.
+		// Outside a bubble, the new leader may stall, and the old one may be elected again.
 		next := h.awaitLeaderWhere(nil, func(n *node, term uint64) bool { return n != leader || !h.bubble && term > state.Term })
 		if state, _ := next.engine.State(); h.bubble && state.LeaderID != m.ID {
 			h.t.Errorf("%s leads, want %s", state.LeaderID, m.ID)
@@ -275,10 +275,10 @@ func testChanges(h *harness) {
 	h.checkAll()
 }
 
-// changeMember makes a change twice on the leader, and checks that other nodes refuse it.
+// changeMember makes a change twice on the leader, and checks that other nodes reject it.
 func (h *harness) changeMember(leader *node, id string, do func(raftstore.Engine) error, want *raftstore.Member) error {
 	for _, n := range h.running() {
-		if n == leader || !h.bubble { // outside of a bubble n may lead by now
+		if n == leader || !h.bubble { // outside a bubble, n may have become the leader by now
 			continue
 		}
 		if err := do(n.engine); !errors.Is(err, raftstore.ErrNotLeader) {
@@ -297,7 +297,7 @@ func (h *harness) changeMember(leader *node, id string, do func(raftstore.Engine
 		}
 	}
 	if (got == nil) != (want == nil) || got != nil && *got != *want {
-		// Outside of a bubble the node may have stalled, lost its lease and joined again.
+		// Outside a bubble, the node may have stalled, lost its lease and rejoined.
 		return fmt.Errorf("%w: the leader has member %+v, want %+v", raftstore.ErrUnknown, got, want)
 	}
 	return nil

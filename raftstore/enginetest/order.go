@@ -102,8 +102,8 @@ func testClock(h *harness) {
 	h.checkAll()
 }
 
-// checkClock compares the cluster clock with real time while a node leads. It returns ErrNotLeader if
-// the node did not lead all the time, because the clock then misses some of it.
+// checkClock compares the cluster clock with real time. It returns ErrNotLeader if the node lost
+// leadership during the check, because the cluster clock then misses some of the elapsed time.
 func (h *harness) checkClock(leader *node) error {
 	const idle = 300 * time.Millisecond
 	term, began := leader.leadingTerm(), time.Now()
@@ -128,7 +128,8 @@ func (h *harness) checkClock(leader *node) error {
 	return nil
 }
 
-// tick requests an entry and waits until it is applied, or until the node no longer leads in the term.
+// tick requests an entry and waits until it is applied, or until the node is no longer the leader in
+// the given term.
 func (h *harness) tick(n *node, term uint64) error {
 	h.t.Helper()
 	before, _ := n.machine.entries.Get()
@@ -164,7 +165,7 @@ func testOtherTerm(h *harness) {
 			})
 			_, _, err := leader.engine.Append(h.t.Context(), data)
 			if errors.Is(err, raftstore.ErrUnknown) && h.leaderMayHaveChanged(err) {
-				return err // the leadership changed, so that the term was not checked
+				return err // the leader changed before the term was checked
 			}
 			if !errors.Is(err, raftstore.ErrNotLeader) {
 				h.t.Errorf("append of term %d in term %d: %v", term, state.Term, err)

@@ -30,8 +30,7 @@ func testRestartAll(h *harness) {
 	h.checkAll()
 }
 
-// A node that starts reports that it has caught up only when it has applied all commands that had
-// succeeded.
+// A restarted node reports that it has caught up only after applying all commands that succeeded earlier.
 func testCaughtUp(h *harness) {
 	for range h.rounds() {
 		leader := h.commit()
@@ -64,9 +63,9 @@ func (h *harness) awaitCaughtUp(n *node) {
 	}
 }
 
-// takeSnapshots takes a snapshot on each of the nodes, once it has applied all commands that succeeded
-// before. On an engine with one log for all nodes only the leader takes it, and has to keep its
-// leadership meanwhile.
+// takeSnapshots takes a snapshot on each node, once the node has applied all commands that succeeded
+// earlier. If the engine shares one log among all nodes, only the leader takes a snapshot, and it must
+// remain the leader until it is done.
 func (h *harness) takeSnapshots(nodes []*node) {
 	h.t.Helper()
 	succeeded := len(h.succeeded())
@@ -111,7 +110,7 @@ func testSnapshot(h *harness) {
 	h.checkAll()
 }
 
-// A node was down while the log was truncated. It gets a snapshot.
+// A node that was down while the log was truncated catches up from a snapshot.
 func testSlowFollower(h *harness) {
 	late := allExcept(h, h.awaitLeader().number)[0]
 	h.kill(late)
@@ -129,12 +128,13 @@ func testSlowFollower(h *harness) {
 	h.checkAll()
 }
 
-// A node was cut off while the log was truncated. It gets a snapshot.
+// A node that was partitioned while the log was truncated catches up from a snapshot.
 func testCutOffFollower(h *harness) {
 	leader := h.awaitLeader()
 	late := allExcept(h, leader.number)[0]
 	h.cluster.Partition(allExcept(h, late))
-	// More than a message can have that is sent before the partition and arrives after it.
+	// Commit more entries than fit in one message, because a message sent before the partition can still
+	// arrive after it.
 	for range 200 {
 		h.commit(late)
 	}
@@ -157,7 +157,7 @@ func testDamagedEntry(h *harness) {
 	})
 }
 
-// A node whose machine refuses an entry stops in the same way.
+// A node whose state machine rejects an entry also stops.
 func testRefusedEntry(h *harness) {
 	h.wantNodesStop(errPoison, func(leader *node) error {
 		_, _, err := leader.log.Propose(h.t.Context(), []byte(poison))
@@ -165,9 +165,9 @@ func testRefusedEntry(h *harness) {
 	})
 }
 
-// wantNodesStop checks that the nodes fail with an error once an entry is committed. appendEntry
-// appends the entry on the leader, and again on the next one if the first leader lost its leadership
-// before that.
+// wantNodesStop checks that the nodes fail with the given error once an entry is committed. It calls
+// appendEntry on the leader, and retries on the next leader if leadership changes before the entry is
+// committed.
 func (h *harness) wantNodesStop(want error, appendEntry func(leader *node) error) {
 	h.t.Helper()
 	h.commit()
@@ -184,9 +184,9 @@ func (h *harness) wantNodesStop(want error, appendEntry func(leader *node) error
 	h.wantMajorityFailed(want)
 }
 
-// commitsAgain waits until a node fails, and then returns false, or until a command is committed, and
-// then returns true. Every entry that was proposed before that command has by then been applied by all
-// nodes that have not failed, or never will be.
+// commitsAgain waits until either a node fails or a new command is committed, and reports whether the
+// command was committed. If so, every earlier entry has either been applied by all nodes that have not
+// failed, or will never be applied.
 func (h *harness) commitsAgain() bool {
 	h.t.Helper()
 	failed := h.failures()
@@ -201,7 +201,7 @@ func (h *harness) commitsAgain() bool {
 	}
 }
 
-// failures returns a channel that receives each running node when it has failed.
+// failures returns a channel that receives each running node when it fails.
 func (h *harness) failures() <-chan *node {
 	failed := make(chan *node, len(h.nodes))
 	for _, n := range h.running() {
@@ -216,8 +216,8 @@ func (h *harness) failures() <-chan *node {
 	return failed
 }
 
-// wantMajorityFailed waits until a majority of the nodes has failed with an error, and checks what they
-// applied. The others may never learn that the entry is committed.
+// wantMajorityFailed waits until a majority of the nodes have failed with the given error, and checks
+// what they applied. The others may never learn that the entry is committed.
 func (h *harness) wantMajorityFailed(want error) {
 	h.t.Helper()
 	deadline := time.After(patience)
@@ -238,8 +238,7 @@ func (h *harness) wantMajorityFailed(want error) {
 	}
 }
 
-// Random faults happen to random nodes. No caller gets a wrong result, and in the end the cluster
-// works.
+// Random faults hit random nodes. No caller gets a wrong result, and the cluster eventually recovers.
 func testChaos(h *harness) {
 	seed := rand.Uint64()
 	h.t.Logf("seed %d", seed)
@@ -259,7 +258,7 @@ func testChaos(h *harness) {
 	h.checkAll()
 }
 
-// chaos causes the faults that a seed determines.
+// chaos injects faults that are determined by a seed.
 type chaos struct {
 	*harness
 	*rand.Rand

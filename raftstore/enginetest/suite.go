@@ -102,7 +102,7 @@ func (s Suite) Run(t *testing.T) {
 				s.run(t, test)
 			})
 		}
-		if s.Parallel { // t.Parallel would run no more than there are processors
+		if s.Parallel { // t.Parallel would limit the concurrency to the number of CPUs
 			running.Go(run)
 			continue
 		}

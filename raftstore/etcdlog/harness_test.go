@@ -22,11 +22,11 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// longTTL is a lease that no stall of the machine ends. A test can still wait for its end, which it must if a
-// stall kept a node from revoking it.
+// longTTL is long enough that a stall of the host cannot make a lease expire. It is still short enough for a
+// test to wait for the expiry, which is necessary if a stall prevented a node from revoking its lease.
 const longTTL = testenv.Patience / 4
 
-// startEtcd starts a real etcd, which has sockets and runs in real time.
+// startEtcd starts a real etcd, which uses sockets and runs in real time.
 func startEtcd(t *testing.T) *etcdtest.Server {
 	t.Helper()
 	testenv.System(t)
@@ -81,8 +81,8 @@ func (c countSnapshot) Persist(w io.Writer) error {
 
 const prefix = "/test/"
 
-// startLeader starts a node and waits until it leads. The test may manipulate its client. The default
-// TTL is longTTL.
+// startLeader starts a node and waits until it is the leader. The test may manipulate its client. The
+// default TTL is longTTL.
 func startLeader(t *testing.T, client *clientv3.Client, cfg etcdlog.Config) (*etcdlog.Engine, *commandRecorder) {
 	t.Helper()
 	if _, err := etcdlog.Found(t.Context(), client, prefix, "test"); err != nil {
@@ -125,8 +125,8 @@ func appendCommand(t *testing.T, e *etcdlog.Engine, command string) error {
 	return err
 }
 
-// meddleWithAppends is etcdtest.Meddle for the transactions that append an entry. A leader also sends others
-// at any time, for example after a stall of the machine.
+// meddleWithAppends is like etcdtest.Meddle, but intercepts only the transactions that append an entry. A
+// leader can send other transactions at any time, for example after the host stalls.
 func meddleWithAppends(c *clientv3.Client, with func(context.Context, etcdtest.Commit) (*clientv3.TxnResponse, error)) {
 	plain := c.KV
 	etcdtest.Meddle(c, with)

@@ -11,7 +11,7 @@ import (
 	"coordd.dev/raftstore/hraft/hrafttest"
 )
 
-// A fakeTransport is a transport on which the test sends the RPCs.
+// A fakeTransport lets the test send RPCs to a node.
 type fakeTransport struct {
 	*raft.NetworkTransport
 	rpcs      chan raft.RPC
@@ -21,7 +21,7 @@ type fakeTransport struct {
 
 func (w *fakeTransport) SetHeartbeatHandler(handle func(raft.RPC)) { w.heartbeat = handle }
 
-// sendHeartbeat sends the heartbeat of a leader, on a goroutine of its own as a connection does, and
+// sendHeartbeat sends a leader's heartbeat from a separate goroutine, as a real connection does. It
 // returns the channel for the response.
 func (w *fakeTransport) sendHeartbeat(leader string, term uint64) <-chan raft.RPCResponse {
 	answer := make(chan raft.RPCResponse, 1)
@@ -46,7 +46,7 @@ func (w *fakeTransport) send(command any, data []byte) <-chan raft.RPCResponse {
 	return answer
 }
 
-// A follower is one node of three. The test plays the leader of term 2.
+// A follower is one node in a three-node cluster. The test acts as the leader in term 2.
 type follower struct {
 	*Engine
 	*fakeTransport
@@ -59,16 +59,16 @@ func (f *follower) header() raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("n1"), Addr: []byte("n1:1")}
 }
 
-// append sends the entries from first to last, which are committed.
+// append sends the entries from first to last, and marks them as committed.
 func (f *follower) append(first, last uint64) <-chan raft.RPCResponse {
 	return f.appendIn(2, first, last, last)
 }
 
-// appendIn sends entries from first to last in another term, of which they are the first entries.
+// appendIn sends the entries from first to last as the first entries of the given term.
 func (f *follower) appendIn(term, first, last, committed uint64) <-chan raft.RPCResponse {
 	prev := uint64(2)
 	if first == 2 {
-		prev = 1 // the term of the first entry, the configuration
+		prev = 1 // the term of entry 1, which holds the configuration
 	}
 	return f.send(f.request(term, prev, first, last, committed), nil)
 }
@@ -85,20 +85,20 @@ func (f *follower) request(term, prev, first, last, committed uint64) *raft.Appe
 	return r
 }
 
-// install sends the snapshot at an entry of term 2.
+// install sends a snapshot whose last entry has the given index and term 2.
 func (f *follower) install(index uint64) <-chan raft.RPCResponse { return f.installIn(2, index) }
 
-// installIn sends the snapshot at an entry of another term, in that term.
+// installIn is like install, but both the request and the snapshot's last entry have the given term.
 func (f *follower) installIn(term, index uint64) <-chan raft.RPCResponse {
 	return f.installEntry(term, index, term)
 }
 
-// installEntry sends, in a term, the snapshot at an entry of an earlier term.
+// installEntry is like installIn, but the snapshot's last entry is from an earlier term, given by of.
 func (f *follower) installEntry(term, index, of uint64) <-chan raft.RPCResponse {
 	return f.installWith(term, index, of, "n0")
 }
 
-// installWith is installEntry for a snapshot with these voters.
+// installWith is like installEntry, but the snapshot's configuration has the given voters.
 func (f *follower) installWith(term, index, of uint64, voters ...raft.ServerID) <-chan raft.RPCResponse {
 	var c raft.Configuration
 	for _, id := range voters {
@@ -160,19 +160,19 @@ func newFollower(t *testing.T, disk *hrafttest.Disk) (*follower, Config) {
 // An opener is withFollowerConfig or withRaftAloneConfig.
 type opener func(*testing.T, *hrafttest.Disk, func(*follower, *Config), func(*follower))
 
-// withFollower opens a node, which may have used the disk before, and calls do with it.
+// withFollower starts a node on a disk, which may already contain data, and calls do with the node.
 func withFollower(t *testing.T, disk *hrafttest.Disk, do func(f *follower)) {
 	t.Helper()
 	withFollowerOn(t, disk, func(s *hrafttest.Stores) raft.LogStore { return s }, do)
 }
 
-// withFollowerOn is withFollower with a log store that log makes of the disk.
+// withFollowerOn is like withFollower, but calls log to build the log store.
 func withFollowerOn(t *testing.T, disk *hrafttest.Disk, log func(*hrafttest.Stores) raft.LogStore, do func(f *follower)) {
 	t.Helper()
 	withFollowerConfig(t, disk, func(f *follower, cfg *Config) { cfg.LogStore = log(f.stores) }, do)
 }
 
-// withFollowerConfig is withFollower with a configuration that the test changes.
+// withFollowerConfig is like withFollower, but lets the test change the configuration.
 func withFollowerConfig(t *testing.T, disk *hrafttest.Disk, change func(*follower, *Config), do func(f *follower)) {
 	t.Helper()
 	f, cfg := newFollower(t, disk)
@@ -188,21 +188,21 @@ func withFollowerConfig(t *testing.T, disk *hrafttest.Disk, change func(*followe
 	disk.Crash()
 }
 
-// withRaftAlone is withFollower without the wrappers of this package between raft and its stores and
-// transport. The tests use it to show the faults that the wrappers prevent.
+// withRaftAlone is like withFollower, but omits this package's wrappers around raft's stores and
+// transport. Tests use it to reproduce the bugs that the wrappers guard against.
 func withRaftAlone(t *testing.T, disk *hrafttest.Disk, do func(f *follower)) {
 	t.Helper()
 	withRaftAloneOn(t, disk, func(s *hrafttest.Stores) raft.LogStore { return s }, do)
 }
 
-// withRaftAloneOn is withRaftAlone with a log store that log makes of the disk.
+// withRaftAloneOn is like withRaftAlone, but calls log to build the log store.
 func withRaftAloneOn(t *testing.T, disk *hrafttest.Disk, log func(*hrafttest.Stores) raft.LogStore, do func(f *follower)) {
 	t.Helper()
 	withRaftAloneConfig(t, disk, func(f *follower, cfg *Config) { cfg.LogStore = log(f.stores) }, do)
 }
 
-// withRaftAloneConfig is withRaftAlone with a configuration that the test changes. Of the Engine, only
-// raft and failure are set.
+// withRaftAloneConfig is like withRaftAlone, but lets the test change the configuration. Only the
+// raft and failure fields of the Engine are set.
 func withRaftAloneConfig(t *testing.T, disk *hrafttest.Disk, change func(*follower, *Config), do func(f *follower)) {
 	t.Helper()
 	f, cfg := newFollower(t, disk)

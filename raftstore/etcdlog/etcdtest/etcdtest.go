@@ -157,7 +157,7 @@ func (l *Link) dial(ctx context.Context, socket string) (net.Conn, error) {
 	return held, nil
 }
 
-// A conn blocks reads and writes while its link is cut, until it is closed.
+// A conn blocks reads and writes while its link is cut, unless the conn is closed.
 type conn struct {
 	net.Conn
 	link   *Link
@@ -203,8 +203,7 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-// shortDir returns a directory with a short name, because the path of a socket can only have about 100
-// bytes.
+// shortDir returns a directory with a short name, because socket paths are limited to about 100 bytes.
 func shortDir(t testing.TB) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "etcd")

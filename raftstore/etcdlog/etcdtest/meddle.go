@@ -55,7 +55,7 @@ func (t *txn) Commit() (*clientv3.TxnResponse, error) {
 	})
 }
 
-// faultRate is how rare each of the three faults of Lossy is: one transaction in so many has it.
+// faultRate makes each of Lossy's three faults affect one in this many transactions.
 const faultRate = 50
 
 // Lossy injects random faults into c's transactions: dropped requests, dropped responses and delayed
@@ -76,7 +76,7 @@ func Lossy(c *clientv3.Client) (wait func()) {
 				<-time.After(rand.N(200 * time.Millisecond))
 				ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 				defer cancel()
-				_, _ = commit(ctx) // both results are right
+				_, _ = commit(ctx) // the duplicate may succeed or fail
 			})
 		}
 		return res, err

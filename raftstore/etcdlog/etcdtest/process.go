@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// startProcess is [Start] for an etcd binary.
+// startProcess is like [Start], but runs an etcd binary.
 func startProcess(t testing.TB, binary string) *Server {
 	t.Helper()
 	// etcd 3.4 accepts only socket names of the form host:port, which it creates in its working directory.

@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	// pipeSize is how many bytes can be on their way in one direction.
+	// pipeSize is the maximum number of bytes in flight in one direction.
 	pipeSize = 1 << 20
 
-	// keepAlive is how long Go lets a TCP connection be silent before it sends a probe.
+	// keepAlive is how long a TCP connection in Go can be idle before a keepalive probe is sent.
 	keepAlive = 15 * time.Second
 )
 
@@ -23,7 +23,7 @@ type conn struct {
 	network       *Network
 	local, remote string
 	in, out       *pipe
-	dialler       *conn // the end that dialled, by which the network finds the connection
+	dialler       *conn // the end that dialled; the network uses it as the connection's key
 }
 
 var _ net.Conn = (*conn)(nil)
@@ -85,26 +85,26 @@ type pipe struct {
 	from, to string
 
 	mu             sync.Mutex
-	buf            []byte    // data that were written and not read yet
-	delayed        []segment // the end of buf, as far as it has not arrived
+	buf            []byte    // data that has been written but not yet read
+	delayed        []segment // the writes at the end of buf that are still in transit
 	readerClosed   bool      // the reader has closed the connection
-	writerClosed   error     // nil until the writer has closed the connection; then the error that the reader gets at the end
-	endArrives     time.Time // when the reader can learn of writerClosed
-	vanished       bool      // the writer has lost its power, and the reader has not sent anything since
+	writerClosed   error     // the error that the reader gets at the end of the data; nil until the writer closes the connection
+	endArrives     time.Time // when the reader can observe writerClosed
+	vanished       bool      // the writer has lost power, and the reader has not sent anything since
 	reader, writer deadline
-	changed        chan struct{} // closed when one of the fields above changes; nil while nobody waits
+	changed        chan struct{} // closed when one of the fields above changes; nil if no goroutine is waiting
 }
 
-// A segment is the data of one write on their way.
+// A segment is a write that is still in transit.
 type segment struct {
 	size    int
 	arrives time.Time
 }
 
-// A wait says when to try a read or a write again.
+// A wait determines when to retry a read or write.
 type wait struct {
 	changed, linked <-chan struct{} // closed when the pipe or the partitions change
-	until           time.Time       // zero if only a change helps
+	until           time.Time       // zero if there is no timeout
 }
 
 func (w wait) do() {
@@ -125,7 +125,7 @@ type deadline struct {
 	passed bool
 }
 
-// change wakes all goroutines that wait for the pipe. It is called with mu held.
+// change wakes all goroutines that are waiting for the pipe. The caller must hold mu.
 func (p *pipe) change() {
 	if p.changed != nil {
 		close(p.changed)
@@ -133,7 +133,7 @@ func (p *pipe) change() {
 	}
 }
 
-// waitFor returns a wait that also ends when the pipe changes. It is called with mu held.
+// waitFor returns a wait that also ends when the pipe changes. The caller must hold mu.
 func (p *pipe) waitFor(linked <-chan struct{}, until time.Time) wait {
 	if p.changed == nil {
 		p.changed = make(chan struct{})
@@ -163,7 +163,7 @@ func (d *deadline) set(p *pipe, t time.Time) {
 	timer = time.AfterFunc(time.Until(t), func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if d.timer == timer { // otherwise the deadline was set again meanwhile
+		if d.timer == timer { // otherwise the deadline has been reset in the meantime
 			d.passed = true
 			p.change()
 		}
@@ -181,9 +181,9 @@ func (p *pipe) read(b []byte) (int, error) {
 	}
 }
 
-// tryRead reads without blocking. If there is nothing to read, it says when to try again. It checks the
-// partitions with mu held. Otherwise data written after the beginning of a partition could still reach a
-// reader that had checked before.
+// tryRead reads without blocking. If there is nothing to read, it returns a wait for the retry. It
+// checks for a partition while holding mu. Otherwise, data written after a partition began could still
+// reach a reader that had checked earlier.
 func (p *pipe) tryRead(b []byte) (n int, again wait, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -212,7 +212,7 @@ func (p *pipe) tryRead(b []byte) (n int, again wait, err error) {
 	return 0, p.waitFor(nil, p.endArrives), nil
 }
 
-// arrived returns how many bytes of buf have arrived. It is called with mu held.
+// arrived returns how many bytes of buf have arrived. The caller must hold mu.
 func (p *pipe) arrived() int {
 	for len(p.delayed) > 0 && !time.Now().Before(p.delayed[0].arrives) {
 		p.delayed = p.delayed[1:]
@@ -224,8 +224,8 @@ func (p *pipe) arrived() int {
 	return n
 }
 
-// tryWrite writes without blocking. If it did not write everything, it says when to try again.
-// informed is true if the writer can know that the reader has closed the connection.
+// tryWrite writes without blocking. If it cannot write everything, it returns a wait for the retry.
+// informed is true if the writer could have learned by now that the reader has closed the connection.
 func (p *pipe) tryWrite(b []byte, informed bool) (n int, again wait, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -237,7 +237,7 @@ func (p *pipe) tryWrite(b []byte, informed bool) (n int, again wait, err error) 
 	case p.readerClosed && informed:
 		return 0, wait{}, syscall.EPIPE
 	case p.readerClosed, p.writerClosed != nil:
-		return len(b), wait{}, nil // the data are lost
+		return len(b), wait{}, nil // the data is lost
 	}
 	n = min(len(b), pipeSize-len(p.buf))
 	if n > 0 {
@@ -263,8 +263,8 @@ func (p *pipe) closeReader() {
 	}
 }
 
-// closeWriter closes the pipe for the writer. If end is io.EOF, the reader first gets the data that are
-// on their way. Otherwise the connection is reset and they are lost.
+// closeWriter closes the write side of the pipe. If end is io.EOF, the reader still receives the data
+// in transit. Otherwise, the connection is reset and that data is lost.
 func (p *pipe) closeWriter(end error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -282,8 +282,8 @@ func (p *pipe) closeWriter(end error) {
 	p.change()
 }
 
-// vanish closes the pipe for a writer that has lost its power. The reader learns of it only when its next
-// packet is answered: data, or a probe after keepAlive.
+// vanish closes the pipe for a writer that has lost power. The reader notices only when it next sends
+// a packet, either data or a keepalive probe.
 func (p *pipe) vanish() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -295,9 +295,9 @@ func (p *pipe) vanish() {
 	}
 }
 
-// endHasArrived is called when the reader of the pipe sends data the other way. It reports whether the reader can
-// know that the writer has closed the connection. A write must not fail before a read would: gRPC repeats its calls
-// without a pause in between.
+// endHasArrived reports whether the reader could have learned by now that the writer has closed the
+// connection. It is called when the reader sends data in the opposite direction. A write must not
+// fail before a read would, because gRPC would retry its calls in a busy loop until the read failed.
 func (p *pipe) endHasArrived() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -20,11 +20,11 @@ var errCrashed = errors.New("disk: the node that wrote has crashed")
 // zero value is an empty disk.
 type Disk struct {
 	mu           sync.Mutex
-	current      *Stores // the stores of the current node, the only ones that can write
+	current      *Stores // the current node's stores; only they can write
 	logs         []*raft.Log
 	stable       map[string][]byte
 	snapshots    []snapshot // oldest first
-	numSnapshots int        // number of all snapshots ever created
+	numSnapshots int        // total number of snapshots ever created
 }
 
 type snapshot struct {
@@ -59,7 +59,7 @@ func (d *Disk) Copy() *Disk {
 	return &Disk{logs: slices.Clone(d.logs), stable: maps.Clone(d.stable), snapshots: slices.Clone(d.snapshots), numSnapshots: d.numSnapshots}
 }
 
-// writeDisk calls f, unless the node of these stores has crashed.
+// writeDisk calls f, unless the node that opened these stores has crashed.
 func (s *Stores) writeDisk(f func(d *Disk) error) error {
 	s.disk.mu.Lock()
 	defer s.disk.mu.Unlock()
@@ -247,7 +247,7 @@ func (s *Stores) Create(version raft.SnapshotVersion, index, term uint64, config
 	return k, nil
 }
 
-// A sink is a snapshot that is being written. It is kept only once it is closed.
+// A sink is a snapshot that is being written. The snapshot is stored only when the sink is closed.
 type sink struct {
 	stores *Stores
 	meta   raft.SnapshotMeta

@@ -21,10 +21,10 @@ type Network struct {
 	Latency func(from, to string) time.Duration
 
 	mu        sync.Mutex
-	sides     map[string]int // the side of each host in the partition; 0 for all others
+	sides     map[string]int // each host's side of the partition; 0 for hosts that are not listed
 	listeners map[string]*listener
-	conns     map[*conn]int        // the dialling end of each connection, with its number
-	dialled   int                  // the number of the last connection
+	conns     map[*conn]int        // maps the dialling end of each connection to its sequence number
+	dialled   int                  // sequence number of the last connection
 	refused   map[[2]string]bool   // see Refuse
 	cut       map[[2]string]bool   // see Cut
 	exits     map[string]time.Time // see KillSlowly
@@ -156,8 +156,8 @@ func (n *Network) kill(name string, closeWriter func(*pipe)) {
 			}
 		}
 	}
-	// The pipes from which the host reads are closed last. A goroutine of the host that notices it may
-	// close its connection normally, and the data that it had written would then still arrive.
+	// Close the host's incoming pipes last. Otherwise, one of its goroutines might notice and close its
+	// connection normally, and the data that it had written would still be delivered.
 	for _, p := range read {
 		p.closeReader()
 	}
@@ -269,7 +269,7 @@ func (n *Network) pair(from, to string) (near, far *conn) {
 	return near, far
 }
 
-// reaches reports whether data from one address arrive at another. It is called with mu held.
+// reaches reports whether data can flow from one address to another. The caller must hold mu.
 func (n *Network) reaches(from, to string) bool {
 	return n.sides[host(from)] == n.sides[host(to)] && !n.cut[[2]string{host(from), host(to)}]
 }
