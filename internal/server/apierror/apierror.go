@@ -26,9 +26,9 @@ import (
 // ErrorInfo metadata keys, with the reasons that use them.
 const (
 	metaLeader   = "leader"   // NO_LEADER: client address of the leader
-	metaNodes    = "nodes"    // NO_LEADER and STOPPING that end a stream: client addresses of the members, separated by commas
+	metaNodes    = "nodes"    // NO_LEADER and STOPPING on a stream: comma-separated client addresses of the members
 	MetaLimit    = "limit"    // LIMIT: name of the limit
-	MetaResource = "resource" // LIMIT by a quota or by capacity: the name that usage reports use
+	MetaResource = "resource" // LIMIT from a quota or from capacity: the resource's name in usage reports
 	metaRevoked  = "revoked"  // SESSION_OVER: "true" if an operator revoked the session
 	MetaIndex    = "index"    // NOT_FOUND for a read: log index of the read
 	MetaValue    = "value"    // MISMATCH, INVALID and LIMIT: the limit that the call conflicts with
@@ -48,7 +48,7 @@ func retryAfter(reason coordv1.Reason, limit string) time.Duration {
 	case coordv1.Reason_REASON_LIMIT:
 		switch limit {
 		case LimitSessions, LimitConnection, LimitClient, LimitWatches, LimitCalls, LimitWaiters, LimitWaits, LimitElements, LimitBalances, LimitCapacity:
-			return time.Second // others have to end something first
+			return time.Second // other calls or sessions must finish first
 		}
 	default:
 	}
@@ -57,16 +57,16 @@ func retryAfter(reason coordv1.Reason, limit string) time.Duration {
 
 // Names of transient limits. A call that exceeds one of them can be retried after a delay.
 const (
-	LimitSessions   = "sessions"   // in the cluster
-	LimitConnection = "connection" // calls that wait, on the connection
+	LimitSessions   = "sessions"   // sessions in the cluster
+	LimitConnection = "connection" // waiting calls on the connection
 	LimitClient     = "client"     // quota of one client
-	LimitWatches    = "watches"    // at the leader
-	LimitCalls      = "calls"      // that wait or hold, of the session
-	LimitWaiters    = "waiters"    // for one object
-	LimitWaits      = "waits"      // in the cluster, and the elements that they send
-	LimitElements   = "elements"   // of channels, in the cluster
-	LimitBalances   = "balances"   // of sessions in wait groups, in the cluster
-	LimitCapacity   = "capacity"   // memory or storage of the nodes
+	LimitWatches    = "watches"    // watches on the leader
+	LimitCalls      = "calls"      // the session's calls that are waiting for or holding an object
+	LimitWaiters    = "waiters"    // waiters on one object
+	LimitWaits      = "waits"      // waiting calls in the cluster, and the elements that they send
+	LimitElements   = "elements"   // channel elements in the cluster
+	LimitBalances   = "balances"   // per-session wait group balances in the cluster
+	LimitCapacity   = "capacity"   // the nodes' memory or storage
 )
 
 // Limit rejects a call that would exceed the named limit. If the name is one of the Limit constants,
@@ -83,7 +83,7 @@ func codeOf(reason coordv1.Reason) codes.Code {
 	case coordv1.Reason_REASON_NO_LEADER, coordv1.Reason_REASON_STOPPING, coordv1.Reason_REASON_RESTORED:
 		return codes.Unavailable
 	case coordv1.Reason_REASON_UNKNOWN_OUTCOME:
-		return codes.Unknown // generic retry policies do not repeat it
+		return codes.Unknown // generic retry policies do not retry this code
 	case coordv1.Reason_REASON_SESSION_OVER:
 		return codes.FailedPrecondition
 	case coordv1.Reason_REASON_NOT_YOURS, coordv1.Reason_REASON_FORBIDDEN:
@@ -91,11 +91,11 @@ func codeOf(reason coordv1.Reason) codes.Code {
 	case coordv1.Reason_REASON_UNAUTHENTICATED:
 		return codes.Unauthenticated
 	case coordv1.Reason_REASON_OLD_EPOCH, coordv1.Reason_REASON_GAP:
-		return codes.Aborted // the client attaches again
+		return codes.Aborted // the client reattaches
 	case coordv1.Reason_REASON_BUSY, coordv1.Reason_REASON_TIMED_OUT:
-		return codes.Aborted // the client can call again with another request id
+		return codes.Aborted // the client can retry with a new request id
 	case coordv1.Reason_REASON_DEADLOCK:
-		return codes.Aborted // the same, after it has released something
+		return codes.Aborted // the client can retry after releasing something
 	case coordv1.Reason_REASON_MISMATCH, coordv1.Reason_REASON_CALL_OVER,
 		coordv1.Reason_REASON_CLOSED, coordv1.Reason_REASON_CUT_SHORT, coordv1.Reason_REASON_UNFIT,
 		coordv1.Reason_REASON_WRONG_CLUSTER:
@@ -131,10 +131,10 @@ func New(reason coordv1.Reason, action, cause, hint string, metadata map[string]
 	return withDetails(st, details).Err()
 }
 
-// HasReason reports whether New made err.
+// HasReason reports whether err was created by New.
 func HasReason(err error) bool { return ReasonOf(err) != coordv1.Reason_REASON_UNSPECIFIED }
 
-// ReasonOf returns the reason of an error that New made, or REASON_UNSPECIFIED.
+// ReasonOf returns the reason of an error created by New, or REASON_UNSPECIFIED.
 func ReasonOf(err error) coordv1.Reason {
 	return coordv1.Reason(coordv1.Reason_value["REASON_"+operror.Info(err).GetReason()])
 }
@@ -210,8 +210,8 @@ func NoLeader(action, leader string) error {
 	return New(coordv1.Reason_REASON_NO_LEADER, action, "this node does not lead", "try "+leader, map[string]string{metaLeader: leader})
 }
 
-// AccessControlDiffers is the error of a follower that cannot safely forward a call. Its reason is NO_LEADER, so that
-// clients of all releases retry at another node.
+// AccessControlDiffers returns the error for a follower that cannot safely forward a call. Its reason
+// is NO_LEADER, so that clients of all releases retry at another node.
 func AccessControlDiffers(action, leader string) error {
 	var meta map[string]string
 	if leader != "" {
@@ -250,7 +250,7 @@ func Refused(action string, r machine.Refusal) error {
 	case machine.RefusedUnready:
 		return NoLeader(action, "")
 	case machine.RefusedRestored:
-		return Restored(action, 0) // callers that know how long use Restored
+		return Restored(action, 0) // callers that know the remaining wait call Restored instead
 	case machine.RefusedReusedID:
 		return Invalid(action, "this request_id belongs to a different call, which is still waiting or holding an object",
 			"use a new request_id for each call")
@@ -341,7 +341,7 @@ func Restored(action string, wait int64) error {
 		&errdetails.RetryInfo{RetryDelay: durationpb.New(d)})
 }
 
-// roundUp rounds a duration up for messages, so that a reader does not try again too early.
+// roundUp rounds a duration up for messages, so that the user does not retry too early.
 func roundUp(d time.Duration) time.Duration {
 	unit := time.Second
 	if d < time.Second {
@@ -350,10 +350,10 @@ func roundUp(d time.Duration) time.Duration {
 	return (d + unit - 1).Truncate(unit)
 }
 
-// Unexpected is the error for a result that the machine never returns.
+// Unexpected returns the error for a result that the state machine should never produce.
 func Unexpected(action string, result any) error {
 	return status.Errorf(codes.Internal, "%s: unexpected state machine result %T %v", action, result, result)
 }
 
-// MetaCluster is the key of WRONG_CLUSTER's metadata for the id of the node's cluster.
+// MetaCluster is the metadata key for the node's cluster id in a WRONG_CLUSTER error.
 const MetaCluster = "cluster"

@@ -15,14 +15,15 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 )
 
-// An error travels in HTTP/2 trailers. Clients in Java accept at most 8 KiB of them, and so may those
-// in C++, Python and Ruby. Beyond that they report INTERNAL or a reset stream instead of the error.
+// Errors are sent in HTTP/2 trailers. Java clients accept at most 8 KiB of trailers, and C++, Python
+// and Ruby clients may have the same limit. If the trailers are larger, these clients report
+// INTERNAL or a stream reset instead of the error.
 const (
-	maxErrorBytes   = 6 << 10 // of the encoded message and details; gRPC and proxies add other trailers
-	maxMessageBytes = 1 << 10 // of the encoded message, which the details repeat
-	maxPartBytes    = 512     // of the op and of the hint in an ErrorInfo
-	maxNodesBytes   = 1 << 10 // of addresses in an ErrorInfo
-	slotRangeBytes  = 8       // of a typical encoded SlotRange
+	maxErrorBytes   = 6 << 10 // encoded message plus details; gRPC and proxies add other trailers
+	maxMessageBytes = 1 << 10 // encoded message, which the details repeat
+	maxPartBytes    = 512     // each of the op and the hint in an ErrorInfo
+	maxNodesBytes   = 1 << 10 // address list in an ErrorInfo
+	slotRangeBytes  = 8       // size of a typical encoded SlotRange
 )
 
 // trailerSize returns an upper bound on the size of an error's message and details in trailers.
@@ -30,7 +31,8 @@ func trailerSize(st *status.Status) int {
 	return len(url.PathEscape(st.Message())) + base64.RawStdEncoding.EncodedLen(proto.Size(st.Proto()))
 }
 
-// encodedLen returns how long a message is in a trailer, where most bytes outside ASCII take three.
+// encodedLen returns the length of a message after percent-encoding for a trailer, in which each
+// non-ASCII or control byte takes three.
 func encodedLen(message string) int {
 	n := len(message)
 	for i := range len(message) {
@@ -41,8 +43,8 @@ func encodedLen(message string) int {
 	return n
 }
 
-// shortMessage cuts out the middle of a message that is too long for a trailer, because the end
-// says what to do next.
+// shortMessage shortens a message that is too long for a trailer. It removes the middle, because the
+// end tells the user what to do next.
 func shortMessage(message string) string {
 	if encodedLen(message) <= maxMessageBytes {
 		return message
@@ -59,8 +61,9 @@ func shortMessage(message string) string {
 	}
 }
 
-// withDetails adds details to an error, as far as trailers have room. First it shortens long texts,
-// then it leaves out holders, waiters and waits of a cycle. DescribeObject returns them in full.
+// withDetails adds as much of the details to an error as fits in the trailers. To make them fit, it
+// first shortens long strings, and then omits holders, waiters and waits in a deadlock cycle.
+// DescribeObject returns the full information.
 func withDetails(st *status.Status, details []protoadapt.MessageV1) *status.Status {
 	for texts := 256; ; texts /= 2 {
 		detailed, err := st.WithDetails(details...)
@@ -84,8 +87,8 @@ func withDetails(st *status.Status, details []protoadapt.MessageV1) *status.Stat
 	}
 }
 
-// shortenTexts cuts the texts that clients chose to limit bytes each, and leaves out longer lists of
-// slots.
+// shortenTexts truncates each client-supplied string to limit bytes, and omits slot lists that
+// exceed the limit.
 func shortenTexts(detail any, limit int) {
 	switch d := detail.(type) {
 	case *coordv1.Description:
@@ -94,13 +97,13 @@ func shortenTexts(detail any, limit int) {
 			p.Group = Shorten(p.GetGroup(), limit)
 			shortenWho(p.GetWho(), limit)
 			if len(p.GetSlots())*slotRangeBytes > limit {
-				p.Slots = nil // some of them would look like all
+				p.Slots = nil // a partial list would be mistaken for a complete one
 			}
 		}
 	case *coordv1.CycleWait:
 		d.Note = Shorten(d.GetNote(), limit)
 		shortenWho(d.GetWho(), limit)
-		d.Holds = d.GetHolds()[:min(len(d.GetHolds()), 1)] // the first is what the previous waiter of the cycle wants
+		d.Holds = d.GetHolds()[:min(len(d.GetHolds()), 1)] // keep the first hold, which the previous waiter in the cycle wants
 	case *errdetails.ErrorInfo:
 		if nodes := d.GetMetadata()[metaNodes]; len(nodes) > maxNodesBytes {
 			d.Metadata[metaNodes] = nodes[:max(0, strings.LastIndexByte(nodes[:maxNodesBytes], ','))]
@@ -108,7 +111,8 @@ func shortenTexts(detail any, limit int) {
 	}
 }
 
-// shortenWho keeps the host and the process, and other metadata only as far as limit allows.
+// shortenWho shortens a client description. It always keeps the host and pid, and keeps other
+// metadata up to limit bytes in total.
 func shortenWho(who *coordv1.Who, limit int) {
 	if who == nil {
 		return
@@ -128,7 +132,7 @@ func shortenWho(who *coordv1.Who, limit int) {
 	}
 }
 
-// Shorten cuts a text to at most limit bytes and appends "..." if it is longer.
+// Shorten truncates text to at most limit bytes. A truncated text ends with "...".
 func Shorten(text string, limit int) string {
 	if len(text) <= limit {
 		return text
@@ -136,8 +140,8 @@ func Shorten(text string, limit int) string {
 	return strings.ToValidUTF8(text[:limit-3], "") + "..."
 }
 
-// dropOne leaves out the last waiter, holder or wait of a cycle, but always keeps the first and the
-// last wait. It returns false if nothing can be left out.
+// dropOne removes the last waiter or holder from the details, or one wait from a deadlock cycle. It
+// always keeps a cycle's first and last wait. It returns false if there is nothing left to remove.
 func dropOne(details []protoadapt.MessageV1) ([]protoadapt.MessageV1, bool) {
 	var cycle []int
 	for i, detail := range details {
