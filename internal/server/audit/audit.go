@@ -15,15 +15,15 @@ import (
 
 const (
 	queueLength      = 4096
-	repeatWindow     = 10 * time.Second // equal refusals within it are counted, not written
-	maxRepeats       = 4096             // different refusals that are tracked at a time
-	minErrorInterval = 10 * time.Second // between two messages about lost lines
+	repeatWindow     = 10 * time.Second // identical rejections within this window are only counted
+	maxRepeats       = 4096             // maximum number of distinct rejections being tracked
+	minErrorInterval = 10 * time.Second // minimum time between log messages about lost lines
 )
 
 // ErrClosed is returned by Reopen after Close.
 var ErrClosed = errors.New("audit log is closed")
 
-// Stderr is the path that stands for standard error.
+// Stderr is a special path that selects standard error.
 const Stderr = "stderr"
 
 // A Decision says whether a call was allowed.
@@ -32,7 +32,7 @@ type Decision string
 // Decisions.
 const (
 	Allowed         Decision = "allowed"
-	Refused         Decision = "refused"         // the caller is known, but lacks the right
+	Refused         Decision = "refused"         // the caller is known, but lacks permission
 	Unauthenticated Decision = "unauthenticated" // the caller is unknown
 )
 
@@ -40,7 +40,7 @@ const (
 type Entry struct {
 	Principal string   `json:"principal"`
 	Workload  string   `json:"workload,omitempty"` // "issuer:subject" of the caller's JWT
-	Address   string   `json:"address"`            // the client's
+	Address   string   `json:"address"`            // the client's address
 	Via       string   `json:"via,omitempty"`      // the node that forwarded the call to this one
 	Verb      string   `json:"verb,omitempty"`     // read, acquire or admin
 	Resource  string   `json:"resource,omitempty"` // kind/name
@@ -55,7 +55,7 @@ type Entry struct {
 type line struct {
 	Time string `json:"time"`
 	Entry
-	Count int64 `json:"count,omitempty"` // number of equal entries that were not written
+	Count int64 `json:"count,omitempty"` // number of identical entries that were suppressed
 }
 
 type queuedEntry struct {
@@ -63,22 +63,22 @@ type queuedEntry struct {
 	time time.Time // when Record was called
 }
 
-// A Log is an audit log. Several goroutines may use it at once. A nil Log records nothing.
+// A Log is an audit log. It is safe for concurrent use. A nil Log records nothing.
 type Log struct {
 	path   string
 	logger *slog.Logger
 	all    bool
 
 	queue   chan queuedEntry
-	dropped atomic.Int64 // entries that found the queue full
+	dropped atomic.Int64 // entries dropped because the queue was full
 	reopen  chan chan error
 	stop    chan struct{}
 	closing sync.Once
 	writing sync.WaitGroup
 }
 
-// Open opens the audit log at path. If path is [Stderr], the log is written to stderr. all is what
-// [Log.RecordsAll] returns.
+// Open opens the audit log at path. If path is [Stderr], the log is written to stderr. The all
+// argument sets the result of [Log.RecordsAll].
 func Open(path string, stderr io.Writer, all bool, logger *slog.Logger) (*Log, error) {
 	l := &Log{
 		path: path, all: all, logger: logger, queue: make(chan queuedEntry, queueLength),
@@ -94,8 +94,8 @@ func Open(path string, stderr io.Writer, all bool, logger *slog.Logger) (*Log, e
 	return l, nil
 }
 
-// RecordsAll reports whether callers should record every decision. If not, they leave out the
-// frequent and harmless ones: allowed reads and acquisitions.
+// RecordsAll reports whether callers should record every decision. If not, they omit the frequent
+// and harmless ones: allowed reads and acquisitions.
 func (l *Log) RecordsAll() bool { return l != nil && l.all }
 
 // Record queues an entry to be written. It never blocks.
@@ -110,13 +110,13 @@ func (l *Log) Record(e Entry) {
 	}
 }
 
-// RecordRefusedPeer records that the peer port refused a connection. node is the id that the other
-// side claimed to have.
+// RecordRefusedPeer records that the peer port rejected a connection. node is the id that the
+// remote side claimed.
 func (l *Log) RecordRefusedPeer(address, node, reason string) {
 	l.Record(Entry{Principal: node, Address: address, Method: "peer", Decision: Unauthenticated, Reason: reason})
 }
 
-// Reopen opens the file at the log's path again. Call it after the old file was renamed.
+// Reopen reopens the file at the log's path. Call it after the old file has been renamed.
 func (l *Log) Reopen() error {
 	if l == nil || l.path == Stderr {
 		return nil
@@ -130,7 +130,7 @@ func (l *Log) Reopen() error {
 	}
 }
 
-// Close writes all entries that were recorded before, and closes the file.
+// Close writes all previously recorded entries and closes the file.
 func (l *Log) Close() error {
 	if l == nil {
 		return nil
@@ -145,14 +145,14 @@ type writer struct {
 	log     *Log
 	out     io.Writer
 	file    *os.File          // the same as out, or nil if out is stderr
-	repeats map[Entry]*repeat // refusals of the last repeatWindow; their addresses have no port
-	extra   int64             // refusals that came while repeats was full
+	repeats map[Entry]*repeat // rejections within the last repeatWindow, keyed without the client's port
+	extra   int64             // rejections that arrived while repeats was full
 
 	lastError time.Time // when the last message about lost lines was logged
 	lost      int64     // lines lost since then
 }
 
-// A repeat counts the refusals that are equal to one that was written.
+// A repeat counts the duplicates of a rejection that has already been written.
 type repeat struct {
 	until time.Time // end of the window
 	count int64
@@ -189,7 +189,7 @@ func (w *writer) finish() {
 	}
 	w.writeCounts(time.Now().Add(repeatWindow))
 	if w.file != nil {
-		_ = w.file.Close() // each line has been written to the file without a buffer
+		_ = w.file.Close() // writes are unbuffered, so there is nothing to flush
 	}
 }
 
@@ -206,12 +206,12 @@ func (w *writer) open() error {
 	return nil
 }
 
-// handle writes an entry, or counts it if it repeats an earlier refusal.
+// handle writes an entry, or counts it if it repeats an earlier rejection.
 func (w *writer) handle(e queuedEntry) {
 	if e.Decision != Allowed {
 		key := e.Entry
 		if host, _, err := net.SplitHostPort(key.Address); err == nil {
-			key.Address = host // a client that connects again has another port
+			key.Address = host // a client that reconnects gets a different port
 		}
 		switch r := w.repeats[key]; {
 		case r != nil:
@@ -226,8 +226,8 @@ func (w *writer) handle(e queuedEntry) {
 	w.write(line{Time: formatTime(e.time), Entry: e.Entry})
 }
 
-// writeCounts writes how many refusals and dropped entries were not written. It forgets refusals
-// whose window has ended, so that the next one like them is written again.
+// writeCounts writes the counts of suppressed rejections and dropped entries. It forgets rejections
+// whose window has expired, so that their next occurrence is written in full.
 func (w *writer) writeCounts(now time.Time) {
 	// order-free: each refusal has a line of its own
 	for e, r := range w.repeats {
