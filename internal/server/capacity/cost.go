@@ -1,7 +1,8 @@
 package capacity
 
-// These are the amounts that serving a client counts against a memory limit. Each is half of the actual
-// memory usage, because a limit leaves room for two copies of the state, whereas these exist only once.
+// These constants are the costs of serving a client that count against a memory limit. Each is half of
+// the actual memory usage, because a limit leaves room for two copies of the state, whereas this memory
+// is never duplicated.
 //
 // BenchmarkServing in test/bench measures the heap and the stacks of a node with mutual TLS.
 const (

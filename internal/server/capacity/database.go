@@ -2,12 +2,13 @@ package capacity
 
 import "coordd.dev/internal/core/machine"
 
-// smallPayload is the size below which a payload costs etcd's history about as much as a lock does.
+// smallPayload is the size below which a payload takes about as much space in etcd's history as a lock
+// operation does.
 const smallPayload = 1 << 10
 
 // TrackDatabase makes the guard limit payloads by the usage of etcd's database. The database retains a
 // payload for minutes after it has left the state, so it can fill up while the state stays small. The
-// function must not block, and reports a usage of 0 if it is unknown.
+// usage function must not block, and must report 0 if the usage is unknown.
 func (g *Guard) TrackDatabase(usage func() Usage) { g.database.Store(&usage) }
 
 func (g *Guard) databaseUsage() (u Usage, known bool) {
@@ -18,8 +19,9 @@ func (g *Guard) databaseUsage() (u Usage, known bool) {
 	return u, u.Used > 0
 }
 
-// DatabaseRejects reports whether etcd's database has no room for a demand, which may or may not grow the
-// state. Small payloads may use the reserve. Other ops are never rejected, because the engine paces them.
+// DatabaseRejects reports whether etcd's database has no room for a demand. grows indicates whether the
+// op grows the state. Small payloads may use the reserve. Ops without a payload are never rejected,
+// because the engine paces them.
 func (g *Guard) DatabaseRejects(d machine.Demand, grows bool) bool {
 	if d.Payload == 0 || d.Finishes || !grows && d.Bytes < smallPayload {
 		return false
@@ -31,7 +33,7 @@ func (g *Guard) DatabaseRejects(d machine.Demand, grows bool) bool {
 	return room < bytesOf(d)
 }
 
-// ReserveHistory is like Reserve for an op that does not grow the state, such as overwriting a value.
+// ReserveHistory is like Reserve, but for an op that does not grow the state, such as overwriting a value.
 func (g *Guard) ReserveHistory(r *Reservation, d machine.Demand) {
 	r.history += d.Bytes
 	g.pendingHistory.Add(d.Bytes)
@@ -40,7 +42,7 @@ func (g *Guard) ReserveHistory(r *Reservation, d machine.Demand) {
 // databaseRoom returns the space that is left in etcd's database, and the reserve beyond it.
 func (g *Guard) databaseRoom() (room, reserve int64) {
 	const unlimited = 1 << 60
-	pending := g.pendingPayloads.Load() + g.pendingHistory.Load() // read first, so that an op that is applied meanwhile is not missed
+	pending := g.pendingPayloads.Load() + g.pendingHistory.Load() // read first, so that a concurrently applied op is not missed
 	u, known := g.databaseUsage()
 	if !known || u.Assumed {
 		return unlimited, 0

@@ -17,10 +17,11 @@
 //	│ R        │ 2R           │ R + up to 0.3 L │ L - R                    │ R       │
 //	└──────────┴──────────────┴─────────────────┴──────────────────────────┴─────────┘
 //
-// Payloads alone can therefore reach L. What connections, streams and waiting calls borrow counts double.
+// Payloads alone can therefore reach L. Space that connections, streams and waiting calls borrow from
+// the pool counts double.
 //
-// The reserve is for clients that use little, so that one client's
-// leak does not stop the others. Payloads may take only half of it.
+// The reserve is for clients with low usage, so that one client's leak does not stop the others.
+// Payloads may take only half of it.
 //
 // # Draining
 //

@@ -15,8 +15,8 @@ type State interface {
 	Ledger() *quota.Ledger
 }
 
-// maxCredit is how much a Guard admits before it reads the size of the state again. Reading it for every
-// log entry would make locks measurably slower.
+// maxCredit is the number of bytes that a Guard admits before it rechecks the state's size. Checking it
+// for every log entry would make locks measurably slower.
 const maxCredit = 1 << 20
 
 // A Guard decides whether the cluster has room to grow. It is safe for concurrent use.
@@ -30,7 +30,7 @@ type Guard struct {
 
 	mu         sync.Mutex
 	clients    Load                  // cost of this node's connections, streams and waiting calls
-	byClient   map[quota.Client]Load // the part of clients whose client is known; never zero
+	byClient   map[quota.Client]Load // per-client breakdown of clients, where the client is known; has no zero entries
 	overdrafts map[overdraftKey]overdraft
 
 	expected      Load // cost of the previous leader's clients; see handover.go
@@ -83,8 +83,9 @@ func (g *Guard) Clients() Load {
 
 // A Reservation is the space set aside for admitted ops until they are applied. The zero value is empty.
 //
-// An op counts twice from the time it is applied until its reservation is released, and its client may
-// receive the outcome in between. Near a limit, the client's next op can therefore be rejected early.
+// An op is counted twice, in the state and in its reservation, from the time it is applied until its
+// reservation is released, and its client may receive the outcome in between. Near a limit, the client's
+// next op can therefore be rejected early.
 type Reservation struct{ payloads, coordination, history int64 }
 
 func bytesOf(d machine.Demand) int64 { return d.Records*machine.RecordSize + d.Bytes }
@@ -122,25 +123,26 @@ func ClassOf(d machine.Demand) Class {
 	return Coordination
 }
 
-// Fits reports whether an earlier call of Exhausted has found room for d. It takes no locks. If it
-// returns false, call Exhausted.
+// Fits is a lock-free fast path. It reports whether d fits in the room that an earlier call to Exhausted
+// found. If it returns false, call Exhausted.
 func (g *Guard) Fits(d machine.Demand) bool { return g.credit[ClassOf(d)].Add(-bytesOf(d)) >= 0 }
 
 // A Request asks for room in one class. A stream has no Demand, because it is charged beforehand.
 type Request struct {
 	Class   Class
-	Resumes bool // it continues a watch, which may have come from the previous leader
+	Resumes bool // the request resumes a watch, possibly one that the previous leader served
 	machine.Demand
 	machine.Forecast
 }
 
 // Exhausted returns a resource that has no room for a request, or "" if there is none. This node's
-// clients count against the memory of the smallest voter, because they move to the next leader.
+// clients count against the memory of the smallest voter, because any voter could become the leader and
+// inherit them.
 func (g *Guard) Exhausted(r *Request) (exhausted Resource) {
 	credit, _ := g.databaseRoom()
 	pending := Load{Payloads: g.pendingPayloads.Load(), Coordination: g.pendingCoordination.Load()}
 	pending[r.Class] += bytesOf(r.Demand)
-	size, clients := g.state.Size(), g.clientsFor(r) // read last, so that an op that is applied meanwhile is not missed
+	size, clients := g.state.Size(), g.clientsFor(r) // read last, so that a concurrently applied op is not missed
 	for _, l := range *g.limits.Load() {
 		if l.Assumed || r.Class == Serving && l.Resource != Memory {
 			continue
@@ -171,14 +173,16 @@ func (g *Guard) admits(l *Limit, r *Request, load Load) bool {
 	}
 }
 
-// coordinatesLittle reports whether a client has little coordination compared with the others.
+// coordinatesLittle reports whether a client's Coordination usage is small, either in absolute terms or
+// compared with the cluster's total.
 func (g *Guard) coordinatesLittle(l *Limit, c quota.Client) bool {
 	ledger := g.state.Ledger()
 	own, all := coordinationOf(ledger, c), coordinationOf(ledger, quota.Cluster)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	own, all = own+g.byClient[c][Coordination], all+g.clients[Coordination]
-	// The fixed amount matters after a cleanup, while ended sessions take space but belong to nobody.
+	// The absolute threshold matters after a cleanup, when ended sessions still take up space but belong to
+	// no client.
 	return own <= max(l.little(), all/4)
 }
 
@@ -192,7 +196,8 @@ func storedBy(l *quota.Ledger, c quota.Client, payload quota.Resource) (n int64)
 	return n
 }
 
-// coordinationOf estimates the part of the state that a client, or quota.Cluster, uses apart from payloads.
+// coordinationOf estimates how much of the state a client uses, excluding payloads. For quota.Cluster,
+// it returns the total.
 func coordinationOf(l *quota.Ledger, c quota.Client) (n int64) {
 	for _, r := range [...]quota.Resource{
 		quota.Sessions, quota.RequestIDs, quota.RedisKeys, quota.Holds, quota.Leaderships, quota.Waits,
@@ -203,7 +208,7 @@ func coordinationOf(l *quota.Ledger, c quota.Client) (n int64) {
 	return n
 }
 
-// sizeOf estimates the space that a usage takes. The ledger does not know the size of notes and metadata.
+// sizeOf estimates the size of a usage in bytes. The ledger does not track the size of notes and metadata.
 func sizeOf(u quota.Usage) int64 {
 	const requestIDSize = 300
 	switch {

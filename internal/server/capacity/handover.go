@@ -2,10 +2,11 @@ package capacity
 
 import "time"
 
-// After a leader change, session streams and watches reconnect to the new leader. Sessions are never
-// rejected when they do, so the leader must not give their room to a backlog or to new clients meanwhile.
+// After a leader change, session streams and watches reconnect to the new leader. Reconnecting sessions
+// are never rejected, so the leader must reserve room for them instead of giving it to a backlog or to
+// new clients.
 
-// handoverTime is how long that room is kept. A large fleet takes up to 20 s to move.
+// handoverTime is how long that room stays reserved. A large fleet takes up to 20 s to move.
 const handoverTime = 30 * time.Second
 
 // BeginTerm tells the guard that this node has become the leader.
@@ -30,6 +31,6 @@ func (g *Guard) clientsFor(r *Request) Load {
 	if r.Resumes || time.Now().After(g.expectedUntil) {
 		return g.clients
 	}
-	g.expected = busiest(g.expected, g.reportedClients()) // a node that has just started learns them late
+	g.expected = busiest(g.expected, g.reportedClients()) // a node that has just started may receive the reports late
 	return busiest(g.clients, g.expected)
 }

@@ -20,7 +20,7 @@ const (
 // EtcdDatabase limits everything that is stored in etcd, rather than the state. See [Guard.TrackDatabase].
 const EtcdDatabase Resource = "etcd_database"
 
-// SmallestDisk is a disk that holds much less than those of a quorum. It only causes warnings.
+// SmallestDisk is a voter's disk that is much smaller than the disks of a quorum. It only causes warnings.
 const SmallestDisk Resource = "smallest_disk"
 
 // QuotaName returns the name of the resource in usage reports, metrics and error details.
@@ -48,7 +48,8 @@ type Limit struct {
 	Sessions int64 `json:"sessions,omitempty"`
 }
 
-// NewLimit returns a limit with the default reserve. The state can exceed it by a little over three reserves.
+// NewLimit returns a limit with the default reserve. The state can exceed the limit by a little more than
+// three times the reserve.
 func NewLimit(r Resource, budget, bytes int64) Limit {
 	const minReserve = 8 << 20
 	return Limit{Resource: r, Budget: budget, Bytes: max(bytes, 0), Reserve: max(bytes/10, minReserve)}
@@ -63,12 +64,12 @@ func (l *Limit) clients() Load {
 	return Load{Coordination: l.Sessions, Serving: l.Serving - l.Sessions}
 }
 
-// busiest returns the higher of two nodes' costs in each class.
+// busiest returns the per-class maximum of two nodes' costs.
 func busiest(a, b Load) Load {
 	return Load{Coordination: max(a[Coordination], b[Coordination]), Serving: max(a[Serving], b[Serving])}
 }
 
-// A Voter is what a node knows about the capacity of a voting member, or about its own.
+// A Voter describes the capacity of a voting member, which may be this node.
 type Voter struct {
 	Limits    []Limit // as last reported; a resource without a limit is unlimited
 	Reachable bool
@@ -76,9 +77,10 @@ type Voter struct {
 
 // Enforced returns the limits that apply to a cluster, at most one per resource.
 //
-// The smallest voter limits memory and etcd's quota, even while it is unreachable. It could never catch up
-// with a larger state, and etcd stops if one member exceeds its quota. A full disk, however, is a fault of
-// one node. The disk limit is therefore the highest that a quorum of the reachable voters can store.
+// The memory limit and the etcd quota come from the smallest voter, even while it is unreachable. That
+// voter could never catch up with a larger state, and etcd stops if any member exceeds its quota. A full
+// disk, however, affects only one node. The disk limit is therefore the largest size that a quorum of the
+// reachable voters can store.
 func Enforced(voters []Voter) []Limit {
 	var limits, disks []Limit
 	spare := -(len(voters)/2 + 1) // reachable voters beyond a quorum
@@ -96,7 +98,8 @@ func Enforced(voters []Voter) []Limit {
 	}
 	slices.SortFunc(disks, compareLimits)
 	quorum := disks[min(max(spare, 0), len(disks)):]
-	// If the difference is small, the warning about the quorum's disks comes before the smallest is full.
+	// If the smallest disk is only slightly smaller, it needs no separate warning: the warning about the
+	// quorum's disks appears before it fills up.
 	if len(disks) > 0 && (len(quorum) == 0 || disks[0].Bytes < quorum[0].Bytes*4/5) {
 		smallest := disks[0]
 		smallest.Resource, smallest.Assumed = SmallestDisk, true
@@ -105,7 +108,8 @@ func Enforced(voters []Voter) []Limit {
 	return lowest(append(limits, quorum...))
 }
 
-// lowest returns the lowest limit on each resource, in a fixed order, with the highest cost of clients.
+// lowest returns the lowest limit for each resource, in a fixed order. Each result carries the highest
+// client costs reported for its resource.
 func lowest(limits []Limit) (out []Limit) {
 	for _, l := range slices.SortedFunc(slices.Values(limits), compareLimits) {
 		if len(out) == 0 || out[len(out)-1].Resource != l.Resource {
@@ -122,7 +126,7 @@ func compareLimits(a, b Limit) int {
 	return cmp.Or(cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.rank(), b.rank()), cmp.Compare(a.Bytes, b.Bytes), cmp.Compare(a.Node, b.Node))
 }
 
-// rank sorts a limit that only warns after those that are enforced.
+// rank sorts warning-only limits after enforced ones.
 func (l *Limit) rank() int {
 	if l.Assumed {
 		return 1

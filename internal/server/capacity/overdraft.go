@@ -2,13 +2,14 @@ package capacity
 
 // A client that holds a job may store a little more on a full cluster, so that it can finish the job.
 // The guard cannot tell which job a write belongs to: Python, TypeScript and scripts use another session
-// for it, and producers often share a principal with their workers. It therefore bounds the overdraft
-// of the whole cluster instead of each job's.
+// for it, and producers often share a principal with their workers. The guard therefore limits the
+// overdraft for the whole cluster rather than per job.
 //
 // The overdraft is measured from the lowest size that the payloads have had since the cluster became
-// full, so every acknowledged job makes room for further results. That size can be far above the limit.
-// A cluster therefore also drains after a restart with less memory, or after other files have taken its
-// disk space. A new leader starts from the current size, because it does not know what was admitted before.
+// full, so every acknowledged job makes room for further results. This baseline can be far above the
+// limit, so a cluster can drain even after a restart with less memory, or after other files have taken
+// its disk space. A new leader starts from the current size, because it does not know what was admitted
+// before.
 
 // An overdraftKey identifies an overdraft. Writes that add to a backlog probably come from a producer.
 // They have a separate and smaller overdraft, so that they leave room for results.
@@ -19,10 +20,10 @@ type overdraftKey struct {
 
 type overdraft struct {
 	baseline int64 // size of the payloads without the overdraft
-	lent     int64 // sum of the demands that were admitted since the payloads had that size
+	lent     int64 // total demand admitted since the payloads were at the baseline
 }
 
-// admitsPayload is like admits for class Payloads.
+// admitsPayload implements admits for class Payloads.
 func (g *Guard) admitsPayload(l *Limit, r *Request, load Load) bool {
 	room := l.room(Payloads, load, 0)
 	usesReserve := room < 0 && l.room(Payloads, load, l.Reserve/2) >= 0 &&
@@ -36,7 +37,7 @@ func (g *Guard) admitsPayload(l *Limit, r *Request, load Load) bool {
 		delete(g.overdrafts, results)
 		delete(g.overdrafts, backlog)
 		return true
-	case usesReserve: // must not take the room for results
+	case usesReserve: // this write must not use up the overdraft for results
 		if o, ok := g.overdrafts[results]; ok {
 			o.baseline += bytesOf(r.Demand)
 			g.overdrafts[results] = o
@@ -51,8 +52,9 @@ func (g *Guard) admitsPayload(l *Limit, r *Request, load Load) bool {
 	}
 }
 
-// overdraw reports whether a demand fits in an overdraft of at most the given size, and if so, records
-// it. Both size and room include the demand. The caller must hold mu.
+// overdraw reports whether a demand fits in the overdraft, and if so, records it. size is the payloads'
+// total size and room is the space left; both already account for the demand. The last argument is the
+// overdraft's limit. The caller must hold mu.
 func (g *Guard) overdraw(key overdraftKey, size, demand, room, most int64) bool {
 	o, before := g.overdrafts[key], size-demand
 	// An op uses at most twice its demand. Any further growth, such as stored results, is not an overdraft.

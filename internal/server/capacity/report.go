@@ -30,7 +30,8 @@ func (g *Guard) Usages() (usages []Usage) {
 	return usages
 }
 
-// UsageOf returns the usage of a limit, with this node's clients or those that the limit reports, if they cost more.
+// UsageOf returns the usage of a limit. For the cost of clients, it uses this node's or the one reported in the
+// limit, whichever is higher.
 func (g *Guard) UsageOf(l Limit) Usage {
 	load := l.loadOf(g.state.Size(), busiest(g.Clients(), l.clients()))
 	room := min(l.room(Payloads, load, 0), l.room(Coordination, load, 0))

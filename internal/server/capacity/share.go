@@ -2,7 +2,7 @@ package capacity
 
 import "coordd.dev/internal/core/machine"
 
-// A Class is a use of space that has a guaranteed share of each limit.
+// A Class is a category of usage. Each class has a guaranteed share of each limit.
 type Class uint8
 
 // The classes. Connections are never rejected for lack of room, so that clients can reconnect to a full
@@ -21,7 +21,7 @@ type Load [endClass]int64
 // Total returns the sum of all classes.
 func (l Load) Total() int64 { return l[Payloads] + l[Coordination] + l[Serving] }
 
-// share returns the space that a class can use whatever the other classes use.
+// share returns the space that is guaranteed to a class, regardless of what the other classes use.
 func (l *Limit) share(c Class) int64 {
 	const fleet = 30 << 20 // the connections and watches of a thousand clients
 	switch c {
@@ -34,10 +34,11 @@ func (l *Limit) share(c Class) int64 {
 	}
 }
 
-// loadOf returns what a state and a node's clients count against the limit.
+// loadOf returns the load that a state and a node's clients place on the limit.
 //
-// Clients count double beyond a share. The pool assumes a second copy of the state that exists only for
-// seconds, whereas clients keep their memory, fragment the heap and produce garbage all the time.
+// Client costs above a class's share count double. The pool is sized for a second copy of the state
+// that exists for only seconds, whereas clients hold their memory, fragment the heap and produce
+// garbage continuously.
 func (l *Limit) loadOf(s machine.Size, clients Load) Load {
 	load := Load{Payloads: l.Resource.of(s.Payloads), Coordination: l.Resource.of(s.Coordination)}
 	if l.Resource == Memory {
@@ -48,7 +49,7 @@ func (l *Limit) loadOf(s machine.Size, clients Load) Load {
 	return load
 }
 
-// little returns the amount up to which a client or a channel counts as small.
+// little returns the threshold below which a client's or a channel's usage is considered small.
 func (l *Limit) little() int64 { return l.Reserve / 8 }
 
 // room returns how much more a class can use if it may take the given part of the reserve. The result
@@ -61,6 +62,7 @@ func (l *Limit) room(c Class, load Load, reserve int64) int64 {
 		}
 	}
 	// Other classes can exceed the pool, for example on a node that has loaded more data than it would
-	// have accepted. They still leave this class its share, and coordination half of the reserve.
+	// have accepted. Even then, this class keeps its share, and Coordination also keeps half of the
+	// reserve.
 	return l.share(c) + pool + reserve - min(lent, pool+min(reserve, l.Reserve/2)) - load[c]
 }
