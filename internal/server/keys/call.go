@@ -11,23 +11,23 @@ import (
 	"coordd.dev/internal/server/protocol"
 )
 
-// A call is an op in a session of this node.
+// A call is an op submitted in one of this node's sessions.
 type call struct {
 	session *session
 	id      clientsession.CallID
 	done    chan struct{}       // closed once event is set
-	event   clientsession.Event // the final one
+	event   clientsession.Event // the call's final event
 }
 
 // An outcome is the result of an op.
 type outcome struct {
 	keyop.Result
-	index uint64 // of the entry that has changed keys; 0 if none has
+	index uint64 // log index of the entry that changed keys; 0 if none did
 }
 
-// await returns the outcome of the call. Once sending has ended, the op is not sent any more, and await waits a
-// little longer for the outcome of an op that was sent. It gives up at once when ctx ends, which must also end
-// sending. The call still gets its event then.
+// await returns the call's outcome. Once the sending context is done, the op is no longer sent or resent. If it
+// has already been sent, await waits up to outcomeLimit longer. await returns immediately if ctx is cancelled,
+// but the call still receives its final event later. Cancelling ctx must also cancel sending.
 func (c *call) await(ctx, sending context.Context) (outcome, error) {
 	select {
 	case <-c.done:

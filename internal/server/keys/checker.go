@@ -13,18 +13,18 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// maxRefusalBytes limits the refusals in one answer. The remaining ops go through the log.
+// maxRefusalBytes limits the total size of the rejections in one response. The remaining ops go through the log.
 const maxRefusalBytes = 1 << 20
 
-// A Check is the leader's answer to the question what to do with an op.
+// A Check is the leader's decision about an op.
 type Check struct {
-	Refused bool // Result is the answer; otherwise the op must go through the log
+	Refused bool // the op is rejected with Result; otherwise it must go through the log
 	Result  keyop.Result
-	Queue   bool // the op may ask for a place
+	Queue   bool // the op may request a place in the lock's queue
 }
 
-// A Checker refuses ops of Redis clients without a log entry while its node leads (rule R7), and ends the
-// places of clients that have stopped polling (rule R9). Several goroutines may use it at once.
+// A Checker runs on the leader. It rejects Redis ops without writing a log entry (rule R7), and removes clients
+// that have stopped polling from their queues (rule R9). It is safe for concurrent use.
 type Checker struct {
 	log     *raftstore.Log
 	replica *replica.Replica
@@ -37,7 +37,7 @@ func NewChecker(log *raftstore.Log, r *replica.Replica, leader *replica.Leadersh
 	return &Checker{log: log, replica: r, leader: leader, tries: newTries()}
 }
 
-// Serve answers the CheckKeys call of a node.
+// Serve handles a CheckKeys call from a node.
 func (c *Checker) Serve(ctx context.Context, req *coordv1.CheckKeysRequest) (*coordv1.CheckKeysResponse, error) {
 	ops := make([]*keyop.Op, len(req.GetOps()))
 	for i, data := range req.GetOps() {
@@ -53,7 +53,7 @@ func (c *Checker) Serve(ctx context.Context, req *coordv1.CheckKeysRequest) (*co
 	return EncodeChecks(checks), nil
 }
 
-// EncodeChecks converts the answer to CheckKeys.
+// EncodeChecks builds a CheckKeys response.
 func EncodeChecks(checks []Check) *coordv1.CheckKeysResponse {
 	out, size := new(coordv1.CheckKeysResponse), 0
 	for _, k := range checks {
@@ -67,8 +67,8 @@ func EncodeChecks(checks []Check) *coordv1.CheckKeysResponse {
 	return out
 }
 
-// check checks ops against the state of this node. If it refuses any, it makes sure that no other node had
-// become the leader when it read the state.
+// check checks ops against this node's state. If it rejects any of them, it confirms that this node was still
+// the leader when it read the state.
 func (c *Checker) check(ctx context.Context, ops ...*keyop.Op) ([]Check, error) {
 	const action = "check keys"
 	term := c.leader.ServingTerm()

@@ -22,24 +22,24 @@ import (
 )
 
 const (
-	// methodPrefix makes the name of a command a method for the audit log.
+	// methodPrefix turns a Redis command name into a method name for the audit log.
 	methodPrefix = "/redis/"
 
-	// maxDescription limits each text by which a client describes itself, in bytes.
+	// maxDescription limits the size of each string in a client's description, in bytes.
 	maxDescription = 128
 
-	// minRandomValue is the length from which a value is taken to be random and not a constant.
+	// minRandomValue is the minimum length at which a value is assumed to be random rather than a constant.
 	minRandomValue = 16
 
-	whoNode = "node" // the key of the node's name in the description of a client
+	whoNode = "node" // metadata key for the node's name in a client description
 )
 
-// A Client is one connection of a Redis client. One goroutine at a time may use it, except for LoginLapsed.
+// A Client represents one Redis connection. Except for LoginLapsed, its methods are not safe for concurrent use.
 type Client struct {
 	service *Service
 	address string
 	caller  atomic.Pointer[admission.Caller]
-	link    *link  // of its principal; nil until it is needed
+	link    *link  // its principal's link; nil until first use
 	who     string // encoded description of the client
 }
 
@@ -51,7 +51,7 @@ func (s *Service) Connect(address string, state *tls.ConnectionState) *Client {
 	return c
 }
 
-// Describe sets the name and the library of the client, which people see with its keys. Either may be empty.
+// Describe sets the client's name and library, which are displayed along with its keys. Either may be empty.
 func (c *Client) Describe(name, library string) {
 	clean := func(s string) string { return strings.ToValidUTF8(s[:min(len(s), maxDescription)], "") }
 	who := &coordv1.Who{
@@ -65,8 +65,8 @@ func (c *Client) Describe(name, library string) {
 	c.who = protocol.WithPrincipal(string(data), c.Principal())
 }
 
-// Authenticate gives the client the principal of a token. user is that principal, "default" or empty. After
-// an error, the client keeps the principal that it had.
+// Authenticate logs the client in with a token, given as the password. user must be the token's principal,
+// "default" or empty. On error, the client keeps its previous principal.
 func (c *Client) Authenticate(user, password string) error {
 	gate := c.service.cfg.Admission
 	if !gate.HasRights() {
@@ -85,27 +85,27 @@ func (c *Client) Authenticate(user, password string) error {
 	return nil
 }
 
-// CheckAuthenticated returns ErrUnauthenticated if the client needs credentials and has none that are valid now.
+// CheckAuthenticated returns ErrUnauthenticated if the client needs credentials and has no currently valid ones.
 func (c *Client) CheckAuthenticated(command string) error {
 	return refusalOf(c.service.cfg.Admission.CheckLogin(c.caller.Load(), methodPrefix+command))
 }
 
-// LoginLapsed reports whether the client's token or certificate was accepted, and is not valid any more.
+// LoginLapsed reports whether the client's token or certificate was once accepted but is no longer valid.
 func (c *Client) LoginLapsed() bool { return c.service.cfg.Admission.LoginLapsed(c.caller.Load()) }
 
 // Principal returns the principal of the client, or "" if it has none.
 func (c *Client) Principal() string { return c.caller.Load().Principal() }
 
-// Do executes op and calls answer with its result, whose status is OK. command names it in errors and in the
-// audit log. Do fills in the fields of op that concern the client and the Options. op.Names may have any bytes
-// and any length (rule R1).
+// Do executes op and calls answer with its result, whose status is always OK. command is the Redis command's
+// name, for errors and the audit log. Do fills in the fields of op that depend on the client and the Options.
+// The keys in op.Names may contain any bytes and have any length (rule R1).
 //
-// ctx must end as soon as the connection breaks. If the result has created keys, answer must write the reply to
-// the connection and return the error of that. If ctx ends first or answer fails, Do frees these keys (rule R6).
-// Other ops than a take are executed even if ctx has ended.
+// ctx must be cancelled as soon as the connection breaks. If the op created keys, answer must write the reply to
+// the connection and return any write error. If ctx is cancelled first or answer fails, Do releases those keys
+// (rule R6). Ops other than takes are executed even if ctx has been cancelled.
 //
-// After ErrUnauthenticated, ErrForbidden, ErrUnavailable, ErrLimit and ErrInvalid, op has had no effect. After
-// any other error the caller must close the connection without a reply.
+// If Do returns ErrUnauthenticated, ErrForbidden, ErrUnavailable, ErrLimit or ErrInvalid, the op had no effect.
+// After any other error, the caller must close the connection without a reply.
 func (c *Client) Do(ctx context.Context, command string, op keyop.Op, answer func(keyop.Result) error) error {
 	if err := c.CheckAuthenticated(command); err != nil {
 		return err
@@ -156,12 +156,13 @@ func (c *Client) Do(ctx context.Context, command string, op keyop.Op, answer fun
 	return finish(o)
 }
 
-// take is Do for a take, which must be undone unless finish succeeds.
+// take implements Do for an acquisition. It rolls the acquisition back unless finish succeeds.
 func (c *Client) take(ctx context.Context, op *keyop.Op, finish func(outcome) error) error {
 	s := c.service
 	op.Queue = s.cfg.Queue && len(op.Names) == 1
 	if s.cfg.UniqueValues && op.Match == keyop.MatchNothing {
-		// The first try may arrive after its repetition, and must not shorten what the client has extended since.
+		// The original request may arrive after its retry. It must not shorten a TTL that the client has extended in the
+		// meantime.
 		op.Match, op.Compare, op.If = keyop.MatchValue, op.Value, keyop.IfLonger
 	}
 	sending, cancel := context.WithTimeout(ctx, sendLimit)
@@ -207,7 +208,7 @@ func (c *Client) checkResult(method string, op *keyop.Op, o outcome) error {
 	case keyop.OverQuota, keyop.ClusterIsFull:
 		s.cfg.Refusals.Add(telemetry.LimitObjects, 1)
 		time.Sleep(s.cfg.Admission.RefusalDelay(c.caller.Load(), 1))
-		if u, ok := quota.DecodeUsage(o.Limit); ok { // from version 9 of the machine
+		if u, ok := quota.DecodeUsage(o.Limit); ok { // available since state machine version 9
 			return refuse(ErrLimit, "%s", s.cfg.Admission.ExplainQuota(c.caller.Load(), u))
 		}
 		return refuse(ErrLimit, "the client has reached its limit of %d keys, or the cluster has reached its lock limit; delete some keys, or give them a TTL", keyop.MaxKeysPerClient)
@@ -221,8 +222,8 @@ func errInvalid() error {
 		keyop.MaxKeys, keyop.MaxValue, keyop.MaxTTL/(24*time.Hour))
 }
 
-// warnOfTwins logs a warning if a take seems to come from a Redlock client with the addresses of several nodes
-// (rule R15).
+// warnOfTwins logs a warning if a take seems to come from a Redlock client that is configured with several
+// nodes' addresses (rule R15).
 func (s *Service) warnOfTwins(address string, op *keyop.Op, keys []keyop.Key) {
 	if keys[0].Twin == "" || len(op.Value) < minRandomValue {
 		return
@@ -234,8 +235,8 @@ func (s *Service) warnOfTwins(address string, op *keyop.Op, keys []keyop.Key) {
 	}
 }
 
-// ForeignValue returns what GET shows of a lock whose holder is keyop.HolderOther: "coordd:", its session and
-// its name (rule R10). The op must have had Reveal.
+// ForeignValue returns the value that GET shows for a lock whose holder is keyop.HolderOther. The value is
+// "coordd:" followed by the holder's session and name (rule R10). k must come from an op that had Reveal set.
 func ForeignValue(k keyop.Key) string {
 	return "coordd:" + k.Session.String() + ":" + protocol.DecodeWho(k.Metadata).GetName()
 }

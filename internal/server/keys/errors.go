@@ -10,7 +10,7 @@ import (
 	"coordd.dev/internal/server/apierror"
 )
 
-// After these errors a command has had no effect. The errors that wrap them have a text for the client.
+// These errors mean that the command had no effect. They are usually wrapped in an error with a message for the client.
 var (
 	ErrNoPasswords     = errors.New("this node has no credentials file, so it needs no password")
 	ErrWrongPassword   = errors.New("the password is not a valid token for this user")
@@ -24,7 +24,7 @@ var (
 // ErrUnknown means that a command may have taken effect.
 var ErrUnknown = errors.New("outcome unknown")
 
-// A refusal is one of the errors above with another text.
+// A refusal wraps one of the errors above, replacing its message.
 type refusal struct {
 	kind error
 	text string
@@ -38,7 +38,7 @@ func (r *refusal) Error() string { return r.text }
 
 func (r *refusal) Unwrap() error { return r.kind }
 
-// refusalOf converts an error of the API. It returns nil if there is none, or if it may help to try again at once.
+// refusalOf converts an API error to a refusal. It returns nil if err is nil or if an immediate retry might succeed.
 func refusalOf(err error) error {
 	if err == nil {
 		return nil

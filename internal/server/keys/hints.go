@@ -9,30 +9,32 @@ import (
 	"coordd.dev/internal/core/keyop"
 )
 
-// maxHints limits the locks of which a node knows more than its replica. Ops on further locks get a check.
+// maxHints limits the number of locks for which a node keeps hints. Ops on additional locks are checked by the leader.
 const maxHints = 4_096
 
-// hints let a follower guess that an op will succeed, and so save the check at the leader (rule R7). The log
-// decides in any case: a wrong guess only costs an entry.
+// hints let a follower predict that an op will succeed, so that it can skip the leader's check (rule R7). The log
+// still decides the outcome, so a wrong prediction only costs a log entry.
 //
-// The replica alone would guess badly, because a follower learns of a commit only with the next entry or after a
-// pause. It would not know the key that a client has just taken, and would show a free lock to all clients that
-// poll. So a hint overrides the replica until that has caught up. The zero value has no hints.
+// The replica alone would predict badly, because a follower learns of a commit only with the next entry or after
+// a delay. The replica would not yet contain a key that a client has just acquired, so every polling client would
+// see a free lock. A hint therefore overrides the replica until the replica has caught up. The zero value has no
+// hints.
 type hints struct {
 	mu      sync.Mutex
 	byName  map[string]hint
-	sweptAt uint64 // the index of the replica when outdated hints were last removed
+	sweptAt uint64 // the replica's index when outdated hints were last removed
 }
 
-// A hint is what a node knows of a lock. With neither free nor held, no op is expected to succeed.
+// A hint is this node's latest knowledge about a lock. If neither free nor held is set, no op is expected to succeed.
 type hint struct {
-	until      uint64 // the index from which the replica knows as much
+	until      uint64 // the hint is obsolete once the replica reaches this index
 	free, held bool
 	value      uint64 // if held, the hash of the key's value
 }
 
-// guess reports whether an op on one key will probably succeed. applied is the index of the replica, and
-// replicaAllows is its opinion. After true, the answer for that lock is false until noteChange or the next entry.
+// guess reports whether an op on a single key is likely to succeed. applied is the replica's index, and replicaAllows
+// makes the prediction from the replica alone. Once guess has returned true for a lock, it returns false for that
+// lock until noteChange is called or the next entry is applied.
 func (h *hints) guess(op *keyop.Op, applied uint64, replicaAllows func() bool) bool {
 	name := op.Names[0]
 	h.mu.Lock()
@@ -53,7 +55,7 @@ func (k hint) allows(op *keyop.Op) bool {
 	return k.held && (op.Match != keyop.MatchValue || xxhash.Sum64String(op.Compare) == k.value)
 }
 
-// noteChange notes that an op has changed its one key in the entry with this index.
+// noteChange records that a single-key op changed its key in the entry at index.
 func (h *hints) noteChange(op *keyop.Op, index, applied uint64) {
 	value, free := op.Compare, op.Verb == keyop.Free
 	if op.Verb == keyop.Take || op.SetValue {
@@ -64,7 +66,7 @@ func (h *hints) noteChange(op *keyop.Op, index, applied uint64) {
 	h.put(op.Names[0], hint{until: index, free: free, held: !free, value: xxhash.Sum64String(value)}, applied)
 }
 
-// put stores a hint, and reports whether there was room. It requires mu.
+// put stores a hint, and reports whether there was room. The caller must hold mu.
 func (h *hints) put(name string, k hint, applied uint64) bool {
 	if len(h.byName) == maxHints && applied > h.sweptAt {
 		maps.DeleteFunc(h.byName, func(_ string, old hint) bool { return old.until <= applied })

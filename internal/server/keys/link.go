@@ -14,41 +14,42 @@ import (
 )
 
 const (
-	// maxOpenOps limits the ops of a session that have no outcome yet. All their results must fit into the one
-	// message that answers an Attach.
+	// maxOpenOps limits a session's outstanding ops. All of their results must fit in the single response to an Attach.
 	maxOpenOps = 1_024
 
-	// maxBatchBytes is the size from which a batch of checks takes no further op.
+	// maxBatchBytes is the size at which a batch of checks is considered full.
 	maxBatchBytes = 512 << 10
 )
 
-// A link carries the ops of all Redis clients with one principal to the leader.
+// A link carries ops to the leader for all Redis clients that share a principal.
 type link struct {
 	service   *Service
 	principal string
-	window    chan struct{} // has a token for each op without an outcome
+	window    chan struct{} // semaphore with one token per outstanding op
 
 	mu       sync.Mutex
 	session  *session      // nil before the first op; may have retired
-	waiting  []*checkEntry // for the next batch
-	checking bool          // a goroutine sends batches
+	waiting  []*checkEntry // ops for the next batch
+	checking bool          // a goroutine is sending batches
 }
 
 // A checkEntry is an op in a batch of checks. Its results are valid once done is closed.
 type checkEntry struct {
 	op        []byte
-	abandoned <-chan struct{} // closed when nobody waits for the entry any more
+	abandoned <-chan struct{} // closed when the caller has stopped waiting
 	done      chan struct{}
 	check     Check
 	err       error
 }
 
-// context returns the context for calls at the leader. address is that of the client that causes them, or "".
+// context returns a context for calls to the leader. address is the address of the client on whose behalf they
+// are made, or "".
 func (l *link) context(address string) context.Context {
 	return admission.WithNodeCaller(l.service.ctx, l.principal, address, l.service.cfg.NodeID)
 }
 
-// check asks the leader whether it refuses op, unless that is unlikely (rule R7). It tries until ctx ends.
+// check asks the leader whether it rejects op, unless a rejection is unlikely (rule R7). It retries until ctx is
+// cancelled.
 func (l *link) check(ctx context.Context, op *keyop.Op) (Check, error) {
 	s := l.service
 	if err := s.checkUsable(ctx, op); err != nil || op.Verb == keyop.Read || l.maySkipCheck(op) {
@@ -70,9 +71,9 @@ func (l *link) check(ctx context.Context, op *keyop.Op) (Check, error) {
 	}
 }
 
-// maySkipCheck reports whether this node is a follower that expects op to succeed. It must be in contact with the
-// leader, because a check without an answer has had no effect, while the outcome of an op would be unknown. With
-// Queue the leader must see every try (rule R9).
+// maySkipCheck reports whether this node is a follower that expects op to succeed. The node must also be in
+// contact with the leader: a check that times out has no effect, whereas an op that times out has an unknown
+// outcome. If op.Queue is set, the leader must see every attempt (rule R9).
 func (l *link) maySkipCheck(op *keyop.Op) bool {
 	s := l.service
 	if now, _ := s.cfg.Log.Leadership(); now.Leading || now.LeaderID == "" || s.unreached.Load() || op.Queue || len(op.Names) > 1 {
@@ -106,8 +107,8 @@ func (l *link) checkOnce(ctx context.Context, op *keyop.Op) (Check, error) {
 	}
 }
 
-// sendChecks sends one batch after the other until no op waits. The ops that come meanwhile share the next
-// batch, so a thousand clients that poll cost the leader few calls.
+// sendChecks sends batches, one at a time, until no ops are waiting. Ops that arrive in the meantime share the
+// next batch, so even a thousand polling clients cause only a few calls to the leader.
 func (l *link) sendChecks() {
 	for batch := l.nextBatch(); len(batch) > 0; batch = l.nextBatch() {
 		req := new(coordv1.CheckKeysRequest)
@@ -129,7 +130,7 @@ func (l *link) sendChecks() {
 	}
 }
 
-// nextBatch takes the ops for the next call. If there are none, the caller must end.
+// nextBatch removes and returns the ops for the next call. If there are none, the calling goroutine must exit.
 func (l *link) nextBatch() []*checkEntry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -160,8 +161,8 @@ func parseCheck(in *coordv1.KeyCheck) (c Check, err error) {
 	return c, err
 }
 
-// send gives the op of the client at address to the session, which it opens if there is none. It waits until ctx
-// ends if too many ops have no outcome yet.
+// send submits op to the link's session on behalf of the client at address, opening a session if necessary. If
+// too many ops are outstanding, it waits until one finishes or ctx is cancelled.
 func (l *link) send(ctx context.Context, address string, op *keyop.Op) (*call, error) {
 	select {
 	case l.window <- struct{}{}:
@@ -169,7 +170,7 @@ func (l *link) send(ctx context.Context, address string, op *keyop.Op) (*call, e
 		return nil, ErrUnavailable
 	}
 	class := clientsession.ClassChange
-	if op.Verb == keyop.Read || op.Verb == keyop.Undo { // it does no harm to execute these twice
+	if op.Verb == keyop.Read || op.Verb == keyop.Undo { // these ops are idempotent
 		class = clientsession.ClassRead
 	}
 	body := op.Encode()
@@ -188,8 +189,8 @@ func (l *link) send(ctx context.Context, address string, op *keyop.Op) (*call, e
 	return c, nil
 }
 
-// undo frees the keys that a take has created, once its outcome is known. It returns when they are free, or
-// when the service closes.
+// undo waits for a take's outcome and releases the keys that the take created. It returns once they are
+// released, or when the service closes.
 func (l *link) undo(take *call) {
 	<-take.done
 	o, err := take.outcome()

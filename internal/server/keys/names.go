@@ -10,8 +10,9 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// The name for a key that is no valid name keeps so many bytes of its beginning and its end, for people and for
-// rules. Nodes must agree on the name to exclude each other's clients, so these never change.
+// If a key is not a valid lock name, its lock name keeps this many bytes from the key's start and end, so that
+// people can recognize it and access rules can match it. Never change these values: mutual exclusion depends on
+// all nodes computing the same name.
 const (
 	keptHead = 150
 	keptTail = 40

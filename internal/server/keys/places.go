@@ -16,20 +16,21 @@ const (
 	// sweepInterval is how often the leader looks for places whose clients have stopped polling.
 	sweepInterval = keyop.PlaceTTL / 10
 
-	// maxRefusals limits the refused takes that the leader remembers for each second. Further clients get
-	// their places later.
+	// maxRefusals limits the number of rejected takes per second that the leader remembers. Clients beyond the
+	// limit join their queues later.
 	maxRefusals = 100_000
 )
 
-// tries is what the leader remembers of clients that poll (rule R9). It is not replicated, so that a try makes
-// no entry. Nothing that is lost with it can give a lock to two clients.
+// tries is the leader's record of polling clients (rule R9). It is not replicated, so an attempt creates no
+// log entry. Losing the record can never cause a lock to be granted to two clients.
 type tries struct {
 	seed maphash.Seed
 
 	mu     sync.Mutex
-	places map[core.SessionID]time.Time // the last try of each
+	places map[core.SessionID]time.Time // time of each place's last attempt
 
-	// The last refusal of takes without a place, by the hash of their takeID. Each PlaceTTL, recent becomes older.
+	// These maps hold the time of the last rejection of each take that has no place, keyed by the hash of its
+	// takeID. They are rotated every PlaceTTL.
 	recent, older map[uint64]time.Time
 	recentSince   time.Time
 }
@@ -38,7 +39,8 @@ func newTries() tries {
 	return tries{seed: maphash.MakeSeed(), places: make(map[core.SessionID]time.Time)}
 }
 
-// noteRefusal notes that a take was refused, and reports whether an equal one was within PlaceTTL.
+// noteRefusal records that a take was rejected, and reports whether an identical take was rejected within
+// the last PlaceTTL.
 func (t *tries) noteRefusal(op *keyop.Op, now time.Time) bool {
 	id := maphash.Comparable(t.seed, idOf(op))
 	t.mu.Lock()
@@ -56,15 +58,16 @@ func (t *tries) noteRefusal(op *keyop.Op, now time.Time) bool {
 	return now.Sub(last) <= keyop.PlaceTTL
 }
 
-// notePlace notes that the client of a place has tried again.
+// notePlace records that a queued client has retried.
 func (t *tries) notePlace(place core.SessionID, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.places[place] = now
 }
 
-// silent returns those of the places whose last try was PlaceTTL ago, as many as may end in one entry, and
-// forgets all others than the remaining ones. A place that it does not know counts as tried now.
+// silent returns the places whose last attempt was at least PlaceTTL ago, up to the number that one entry
+// may end. Afterwards, t tracks only the places in the argument that were not returned. A place that t has
+// not seen before is treated as if its client had just retried.
 func (t *tries) silent(places []core.SessionID, now time.Time) (silent []core.SessionID) {
 	remaining := make(map[core.SessionID]time.Time, len(places))
 	t.mu.Lock()
@@ -83,10 +86,10 @@ func (t *tries) silent(places []core.SessionID, now time.Time) (silent []core.Se
 	return silent
 }
 
-// EndSilentPlaces ends the places of clients that have stopped polling, until ctx ends. Run it while the node
-// leads. It sets no timer while there are no places.
+// EndSilentPlaces removes clients that have stopped polling from their queues, until ctx is cancelled. Run
+// it while this node is the leader. It uses no timer while there are no places.
 func (c *Checker) EndSilentPlaces(ctx context.Context) {
-	c.tries.silent(nil, time.Now()) // the tries of an earlier term say nothing about this one
+	c.tries.silent(nil, time.Now()) // forget the attempts from earlier terms
 	for c.replica.AwaitPlaces(ctx) && pause(ctx, sweepInterval, nil) {
 		if silent := c.tries.silent(c.replica.Places(), time.Now()); len(silent) > 0 {
 			c.log.Submit(machine.AppendCommand(nil, &machine.EndPlaces{Sessions: silent}), 0, raftstore.Urgent, nil)

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	probeLimit = time.Second            // for the leader's answer to a probe
-	probePause = 250 * time.Millisecond // after each probe
+	probeLimit = time.Second            // timeout for one probe
+	probePause = 250 * time.Millisecond // delay after each probe
 )
 
 // Ready returns nil if this node can execute ops, and otherwise ErrUnavailable with the reason. It does not wait.
@@ -29,12 +29,12 @@ func (s *Service) Ready() error {
 	return nil
 }
 
-// ProbeLeader begins to find out whether this node can call the leader, for later calls of Ready. The client must
-// be authenticated.
+// ProbeLeader starts a background check of whether this node can reach the leader. Later calls to Ready reflect
+// the result. The client must be authenticated.
 func (c *Client) ProbeLeader() { c.service.linkOf(c.Principal()).probeLeader() }
 
-// probeLeader calls the leader in the background until it answers. A node may hear the leader, and still be unable
-// to call it.
+// probeLeader calls the leader in the background until it responds. The probe is needed because a node might
+// receive messages from the leader and yet be unable to call it.
 func (l *link) probeLeader() {
 	s := l.service
 	if s.probing.Swap(true) {
@@ -59,8 +59,8 @@ func (l *link) probeLeader() {
 	})
 }
 
-// checkUsable returns an error while the cluster cannot execute op. It waits for the upgrade that a new
-// cluster begins with.
+// checkUsable returns an error while the cluster cannot execute op. In a new cluster, it waits for the initial
+// version upgrade.
 func (s *Service) checkUsable(ctx context.Context, op *keyop.Op) error {
 	state, needed := s.cfg.Replica.State(), (&machine.Op{Type: machine.OpKey, KeyOp: op}).Version()
 	if state.Version < needed && s.cfg.Replica.AwaitVersion(ctx, needed) < needed {

@@ -17,41 +17,41 @@ import (
 )
 
 const (
-	sendLimit    = 2 * time.Second       // after which an op is not sent any more (rule R5)
-	outcomeLimit = 3 * time.Second       // to wait after that for the outcome of an op that was sent
-	retryPause   = 20 * time.Millisecond // after a call to the leader has failed, unless the leader has changed
-	closeLimit   = time.Second           // to undo takes and to close sessions when the node stops
-	warnInterval = 10 * time.Minute      // between two warnings about Redlock clients
+	sendLimit    = 2 * time.Second       // how long the node tries to send an op (rule R5)
+	outcomeLimit = 3 * time.Second       // additional wait for the outcome of an op that was sent
+	retryPause   = 20 * time.Millisecond // backoff after a failed call to the leader; cut short by a leader change
+	closeLimit   = time.Second           // time allowed for undoing takes and closing sessions at shutdown
+	warnInterval = 10 * time.Minute      // minimum time between warnings about Redlock clients
 )
 
-// Options are what an operator can choose.
+// Options are the settings that an operator can configure.
 type Options struct {
-	// UniqueValues is the promise that no two acquisitions have the same value. A take then succeeds if the
-	// key has its value already (rule R6).
+	// UniqueValues declares that no two acquisitions use the same value. A take then succeeds if the key
+	// already has the take's value (rule R6).
 	UniqueValues bool
 
-	// Queue gives clients that poll a place in the queue of the lock (rule R9).
+	// Queue gives polling clients a place in the lock's queue (rule R9).
 	Queue bool
 }
 
-// A Leader makes calls at the leader, which may be this node. Their contexts come from
+// A Leader makes calls to the cluster's leader, which may be this node. The contexts must come from
 // admission.WithNodeCaller.
 type Leader interface {
-	// IsLocal reports whether this node leads and serves.
+	// IsLocal reports whether this node is the leader and is serving clients.
 	IsLocal() bool
 
-	// Ready returns an error unless this node is a working member that knows the leader.
+	// Ready returns an error unless this node is a healthy member that knows the leader.
 	Ready() error
 
 	CheckKeys(ctx context.Context, req *coordv1.CheckKeysRequest) (*coordv1.CheckKeysResponse, error)
 	Renew(ctx context.Context, req *coordv1.RenewRequest) (*coordv1.RenewResponse, error)
 
-	// Attach serves the stream of a session until it ends.
+	// Attach serves a session's stream until it ends.
 	Attach(stream Stream) error
 }
 
-// A Stream is the stream of a session of this node, as the leader sees it. Recv returns at the latest when
-// the context ends.
+// A Stream is the leader's end of one of this node's session streams. Recv must return when the context is
+// cancelled.
 type Stream interface {
 	Context() context.Context
 	Recv() (*coordv1.AttachRequest, error)
@@ -64,7 +64,7 @@ type Config struct {
 	NodeID, NodeName string
 
 	Leader    Leader
-	Checker   *Checker // of this node
+	Checker   *Checker // this node's Checker
 	Log       *raftstore.Log
 	Replica   *replica.Replica
 	Admission *admission.Controller
@@ -72,14 +72,14 @@ type Config struct {
 	Logger    *slog.Logger
 }
 
-// A Service serves the Redis clients of one node. Several goroutines may use it at once.
+// A Service serves the Redis clients of one node. It is safe for concurrent use.
 type Service struct {
 	cfg       Config
 	takes     pendingTakes
 	hints     hints
 	warnings  *rate.Limiter
-	probing   atomic.Bool // a goroutine calls the leader until it answers
-	unreached atomic.Bool // its last call has failed
+	probing   atomic.Bool // a goroutine is probing the leader
+	unreached atomic.Bool // the last probe failed
 
 	ctx     context.Context //nolint:containedctx // ends the goroutines, which begin when a client needs them
 	cancel  context.CancelFunc
@@ -87,7 +87,7 @@ type Service struct {
 	running sync.WaitGroup
 
 	mu     sync.Mutex
-	closed bool             // no goroutine starts any more
+	closed bool             // no new goroutines may start
 	links  map[string]*link // by principal; the credentials file limits their number
 }
 
@@ -101,8 +101,9 @@ func New(cfg Config) *Service {
 	return s
 }
 
-// Close undoes the takes whose clients have left and closes the sessions of the node, for a second at most or
-// until ctx ends. Then it waits for all goroutines. Call it once.
+// Close rolls back the takes of disconnected clients and closes the node's sessions. It gives up after
+// closeLimit, or when ctx is cancelled. It then waits for all goroutines to exit. Close must be called
+// only once.
 func (s *Service) Close(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, closeLimit)
 	defer cancel()
@@ -116,7 +117,7 @@ func (s *Service) Close(ctx context.Context) {
 	s.cancel()
 }
 
-// start runs f in a goroutine for which Close waits. It returns false if the service is closed.
+// start runs f in a goroutine that Close waits for. It returns false if the service is closed.
 func (s *Service) start(f func()) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -138,7 +139,7 @@ func (s *Service) linkOf(principal string) *link {
 	return l
 }
 
-// Acknowledgers returns how many other nodes must have an entry before it is committed.
+// Acknowledgers returns how many other nodes must store an entry before it is committed.
 func (s *Service) Acknowledgers() int {
 	voters := 0
 	for _, m := range s.cfg.Log.Engine().Members() {
@@ -149,7 +150,7 @@ func (s *Service) Acknowledgers() int {
 	return voters / 2
 }
 
-// pause waits before the next try, but not once changed is closed. It returns false if ctx ends first.
+// pause waits for d, or until changed is closed. It returns false if ctx is cancelled first.
 func pause(ctx context.Context, d time.Duration, changed <-chan struct{}) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()

@@ -13,19 +13,19 @@ import (
 )
 
 const (
-	// sessionTTL is the lease of the sessions of a node. No --max-ttl is lower.
+	// sessionTTL is the TTL of the node's own sessions. --max-ttl cannot be set below it.
 	sessionTTL = 10 * time.Second
 
-	idleLimit    = 10 * time.Second // after which a session without calls is closed
-	attachLimit  = 3 * time.Second  // for the answer to an Attach
-	tickInterval = time.Second      // at which a session looks whether something is due
+	idleLimit    = 10 * time.Second // how long a session without calls stays open
+	attachLimit  = 3 * time.Second  // timeout for the response to an Attach
+	tickInterval = time.Second      // how often a session checks whether to renew or retire
 
-	maxRetryPause = 500 * time.Millisecond // between two streams that are refused for a lasting reason
+	maxRetryPause = 500 * time.Millisecond // backoff after a stream is rejected with a persistent error
 )
 
-// A session is the session in which a link sends its ops. Package clientsession decides what is sent and sent
-// again, and opens another session in the cluster if one is lost. The session holds nothing: it only makes
-// each op take effect once.
+// A session carries a link's ops. Package clientsession decides what to send and resend, and opens a new
+// cluster session if the old one is lost. The session never holds any locks. Its only purpose is to ensure
+// that each op takes effect only once.
 type session struct {
 	link     *link
 	opener   string // the address of the client whose op opened it, for the audit log
@@ -34,14 +34,14 @@ type session struct {
 
 	mu       sync.Mutex
 	state    *clientsession.Session
-	calls    map[clientsession.CallID]*call // without a final event
+	calls    map[clientsession.CallID]*call // calls that have not received their final event
 	lastUsed time.Time
-	stream   *stream // the latest; nil before the first
-	refusal  error   // why the latest stream was refused, if waiting does not help
+	stream   *stream // the latest stream; nil before the first
+	refusal  error   // why the latest stream was rejected, if the error is persistent
 
-	retired   bool                 // it takes no more calls
-	closeCall clientsession.CallID // 0 before it retires
-	closed    chan struct{}        // closed at the event of closeCall
+	retired   bool                 // the session accepts no more calls
+	closeCall clientsession.CallID // 0 until the session retires
+	closed    chan struct{}        // closed when closeCall completes
 }
 
 func newSession(l *link, opener string) *session {
@@ -56,8 +56,8 @@ func newSession(l *link, opener string) *session {
 
 func (s *session) now() time.Duration { return time.Since(s.began) }
 
-// start begins a call, for which the caller has put a token into the window of the link. It returns nil if
-// the session has retired.
+// start starts a call. The caller must already have acquired a token in the link's window. start returns
+// nil if the session has retired.
 func (s *session) start(class clientsession.Class, op []byte) *call {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -70,7 +70,8 @@ func (s *session) start(class clientsession.Class, op []byte) *call {
 	return c
 }
 
-// withdraw keeps a call from being sent, or sent again. If it has had no effect, its event is Ended.
+// withdraw prevents a call from being sent or resent. If the call has had no effect, its final event has
+// the status Ended.
 func (s *session) withdraw(c *call) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -95,7 +96,8 @@ func (s *session) whyUnavailable() error {
 	return ErrUnavailable
 }
 
-// dispatch acts on a change of state: it finishes calls, and wakes or ends the stream. It requires mu.
+// dispatch reacts to a change in s.state. It completes finished calls, and wakes or cancels the stream.
+// The caller must hold mu.
 func (s *session) dispatch() {
 	for _, e := range s.state.TakeEvents() {
 		if c := s.calls[e.Call]; c != nil {
@@ -110,7 +112,7 @@ func (s *session) dispatch() {
 	s.wakeStream()
 }
 
-// finish gives a call its final event. It requires mu.
+// finish delivers a call's final event. The caller must hold mu.
 func (s *session) finish(c *call, e clientsession.Event) {
 	delete(s.calls, c.id)
 	c.event = e
@@ -118,7 +120,7 @@ func (s *session) finish(c *call, e clientsession.Event) {
 	<-s.link.window
 }
 
-// wakeStream tells the stream that there may be a frame to send. It requires mu.
+// wakeStream tells the stream that there may be a frame to send. The caller must hold mu.
 func (s *session) wakeStream() {
 	if s.stream == nil {
 		return
@@ -129,7 +131,7 @@ func (s *session) wakeStream() {
 	}
 }
 
-// abort retires the session at once. The outcomes of its calls are unknown.
+// abort retires the session immediately. The outcomes of its calls are unknown.
 func (s *session) abort() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -176,7 +178,7 @@ func (s *session) retire(force bool) {
 	}
 }
 
-// renew renews the lease if that is due.
+// renew renews the lease if a renewal is due.
 func (s *session) renew(ctx context.Context) {
 	s.mu.Lock()
 	lease, due := s.state.Renew(s.now())
@@ -191,15 +193,15 @@ func (s *session) renew(ctx context.Context) {
 		Leases: []*coordv1.Lease{{SessionId: lease.Session, Secret: lease.Secret[:]}},
 	})
 	if err != nil || len(response.GetRenewals()) != 1 {
-		return // the next tick tries again
+		return // the next tick retries
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.state.Renewed(s.now(), lease, clientsession.Renewal(response.GetRenewals()[0])) // both have the same values
+	s.state.Renewed(s.now(), lease, clientsession.Renewal(response.GetRenewals()[0])) // the two enums have the same values
 	s.dispatch()
 }
 
-// keepAttached runs one stream after the other until ctx ends.
+// keepAttached opens a stream, and reopens it whenever it fails, until ctx is cancelled.
 func (s *session) keepAttached(ctx context.Context) {
 	for {
 		wait := retryPause
@@ -231,7 +233,7 @@ func (s *session) connect(ctx context.Context) *stream {
 	return s.stream
 }
 
-// disconnect handles the end of a stream. It reports whether the stream was refused for a lasting reason.
+// disconnect handles the end of a stream. It reports whether the stream was rejected with a persistent error.
 func (s *session) disconnect(st *stream, err error) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

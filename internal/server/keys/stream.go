@@ -12,24 +12,25 @@ import (
 	"coordd.dev/internal/core/clientsession"
 )
 
-// maxFrameOps limits the ops of a frame. So many of the largest ops are below the limit of a message.
+// maxFrameOps limits the number of ops in a frame. Even if they all have the maximum size, the frame stays
+// below the message size limit.
 const maxFrameOps = 48
 
-// errStale ends a stream whose session was lost before the Attach was answered.
+// errStale ends a stream whose session was lost before the Attach response arrived.
 var errStale = errors.New("the stream has no session")
 
-// A stream implements Stream. The goroutines of the leader's side, or of the forwarder, call its methods, so an
-// op needs no goroutine of this package on its way.
+// A stream implements Stream. Its methods are called directly by the goroutines of the leader's stream handler,
+// or of the forwarder, so an op does not have to pass through a goroutine in this package.
 type stream struct {
 	owner      *session
 	attach     clientsession.Attach
 	ctx        context.Context //nolint:containedctx // streams of gRPC have one
 	cancel     context.CancelFunc
-	unanswered *time.Timer   // cancels the stream unless its Attach is answered
-	wake       chan struct{} // has a token if there may be a frame
+	unanswered *time.Timer   // cancels the stream if the Attach response does not arrive in time
+	wake       chan struct{} // signaled when there may be a frame to send
 
 	attachSent bool   // only Recv uses it
-	session    uint64 // 0 until the Attach is answered; guarded by the mutex of owner
+	session    uint64 // 0 until the Attach response arrives; guarded by owner.mu
 }
 
 func newStream(ctx context.Context, owner *session, attach clientsession.Attach) *stream {
@@ -55,7 +56,7 @@ func (st *stream) Recv() (*coordv1.AttachRequest, error) {
 		select {
 		case <-st.wake:
 			if len(st.owner.link.window) > 1 {
-				runtime.Gosched() // other connections that can run add their ops, which then share a frame
+				runtime.Gosched() // let other runnable connections add their ops to the same frame
 			}
 		case <-st.ctx.Done():
 			return nil, context.Cause(st.ctx)

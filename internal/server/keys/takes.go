@@ -9,19 +9,20 @@ import (
 	"coordd.dev/internal/core/keyop"
 )
 
-// pendingTakes are the takes that may have created keys, and were neither answered nor undone yet (rule R6).
-// The zero value has none.
+// pendingTakes tracks the takes that may have created keys but have been neither replied to nor rolled back
+// (rule R6). The zero value is ready to use.
 type pendingTakes struct {
 	mu    sync.Mutex
 	takes map[takeID][]chan struct{} // each is closed when its take is settled
 }
 
-// A takeID is equal for a take and its repetition, and for rivals with a constant value.
+// A takeID identifies a take and its retries. Competing clients that use the same constant value also get the
+// same takeID.
 type takeID struct{ owner, name, value string }
 
 func idOf(op *keyop.Op) takeID { return takeID{op.Owner, op.Names[0], op.Value} }
 
-// add makes a take pending until settle is called.
+// add marks a take as pending until settle is called.
 func (p *pendingTakes) add(op *keyop.Op) (settle func()) {
 	id, settled := idOf(op), make(chan struct{})
 	p.mu.Lock()
@@ -40,8 +41,8 @@ func (p *pendingTakes) add(op *keyop.Op) (settle func()) {
 	}
 }
 
-// awaitEqual waits for the pending takes that op may be a repetition of, or until ctx ends. It also waits for
-// those whose connection seems alive, because the node may not have noticed its end yet.
+// awaitEqual waits for the pending takes that op may be a retry of, or until ctx is cancelled. It waits even
+// for takes whose connection seems alive, because the node may not have noticed a disconnect yet.
 func (p *pendingTakes) awaitEqual(ctx context.Context, op *keyop.Op) {
 	p.mu.Lock()
 	earlier := slices.Clone(p.takes[idOf(op)])
@@ -49,7 +50,7 @@ func (p *pendingTakes) awaitEqual(ctx context.Context, op *keyop.Op) {
 	awaitClosed(ctx, earlier)
 }
 
-// awaitAll waits for all takes that are pending now, or until ctx ends.
+// awaitAll waits for all currently pending takes, or until ctx is cancelled.
 func (p *pendingTakes) awaitAll(ctx context.Context) {
 	p.mu.Lock()
 	all := slices.Concat(slices.Collect(maps.Values(p.takes))...)
