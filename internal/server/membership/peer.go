@@ -10,19 +10,19 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// A Peer is the answer of a node that is asked what it is.
+// A Peer is a node's description of itself, as returned by Config.Ask.
 type Peer struct {
 	NodeID    string
 	ClusterID string // "" if the node belongs to no cluster yet
-	Address   string // where other nodes reach its peer port
-	Client    string // where it serves clients; "" if unknown
-	// Replaces is the member that the node was before it gave up its damaged data, or "".
+	Address   string // its advertised peer address
+	Client    string // its client address; "" if unknown
+	// Replaces is the member id that the node had before it discarded its corrupt data, or "".
 	Replaces string
-	// Member reports whether the node has ever been in a configuration of the cluster.
+	// Member reports whether the node has ever been part of the cluster's configuration.
 	Member bool
-	// NotReady says why clients cannot use the node. It is "" if they can, or if the node is too old to tell.
+	// NotReady says why clients cannot use the node. It is "" if they can, or if the node is too old to report it.
 	NotReady string
-	// ManualUpgrade keeps the cluster at its version of the machine, whichever node leads.
+	// ManualUpgrade keeps the cluster at its current state machine version, regardless of which node is the leader.
 	ManualUpgrade bool
 	// Details is for display. It is nil if the node is too old to report it.
 	Details *coordv1.MemberDetails
@@ -32,21 +32,20 @@ type Peer struct {
 // A Contact is what a node knows about a member that may be down.
 type Contact struct {
 	Name   string    // "" if unknown
-	Client string    // where the member serves clients; "" if unknown
-	Heard  time.Time // when it last answered; zero if it did not when it was asked last
+	Client string    // the member's client address; "" if unknown
+	Heard  time.Time // time of its last response; zero if the most recent query failed
 }
 
-// askTimeout limits how long the reconciler waits for the answer of a node.
+// askTimeout limits how long the reconciler waits for a node's response.
 const askTimeout = 2 * time.Second
 
-// A reply is the answer of the node at a member's address. It need not come from that member.
+// A reply is the response from a member's address. It might come from a different node than that member.
 type reply struct {
 	peer Peer
 	err  error
 }
 
-// askAll asks the nodes at the addresses of all other members, at the same time. It returns their
-// replies by member id.
+// askAll queries the addresses of all other members concurrently. It returns the replies, keyed by member id.
 func (r *Reconciler) askAll(ctx context.Context, members []raftstore.Member) map[string]reply {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout+r.cfg.SetupAllowance())
 	defer cancel()
@@ -69,13 +68,14 @@ func (r *Reconciler) askAll(ctx context.Context, members []raftstore.Member) map
 	return views
 }
 
-// responds reports whether a member runs at its address in the configuration.
+// responds reports whether a member responded at its configured address.
 func (r *Reconciler) responds(views map[string]reply, id string) bool {
 	v, asked := views[id]
 	return id == r.cfg.NodeID || asked && v.err == nil && v.peer.NodeID == id && v.peer.ClusterID == r.cfg.ClusterID
 }
 
-// countVoters returns how many voters there are without one of them, and how many of these answer.
+// countVoters returns the number of voters that responded and the total number of voters. Both counts exclude
+// the member whose id is without.
 func (r *Reconciler) countVoters(views map[string]reply, members []raftstore.Member, without string) (answer, voters int) {
 	for _, m := range members {
 		if !m.Voter || m.ID == without {
@@ -89,13 +89,14 @@ func (r *Reconciler) countVoters(views map[string]reply, members []raftstore.Mem
 	return answer, voters
 }
 
-// AskVoters asks all voters without one of them. It returns how many there are, and how many answer.
+// AskVoters queries the members, and returns the number of voters that responded and the total number of
+// voters. Both counts exclude the member whose id is without.
 func (r *Reconciler) AskVoters(ctx context.Context, members []raftstore.Member, without string) (answer, voters int) {
 	return r.countVoters(r.askAll(ctx, members), members, without)
 }
 
-// replaces reports whether a node that answers at the address of a member takes its place. If that member gave up
-// its data before it got a vote, the node still names the member before it.
+// replaces reports whether p, which responded at m's address, is m's replacement. If m discarded its data
+// before it became a voter, p.Replaces still holds the id of m's predecessor.
 func (p *Peer) replaces(m raftstore.Member) bool {
 	return p.Replaces == m.ID || p.Replaces != "" && !m.Voter
 }

@@ -15,15 +15,17 @@ import (
 )
 
 const (
-	// Interval is the time between two checks of the members, shortInterval while something is left
-	// to do.
+	// Interval is the time between membership checks. shortInterval is used instead while there is
+	// pending work.
 	Interval      = 5 * time.Second
 	shortInterval = 500 * time.Millisecond
 
-	// compareInterval is how often the states of the members are compared, if any entry was applied.
+	// compareInterval is how often the members' states are compared, provided that new entries have
+	// been applied.
 	compareInterval = 10 * time.Second
 
-	// askInterval is a little longer than the time after which an idle follower learns of the last entry.
+	// askInterval is slightly longer than it takes an idle follower to learn that the last entry is
+	// committed.
 	askInterval = 100 * time.Millisecond
 )
 
@@ -34,54 +36,55 @@ type Config struct {
 	Leader    *replica.Leadership
 	NodeID    string
 	ClusterID string
-	Ask       func(ctx context.Context, address string) (Peer, error) // asks the node at a peer address what it is
-	Heard     func(nodeID string) string                              // the peer address that a member last gave as its own, or ""
+	Ask       func(ctx context.Context, address string) (Peer, error) // queries the node at a peer address
+	Heard     func(nodeID string) string                              // returns a member's last advertised peer address, or ""
 	Logger    *slog.Logger
 
 	SetupAllowance func() time.Duration // the time to add to the timeout of Ask
 
-	ManualUpgrade  bool          // this node leaves the switch to a new version of the machine to an operator
+	ManualUpgrade  bool          // only an operator may switch to a new state machine version
 	InitialVersion func() uint64 // the version that all initial members support, or 0 if it is unknown
 }
 
-// A Reconciler looks after the members of the cluster while this node leads.
+// A Reconciler maintains the cluster's membership while this node is the leader.
 type Reconciler struct {
 	cfg     Config
-	changed chan struct{} // has a token if the members changed: look at them now
+	changed chan struct{} // signaled by Hurry to trigger an immediate check
 
-	unreachable atomic.Int64 // members that did not answer the last check
+	unreachable atomic.Int64 // members that did not respond to the last check
 }
 
-// New returns a Reconciler. It does nothing until Run.
+// New returns a Reconciler. It does nothing until Run is called.
 func New(cfg Config) *Reconciler {
 	return &Reconciler{cfg: cfg, changed: make(chan struct{}, 1)}
 }
 
-// Hurry has Run check the members now, because their configuration changed.
+// Hurry makes Run check the members immediately. Call it after changing the configuration.
 func (r *Reconciler) Hurry() {
 	select {
 	case r.changed <- struct{}{}:
-	default: // that is about to happen
+	default: // a check is already pending
 	}
 }
 
-// Unreachable returns how many members did not answer the last check. It is 0 while Run does not run.
+// Unreachable returns the number of members that did not respond to the last check. It returns 0
+// unless Run is active.
 func (r *Reconciler) Unreachable() int64 { return r.unreachable.Load() }
 
-// A leaderTerm is the state of Run, for one term of this node's leadership.
+// A leaderTerm holds Run's state for one term of this node's leadership.
 type leaderTerm struct {
 	*Reconciler
 	applied   uint64    // log index at the last check
-	compared  time.Time // time of the last comparison of states
+	compared  time.Time // time of the last state comparison
 	index     uint64    // log index of that comparison
-	version   uint64    // of the machine when the wall time of this term was committed; 0 before
-	revision  uint64    // of the last change before the wall time was committed
-	announced bool      // this node has logged that a switch of the version waits for an operator
+	version   uint64    // state machine version when this term last committed a WallTime; 0 until then
+	revision  uint64    // last revision before that WallTime was committed
+	announced bool      // this node has logged that an upgrade is waiting for an operator
 
 	tokensAhead bool // the fencing tokens were ahead of the clock at the last check
 }
 
-// Run checks the members again and again until ctx ends. Call it when this node begins to lead.
+// Run checks the members periodically until ctx is cancelled. Call it when this node becomes the leader.
 func (r *Reconciler) Run(ctx context.Context) {
 	t := &leaderTerm{Reconciler: r, compared: time.Now(), index: r.cfg.Replica.Index()}
 	defer r.unreachable.Store(0)
@@ -132,7 +135,7 @@ func (t *leaderTerm) reconcile(ctx context.Context) (settled bool) {
 		t.compared = time.Now()
 		t.compareStates(ctx, members)
 	}
-	return settled && !upgrading // else the last old member may restart soon
+	return settled && !upgrading // check often during an upgrade, because the last old member may restart soon
 }
 
 // reconcileMember takes the next step for one member.
@@ -141,28 +144,29 @@ func (t *leaderTerm) reconcileMember(ctx context.Context, m raftstore.Member, me
 	v := views[m.ID]
 	switch {
 	case m.ID == t.cfg.NodeID && len(members) == 1:
-		return nil // an unchanged configuration proves that the node was always alone
+		return nil // leave the configuration unchanged, as proof that the node has always been alone
 	case m.ID == t.cfg.NodeID:
 		return t.updateAddress(ctx, m, members)
 	case t.responds(views, m.ID):
 		if m.Voter || t.applied == 0 || v.peer.Applied < t.applied {
 			return nil
 		}
-		// The member has what this node had applied at the last check, so it is not far behind.
+		// The member has applied everything that this node had applied at the last check, so it is not far
+		// behind.
 		m.Voter = true
 		t.cfg.Logger.Info("member has caught up; promoting it to voter", "node", m.ID, "applied", v.peer.Applied)
 		failpoint.Here(failpoint.MemberCaughtUp)
 		return engine.SetMember(ctx, m)
 	case m.Address != AddressOf(m) && isTaken(members, AddressOf(m)):
-		return engine.RemoveMember(ctx, m.ID) // the node that replaces it is a member already
+		return engine.RemoveMember(ctx, m.ID) // its replacement is already a member
 	case v.err == nil && v.peer.ClusterID == t.cfg.ClusterID && v.peer.replaces(m):
 		return t.replace(ctx, m, members, views)
 	}
 	return t.updateAddress(ctx, m, members)
 }
 
-// updateAddress changes the address of a member that has moved. It first asks the node at the new
-// address whether it is that member.
+// updateAddress changes the address of a member that has moved. It first verifies that the node at
+// the new address is that member.
 func (t *leaderTerm) updateAddress(ctx context.Context, m raftstore.Member, members []raftstore.Member) error {
 	at := t.cfg.Heard(m.ID)
 	if at == "" || at == m.Address || isTaken(members, at) {
@@ -170,7 +174,7 @@ func (t *leaderTerm) updateAddress(ctx context.Context, m raftstore.Member, memb
 	}
 	p, err := t.cfg.Ask(ctx, at)
 	if err != nil || p.NodeID != m.ID || p.ClusterID != t.cfg.ClusterID {
-		return nil // the next check asks again
+		return nil // the next check retries
 	}
 	t.cfg.Logger.Info("member has moved", "node", m.ID, "from", m.Address, "to", at)
 	m.Address = at
@@ -187,16 +191,16 @@ func isTaken(members []raftstore.Member, address string) bool {
 	return false
 }
 
-// replacedMark is appended to the address of a member whose place another node takes, because raft
-// does not accept two members with one address. The configuration keeps the mark, so that the next
+// replacedMark is appended to the address of a member that is being replaced, because Raft does not
+// allow two members to share an address. The mark is stored in the configuration, so that the next
 // leader can finish the replacement.
 const replacedMark = "#replaced"
 
-// AddressOf returns the peer address of a member, without the mark that a replaced member has.
+// AddressOf returns a member's peer address, without the suffix that marks a replaced member.
 func AddressOf(m raftstore.Member) string { return strings.TrimSuffix(m.Address, replacedMark) }
 
-// replace gives the place of a member that gave up its data to the new node at the same address.
-// The old member can never come back.
+// replace replaces a member that has discarded its data with the new node at the same address. The
+// old member can never return.
 func (t *leaderTerm) replace(ctx context.Context, m raftstore.Member, members []raftstore.Member, views map[string]reply) error {
 	if answer, voters := t.countVoters(views, members, m.ID); 2*answer <= voters {
 		t.cfg.Logger.Warn("cannot replace a member that discarded its data: too few voters are reachable",
@@ -219,15 +223,15 @@ func (t *leaderTerm) replace(ctx context.Context, m raftstore.Member, members []
 	return t.cfg.Log.Engine().RemoveMember(ctx, m.ID)
 }
 
-// compareStates has all members hash their state after the same entry, and commits the hashes, so
-// that a node whose state differs can stop (rule H3).
+// compareStates makes all members hash their state at the same log index, and commits the hashes,
+// so that a node whose state has diverged can stop (rule H3).
 func (t *leaderTerm) compareStates(ctx context.Context, members []raftstore.Member) {
 	if now := t.cfg.Replica.State(); now.Version < core.VersionOfCheckpoints || now.Index == t.index || len(members) < 2 {
 		return
 	}
 	index, err := t.propose(ctx, &machine.Checkpoint{})
 	if err != nil {
-		return // another node leads, and compares
+		return // the next leader will compare the states
 	}
 	views := t.awaitApplied(ctx, index, members)
 	v := &machine.HashReport{Index: index}
@@ -247,8 +251,8 @@ func (t *leaderTerm) compareStates(ctx context.Context, members []raftstore.Memb
 	}
 }
 
-// awaitApplied asks the members until those that answer have applied the entry at index, or
-// askTimeout has passed. A member that is further behind is compared next time.
+// awaitApplied polls the members until all that respond have applied the entry at index, or until
+// askTimeout has passed. A member that is still behind then is left for the next comparison.
 func (t *leaderTerm) awaitApplied(ctx context.Context, index uint64, members []raftstore.Member) map[string]reply {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout+t.cfg.SetupAllowance())
 	defer cancel()
@@ -274,13 +278,14 @@ func (t *leaderTerm) propose(ctx context.Context, c machine.Command) (index uint
 	return index, err
 }
 
-// proposeWallTime commits the time of the wall clock if something changed since the last time.
+// proposeWallTime commits the current wall-clock time if the state has changed since the last
+// WallTime command.
 func (t *leaderTerm) proposeWallTime(ctx context.Context) {
 	version, revision := t.cfg.Replica.State().Version, t.cfg.Replica.Journal.LastRevision()
 	if version < core.VersionOfWallTime || version == t.version && revision == t.revision {
 		return
 	}
-	if _, err := t.propose(ctx, &machine.WallTime{Now: time.Now().UnixMilli()}); err == nil { // else it is tried again
+	if _, err := t.propose(ctx, &machine.WallTime{Now: time.Now().UnixMilli()}); err == nil { // on failure, the next check retries
 		t.version, t.revision = version, revision
 	}
 }

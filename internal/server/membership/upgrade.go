@@ -12,12 +12,12 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// memberVersions sums up which versions of the machine the members know.
+// memberVersions summarizes the state machine versions that the members support.
 type memberVersions struct {
-	common, latest uint64 // that all of those know that answer, and that one of them knows
-	oldest         string // a member that knows only common
-	silent         string // a member that does not answer, or ""
-	manual         bool   // a member leaves the switch to an operator
+	common, latest uint64 // highest version supported by all responding members, and by any of them
+	oldest         string // a member that supports nothing newer than common
+	silent         string // a member that did not respond, or ""
+	manual         bool   // some member is configured for manual upgrades
 }
 
 func (r *Reconciler) versionsOf(members []raftstore.Member, views map[string]reply) memberVersions {
@@ -46,13 +46,13 @@ func (t *leaderTerm) useInitialVersion(ctx context.Context) {
 	}
 }
 
-// upgrade has the cluster use the newest version of the machine that all members know (rule H2), unless one of
-// them leaves that to an operator. It reports whether the next check may find a switch to make.
+// upgrade switches the cluster to the newest state machine version that all members support (rule H2), unless a
+// member is configured for manual upgrades. It reports whether a later check might still have to switch.
 func (t *leaderTerm) upgrade(ctx context.Context, members []raftstore.Member, views map[string]reply) (expected bool) {
 	now, v := t.cfg.Replica.State().Version, t.versionsOf(members, views)
 	possible := v.silent == "" && v.common > now
 	switch {
-	case v.manual && now > 1: // a new cluster begins with version 1, and has no release to return to
+	case v.manual && now > 1: // a new cluster starts at version 1 and has no earlier release to roll back to
 		if possible && !t.announced {
 			t.cfg.Logger.Info("all members support a newer state machine version, but --manual-upgrade is set; "+
 				"to switch, run: coordctl upgrade finish", "version", v.common, "in_use", now)
@@ -68,9 +68,9 @@ func (t *leaderTerm) upgrade(ctx context.Context, members []raftstore.Member, vi
 	return t.cfg.Replica.State().Version < machine.Version
 }
 
-// NextVersion asks the members, and returns the version of the machine to which the cluster can switch from
-// the version now. That is now itself if no member knows a newer one. An error names the member that prevents
-// the switch.
+// NextVersion queries the members and returns the state machine version that the cluster can switch to. It
+// returns now, the current version, if no member supports a newer one. If a member prevents the switch, the
+// error identifies it.
 func (r *Reconciler) NextVersion(ctx context.Context, now uint64) (uint64, error) {
 	members := r.cfg.Log.Engine().Members()
 	switch v := r.versionsOf(members, r.askAll(ctx, members)); {
