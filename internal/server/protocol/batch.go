@@ -18,7 +18,7 @@ func parseBatch(in *coordv1.SendAll) *machine.Batch {
 	}
 }
 
-// clipElements is like [Clip] for the elements of a batch.
+// clipElements is like [Clip] but for the elements of a batch.
 func clipElements(in [][]byte) []string {
 	in = in[:min(len(in), core.MaxBatch+1)]
 	out, room := make([]string, len(in)), core.MaxBatchBytes

@@ -11,13 +11,13 @@ import (
 	"coordd.dev/internal/server/apierror"
 )
 
-// A lineageRequest is a unary call that can name the holds that its caller keeps while it waits (rule G1).
+// A lineageRequest is a unary request that can list the holds that its caller keeps while waiting (rule G1).
 type lineageRequest interface {
 	GetLineage() []*coordv1.NamedHold
 	GetSite() string
 }
 
-// checkLineage refuses the same lineages as the machine, whose answer would not say what is wrong.
+// checkLineage rejects the same lineages as the state machine does, but with an error that explains what is wrong.
 func checkLineage(action string, holds []*coordv1.NamedHold) error {
 	if len(holds) > core.MaxLineage {
 		return apierror.Invalid(action, fmt.Sprintf("lineage has %d holds", len(holds)), fmt.Sprintf("include only the latest %d", core.MaxLineage))
@@ -36,8 +36,8 @@ func checkLineage(action string, holds []*coordv1.NamedHold) error {
 	return nil
 }
 
-// explainDeadlock describes each waiter in the cycle, in the text and in a detail. The machine does not
-// remember them for a retry.
+// explainDeadlock describes each waiter in the cycle, both in the message and in an error detail. The state
+// machine does not store the cycle, so it is empty on a retry.
 func explainDeadlock(cycle []machine.CycleWait) explanation {
 	u := explanation{reason: coordv1.Reason_REASON_DEADLOCK}
 	parts := []string{"the call would complete a cycle of calls that wait for each other"}
@@ -51,7 +51,7 @@ func explainDeadlock(cycle []machine.CycleWait) explanation {
 
 func cycleWaitText(w *machine.CycleWait) string {
 	text := partyName(&machine.Party{Session: w.ID.Session, Metadata: w.Metadata, Note: w.Note})
-	if len(w.Holds) > 0 { // the previous waiter wants the first one
+	if len(w.Holds) > 0 { // the previous waiter in the cycle wants the first hold
 		text += " holds " + refText(w.Holds[0]) + " and"
 	}
 	text += " waits for " + refText(w.Wants)

@@ -264,7 +264,7 @@ func ParseKind(k coordv1.Kind) core.Kind {
 	if k <= coordv1.Kind_KIND_UNSPECIFIED || k > coordv1.Kind(core.NumKinds) {
 		return UnknownKind
 	}
-	return core.Kind(k) // both have the same values
+	return core.Kind(k) // the two enums have the same values
 }
 
 func parseCommit(c coordv1.Commit) core.Commit {

@@ -7,7 +7,7 @@ import (
 	"coordd.dev/internal/core/wire"
 )
 
-// ParseKeyOp decodes the op of a Redis client that another node has sent.
+// ParseKeyOp decodes a Redis client's op that was received from another node.
 func ParseKeyOp(data []byte) (*keyop.Op, error) {
 	d := wire.NewDecoder(data)
 	op := keyop.DecodeOp(d)
@@ -17,7 +17,7 @@ func ParseKeyOp(data []byte) (*keyop.Op, error) {
 	return op, nil
 }
 
-// ParseKeyResult decodes the result of such an op.
+// ParseKeyResult decodes the result of a Redis client's op.
 func ParseKeyResult(data []byte) (keyop.Result, error) {
 	d := wire.NewDecoder(data)
 	r := keyop.DecodeResult(d)

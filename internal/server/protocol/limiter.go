@@ -10,15 +10,15 @@ import (
 	"coordd.dev/internal/server/apierror"
 )
 
-// This file converts and checks the calls of limiters, and explains their refusals.
+// This file converts and validates rate limiter calls, and explains why they are rejected.
 
-// parseBucket converts the settings that a call names. Without any, it accepts the stored ones.
+// parseBucket converts the bucket settings in a call. A nil bucket matches whatever settings are stored.
 func parseBucket(b *coordv1.TokenBucket) (rate core.Rate, burst int64) {
 	switch {
 	case b == nil:
 		return 0, core.AnyCapacity
 	case b.GetBurst() < 0:
-		return 0, core.AnyCapacity - 1 // the machine refuses it
+		return 0, core.AnyCapacity - 1 // an invalid value, which the state machine rejects
 	}
 	return core.NewRate(b.GetRate()), b.GetBurst()
 }
@@ -27,7 +27,7 @@ func parseBucket(b *coordv1.TokenBucket) (rate core.Rate, burst int64) {
 func ParseLimiterOp(out *machine.Op, in *coordv1.LimiterOp) {
 	op := &machine.LimiterOp{Tokens: in.GetTokens(), Reservation: clipBytes(in.GetReservation(), machine.ReservationSize)}
 	if verb := in.GetVerb(); verb > 0 && verb <= coordv1.LimiterVerb_LIMITER_VERB_SET {
-		op.Verb = machine.LimiterVerb(verb) // both have the same values
+		op.Verb = machine.LimiterVerb(verb) // the two enums have the same values
 	}
 	op.Rate, op.Burst = parseBucket(in.GetBucket())
 	if op.Verb == machine.LimiterSet {
@@ -38,7 +38,7 @@ func ParseLimiterOp(out *machine.Op, in *coordv1.LimiterOp) {
 	out.Type, out.On, out.LimiterOp = machine.OpLimiter, Object(core.Limiter, in.GetName()), op
 }
 
-// CheckLimiterOp checks an op on a limiter that comes from a call without a stream.
+// CheckLimiterOp validates a limiter op from a unary call.
 func CheckLimiterOp(action string, in *coordv1.LimiterOp) error {
 	if err := CheckName(action, in.GetName()); err != nil {
 		return err
@@ -64,7 +64,7 @@ func CheckLimiterOp(action string, in *coordv1.LimiterOp) error {
 	}
 }
 
-// checkTokens checks a request for tokens. A count of 0 stands for 1.
+// checkTokens validates a request for tokens. A count of 0 means 1.
 func checkTokens(action string, count int64, b *coordv1.TokenBucket) error {
 	if count < 0 || count > core.MaxTokens {
 		return apierror.Invalid(action, fmt.Sprintf("count is %d", count), fmt.Sprintf("choose a value from 1 to %d", int64(core.MaxTokens)))
@@ -79,7 +79,7 @@ func checkBucket(action string, b *coordv1.TokenBucket) error {
 	return CheckCount(action, "burst", b.GetBurst())
 }
 
-// EncodeBucket returns the settings of a limiter, or nil for another kind or if nothing is stored.
+// EncodeBucket returns a limiter's settings. It returns nil if the object is not a stored limiter.
 func EncodeBucket(kind core.Kind, stored bool, t *core.Properties) *coordv1.TokenBucket {
 	if kind != core.Limiter || !stored {
 		return nil
@@ -87,7 +87,7 @@ func EncodeBucket(kind core.Kind, stored bool, t *core.Properties) *coordv1.Toke
 	return &coordv1.TokenBucket{Rate: t.Rate.PerSecond(), Burst: t.Limit}
 }
 
-// limiterState says why nobody can take tokens now.
+// limiterState explains why no tokens are currently available.
 func limiterState(d *machine.Description) string {
 	text := fmt.Sprintf("the limiter has %.0f of %d tokens and gains %g per second", math.Floor(d.Tokens), d.Limit, d.Rate.PerSecond())
 	if d.Waiting > 0 {
@@ -96,8 +96,8 @@ func limiterState(d *machine.Description) string {
 	return text
 }
 
-// bucketMismatchText returns what is wrong with the bucket of an arm, or "" if it does not contradict a
-// limiter that has this burst.
+// bucketMismatchText explains how an arm's bucket conflicts with the stored limiter, which has the given
+// burst. It returns empty strings if there is no conflict.
 func bucketMismatchText(a core.Arm, burst int64, stored func(core.Object) core.Properties) (cause, hint string) {
 	if a.On.Kind != core.Limiter || a.Limit == core.AnyCapacity {
 		return "", ""

@@ -14,13 +14,13 @@ import (
 	"coordd.dev/internal/multistream"
 )
 
-// Limits of one AttachResponse. A frame ends with the outcome that reaches one of them.
+// Limits for one AttachResponse. The outcome that reaches either limit is the last one in its frame.
 const (
 	MaxFrameOutcomes = 4096
 	MaxFrameBytes    = 256 << 10
 )
 
-// Estimated sizes in an outbox and in a message.
+// Estimated sizes, used for both outboxes and messages.
 const (
 	OutcomeBytes   = 48
 	SlotRangeBytes = 24
@@ -28,8 +28,8 @@ const (
 	entryBytes     = 32
 )
 
-// An Outcome is a machine.Event of a call without the fields that only other events have. It takes
-// much less space, because an outbox may have many.
+// An Outcome is a compact form of the machine.Event for a call's result. It omits the fields that
+// only other events use, because an outbox may hold many outcomes.
 type Outcome struct {
 	Seq         core.Seq
 	Token       core.Token
@@ -57,7 +57,7 @@ func NewOutcome(e *machine.Event) Outcome {
 	}
 }
 
-// HoldSeq returns the seq of the call if it has got a hold, and otherwise 0.
+// HoldSeq returns the call's seq if the call was granted a hold, and 0 otherwise.
 func (o *Outcome) HoldSeq() uint64 {
 	if o.Code != core.Granted {
 		return 0
@@ -94,8 +94,8 @@ func partiesSize(parties []machine.Party) int {
 	return n
 }
 
-// EncodeOutcomes converts as many outcomes as one frame may have, and returns the rest. gRPC may
-// keep a message after sending it, so its memory is never used again.
+// EncodeOutcomes converts as many outcomes as fit in one frame, and returns the rest. It never
+// reuses a message's memory, because gRPC may retain a message after sending it.
 func EncodeOutcomes(batch []Outcome) (*coordv1.AttachResponse, []Outcome) {
 	n, size := 0, 0
 	for n < len(batch) && n < MaxFrameOutcomes && size < MaxFrameBytes {
@@ -124,7 +124,8 @@ func EncodeOutcomes(batch []Outcome) (*coordv1.AttachResponse, []Outcome) {
 	return &coordv1.AttachResponse{Frame: frame}, batch[n:]
 }
 
-// Bytes returns nil for an empty text, so that its field takes no space in the message.
+// Bytes converts s to a byte slice. It returns nil for an empty string, so that the field takes no
+// space in the message.
 func Bytes(s string) []byte {
 	if s == "" {
 		return nil
@@ -132,7 +133,7 @@ func Bytes(s string) []byte {
 	return []byte(s)
 }
 
-// EncodeCycleWait converts one wait of a deadlock.
+// EncodeCycleWait converts one wait in a deadlock cycle.
 func EncodeCycleWait(w *machine.CycleWait) *coordv1.CycleWait {
 	out := &coordv1.CycleWait{
 		SessionId: uint64(w.ID.Session), Who: DecodeWho(w.Metadata), Note: w.Note, Wants: EncodeRef(w.Wants), Skipped: int64(w.Skipped),
@@ -226,7 +227,7 @@ func EncodeParty(p *machine.Party) *coordv1.Party {
 	}
 }
 
-// traceID returns the id in a trace context as hexadecimal text, or "".
+// traceID returns the trace id from a trace context in hexadecimal, or "".
 func traceID(trace string) string {
 	if len(trace) != traceSize {
 		return ""
@@ -234,7 +235,7 @@ func traceID(trace string) string {
 	return hex.EncodeToString([]byte(trace[:16]))
 }
 
-// DecodeWho decodes the description of a client that ParseTerms encoded. It returns nil if another
+// DecodeWho decodes a client description that was encoded by ParseTerms. It returns nil if another
 // version of coordd encoded it differently.
 func DecodeWho(who string) *coordv1.Who {
 	if who == "" {
@@ -247,10 +248,10 @@ func DecodeWho(who string) *coordv1.Who {
 	return out
 }
 
-// Duration converts nanoseconds.
+// Duration converts nanoseconds to a protobuf duration.
 func Duration(nanos int64) *durationpb.Duration { return durationpb.New(time.Duration(nanos)) }
 
-// OptionalDuration converts nanoseconds for a field that is not set if they are 0.
+// OptionalDuration is like Duration, but returns nil for 0.
 func OptionalDuration(nanos int64) *durationpb.Duration {
 	if nanos == 0 {
 		return nil
@@ -258,8 +259,9 @@ func OptionalDuration(nanos int64) *durationpb.Duration {
 	return Duration(nanos)
 }
 
-// EncodeAttached converts the answer to an Attach. If the session replaces another, the answer has
-// all results of that one, because clients settle their calls by the first message.
+// EncodeAttached builds the response to an Attach. If the session replaces another, the response
+// includes all of the old session's results, because clients resolve their pending calls from the
+// first message.
 func EncodeAttached(e *machine.Event, node string, version uint64) *coordv1.AttachResponse {
 	out := &coordv1.Attached{
 		SessionId:       uint64(e.Session),
@@ -290,11 +292,11 @@ func encodeReplaced(o *machine.Outcome) *coordv1.Outcome {
 	}
 }
 
-// fitReplaced makes an answer fit that is too large for clients. First it leaves out the calls
-// without an effect: if replaced_last_seq is 0, clients assume this of all calls that are missing.
-// If that is not enough, some results are sent without a code, and clients report their outcome as
-// unknown. That happens only with versions of the machine below 4, or with tens of thousands of
-// results.
+// fitReplaced shrinks an Attached response that is too large for clients. It first omits the calls
+// that had no effect, and sets replaced_last_seq to 0, which tells clients that all missing calls
+// had no effect. If that is not enough, it sends some results without a code, and clients report
+// their outcome as unknown. This happens only before state machine version 4, or with tens of
+// thousands of results.
 func fitReplaced(out *coordv1.Attached, left []machine.Outcome) {
 	out.ReplacedLastSeq, out.Replaced = 0, out.Replaced[:0]
 	size := proto.Size(out)
@@ -318,15 +320,16 @@ func fitReplaced(out *coordv1.Attached, left []machine.Outcome) {
 	}
 }
 
-// ElementSize returns the size of m as an element of a repeated field with a number below 16.
+// ElementSize returns the encoded size of m as an element of a repeated field whose field number is
+// below 16.
 func ElementSize(m proto.Message) int { return 1 + protowire.SizeBytes(proto.Size(m)) }
 
-// MaxAnswerBytes limits each message that a server sends. gRPC clients accept 4 MiB by default; the
-// difference is for what surrounds the measured part.
+// MaxAnswerBytes limits the size of each message that a server sends. gRPC clients accept 4 MiB by
+// default; the margin leaves room for the enclosing fields.
 const MaxAnswerBytes = 4<<20 - 1<<10
 
-// NumFitting returns how many of the first items together reach limit bytes. It is at least 1
-// unless there are no items.
+// NumFitting returns the length of the shortest prefix of items whose total size reaches the limit,
+// or len(items) if there is none. The result is at least 1 unless items is empty.
 func NumFitting[T any](items []T, most int, size func(*T) int) int {
 	for i, sum := 0, 0; i < len(items); i++ {
 		if sum >= most {

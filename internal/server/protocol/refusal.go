@@ -18,13 +18,14 @@ import (
 	"coordd.dev/internal/server/apierror"
 )
 
-// This file explains why the machine refused a call with a request id, by its code and its op.
+// This file explains why the state machine rejected a unary call, based on the call's op and result code.
 
-// UnderAnotherID ends the text of each refusal that the machine remembers for the request id: a
-// retry with the same id gets the same answer again.
+// UnderAnotherID is appended to the hint of each rejection that the state machine stores under the
+// request id. A retry with the same id would get the same rejection.
 const UnderAnotherID = " (use a new request_id)"
 
-// An explanation says why the machine refused a call, for people and for programs.
+// An explanation describes why the state machine rejected a call, in both human-readable and
+// machine-readable form.
 type explanation struct {
 	reason      coordv1.Reason
 	cause, hint string
@@ -40,12 +41,12 @@ func RefusalError(action string, c *machine.Call, o *Outcome, stored func(core.O
 		return status.Errorf(codes.Internal, "%s: unexpected state machine result %v", action, o.Code)
 	}
 	if u.reason != coordv1.Reason_REASON_CLOSED && u.reason != coordv1.Reason_REASON_CUT_SHORT && u.metadata[apierror.MetaDropped] == "" {
-		u.hint += UnderAnotherID // no other call helps with a closed channel, a round that was cut short or dropped data
+		u.hint += UnderAnotherID // a new call would not help with a closed channel, a round that was cut short, or dropped data
 	}
 	return apierror.New(u.reason, action, u.cause, u.hint, u.metadata, u.details...)
 }
 
-// explain has one line for each code.
+// explain returns the explanation for an outcome's code.
 func explain(op *machine.Op, o *Outcome, stored func(core.Object) core.Properties) explanation {
 	value := map[string]string{apierror.MetaValue: strconv.FormatInt(o.Value, 10)}
 	switch o.Code {
@@ -86,7 +87,7 @@ func explain(op *machine.Op, o *Outcome, stored func(core.Object) core.Propertie
 			"check which tasks are unfinished, and use a wait group with a different name", armMetadata(op, o), nil}
 	case core.Deadlock:
 		return explainDeadlock(o.Cycle)
-	case core.Forbidden: // only on streams; package admission refuses other calls
+	case core.Forbidden: // only on streams; package admission rejects unary calls earlier
 		return explanation{reason: coordv1.Reason_REASON_FORBIDDEN, cause: "the caller lacks permission for this operation", hint: "obtain the permission, then retry"}
 	case core.Granted, core.Done:
 		return explanation{coordv1.Reason_REASON_INVALID, "this request_id was used for another kind of call",
@@ -96,7 +97,7 @@ func explain(op *machine.Op, o *Outcome, stored func(core.Object) core.Propertie
 	}
 }
 
-// armMetadata says which arm the outcome is about, if the call has several.
+// armMetadata identifies the arm that the outcome refers to, if the call has several.
 func armMetadata(op *machine.Op, o *Outcome) map[string]string {
 	if len(op.Wait.Arms) < 2 {
 		return nil
@@ -104,7 +105,8 @@ func armMetadata(op *machine.Op, o *Outcome) map[string]string {
 	return map[string]string{apierror.MetaArm: strconv.FormatUint(uint64(o.Arm), 10)}
 }
 
-// explainBusy says who holds the object. The machine does not remember that for a retry.
+// explainBusy describes who holds the object. The state machine does not store the holders with the
+// result, so they are missing on a retry.
 func explainBusy(op *machine.Op, o *Outcome) explanation {
 	u := explanation{reason: coordv1.Reason_REASON_BUSY, cause: "the object was not available", hint: "retry, or omit the try field to wait"}
 	switch d := o.Description; {
@@ -122,11 +124,11 @@ func explainBusy(op *machine.Op, o *Outcome) explanation {
 }
 
 const (
-	maxHoldersNamed = 3   // holders that a message names
-	maxQuotedBytes  = 100 // bytes of each text that it quotes
+	maxHoldersNamed = 3   // maximum number of holders listed in a message
+	maxQuotedBytes  = 100 // maximum length of each quoted string
 )
 
-// obstacles returns a text such as ": held 2m by host-a pid 812 (billing), 3 ahead".
+// obstacles describes what blocks a call, for example ": held 2m by host-a pid 812 (billing), 3 ahead".
 func obstacles(d *machine.Description) string {
 	switch d.On.Kind {
 	case core.Channel:
@@ -157,7 +159,7 @@ func obstacles(d *machine.Description) string {
 	return b.String()
 }
 
-// channelState says why nobody can send to a channel or receive from it now.
+// channelState explains why a send or receive on a channel would block.
 func channelState(d *machine.Description) string {
 	switch {
 	case !d.Stored:
@@ -171,7 +173,7 @@ func channelState(d *machine.Description) string {
 	}
 }
 
-// partyName names a holder in the same way as the errors of the Go client.
+// partyName formats a holder in the same way as the Go client's errors do.
 func partyName(p *machine.Party) string {
 	who := DecodeWho(p.Metadata)
 	host, pid, why := who.GetMetadata()["host"], who.GetMetadata()["pid"], p.Note
@@ -191,7 +193,7 @@ func partyName(p *machine.Party) string {
 	return s
 }
 
-// ShortDuration formats nanoseconds without the digits that do not matter.
+// ShortDuration formats a duration in nanoseconds, rounded for display.
 func ShortDuration(nanos int64) string {
 	d := time.Duration(nanos)
 	if d >= 10*time.Second {
@@ -227,8 +229,8 @@ func closedText(op *machine.Op, arm uint32) (cause, hint string) {
 	}
 }
 
-// explainMismatch names the object that has another capacity, limit or codec. The object may have
-// changed or be gone by now; then only the value from the outcome is known.
+// explainMismatch identifies the object whose capacity, limit or codec differs from the call's. If
+// the object has since changed or been deleted, only the value from the outcome is known.
 func explainMismatch(op *machine.Op, value int64, stored func(core.Object) core.Properties) explanation {
 	u := explanation{reason: coordv1.Reason_REASON_MISMATCH, metadata: map[string]string{}}
 	switch {
@@ -257,7 +259,7 @@ func explainMismatch(op *machine.Op, value int64, stored func(core.Object) core.
 	return u
 }
 
-// sizeMismatchText says which object has value as its capacity, limit or burst.
+// sizeMismatchText explains a mismatch in capacity, limit or burst. value is the object's actual setting.
 func sizeMismatchText(op *machine.Op, value int64, stored func(core.Object) core.Properties) (cause, hint string) {
 	if op.Type == machine.OpResize {
 		return "the channel was created with capacity 0, which cannot be changed", "choose another name"
@@ -303,7 +305,7 @@ func armsOf(op *machine.Op) []core.Arm {
 	}
 }
 
-// invalidText says what is wrong with an op that only the machine can check. value is the limit
+// invalidText explains an invalid argument that only the state machine can detect. value is the limit
 // that the op exceeds.
 func invalidText(op *machine.Op, value int64) (cause, hint string) {
 	switch op.Type {
@@ -386,7 +388,7 @@ func notFoundText(op *machine.Op) (cause, hint string) {
 	}
 }
 
-// ReadRefused returns the error of a read that the map refused.
+// ReadRefused returns the error for a rejected map read.
 func ReadRefused(action string, r *machine.Read, result machine.ReadResult, stored func(core.Object) core.Properties) error {
 	op := &machine.Op{Type: machine.OpMap, On: r.On, MapOp: &r.Op}
 	u := explain(op, &Outcome{Code: result.Code, Value: result.Value}, stored)

@@ -21,7 +21,8 @@ func explainLimit(value int64) explanation {
 	}, nil}
 }
 
-// LimitText returns the name of a limit that is not a quota, and says what it limits. Each has another value.
+// LimitText returns the name, cause and hint for a limit that is not a quota. The limit is identified by its
+// value, since no two limits have the same one.
 func LimitText(value int64) (name, cause, hint string) {
 	switch value {
 	case table.MaxEntries:
@@ -34,20 +35,21 @@ func LimitText(value int64) (name, cause, hint string) {
 		name, cause, hint = "session", "the session has reached its limit of %d wait groups with unfinished tasks", "finish some tasks, then retry"
 	case lock.MaxSlotRanges:
 		name, cause, hint = apierror.LimitWaits, "the client has reached its limit of %d slot ranges", "release permits by count instead"
-	default: // a retry before version 9 of the machine, which does not remember the resource
+	default: // a retry before state machine version 9, which did not store the resource
 		name, cause, hint = "cluster", "the cluster has reached a limit of %d", "see coordctl usage, then retry"
 	}
 	return name, fmt.Sprintf(cause, value), hint
 }
 
-// QuotaError returns the error for a call that a quota or a limit of the cluster has refused.
+// QuotaError returns the error for a call that exceeded a quota or a cluster-wide limit.
 func QuotaError(action, cause, hint string, u quota.Usage) error {
 	return apierror.New(coordv1.Reason_REASON_LIMIT, action, cause, hint, map[string]string{
 		apierror.MetaValue: strconv.FormatInt(u.Limit, 10), apierror.MetaLimit: limitName(u), apierror.MetaResource: u.Resource.String(),
 	})
 }
 
-// limitName returns the name of a limit by which programs and apierror decide whether it helps to wait.
+// limitName returns the limit name for a usage. Clients and package apierror use the name to decide whether
+// to retry after a delay.
 func limitName(u quota.Usage) string {
 	switch r := u.Resource; {
 	case r == quota.Sessions:

@@ -20,10 +20,10 @@ import (
 	"coordd.dev/lock"
 )
 
-// defaultWaitLimit is how long a call waits if the request does not say it.
+// defaultWaitLimit is how long a call waits if the request does not specify a wait limit.
 const defaultWaitLimit = 30 * time.Second
 
-// ParseLease returns a call for the session of a lease.
+// ParseLease validates a lease and returns a call in the lease's session.
 func ParseLease(action string, l *coordv1.Lease) (*machine.Call, error) {
 	if l.GetSessionId() == 0 {
 		return nil, apierror.Invalid(action, "lease has no session_id", "use the lease that OpenSession returned")
@@ -35,7 +35,7 @@ func ParseLease(action string, l *coordv1.Lease) (*machine.Call, error) {
 	return &machine.Call{Session: core.SessionID(l.GetSessionId()), Secret: HashSecret(l.GetSecret())}, nil
 }
 
-// ParseCall returns a call for the session of a lease, with a request id.
+// ParseCall is like ParseLease, but also validates and sets the request id.
 func ParseCall(action string, l *coordv1.Lease, request string) (*machine.Call, error) {
 	c, err := ParseLease(action, l)
 	if err != nil {
@@ -45,8 +45,8 @@ func ParseCall(action string, l *coordv1.Lease, request string) (*machine.Call, 
 	return c, CheckRequestID(action, "request_id", request)
 }
 
-// ParseCallAbout is ParseCall for a call about another call. The request has the id of that one,
-// target, under the name field.
+// ParseCallAbout is like ParseCall, but for a call that refers to an earlier call. target is the
+// earlier call's request id, and field is the name of the request field that contains it.
 func ParseCallAbout(action string, l *coordv1.Lease, request, field, target string) (*machine.Call, error) {
 	c, err := ParseCall(action, l, request)
 	if err != nil {
@@ -56,7 +56,7 @@ func ParseCallAbout(action string, l *coordv1.Lease, request, field, target stri
 	return c, CheckRequestID(action, field, target)
 }
 
-// CheckRequestID checks a request id that the request has under the name field.
+// CheckRequestID validates a request id. field is the name of the request field, for error messages.
 func CheckRequestID(action, field, id string) error {
 	switch {
 	case id == "" && field == "request_id":
@@ -73,7 +73,7 @@ func CheckRequestID(action, field, id string) error {
 // CheckName checks the name of an object.
 func CheckName(action, name string) error { return checkNameIn(action, "name", name) }
 
-// checkNameIn checks a name that the request has in a field.
+// checkNameIn validates the name in the given request field.
 func checkNameIn(action, field, name string) error {
 	if core.ValidName(name) {
 		return nil
@@ -97,7 +97,7 @@ func CheckSize(action, field string, n, limit int) error {
 	return nil
 }
 
-// CheckCount refuses a negative count.
+// CheckCount rejects a negative count.
 func CheckCount(action, field string, n int64) error {
 	if n < 0 {
 		return apierror.Invalid(action, fmt.Sprintf("%s is %d", field, n), "it must not be negative")
@@ -114,21 +114,20 @@ func ParseDuration(action, field string, d *durationpb.Duration, limit int64) (i
 	return n, nil
 }
 
-// A WaitRequest is a request of a call that can wait.
+// A WaitRequest is the request for a call that can wait.
 type WaitRequest interface {
 	GetWaitLimit() *durationpb.Duration
 	GetNote() string
 }
 
-// A QueuedRequest is a request of a call that waits for a hold. Only the wait for a condition has
-// no such fields, because its caller has to give up the lock first.
+// A QueuedRequest is the request for a call that waits in a queue. Every WaitRequest implements it,
+// except for AwaitSignal, whose caller must release the lock first.
 type QueuedRequest interface {
 	GetTry() bool
 	GetPriority() int32
 }
 
-// ParseWait converts the fields that all calls that wait have in common. arms are the objects to
-// wait for.
+// ParseWait converts the fields that are common to all waiting calls. arms are the objects to wait for.
 func ParseWait(ctx context.Context, action string, req WaitRequest, delay *durationpb.Duration, arms ...core.Arm) (machine.Op, error) {
 	w := machine.Wait{
 		Arms: arms, Commit: core.CommitAll,
@@ -186,7 +185,7 @@ func parseHoldOptions(action string, req WaitRequest, w *machine.Wait) (err erro
 	return checkNameIn(action, "group", w.Group)
 }
 
-// ParseLocks returns arms for locks, sorted by name. Each name may appear once.
+// ParseLocks returns arms for locks, sorted by name. Each name may appear only once.
 func ParseLocks(action string, names []string, shared bool) ([]core.Arm, error) {
 	if n := len(names); n == 0 || n > core.MaxArms {
 		return nil, apierror.Invalid(action, fmt.Sprintf("the call has %d names", n), fmt.Sprintf("specify 1 to %d names", core.MaxArms))
@@ -220,7 +219,7 @@ func ParseSelectArms(action string, in []*coordv1.Arm) ([]core.Arm, error) {
 	}
 	arms := appendArms(make([]core.Arm, 0, len(in)), in)
 	for i := range arms {
-		arms[i].On.Name = in[i].GetName() // not clipped, for messages
+		arms[i].On.Name = in[i].GetName() // restore the untruncated name, for error messages
 		if err := checkArm(action, i, in[i], &arms[i]); err != nil {
 			return nil, err
 		}
@@ -228,7 +227,7 @@ func ParseSelectArms(action string, in []*coordv1.Arm) ([]core.Arm, error) {
 	return arms, nil
 }
 
-// ParseLockAllArms converts the arms of a LockAll and sorts them. Each object may appear once.
+// ParseLockAllArms converts the arms of a LockAll and sorts them. Each object may appear only once.
 func ParseLockAllArms(action string, in []*coordv1.Arm) ([]core.Arm, error) {
 	arms, err := ParseSelectArms(action, in)
 	if err != nil {
@@ -246,14 +245,14 @@ func ParseLockAllArms(action string, in []*coordv1.Arm) ([]core.Arm, error) {
 	return arms, nil
 }
 
-// checkArm returns an error if an arm has an invalid field, or one that its kind does not have. a
-// is the converted arm; checkArm sets its default count.
+// checkArm returns an error if an arm has an invalid field, or a field that does not apply to its
+// kind. a is the converted arm, and checkArm fills in its default count.
 func checkArm(action string, i int, in *coordv1.Arm, a *core.Arm) error {
 	if err := CheckName(action, a.On.Name); err != nil {
 		return err
 	}
-	only := core.Arm{On: a.On, N: 1}   // with the fields that an arm of this kind may have
-	misplaced := in.GetBucket() != nil // a field that the conversion has dropped
+	only := core.Arm{On: a.On, N: 1}   // receives only the fields that are valid for this kind
+	misplaced := in.GetBucket() != nil // set if the conversion dropped a field
 	var err error
 	switch a.On.Kind {
 	case core.Lock:
@@ -299,7 +298,7 @@ func CheckPermits(action string, count, limit int64) error {
 	return nil
 }
 
-// ParseChannelArm returns the arm of a call for one channel.
+// ParseChannelArm validates and returns the arm for a call on a single channel.
 func ParseChannelArm(action, name string, side core.Side, capacity *int64, codec string) (core.Arm, error) {
 	a := core.Arm{On: Object(core.Channel, name), Side: side, N: 1, Limit: core.AnyCapacity, Codec: codec}
 	if capacity != nil {
@@ -314,7 +313,7 @@ func ParseChannelArm(action, name string, side core.Side, capacity *int64, codec
 	return a, CheckChannelArm(action, nil, &a)
 }
 
-// CheckChannelArm checks the arm of a channel. element is the element to send.
+// CheckChannelArm validates a channel arm. element is the element to send, if any.
 func CheckChannelArm(action string, element []byte, a *core.Arm) error {
 	switch {
 	case a.Side != core.SideSend && a.Side != core.SideRecv:
@@ -342,7 +341,7 @@ func CheckCodec(action, codec string, limit int) error {
 	return nil
 }
 
-// OnceArm returns the arm of a call for one once.
+// OnceArm returns the arm for a call on a single once object.
 func OnceArm(name string, resultOnly bool) core.Arm {
 	a := core.Arm{On: Object(core.Once, name), N: 1}
 	if resultOnly {
@@ -351,7 +350,8 @@ func OnceArm(name string, resultOnly bool) core.Arm {
 	return a
 }
 
-// ParseOnceEnd converts how the function of a once ended. The default is that it returned.
+// ParseOnceEnd converts the way in which a once's function ended. An unspecified value means that
+// the function returned.
 func ParseOnceEnd(action string, end coordv1.OnceEnd) (int64, error) {
 	switch end {
 	case coordv1.OnceEnd_ONCE_END_UNSPECIFIED, coordv1.OnceEnd_ONCE_END_RETURNED:
@@ -363,7 +363,7 @@ func ParseOnceEnd(action string, end coordv1.OnceEnd) (int64, error) {
 	}
 }
 
-// ParseObject returns the object that a request names.
+// ParseObject validates and returns the object specified in a request.
 func ParseObject(action string, kind coordv1.Kind, name string) (core.Object, error) {
 	on := core.Object{Kind: ParseKind(kind), Name: name}
 	switch {
@@ -377,7 +377,8 @@ func ParseObject(action string, kind coordv1.Kind, name string) (core.Object, er
 	return on, nil
 }
 
-// CallNameOfSeveral is CallName for a call with more objects than the one with this name.
+// CallNameOfSeveral is like CallName, but for a call on several objects. more is the number of
+// objects besides the named one.
 func CallNameOfSeveral(verb, name string, more int) string {
 	action := CallName(verb, name)
 	if more > 0 {
@@ -386,7 +387,7 @@ func CallNameOfSeveral(verb, name string, more int) string {
 	return action
 }
 
-// CallNameOfArms is CallName for a call with several arms.
+// CallNameOfArms is like CallName, but for a call with several arms.
 func CallNameOfArms(verb string, arms []*coordv1.Arm) string {
 	if len(arms) == 0 {
 		return verb
@@ -403,7 +404,7 @@ func ParseIdleTimeout(action string, d *durationpb.Duration) (int64, error) {
 	return n, nil
 }
 
-// ParseFilter returns the objects that a watch asks for, without checking them.
+// ParseFilter returns the filter for a watch request, without validating it.
 func ParseFilter(r *coordv1.WatchRequest) machine.Filter {
 	return machine.Filter{Kind: ParseKind(r.GetKind()), Name: r.GetName(), Prefix: r.GetPrefix()}
 }

@@ -10,7 +10,7 @@ import (
 
 // This file converts and checks retry policies, delays and dead letters.
 
-// ParseRetryPolicy converts a policy. No policy is the same as an empty one.
+// ParseRetryPolicy converts a policy. A nil policy is equivalent to an empty one.
 func ParseRetryPolicy(p *coordv1.RetryPolicy) *core.RetryPolicy {
 	return &core.RetryPolicy{
 		MaxAttempts: p.GetMaxAttempts(), Backoff: Nanos(p.GetBackoff()), MaxBackoff: Nanos(p.GetMaxBackoff()),
@@ -18,7 +18,7 @@ func ParseRetryPolicy(p *coordv1.RetryPolicy) *core.RetryPolicy {
 	}
 }
 
-// CheckRetryPolicy checks the policy for the channel of an arm.
+// CheckRetryPolicy validates a retry policy for the arm's channel.
 func CheckRetryPolicy(action string, a *core.Arm, p *coordv1.RetryPolicy) error {
 	first, err := ParseDuration(action, "backoff", p.GetBackoff(), int64(core.MaxDelay))
 	if err != nil {
@@ -40,7 +40,7 @@ func CheckRetryPolicy(action string, a *core.Arm, p *coordv1.RetryPolicy) error 
 	return nil
 }
 
-// CheckDeadLetter checks the name of the dead-letter channel for the channel with a name.
+// CheckDeadLetter validates deadLetter as the dead-letter channel of the named channel.
 func CheckDeadLetter(action, name, deadLetter string) error {
 	switch deadLetter {
 	case "":
@@ -51,7 +51,7 @@ func CheckDeadLetter(action, name, deadLetter string) error {
 	return checkNameIn(action, "dead_letter", deadLetter)
 }
 
-// ParseDelay checks the delay of an arm of a channel, and stores it in the arm.
+// ParseDelay validates the delay of a channel arm, and stores it in the arm.
 func ParseDelay(action string, delay *durationpb.Duration, a *core.Arm) (err error) {
 	switch a.After, err = ParseDuration(action, "delay", delay, int64(core.MaxDelay)); {
 	case a.After == 0:
@@ -64,7 +64,8 @@ func ParseDelay(action string, delay *durationpb.Duration, a *core.Arm) (err err
 	return nil
 }
 
-// Refusals that the server gives if the call names the capacity, and otherwise the machine.
+// The server detects these errors if the call specifies the channel's capacity. Otherwise, the
+// state machine does.
 const (
 	delayWithoutBuffer      = "a channel with capacity 0 cannot store a delayed element"
 	delayWithoutBufferHint  = "send without delay"

@@ -44,8 +44,8 @@ func ListSlots(ranges ...machine.SlotRange) (slots []int64) {
 	return slots
 }
 
-// SlotsBySemaphore returns the slots of a LockAll with the names from its arms. A retry may have other
-// arms than the first call; slots whose arm is missing are then left out.
+// SlotsBySemaphore groups the slots of a LockAll by semaphore, taking the names from arms. A retry may
+// have different arms than the original call, in which case slots without a matching arm are omitted.
 func SlotsBySemaphore(ranges []machine.SlotRange, arms []core.Arm) (out []*coordv1.SemaphoreSlots) {
 	for i, r := range ranges {
 		if r.Arm >= len(arms) || arms[r.Arm].On.Kind != core.Semaphore {

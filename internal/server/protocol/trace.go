@@ -11,12 +11,12 @@ import (
 	"coordd.dev/internal/telemetry"
 )
 
-// callerTraceKey is the metadata in which a forwarded call keeps the encoded trace context of its
-// client. Its traceparent names a span of the follower.
+// callerTraceKey is the metadata key under which a forwarded call carries its client's encoded trace
+// context. The traceparent header cannot be used, because it refers to the follower's span.
 const callerTraceKey = "coordd-caller-trace-bin"
 
-// callerTrace returns the encoded trace context to store with the hold of a unary call: the one that the
-// client has sent, so that waiters link to the client's span, or else that of the RPC.
+// callerTrace returns the encoded trace context to store with a unary call's hold. It prefers the
+// context that the client sent, so that waiters link to the client's span, and falls back to the RPC's.
 func callerTrace(ctx context.Context) string {
 	if forwarded := metadata.ValueFromIncomingContext(ctx, callerTraceKey); len(forwarded) > 0 {
 		return parseTrace([]byte(forwarded[0]))

@@ -10,9 +10,10 @@ import (
 	"coordd.dev/internal/server/apierror"
 )
 
-// RestrictFrame removes from a frame what the cluster's version of the machine does not have, because an
-// older node would stop at it (rule H2). It drops delegation (rule F12) and End.unused, without which a
-// call is still correct, and replaces other new ops by one that every version answers with INVALID.
+// RestrictFrame removes the features that the cluster's state machine version does not support, because an
+// older node would stop when it encountered them (rule H2). It clears delegation (rule F12) and End.unused,
+// since calls are still correct without them. It replaces any other unsupported op with one that every version
+// rejects as INVALID.
 func RestrictFrame(f *machine.Frame, version uint64) {
 	for i := range f.Ops {
 		op := &f.Ops[i]
@@ -30,8 +31,8 @@ func RestrictFrame(f *machine.Frame, version uint64) {
 	}
 }
 
-// parseRequireVersion converts a RequireVersion to an OpNoop whose N is the version. Only RestrictFrame
-// reads it; the log does not have it.
+// parseRequireVersion converts a RequireVersion to an OpNoop whose N is the version. Only RestrictFrame reads
+// N, which is not written to the log.
 func parseRequireVersion(out *machine.Op, in *coordv1.RequireVersion) {
 	out.Type, out.N = machine.OpNoop, int64(min(in.GetVersion(), math.MaxInt64))
 }
@@ -47,10 +48,10 @@ func NeededVersion(op *machine.Op) uint64 {
 	return op.Version()
 }
 
-// invalidOp returns an op that uses up its seq and is answered with INVALID: the resize of no object.
+// invalidOp returns an op that consumes its seq and is rejected as INVALID. The op is a resize without an object.
 func invalidOp(seq core.Seq) machine.Op { return machine.Op{Seq: seq, Type: machine.OpResize} }
 
-// CheckVersion refuses a call without a stream if the cluster's version of the machine is below the needed one.
+// CheckVersion rejects a unary call if the cluster's state machine version is lower than the call needs.
 func CheckVersion(action string, needed, version uint64) error {
 	if needed <= version {
 		return nil

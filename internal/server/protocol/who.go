@@ -7,24 +7,24 @@ import (
 	"coordd.dev/internal/core/query"
 )
 
-// The functions of this file read the encoded descriptions of all sessions for one answer. They do not
-// allocate, which DecodeWho would do a million times.
+// A single request can scan the encoded client descriptions of all sessions. The functions in this file
+// do so without allocating, whereas DecodeWho could make a million allocations.
 
-// Numbers of fields: of a Who, and of an entry of its metadata.
+// Field numbers in Who and in its metadata map entries.
 const (
 	fieldName, fieldMetadata, fieldPrincipal = 1, 2, 3
 	fieldKey, fieldValue                     = 1, 2
 )
 
-// cutField returns the first field of a message, and the others. number is 0 unless the field is a text
-// or a message, as all known fields of a Who are.
+// cutField splits an encoded message into its first field and the rest. number is 0 unless the field is
+// length-delimited, as all known fields of Who are.
 func cutField(message string) (number byte, value, rest string) {
 	const typeBits, bytesType, more = 3, 2, 0x80
 	if len(message) < 2 || message[0]&(more|(1<<typeBits-1)) != bytesType {
 		return 0, "", ""
 	}
 	size, start := int(message[1]), 2
-	if size >= more && len(message) > 2 { // a Who is short enough for lengths of two bytes
+	if size >= more && len(message) > 2 { // a Who is small enough that its length prefixes take at most two bytes
 		size, start = size-more+int(message[2])<<7, 3
 	}
 	if start+size > len(message) {
@@ -33,7 +33,8 @@ func cutField(message string) (number byte, value, rest string) {
 	return message[0] >> typeBits, message[start : start+size], message[start+size:]
 }
 
-// cutText returns the first text of an encoded Who, and the rest. The key of its name and its principal is "".
+// cutText returns the first string in an encoded Who, and the rest of the message. key is the metadata
+// key, or "" for the name and the principal.
 func cutText(who string) (key, value, rest string) {
 	number, field, rest := cutField(who)
 	if number == fieldName || number == fieldPrincipal {
@@ -52,8 +53,8 @@ func cutText(who string) (key, value, rest string) {
 	return key, value, rest
 }
 
-// ProcessOf returns the process that an encoded Who names, or the zero Process if it lacks the host or
-// the pid. The clients for Python and TypeScript add a random "client" to these.
+// ProcessOf returns the process described by an encoded Who, or the zero Process if the host or pid is
+// missing. The Python and TypeScript clients also set a random "client" value.
 func ProcessOf(who string) (p query.Process) {
 	for who != "" {
 		var key, value string
@@ -84,9 +85,9 @@ func PrincipalOf(who string) string {
 	return ""
 }
 
-// SessionMatcher returns a function that reports whether text is a part of a session's id in 16
-// hexadecimal digits, or of a text in its encoded Who other than a key. It returns nil for
-// an empty text, which all sessions match.
+// SessionMatcher returns a function that reports whether a session matches text. A session matches if
+// text is a substring of its id, written as 16 hexadecimal digits, or of any string in its encoded Who
+// except the metadata keys. For an empty text, which matches all sessions, SessionMatcher returns nil.
 func SessionMatcher(text string) func(id core.SessionID, who string) bool {
 	if text == "" {
 		return nil
@@ -100,7 +101,7 @@ func SessionMatcher(text string) func(id core.SessionID, who string) bool {
 				return true
 			}
 		}
-		if !part.In(who) { // most do not have it anywhere
+		if !part.In(who) { // fast path: most sessions do not contain the text at all
 			return false
 		}
 		for who != "" {
