@@ -9,13 +9,13 @@ import (
 	"strings"
 )
 
-// Hidden stands in place of a secret.
+// Hidden is the placeholder that replaces a secret.
 const Hidden = "(hidden)"
 
 const (
-	minSecret = 4       // shorter ones would match everywhere
-	minName   = 3       // in free text
-	maxNames  = 200_000 // in free text; it bounds the memory
+	minSecret = 4       // shorter secrets would match everywhere
+	minName   = 3       // minimum length of a name to recognize in free text
+	maxNames  = 200_000 // bounds the memory used for recognizing names
 )
 
 var (
@@ -28,7 +28,7 @@ var (
 	word     = regexp.MustCompile(`[^\s"'(),;=\[\]{}]+`)
 )
 
-// A Redactor removes secrets and names. Only one goroutine may use it.
+// A Redactor removes secrets and names. It is not safe for concurrent use.
 type Redactor struct {
 	key       []byte
 	keepNames bool
@@ -36,8 +36,8 @@ type Redactor struct {
 	names     map[string]struct{}
 }
 
-// New returns a Redactor. Those with the same key give a name the same hash. An empty key stands for a
-// random one. If keepNames is true, names stay as they are.
+// New returns a Redactor. Redactors with the same key hash a name to the same value. If key is empty,
+// a random key is used. If keepNames is true, names are not redacted.
 func New(key []byte, keepNames bool) *Redactor {
 	if len(key) == 0 {
 		key = []byte(rand.Text())
@@ -45,7 +45,7 @@ func New(key []byte, keepNames bool) *Redactor {
 	return &Redactor{key: key, keepNames: keepNames, names: make(map[string]struct{})}
 }
 
-// AddSecrets gives the Redactor texts that it must remove wherever they stand.
+// AddSecrets registers strings that must be removed wherever they appear.
 func (r *Redactor) AddSecrets(secrets ...string) {
 	for _, s := range secrets {
 		if s = strings.TrimSpace(s); len(s) >= minSecret {
@@ -54,7 +54,7 @@ func (r *Redactor) AddSecrets(secrets ...string) {
 	}
 }
 
-// AddNames gives the Redactor names that it must recognize in free text.
+// AddNames registers names to redact in free text.
 func (r *Redactor) AddNames(names ...string) {
 	for _, name := range names {
 		if len(name) >= minName && len(r.names) < maxNames && !r.keepNames {
@@ -63,7 +63,7 @@ func (r *Redactor) AddNames(names ...string) {
 	}
 }
 
-// Except makes the Redactor keep names in free text, such as those of nodes.
+// Except unregisters names, such as node names, so that they are not redacted in free text.
 func (r *Redactor) Except(names ...string) {
 	for _, name := range names {
 		delete(r.names, name)
@@ -80,7 +80,7 @@ func (r *Redactor) Name(name string) string {
 	return "name-" + hex.EncodeToString(mac.Sum(nil)[:6])
 }
 
-// Secrets returns a text without the secrets that it may contain.
+// Secrets returns text with all secrets removed.
 func (r *Redactor) Secrets(text string) string {
 	for _, s := range r.secrets {
 		text = strings.ReplaceAll(text, s, Hidden)
@@ -90,7 +90,7 @@ func (r *Redactor) Secrets(text string) string {
 	return bearer.ReplaceAllString(text, "$1 "+Hidden)
 }
 
-// Text returns free text without secrets, and without the names that it recognizes.
+// Text returns free text with all secrets and all recognized names removed.
 func (r *Redactor) Text(text string) string {
 	text = r.Secrets(text)
 	if r.keepNames {
@@ -106,7 +106,7 @@ func (r *Redactor) Text(text string) string {
 	})
 }
 
-// Metrics returns metrics in the text format of Prometheus without secrets, and without the names in their labels.
+// Metrics redacts metrics in the Prometheus text format. It removes secrets, and the names in labels.
 func (r *Redactor) Metrics(text string) string {
 	if !r.keepNames {
 		unescape := strings.NewReplacer(`\\`, `\`, `\"`, `"`, `\n`, "\n")
