@@ -7,40 +7,40 @@ import (
 )
 
 const (
-	// ActivityInterval is the time that one Activity covers at most.
+	// ActivityInterval is the maximum time that one Activity covers.
 	ActivityInterval = 30 * time.Second
 
 	numIntervals = int64(time.Hour / ActivityInterval)
 )
 
-// Activity is what the cluster did in one interval.
+// Activity summarizes the cluster's work during one interval.
 type Activity struct {
 	Start   time.Time     // a multiple of ActivityInterval
 	Covered time.Duration // less than ActivityInterval in the first and the last interval
 	ActivityCounts
 }
 
-// ActivityCounts are the numbers of an Activity.
+// ActivityCounts holds the counters of an Activity.
 type ActivityCounts struct {
 	Commits, Grants int64
-	Waiting         int64   // the most calls that waited at once
-	TotalWait       float64 // of the granted calls, in nanoseconds; an integer could overflow
+	Waiting         int64   // peak number of waiting calls
+	TotalWait       float64 // total wait of the granted calls, in nanoseconds; an integer could overflow
 	LongestWait     time.Duration
 }
 
-// An activityRing has the counts of the last hour. It needs no timer: whoever uses it next adds the
-// intervals that have begun since.
+// An activityRing holds the counts for the last hour. It needs no timer, because each access first adds
+// the intervals that have begun since the previous one.
 type activityRing struct {
-	origin  time.Time     // start of interval 0; zero until start
-	skipped time.Duration // the part of interval 0 before start
+	origin  time.Time     // start of interval 0; zero until start is called
+	skipped time.Duration // the part of interval 0 before start was called
 	last    int64         // number of the latest interval
-	waiting int64         // calls that wait now
+	waiting int64         // current number of waiting calls
 	counts  [numIntervals]ActivityCounts
 }
 
 func (a *activityRing) started() bool { return !a.origin.IsZero() }
 
-// start begins to count. Later times are measured on the monotonic clock, so that setting the wall clock
+// start starts counting. Later times are measured on the monotonic clock, so that setting the wall clock
 // does not disturb the intervals.
 func (a *activityRing) start(now time.Time, waiting int64) {
 	a.skipped = now.Sub(now.Truncate(ActivityInterval))
@@ -66,7 +66,7 @@ func (a *activityRing) setWaiting(now time.Time, waiting int64) *ActivityCounts 
 	return c
 }
 
-// addEntry counts an entry with its changes, after which the given number of calls wait.
+// addEntry counts a log entry and its changes. waiting is the number of waiting calls after the entry.
 func (a *activityRing) addEntry(now time.Time, changes []machine.Change, waiting int64) {
 	c := a.setWaiting(now, waiting)
 	c.Commits++
@@ -79,7 +79,7 @@ func (a *activityRing) addEntry(now time.Time, changes []machine.Change, waiting
 	}
 }
 
-// intervals returns the intervals up to now, the oldest first.
+// intervals returns the intervals up to now, oldest first.
 func (a *activityRing) intervals(now time.Time) []Activity {
 	if !a.started() {
 		return nil
@@ -94,8 +94,8 @@ func (a *activityRing) intervals(now time.Time) []Activity {
 	return list
 }
 
-// Activity returns the intervals of the last hour without a gap, the oldest first. There are none before
-// RecordTo.
+// Activity returns consecutive intervals that cover the last hour, oldest first. It returns nil until
+// RecordTo has been called.
 func (r *Replica) Activity() []Activity {
 	r.mu.Lock()
 	defer r.mu.Unlock()

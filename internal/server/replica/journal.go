@@ -10,27 +10,31 @@ import (
 
 // Limits of the journal.
 const (
-	// maxChanges is how many changes are kept. They take at most 25 MB without their texts, and cover
-	// some seconds under the heaviest load, so that an interrupted watch can continue without a gap.
+	// maxChanges is the number of changes that are retained. They take at most 25 MB, not counting their
+	// strings. Even under the heaviest load they cover several seconds, so that an interrupted watch can
+	// resume without a gap.
 	maxChanges = 1 << 17
 
-	// pageChanges is how many changes share an allocation of 6 KB. A single slice would be copied each
-	// time it grows, while the log waits.
+	// pageChanges is the number of changes in one 6 KB page. A single slice would have to be copied each
+	// time it grew, which would stall the log.
 	pageChanges = 32
 
-	// maxTextBytes limits the texts of all changes. Without it, notes of 4 KiB could take half a GB.
+	// maxTextBytes limits the total size of the changes' strings. Without it, 4 KiB notes could take
+	// half a gigabyte.
 	maxTextBytes = 24 << 20
 
 	// MaxJournalBytes is the size of a journal with maxChanges and maxTextBytes.
 	MaxJournalBytes = 48 << 20
 
-	// maxSpareBytes is the most spare memory that the journal uses: a full queue of the largest values.
+	// maxSpareBytes is the maximum spare memory that the journal uses. It is enough for a full queue of
+	// the largest values.
 	maxSpareBytes = maxQueuedChanges * core.MaxValue
 
-	// MaxWatches limits the watches of a node.
+	// MaxWatches limits the number of watches on a node.
 	MaxWatches = 200_000
 
-	// maxScannedChanges is how many changes are searched while Apply may have to wait for the mutex.
+	// maxScannedChanges limits how many changes are scanned at a time while holding the mutex, which
+	// blocks Apply.
 	maxScannedChanges = 4_096
 )
 
@@ -41,29 +45,29 @@ type KeptChange struct {
 	term      uint64
 }
 
-// TextBytes returns the size of the change's texts.
+// TextBytes returns the total size of the change's strings.
 func (c *KeptChange) TextBytes() int { return ChangeTextBytes(&c.Change) }
 
-// ChangeTextBytes returns the size of the texts of a change.
+// ChangeTextBytes returns the total size of a change's strings.
 func ChangeTextBytes(c *machine.Change) int {
 	return len(c.On.Name) + len(c.Metadata) + len(c.Note) + len(c.Key) + len(c.Value) + len(c.Trace)
 }
 
-// A Journal has the latest changes of the state, in order and without a gap, for watches and for
-// the history of objects. Apply appends to it, and never waits for a watch.
+// A Journal holds the most recent state changes, in order and without gaps. It serves watches and
+// object history. Apply appends to it and never waits for a watch.
 type Journal struct {
 	maxChanges   uint64
 	maxTextBytes int
 
 	mu          sync.Mutex
-	ring        [][]KeptChange // pages, allocated when they are needed
-	numCutShort []uint8        // changes of type ChangeCutShort, by page
+	ring        [][]KeptChange // pages, allocated on demand
+	numCutShort []uint8        // number of ChangeCutShort changes in each page
 	numKept     uint64
-	textBytes   int    // bytes
-	start       uint64 // revision of the first change since reset, which has slot 0
-	last        uint64 // revision of the latest
+	textBytes   int    // total size of the retained changes' strings
+	start       uint64 // revision of the first change since the last reset; it is stored in slot 0
+	last        uint64 // revision of the latest change
 	watchers    watcherIndex
-	queuedBytes int // of all watchers
+	queuedBytes int // total size of all watchers' queues
 	spareBytes  int // see SetSpareMemory
 }
 
@@ -71,7 +75,7 @@ func newJournal(limit uint64, most int) *Journal {
 	return &Journal{maxChanges: limit, maxTextBytes: most, watchers: newWatcherIndex()}
 }
 
-// append adds changes that follow the last one, and wakes the watchers of their objects.
+// append adds changes to the end of the journal, and wakes the watchers of the affected objects.
 func (j *Journal) append(changes []machine.Change, at time.Time, term uint64) {
 	if len(changes) == 0 {
 		return
@@ -121,8 +125,9 @@ func (j *Journal) trim() {
 	}
 }
 
-// SetSpareMemory lets the journal and its watchers' queues each keep this many more bytes of texts, so
-// that a slow watch survives a burst of large values. It frees whatever exceeds a lower amount.
+// SetSpareMemory raises the size limits of both the journal and its watchers' queues by the given
+// number of bytes, so that a slow watch survives a burst of large values. If the amount is lower
+// than before, the excess is freed immediately.
 func (j *Journal) SetSpareMemory(bytes int64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -138,7 +143,7 @@ func (j *Journal) SetSpareMemory(bytes int64) {
 	}
 }
 
-// maxQueuedBytes limits the queues of all watchers together. It requires mu.
+// maxQueuedBytes returns the limit on the total size of all watchers' queues. The caller must hold mu.
 func (j *Journal) maxQueuedBytes() int { return j.maxTextBytes/4 + j.spareBytes }
 
 // dropOldest removes the oldest change.
@@ -149,13 +154,13 @@ func (j *Journal) dropOldest() {
 	if oldest.Type == machine.ChangeCutShort {
 		j.numCutShort[slot/pageChanges]--
 	}
-	*oldest = KeptChange{} // to free its texts
+	*oldest = KeptChange{} // let the garbage collector free its strings
 	if (slot+1)%pageChanges == 0 && j.numKept+pageChanges <= j.maxChanges {
 		j.ring[slot/pageChanges] = nil // the page is empty, because the newest changes have not wrapped around into it
 	}
 }
 
-// slotOf returns the place of the change with this revision.
+// slotOf returns a pointer to the slot for the given revision.
 func (j *Journal) slotOf(revision uint64) *KeptChange {
 	slot := j.slot(revision)
 	return &j.ring[slot/pageChanges][slot%pageChanges]
@@ -166,8 +171,8 @@ func (j *Journal) slot(revision uint64) uint64 { return (revision - j.start) % j
 // first returns the revision of the oldest change, or last + 1 if there is none.
 func (j *Journal) first() uint64 { return j.last - j.numKept + 1 }
 
-// reset removes all changes, because the state was replaced by one whose last change has this
-// revision.
+// reset removes all changes after the state has been replaced. revision is the last revision of the
+// new state.
 func (j *Journal) reset(revision uint64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -184,8 +189,9 @@ func (j *Journal) LastRevision() uint64 {
 	return j.last
 }
 
-// History returns the holds of an object that ended last, the latest first. For a wait group, these are the sessions that
-// ended with open tasks. If session is not zero, History returns only its holds.
+// History returns an object's most recently ended holds, newest first. For a wait group, it returns
+// the sessions that ended with unfinished tasks. If session is not zero, History returns only that
+// session's holds.
 func (j *Journal) History(on core.Object, session core.SessionID, most int) []KeptChange {
 	var out []KeptChange
 	j.mu.Lock()

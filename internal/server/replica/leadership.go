@@ -10,15 +10,15 @@ import (
 )
 
 const (
-	lookupTimeout = time.Second            // of one request for the address of a node
-	lookupPause   = 500 * time.Millisecond // before the next request
+	lookupTimeout = time.Second            // timeout for one address lookup
+	lookupPause   = 500 * time.Millisecond // delay before retrying a lookup
 
-	// maxNodes is how many addresses a client gets at once.
+	// maxNodes limits the number of addresses sent to a client in one response.
 	maxNodes = 16
 )
 
-// LeaderAddress returns the client address of the leader, or "" if it is unknown or this node
-// leads.
+// LeaderAddress returns the client address of the leader, or "" if it is unknown or this node is
+// the leader.
 func (l *Leadership) LeaderAddress() string {
 	now, _ := l.log.Leadership()
 	if now.LeaderID == "" || now.LeaderID == l.nodeID {
@@ -38,8 +38,8 @@ func (l *Leadership) Addresses() []string {
 	return at
 }
 
-// ServingTerm returns the term in which this node may serve clients. It is 0 unless the node leads
-// and the cluster is founded.
+// ServingTerm returns the term in which this node may serve clients. It returns 0 unless this node
+// is the leader and the cluster is bootstrapped.
 func (l *Leadership) ServingTerm() uint64 {
 	now, _ := l.log.Leadership()
 	if !now.Leading || l.replica.ClusterID() == "" {
@@ -48,12 +48,12 @@ func (l *Leadership) ServingTerm() uint64 {
 	return now.Term
 }
 
-// Leadership says who leads and where clients reach the nodes. On a leader it knows the addresses
-// of all members, on other nodes those of present and earlier leaders.
+// Leadership tracks the current leader and the nodes' client addresses. On the leader, it knows the
+// addresses of all members. On other nodes, it knows only those of the current and former leaders.
 type Leadership struct {
 	log     *raftstore.Log
 	replica *Replica
-	nodeID  string // of this node
+	nodeID  string // this node's id
 	locate  func(ctx context.Context, nodeID string) (string, error)
 
 	setupAllowance func() time.Duration
@@ -62,16 +62,16 @@ type Leadership struct {
 	addresses map[string]string // by node id
 }
 
-// NewLeadership returns the view of the node with this id. locate returns the client address of a
-// node, and setupAllowance the time to add to its timeout.
+// NewLeadership returns a Leadership for the node with the given id. locate looks up a node's
+// client address, and setupAllowance returns extra time to add to the lookup's timeout.
 func NewLeadership(log *raftstore.Log, replica *Replica, nodeID string,
 	locate func(context.Context, string) (string, error), setupAllowance func() time.Duration,
 ) *Leadership {
 	return &Leadership{log: log, replica: replica, nodeID: nodeID, locate: locate, setupAllowance: setupAllowance, addresses: make(map[string]string)}
 }
 
-// lookUpOnce asks for the address of a node again, because it may have changed while the node did
-// not lead.
+// lookUpOnce looks up a node's address even if one is cached, because the address may have changed
+// since that node was last the leader.
 func (l *Leadership) lookUpOnce(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout+l.setupAllowance())
 	defer cancel()
@@ -83,7 +83,7 @@ func (l *Leadership) lookUpOnce(ctx context.Context, id string) error {
 	return nil
 }
 
-// SetAddress notes where clients reach a node.
+// SetAddress records a node's client address.
 func (l *Leadership) SetAddress(id, addr string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -97,8 +97,8 @@ func (l *Leadership) AddressOf(id string) string {
 	return l.addresses[id]
 }
 
-// LookUp looks for the address of a new leader until it finds it or ctx ends, so that it is known
-// before a client asks.
+// LookUp looks up a new leader's address, so that it is known before a client asks for it. It
+// retries until it succeeds or ctx is cancelled.
 func (l *Leadership) LookUp(ctx context.Context, id string) {
 	for {
 		if l.lookUpOnce(ctx, id) == nil {

@@ -7,17 +7,18 @@ import (
 	"coordd.dev/internal/core/machine"
 )
 
-// Limits of the refused deadlocks that a node keeps. The latest is kept even if it is larger.
+// Limits on the rejected deadlocks that a node retains. The latest one is retained even if it exceeds
+// the size limit.
 const (
 	maxRefused      = 16
 	refusedLifetime = time.Hour
 
-	// MaxRefusedBytes limits their texts.
+	// MaxRefusedBytes limits the total size of their strings.
 	MaxRefusedBytes = 512 << 10
 )
 
-// View returns a copy of the state, so that long queries do not hold up the log. running says that the
-// cluster has a leader, so that its clock has advanced since the last entry.
+// View returns a copy of the state, so that long queries do not block the log. Set running if the
+// cluster has a leader; the view's clock then includes the time since the last entry.
 func (r *Replica) View(running bool) machine.View {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -27,15 +28,15 @@ func (r *Replica) View(running bool) machine.View {
 	return r.machine.View(int64(time.Since(r.applied)))
 }
 
-// A RefusedDeadlock is a wait that the cluster refused because it could never have ended.
+// A RefusedDeadlock is a wait that the cluster rejected because it would have deadlocked.
 type RefusedDeadlock struct {
 	At    time.Time           // when this node applied the entry
-	Cycle []machine.CycleWait // shared with other readers, who must not change it
+	Cycle []machine.CycleWait // shared with other readers; must not be modified
 
 	textBytes int
 }
 
-// keepRefused keeps the deadlocks among the events of the last entry. It requires mu.
+// keepRefused records any deadlocks in the last entry's events. The caller must hold mu.
 func (r *Replica) keepRefused(events []machine.Event) {
 	for i := range events {
 		if cycle := events[i].Cycle; cycle != nil {
@@ -66,7 +67,7 @@ func trimRefused(list []RefusedDeadlock) []RefusedDeadlock {
 	return slices.Delete(list, 0, first)
 }
 
-// RefusedDeadlocks returns the last deadlocks of the last hour, the latest first.
+// RefusedDeadlocks returns the most recent deadlocks from the past hour, newest first.
 func (r *Replica) RefusedDeadlocks() (list []RefusedDeadlock) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -14,17 +14,17 @@ import (
 )
 
 const (
-	// MaxLeases is how many sessions one call can renew, and about how many one command renews.
+	// MaxLeases is the maximum number of sessions that one call can renew. It is also the approximate
+	// limit for one command.
 	MaxLeases = 10_000
 
-	// A renewal waits for others at most for its TTL divided by renewalDelayShare, and never longer
-	// than MaxRenewalDelay.
+	// To be batched with others, a renewal is delayed by up to its TTL divided by renewalDelayShare, but
+	// never by more than MaxRenewalDelay.
 	renewalDelayShare = 20
 	MaxRenewalDelay   = 100 * time.Millisecond
 )
 
-// RenewalDelay returns how long the renewal of a session with this TTL may wait for others (rule
-// A3).
+// RenewalDelay returns how long a renewal may be delayed for batching, given the session's TTL (rule A3).
 func RenewalDelay(ttl time.Duration) time.Duration {
 	return min(ttl/renewalDelayShare, MaxRenewalDelay)
 }
@@ -40,10 +40,10 @@ type Renewals struct {
 	hasBatch atomic.Bool // lets Flush return without the mutex if there is no batch
 
 	mu    sync.Mutex
-	batch *renewalBatch // nil if no renewal waits
+	batch *renewalBatch // nil if no renewal is pending
 }
 
-// A renewalBatch becomes one command.
+// A renewalBatch collects the renewals for one command.
 type renewalBatch struct {
 	sessions []core.SessionID
 	callers  []renewalCaller // in the order of their sessions
@@ -72,8 +72,8 @@ func (r *Renewals) Renew(ctx context.Context, ids []core.SessionID, delay time.D
 	}
 }
 
-// Submit proposes a renewal after waiting at most delay for others. Once the renewal is applied, it calls done with
-// the result for each id. done must not block.
+// Submit proposes a renewal after waiting up to delay to batch it with others. Once the renewal is
+// applied, it calls done with the result for each id. done must not block.
 func (r *Renewals) Submit(ids []core.SessionID, delay time.Duration, done func([]machine.Renewal, error)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

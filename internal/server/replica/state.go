@@ -15,20 +15,21 @@ import (
 type State struct {
 	Index   uint64 // log index of the last entry; 0 before the first
 	Clock   core.Clock
-	Cluster string // "" before the cluster is founded
-	Version uint64 // of the machine, as the cluster uses it
+	Cluster string // "" until the cluster is bootstrapped
+	Version uint64 // state machine version that the cluster uses
 	Counts  machine.Counts
 	Token   core.Token // the last fencing token
 
 	Used      bool // a session has been opened at some point
-	Restoring bool // a part of a backup has arrived
+	Restoring bool // part of a backup has been received
 	Restored  bool // a backup was restored into the cluster
 
-	// OpensAt is the local time at which sessions open after a restore; zero if they do already.
+	// OpensAt is the local time at which a restored cluster starts accepting sessions. It is zero if
+	// the cluster already accepts them.
 	OpensAt time.Time
 }
 
-// State returns the summary after the last entry, all parts of the same moment. It does not block.
+// State returns a consistent summary of the state after the last entry. It does not block.
 func (r *Replica) State() State { return *r.state.Load() }
 
 // Index returns the log index of the last entry.
@@ -42,10 +43,10 @@ func (r *Replica) Hash() StateHash {
 	return r.hash()
 }
 
-// hash is Hash with mu held.
+// hash is like Hash, but the caller must hold mu.
 func (r *Replica) hash() StateHash { return StateHash{r.machine.Index(), r.machine.Hash()} }
 
-// AwaitWaiters returns once at least n calls wait for the object, or ctx ends.
+// AwaitWaiters blocks until at least n calls are waiting for the object, or until ctx is cancelled.
 func (r *Replica) AwaitWaiters(ctx context.Context, on core.Object, n int) error {
 	for {
 		enough, changed := r.hasWaiters(on, n)
@@ -60,8 +61,8 @@ func (r *Replica) AwaitWaiters(ctx context.Context, on core.Object, n int) error
 	}
 }
 
-// hasWaiters reports whether n calls wait for the object. If not, the channel is closed at the next
-// entry.
+// hasWaiters reports whether at least n calls are waiting for the object. If not, it also returns a
+// channel that is closed at the next entry.
 func (r *Replica) hasWaiters(on core.Object, n int) (bool, <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -74,8 +75,8 @@ func (r *Replica) hasWaiters(on core.Object, n int) (bool, <-chan struct{}) {
 	return false, r.changed
 }
 
-// AwaitVersion waits until the cluster uses at least this version of the machine, or ctx ends. It
-// returns the version that the cluster uses then.
+// AwaitVersion waits until the cluster uses at least the given state machine version, or until ctx
+// is cancelled. It returns the current version.
 func (r *Replica) AwaitVersion(ctx context.Context, version uint64) uint64 {
 	for {
 		r.mu.Lock()
@@ -96,35 +97,35 @@ func (r *Replica) AwaitVersion(ctx context.Context, version uint64) uint64 {
 	}
 }
 
-// Describe returns the holders and waiters of an object in the state of this node.
+// Describe returns an object's holders and waiters from this node's state.
 func (r *Replica) Describe(on core.Object) *machine.Description {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.machine.Describe(on)
 }
 
-// List returns a page of the objects in the state of this node.
+// List returns a page of objects from this node's state.
 func (r *Replica) List(l *machine.List) machine.ObjectList {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.machine.ListObjects(l)
 }
 
-// Traits returns the stored properties of an object in the state of this node.
+// Traits returns an object's stored properties from this node's state.
 func (r *Replica) Traits(on core.Object) core.Properties {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.machine.Traits(on)
 }
 
-// Read reads a map in the state of this node.
+// Read reads a map from this node's state.
 func (r *Replica) Read(c *machine.Read) machine.ReadResult {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.machine.Read(c)
 }
 
-// Ledger returns a copy of what the clients use, and of their quotas.
+// Ledger returns a copy of the clients' usage and quotas.
 func (r *Replica) Ledger() *quota.Ledger {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -151,19 +152,19 @@ func (r *Replica) Forecast(s core.SessionID, request string, op *machine.Op) mac
 	return r.machine.Forecast(s, request, op)
 }
 
-// ClusterID returns the id of the cluster, or "" until it is founded.
+// ClusterID returns the id of the cluster, or "" until it is bootstrapped.
 func (r *Replica) ClusterID() string { return r.state.Load().Cluster }
 
-// Leases calls f with a function that returns the secret and the TTL of a session. All its results
-// are from the same moment, because f runs under the mutex of the replica.
+// Leases calls f with a function that looks up a session's secret and TTL. f runs with the
+// replica's mutex held, so all lookups see the same state.
 func (r *Replica) Leases(f func(of func(core.SessionID) (secret machine.Secret, ttl int64, ok bool))) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f(r.machine.Lease)
 }
 
-// WaitGraph returns who waits for whom in the state of this node, with at most most edges.
-// unsearched is the number of waits that this node did not search for deadlocks, because they had
+// WaitGraph returns the wait-for graph of this node's state, limited to the given number of edges.
+// unsearched is the number of waits for which this node skipped deadlock detection because they had
 // too many edges.
 func (r *Replica) WaitGraph(on core.Object, most int) (graph machine.WaitGraph, unsearched uint64) {
 	r.mu.Lock()
@@ -171,8 +172,7 @@ func (r *Replica) WaitGraph(on core.Object, most int) (graph machine.WaitGraph, 
 	return r.machine.WaitGraph(on, most), r.machine.Unsearched()
 }
 
-// OpensIn returns how long it takes until the cluster opens sessions after a restore; 0 if it does
-// already.
+// OpensIn returns the time until a restored cluster starts accepting sessions, or 0 if it already does.
 func (s State) OpensIn() time.Duration {
 	if s.OpensAt.IsZero() {
 		return 0
@@ -180,7 +180,7 @@ func (s State) OpensIn() time.Duration {
 	return max(time.Until(s.OpensAt), 0)
 }
 
-// RestoreWait returns an error while the cluster does not open sessions yet after a restore.
+// RestoreWait returns an error if a restored cluster is not accepting sessions yet.
 func (s State) RestoreWait() error {
 	wait := s.OpensIn()
 	if wait == 0 {
@@ -193,8 +193,8 @@ func (s State) RestoreWait() error {
 // skipAdvice tells an operator how to end the wait after a restore.
 const skipAdvice = "if all nodes and clients of the old cluster have stopped, run: coordctl snapshot skip-wait"
 
-// Unused reports whether a log entry leaves the cluster unused: its commands only found the
-// cluster, maintain its nodes, or read.
+// Unused reports whether a log entry contains only commands that do not count as using the cluster:
+// bootstrapping, node maintenance and reads.
 func Unused(e raftstore.Entry) bool {
 	for _, data := range e.Commands {
 		c, err := machine.DecodeCommand(data)

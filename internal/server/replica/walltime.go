@@ -7,24 +7,24 @@ import (
 	"coordd.dev/internal/core/machine"
 )
 
-// maxClockOrigins is how many terms a node can date.
+// maxClockOrigins is the number of terms for which a node can convert cluster time to wall time.
 const maxClockOrigins = 1_024
 
-// A clockOrigin is the wall time at which the cluster clock would have been 0 if it had always run
-// as in this term.
+// A clockOrigin maps the cluster clock to wall time within one term. It is the wall time that
+// corresponds to a cluster time of 0, extrapolated from that term.
 type clockOrigin struct {
 	term uint64
 	at   time.Time
 }
 
-// clockOrigins are those of the latest terms, in their order.
+// clockOrigins holds the origins of the most recent terms, oldest first.
 type clockOrigins []clockOrigin
 
-// set notes that the leader's wall clock showed now, in Unix milliseconds, when the cluster clock
-// showed clock. It replaces earlier values of the same term.
+// set records that the leader's wall clock read now, in Unix milliseconds, when the cluster clock
+// read clock. It replaces any earlier origin for the same term.
 func (e *clockOrigins) set(term uint64, clock core.Clock, now int64) {
 	if now <= 0 || now > int64(machine.MaxTokenFloor>>TokensPerMilli) {
-		return // the clock of that leader was never set
+		return // the leader's wall clock was never set
 	}
 	at := time.UnixMilli(now).Add(-time.Duration(clock))
 	if n := len(*e); n > 0 && (*e)[n-1].term == term {
@@ -34,9 +34,9 @@ func (e *clockOrigins) set(term uint64, clock core.Clock, now int64) {
 	*e = append((*e)[max(0, len(*e)-maxClockOrigins+1):], clockOrigin{term, at})
 }
 
-// latest returns the latest time at which something can have happened in a term. The origins of
-// later terms are bounds too, because an outage cannot have a negative length. Times are therefore
-// in the order of the log, even if the clocks of the leaders differ.
+// latest returns an upper bound on the wall time of an event, given its term and cluster time. The
+// origins of later terms also give upper bounds, because an outage cannot have a negative duration.
+// The resulting times therefore follow log order, even if the leaders' clocks disagree.
 func (e clockOrigins) latest(term uint64, clock core.Clock) (at time.Time, ok bool) {
 	for i := len(e) - 1; i >= 0 && e[i].term >= term; i-- {
 		if !ok || e[i].at.Before(at) {
@@ -46,8 +46,7 @@ func (e clockOrigins) latest(term uint64, clock core.Clock) (at time.Time, ok bo
 	return at.Add(time.Duration(clock)), ok
 }
 
-// EndTime returns when a change happened: the earliest of the times before which it must have
-// happened.
+// EndTime estimates when a change happened. It returns the tightest known upper bound.
 func (r *Replica) EndTime(c *KeptChange) time.Time {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -61,6 +60,7 @@ func (r *Replica) EndTime(c *KeptChange) time.Time {
 	return at
 }
 
-// TokensPerMilli is how many fencing tokens a new cluster skips for each millisecond since 1970, as
-// a power of two. Tokens therefore rise even if a cluster is founded anew (rule C1).
+// TokensPerMilli determines a new cluster's first fencing token, which is the Unix time in
+// milliseconds shifted left by this many bits. Tokens therefore keep increasing even if a cluster
+// is bootstrapped again (rule C1).
 const TokensPerMilli = 20

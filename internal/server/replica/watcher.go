@@ -6,36 +6,38 @@ import (
 	"coordd.dev/internal/core/machine"
 )
 
-// A watcher's queue lets it keep up without searching the journal, and lets a slow reader outlast the
-// changes of other objects. It retains texts that the journal may have dropped, so its size is limited.
-// When the queue is full, the watcher continues with the changes in the journal, as a new one does.
+// Each watcher has a queue, so that it can keep up without scanning the journal, and so that changes
+// to other objects cannot evict those that a slow reader still needs. The queue retains strings that
+// the journal may have dropped, so its size is limited. When the queue is full, the watcher falls
+// back to scanning the journal, like a new watcher.
 const (
 	maxQueuedChanges = 1_024
 
-	// minQueuedBytes is what a watcher can always queue. Beyond that, Journal.maxQueuedBytes applies.
+	// minQueuedBytes is the amount that a watcher can always queue. Beyond that, Journal.maxQueuedBytes
+	// applies.
 	minQueuedBytes = 1 << 10
 
-	// changeOverhead is the size of a change without its texts. Its encoding is smaller.
+	// changeOverhead is the in-memory size of a change, excluding its strings. The encoded size is smaller.
 	changeOverhead = 192
 )
 
 func sizeOf(c *machine.Change) int { return changeOverhead + ChangeTextBytes(c) }
 
-// A Watcher is one watch. One goroutine reads it.
+// A Watcher delivers the changes for one watch. It must be read by a single goroutine.
 type Watcher struct {
 	journal *Journal
 	On      machine.Filter
-	Ready   chan struct{} // of one
+	Ready   chan struct{} // signaled when there may be changes to take
 
-	// Guarded by the mutex of the journal.
-	seen        uint64 // all matching changes up to this revision were returned
+	// Guarded by the journal's mutex.
+	seen        uint64 // all matching changes up to this revision have been returned
 	behind      bool   // the queue is empty, and the journal has changes that the watcher has not examined
 	queue       []machine.Change
 	queuedBytes int
 }
 
-// Watch returns a Watcher for all changes after a revision, or nil if the node has too many. Call
-// Close to end it.
+// Watch returns a Watcher for all changes after the given revision, or nil if the node has too many
+// watches. The caller must close the Watcher.
 func (j *Journal) Watch(on machine.Filter, after uint64) *Watcher {
 	w := &Watcher{journal: j, On: on, Ready: make(chan struct{}, 1), seen: after, behind: true}
 	w.Ready <- struct{}{}
@@ -57,7 +59,7 @@ func (w *Watcher) Close() {
 	j.watchers.remove(w)
 }
 
-// push requires the mutex of the journal.
+// push queues a change for the watcher. The caller must hold the journal's mutex.
 func (w *Watcher) push(c *machine.Change) {
 	if w.behind || c.Revision <= w.seen {
 		return
@@ -76,7 +78,7 @@ func (w *Watcher) push(c *machine.Change) {
 	w.wake()
 }
 
-// dequeue removes the first n changes. It requires the mutex of the journal.
+// dequeue removes the first n changes. The caller must hold the journal's mutex.
 func (w *Watcher) dequeue(n int) {
 	for i := range n {
 		size := sizeOf(&w.queue[i])
@@ -88,8 +90,8 @@ func (w *Watcher) dequeue(n int) {
 	}
 }
 
-// fallBehind drops the queue. The watcher continues with the changes in the journal. It requires
-// the mutex of the journal.
+// fallBehind drops the queue, so that the watcher falls back to scanning the journal. The caller
+// must hold the journal's mutex.
 func (w *Watcher) fallBehind() {
 	w.dequeue(len(w.queue))
 	w.behind = true
@@ -103,14 +105,14 @@ func (w *Watcher) wake() {
 	}
 }
 
-// A Batch is a part of the changes that a watch reports.
+// A Batch is a run of consecutive changes for a watch.
 type Batch struct {
 	Changes []machine.Change
 	After   uint64
 	UpTo    uint64
 	Skipped uint64
 
-	room int // bytes; negative if the only change is larger than the limit
+	room int // bytes left; negative if the only change exceeds the limit
 }
 
 // add appends a change if it fits, or if it is the first.
@@ -123,8 +125,9 @@ func (b *Batch) add(c *machine.Change) bool {
 	return true
 }
 
-// Take returns the next changes, up to maxBytes. A larger change has its own batch, whose UpTo is the same
-// for all watchers. If there may be more, Ready has a token. Take does not block.
+// Take returns the next changes, up to maxBytes. A change that exceeds maxBytes is returned in its
+// own batch, whose UpTo is the same for all watchers. If there may be more changes, Take signals
+// Ready. Take does not block.
 func (w *Watcher) Take(maxBytes int) Batch {
 	j := w.journal
 	j.mu.Lock()
@@ -141,7 +144,7 @@ func (w *Watcher) Take(maxBytes int) Batch {
 	return b
 }
 
-// takeQueued requires the mutex of the journal.
+// takeQueued fills b from the watcher's queue. The caller must hold the journal's mutex.
 func (w *Watcher) takeQueued(b *Batch) {
 	n := 0
 	for n < len(w.queue) && b.add(&w.queue[n]) {
@@ -155,7 +158,7 @@ func (w *Watcher) takeQueued(b *Batch) {
 	w.wake()
 }
 
-// scan continues with the changes in the journal. It requires the mutex of the journal.
+// scan fills b from the journal. The caller must hold the journal's mutex.
 func (w *Watcher) scan(b *Batch) {
 	j := w.journal
 	if first := j.first(); w.seen+1 < first {
@@ -172,7 +175,8 @@ func (w *Watcher) scan(b *Batch) {
 	}
 }
 
-// SkipTo continues the watch after a revision, because its reader has the state at that revision.
+// SkipTo skips the changes up to and including the given revision. Use it when the reader already
+// has the state at that revision.
 func (w *Watcher) SkipTo(after uint64) {
 	j := w.journal
 	j.mu.Lock()
@@ -185,7 +189,7 @@ func (w *Watcher) SkipTo(after uint64) {
 	w.dequeue(n)
 }
 
-// Rewind continues the watch after an earlier revision, because its reader has discarded a batch.
+// Rewind resumes the watch after an earlier revision. Use it when the reader has discarded a batch.
 func (w *Watcher) Rewind(after uint64) {
 	j := w.journal
 	j.mu.Lock()

@@ -7,15 +7,16 @@ import (
 	"coordd.dev/internal/core/machine"
 )
 
-// A watcherIndex finds the watchers of an object. The log waits for that, so the cost must not depend on the number
-// of watchers of other objects.
+// A watcherIndex finds the watchers of an object. The lookup blocks the log, so its cost must not depend on the
+// number of watchers of other objects.
 type watcherIndex struct {
 	size     int
 	byFilter map[machine.Filter]map[*Watcher]struct{}
 	shapes   map[filterShape]int // the number of filters in byFilter with each shape
 }
 
-// Of all filters with the same shape, at most one matches a given object.
+// A filterShape describes which parts of a filter are set. Among filters with the same shape, at most one
+// matches a given object.
 type filterShape struct {
 	anyKind, named bool
 	prefixBytes    int
