@@ -104,7 +104,7 @@ type attachment struct {
 	reasons reasons
 	filter  waiterFilter
 
-	renewing atomic.Bool // a renewal awaits its commit
+	renewing atomic.Bool // a renewal is waiting to be committed
 
 	// Owned by the writing goroutine.
 	unsent contents           // taken from the outbox but not yet sent
@@ -232,8 +232,8 @@ func (a *attachment) attachReceived() bool {
 	return a.term != 0
 }
 
-// read proposes what the client sends, until the client closes its side, a frame is invalid, or the
-// stream has ended. It then cuts the stream.
+// read proposes the client's frames until the client half-closes the stream, a frame is invalid, or
+// the stream ends. It then cuts the stream.
 func (a *attachment) read() {
 	var err error
 	for err == nil {
@@ -372,8 +372,8 @@ func (a *attachment) readFrame() error {
 	return nil
 }
 
-// submitFrame proposes a frame, after replacing any ops that are forbidden or do not fit with ops that
-// the state machine rejects.
+// submitFrame proposes a frame. It first replaces each op that is forbidden or exceeds a limit with
+// an op that the state machine rejects.
 func (a *attachment) submitFrame(frame *machine.Frame) {
 	allowed := a.admission.PermitOps(a.caller, frame, a.reasons.add)
 	protocol.RestrictFrame(frame, a.server.cfg.Replica.State().Version) // must follow PermitOps, which would forbid the substituted ops

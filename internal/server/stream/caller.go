@@ -19,7 +19,7 @@ type Caller struct {
 
 	mu       sync.Mutex
 	accepted bool
-	early    Answer // what arrived before Accept; zero if nothing did
+	early    Answer // the Answer received before Accept, if any
 }
 
 // An Answer is the outcome of a call, or an error if this node cannot learn the outcome.
@@ -52,8 +52,9 @@ func (c *Caller) Accept() {
 	}
 }
 
-// offer delivers an Answer from the log, or keeps the first one until Accept. A later outcome replaces a
-// grant if the hold has ended, because the state machine might then have accepted a different call.
+// offer delivers an Answer from the log. Before Accept is called, it saves the first Answer
+// instead. A saved grant is overwritten by a later outcome that ends the hold, because the state
+// machine might then have accepted a different call with the same request id.
 func (c *Caller) offer(a Answer) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

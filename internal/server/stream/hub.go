@@ -56,8 +56,8 @@ type Hub struct {
 	backlog backlog   // not guarded by mu
 }
 
-// NewHub returns a hub without streams.
-// The outboxes of its streams may hold backlogBytes in total, or MaxBacklogBytes if that is 0.
+// NewHub returns an empty hub. backlogBytes limits the total size of its streams' outboxes; 0 means
+// MaxBacklogBytes.
 func NewHub(backlogBytes int64) *Hub {
 	return &Hub{
 		backlog: backlog{limit: backlogBytes},
@@ -215,7 +215,7 @@ func (h *Hub) deliver(events []machine.Event) {
 	}
 }
 
-// push adds outcomes to a stream. If its client reads too slowly, the stream ends.
+// push adds outcomes to a stream. If its client reads too slowly, push closes the stream.
 func (h *Hub) push(st *stream, events []machine.Event) {
 	if !st.push(events, len(h.streams)) {
 		delete(h.bound, st.session)

@@ -53,7 +53,7 @@ type outbox struct {
 
 	mu       sync.Mutex
 	attached *machine.Event  // sent before the queue
-	renewal  machine.Renewal // likewise; 0 if there is none
+	renewal  machine.Renewal // also sent before the queue; 0 if there is none
 	queue    []protocol.Outcome
 	bytes    int          // size of queue and attached
 	slots    int          // portion of bytes used by slot ranges
@@ -87,7 +87,7 @@ func (o *outbox) wake() {
 func (o *outbox) attach(e *machine.Event) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	kept := *e // the machine reuses the event
+	kept := *e // the state machine reuses the event
 	o.attached = &kept
 	o.count(o.bytes+len(e.Replaced)*protocol.OutcomeBytes, o.sending)
 }

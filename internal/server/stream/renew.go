@@ -9,7 +9,8 @@ import (
 	"coordd.dev/internal/server/replica"
 )
 
-// renew proposes a renewal of the stream's session, whose secret the Attach has already proved.
+// renew proposes a renewal of the stream's session. It needs no secret, because the Attach has
+// already verified one.
 func (a *attachment) renew() error {
 	if a.renewing.Swap(true) {
 		return apierror.Invalid("stream", "the previous renewal has not been answered yet", "wait for its response, or call Renew")
