@@ -13,7 +13,8 @@ import (
 )
 
 // A Message is what a Queue passes to SendMsg. It is a mem.Buffer with one reference, and it counts as
-// written when the last reference is freed. The buffers of mem.NewBuffer report that only above 1 KiB.
+// written when the last reference is freed. mem.NewBuffer cannot be used, because it reports the release
+// only for buffers above 1 KiB.
 type Message struct {
 	mem.SliceBuffer
 	refs     atomic.Int32

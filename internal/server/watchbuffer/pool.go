@@ -16,8 +16,8 @@ const (
 	// MaxBytes is the default size of a pool, and the largest useful one.
 	MaxBytes = 256 << 20
 
-	// stallTime is shorter than the 8 s of silence after which clients give up on a watch, so that a
-	// watch that waits for room survives.
+	// stallTime is shorter than the 8 s of silence after which clients abandon a watch. A watch that is waiting
+	// for room therefore gets it before its client gives up.
 	stallTime = 3 * time.Second
 
 	reclaimInterval = 500 * time.Millisecond
@@ -25,17 +25,18 @@ const (
 	// maxDisplaced limits the watches that are aborted in each reclaimInterval to make room for others.
 	maxDisplaced = 64
 
-	responseOverhead = 192 // bytes of a response and its entry in Pool.shared
-	slotBytes        = 16  // of a reference in a queue
+	responseOverhead = 192 // size of a response struct and its entry in Pool.shared
+	slotBytes        = 16  // size of a reference in a queue
 )
 
 // Config configures a Pool. All fields are required.
 type Config struct {
-	// MaxBytes limits the pool. An eighth of it is guaranteed, and the rest is available unless Exhausted.
+	// MaxBytes limits the pool. An eighth of it is guaranteed, and the rest is available unless Exhausted
+	// returns true.
 	MaxBytes int64
 
-	// Charge reports a change of the pool's usage, and Exhausted reports whether the node needs the memory
-	// for something else. They must not call the pool.
+	// Charge reports a change in the pool's usage, and Exhausted reports whether the node needs the memory for
+	// something else. They must not call the pool.
 	Charge    func(before, after int64)
 	Exhausted func() bool
 
@@ -48,13 +49,13 @@ type Pool struct {
 	guaranteed int64
 
 	mu      sync.Mutex
-	used    int64                // responses, slots and reservations; the last responses admitted can exceed a limit
+	used    int64                // bytes of responses, slots and reservations; the last responses admitted may exceed a limit
 	shared  map[string]*response // the counted responses, by content
 	scratch []byte               // for encoding a response that might turn out to be in shared
 	queues  map[*Queue]struct{}
-	waiting map[quota.Client][]*Queue // in awaitRoom; no list is empty
+	waiting map[quota.Client][]*Queue // queues blocked in awaitRoom; no list is empty
 	turns   []quota.Client            // the keys of waiting, in the order in which they are served
-	timer   *time.Timer               // runs reclaim; nil unless that is due
+	timer   *time.Timer               // runs reclaim; nil unless a run is scheduled
 
 	displaced int // watches that could not resume since reclaim last ran
 }
@@ -63,7 +64,7 @@ type Pool struct {
 type response struct {
 	data []byte // never modified
 
-	// Guarded by the mutex of the pool.
+	// Guarded by the pool's mutex.
 	cost int64 // 0 if the response is not counted
 	refs int64
 	text func() ([]byte, error) // see Message.Text
@@ -90,7 +91,7 @@ func (p *Pool) Reclaim(resuming bool) {
 	p.scheduleReclaim()
 }
 
-// The following methods require mu, except for reclaim.
+// The following methods, except for reclaim, must be called with mu held.
 
 func (p *Pool) isFull() bool     { return p.reaches(p.used) }
 func (p *Pool) isHalfFull() bool { return p.reaches(2 * p.used) }
@@ -132,7 +133,7 @@ func (p *Pool) release(responses ...*response) {
 	}
 }
 
-// grant reserves room for waiting queues, one for each client in turn.
+// grant reserves room for waiting queues, serving the clients in round-robin order.
 func (p *Pool) grant() {
 	for len(p.turns) > 0 && !p.isFull() {
 		client := p.turns[0]
@@ -201,9 +202,10 @@ func (p *Pool) reclaimStalled() (aborted int) {
 	return p.abort(stalled, displaced)
 }
 
-// abort aborts the stalled watches that retain the most: at least n, and more if the pool is full. It frees
-// at most half of the guaranteed amount at a time, so that their clients do not all reconnect together. It
-// also lets stalled watches keep that much, because aborting a crowd that shares one value would free almost nothing.
+// abort aborts the stalled watches that retain the most memory. It aborts at least n of them, and more if
+// the pool is full. The additional aborts free at most half of the guaranteed amount at a time, so that the
+// clients do not all reconnect at once. Stalled watches may also keep that much between them, because
+// aborting many watches that share one value would free almost nothing.
 func (p *Pool) abort(stalled []*Queue, n int) (aborted int) {
 	var retained int64
 	for _, q := range stalled {

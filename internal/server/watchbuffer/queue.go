@@ -23,11 +23,11 @@ const (
 	maxQueueBytes  = 1 << 20
 	maxQueueLength = 1_024
 
-	// WindowBytes is the size of Link.Window, and at least that of the largest response.
+	// WindowBytes is the size of Link.Window. It is at least as large as the largest response.
 	WindowBytes = 4 << 20
 
-	// windowTime is how long a response may occupy Link.Window. Followers of releases up to 0.4.0 stop
-	// reading a stream when their client does.
+	// windowTime is how long a response may occupy Link.Window. The limit is needed because followers running
+	// 0.4.0 or earlier stop reading a stream when their client does.
 	windowTime = time.Second
 )
 
@@ -48,17 +48,17 @@ type Queue struct {
 	link    Link
 	written chan struct{} // receives a token when the transport has released a Message
 
-	// Guarded by the mutex of the pool.
+	// Guarded by the pool's mutex.
 	responses      []*response
-	bytes          int           // of responses
+	bytes          int           // total size of responses
 	writingSince   time.Time     // zero unless responses[0] is being written
 	lacks          int64         // cost of a discarded response; later ones are discarded too, until awaitRoom
 	firstDiscarded uint64        // revision of the first change in that response, or 0
 	granted        chan struct{} // closed when awaitRoom may return
-	reserved       int64         // by awaitRoom, for the next response
+	reserved       int64         // bytes reserved by awaitRoom for the next response
 }
 
-// NewQueue returns the queue for a watch of a client. Call Close when the watch ends.
+// NewQueue returns the queue for one of a client's watches. Call Close when the watch ends.
 func (p *Pool) NewQueue(client quota.Client, link Link) *Queue {
 	q := &Queue{pool: p, client: client, link: link, written: make(chan struct{}, 1)}
 	p.mu.Lock()
@@ -67,8 +67,8 @@ func (p *Pool) NewQueue(client quota.Client, link Link) *Queue {
 	return q
 }
 
-// Close releases the queue's memory. The transport has no responses left by then: a write returns early
-// only if the stream has been reset or its connection is closed.
+// Close releases the queue's memory. By then, the transport no longer holds any of the responses, because a
+// write returns early only if the stream has been reset or its connection is closed.
 func (q *Queue) Close() {
 	p := q.pool
 	p.mu.Lock()
@@ -105,7 +105,7 @@ func (q *Queue) addSmall(data []byte) bool {
 	return q.add(data)
 }
 
-// add requires the mutex of the pool. It copies data, unless that is small.
+// add queues an encoded response, and copies data unless it is small. The caller must hold the pool's mutex.
 func (q *Queue) add(data []byte) bool {
 	p, first, reserved := q.pool, len(q.responses) == 0, q.reserved > 0
 	if reserved {
@@ -130,13 +130,13 @@ func (q *Queue) add(data []byte) bool {
 	return true
 }
 
-// noteDiscarded requires the mutex of the pool.
+// noteDiscarded records that a response did not fit. The caller must hold the pool's mutex.
 func (q *Queue) noteDiscarded(data []byte) {
 	q.lacks = int64(len(data))*5/4 + responseOverhead // allocations are rounded up
 	q.firstDiscarded = firstChange(data)
 }
 
-// discardBacklog drops the responses behind the one that is being written. It requires the mutex of the pool.
+// discardBacklog drops the responses behind the one that is being written. The caller must hold the pool's mutex.
 func (q *Queue) discardBacklog() {
 	if len(q.responses) > 1 {
 		q.noteDiscarded(q.responses[1].data)
@@ -145,7 +145,8 @@ func (q *Queue) discardBacklog() {
 	}
 }
 
-// share returns the watch's part of the response that is being written. It requires the mutex of the pool.
+// share returns this watch's share of the cost of the response being written. The caller must hold the
+// pool's mutex.
 func (q *Queue) share() int64 {
 	r := q.responses[0]
 	return r.cost / max(r.refs, 1)
@@ -179,7 +180,7 @@ func (q *Queue) peek() (first *response, overflowed bool) {
 	return first, q.lacks > 0
 }
 
-// write writes the first response, which is r, and removes it.
+// write writes r, which must be the first response in the queue, and removes it.
 func (q *Queue) write(ss grpc.ServerStream, r *response) error {
 	ctx, p := ss.Context(), q.pool
 	if window, size := q.link.Window, int64(min(len(r.data), WindowBytes)); window != nil && size > SmallBytes {

@@ -17,8 +17,8 @@ import (
 
 var errOverflow = errors.New("a response was discarded")
 
-// Throttle wraps the connection that carries relayed watches, so that it is not read while they wait for
-// the pool's mutex. gRPC would meanwhile fill the window of every stream.
+// Throttle wraps the connection that carries relayed watches, so that reading pauses while the pool's
+// mutex is held. Otherwise, gRPC would fill every stream's window while the watches wait for the mutex.
 func (p *Pool) Throttle(conn net.Conn) net.Conn { return throttledConn{conn, p} }
 
 type throttledConn struct {
@@ -33,8 +33,8 @@ func (c throttledConn) Read(b []byte) (int, error) {
 	return c.Conn.Read(b)
 }
 
-// Relay forwards a watch to the leader, and writes the responses to ss until either side fails. Whenever it
-// has to discard a response, it updates req and resumes the watch with that response.
+// Relay forwards a watch to the leader, and writes the responses to ss until either side fails. Whenever
+// it has to discard a response, it updates req and resumes the watch from that response.
 func (q *Queue) Relay(ctx context.Context, ss grpc.ServerStream, leader grpc.ClientConnInterface, req *coordv1.WatchRequest) error {
 	for {
 		switch err := q.relayStream(ctx, ss, leader, req); {
@@ -143,12 +143,12 @@ func varintField(message []byte, number protowire.Number) uint64 {
 	return value
 }
 
-// field returns the encoded value of the first field with a number, or nil.
+// field returns the encoded value of the first field with the given number, or nil.
 func field(message []byte, number protowire.Number) []byte {
 	for {
 		found, _, n := protowire.ConsumeField(message)
 		switch {
-		case n < 0: // the end
+		case n < 0: // end of the message
 			return nil
 		case found == number:
 			return message[protowire.SizeTag(number):n]
