@@ -44,7 +44,7 @@ func (s *sessions) AttachMany(ss grpc.BidiStreamingServer[coordv1.AttachManyRequ
 			})
 		}
 	})
-	defer context.AfterFunc(s.draining, link.Finish)() // the hub cuts all streams then
+	defer context.AfterFunc(s.draining, link.Finish)() // the hub closes all streams when draining begins
 	err := link.Write(func(parts []*coordv1.StreamPart) error {
 		return ss.Send(&coordv1.AttachManyResponse{Parts: parts})
 	})

@@ -15,11 +15,11 @@ import (
 	"coordd.dev/internal/server/protocol"
 )
 
-// cleanupCallTime is after how long a call of a cleanup answers, so that its client can show progress or stop.
+// cleanupCallTime is how long a cleanup call works before it responds, so that the client can show progress or stop.
 const cleanupCallTime = 500 * time.Millisecond
 
-// A cleanup is what DeleteObjects, RevokeSessions and PurgeChannel have in common. A page token is the encoded
-// command of the next step.
+// A cleanup describes a DeleteObjects, RevokeSessions or PurgeChannel request. Its page token is the encoded command
+// for the next step.
 type cleanup struct {
 	action string
 	detail string // for the audit log
@@ -27,7 +27,7 @@ type cleanup struct {
 
 	plan func(machine.View) machine.Plan
 
-	// fits reports whether the command of a token does what the request says, for which the rights were checked.
+	// fits reports whether the command in a page token matches the request. Permissions are checked only for the request.
 	fits func(machine.Command) bool
 }
 
@@ -94,7 +94,7 @@ func (s *usageService) PurgeChannel(ctx context.Context, req *coordv1.PurgeChann
 	return &coordv1.PurgeChannelResponse{Progress: progress}, err
 }
 
-// cleanUp plans a cleanup if it has no token, and otherwise takes its next steps.
+// cleanUp returns a preview of the cleanup if the request has no page token. Otherwise, it executes the next steps.
 func (s *usageService) cleanUp(ctx context.Context, c cleanup) (*coordv1.CleanupProgress, error) {
 	if err := protocol.CheckVersion(c.action, core.VersionOfQuotas, s.cfg.Replica.State().Version); err != nil {
 		return nil, err
@@ -105,7 +105,7 @@ func (s *usageService) cleanUp(ctx context.Context, c cleanup) (*coordv1.Cleanup
 		err := s.scan(ctx, func() { plan = c.plan(s.cfg.Replica.View(false)) })
 		return progressOf(plan), err
 	}
-	data, _ := base64.RawURLEncoding.DecodeString(c.token) // then it is no command either
+	data, _ := base64.RawURLEncoding.DecodeString(c.token) // an invalid token fails in DecodeCommand
 	step, err := machine.DecodeCommand(data)
 	if err != nil || !c.fits(step) {
 		return nil, wrongPageToken(c.action)
@@ -120,7 +120,7 @@ func wrongPageToken(action string) error {
 		"use next_page_token from the previous response and keep the other fields unchanged, or start over")
 }
 
-// takeSteps proposes one step after the other for cleanupCallTime, and adds up their results.
+// takeSteps proposes steps until the cleanup is complete or cleanupCallTime has passed, and sums their results.
 func (s *usageService) takeSteps(ctx context.Context, action string, first machine.Command) (machine.StepResult, error) {
 	sum, began := machine.StepResult{Next: first}, time.Now()
 	for {

@@ -21,8 +21,8 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// cluster implements coordv1.ClusterServiceServer. Every node answers Status, AwaitLeader and
-// CollectDebug; all other methods run on the leader only.
+// cluster implements coordv1.ClusterServiceServer. Every node serves Status, AwaitLeader and CollectDebug; all
+// other methods run on the leader only.
 type cluster struct {
 	coordv1.UnimplementedClusterServiceServer
 	*Server
@@ -34,7 +34,7 @@ type cluster struct {
 // statsPerSecond limits how often Status reads the engine's statistics, which lists the data directory.
 const statsPerSecond = 20
 
-// engineStats returns the engine's statistics, or recent ones if a whole fleet is asking.
+// engineStats returns the engine's statistics. Above statsPerSecond calls per second, it returns cached ones.
 func (c *cluster) engineStats() *raftstore.Stats {
 	stats := c.lastStats.Load()
 	if c.statsRate.Allow() || stats == nil {
@@ -44,7 +44,7 @@ func (c *cluster) engineStats() *raftstore.Stats {
 	return stats
 }
 
-// Status implements coordv1.ClusterServiceServer. It waits for no other node.
+// Status implements coordv1.ClusterServiceServer. It never waits for another node.
 func (c *cluster) Status(ctx context.Context, _ *coordv1.StatusRequest) (*coordv1.StatusResponse, error) {
 	engine := c.cfg.Log.Engine()
 	leadership, _ := c.cfg.Log.Leadership()
@@ -117,7 +117,7 @@ func (c *cluster) describeMember(ctx context.Context, m raftstore.Member, leader
 	return out
 }
 
-// maxMembers is far more than a cluster should have: raft gets slower with each voter.
+// maxMembers is far above any sensible cluster size, because each additional voter slows Raft down.
 const maxMembers = 64
 
 // AddMember implements coordv1.ClusterServiceServer.
@@ -153,8 +153,9 @@ func (c *cluster) AddMember(ctx context.Context, req *coordv1.AddMemberRequest) 
 	return &coordv1.AddMemberResponse{Member: &coordv1.Member{Id: m.ID, PeerAddress: m.Address, Voter: m.Voter}}, nil
 }
 
-// vacate marks a member's address as replaced, so that the new node at that address can be added before the member
-// is removed. It never fails with UNFIT, by which coordctl recognizes a leader that does not support this step.
+// vacate marks a member's address as replaced, so that the new node at that address can be added before the
+// member is removed. It must not fail with UNFIT, because coordctl takes that to mean that the leader does not
+// support this step.
 func (c *cluster) vacate(ctx context.Context, marked raftstore.Member) (*coordv1.AddMemberResponse, error) {
 	action, address := "member replace "+marked.ID, membership.AddressOf(marked)
 	members := c.cfg.Log.Engine().Members()
@@ -173,7 +174,7 @@ func (c *cluster) vacate(ctx context.Context, marked raftstore.Member) (*coordv1
 	return &coordv1.AddMemberResponse{Member: &coordv1.Member{Id: marked.ID, PeerAddress: marked.Address, Voter: marked.Voter}}, nil
 }
 
-// whoIs asks what the node at an address is. This node cannot ask itself.
+// whoIs queries the node at a peer address. A node cannot query itself, so its own description is built locally.
 func (c *cluster) whoIs(ctx context.Context, address string) (membership.Peer, error) {
 	for _, m := range c.cfg.Log.Engine().Members() {
 		if m.ID == c.cfg.NodeID && m.Address == address {
@@ -183,8 +184,7 @@ func (c *cluster) whoIs(ctx context.Context, address string) (membership.Peer, e
 	return c.cfg.Ask(ctx, address)
 }
 
-// candidate returns the member that a node will be in the configuration, or an error if it cannot
-// join.
+// candidate returns the configuration entry for a node that is being added, or an error if the node cannot join.
 func (c *cluster) candidate(action string, p *membership.Peer) (raftstore.Member, error) {
 	members := c.cfg.Log.Engine().Members()
 	m := raftstore.Member{ID: p.NodeID, Address: p.Address}
@@ -242,7 +242,7 @@ func (c *cluster) RemoveMember(ctx context.Context, req *coordv1.RemoveMemberReq
 	return &coordv1.RemoveMemberResponse{}, nil
 }
 
-// spare returns an error if the cluster cannot do without a voter.
+// spare returns an error if removing the given voter would leave the cluster without a reachable quorum.
 func (c *cluster) spare(ctx context.Context, action, id string, members []raftstore.Member) error {
 	answer, voters := c.members.AskVoters(ctx, members, id)
 	switch {
@@ -255,7 +255,7 @@ func (c *cluster) spare(ctx context.Context, action, id string, members []raftst
 	return nil
 }
 
-// leave hands over leadership, and asks the next leader to remove this node.
+// leave transfers leadership and asks the next leader to remove this node.
 func (c *cluster) leave(ctx context.Context, action string, req *coordv1.RemoveMemberRequest) (*coordv1.RemoveMemberResponse, error) {
 	next, err := c.handTo(ctx, action, "")
 	if err != nil {
@@ -290,8 +290,7 @@ func (c *cluster) TransferLeader(ctx context.Context, req *coordv1.TransferLeade
 	return &coordv1.TransferLeaderResponse{LeaderId: next}, nil
 }
 
-// handTo hands leadership to a node, or to any voter if to is empty. It returns the id of the new
-// leader.
+// handTo transfers leadership to the given node, or to any voter if to is empty. It returns the id of the new leader.
 func (c *cluster) handTo(ctx context.Context, action, to string) (leader string, err error) {
 	limited, cancel := context.WithTimeout(ctx, transferLimit+c.cfg.SetupAllowance())
 	defer cancel()
@@ -322,7 +321,7 @@ func (c *cluster) handTo(ctx context.Context, action, to string) (leader string,
 	}
 }
 
-// managed returns an error if the members of this cluster are fixed.
+// managed returns an error if the cluster's membership is fixed.
 func (c *cluster) managed(action string) error {
 	if c.cfg.Ask == nil {
 		return apierror.Unfit(action, "the members of this cluster are fixed", "")
@@ -330,7 +329,7 @@ func (c *cluster) managed(action string) error {
 	return nil
 }
 
-// changeFailed is the error of a change of members that failed.
+// changeFailed returns the error for a failed membership change.
 func (c *cluster) changeFailed(ctx context.Context, action string, err error) error {
 	return apierror.ProposalFailed(ctx, action, "it is safe to retry", c.leadership.LeaderAddress(), err)
 }

@@ -14,16 +14,16 @@ import (
 	"coordd.dev/internal/server/redact"
 )
 
-// Limits of CollectDebug. A node has some 12 files, most of them small.
+// Limits for CollectDebug. A node produces about 12 files, most of them small.
 const (
-	maxDebugCalls   = 1 // at the same time
+	maxDebugCalls   = 1 // concurrent calls
 	maxDebugFile    = 8 << 20
 	maxDebugBytes   = 32 << 20 // all files together
 	maxDebugPart    = 64 << 10
 	maxDebugHashKey = 64
 )
 
-// CollectDebug implements coordv1.ClusterServiceServer. Each node answers it itself.
+// CollectDebug implements coordv1.ClusterServiceServer. Every node serves it locally.
 func (c *cluster) CollectDebug(req *coordv1.CollectDebugRequest, ss grpc.ServerStreamingServer[coordv1.CollectDebugResponse]) error {
 	const action = "collect debug"
 	if n := len(req.GetHashKey()); n > maxDebugHashKey {
@@ -41,7 +41,7 @@ func (c *cluster) CollectDebug(req *coordv1.CollectDebugRequest, ss grpc.ServerS
 	if err := d.add("clock.txt", []byte(time.Now().UTC().Format(time.RFC3339Nano)+"\n")); err != nil {
 		return err
 	}
-	if err := c.addObjects(ss.Context(), d); err != nil { // first, because d.redact then knows the names
+	if err := c.addObjects(ss.Context(), d); err != nil { // must come first, so that d.redact learns the names
 		return err
 	}
 	if c.cfg.Debug != nil {
@@ -59,7 +59,7 @@ type debugFiles struct {
 	sent   int
 }
 
-// add sends a file. It cuts one that is too long.
+// add sends a file, truncating it if it is too large.
 func (d *debugFiles) add(file string, data []byte) error {
 	if most := min(maxDebugFile, maxDebugBytes-d.sent); len(data) > most {
 		data = data[:most]
@@ -78,7 +78,7 @@ func (d *debugFiles) add(file string, data []byte) error {
 // addObjects adds a summary of the objects in this node's copy of the state.
 func (c *cluster) addObjects(ctx context.Context, d *debugFiles) error {
 	objects := summarizeObjects(ctx, c.cfg.Replica, d.redact)
-	d.redact.Except(c.cfg.NodeName) // a client can run on the host of a node, and have its name
+	d.redact.Except(c.cfg.NodeName) // a client on the same host as a node can have the same name
 	for _, m := range c.cfg.Log.Engine().Members() {
 		d.redact.Except(c.cfg.Contact(m.ID).Name)
 	}
@@ -89,7 +89,7 @@ func (c *cluster) addObjects(ctx context.Context, d *debugFiles) error {
 	return d.add("objects.json", append(text, '\n'))
 }
 
-// addStatus adds what Status answers.
+// addStatus adds the response of Status.
 func (c *cluster) addStatus(ctx context.Context, d *debugFiles) error {
 	status, err := c.Status(ctx, &coordv1.StatusRequest{})
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"coordd.dev/internal/server/replica"
 )
 
-// Limits of an objectSummary, so that a large state does not occupy the node for long.
+// These limits keep an objectSummary cheap to compute, even for a large state.
 const (
 	summarizedObjects = 200_000
 	summarizedQueues  = 2_000
@@ -22,7 +22,7 @@ const (
 
 // An objectSummary says how many objects there are, and which calls have waited longest.
 type objectSummary struct {
-	Complete bool                   `json:"complete"` // false if there are too many objects to look at all
+	Complete bool                   `json:"complete"` // false if there are too many objects to scan them all
 	Kinds    map[string]*kindCounts `json:"kinds"`
 	Waits    []longWait             `json:"longest_waits"`
 }
@@ -33,12 +33,12 @@ type kindCounts struct {
 	Waited  int   `json:"waited_for"`
 	Waiters int64 `json:"waiters"`
 
-	// Elements of channels.
+	// Counts of channel elements.
 	Delayed  int64 `json:"delayed,omitempty"`
 	SetAside int64 `json:"set_aside,omitempty"`
 }
 
-// A longWait is an object with the call that has waited longest for it.
+// A longWait describes an object and its longest-waiting call.
 type longWait struct {
 	Kind    string `json:"kind"`
 	Object  string `json:"object"`
@@ -51,7 +51,7 @@ type longWait struct {
 	age int64
 }
 
-// summarizeObjects reads the state of this node. It gives all names that it sees to r.
+// summarizeObjects summarizes this node's state. It registers every name that it encounters with r.
 func summarizeObjects(ctx context.Context, from *replica.Replica, r *redact.Redactor) *objectSummary {
 	s := &objectSummary{Kinds: make(map[string]*kindCounts), Waits: []longWait{}}
 	list, queues, seen := &machine.List{Max: listMost}, 0, 0
@@ -97,7 +97,7 @@ func (s *objectSummary) count(o *machine.Summary, r *redact.Redactor) {
 	}
 }
 
-// addClient gives the names of a client to r, and returns what to call it.
+// addClient registers a client's names with r, and returns a redacted label for the client.
 func addClient(r *redact.Redactor, p *machine.Party) string {
 	who := protocol.DecodeWho(p.Metadata)
 	r.AddNames(who.GetName(), p.Note, p.Value, p.Group)
@@ -107,7 +107,7 @@ func addClient(r *redact.Redactor, p *machine.Party) string {
 
 func (s *objectSummary) addWait(d *machine.Description, r *redact.Redactor) {
 	if len(d.Waiters) == 0 {
-		return // it has got the object meanwhile
+		return // the waiter has acquired the object in the meantime
 	}
 	longest := slices.MaxFunc(d.Waiters, func(a, b machine.Party) int { return cmp.Compare(a.Age, b.Age) })
 	w := longWait{

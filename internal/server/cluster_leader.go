@@ -12,11 +12,12 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// awaitLeaderLimit is less than the minute after which many proxies end a silent request.
+// awaitLeaderLimit stays below one minute, the idle timeout of many proxies.
 const awaitLeaderLimit = 30 * time.Second
 
-// AwaitLeader implements coordv1.ClusterServiceServer. It names a leader before that has committed its
-// first entry, so that clients connect meanwhile. Their calls then wait in route.
+// AwaitLeader implements coordv1.ClusterServiceServer. It reports a new leader even before that leader
+// has committed its first entry, so that clients can connect in the meantime. Their calls then wait in
+// Server.route.
 func (c *cluster) AwaitLeader(ctx context.Context, req *coordv1.AwaitLeaderRequest) (*coordv1.AwaitLeaderResponse, error) {
 	limit := time.NewTimer(awaitLeaderLimit)
 	defer limit.Stop()
@@ -48,10 +49,10 @@ func (c *cluster) describeLeader(ctx context.Context, l raftstore.Leadership) *c
 	return &coordv1.AwaitLeaderResponse{Term: l.Term, LeaderAddress: c.clientAddress(ctx, l.LeaderID), Leading: l.LeaderID == c.cfg.NodeID}
 }
 
-// clientAddress returns where clients reach a member, or "" if that is unknown. It asks no other node.
+// clientAddress returns a member's client address, or "" if it is unknown. It never queries another node.
 func (c *cluster) clientAddress(ctx context.Context, id string) string {
 	if id == c.cfg.NodeID {
-		address, _ := c.cfg.Locate(ctx, id) // "" after an error
+		address, _ := c.cfg.Locate(ctx, id) // empty on error
 		return address
 	}
 	return cmp.Or(c.leadership.AddressOf(id), c.cfg.Contact(id).Client)

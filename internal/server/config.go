@@ -32,23 +32,24 @@ import (
 
 // Config configures a Server.
 type Config struct {
-	Replica *replica.Replica // the state machine of Log
+	Replica *replica.Replica // Log's state machine
 	Log     *raftstore.Log   // the caller closes it after Stop
 
-	NodeID    string // of this node in the configuration of the log
-	NodeName  string // shown to people; default NodeID
-	ClusterID string // given to a new cluster; if the log has another one, the server fails
-	ProcessID string // distinguishes processes with copies of one data directory; default random
-	Version   string // of coordd, shown to people
+	NodeID    string // this node's id in the log's configuration
+	NodeName  string // display name; defaults to NodeID
+	ClusterID string // assigned to a new cluster; the server fails if the log has a different id
+	ProcessID string // distinguishes processes that run on copies of one data directory; random by default
+	Version   string // the coordd version, for display
 
-	// EngineClusterID is the id of the etcd cluster that has the log, or empty with another engine.
+	// EngineClusterID is the id of the etcd cluster that stores the log, or empty with another engine.
 	// It distinguishes copies of an etcd that was restored more than once.
 	EngineClusterID string
 
-	// AwaitRestore refuses sessions and changes until a backup is restored into the cluster.
+	// AwaitRestore makes the server reject sessions and writes until a backup has been restored into the
+	// cluster.
 	AwaitRestore bool
 
-	// CheckRoom returns an error if the storage of the log cannot take a backup of this size. It may be nil.
+	// CheckRoom returns an error if the log's storage has no room for a backup of this size. It may be nil.
 	CheckRoom func(bytes int64) error
 
 	// Capacity rejects growth that the nodes have no room for. By default, there is no limit.
@@ -60,10 +61,11 @@ type Config struct {
 	// WatchBytes limits the responses that are buffered for watches; default watchbuffer.MaxBytes.
 	WatchBytes int64
 
-	// Details returns what Status and SurveyMembers report about the process. It may be nil.
+	// Details returns the process information that Status and SurveyMembers report. It may be nil.
 	Details func() *coordv1.MemberDetails
 
-	// ManualUpgrade keeps the cluster at its version of the machine until FinishUpgrade, unless it is new.
+	// ManualUpgrade keeps an existing cluster at its current state machine version until FinishUpgrade
+	// is called. It does not affect a new cluster.
 	ManualUpgrade bool
 
 	// InitialVersion returns the state machine version that all initial members of the cluster support,
@@ -74,49 +76,52 @@ type Config struct {
 	// lists it. It does not block, and may be nil.
 	Removed func() bool
 
-	// Closed returns an error while the node must refuse sessions and changes. The channel is closed
-	// when that may have changed. A nil function never closes the node.
+	// Closed returns an error while the node must reject sessions and writes. The returned channel is
+	// closed when the error may have changed. If Closed is nil, the node is always open.
 	Closed func() (changed <-chan struct{}, why error)
 
-	// MaxTTL is the longest lease of a new session, while this node leads; default LongestTTL.
+	// MaxTTL is the maximum TTL of sessions that are opened while this node is the leader. It defaults
+	// to LongestTTL.
 	MaxTTL time.Duration
 
-	// Rights say who may do what. Nil allows everything to everybody.
+	// Rights defines the clients' permissions. If it is nil, access is unrestricted.
 	Rights *rights.Rights
 	// ClientCertAuth and BootstrapsAlone describe the node's settings, for Status.
 	ClientCertAuth, BootstrapsAlone bool
 	// Audit records who did what. It may be nil.
 	Audit *audit.Log
 
-	// PerClient limits how much of the node one client may use.
+	// PerClient limits each client's use of this node's resources.
 	PerClient admission.Quota
 
 	// Keys has the options for Redis clients; see Server.Keys.
 	Keys keys.Options
 
-	// Locate returns the client address of a member. For this node it does not block.
+	// Locate returns the client address of a member. It does not block when called with this node's id.
 	Locate func(ctx context.Context, nodeID string) (clientAddr string, err error)
-	// Dial connects to the server of a member, to a listener from admission.FromNodes.
+	// Dial connects to another member's server. The remote listener must be wrapped with admission.FromNodes.
 	Dial func(ctx context.Context, nodeID string) (net.Conn, error)
-	// Ask asks the node at a peer address what it is. If it is nil, the members never change.
+	// Ask queries the node at a peer address for its identity and status. If Ask is nil, the membership
+	// is fixed.
 	Ask func(ctx context.Context, address string) (membership.Peer, error)
-	// Heard returns the peer address that a member last reported as its own, or "". It is set if Ask is.
+	// Heard returns the peer address that a member last advertised, or "". It must be set if and only if
+	// Ask is.
 	Heard func(nodeID string) string
 	// Contact returns what this node knows about another member. It does not block, and may be nil.
 	Contact func(nodeID string) membership.Contact
-	// SetupAllowance returns the time to add to the timeouts of Locate, Dial and Ask, because connecting
-	// to other nodes is slow. It may be nil.
+	// SetupAllowance returns extra time to add to the timeouts of Locate, Dial and Ask when connections
+	// to other nodes are slow to establish. It may be nil.
 	SetupAllowance func() time.Duration
-	// TLS is required of the connections of clients, unless it is nil. It does not apply to listeners
-	// from admission.FromNodes, nor to connections that have TLS already.
+	// If TLS is not nil, client connections must use it. It does not apply to listeners from
+	// admission.FromNodes, or to connections that already use TLS.
 	TLS *tls.Config
-	// Debug adds files about the process and its machine to those of CollectDebug. It removes secrets and
-	// names from them with r. It may be nil.
+	// Debug adds files about the process and its host to the output of CollectDebug. It must use r to
+	// redact secrets and names. It may be nil.
 	Debug func(ctx context.Context, r *redact.Redactor, add func(file string, data []byte) error) error
 	// Logger defaults to slog.Default.
 	Logger *slog.Logger
 
-	// The default is the global one of OpenTelemetry.
+	// These default to OpenTelemetry's global providers and propagator.
 	TracerProvider trace.TracerProvider
 	MeterProvider  metric.MeterProvider
 	Propagator     propagation.TextMapPropagator

@@ -18,12 +18,13 @@ import (
 // maxPreviewed keeps the page token of a deletion below 1 MiB, the size limit of a JSON request.
 const maxPreviewed = 100_000
 
-// A deletion is the rest of a confirmed DeleteObjects. It is the page token, so any later leader can continue it.
+// A deletion is the remaining work of a confirmed DeleteObjects. It is encoded in the page token, so that any later
+// leader can continue it.
 type deletion struct {
 	prefix       string
 	from         core.Object
 	end          string // the first name of the next preview, or empty
-	fingerprints string // of the previewed objects, in the order of their names
+	fingerprints string // fingerprints of the previewed objects, sorted by object name
 }
 
 func (d *deletion) token() string {
@@ -38,8 +39,8 @@ func parseDeletion(token string) (_ deletion, ok bool) {
 	return d, err == nil && r.Close() == nil && len(d.fingerprints) <= maxPreviewed*machine.FingerprintSize
 }
 
-// previewDeletion counts what a deletion would do. If fromName is nil, the caller does not ask for further previews, so the
-// objects beyond maxPreviewed count as left.
+// previewDeletion counts the objects that a deletion would remove. A nil fromName means that the caller will not
+// request further previews, so objects beyond maxPreviewed are reported as Left.
 func (s *usageService) previewDeletion(ctx context.Context, kind core.Kind, prefix string, fromName *string) (*coordv1.DeleteObjectsResponse, error) {
 	admission.SetDetail(ctx, "preview")
 	d := deletion{prefix: prefix, from: core.Object{Kind: kind, Name: prefix}}
@@ -75,7 +76,7 @@ func (s *usageService) continueDeletion(ctx context.Context, action string, kind
 	if !ok || d.from.Kind != kind || d.prefix != prefix {
 		return nil, wrongPageToken(action)
 	}
-	following := map[string]string{} // for each fingerprint, those after it
+	following := map[string]string{} // maps each fingerprint to those that follow it
 	for rest := d.fingerprints; len(rest) >= machine.FingerprintSize; rest = rest[machine.FingerprintSize:] {
 		following[rest[:machine.FingerprintSize]] = rest[machine.FingerprintSize:]
 	}
@@ -104,7 +105,7 @@ func (s *usageService) continueDeletion(ctx context.Context, action string, kind
 	return &coordv1.DeleteObjectsResponse{Progress: done}, nil
 }
 
-// nextStep advances d by the work of one step. skipped counts the objects that do not match the preview.
+// nextStep returns the next step and advances d past it. skipped counts the objects that do not match the preview.
 func (d *deletion) nextStep(view machine.View, following map[string]string) (step *machine.DeleteListed, skipped int64, more bool) {
 	step, work := new(machine.DeleteListed), 0.0
 	for o := range view.Deletable(d.from, d.prefix) {

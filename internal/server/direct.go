@@ -20,12 +20,13 @@ import (
 	"coordd.dev/internal/server/watchbuffer"
 )
 
-// A direct call comes from the HTTP gateway of this process, and runs on the goroutine of its request. It
-// passes the same interceptors and stats handlers as a call over gRPC. This file does the rest of what the
-// gRPC server does for a call: it limits sizes, converts errors, and lets Stop wait for the call or end it.
+// A direct call comes from this process's HTTP gateway and runs on the HTTP request's goroutine. It passes
+// through the same interceptors and stats handlers as a gRPC call. This file provides the rest of what the
+// gRPC server would do: it limits message sizes, converts errors, and lets Stop wait for the call or
+// cancel it.
 
-// Call serves a unary method directly. ctx has the client as its peer, and the incoming metadata. The
-// caller must change neither the request nor the response, because they are not copied.
+// Call serves a unary method directly. ctx must carry the client's peer information and the incoming
+// metadata. The caller must not modify the request or the response, because they are not copied.
 func (s *Server) Call(ctx context.Context, method string, req proto.Message) (response proto.Message, err error) {
 	m := s.services.methods[method]
 	if m.unary == nil {
@@ -45,8 +46,8 @@ func (s *Server) Call(ctx context.Context, method string, req proto.Message) (re
 	return response, err
 }
 
-// Stream is Call for a method with one request and a stream of responses. It passes each response to
-// encode, and the result to send, which must not modify it and must return when its context ends. Watches
+// Stream is like Call, but for a server-streaming method. It encodes each response with encode and passes
+// the bytes to send. send must not modify them, and must return when its context is cancelled. Watches
 // share encoded responses, so all callers must use the same encoding.
 func (s *Server) Stream(ctx context.Context, method string, req proto.Message,
 	encode func(proto.Message) ([]byte, error), send func(context.Context, []byte) error,
@@ -95,7 +96,7 @@ func (s *Server) serveDirect(ctx context.Context, method string, req proto.Messa
 
 var errCutOff = errors.New("call: the node stopped before responding, so the outcome is unknown; try another node")
 
-// directError returns the status that a client of gRPC would get for the result of a handler.
+// directError converts a handler's error to the status that a gRPC client would receive.
 func directError(ctx context.Context, err error) error {
 	if err != nil && errors.Is(context.Cause(ctx), errCutOff) {
 		return status.Error(codes.Unavailable, errCutOff.Error())
@@ -146,7 +147,7 @@ func (r registry) RegisterService(desc *grpc.ServiceDesc, service any) {
 	}
 }
 
-// directCalls are the direct calls in progress.
+// directCalls tracks the direct calls in progress.
 type directCalls struct {
 	running sync.WaitGroup
 
@@ -155,7 +156,7 @@ type directCalls struct {
 	cancels map[*context.CancelCauseFunc]struct{}
 }
 
-// add returns false if new calls are refused.
+// add registers a call. It returns false if new calls are no longer accepted.
 func (d *directCalls) add(cancel *context.CancelCauseFunc) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -174,7 +175,7 @@ func (d *directCalls) remove(cancel *context.CancelCauseFunc) {
 	d.running.Done()
 }
 
-// drain refuses new calls, and waits for the others.
+// drain rejects new calls and waits for the running ones to return.
 func (d *directCalls) drain() {
 	d.mu.Lock()
 	d.closed = true

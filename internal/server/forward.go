@@ -32,8 +32,8 @@ import (
 	"coordd.dev/internal/server/watchbuffer"
 )
 
-// A forwarder forwards calls to the leader. It finds the messages of a method by its descriptor, so
-// that it works for every method, and passes on the error of the leader as it is.
+// A forwarder forwards calls to the leader. It works for every method, because it looks up the
+// message types in the method's descriptor. It returns the leader's errors unchanged.
 type forwarder struct {
 	cfg           Config
 	watchBuffers  *watchbuffer.Pool
@@ -42,13 +42,13 @@ type forwarder struct {
 
 	mu     sync.Mutex
 	closed bool
-	conns  map[route]*nodeConn // one per use for each node that has led
+	conns  map[route]*nodeConn // one per use, for each current or former leader
 	calls  map[*forwardedCall]struct{}
 }
 
-// A route is the purpose of a connection to a node. Streams and waiting calls can use up the
-// streams of a connection. They have connections of their own, so that renewals never wait for
-// them.
+// A route identifies a connection by its destination node and its use. Streams and waiting calls
+// can exhaust a connection's HTTP/2 streams, so they get separate connections and never delay
+// renewals.
 type route struct {
 	node string
 	use  use
@@ -57,7 +57,7 @@ type route struct {
 type use uint8
 
 const (
-	useBrief  use = iota + 1 // unary calls that are answered at once
+	useBrief  use = iota + 1 // unary calls that return immediately
 	useWait                  // unary calls that may wait in the cluster
 	useStream                // streams other than watches
 	useWatch                 // watches, which have small windows
@@ -84,11 +84,12 @@ type forwardedCall struct {
 	conn   *nodeConn
 	cancel context.CancelCauseFunc
 
-	// handsOver is set if the call makes the node give up leadership. It must not be cut off because of
-	// that: the client would repeat it, and the next leader would hand over too.
+	// handsOver is set if the call transfers leadership. The resulting leader change must not cancel
+	// the call. Otherwise, the client would retry it, and the next leader would transfer leadership
+	// too.
 	handsOver bool
 
-	awaitsGrants bool // it is a unary call that may wait, or the stream of a session
+	awaitsGrants bool // set for session streams and for unary calls that may wait
 }
 
 func newForwarder(cfg Config, watchBuffers *watchbuffer.Pool, newWatchQueue func(context.Context) *watchbuffer.Queue) *forwarder {
@@ -125,7 +126,7 @@ func (f *forwarder) unary(ctx context.Context, leader, method string, req any) (
 	return response, nil
 }
 
-// stream forwards a stream. It returns when the leader ends the stream or the client leaves.
+// stream forwards a stream. It returns when the leader ends the stream or the client disconnects.
 func (f *forwarder) stream(ss grpc.ServerStream, leader string, info *grpc.StreamServerInfo) error {
 	ctx, c, err := f.begin(ss.Context(), route{leader, useOfStream(info.FullMethod)}, info.FullMethod)
 	if err != nil {
@@ -145,7 +146,7 @@ func (f *forwarder) stream(ss grpc.ServerStream, leader string, info *grpc.Strea
 		return c.fault(ctx, err, coordv1.Reason_REASON_NO_LEADER)
 	}
 	reason := coordv1.Reason_REASON_NO_LEADER
-	if !info.IsServerStream && !m.repeatable { // its only answer says that it is done
+	if !info.IsServerStream && !m.repeatable { // only the single final response confirms that the call took effect
 		reason = coordv1.Reason_REASON_UNKNOWN_OUTCOME
 	}
 	f.senders.Go(func() { c.sendRequests(ss, up, m.in) })
@@ -163,8 +164,8 @@ func (f *forwarder) stream(ss grpc.ServerStream, leader string, info *grpc.Strea
 	}
 }
 
-// sendRequests forwards the messages of the client. It ends at the latest after the handler of the
-// client's stream has returned.
+// sendRequests forwards the client's messages to the leader. It exits, at the latest, once the
+// stream's handler has returned.
 func (c *forwardedCall) sendRequests(ss grpc.ServerStream, up grpc.ClientStream, in protoreflect.MessageType) {
 	for {
 		m := in.New().Interface()
@@ -178,7 +179,7 @@ func (c *forwardedCall) sendRequests(ss grpc.ServerStream, up grpc.ClientStream,
 			return
 		}
 		if up.SendMsg(m) != nil {
-			return // RecvMsg of up returns the error
+			return // up.RecvMsg reports the error
 		}
 	}
 }
@@ -204,7 +205,7 @@ func (f *forwarder) begin(ctx context.Context, to route, method string) (context
 	return ctx, c, nil
 }
 
-// end ends the call. Only the first err counts.
+// end cancels and unregisters the call. If it is called more than once, the first err wins.
 func (c *forwardedCall) end(err error) {
 	c.cancel(err)
 	c.f.mu.Lock()
@@ -212,8 +213,8 @@ func (c *forwardedCall) end(err error) {
 	delete(c.f.calls, c)
 }
 
-// fault returns the error for a call that failed. If the leader could not be reached, the error has
-// the given reason. A call that this node cut off may have been carried out, so its outcome may be
+// fault returns the error for a failed call. If the leader was unreachable, the error has the given
+// reason. A call that this node cancelled may already have been executed, so its outcome may be
 // unknown.
 func (c *forwardedCall) fault(ctx context.Context, err error, reason coordv1.Reason) error {
 	if cause := context.Cause(ctx); apierror.HasReason(cause) {
@@ -231,9 +232,9 @@ func (c *forwardedCall) fault(ctx context.Context, err error, reason coordv1.Rea
 	return apierror.New(reason, "", fmt.Sprintf("forward to leader %s: %s", c.to.node, status.Convert(err).Message()), "try again", nil)
 }
 
-// outgoing returns a context with the metadata and the deadline of the client's call. The
-// propagator adds the trace context again, so that the parent span on the leader is that of the
-// forwarded call.
+// outgoing returns a context with the metadata and deadline of the client's call. The propagator
+// injects a new trace context, so that the forwarded call's span becomes the parent of the leader's
+// span.
 func (f *forwarder) outgoing(ctx context.Context) context.Context {
 	out := metadata.MD{}
 	in, _ := metadata.FromIncomingContext(ctx)
@@ -250,14 +251,14 @@ func (f *forwarder) outgoing(ctx context.Context) context.Context {
 	return metadata.NewOutgoingContext(ctx, out)
 }
 
-// reserved reports whether gRPC sets a key of metadata itself.
+// reserved reports whether a metadata key is set by gRPC itself.
 func reserved(key string) bool {
 	return strings.HasPrefix(key, ":") || strings.HasPrefix(key, "grpc-") ||
 		key == "content-type" || key == "user-agent" || key == "te"
 }
 
-// connect returns the connection of a route. It is dialled by the id of the node, wherever that
-// runs. connect requires mu and does not block.
+// connect returns the connection for a route. The connection dials by node id, so it survives
+// address changes. connect does not block. The caller must hold mu.
 func (f *forwarder) connect(to route) (*nodeConn, error) {
 	if conn, ok := f.conns[to]; ok {
 		return conn, nil
@@ -280,8 +281,8 @@ func (f *forwarder) connect(to route) (*nodeConn, error) {
 	return conn, nil
 }
 
-// dial connects to a node, and limits gRPC's subsequent handshake. The timeouts are short, because forwarded calls
-// wait for the result.
+// dial connects to a node, and sets a timeout for the gRPC handshake that follows. The timeouts are
+// short, because forwarded calls wait for the result.
 func (f *forwarder) dial(ctx context.Context, node string) (net.Conn, error) {
 	timeout := time.Second + f.cfg.SetupAllowance()
 	dialing, cancel := context.WithTimeout(ctx, timeout)
@@ -304,7 +305,7 @@ func (f *forwarder) dialOptions(u use) []grpc.DialOption {
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithInitialWindowSize(window),
 		grpc.WithInitialConnWindowSize(windowBytes),
-		// The leader is trusted, and the machine limits the size of its answers.
+		// The leader is trusted, and the state machine limits the size of its responses.
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff: backoff.Config{
@@ -318,8 +319,8 @@ func (f *forwarder) dialOptions(u use) []grpc.DialOption {
 	}
 }
 
-// cutOthers ends the calls to all nodes except the leader. If a connection to the leader failed
-// before, it is replaced, so that gRPC dials at once. (ResetConnectBackoff has a data race.)
+// cutOthers cancels the calls to all nodes except the leader. It also discards failed connections
+// to the leader, so that gRPC redials without a backoff. (ResetConnectBackoff has a data race.)
 func (f *forwarder) cutOthers(leader string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -336,7 +337,8 @@ func (f *forwarder) cutOthers(leader string) {
 	}
 }
 
-// cutWaits ends the calls that await grants with the error why. They keep waiting in the cluster.
+// cutWaits cancels the forwarded calls that are waiting for grants, with the error why. Their
+// waiters stay queued in the cluster.
 func (f *forwarder) cutWaits(why error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -347,7 +349,7 @@ func (f *forwarder) cutWaits(why error) {
 	}
 }
 
-// moved is the error of a call that ends because another node leads.
+// moved returns the error for a call that is cancelled by a leader change.
 func (c *forwardedCall) moved() error {
 	if c.to.use == useStream || c.to.use == useWatch {
 		return apierror.NoLeader("forwarded stream", "")
@@ -355,7 +357,7 @@ func (c *forwardedCall) moved() error {
 	return apierror.SafeToRetry("forwarded call", "the leader changed")
 }
 
-// close ends all calls with the error why, and refuses new ones.
+// close cancels all calls with the error why, and rejects new ones.
 func (f *forwarder) close(why error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -376,11 +378,11 @@ func (f *forwarder) closeConns() {
 	f.senders.Wait()
 }
 
-// A method is what the forwarder knows of a method from its descriptor.
+// A method holds the information that the forwarder needs from a method's descriptor.
 type method struct {
 	in, out protoreflect.MessageType
-	// repeatable is set if the .proto marks the method as idempotent, so that the client can repeat
-	// a call that was cut off.
+	// repeatable is set if the .proto marks the method as idempotent, so that the client can retry an
+	// interrupted call.
 	repeatable bool
 	reads      bool // the .proto marks the method as free of side effects
 }

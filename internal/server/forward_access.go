@@ -23,7 +23,8 @@ import (
 //   - A leader without a file does not hide other teams' names and usage in its responses.
 //   - A follower without a file forwards the name in a certificate. Leaders up to 0.4.0 mistake it for a principal.
 //
-// The error names the leader, which decides for itself. Renewals and releases are always forwarded.
+// The error includes the leader's address, so that the client can call it directly. Renewals and releases are
+// always forwarded.
 func (s *Server) checkLeaderAccess(ctx context.Context, to route, method string, rule admission.MethodRule) error {
 	hasRights := s.admission.HasRights()
 	switch {

@@ -12,23 +12,24 @@ import (
 	"coordd.dev/internal/server/apierror"
 )
 
-// maxSpread limits how long a client is kept from moving to another node. It fits in the node's shutdown deadline,
-// and is less than half of the time that a default lease has left when its renewal is due.
+// maxSpread limits how long a client's move to another node is delayed. It fits within the node's shutdown deadline,
+// and is less than half of the time remaining on a default lease when its renewal is due.
 const maxSpread = 2 * time.Second
 
-// maxLinger limits how long a former leader keeps its connections open. Closing them costs its clients about as much as
-// moving does, so they first get time to renew their leases at the new leader.
+// maxLinger limits how long a former leader keeps its connections open. Handling a closed connection costs a client
+// about as much as moving to another node, so clients first get time to renew their leases with the new leader.
 const maxLinger = 5500 * time.Millisecond
 
-// A herd counts long-lived calls that one event ends together, such as an election or a shutdown. Their clients
-// would all turn to the leader at once, so the node spreads its responses over the time that the leader needs for them.
+// A herd counts long-lived calls that a single event, such as an election or a shutdown, ends together. To avoid a
+// thundering herd on the leader, the node spreads its responses over the time that the leader needs to admit those
+// clients.
 type herd struct{ size atomic.Int64 }
 
-// spread returns that time. It is zero for a small herd.
+// spread returns the period over which to spread the responses. It is zero for a small herd.
 func (h *herd) spread() time.Duration { return min(admission.TimeToAdmit(h.size.Load()), maxSpread) }
 
-// A leaderNews wakes the calls of AwaitLeader in waves. Waking thousands together, even just to put them to sleep again,
-// would delay Raft's messages in the run queue during the election itself.
+// A leaderNews wakes AwaitLeader calls in waves. Waking thousands of goroutines at once, even briefly, would fill
+// the run queue and delay Raft's messages during the election.
 type leaderNews struct {
 	herd
 
@@ -61,7 +62,7 @@ func (n *leaderNews) announce(ctx context.Context) {
 	}
 }
 
-// A handover moves the clients of a node that shuts down to the other nodes.
+// A handover moves clients to the other nodes when this node shuts down.
 type handover struct {
 	herd // streams and waiting calls
 
@@ -72,7 +73,7 @@ type handover struct {
 	period time.Duration
 }
 
-// joinHandover registers a long-lived call. Call leave with its result, before responding.
+// joinHandover registers a long-lived call. The caller must pass the call's error to leave before it responds.
 func (s *Server) joinHandover(ctx context.Context) (leave func(error)) {
 	if admission.IsForwarded(ctx) || s.handover.gradual.Load() {
 		return func(error) {}
@@ -107,7 +108,7 @@ func (s *Server) handOverClients(ctx context.Context) {
 	h.gradual.Store(h.period > 0)
 	close(s.stopping)
 	before, _ := s.cfg.Log.Leadership()
-	handedOver := s.handOver(ctx) // Leadership might not reflect that yet
+	handedOver := s.handOver(ctx) // Log.Leadership might not reflect the transfer yet
 	failpoint.Here(failpoint.StopHandedOver)
 	if leadership, _ := s.cfg.Log.Leadership(); leadership.Leading && !handedOver {
 		h.period = 0 // no other node can serve until this one has exited

@@ -7,11 +7,12 @@ import (
 	"coordd.dev/internal/core/machine"
 )
 
-// A call about all kinds needs no right to the optional ones, so that older credentials files stay valid.
-// These functions take the kinds that the caller may not read out of the answer.
+// A call that covers all kinds does not require permission for the optional kinds, so that older
+// credentials files remain valid. Instead, these functions remove the kinds that the caller may not read
+// from the response.
 
-// hideInList ends a list at its first hidden object, since optional kinds come last. Skipping the object
-// would not do: the token for the next page could tell its name.
+// hideInList truncates a list at its first hidden object; optional kinds sort last. Skipping the object
+// would not be enough, because the next page token could reveal its name.
 func hideInList(list *machine.ObjectList, hidden []core.Kind) {
 	if i := slices.IndexFunc(list.Objects, func(s machine.Summary) bool { return slices.Contains(hidden, s.On.Kind) }); i >= 0 {
 		list.Objects, list.More = list.Objects[:i], false
@@ -26,7 +27,8 @@ func hideInChanges(changes []machine.Change, hidden []core.Kind) []machine.Chang
 	return slices.DeleteFunc(slices.Clone(changes), func(c machine.Change) bool { return slices.Contains(hidden, c.On.Kind) })
 }
 
-// hideInGraph removes the names of hidden objects and the notes of their waiters, as in a deadlock.
+// hideInGraph removes the names of hidden objects and their waiters' notes, just as they are removed
+// from deadlock reports.
 func hideInGraph(g *machine.WaitGraph, hidden []core.Kind) {
 	for i := range g.Calls {
 		c := &g.Calls[i]

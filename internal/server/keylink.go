@@ -29,8 +29,8 @@ func (s *sessions) CheckKeys(ctx context.Context, req *coordv1.CheckKeysRequest)
 	return response, nil
 }
 
-// A leaderLink implements keys.Leader. It routes the calls of this node as those of a client are routed: it
-// serves them here or forwards them.
+// A leaderLink implements keys.Leader. It routes this node's own calls like client calls, either
+// serving them locally or forwarding them.
 type leaderLink struct{ *Server }
 
 // IsLocal implements keys.Leader.
@@ -46,7 +46,8 @@ func (l leaderLink) Renew(ctx context.Context, req *coordv1.RenewRequest) (*coor
 	return callLeader(ctx, l.Server, coordv1.SessionService_Renew_FullMethodName, req, (&sessions{Server: l.Server}).Renew)
 }
 
-// callLeader makes a unary call: with serve if this node leads, and otherwise at the leader.
+// callLeader makes a unary call. It calls serve if this node is the leader, and forwards the call
+// otherwise.
 func callLeader[Request, Response any](ctx context.Context, s *Server, method string, req *Request,
 	serve func(context.Context, *Request) (*Response, error)) (*Response, error) {
 	leader, err := s.target(ctx, method)
@@ -75,7 +76,7 @@ func (l leaderLink) Attach(stream keys.Stream) error {
 	return l.forward.stream(ss, leader, &grpc.StreamServerInfo{FullMethod: method, IsClientStream: true, IsServerStream: true})
 }
 
-// A nodeStream makes a stream of this node look like one that a client has opened.
+// A nodeStream adapts a stream that this node opened to look like a client's stream.
 type nodeStream struct {
 	keys.Stream
 	withoutHeaders

@@ -54,8 +54,8 @@ func (s *limiters) ReserveTokens(ctx context.Context, req *coordv1.ReserveTokens
 // CancelReservation implements coordv1.LimiterServiceServer.
 func (s *limiters) CancelReservation(ctx context.Context, req *coordv1.CancelReservationRequest) (*coordv1.CancelReservationResponse, error) {
 	op := &coordv1.LimiterOp{Verb: coordv1.LimiterVerb_LIMITER_VERB_CANCEL, Reservation: req.GetReservation()}
-	if len(op.GetReservation()) == 0 { // it had no delay, so its time has come
-		op.Reservation = make([]byte, machine.ReservationSize) // no reservation has this name
+	if len(op.GetReservation()) == 0 { // the reservation had no delay, so it is already due
+		op.Reservation = make([]byte, machine.ReservationSize) // matches no reservation
 	}
 	o, err := s.apply(ctx, "cancel reservation of", req, op)
 	if err != nil {
@@ -92,7 +92,7 @@ type limiterRequest interface {
 	GetName() string
 }
 
-// apply applies an op to the limiter that the request names.
+// apply applies an op to the limiter named in the request.
 func (s *limiters) apply(ctx context.Context, verb string, req limiterRequest, op *coordv1.LimiterOp) (protocol.Outcome, error) {
 	action := protocol.CallName(verb, req.GetName())
 	c, err := protocol.ParseCall(action, req.GetLease(), req.GetRequestId())

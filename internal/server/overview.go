@@ -22,7 +22,7 @@ import (
 	"coordd.dev/internal/server/replica"
 )
 
-// Limits of one request.
+// Per-request limits.
 const (
 	pageDefault      = 50
 	searchMost       = 200 // objects or sessions
@@ -32,7 +32,7 @@ const (
 	firstDeadLetters = 20
 )
 
-// overview implements coordv1.OverviewServiceServer. Every node answers from a copy of its own state.
+// overview implements coordv1.OverviewServiceServer. Every node serves it from a copy of its local state.
 type overview struct {
 	coordv1.UnimplementedOverviewServiceServer
 	*Server
@@ -40,13 +40,14 @@ type overview struct {
 	surveys surveyCache
 }
 
-// view returns the state of this node at this moment.
+// view returns a view of this node's current state.
 func (o *overview) view() machine.View {
 	l, _ := o.cfg.Log.Leadership()
 	return o.cfg.Replica.View(l.LeaderID != "")
 }
 
-// parseScope returns the objects of a kind and with a prefix that the caller may see.
+// parseScope returns a scope that selects objects by kind and prefix, excluding those that the caller
+// may not see.
 func (o *overview) parseScope(ctx context.Context, action string, kind coordv1.Kind, prefix string) (query.Scope, error) {
 	s := query.Scope{Prefix: protocol.Clip(prefix, core.MaxName)}
 	if kind != coordv1.Kind_KIND_UNSPECIFIED {
@@ -58,7 +59,7 @@ func (o *overview) parseScope(ctx context.Context, action string, kind coordv1.K
 	return s, nil
 }
 
-// parsePage checks the fields offset and limit of a request, whose names begin with field.
+// parsePage validates a request's offset and limit. field is the prefix of their names in error messages.
 func parsePage(action, field string, offset, limit, most int32) (machine.Page, error) {
 	switch {
 	case offset < 0:
@@ -90,7 +91,7 @@ func (o *overview) SearchObjects(ctx context.Context, req *coordv1.SearchObjects
 	view := o.view()
 	found := query.SearchObjects(view, search)
 	out := &coordv1.SearchObjectsResponse{Index: view.Index(), Total: found.Total, Contended: found.Contended}
-	counts := make(map[string]map[string]int64) // by dead-letter channel, which many channels may share
+	counts := make(map[string]map[string]int64) // keyed by dead-letter channel, which many channels may share
 	for i := range found.Objects {
 		s := &found.Objects[i]
 		object := &coordv1.FoundObject{Summary: summaryOf(&s.Summary), SessionHolds: s.SessionHolds, SessionWaits: s.SessionWaits}
@@ -157,8 +158,8 @@ func (o *overview) GetObject(ctx context.Context, req *coordv1.GetObjectRequest)
 	return out, nil
 }
 
-// explainPage explains an object with a page of its waiters. Their expected waits are those that they
-// would have at the head of the queue, plus the time for the waiters ahead.
+// explainPage explains an object, listing one page of its waiters. Each expected wait is computed as if
+// the page were at the head of the queue, plus the time needed to serve the waiters ahead of the page.
 func explainPage(view machine.View, on core.Object, page machine.Page, past []replica.KeptChange) *coordv1.ExplainObjectResponse {
 	head, waiters := view.Describe(on), view.Waiters(on, page)
 	d := *head
@@ -212,7 +213,7 @@ func (o *overview) SearchSessions(ctx context.Context, req *coordv1.SearchSessio
 	return out, nil
 }
 
-// minCycleAge is how long all waits and holds of a cycle must have lasted before it is marked.
+// minCycleAge is how long all waits and holds of a cycle must have lasted before the cycle is highlighted.
 const minCycleAge = 2 * time.Second
 
 // GetContention implements coordv1.OverviewServiceServer.
@@ -237,7 +238,7 @@ func (o *overview) GetContention(ctx context.Context, req *coordv1.GetContention
 	return out, nil
 }
 
-// touches reports whether a wait of a deadlock wants or holds an object of a scope.
+// touches reports whether any wait in a deadlock cycle wants or holds an object in scope.
 func touches(cycle []machine.CycleWait, scope *query.Scope) bool {
 	inScope := func(r machine.ObjectRef) bool { return scope.Has(r.On) }
 	return slices.ContainsFunc(cycle, func(w machine.CycleWait) bool { return inScope(w.Wants) || slices.ContainsFunc(w.Holds, inScope) })

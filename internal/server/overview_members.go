@@ -15,13 +15,14 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// A survey asks all members how far they have applied the log. They answer at different moments, so an
-// early answer looks like lag while the cluster is busy. The survey therefore asks those again that seem
-// to be behind: what they still lack, another member had applied before they were asked.
+// A survey asks all members for their applied index. They respond at different times, so in a busy cluster
+// an early response looks like lag. The survey therefore queries the members that seem to be behind a
+// second time. Any entries that they still lack are real lag, because another member had applied those
+// entries before the second query.
 const (
 	surveyLimit     = 500 * time.Millisecond // for both rounds
 	firstRoundLimit = 400 * time.Millisecond
-	surveyLifetime  = time.Second // for which further callers get the same answer
+	surveyLifetime  = time.Second // how long the result is cached
 
 	// maxSurveyAllowance limits how much longer a survey waits for slow connections, so that pages still load.
 	maxSurveyAllowance = 2 * time.Second
@@ -41,7 +42,7 @@ type survey struct {
 	ended   time.Time
 }
 
-// join returns the survey that is under way or recent. If there is none, it returns a new one, which the
+// join returns the survey that is in progress or recent. If there is none, it returns a new one, which the
 // caller must complete.
 func (c *surveyCache) join() (s *survey, isNew bool) {
 	c.mu.Lock()
@@ -111,7 +112,7 @@ func (o *overview) survey(ctx context.Context) []*coordv1.MemberHealth {
 	return health
 }
 
-// askMember returns the health of a member, without its description and its lag.
+// askMember returns a member's health. The caller fills in the Member and Lag fields.
 func (o *overview) askMember(ctx context.Context, m raftstore.Member) *coordv1.MemberHealth {
 	if m.ID == o.cfg.NodeID {
 		h := &coordv1.MemberHealth{Answers: true, AppliedIndex: o.cfg.Replica.Index(), Details: o.cfg.Details()}
@@ -138,7 +139,7 @@ func (o *overview) askMember(ctx context.Context, m raftstore.Member) *coordv1.M
 	return &coordv1.MemberHealth{Problem: shortProblem(problem)}
 }
 
-// shortProblem limits a text that comes from another node.
+// shortProblem truncates a message received from another node.
 func shortProblem(text string) string {
 	return strings.ToValidUTF8(text[:min(len(text), maxProblemBytes)], "")
 }

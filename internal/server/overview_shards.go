@@ -10,10 +10,10 @@ import (
 	"coordd.dev/internal/core/query"
 )
 
-// ownersMetadataBytes limits the metadata of the owners of a set's shards in one answer.
+// ownersMetadataBytes limits the total size of the shard owners' metadata in one response.
 const ownersMetadataBytes = 768 << 10
 
-// shardOwners returns the owners if an object is the semaphore of a set of shards, and otherwise nil.
+// shardOwners returns the shard owners if the object is a shard set's semaphore, and nil otherwise.
 func (o *overview) shardOwners(ctx context.Context, view machine.View, on core.Object) *coordv1.ShardOwners {
 	n := view.NumShards(on.Name)
 	if on.Kind != core.Semaphore || n == 0 || !o.cfg.Replica.IsShardSet(on.Name) {
@@ -27,7 +27,8 @@ func (o *overview) shardOwners(ctx context.Context, view machine.View, on core.O
 	return shardOwnersOf(query.Shards(view, on.Name))
 }
 
-// shardOwnersOf cuts texts and never leaves a shard out, because that would look like one without an owner.
+// shardOwnersOf builds the response. To limit its size, it truncates strings but never omits a shard,
+// because an omitted shard would appear to have no owner.
 func shardOwnersOf(held []machine.Summary) *coordv1.ShardOwners {
 	cut := func(s string) string { return strings.ToValidUTF8(s[:min(len(s), core.MaxWorkerValue)], "") }
 	out, metadataBytes := new(coordv1.ShardOwners), 0

@@ -26,11 +26,12 @@ const (
 	leaderWait = time.Second
 )
 
-// leaving is the error with which streams and calls end when the node stops.
+// leaving returns the error that streams and calls receive when the node stops.
 func (s *Server) leaving() error { return apierror.Stopping(s.leadership.Addresses()...) }
 
-// route returns the id of the leader if another node leads, or "" if this node serves. It waits for
-// a leader. A node that has forwarded the call is no longer the leader, even if this node has not noticed yet.
+// route returns the leader's id, or "" if this node is the leader. It waits up to leaderWait for a
+// leader to be elected. It never returns the node that forwarded the call: that node has lost
+// leadership, even if this node has not noticed yet.
 func (s *Server) route(ctx context.Context, action string) (leader string, err error) {
 	var limit <-chan time.Time // most calls need no timer
 	for {
@@ -61,11 +62,12 @@ func (s *Server) route(ctx context.Context, action string) (leader string, err e
 	}
 }
 
-// protocolPrefix begins the names of all methods of the API of coordd.
+// protocolPrefix is the common prefix of all method names in the coordd API.
 const protocolPrefix = "/coord.v1."
 
-// local reports whether every node answers a method itself: Status, AwaitLeader, CollectDebug, the
-// overview, health checks and reflection. Other methods are answered locally if the request says stale.
+// local reports whether every node serves a method locally: Status, AwaitLeader, CollectDebug, the
+// overview, health checks and reflection. Other methods are served locally only if the request asks for
+// a stale read.
 func local(method string) bool {
 	return servesAnyCluster(method) || isOverview(method) || method == coordv1.ClusterService_AwaitLeader_FullMethodName
 }
@@ -80,7 +82,7 @@ func isOverview(method string) bool {
 	return strings.HasPrefix(method, protocolPrefix+"OverviewService/")
 }
 
-// stale reports whether a request asks for the state of this node.
+// stale reports whether a request asks for a stale read of this node's local state.
 func stale(req any) bool {
 	r, ok := req.(interface{ GetStale() bool })
 	return ok && r.GetStale()
@@ -116,7 +118,7 @@ func (s *Server) target(ctx context.Context, method string) (string, error) {
 	return leader, nil
 }
 
-// unary is the interceptor of unary calls. It admits a call, and then serves or forwards it.
+// unary is the interceptor for unary calls. It admits a call, and then serves or forwards it.
 func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	ctx, rule, err := s.admission.Admit(ctx, info.FullMethod)
 	if err == nil {
@@ -132,7 +134,7 @@ func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 	return response, err
 }
 
-// serveUnary serves or forwards a call whose caller is known.
+// serveUnary serves or forwards a call that has been authenticated.
 func (s *Server) serveUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, rule admission.MethodRule, handler grpc.UnaryHandler) (_ any, err error) {
 	if useOf(req) == useWait || info.FullMethod == coordv1.ClusterService_AwaitLeader_FullMethodName {
 		leave := s.joinHandover(ctx)
@@ -167,7 +169,7 @@ func (s *Server) serveUnary(ctx context.Context, req any, info *grpc.UnaryServer
 	return s.forward.unary(ctx, leader, info.FullMethod, req)
 }
 
-// stream is the interceptor of streams. It admits a stream, and then serves or forwards it.
+// stream is the interceptor for streams. It admits a stream, and then serves or forwards it.
 func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
 	ctx, rule, err := s.admission.Admit(ss.Context(), info.FullMethod)
 	if err == nil {
@@ -189,7 +191,7 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	}
 	switch {
 	case leader != "" && info.FullMethod == coordv1.SessionService_AttachMany_FullMethodName:
-		return apierror.NoLeader("AttachMany", s.leadership.LeaderAddress()) // quotas count the streams in it only where they end
+		return apierror.NoLeader("AttachMany", s.leadership.LeaderAddress()) // substreams count against quotas only on the node that serves them
 	case local(info.FullMethod):
 		return s.admission.ServeStream(g, rule, func(ss grpc.ServerStream) error { return s.serveUntilDrained(srv, ss, handler) })
 	case leader == "":
@@ -204,8 +206,8 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	return s.forward.stream(s.streams.AuthorizeOps(g), leader, info)
 }
 
-// streamTarget is like target, but the leader also paces the streams that it serves. It does so after target has
-// waited for an election, whose end releases all streams together.
+// streamTarget is like target, but the leader also paces the streams that it serves. Pacing comes after
+// target, because streams that are waiting for an election all resume at once.
 func (s *Server) streamTarget(ctx context.Context, method string) (string, error) {
 	leader, err := s.target(ctx, method)
 	if err != nil || leader != "" || local(method) {
@@ -217,8 +219,8 @@ func (s *Server) streamTarget(ctx context.Context, method string) (string, error
 	return s.target(ctx, method)
 }
 
-// serveUntilDrained serves a stream of this node until Stop drains the server, because a watch of
-// health does not end by itself.
+// serveUntilDrained serves a local stream and cancels it when Stop drains the server. A health watch
+// would otherwise never return.
 func (s *Server) serveUntilDrained(srv any, ss grpc.ServerStream, handler grpc.StreamHandler) error {
 	ctx, cancel := context.WithCancel(ss.Context())
 	defer cancel()
@@ -226,7 +228,7 @@ func (s *Server) serveUntilDrained(srv any, ss grpc.ServerStream, handler grpc.S
 	return handler(srv, streamWithContext{ss, ctx})
 }
 
-// streamWithContext is a stream with another context.
+// streamWithContext overrides a stream's context.
 type streamWithContext struct {
 	grpc.ServerStream
 	ctx context.Context //nolint:containedctx // the type exists to replace the context
@@ -234,14 +236,15 @@ type streamWithContext struct {
 
 func (b streamWithContext) Context() context.Context { return b.ctx }
 
-// closedDelay is after how long a client should ask a closed node again.
+// closedDelay is how long a client should wait before retrying on a closed node.
 const closedDelay = time.Second
 
-// errAwaitsRestore is why a node that waits for a backup is not ready.
+// errAwaitsRestore is the readiness error of a node that is waiting for a backup to be restored.
 var errAwaitsRestore = errors.New("waits for a backup: coordctl snapshot restore FILE")
 
-// closed returns why this node refuses sessions and changes although the cluster could serve them,
-// or nil: because of Config.Closed, or because the cluster waits for a backup.
+// closed returns an error if this node must reject sessions and writes even though the cluster could
+// serve them. This happens if Config.Closed returns an error, or if the cluster is waiting for a backup
+// to be restored.
 func (s *Server) closed() error {
 	if _, why := s.closure(); why != nil {
 		return why
@@ -260,9 +263,9 @@ func (s *Server) closure() (changed <-chan struct{}, why error) {
 	return s.cfg.Closed()
 }
 
-// isAllowedWhileClosed reports whether a method may be called while the node is closed: if it only
-// reads, concerns the nodes, or revokes a session or a hold. A session that opens before a restore
-// would prevent it, and its holds could be granted to somebody else by another cluster.
+// isAllowedWhileClosed reports whether a method may be called while the node is closed. Reads, cluster
+// administration, and revocations of sessions or holds are allowed. Opening a session is not: the
+// session would block a restore, and another cluster could grant its holds to other clients.
 func (s *Server) isAllowedWhileClosed(method string) bool {
 	switch {
 	case !strings.HasPrefix(method, protocolPrefix),
@@ -273,14 +276,14 @@ func (s *Server) isAllowedWhileClosed(method string) bool {
 	case coordv1.InspectService_Watch_FullMethodName, coordv1.SessionService_RevokeSession_FullMethodName,
 		coordv1.ObjectService_RevokeHold_FullMethodName:
 		return true
-	case coordv1.SessionService_CheckKeys_FullMethodName: // it only reads, but is the first step of a change
+	case coordv1.SessionService_CheckKeys_FullMethodName: // read-only, but it is the first step of a write
 		return false
 	}
 	m, err := methodOf(method)
 	return err == nil && m.reads
 }
 
-// checkOpen refuses a method while the node is closed.
+// checkOpen returns an error if the node is closed and the method is not allowed in that state.
 func (s *Server) checkOpen(method string) error {
 	why := s.closed()
 	if why == nil || s.isAllowedWhileClosed(method) {
@@ -292,7 +295,7 @@ func (s *Server) checkOpen(method string) error {
 	return apierror.Wrap(coordv1.Reason_REASON_RESTORED, path.Base(method), why, &errdetails.RetryInfo{RetryDelay: durationpb.New(closedDelay)})
 }
 
-// Cluster returns the cluster of this node. Its ID is empty until the node has applied the founding.
+// Cluster returns this node's cluster. Its ID is empty until the node has applied the Bootstrap command.
 func (s *Server) Cluster() endpoint.Cluster {
 	return endpoint.Cluster{ID: s.cfg.Replica.ClusterID(), Engine: s.cfg.EngineClusterID}
 }
@@ -307,11 +310,11 @@ func (s *Server) Leader() (address string, known bool) {
 	return s.leadership.AddressOf(l.LeaderID), true
 }
 
-// checkCallCluster refuses a call whose metadata names another cluster. A client can reach the
-// wrong node through a load balancer, or if an address has a new owner. A call without this
-// metadata is served.
+// checkCallCluster rejects a call whose metadata names another cluster. A client can reach the wrong
+// node through a load balancer, or if an address has been reassigned. A call without this metadata is
+// served.
 //
-// Until this node knows its cluster, it rejects the calls that it would answer from its own state, as
+// Until this node knows its cluster, it rejects the calls that it would serve from its own state, as
 // indicated by servedHere. It admits the others, because the leader checks them again.
 func (s *Server) checkCallCluster(ctx context.Context, method string, servedHere bool) error {
 	named := metadata.ValueFromIncomingContext(ctx, endpoint.MetadataKey)

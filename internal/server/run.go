@@ -22,13 +22,13 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// run follows the leadership of the node. It ends the streams of earlier terms, founds the cluster,
-// ticks the log while the node leads, and updates the health checks. It returns an error if the
-// node must not continue.
+// run reacts to leadership changes. It closes streams from earlier terms, bootstraps the cluster,
+// ticks the log while this node is the leader, and updates the health status. It returns an error
+// if the node must stop.
 func (s *Server) run(ctx context.Context) error {
 	var c leaderTasks
 	defer c.end()
-	ticked := false // the timer is not needed until the entry of the tick is applied
+	ticked := false // if set, the timer is not needed until the tick's entry has been applied
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	opening := time.NewTimer(0) // fires when the wait after a restore ends
@@ -75,7 +75,7 @@ func (s *Server) run(ctx context.Context) error {
 type leaderTasks struct {
 	leadership    raftstore.Leadership
 	cancelLookup  context.CancelFunc // stops the lookup of the leader's address, or the wait for a leader
-	cancelLeading context.CancelFunc // stops the goroutines that only a leader has
+	cancelLeading context.CancelFunc // stops the goroutines that run only on the leader
 }
 
 func (c *leaderTasks) end() {
@@ -87,7 +87,7 @@ func (c *leaderTasks) end() {
 	c.cancelLookup, c.cancelLeading = nil, nil
 }
 
-// follow adapts the node to a new leadership.
+// follow updates the node after a leadership change.
 func (s *Server) follow(ctx context.Context, c *leaderTasks, to raftstore.Leadership) {
 	s.cfg.Logger.Info("leadership", "term", to.Term, "leader", to.LeaderID, "leading", to.Leading)
 	moved := to.LeaderID != c.leadership.LeaderID
@@ -105,7 +105,7 @@ func (s *Server) follow(ctx context.Context, c *leaderTasks, to raftstore.Leader
 	}))
 	s.hub.ReleaseCallers(term, s.callMoved)
 	if c.cancelLeading != nil {
-		c.cancelLeading() // of the previous term
+		c.cancelLeading() // stop the previous term's goroutines
 		c.cancelLeading = nil
 	}
 	if to.Leading {
@@ -137,8 +137,9 @@ func (s *Server) follow(ctx context.Context, c *leaderTasks, to raftstore.Leader
 	s.running.Go(func() { s.leadership.LookUp(lookup, to.LeaderID) })
 }
 
-// cutWaitsWithoutLeader ends the forwarded calls that wait, unless ctx ends within leaderWait because
-// there is a leader again. This node may be cut off from the others, and would then not hear of a grant.
+// cutWaitsWithoutLeader cancels the waiting forwarded calls if there is still no leader after
+// leaderWait. This node may be partitioned from the others, in which case it would never hear of a
+// grant. ctx is cancelled when a leader is known again.
 func (s *Server) cutWaitsWithoutLeader(ctx context.Context) {
 	limit := time.NewTimer(leaderWait)
 	defer limit.Stop()
@@ -149,8 +150,8 @@ func (s *Server) cutWaitsWithoutLeader(ctx context.Context) {
 	}
 }
 
-// callMoved is the error for a caller whose call continues in the cluster, where the next leader
-// knows its outcome.
+// callMoved returns the error for a call that this node can no longer serve. The call remains
+// active in the cluster, and the next leader can report its outcome.
 func (s *Server) callMoved() error {
 	select {
 	case <-s.stopping:
@@ -179,7 +180,7 @@ func (s *Server) bootstrapCluster() {
 	})
 }
 
-// checkCluster returns an error if the log belongs to another cluster than the configured one.
+// checkCluster returns an error if the log belongs to a different cluster than the configured one.
 func (s *Server) checkCluster() error {
 	if id := s.cfg.Replica.ClusterID(); id != "" && id != s.cfg.ClusterID {
 		return fmt.Errorf("start server: this node belongs to cluster %s, but its log belongs to cluster %s; "+
@@ -188,12 +189,11 @@ func (s *Server) checkCluster() error {
 	return nil
 }
 
-// ErrDiverged means that the state of this node differs from that of the majority, so its data
-// cannot be trusted.
+// ErrDiverged means that this node's state differs from the majority's, so its data cannot be trusted.
 var ErrDiverged = errors.New("the state of this node differs from that of the majority")
 
-// checkState returns an error if the last comparison of states shows that this node differs from
-// the majority (rule H3).
+// checkState returns an error if the last state comparison shows that this node differs from the
+// majority (rule H3).
 func (s *Server) checkState() error {
 	v := s.cfg.Replica.TakeVerdict()
 	if v == nil {
@@ -206,7 +206,8 @@ func (s *Server) checkState() error {
 		return nil
 	}
 	for _, n := range v.Hashes {
-		// A node that has restarted to rebuild its state also replays the verdict on its earlier state.
+		// A node that has restarted to rebuild its state replays old verdicts too. Ignore those about its
+		// earlier state.
 		current := slices.Contains(s.cfg.Replica.Progress().StateHashes, replica.StateHash{Index: v.Index, Hash: n.Hash})
 		if n.Node == s.cfg.NodeID && n.Hash != majority && current {
 			return fmt.Errorf("compare state at entry %d: %w: its hash is %016x, but the majority's is %016x", v.Index, ErrDiverged, n.Hash, majority)
@@ -215,7 +216,7 @@ func (s *Server) checkState() error {
 	return nil
 }
 
-// setTimer sets the timer to when the log has to be ticked. It may fire too early.
+// setTimer schedules the timer for the log's next tick. The timer may fire early.
 func (s *Server) setTimer(l raftstore.Leadership, timer *time.Timer) {
 	timer.Stop()
 	if !l.Leading {
@@ -226,8 +227,8 @@ func (s *Server) setTimer(l raftstore.Leadership, timer *time.Timer) {
 	}
 }
 
-// tick proposes an empty entry if one is due, so that the clock of the cluster advances. It
-// returns false if none is due yet. The run loop is woken when the entry is applied.
+// tick proposes an empty entry if one is due, so that the cluster clock advances. It returns false
+// if none is due yet. The run loop is woken when the entry is applied.
 func (s *Server) tick() bool {
 	at, ok := s.cfg.Replica.NextTick()
 	if !ok || time.Now().Before(at) {
@@ -238,7 +239,7 @@ func (s *Server) tick() bool {
 	return true
 }
 
-// healthStatus is the health service of gRPC, with the names of the services that it reports.
+// healthStatus is the gRPC health service, together with the names of the services that it reports on.
 type healthStatus struct {
 	*health.Server
 	services []string
@@ -255,8 +256,8 @@ func servicesOf(s *grpc.Server) []string {
 	return services
 }
 
-// publish reports all services as serving if the node is ready. The cluster service always is,
-// because Status answers in any state.
+// publish reports all services as serving if the node is ready. The cluster service is always
+// reported as serving, because Status works in any state.
 func (f healthStatus) publish(ready bool) {
 	for _, name := range f.services {
 		status := healthv1.HealthCheckResponse_NOT_SERVING

@@ -34,48 +34,49 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// Limits of the transport.
+// Transport limits.
 const (
-	// maxMessage limits received messages. The largest is an Attach that asks for as many calls as a
-	// session can have, each in a range of its own. All others are smaller than half of it.
+	// maxMessage limits the size of received messages. The largest possible message is an Attach that requests
+	// the maximum number of calls, each in its own range. All other messages are less than half that size.
 	maxMessage = 2 << 20
 
 	maxResponse = 4 << 20 // clients do not accept more
 
-	// maxStreams is the number of streams on one connection. Each session has one, all sessions of a
-	// process share a connection, and so do the calls that another node forwards. Higher per-client limits raise it.
+	// maxStreams limits the concurrent streams on one connection. Each session uses one stream, and all sessions
+	// in a process share a connection. Calls that another node forwards also share a connection. The limit is
+	// raised if the per-client limits require more streams.
 	maxStreams = 16_384
 
-	windowBytes = 1 << 20 // initial window of a stream and of a connection
+	windowBytes = 1 << 20 // initial flow-control window for streams and connections
 	headerBytes = 16 << 10
 
 	// readBufferBytes is allocated for each connection; gRPC's default is 32 KiB. Larger reads bypass the buffer.
 	readBufferBytes = 1 << 10
 
-	// headerTableBytes limits HPACK's table of each connection. Every call adds a different grpc-timeout to it, so
-	// it always fills up, and then takes several times its nominal size.
+	// headerTableBytes limits each connection's HPACK table. Every call adds a different grpc-timeout value, so
+	// the table always fills up. A full table uses several times its nominal size in memory.
 	headerTableBytes = 1 << 10
 
 	handshakeLimit = 5 * time.Second
-	pingInterval   = 20 * time.Second // to an idle client
+	pingInterval   = 20 * time.Second // between keepalive pings to an idle client
 	pingTimeout    = 10 * time.Second
-	transferLimit  = 3 * time.Second  // to hand over leadership
-	electionLimit  = 10 * time.Second // for the election that follows
-	idleLimit      = 10 * time.Minute // before a connection without calls is closed
+	transferLimit  = 3 * time.Second  // timeout for a leadership transfer
+	electionLimit  = 10 * time.Second // timeout for the election that follows a transfer
+	idleLimit      = 10 * time.Minute // how long a connection without calls stays open
 	minPing        = 2 * time.Second  // a client that pings more often loses its connection
 
-	// leaderDrainLimit is how long a node that stops waits for calls while it leads. It accepts no further
-	// calls, so nobody can use the cluster meanwhile.
+	// leaderDrainLimit is how long a stopping node waits for running calls while it is still the leader. It
+	// accepts no new calls, so the cluster is unavailable during that time.
 	leaderDrainLimit = 500 * time.Millisecond
 )
 
-// A Server serves the API of coordd, health checks and reflection for one node. While the node
-// leads, it also keeps the clock of the cluster running.
+// A Server serves the coordd API, health checks and reflection on one node. While the node is the leader,
+// the Server also advances the cluster clock.
 type Server struct {
 	cfg        Config
 	grpc       *grpc.Server
 	services   registry
-	stats      []stats.Handler // of calls over gRPC and direct calls
+	stats      []stats.Handler // used for both gRPC calls and direct calls
 	direct     directCalls
 	health     healthStatus
 	telemetry  *telemetry.Server
@@ -91,16 +92,16 @@ type Server struct {
 	keyChecker *keys.Checker
 	founding   atomic.Bool   // a Bootstrap was proposed and has no result yet
 	founder    atomic.Bool   // this node has proposed a Bootstrap
-	saves      chan struct{} // has a token for each backup in progress
-	debugs     chan struct{} // has a token for each CollectDebug in progress
+	saves      chan struct{} // semaphore that limits concurrent backups
+	debugs     chan struct{} // semaphore that limits concurrent CollectDebug calls
 
 	watchBuffers  *watchbuffer.Pool
 	encodingState sync.Mutex // held while a watch has its own copy of an object's state, which can take megabytes
 
-	upgradeDeadline func() time.Time // of awaitFirstUpgrade; its first call sets it
+	upgradeDeadline func() time.Time // deadline for awaitFirstUpgrade, fixed on first use
 
 	cancel   context.CancelFunc
-	running  sync.WaitGroup // goroutines of the server
+	running  sync.WaitGroup // the server's goroutines
 	stopping chan struct{}  // closed when Stop begins
 
 	draining   context.Context //nolint:containedctx // cancelled by Stop after it has handed over leadership; streams register with it
@@ -110,10 +111,10 @@ type Server struct {
 
 	mu      sync.Mutex
 	stopped bool
-	failure error // why the server stopped by itself
+	failure error // the error that made the server stop itself
 }
 
-// New starts a server. Call Serve to accept connections, and Stop to end it.
+// New starts a server. Call Serve to accept connections, and Stop to shut it down.
 func New(cfg Config) (*Server, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("configure server: %w", err)
@@ -221,8 +222,8 @@ func (s *Server) options() []grpc.ServerOption {
 	return options
 }
 
-// Serve serves the connections that lis accepts. It returns nil after Stop, or the error for which
-// the server stopped by itself. It may be called for several listeners.
+// Serve accepts and serves connections on lis. It returns nil after Stop, or the error that made the server
+// stop itself. It may be called with several listeners.
 func (s *Server) Serve(lis net.Listener) error {
 	err := s.grpc.Serve(lis)
 	s.mu.Lock()
@@ -249,7 +250,7 @@ func (s *Server) fail(err error) {
 	s.forward.closeConns()
 }
 
-// Ready returns nil if clients can use the node, or an error that says why not.
+// Ready returns nil if clients can use the node, or an error that explains why they cannot.
 func (s *Server) Ready() error {
 	s.mu.Lock()
 	stopped, failure := s.stopped, s.failure
@@ -291,9 +292,9 @@ func (s *Server) Ready() error {
 	return s.cfg.Replica.State().RestoreWait()
 }
 
-// Stop ends the server in order: health checks fail, leadership goes to another node, streams end,
-// and calls in progress may finish until ctx ends. It waits for all goroutines of the server. The
-// log stays open.
+// Stop shuts the server down gracefully. It marks the health checks as failing, transfers leadership to
+// another node, closes all streams, and lets running calls finish until ctx is cancelled. It then waits for
+// all of the server's goroutines. It does not close the log.
 func (s *Server) Stop(ctx context.Context) error {
 	s.mu.Lock()
 	first := !s.stopped
@@ -305,7 +306,7 @@ func (s *Server) Stop(ctx context.Context) error {
 		return nil
 	}
 	s.health.Shutdown()
-	s.keys.Close(ctx) // its last calls need the routing
+	s.keys.Close(ctx) // must come first, because its final calls still need to be routed
 	s.handOverClients(ctx)
 	err := s.drain(ctx)
 	s.forward.closeConns()
@@ -315,8 +316,8 @@ func (s *Server) Stop(ctx context.Context) error {
 	return errors.Join(err, s.telemetry.Close())
 }
 
-// handOver gives leadership to another voter, if there is one. If that fails, the others elect a
-// leader by themselves a little later. It reports whether it has transferred leadership.
+// handOver transfers leadership to another voter, if there is one, and reports whether it succeeded. If the
+// transfer fails, the other nodes elect a new leader a little later.
 func (s *Server) handOver(ctx context.Context) bool {
 	if leadership, _ := s.cfg.Log.Leadership(); !leadership.Leading || !s.hasOtherVoter() {
 		return false
@@ -325,7 +326,7 @@ func (s *Server) handOver(ctx context.Context) bool {
 	defer cancel()
 	err := s.cfg.Log.Engine().Transfer(ctx, "")
 	if err != nil {
-		s.cfg.Logger.Info("could not hand over leadership", "err", err) // for example because the others stop too
+		s.cfg.Logger.Info("could not hand over leadership", "err", err) // for example, the other nodes are stopping too
 	}
 	return err == nil
 }
@@ -334,8 +335,8 @@ func (s *Server) hasOtherVoter() bool {
 	return slices.ContainsFunc(s.cfg.Log.Engine().Members(), func(m raftstore.Member) bool { return m.Voter && m.ID != s.cfg.NodeID })
 }
 
-// drain waits for calls in progress until ctx ends. The engine still runs, so this node may keep the
-// leadership or get it again. Then drain gives up early.
+// drain waits for running calls until ctx is cancelled. The engine is still running, so this node might
+// remain the leader or be elected again. In that case, drain gives up after leaderDrainLimit.
 func (s *Server) drain(ctx context.Context) (err error) {
 	done := make(chan struct{})
 	go func() {
@@ -359,13 +360,14 @@ func (s *Server) drain(ctx context.Context) (err error) {
 			err = context.Cause(ctx)
 		}
 	}
-	s.grpc.Stop() // also ends GracefulStop
+	s.grpc.Stop() // also unblocks GracefulStop
 	s.direct.cutOff()
 	<-done
 	return fmt.Errorf("drain calls: %w", err)
 }
 
-// UnreachableMembers returns how many members do not answer this node. It is 0 unless this node leads.
+// UnreachableMembers returns the number of members that do not respond to this node. It returns 0 unless
+// this node is the leader.
 func (s *Server) UnreachableMembers() int64 { return s.members.Unreachable() }
 
 // gauges returns the current values of the gauge metrics.

@@ -20,16 +20,18 @@ import (
 	"coordd.dev/internal/server/usage"
 )
 
-// usageService implements coordv1.UsageServiceServer. This file has the calls that read, and cleanup.go the others.
+// usageService implements coordv1.UsageServiceServer. The read-only methods are in this file, and the others are in
+// cleanup.go.
 type usageService struct {
 	coordv1.UnimplementedUsageServiceServer
 	*Server
 
-	// Each has a token while a call reads much of the state. Administrators do not wait behind teams.
+	// These semaphores allow one large scan of the state at a time. Administrators have their own, so that they never
+	// wait behind teams.
 	teamScans, adminScans chan struct{}
 }
 
-// scan calls read when no other call of its class reads much of the state.
+// scan calls read while holding the caller's scan semaphore, either teamScans or adminScans.
 func (s *usageService) scan(ctx context.Context, read func()) error {
 	scans := s.teamScans
 	if s.admission.SeesAllClients(ctx) {
@@ -45,7 +47,7 @@ func (s *usageService) scan(ctx context.Context, read func()) error {
 	}
 }
 
-// parseClient returns the client that a request names, or quota.Nobody if it names none.
+// parseClient returns the client specified in a request, or quota.Nobody if there is none.
 func parseClient(action, principal, host string) (quota.Client, error) {
 	switch {
 	case principal != "" && host != "":
@@ -71,7 +73,7 @@ func (s *usageService) GetUsage(ctx context.Context, req *coordv1.GetUsageReques
 	view := s.cfg.Replica.View(false)
 	ledger, seesAll := view.Ledger(), s.admission.SeesAllClients(ctx)
 	own, shown := quota.Principal(admission.PrincipalOf(ctx)), named
-	if !seesAll { // package admission has refused any other name
+	if !seesAll { // package admission has already rejected requests about other clients
 		shown = own
 	}
 	clients := []quota.Client{shown}
@@ -99,7 +101,7 @@ func (s *usageService) GetUsage(ctx context.Context, req *coordv1.GetUsageReques
 	})
 }
 
-// letterIDFormat writes a channel.ElementID.
+// letterIDFormat is the text format of a channel.ElementID.
 const letterIDFormat = "%d-%d"
 
 // ListDeadLetters implements coordv1.UsageServiceServer.
@@ -108,7 +110,7 @@ func (s *usageService) ListDeadLetters(_ context.Context, req *coordv1.ListDeadL
 	if err := protocol.CheckName(action, req.GetName()); err != nil {
 		return nil, err
 	}
-	page, err := parsePage(action, "", req.GetOffset(), req.GetLimit(), pageDefault) // so many elements fit into a message
+	page, err := parsePage(action, "", req.GetOffset(), req.GetLimit(), pageDefault) // this many elements always fit in a message
 	if err != nil {
 		return nil, err
 	}

@@ -12,19 +12,19 @@ import (
 
 // firstUpgradeWait returns how long the first calls wait for the first Upgrade.
 func (s *Server) firstUpgradeWait() time.Duration {
-	wait := 3 * time.Second // enough for two checks of the members, even if the first one times out
+	wait := 3 * time.Second // enough for two membership checks, even if the first one times out
 	if !s.founder.Load() && len(s.cfg.Log.Engine().Members()) > 1 {
 		wait = time.Second // the callers may already have waited for the previous leader, and for an election
 	}
 	return wait + s.cfg.SetupAllowance()
 }
 
-// awaitFirstUpgrade delays a call on the leader while the cluster is about to use a newer version of the
-// machine, so that even the first call can use all that the members know. This concerns a new cluster,
-// which begins with version 1, and a single node that was started with a newer coordd.
+// awaitFirstUpgrade delays a call on the leader if the cluster is about to switch to a newer state machine version, so
+// that even the first call can use every feature that the members support. This applies to a new cluster, which starts
+// at version 1, and to a single node that was restarted with a newer coordd.
 //
-// A cluster in a rolling or manual upgrade never waits. If a member of a new cluster is down and
-// Config.InitialVersion is unknown, calls wait only until firstUpgradeWait after the first one, and then get the old version.
+// Calls never wait during a rolling or manual upgrade. If a member of a new cluster is down and Config.InitialVersion
+// is unknown, calls proceed with the old version once firstUpgradeWait has passed since the first call.
 func (s *Server) awaitFirstUpgrade(ctx context.Context) {
 	state := s.cfg.Replica.State()
 	if state.Version >= machine.Version || s.cfg.Ask == nil {

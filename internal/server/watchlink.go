@@ -22,7 +22,7 @@ import (
 func newWatchBuffers(cfg *Config) *watchbuffer.Pool {
 	return watchbuffer.New(watchbuffer.Config{
 		MaxBytes: cfg.WatchBytes, Logger: cfg.Logger,
-		Charge: func(before, after int64) { cfg.Capacity.ChargeNode(after/2 - before/2) }, // like all serving costs
+		Charge: func(before, after int64) { cfg.Capacity.ChargeNode(after/2 - before/2) }, // halved, like all serving costs
 		Exhausted: func() bool {
 			return cfg.Capacity.Exhausted(&capacity.Request{Class: capacity.Serving, Resumes: true}) != ""
 		},
@@ -60,15 +60,15 @@ func (c *forwardedCall) watch(ctx context.Context, ss grpc.ServerStream) error {
 	case err == nil:
 		return nil
 	case req.After != after && apierror.ReasonOf(err) == coordv1.Reason_REASON_LIMIT:
-		// Release 0.3.0 of the TypeScript client gives up if LIMIT ends a watch that has begun.
+		// Release 0.3.0 of the TypeScript client does not retry if an established watch fails with LIMIT.
 		return apierror.Overloaded("watch", "the leader has no room to resume the watch")
 	default:
 		return c.fault(ctx, err, coordv1.Reason_REASON_NO_LEADER)
 	}
 }
 
-// exposingCredentials let a handler find its connection. The local address carries it, because gRPC passes
-// on nothing else.
+// exposingCredentials gives handlers access to their connection. It attaches the connection to the
+// local address, which is the only part of it that gRPC exposes.
 type exposingCredentials struct {
 	credentials.TransportCredentials
 }
