@@ -16,11 +16,12 @@ import (
 // package documentation.
 
 const (
-	// sizeChecks is how often a postponed snapshot is reconsidered per Config.SnapshotBytes of log.
+	// sizeChecks is the number of times that a postponed snapshot is reconsidered while the log grows by
+	// Config.SnapshotBytes.
 	sizeChecks = 16
 
-	// catchUpFactor is how many times its usual size the log may reach while a follower catches up.
-	// There must be a limit, because the follower might be permanently slower than the leader.
+	// catchUpFactor multiplies the log's size limit while a follower catches up. There must be a limit,
+	// because the follower might be permanently slower than the leader.
 	catchUpFactor = 4
 
 	// spareBytes is free space that a postponed snapshot never uses. It covers new log segments.
@@ -33,7 +34,7 @@ func (e *Engine) takeSnapshots(ctx context.Context) {
 	interval := func() time.Duration { return e.cfg.SnapshotInterval + rand.N(e.cfg.SnapshotInterval) }
 	timer := time.NewTimer(interval())
 	defer timer.Stop()
-	var err error // of the last attempt
+	var err error // result of the last attempt
 	for {
 		due := true
 		select {
@@ -58,7 +59,8 @@ func (e *Engine) takeSnapshots(ctx context.Context) {
 	}
 }
 
-// checkLogSize wakes takeSnapshots if the last entries, of the given size, may have made a snapshot due.
+// checkLogSize wakes takeSnapshots if a snapshot may have become due. added is the size of the entries
+// that were just applied.
 func (e *Engine) checkLogSize(added int64) {
 	if raftstore.IsLoading(e.cfg.Machine) {
 		e.wasLoading = true
@@ -90,8 +92,8 @@ func (e *Engine) needsSnapshot() bool {
 	return !limits.Premature(grown, size)
 }
 
-// hasRoom reports whether the disk can hold a snapshot of the given size, and twice as much for the
-// entries that arrive while it is written.
+// hasRoom reports whether the disk can hold a snapshot of the given size, plus twice that size for the
+// entries that arrive while it is being written.
 func (e *Engine) hasRoom(size int64) bool {
 	return e.cfg.Free != nil && e.cfg.Free() >= 3*size+spareBytes
 }
@@ -127,7 +129,7 @@ func (e *Engine) limitTrailing(log raft.LogStore) {
 type installTracker struct {
 	mu      sync.Mutex
 	sending int       // snapshots in transit
-	until   time.Time // when a follower that makes no further progress stops counting
+	until   time.Time // when a follower that makes no further progress is no longer considered active
 }
 
 func (i *installTracker) begin() {

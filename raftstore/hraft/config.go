@@ -58,8 +58,8 @@ type Config struct {
 	ElectionTimeout  time.Duration
 	LeaseTimeout     time.Duration
 
-	// Crowded, if not nil, reports whether an election would make many clients move. The leader then waits
-	// longer before it steps down. Crowded must not block.
+	// Crowded, if not nil, reports whether an election would force many clients to reconnect. The
+	// leader then waits longer before it steps down. Crowded must not block.
 	Crowded func() bool
 
 	// CommitTimeout is how long the leader waits for another entry before it sends a new commit index
@@ -95,7 +95,7 @@ type Config struct {
 	CacheBytes int64
 }
 
-// withDefaults returns c with zero values replaced.
+// withDefaults returns c with zero values replaced by their defaults.
 func (c Config) withDefaults() Config {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
@@ -158,7 +158,7 @@ func (c *Config) snapshotBytes() int64 {
 	return min(c.SnapshotBytes, c.MaxSnapshotBytes())
 }
 
-// trailingBytes returns how much of the log a snapshot currently retains.
+// trailingBytes returns the current limit on the size of the log that is retained after a snapshot.
 func (c *Config) trailingBytes() int64 {
 	if c.MaxSnapshotBytes == nil {
 		return c.TrailingBytes
@@ -169,11 +169,12 @@ func (c *Config) trailingBytes() int64 {
 // rpcTimeout returns the timeout for RPCs on Stream, which must not expire before an election does.
 func (c Config) rpcTimeout() time.Duration { return max(rpcTimeout, 2*c.ElectionTimeout) }
 
-// maxAppendEntries limits the number of entries that raft puts into one request to a follower. Each entry already
-// has a batch of commands. See checkedTransport.extend for followers that are far behind.
+// maxAppendEntries limits the number of entries that raft puts into one request to a follower. Each
+// entry already contains a batch of commands. See checkedTransport.extend for followers that are
+// far behind.
 const maxAppendEntries = 64
 
-// raft returns the configuration of the library.
+// raft returns the corresponding hashicorp/raft configuration.
 func (c Config) raft() *raft.Config {
 	r := raft.DefaultConfig()
 	r.LocalID = raft.ServerID(c.LocalID)
@@ -182,11 +183,11 @@ func (c Config) raft() *raft.Config {
 	r.LeaderLeaseTimeout = c.LeaseTimeout
 	r.CommitTimeout = c.CommitTimeout
 	r.MaxAppendEntries = maxAppendEntries
-	r.BatchApplyCh = true                // so that an append whose caller gave up does not delay the next
+	r.BatchApplyCh = true                // so that an abandoned append does not delay the next one
 	r.SnapshotThreshold = math.MaxUint64 // see Engine.takeSnapshots
 	r.SnapshotInterval = c.SnapshotInterval
 	r.TrailingLogs = c.TrailingEntries
-	r.ShutdownOnRemove = false // the process decides what to do when its node is removed
+	r.ShutdownOnRemove = false // the caller decides what to do when this node is removed
 	r.NoLegacyTelemetry = true
 	r.Logger = newHCLog(c.Logger)
 	return r

@@ -10,8 +10,8 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// confirmRetryDelay is the pause after a heartbeat of Confirm has failed. Without it, each call would dial a
-// node that is down.
+// confirmRetryDelay is the backoff after one of Confirm's heartbeats fails. Without it, every call would dial
+// a node that is down.
 const confirmRetryDelay = 10 * time.Millisecond
 
 var _ raftstore.Confirmer = (*Engine)(nil)
@@ -26,7 +26,7 @@ var _ raftstore.Confirmer = (*Engine)(nil)
 // suspended. When the process resumes, it can still receive responses from before the takeover.
 func (e *Engine) Confirm(ctx context.Context, term uint64) error {
 	members := servers(e.raft)
-	if !leadsIn(e.raft, term) { // checked afterwards, so that the configuration is one of this term
+	if !leadsIn(e.raft, term) { // checked after reading the members, so that they belong to this term
 		return raftstore.ErrNotLeader
 	}
 	var others []raft.Server
@@ -46,7 +46,7 @@ func (e *Engine) Confirm(ctx context.Context, term uint64) error {
 	if err != nil {
 		return err
 	}
-	// This node counts unless it is removing itself from the voters.
+	// This node counts toward the majority, unless it is being removed as a voter.
 	for inTerm := voters - len(others); inTerm <= voters/2; inTerm++ {
 		select {
 		case ok := <-answers:
@@ -60,12 +60,12 @@ func (e *Engine) Confirm(ctx context.Context, term uint64) error {
 	return nil
 }
 
-// askVoters calls askVoter for each of the voters, and returns a channel that gets the results.
+// askVoters calls askVoter concurrently for each voter, and returns a channel that receives the results.
 func (e *Engine) askVoters(ctx context.Context, term uint64, voters []raft.Server) (<-chan bool, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	answers := make(chan bool, len(voters))
-	inFlight := make(map[raft.Server]chan struct{}, len(voters)) // without the voters that were removed
+	inFlight := make(map[raft.Server]chan struct{}, len(voters)) // rebuilt to drop removed voters
 	for _, s := range voters {
 		busy := e.confirmsInFlight[s]
 		if busy == nil {
@@ -80,11 +80,11 @@ func (e *Engine) askVoters(ctx context.Context, term uint64, voters []raft.Serve
 	return answers, nil
 }
 
-// askVoter sends heartbeats to a voter until one is answered, and reports whether the voter is in the term. It
-// returns false if this node stops leading or ctx ends, at most rpcTimeout later.
+// askVoter sends heartbeats to a voter until it responds, and reports whether the voter is in the given term.
+// If this node loses leadership or ctx is cancelled, askVoter returns false within rpcTimeout.
 //
-// busy holds a value while a heartbeat to the voter is in flight. Confirm does not wait for a minority, so that
-// requests and connections to a slow voter would otherwise pile up.
+// busy is a semaphore that allows only one heartbeat to the voter at a time. Confirm returns as soon as a
+// majority has responded, so requests and connections to a slow voter would otherwise pile up.
 func (e *Engine) askVoter(ctx context.Context, term uint64, voter raft.Server, busy chan struct{}) bool {
 	select {
 	case busy <- struct{}{}:
@@ -107,12 +107,12 @@ func (e *Engine) askVoter(ctx context.Context, term uint64, voter raft.Server, b
 	return false
 }
 
-// heartbeat returns a heartbeat of this node as the leader of a term.
+// heartbeat returns a heartbeat request from this node as the leader of the given term.
 func (e *Engine) heartbeat(term uint64) *raft.AppendEntriesRequest {
 	return &raft.AppendEntriesRequest{RPCHeader: e.header(), Term: term}
 }
 
-// header returns the header of this node's requests.
+// header returns the RPC header for this node's requests.
 func (e *Engine) header() raft.RPCHeader {
 	self := e.transport.EncodePeer(raft.ServerID(e.cfg.LocalID), e.transport.LocalAddr())
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(e.cfg.LocalID), Addr: self}

@@ -22,8 +22,8 @@ import (
 // include EIO, a full disk, a read-only file system and missing permissions.
 var ErrDamaged = errors.New("data are damaged")
 
-// wrapDamage wraps an error of a store in ErrDamaged, unless it comes from the operating system.
-// A missing file is damage too.
+// wrapDamage wraps a store's error in ErrDamaged, unless the error comes from the operating system.
+// A missing file, however, does count as corruption.
 func wrapDamage(err error) error {
 	var errno syscall.Errno
 	switch {
@@ -37,16 +37,16 @@ func wrapDamage(err error) error {
 	return fmt.Errorf("%w: %w", ErrDamaged, err)
 }
 
-// crc32c returns the checksum that all formats of this package and of raft-wal use.
+// crc32c returns the CRC-32C checksum, which all formats in this package and in raft-wal use.
 func crc32c(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
 
-// newerFormat returns the error for data that a later version of coordd wrote.
+// newerFormat returns the error for data written by a newer version of coordd.
 func newerFormat(subject string, version, known byte) error {
 	return fmt.Errorf("%s in format version %d, but this coordd supports version %d: %w", subject, version, known, raftstore.ErrNewerFormat)
 }
 
-// checkMagic compares the beginning of a file with the magic that this build writes, whose last
-// character is the version.
+// checkMagic returns an error if a file's header has a newer format version than magic, the string
+// that this build writes. The last character of a magic string is the version.
 func checkMagic(head []byte, magic, subject string) error {
 	last := len(magic) - 1
 	if len(head) > last && string(head[:last]) == magic[:last] && head[last] > magic[last] && head[last] <= '9' {
@@ -55,9 +55,10 @@ func checkMagic(head []byte, magic, subject string) error {
 	return nil
 }
 
-// checkSnapshot checks the beginning of a snapshot. The reader that it returns has the whole snapshot.
+// checkSnapshot checks a snapshot's format version. It returns a reader for the whole snapshot,
+// including the bytes that it has consumed.
 func checkSnapshot(r io.Reader) (io.Reader, error) {
 	head := make([]byte, len(frameMagic))
-	n, _ := io.ReadFull(r, head) // the reader of the snapshot reports an error
+	n, _ := io.ReadFull(r, head) // any error is reported when the snapshot is read
 	return io.MultiReader(bytes.NewReader(head[:n]), r), checkMagic(head[:n], frameMagic, "the snapshot is")
 }

@@ -6,7 +6,7 @@ import (
 	"syscall"
 )
 
-// syncData syncs the content of a file, and what is needed to read it, but not the time of its last change.
+// syncData syncs a file's data and the metadata needed to read it, but not its modification time.
 func syncData(f *os.File) error {
 	for {
 		err := syscall.Fdatasync(int(f.Fd()))

@@ -22,9 +22,9 @@ import (
 	"coordd.dev/internal/durable"
 )
 
-// keptSnapshots is the number of snapshots on disk. A node starts only from the newest one. The one
-// before it is for manual recovery if the newest is damaged. It is deleted when the next snapshot begins,
-// or when the disk is full.
+// keptSnapshots is the number of snapshots on disk. A node starts only from the newest one. The
+// previous one is kept for manual recovery in case the newest is corrupt. It is deleted when the next
+// snapshot begins, or when the disk is full.
 const keptSnapshots = 2
 
 // A Disk holds a node's persistent Raft state in a directory. It uses raft-wal for the log store and
@@ -65,8 +65,8 @@ func openDisk(dir string, logger *slog.Logger, free func() int64) (_ *Disk, err 
 			return nil, fmt.Errorf("open disk: %w", err)
 		}
 	}
-	// The first write creates and syncs the files of the log. Here the names of their directories are
-	// synced.
+	// Sync the directory entries of the new directories. The log's files are created and synced by the
+	// first write.
 	for _, dir := range []string{dir, filepath.Dir(filepath.Clean(dir))} {
 		if err := durable.SyncDir(dir); err != nil {
 			return nil, fmt.Errorf("open disk: %w", err)
@@ -112,7 +112,7 @@ func (d *Disk) openLog(dir, walDir string, snapshots snapshotFileStore, logger *
 	if d.endMark, err = openEndMark(filepath.Join(dir, "written"), none && snapshot.index == 0); err != nil {
 		return err
 	}
-	if none && d.endMark.last.index > 0 { // raft-wal would create a new log and delete the rest of this one
+	if none && d.endMark.last.index > 0 { // raft-wal would create a new log and delete the remaining files
 		return fmt.Errorf("%w: %s is missing", ErrDamaged, meta)
 	}
 	createFailure, preallocated := newFailure(), new(atomic.Int64)
@@ -120,7 +120,7 @@ func (d *Disk) openLog(dir, walDir string, snapshots snapshotFileStore, logger *
 	if known <= snapshot.index {
 		known = 0 // the snapshot may have replaced the log
 	}
-	var db metadb.BoltMetaDB // wal.Open does not close it after an error, and it stays locked
+	var db metadb.BoltMetaDB // after an error, wal.Open leaves it open and locked
 	err = wrapLogDamage(recoverDamage(func() (err error) {
 		d.wal, err = wal.Open(walDir,
 			wal.WithMetaStore(&db),
@@ -134,8 +134,8 @@ func (d *Disk) openLog(dir, walDir string, snapshots snapshotFileStore, logger *
 	if err := os.Chmod(meta, fileMode); err != nil {
 		return err
 	}
-	// raft-wal syncs the name of a new file only after the first write to it. A process that was killed
-	// before then leaves a file whose name is not synced, and raft-wal continues with that file.
+	// raft-wal syncs a new file's directory entry only after the first write to the file. If the process
+	// was killed before then, the entry is not synced, but raft-wal continues to use the file.
 	if err := durable.SyncDir(walDir); err != nil {
 		return err
 	}
@@ -166,7 +166,7 @@ func (d *Disk) Size() int64 {
 	var size int64
 	_ = filepath.WalkDir(d.dir, func(_ string, e fs.DirEntry, err error) error {
 		if err != nil {
-			return nil // the file was deleted meanwhile
+			return nil // the file was deleted concurrently
 		}
 		if info, err := e.Info(); err == nil && info.Mode().IsRegular() {
 			size += info.Size()
@@ -195,8 +195,8 @@ func (d *Disk) Close() error {
 	return nil
 }
 
-// lockFile locks the directory for this process, because two processes would destroy the data. Without
-// it, raft-wal would silently wait until the other process ends.
+// lockFile locks the directory, because two processes that share it would corrupt the data. Without
+// this lock, raft-wal would silently block until the other process exits.
 func lockFile(name string) (*os.File, error) {
 	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, fileMode)
 	if err != nil {
@@ -209,7 +209,7 @@ func lockFile(name string) (*os.File, error) {
 	return f, nil
 }
 
-// wrapLogDamage is wrapDamage for an error of raft-wal. A closed log is not damaged.
+// wrapLogDamage is like wrapDamage, but for raft-wal errors. It does not treat a closed log as corrupt.
 func wrapLogDamage(err error) error {
 	if errors.Is(err, wal.ErrClosed) {
 		return err
@@ -217,10 +217,10 @@ func wrapLogDamage(err error) error {
 	return wrapDamage(err)
 }
 
-// recoverDamage calls do and returns a panic of it as an error. With damaged data, the libraries read
-// beyond the ends of their buffers and of memory-mapped files.
+// recoverDamage calls do and converts a panic to ErrDamaged. Corrupt data can make the libraries read
+// past the end of a buffer or a memory-mapped file.
 func recoverDamage(do func() error) (err error) {
-	faults := debug.SetPanicOnFault(true) // only on this goroutine
+	faults := debug.SetPanicOnFault(true) // affects only this goroutine
 	defer func() {
 		debug.SetPanicOnFault(faults)
 		if r := recover(); r != nil {

@@ -20,8 +20,8 @@ import (
 	"coordd.dev/internal/failpoint"
 )
 
-// A diskLog is raft-wal's log together with its endMark. Its errors are ErrDamaged, or come from the
-// operating system.
+// A diskLog combines raft-wal's log with its endMark. Its errors either wrap ErrDamaged or come from
+// the operating system.
 type diskLog struct {
 	*wal.WAL
 	endMark       *endMark
@@ -81,8 +81,8 @@ func (d *diskLog) DeleteRange(first, last uint64) error {
 	return err
 }
 
-// lowerEndMark records which entry will be the last one when the log is deleted from an entry on: the
-// entry before it or, if the log has none, the last entry of the newest snapshot.
+// lowerEndMark updates the endMark before the entries starting at from are deleted. The new last
+// entry is the preceding one in the log or, if there is none, the last entry of the newest snapshot.
 func (d *diskLog) lowerEndMark(from uint64) error {
 	begin, err := d.FirstIndex()
 	if err != nil {
@@ -101,9 +101,9 @@ func (d *diskLog) lowerEndMark(from uint64) error {
 	return d.endMark.lower(left)
 }
 
-// verify checks the log when it is opened: together with the newest snapshot it reaches as far as the
-// endMark says, without a gap, and every entry matches its checksum. It takes 10 µs for each entry and
-// 2 ms for each megabyte in the page cache, and reads one entry at a time.
+// verify checks the log when it is opened. Together with the newest snapshot, the log must reach the
+// endMark without gaps, and every entry must match its checksum. verify reads one entry at a time. It
+// takes 10 µs per entry, plus 2 ms per megabyte if the data is in the page cache.
 func (d *diskLog) verify() error {
 	first, err := d.FirstIndex()
 	if err != nil {
@@ -145,23 +145,23 @@ func (d *diskLog) verify() error {
 	return nil
 }
 
-// An endMark records in the file named written how far the log goes at least. raft-wal cuts a log at
-// the first entry that it cannot read. That is right if the power failed during the write of the entry.
-// It is wrong if this node had acknowledged the entry, because it would then vote as if it had never
-// had the entry.
+// An endMark records a lower bound for the end of the log, in the file named "written". It is needed
+// because raft-wal truncates the log at the first entry that it cannot read. That is correct if the
+// power failed while the entry was being written. But if this node had already acknowledged the
+// entry, the node would then vote as if it had never stored it.
 //
 // Invariants:
 //
-//  1. The file exists, and is synced, before the log has an entry.
-//  2. The file names an entry only after the entry is synced in the log. The file itself is not
-//     synced then. After a power failure it may therefore have any of the last records, which are all
-//     lower bounds. If only the process died, it has the latest record.
-//  3. Before the end of the log is deleted, the record is lowered to the entries that stay, and
-//     synced. No older record is left, because both slots are written.
+//  1. The file is created and synced before the first entry is written to the log.
+//  2. An entry is recorded only after it has been synced in the log. The record itself is not
+//     synced. After a power failure, the file may therefore contain an older record, which is still
+//     a lower bound. After a process crash, it contains the latest record.
+//  3. Before entries are deleted from the end of the log, the record is lowered to the last
+//     remaining entry and synced. Both slots are written, so that no older record survives.
 //
 // The file has two slots in different sectors, which are written alternately, so that a torn write
-// damages only one of them. The slot with the higher sequence number counts. A slot has, in little
-// endian:
+// damages only one of them. The slot with the higher sequence number is the current one. A slot has
+// the following little-endian layout:
 //
 //	4 bytes  magic
 //	uint64   sequence number
@@ -172,14 +172,14 @@ const (
 	endMarkMagic    = "cwr1"
 	endMarkSize     = 4 + 3*8 + crc32.Size
 	endMarkSlots    = 2
-	endMarkSlotSize = 4 << 10 // bytes between the beginnings of two slots
+	endMarkSlotSize = 4 << 10 // distance between the starts of the two slots
 )
 
-// An endMark is the open file.
+// An endMark is an open "written" file. The comment above describes its purpose and format.
 type endMark struct {
 	mu       sync.Mutex
 	file     *os.File
-	sequence uint64   // of the latest record
+	sequence uint64   // sequence number of the latest record
 	last     position // the entry in the latest record
 }
 
@@ -238,14 +238,14 @@ func (m *endMark) load() error {
 	return nil
 }
 
-// advance records an entry that is synced in the log.
+// advance records a new last entry, which must already be synced in the log.
 func (m *endMark) advance(to position) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.write(to)
 }
 
-// lower records, and syncs, that the log ends at an earlier entry.
+// lower records that the log now ends at an earlier entry, and syncs the record.
 func (m *endMark) lower(to position) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

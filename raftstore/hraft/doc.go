@@ -147,7 +147,8 @@
 //     (TestCacheBounds).
 //   - Requests and the apply queue are not limited by size either. Guards: lazyLog and sendInParts
 //     (TestCatchUpInSmallRequests*).
-//   - Neither is the log that remains after a snapshot. Guard: limitTrailing (TestTrailingBytes*).
+//   - The log that remains after a snapshot is not limited by size. Guard: limitTrailing
+//     (TestTrailingBytes*).
 //   - A leader deletes the entries that a follower needs after installing a snapshot. Guard:
 //     installTracker (TestInstallUnderContinuousWrites*).
 //   - Deleted entries can still be read. Guard: cachedLog (TestCacheOnDisk).
@@ -223,8 +224,9 @@
 //   - If three consecutive round trips to a peer are slow, the node adds twice the round-trip time. One
 //     fast round trip removes the extension, and so do 3 s without a response.
 //
-// A single delayed round trip extends only the leader lease, for 3 s. Config.Crowded extends it further. An overloaded
-// leader then stays in office, but a dead one is replaced as quickly as usual (TestJitterExtendsTheLease).
+// A single delayed round trip extends only the leader lease, for 3 s. Config.Crowded extends it
+// further. An overloaded leader then keeps its leadership, but a dead one is replaced as quickly as
+// usual (TestJitterExtendsTheLease).
 //
 // A request without a response extends nothing, so recovery from a partition is not delayed
 // (TestPartitionKeepsTimeoutsShort). The timeouts affect only availability. In particular, the leader

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The checks of checkedTransport that concern elections.
+// Errors returned by checkedTransport's election checks.
 
 var (
 	errLogChanged = errors.New("the log has changed since the pre-vote")
@@ -48,7 +48,7 @@ func (t *checkedTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, 
 	sent := time.Now()
 	err := skipDeadConns(func() error { return t.Transport.RequestVote(id, to, a, r) })
 	if err == nil && r.Granted {
-		t.timeouts.backOff(time.Since(sent) * 3 / 2) // if this vote is too late, the next one will not be
+		t.timeouts.backOff(time.Since(sent) * 3 / 2) // if this vote arrived too late, allow more time for the next one
 	}
 	return err
 }
@@ -59,8 +59,9 @@ type grantedVote struct {
 	candidate string
 }
 
-// protectElection may change raft's response to a request. While a candidate or a node that has voted backs
-// off, it grants no pre-votes to rivals. raft would let them interrupt a slow election.
+// protectElection denies pre-votes to rival candidates by modifying raft's response. It does so while this node is
+// backing off, if the node is a candidate or has voted in the current term. Otherwise, raft would let rivals
+// interrupt a slow election.
 func (t *checkedTransport) protectElection(request, response any) {
 	switch c := request.(type) {
 	case *raft.RequestVoteRequest:
@@ -83,8 +84,8 @@ func (t *checkedTransport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, a
 	return skipDeadConns(func() error { return t.Transport.TimeoutNow(id, to, a, r) })
 }
 
-// skipDeadConns repeats a request that fails at once. raft's pool may have connections to an earlier process of
-// the node, and each of them would cost an election.
+// skipDeadConns retries a request that fails immediately. raft's pool may still hold connections to the peer's
+// previous process, and each of them would make one election fail.
 func skipDeadConns(send func() error) error {
 	began := time.Now()
 	for dead := 0; ; dead++ {
@@ -95,11 +96,12 @@ func skipDeadConns(send func() error) error {
 	}
 }
 
-// mayCampaign reports whether this node obeys a request to campaign at once. The request has no term, and raft
-// obeys it in any state: one that arrives late would depose the next leader, or elect a node that was removed
-// (fault 23).
+// mayCampaign reports whether this node should obey a TimeoutNow request. The request carries no term, and raft
+// obeys it in any state. A delayed request could therefore depose the next leader, or elect a node that has been
+// removed (fault 23).
 func (t *checkedTransport) mayCampaign(c *raft.TimeoutNowRequest) bool {
-	// Such a campaign has no pre-vote. If another one begins after the check of the state, it records its own.
+	// TimeoutNow skips the pre-vote, so clear the recorded position. If an ordinary election starts after the check
+	// below, its pre-vote records a new position.
 	recorded := t.preVoted.Swap(nil)
 	_, leader := t.state.raft.LeaderWithID()
 	if t.state.raft.State() == raft.Follower && leader != "" && string(leader) == string(c.ID) && t.state.isVoter(t.state.self) {
@@ -109,10 +111,11 @@ func (t *checkedTransport) mayCampaign(c *raft.TimeoutNowRequest) bool {
 	return false
 }
 
-// asVoter returns the id under which raft must see a candidate. raft refuses a candidate that has no vote in the
-// configuration of this node, although that may be out of date and only the candidate can win (fault 21). raft uses
-// the id for nothing else. It still refuses a candidate while it knows a leader, and one that lacks entries, such as
-// a node that has missed its removal.
+// asVoter returns the candidate id to pass to raft. raft rejects a candidate that is not a voter in this node's
+// configuration, even though that configuration may be outdated and the candidate may be the only node that can win
+// (fault 21). asVoter therefore substitutes a known voter's id, which raft uses for nothing else. raft still
+// rejects the candidate if it knows a leader, or if the candidate lacks entries, as a node that missed its own
+// removal does.
 func (s raftState) asVoter(candidate []byte) []byte {
 	if all := voters(s.raft); len(all) > 0 && !s.isVoter(raft.ServerID(candidate)) {
 		return []byte(all[0].ID)
@@ -120,9 +123,9 @@ func (s raftState) asVoter(candidate []byte) []byte {
 	return candidate
 }
 
-// formerLeader returns the leader that raft knows although it is a candidate, if there is one. A candidate can hear
-// from a leader and remain a candidate. It then never forgets that leader, and refuses its vote to all other nodes.
-// If its own log is too short to win, there may never be a leader again (fault 24).
+// formerLeader returns the leader that raft still remembers while this node is a candidate, if any. A candidate can
+// hear from a leader and yet remain a candidate. It then never forgets that leader, and denies its vote to all
+// other nodes. If its own log is too short to win, the cluster may never elect a leader again (fault 24).
 func (s raftState) formerLeader() (raft.ServerAddress, raft.ServerID) {
 	if s.raft.State() != raft.Candidate {
 		return "", ""

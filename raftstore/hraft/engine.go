@@ -20,8 +20,8 @@ const (
 	// enqueueTimeout is how long to wait for raft's main loop to accept an entry.
 	enqueueTimeout = time.Second
 
-	// closeGrace is how long Close waits for entries in flight. A leader that cannot reach a majority
-	// steps down within its lease, and then completes them.
+	// closeGrace is how long Close waits for in-flight entries. A leader that cannot reach a majority
+	// steps down within its lease, which completes their futures.
 	closeGrace = 2 * time.Second
 )
 
@@ -38,41 +38,41 @@ type Engine struct {
 	fsm       *fsm
 	log       *overlappedLog
 	transport *checkedTransport
-	started   atomic.Bool // raft is set
+	started   atomic.Bool // true once the raft field is set
 	state     *latest.Value[raftstore.State]
 	failure   *failure
 	catchUp   *catchUpTracker
 	timeouts  *adaptiveTimeouts
 	writes    writeTimes
 
-	// Each of these channels holds one value, which wakes the goroutine that reads it.
+	// Each of these channels has a buffer of one, and is used to wake a goroutine.
 	observations chan raft.Observation // the leadership may have changed
 	progress     chan struct{}         // this node may have caught up
 	logGrew      chan struct{}         // a snapshot may be due
 	snapshotDue  chan struct{}         // the latest snapshot is unreadable
 	roomUsed     chan struct{}         // the disk may be full
-	connClosed   chan struct{}         // another node has closed a connection; its process may have ended
+	connClosed   chan struct{}         // another node has closed a connection; its process may have exited
 
-	dead    atomic.Pointer[deadLeader] // the last one that was found, or nil
-	isAhead chan struct{}              // a node that wants to replace it lacks entries that this one has
+	dead    atomic.Pointer[deadLeader] // the most recently detected dead leader, or nil
+	isAhead chan struct{}              // a would-be successor of the dead leader lacks entries that this node has
 
-	snapshotSize atomic.Int64  // of the latest snapshot, when needsSnapshot last looked
+	snapshotSize atomic.Int64  // size of the latest snapshot, as last read by needsSnapshot
 	wasLoading   bool          // the Machine was loading after the previous entry; only checkLogSize uses it
 	unchecked    int64         // bytes applied since roomUsed was signaled; only checkRoom uses it
 	committed    atomic.Uint64 // the last entry that a leader has reported as committed
 
-	cancel     context.CancelFunc // stops the goroutines of background
+	cancel     context.CancelFunc // stops the background goroutines
 	background sync.WaitGroup
 	shutdown   func() raft.Future // shuts raft down once; all callers get the same future
 
 	closing      sync.Once
 	closeStarted chan struct{} // closed by Close
-	raftEnded    chan struct{} // closed by Close when the goroutines of raft have ended
+	raftEnded    chan struct{} // closed by Close once raft's goroutines have exited
 
-	shutdownFields sync.Map // see result; by type of future, because the search takes microseconds
+	shutdownFields sync.Map // caches the field index for each future type, because the lookup takes microseconds; see result
 
-	calls     gate // of raft; closed by drain
-	proposals gate // of entries and configurations; closed during a transfer of the leadership
+	calls     gate // admits calls to raft; closed by drain
+	proposals gate // admits entries and configuration changes; closed during a leadership transfer
 
 	mu               sync.Mutex
 	confirmsInFlight map[raft.Server]chan struct{} // see askVoter
@@ -143,11 +143,11 @@ func (e *Engine) start() (err error) {
 		return err
 	}
 	e.fsm.log, e.fsm.onPersisted = log, func() { e.limitTrailing(cached) }
-	unreadable := newFailure() // raft does not return the reason if it cannot restore a snapshot at its start
+	unreadable := newFailure() // raft does not report why it cannot restore a snapshot at startup
 	e.fsm.onUnreadable = unreadable.report
 	snapshots := positionedStore{e.cfg.SnapshotStore, func(err error) {
 		unreadable.report(err)
-		signal(e.snapshotDue) // a leader needs a new one to send
+		signal(e.snapshotDue) // a leader needs a readable snapshot to send to followers
 	}}
 	if err := deleteStaleLog(log, snapshots); err != nil {
 		return err
@@ -169,8 +169,8 @@ func (e *Engine) start() (err error) {
 	return nil
 }
 
-// startRaft starts raft on a goroutine of its own, because the stores end the goroutine that gets an
-// error, and raft panics if its log has a gap.
+// startRaft starts raft on a separate goroutine, because the stores call runtime.Goexit after an
+// error, and because raft panics if its log has a gap.
 func (e *Engine) startRaft(logs raft.LogStore, stable raft.StableStore, snapshots raft.SnapshotStore) (err error) {
 	var started sync.WaitGroup
 	started.Go(func() {
@@ -242,7 +242,7 @@ func (e *Engine) Append(ctx context.Context, data []byte) (uint64, []any, error)
 // Config.TrailingEntries and Config.TrailingBytes.
 func (e *Engine) Snapshot(ctx context.Context) error {
 	err := e.await(ctx, func() raft.Future {
-		// raft.Snapshot itself blocks while another snapshot is taken.
+		// raft.Snapshot itself blocks while another snapshot is in progress.
 		return futureFunc(func() error { return e.result(e.raft.Snapshot()) })
 	})
 	if err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
@@ -322,7 +322,7 @@ func translateError(err error) error {
 	return fmt.Errorf("%w: %w", raftstore.ErrUnknown, err)
 }
 
-// spawn runs f on a goroutine for which Close waits. It returns false if the engine is closing.
+// spawn runs f on a goroutine that Close waits for. It returns false if the engine is closing.
 func (e *Engine) spawn(f func()) bool {
 	if !e.calls.enter() {
 		return false
@@ -351,7 +351,7 @@ func (e *Engine) Close() error {
 func (e *Engine) close() error {
 	close(e.closeStarted)
 	e.drain()
-	// The connections are closed before raft has ended, because raft waits for its RPCs to other nodes.
+	// Close the connections before waiting for raft to shut down, because raft waits for its outgoing RPCs.
 	shutdown := e.shutdown()
 	err := e.transport.Close()
 	err = errors.Join(err, shutdown.Error())
@@ -366,7 +366,7 @@ func (e *Engine) close() error {
 	return err
 }
 
-// drain refuses further calls of raft, and waits at most closeGrace for those without an answer.
+// drain rejects further calls to raft, and waits up to closeGrace for the pending ones.
 func (e *Engine) drain() {
 	drained, _ := e.calls.close()
 	grace := time.NewTimer(closeGrace)

@@ -9,53 +9,53 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A follower normally notices the end of its leader when it has heard nothing for Config.HeartbeatTimeout.
-// If only the leader's process has ended, and not its machine or its network, a follower can know much
-// earlier: the operating system has closed the leader's connections, and refuses new ones. The followers
-// that have found this out agree, and one of them campaigns at once.
+// A follower normally detects a failed leader after hearing nothing from it for Config.HeartbeatTimeout. If
+// the leader's process has exited but its host and network are still up, a follower can tell much sooner: the
+// operating system closes the leader's connections and refuses new ones. Once a majority has observed this,
+// one of the followers starts an election immediately.
 //
-// raft's own pre-vote does not help here, because raft rejects it as long as it knows a leader. So a node asks
-// the others itself, by a pre-vote in term 0, in which raft never asks. Nodes of older versions refuse it,
-// and then the election begins after the usual timeout.
+// raft's own pre-vote cannot establish that majority, because a node rejects pre-votes as long as it knows a
+// leader. Instead, a follower asks the others for consent by sending a pre-vote for term 0, which raft itself
+// never uses. Older nodes reject this request, in which case the election starts after the usual timeout.
 //
-// A false alarm could depose a leader that works, but breaks no guarantee: the campaign is that of raft after a
-// transfer of the leadership, and voters check the candidate's log. An alarm needs refused connections at a
-// majority of the voters. If connections are merely cut, or packets are lost, nothing happens.
+// A false alarm could depose a healthy leader, but it is still safe: the election is the same as after a
+// leadership transfer, and voters check the candidate's log. An alarm requires a majority of the voters to
+// see "connection refused". Broken connections or lost packets alone do not trigger it.
 
 const (
-	// probeTimeout limits an attempt to connect to a leader that may be gone. A follower begins attempts for
-	// maxProbeTime, because a process may take a while to end if the processors are busy. The pauses between
-	// them grow from minProbePause to maxProbePause: a leader that only has too many connections refuses them in
-	// the same way.
+	// probeTimeout is the timeout for one attempt to connect to a leader that may have exited. A follower keeps
+	// retrying for maxProbeTime, because a process can be slow to exit when the CPUs are busy. The backoff grows
+	// from minProbePause to maxProbePause, because a live leader that has too many connections makes the attempts
+	// fail in the same way.
 	probeTimeout  = 100 * time.Millisecond
 	maxProbeTime  = 200 * time.Millisecond
 	minProbePause = time.Millisecond
 	maxProbePause = 8 * time.Millisecond
 
-	// campaignStagger is the time that each voter gives to those before it, so that only one of them
-	// campaigns.
+	// campaignStagger is how long a voter waits for each voter with a lower id, so that only one of them starts
+	// an election.
 	campaignStagger = 15 * time.Millisecond
 
-	// askInterval is the time between two questions to the other voters, which may find out later.
+	// askInterval is the time between consent requests. They are repeated because the other voters may notice the
+	// leader's exit later.
 	askInterval = 3 * time.Millisecond
 
 	// maxCampaignDelay is how long a node tries to get the consent of a majority.
 	maxCampaignDelay = 100 * time.Millisecond
 
-	// maxAlarmAge is how long a node believes that the leader's process has ended. If that was wrong, the node
-	// hears the leader again, and must not help to depose it later.
+	// maxAlarmAge is how long a node assumes that the leader's process has exited. The assumption must expire, so
+	// that a false alarm cannot later help to depose a healthy leader.
 	maxAlarmAge = 300 * time.Millisecond
 )
 
-// A deadLeader is a leader whose process has ended, as this node has found out.
+// A deadLeader identifies a leader whose process this node has found to have exited.
 type deadLeader struct {
 	id    raft.ServerID
 	term  uint64
 	found time.Time
 }
 
-// replaceDeadLeaders waits for closed connections, and begins an election if the leader's process has
-// ended.
+// replaceDeadLeaders waits for closed connections, and starts an election if the leader's process has exited.
 func (e *Engine) replaceDeadLeaders(ctx context.Context) {
 	for {
 		select {
@@ -69,7 +69,7 @@ func (e *Engine) replaceDeadLeaders(ctx context.Context) {
 	}
 }
 
-// findDeadLeader reports whether this node follows a leader whose process has ended.
+// findDeadLeader reports whether this node is following a leader whose process has exited.
 func (e *Engine) findDeadLeader(ctx context.Context) (dead deadLeader, ok bool) {
 	term := e.raft.CurrentTerm()
 	address, id := e.raft.LeaderWithID()
@@ -85,15 +85,16 @@ func (e *Engine) findDeadLeader(ctx context.Context) (dead deadLeader, ok bool) 
 	return dead, true
 }
 
-// refusesConnections reports whether no process listens at the address. While a process ends, the operating system
-// may still accept connections for it, and reset them. So only a connection that works proves that it lives.
+// refusesConnections reports whether no process is listening at the address. While a process is exiting, the
+// operating system may still accept connections for it and then reset them. Only a successful dial therefore
+// proves that the process is alive.
 func (e *Engine) refusesConnections(ctx context.Context, address raft.ServerAddress) bool {
 	began := time.Now()
 	for pause := minProbePause; time.Since(began) < maxProbeTime; pause = min(2*pause, maxProbePause) {
 		conn, err := e.cfg.Stream.Dial(address, probeTimeout)
 		switch {
 		case err == nil:
-			_ = conn.Close() // it was only a question
+			_ = conn.Close() // the connection was only a probe
 			return false
 		case errors.Is(err, syscall.ECONNREFUSED):
 			return true
@@ -107,9 +108,9 @@ func (e *Engine) refusesConnections(ctx context.Context, address raft.ServerAddr
 	return false
 }
 
-// campaignAgainst has this node campaign once a majority of the voters knows that the leader's process has
-// ended. It gives up if another leader is there, or if too few agree. A node without a vote does nothing: it
-// cannot win, and its campaign would depose the next leader.
+// campaignAgainst starts an election once a majority of the voters agree that the leader's process has
+// exited. It gives up if another leader appears, or if too few voters agree in time. A non-voter does
+// nothing, because it cannot win and its election would depose the next leader.
 func (e *Engine) campaignAgainst(ctx context.Context, dead deadLeader) {
 	isVoter, voters, others, place := false, 0, []raft.Server(nil), 0
 	for _, s := range servers(e.raft) {
@@ -148,8 +149,8 @@ func (e *Engine) campaignAgainst(ctx context.Context, dead deadLeader) {
 	}
 }
 
-// countConsents asks the other voters whether they know that the leader's process has ended, and have no
-// entries that this node lacks.
+// countConsents asks the other voters for consent, and returns how many give it. A voter consents if it knows
+// that the leader's process has exited and has no entries that this node lacks.
 func (e *Engine) countConsents(dead deadLeader, others []raft.Server) (n int) {
 	var last raft.Log
 	if e.log.GetLog(e.raft.LastIndex(), &last) != nil {
@@ -157,7 +158,7 @@ func (e *Engine) countConsents(dead deadLeader, others []raft.Server) (n int) {
 	}
 	answers := make(chan bool, len(others))
 	for _, s := range others {
-		e.background.Go(func() { // ends after rpcTimeout at the latest
+		e.background.Go(func() { // exits within rpcTimeout
 			var r raft.RequestPreVoteResponse
 			err := e.transport.RequestPreVote(s.ID, s.Address, &raft.RequestPreVoteRequest{
 				RPCHeader:    raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(dead.id)},
@@ -181,8 +182,8 @@ func (e *Engine) countConsents(dead deadLeader, others []raft.Server) (n int) {
 	return n
 }
 
-// consents answers the question of countConsents. If the other node cannot win, because it lacks entries,
-// this one need not wait any longer to campaign itself.
+// consents responds to a request from countConsents. If the requester lacks entries and so cannot win, this
+// node stops waiting for its own turn to start an election.
 func (e *Engine) consents(c *raft.RequestPreVoteRequest) bool {
 	dead := e.dead.Load()
 	if dead == nil || string(dead.id) != string(c.ID) || dead.term != e.raft.CurrentTerm() || time.Since(dead.found) > maxAlarmAge {
@@ -200,8 +201,8 @@ func (e *Engine) consents(c *raft.RequestPreVoteRequest) bool {
 	return true
 }
 
-// campaign makes raft a candidate, as a request of its leader to take over does, and returns when raft is one or
-// has another leader.
+// campaign starts an election by passing raft a TimeoutNow request on the leader's behalf. It returns once
+// this node is a candidate or has a different leader.
 func (t *checkedTransport) campaign(leader raft.ServerID) {
 	done := make(chan raft.RPCResponse, 1)
 	request := raft.RPC{
@@ -219,5 +220,5 @@ func (t *checkedTransport) campaign(leader raft.ServerID) {
 	}
 }
 
-// isConsentRequest reports whether a pre-vote is the question of countConsents.
+// isConsentRequest reports whether a pre-vote is a consent request from countConsents.
 func isConsentRequest(c *raft.RequestPreVoteRequest) bool { return c.Term == 0 }

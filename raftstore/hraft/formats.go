@@ -24,12 +24,12 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// checkFormats returns an error that wraps raftstore.ErrNewerFormat if this build does not know the
-// version of something in a node's directory. It only reads. raft-wal, raft's snapshot store and
-// voteStore write as soon as they open their data, but a user who starts an older coordd by mistake
-// must find the directory unchanged.
+// checkFormats returns an error wrapping raftstore.ErrNewerFormat if a node's directory contains a
+// format version that this build does not support. It never writes. raft-wal, raft's snapshot store
+// and voteStore all write as soon as they open their data, but starting an older coordd by mistake
+// must leave the directory unchanged.
 //
-// It ignores everything that it cannot read. The code that reads all data reports damage.
+// It ignores anything that it cannot read. Corruption is reported later, when the data is loaded.
 func checkFormats(dir string) error {
 	for _, check := range []func(dir string) error{checkEndMark, checkSnapshots, checkLog} {
 		if err := recoverDamage(func() error { return check(dir) }); errors.Is(err, raftstore.ErrNewerFormat) {
@@ -53,8 +53,8 @@ func checkEndMark(dir string) error {
 	return nil
 }
 
-// newestSnapshotDir finds the snapshot from which raft starts, and its description. path is empty if
-// there is none.
+// newestSnapshotDir returns the directory and metadata of the snapshot that raft would start from.
+// path is empty if there is none.
 func newestSnapshotDir(dir string) (path string, newest raft.SnapshotMeta, err error) {
 	names, err := filepath.Glob(filepath.Join(dir, "snapshots", "*", "meta.json"))
 	if err != nil {
@@ -92,7 +92,7 @@ func CheckSnapshot(dir string, check func(io.Reader) error) error {
 	return check(newFrameReader(file))
 }
 
-// checkSnapshots checks only the newest snapshot, because raft does not start from another.
+// checkSnapshots checks only the newest snapshot, because raft never starts from an older one.
 func checkSnapshots(dir string) error {
 	path, newest, err := newestSnapshotDir(dir)
 	if err != nil || path == "" {
@@ -114,7 +114,7 @@ func checkSnapshots(dir string) error {
 // their entries.
 func checkLog(dir string) error {
 	dir = filepath.Join(dir, "wal")
-	// Another process that has the directory open has locked this file. OpenDisk reports that.
+	// If another process has the directory open, it holds the lock on this file. OpenDisk reports that error.
 	db, err := bbolt.Open(filepath.Join(dir, metadb.FileName), fileMode, &bbolt.Options{ReadOnly: true, Timeout: time.Millisecond})
 	if err != nil {
 		return err
@@ -140,11 +140,11 @@ func checkLog(dir string) error {
 	return nil
 }
 
-const segmentVersion = 0 // of raft-wal's segment files; their eighth byte
+const segmentVersion = 0 // version of raft-wal's segment files, stored in their eighth byte
 
-// checkSegment checks a segment and those of its entries that are still part of the log. An entry
-// counts only if its write matches the checksum of raft-wal. The versions have no checksum of their
-// own, and a flipped bit must not look like a later version.
+// checkSegment checks the format of a segment and of its entries that are still in the log. It reports
+// a newer entry format only if the write that contains the entry matches raft-wal's checksum. Version
+// bytes have no checksum of their own, and a flipped bit must not be mistaken for a newer version.
 func checkSegment(path string, s types.SegmentInfo) error {
 	file, err := os.Open(path)
 	if err != nil {
@@ -193,7 +193,7 @@ func checkSegment(path string, s types.SegmentInfo) error {
 // checkFrame reads the entry in a frame into b, and checks its format.
 func checkFrame(file io.ReaderAt, f frameInfo, b []byte) error {
 	if _, err := file.ReadAt(b, f.at+frameHeaderSize); err != nil {
-		return nil // the frame is cut short, so it belongs to no complete write
+		return nil // the frame is truncated, so it is not part of a complete write
 	}
 	var l raft.Log
 	if new(wal.BinaryCodec).Decode(b, &l) != nil {

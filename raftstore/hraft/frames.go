@@ -16,9 +16,10 @@ import (
 //	...
 //	end      uint32 0, uint32 checksum
 //
-// Numbers are little endian. Each checksum is the CRC-32C of the content of all frames up to and
-// including its own, so that no frame can be lost, repeated or exchanged unnoticed. raft's store
-// verifies a file before it opens it, but not what a leader reads and sends.
+// Numbers are little endian. Each frame's checksum is a running CRC-32C over all content up to and
+// including that frame, so that no frame can be lost, duplicated or reordered without detection.
+// raft's own store verifies a file before opening it, but does not protect the data that a leader
+// then reads and sends.
 const (
 	frameMagic  = "coordsn1"
 	frameHeader = 8
@@ -31,11 +32,11 @@ var (
 	errSnapshotVersion = errors.New("unsupported snapshot format")
 )
 
-// A frameWriter writes frames. Call finish at the end.
+// A frameWriter writes frames. Call finish after the last write.
 type frameWriter struct {
 	w   io.Writer
 	buf []byte // header and content of the next frame
-	sum uint32 // checksum of the content of all frames so far
+	sum uint32 // running checksum of all content so far
 	err error
 }
 
@@ -78,8 +79,8 @@ func (f *frameWriter) finish() error {
 	return f.err
 }
 
-// A frameReader returns the content of frames after it has verified their checksums. It returns io.EOF
-// only if the end frame is there.
+// A frameReader returns the content of frames after verifying their checksums. It returns io.EOF
+// only after reading the end frame.
 type frameReader struct {
 	r         io.Reader
 	magicRead bool
@@ -143,7 +144,7 @@ func (f *frameReader) fill() error {
 	return nil
 }
 
-// readFull fills b. A snapshot without an end frame is damaged.
+// readFull fills b. A snapshot without an end frame is reported as corrupt.
 func (f *frameReader) readFull(b []byte) error {
 	_, err := io.ReadFull(f.r, b)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
@@ -153,22 +154,22 @@ func (f *frameReader) readFull(b []byte) error {
 }
 
 const (
-	// restFactor is how long the writer of a snapshot rests for each unit of time that it was busy. It
-	// thus uses a quarter of a processor core, and the rest is left for clients that wait for a lock.
+	// restFactor is the ratio of sleep time to busy time while a snapshot is written. The writer
+	// therefore uses a quarter of a CPU core, and leaves the remainder for client requests.
 	restFactor = 3
 
-	// maxRest limits one rest, because a writer that waited for the disk was not busy all the time.
+	// maxRest limits a single sleep, because time spent waiting for the disk also counts as busy time.
 	maxRest = 20 * time.Millisecond
 )
 
-// A throttledWriter rests between two writes, until unthrottled is closed. It counts the whole time
-// from the end of one rest to the end of the next write as busy, because that includes the work of
+// A throttledWriter sleeps after each write, until unthrottled is closed. It counts all time from
+// the end of one sleep to the end of the next write as busy time, in order to include the work of
 // encoding the snapshot.
 type throttledWriter struct {
 	w           io.Writer
 	unthrottled <-chan struct{}
-	isUrgent    func() bool // if not nil, reports whether to skip a rest
-	busySince   time.Time   // when the last rest ended
+	isUrgent    func() bool // if not nil, reports whether to skip a sleep
+	busySince   time.Time   // when the last sleep ended
 }
 
 // Write implements [io.Writer].

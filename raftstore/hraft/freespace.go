@@ -9,12 +9,12 @@ import (
 )
 
 const (
-	// logReserve is the free space that the log leaves, so that a node can still record its votes and install
-	// a small snapshot, which replaces the log.
+	// logReserve is the disk space that the log leaves free, so that a node can still record its votes and
+	// install a small snapshot to replace the log.
 	logReserve = 16 << 20
 
-	// tailReserve is the part of a preallocated segment that is kept for its index, and for the entries that
-	// a leader writes while it hands over.
+	// tailReserve is the part of a preallocated segment that is reserved for its index, and for the entries
+	// that a leader writes while it transfers leadership.
 	tailReserve = 4 << 20
 )
 

@@ -26,7 +26,7 @@ type position struct{ index, term uint64 }
 // them as applied. As a result, even an idle cluster can include those entries in a snapshot.
 type fsm struct {
 	machine      raftstore.Machine
-	log          raft.LogStore // has the data that lazyLog omits
+	log          raft.LogStore // source of the data that lazyLog omits
 	failure      *failure
 	onApplied    func(int64)     // called with the size of the applied entries
 	unthrottled  <-chan struct{} // closed when snapshots must be written at full speed
@@ -41,7 +41,7 @@ type fsm struct {
 
 	mu    sync.Mutex
 	last  position       // the last entry that was applied or skipped
-	grown trigger.Growth // since a snapshot was last started or restored
+	grown trigger.Growth // log growth since a snapshot was last started or restored
 }
 
 func newFSM(machine raftstore.Machine, f *failure) *fsm {
@@ -80,7 +80,7 @@ func (f *fsm) advance(last position, size int64, took time.Duration) {
 	f.onApplied(size)
 }
 
-// resetGrowth records that the current state is that of a snapshot at the given position.
+// resetGrowth records that a snapshot at the given position matches the current state.
 func (f *fsm) resetGrowth(at position) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -162,7 +162,7 @@ func (f *fsm) Restore(source io.ReadCloser) error {
 		err = fmt.Errorf("restore snapshot at entry %d: %w", at.index, err)
 		f.onUnreadable(err)
 		if errors.Is(err, raftstore.ErrNewerFormat) {
-			f.failure.report(err) // otherwise the leader would send the snapshot again and again
+			f.failure.report(err) // otherwise the leader would resend the snapshot forever
 		}
 		return err
 	}
@@ -176,13 +176,14 @@ var errSuperseded = errors.New("superseded by a newer snapshot from the leader")
 
 // A machineSnapshot writes a snapshot of the Machine to raft's snapshot store.
 //
-// raft takes the snapshot that was finished last for the newest, even if it has installed a later one meanwhile
-// (fault 18). So a snapshot either fails, or raft is done with it before the next Restore begins.
+// raft treats the most recently finished snapshot as the newest, even if it has installed a later one
+// in the meantime (fault 18). To prevent this, a snapshot fails if Restore was called while it was
+// being written. Otherwise, it blocks Restore until raft has released it.
 type machineSnapshot struct {
 	fsm      *fsm
 	state    raftstore.Snapshot
-	restores uint64 // of the fsm when the snapshot began
-	written  bool   // and fsm.finishing has the value of this snapshot
+	restores uint64 // fsm.restores when the snapshot began
+	written  bool   // the snapshot is written and holds the fsm.finishing semaphore
 }
 
 // Persist implements [raft.FSMSnapshot]. It leaves the sink open, because raft closes the sink on

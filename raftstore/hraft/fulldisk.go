@@ -21,11 +21,12 @@ const (
 	minResendDelay = time.Minute
 	resendRate     = 1 << 20
 
-	// A leader checks its disk after each roomCheckBytes of log, and tries to hand over once per handOverInterval.
+	// A leader checks its disk space after every roomCheckBytes of log. If the disk is full, it tries to transfer
+	// leadership at most once per handOverInterval.
 	roomCheckBytes   = 64 << 10
 	handOverInterval = 5 * time.Second
 
-	// entryOverhead is roughly what the log stores for an entry besides its data.
+	// entryOverhead is the approximate space that the log uses for an entry in addition to its data.
 	entryOverhead = 64
 )
 
@@ -47,7 +48,7 @@ func makeRoom(store any, size int64) (missing int64) {
 	return 0
 }
 
-// A spaceGate rejects the requests of a leader that do not fit on this node's disk.
+// A spaceGate rejects a leader's requests if their data does not fit on this node's disk.
 type spaceGate struct {
 	log       raft.LogStore
 	snapshots raft.SnapshotStore
@@ -60,7 +61,7 @@ type spaceGate struct {
 	resendAt     time.Time
 }
 
-// admitEntries returns an error unless raft may handle the request.
+// admitEntries returns an error if the request must not be passed to raft for lack of space.
 func (g *spaceGate) admitEntries(a *raft.AppendEntriesRequest, r *raft.Raft) error {
 	switch last := r.LastIndex(); {
 	case a.Term < r.CurrentTerm():
@@ -78,7 +79,7 @@ func (g *spaceGate) admitEntries(a *raft.AppendEntriesRequest, r *raft.Raft) err
 	return g.admit(g.log, size, "new log entries")
 }
 
-// admitSnapshot returns an error unless raft may handle the request.
+// admitSnapshot returns an error if the snapshot must not be passed to raft for lack of space.
 func (g *spaceGate) admitSnapshot(s *raft.InstallSnapshotRequest, r *raft.Raft) error {
 	if s.Term < r.CurrentTerm() {
 		return nil // raft rejects it
@@ -106,7 +107,7 @@ func (g *spaceGate) admit(store any, size int64, what string) error {
 	return err
 }
 
-// checkRoom wakes handOverWhenFull if the log has grown enough since it last did.
+// checkRoom wakes handOverWhenFull if the log has grown enough since the last check.
 func (e *Engine) checkRoom(added int64) {
 	if e.unchecked += added + entryOverhead; e.unchecked >= roomCheckBytes {
 		e.unchecked = 0
@@ -114,7 +115,7 @@ func (e *Engine) checkRoom(added int64) {
 	}
 }
 
-// handOverWhenFull transfers the leadership away from this node before its log runs out of space.
+// handOverWhenFull transfers leadership to another node before this node's log runs out of space.
 func (e *Engine) handOverWhenFull(ctx context.Context) {
 	for {
 		select {

@@ -2,7 +2,7 @@ package hraft
 
 import "sync"
 
-// A gate counts calls in progress, and refuses new ones while it is closed. The zero value is open.
+// A gate counts calls in progress, and rejects new ones while it is closed. The zero value is open.
 type gate struct {
 	mu     sync.Mutex
 	inside int

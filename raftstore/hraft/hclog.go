@@ -12,11 +12,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// levelTrace is the level of hclog's traces, which slog does not have.
+// levelTrace corresponds to hclog's Trace level, which slog lacks.
 const levelTrace = slog.LevelDebug - 4
 
-// An hcLog is an hclog.Logger that writes to a slog.Logger. raft and raft-wal use only the levels, the
-// key-value pairs and the names of hclog.
+// An hcLog is an hclog.Logger that writes to a slog.Logger. It supports the only hclog features that
+// raft and raft-wal use: levels, key-value pairs and names.
 type hcLog struct {
 	logger *slog.Logger
 	name   string
@@ -42,8 +42,8 @@ func toSlogLevel(l hclog.Level) slog.Level {
 	return slog.LevelInfo
 }
 
-// newerTermMessage is what a leader logs, as an error, when it hears of the next leader. That happens
-// in every transfer of the leadership, so hcLog logs it as info.
+// newerTermMessage is the error that a leader logs when it learns of a newer term. This happens in
+// every leadership transfer, so hcLog downgrades it to info.
 const newerTermMessage = "peer has newer term, stopping replication"
 
 // Log is part of hclog.Logger.
@@ -101,7 +101,7 @@ func (h *hcLog) ResetNamed(name string) hclog.Logger {
 	return &hcLog{logger: h.logger, name: name, args: h.args}
 }
 
-// SetLevel does nothing, because the slog.Handler decides about levels.
+// SetLevel does nothing, because the slog.Handler controls the level.
 func (h *hcLog) SetLevel(hclog.Level) {}
 
 func (h *hcLog) GetLevel() hclog.Level {

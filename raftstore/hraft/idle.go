@@ -8,11 +8,12 @@ import (
 )
 
 // Besides heartbeats, raft sends each follower the commit index every Config.CommitTimeout, even if it
-// has not changed. This file suppresses the repetitions, which would be most of an idle cluster's messages.
+// has not changed. This file suppresses these redundant requests, which would make up most of an idle
+// cluster's messages.
 
 const (
-	// maxIdleHold is how often even an idle leader repeats its commit index. It must be well below
-	// maxLeaderSilence.
+	// maxIdleHold is the longest time for which an idle leader suppresses its commit index. It must be
+	// well below maxLeaderSilence.
 	maxIdleHold = time.Second
 
 	// settleTime is how long heartbeats must succeed on time before any request is suppressed. A
@@ -26,7 +27,7 @@ type idleTracker struct {
 	mu        sync.Mutex
 	committed uint64      // the commit index that the follower has acknowledged
 	settled   time.Time   // settleTime after the last failed request or late heartbeat
-	deadline  time.Time   // for the response to the next heartbeat
+	deadline  time.Time   // when the next heartbeat response is due
 	overdue   *time.Timer // fires at deadline
 }
 
@@ -67,9 +68,10 @@ func (i *idleTracker) knows(index uint64) (overdue <-chan time.Time, ok bool) {
 // holdIfIdle blocks while the follower knows that the whole log is committed, which also stops raft's
 // timer from waking the process. It reports whether the request has become obsolete.
 //
-// An obsolete request must not be sent, because the next entry would wait for its round trip. Reporting
-// success instead commits nothing, because the request has no entries. It does renew the leader lease,
-// but only if a heartbeat has done so within a third of Config.HeartbeatTimeout.
+// An obsolete request must not be sent, because the next entry would wait for its round trip.
+// Reporting success instead commits nothing, because the request has no entries. It does renew the
+// leader lease, but only if a heartbeat has already renewed the lease within the last third of
+// Config.HeartbeatTimeout.
 func (t *checkedTransport) holdIfIdle(id raft.ServerID, a *raft.AppendEntriesRequest) (obsolete bool) {
 	if len(a.Entries) > 0 {
 		return false

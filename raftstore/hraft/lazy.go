@@ -6,8 +6,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// maxEagerBytes is the size of the largest command entry that raft reads with its data. It limits the
-// data in raft's apply queue to 8 MiB.
+// maxEagerBytes is the size above which lazyLog omits a command entry's data. It limits the data in
+// raft's apply queue to 8 MiB.
 const maxEagerBytes = 1 << 10
 
 // A lazyLog omits the data of large command entries when raft reads them. raft limits its buffers only

@@ -11,18 +11,18 @@ import (
 
 var errNoResponse = errors.New("no response within the leader lease")
 
-// A leaseTracker holds the state with which checkedTransport extends the leader lease.
+// A leaseTracker holds the state that checkedTransport needs to extend the leader lease.
 type leaseTracker struct {
 	sending sync.WaitGroup // heartbeats in flight; wait for them after raft has shut down
 
 	mu        sync.Mutex
 	term      uint64
-	followers map[raft.ServerID]*followerLease // in term
+	followers map[raft.ServerID]*followerLease // followers in the current term
 }
 
 type followerLease struct {
-	contact  atomic.Pointer[time.Time] // the last response, or else the first request
-	failed   atomic.Pointer[time.Time] // the last request without a response, or nil
+	contact  atomic.Pointer[time.Time] // time of the last response, or of the first request if there has been none
+	failed   atomic.Pointer[time.Time] // time of the last request that got no response, or nil
 	inFlight atomic.Bool
 	idle     idleTracker
 }
@@ -32,7 +32,7 @@ func (f *followerLease) renew() {
 	f.contact.Store(&now)
 }
 
-// follower returns the state of a follower in a term. It retains only that of the latest term.
+// follower returns a follower's state in the given term. Only the latest term's state is retained.
 func (l *leaseTracker) follower(id raft.ServerID, term uint64) *followerLease {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -67,7 +67,7 @@ func (t *checkedTransport) renewLease(to raft.Server, a *raft.AppendEntriesReque
 		request := *a
 		t.leases.sending.Go(func() {
 			defer f.inFlight.Store(false)
-			_ = t.sendHeartbeat(to, &request, new(raft.AppendEntriesResponse)) // send records a response
+			_ = t.sendHeartbeat(to, &request, new(raft.AppendEntriesResponse)) // send renews the lease if there is a response
 		})
 	}
 	if time.Since(*f.contact.Load()) > t.timeouts.base.LeaderLeaseTimeout+extension {

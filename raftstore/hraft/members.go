@@ -53,7 +53,7 @@ func (e *Engine) RemoveMember(ctx context.Context, id string) error {
 	return nil
 }
 
-// bootstrap writes the first configuration to the log if the stores are empty. log is the wrapped
+// bootstrap writes the initial configuration to the log if the stores are empty. log is the wrapped
 // cfg.LogStore.
 func bootstrap(cfg Config, log raft.LogStore) error {
 	if len(cfg.Bootstrap) == 0 {
@@ -82,8 +82,9 @@ func bootstrap(cfg Config, log raft.LogStore) error {
 	return finishBootstrap(cfg, log, first)
 }
 
-// finishBootstrap writes the configuration if a bootstrap was killed between its two writes. The stores
-// then have a term but nothing else, and a single node could never get a configuration.
+// finishBootstrap writes the initial configuration if the process was killed between the two writes of
+// a bootstrap. The stores then contain only a term, and a single-node cluster would otherwise never get
+// a configuration.
 func finishBootstrap(cfg Config, log raft.LogStore, first raft.Configuration) error {
 	last, err := log.LastIndex()
 	if err != nil {

@@ -23,7 +23,7 @@ import (
 type overlappedLog struct {
 	raft.LogStore
 	failure   *failure   // the node's fatal error; set if a write fails
-	numVoters func() int // in the latest configuration
+	numVoters func() int // number of voters in the latest configuration
 
 	writes chan []*raft.Log // feeds the writer goroutine
 	ended  chan struct{}    // closed when the writer goroutine exits
@@ -33,7 +33,7 @@ type overlappedLog struct {
 	written chan struct{} // closed when pending is written
 
 	last     uint64        // index of the last entry passed to StoreLogs
-	appended chan struct{} // closed when last changes; nil if nobody waits
+	appended chan struct{} // closed when last changes; nil if no goroutine is waiting
 }
 
 // newOverlappedLog returns an overlappedLog and starts its writer goroutine. Call close to stop it.
@@ -82,8 +82,8 @@ func (o *overlappedLog) awaitWritten(index uint64) error {
 	}
 }
 
-// endsAt reports whether index is the entry that was appended last. If so, the next append closes the
-// channel.
+// endsAt reports whether index is the most recently appended entry. If so, the returned channel is
+// closed by the next append.
 func (o *overlappedLog) endsAt(index uint64) (appended <-chan struct{}, ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -15,7 +15,8 @@ type raftState struct {
 	snapshots raft.SnapshotStore
 }
 
-// termAt returns the term of an entry that is in the log or ends the newest snapshot, and 0 for all others.
+// termAt returns the term of the entry at index, if that entry is in the log or is the last entry of the
+// newest snapshot. Otherwise, it returns 0.
 func (s raftState) termAt(index uint64) uint64 {
 	var entry raft.Log
 	if s.logs.GetLog(index, &entry) == nil {
@@ -27,7 +28,7 @@ func (s raftState) termAt(index uint64) uint64 {
 	return 0
 }
 
-// hasEntry reports whether the log or a restored snapshot has the entry.
+// hasEntry reports whether the log or a restored snapshot contains the entry.
 func (s raftState) hasEntry(index, term uint64) bool {
 	var entry raft.Log
 	return s.logs.GetLog(index, &entry) == nil && entry.Term == term || s.raft.AppliedIndex() >= index
@@ -49,7 +50,7 @@ func (s raftState) checkApplied(leaderTerm uint64, theirs position) error {
 		ErrDamaged, theirs.index, ours, theirs.term)
 }
 
-// checkRequest calls checkApplied for all entries that a request names.
+// checkRequest calls checkApplied for every entry that a request contains or refers to.
 func (s raftState) checkRequest(command any) error {
 	switch c := command.(type) {
 	case *raft.AppendEntriesRequest:
@@ -65,14 +66,15 @@ func (s raftState) checkRequest(command any) error {
 	return nil
 }
 
-// corrected returns a request that has passed checkRequest as raft must see it.
+// corrected returns a copy of a request, adjusted to work around two bugs in raft. The request must have
+// passed checkRequest.
 func (s raftState) corrected(c *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	r := *c
-	// A request proves that the logs agree only up to its last entry. raft would commit up to the end of its
-	// own log, which may have entries of a deposed leader (fault 16).
+	// A request proves that the logs agree only up to its last entry. raft would commit up to the end of its own
+	// log, which may contain entries from a deposed leader (fault 16).
 	r.LeaderCommitIndex = min(c.LeaderCommitIndex, c.PrevLogEntry+uint64(len(c.Entries)))
-	// Entries that this node has applied need no comparison. raft would look for them in the log, and refuse the
-	// request if they are only in a snapshot. The leader would then send its snapshot again and again (fault 3).
+	// Entries that this node has applied need no comparison. raft would look for them in the log, and reject the
+	// request if they are only in a snapshot. The leader would then resend its snapshot forever (fault 3).
 	if applied := s.raft.AppliedIndex(); c.PrevLogEntry <= applied {
 		r.PrevLogEntry, r.PrevLogTerm = 0, 0
 		r.Entries = c.Entries[min(applied-c.PrevLogEntry, uint64(len(c.Entries))):]
@@ -80,16 +82,16 @@ func (s raftState) corrected(c *raft.AppendEntriesRequest) *raft.AppendEntriesRe
 	return &r
 }
 
-// leadsIn reports whether raft leads in a term that it has entered before. See readState for the order of the
-// reads.
+// leadsIn reports whether this node is the leader in the given term, which raft must already have reached.
+// See readState for why the order of the reads matters.
 func leadsIn(r *raft.Raft, term uint64) bool {
 	return r.State() == raft.Leader && r.CurrentTerm() == term
 }
 
-// servers returns raft's latest configuration, which the caller must not change.
+// servers returns raft's latest configuration, which the caller must not modify.
 func servers(r *raft.Raft) []raft.Server { return r.GetConfiguration().Configuration().Servers }
 
-// voters returns the nodes that have a vote in raft's latest configuration.
+// voters returns the voters in raft's latest configuration.
 func voters(r *raft.Raft) (all []raft.Server) {
 	for _, s := range servers(r) {
 		if s.Suffrage == raft.Voter {

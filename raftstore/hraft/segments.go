@@ -19,41 +19,40 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// When raft-wal continues with the last segment file, that file may be in a state that raft-wal does
-// not expect:
+// When raft-wal reopens the last segment file, the file may be in a state that raft-wal does not expect:
 //
-//   - The sync of the last write failed, and the process ended. The write can be read, but is only in
-//     the page cache, and no later sync writes it to disk. If the power failed then, all later
-//     entries would be lost behind a gap.
-//   - The power failed during a write. raft-wal overwrites the beginning of its remains. At the next
-//     start it may take the rest for frames, and then believes that the file is full or ends
-//     elsewhere.
-//   - The file was full, and the process ended before it created the next one. All further writes
-//     then fail.
+//   - The sync of the last write failed, and the process exited. The write is readable, but exists
+//     only in the page cache, and no later sync flushes it to disk. A power failure would then leave a
+//     gap, and all entries after the gap would be lost.
+//   - The power failed during a write. The next write overwrites only the start of the leftover bytes.
+//     After another restart, raft-wal may mistake the rest for frames, and conclude that the file is
+//     full or ends at a different offset.
+//   - The file was full, and the process exited before creating the next one. All further writes then
+//     fail.
 //
-// repairTail therefore prepares the file before raft-wal reads it. It writes the last write again,
-// without the index that marks a full file, and clears everything behind it. After that at most one
-// write is not synced, as raft-wal assumes.
+// repairTail therefore repairs the file before raft-wal reads it. It repeats the last write, omitting
+// the index that marks the file as full, and zeroes everything after it. This restores raft-wal's
+// assumption that at most one write is unsynced.
 //
-// A segment file has a header and frames. The size of each frame is a multiple of 8 bytes. A frame
-// begins with its type, three reserved bytes, and its length or, in a commit frame, the checksum of
-// everything since the previous commit frame.
+// A segment file consists of a header followed by frames. Each frame's size is a multiple of 8 bytes. A
+// frame starts with its type, three reserved bytes and its length. In a commit frame, the length is
+// replaced by the checksum of everything since the previous commit frame.
 const (
 	segmentHeaderSize = 32
 	frameHeaderSize   = 8
 )
 
-// A segmentWrite is what one write of raft-wal added to a segment: entries, an index if it was the last
-// write of the file, and a commit frame.
+// A segmentWrite describes one write to a segment. A write consists of entries, an index if the write
+// filled the file, and a commit frame.
 type segmentWrite struct {
 	from, index, commit int64  // offsets of the first entry, the index (0 if there is none) and the commit frame
-	entries             uint64 // in the segment, up to the end of this write
+	entries             uint64 // number of entries in the segment, up to and including this write
 	crc                 uint32
 }
 
-// repairTail prepares a segment file for further writes. base is the index of its first entry. If the
-// file ends before the known entry, it is damaged, and repairTail leaves it unchanged for an
-// investigation. It returns the offset at which the next write begins.
+// repairTail prepares a segment file for further writes, and returns the offset for the next write.
+// base is the index of the file's first entry, and known is an index that the log must contain. If the
+// file ends before that entry, it is corrupt, and repairTail leaves it unchanged for investigation.
 func repairTail(file *os.File, base, known uint64) (end int64, err error) {
 	last, err := lastWrite(file)
 	if err != nil || known >= base+last.entries {
@@ -80,10 +79,10 @@ func repairTail(file *os.File, base, known uint64) (end int64, err error) {
 	return end, file.Sync()
 }
 
-// lastWrite finds the last write that is complete.
+// lastWrite finds the last complete write.
 func lastWrite(file *os.File) (segmentWrite, error) {
 	before, last, after, err := lastTwoWrites(file)
-	if err != nil || last.entries == 0 || after { // it was synced before the entries after it were written
+	if err != nil || last.entries == 0 || after { // if entries follow the write, it was synced before they were written
 		return last, err
 	}
 	b := make([]byte, last.commit-last.from)
@@ -121,11 +120,11 @@ func lastTwoWrites(file *os.File) (before, last segmentWrite, after bool, err er
 type frameInfo struct {
 	kind  byte
 	at    int64  // offset in the file
-	value uint32 // length of the content; in a commit frame the checksum
+	value uint32 // content length, or the checksum in a commit frame
 }
 
-// readFrames yields the headers of all frames in a segment, until the end of the file or the first
-// bytes that are no frame.
+// readFrames yields the headers of all frames in a segment. It stops at the end of the file or at the
+// first bytes that are not a valid frame.
 func readFrames(file io.ReaderAt) iter.Seq2[frameInfo, error] {
 	return func(yield func(frameInfo, error) bool) {
 		r := bufio.NewReaderSize(io.NewSectionReader(file, segmentHeaderSize, 1<<62), 1<<20)
@@ -155,8 +154,8 @@ func readFrames(file io.ReaderAt) iter.Seq2[frameInfo, error] {
 	}
 }
 
-// zeroFrom overwrites everything from an offset on with zeros. It writes only where there is something
-// else, because most of the file is zeros already.
+// zeroFrom zeroes the file from the given offset to its end. It skips blocks that are already zero, as
+// most of them are.
 func zeroFrom(file *os.File, at int64) error {
 	b, zeros := make([]byte, 1<<20), make([]byte, 1<<20)
 	for {
@@ -181,13 +180,13 @@ func zeroFrom(file *os.File, at int64) error {
 type segmentFS struct {
 	*walfs.FS
 	createFailure *failure // why a segment could not be created, which raft-wal only logs
-	knownEntry    uint64   // an entry that the log must have, or 0
+	knownEntry    uint64   // an index that the log must contain, or 0
 
 	free         func() int64  // see freeSpace
 	preallocated *atomic.Int64 // unused bytes in the last segment's file
 }
 
-// OpenWriter is part of types.VFS. raft-wal calls it for the segment with which it continues.
+// OpenWriter is part of types.VFS. raft-wal calls it to reopen the last segment.
 func (s segmentFS) OpenWriter(dir, name string) (types.WritableFile, error) {
 	f, err := os.OpenFile(filepath.Join(dir, name), os.O_RDWR, fileMode)
 	if err != nil {
@@ -209,8 +208,9 @@ func (s segmentFS) OpenWriter(dir, name string) (types.WritableFile, error) {
 	return &segmentFile{File: f, size: size, preallocated: s.preallocated}, nil
 }
 
-// Create is part of types.VFS. If space is short, it lets the file grow instead of preallocating it. raft-wal
-// creates a segment before it deletes the old ones, so it could otherwise not even free space.
+// Create is part of types.VFS. If space is short, it lets the file grow instead of preallocating it.
+// raft-wal creates a segment before it deletes the old ones, so a failed preallocation would prevent it
+// from freeing space.
 func (s segmentFS) Create(dir, name string, size uint64) (types.WritableFile, error) {
 	if s.free() < int64(size)+logReserve {
 		size = 0
@@ -228,13 +228,13 @@ func (s segmentFS) Create(dir, name string, size uint64) (types.WritableFile, er
 	return &segmentFile{File: &f.(*walfs.File).File, syncNew: f.Sync, size: int64(size), preallocated: s.preallocated}, nil
 }
 
-// A segmentFile syncs only its data. With fsync, a file system with a journal would also commit the time of each
-// change, which takes a second write.
+// A segmentFile syncs only its data. With fsync, a journaling file system would also commit the
+// modification time, which costs a second write.
 type segmentFile struct {
 	*os.File
-	syncNew func() error // syncs a new file with its name and mode; nil once it has succeeded
+	syncNew func() error // fully syncs a new file, including its directory entry and mode; nil after it has succeeded
 
-	size         int64         // when it was opened
+	size         int64         // file size when it was opened
 	preallocated *atomic.Int64 // see segmentFS
 }
 

@@ -16,11 +16,11 @@ import (
 	"coordd.dev/internal/failpoint"
 )
 
-// A positionedStore is a snapshot store that has only the newest snapshot. Its readers know the
-// position of the snapshot in the log, because raft gives an FSM nothing but the reader.
+// A positionedStore is a snapshot store that exposes only the newest snapshot. The readers that it
+// returns carry the snapshot's log position, because raft passes only the reader to the FSM.
 type positionedStore struct {
 	raft.SnapshotStore
-	onUnreadable func(error) // gets the reason if a snapshot cannot be opened
+	onUnreadable func(error) // called with the error if a snapshot cannot be opened
 }
 
 // List implements [raft.SnapshotStore]. It returns only the newest snapshot, so that raft cannot fall
@@ -65,7 +65,7 @@ func positionOf(source io.ReadCloser) position {
 	}
 }
 
-// newestPosition returns the last entry of the newest snapshot.
+// newestPosition returns the position of the newest snapshot's last entry.
 func newestPosition(snapshots raft.SnapshotStore) (position, error) {
 	metas, err := snapshots.List()
 	if err != nil || len(metas) == 0 {
@@ -74,10 +74,10 @@ func newestPosition(snapshots raft.SnapshotStore) (position, error) {
 	return position{metas[0].Index, metas[0].Term}, nil
 }
 
-// deleteStaleLog deletes a log that does not join on to the newest snapshot. This happens if the
-// process ended after it installed a leader's snapshot and before raft had deleted the old log. raft
-// cannot append to a log that ends before the snapshot. In a longer log, raft would send others the old
-// entry at the position of the snapshot, which is of another term.
+// deleteStaleLog deletes a log that is inconsistent with the newest snapshot. Such a log remains if the
+// process exited after installing a leader's snapshot, but before raft deleted the old log. If the log
+// ends before the snapshot, raft cannot append to it. If it is longer, its entry at the snapshot's
+// index has a different term, and raft would send that stale entry to other nodes.
 func deleteStaleLog(log raft.LogStore, snapshots raft.SnapshotStore) error {
 	at, err := newestPosition(snapshots)
 	if err != nil {
@@ -115,14 +115,16 @@ const (
 	fileMode = 0o600
 )
 
-// A snapshotFileStore is raft's snapshot store on files. It restricts access to the files and syncs them.
+// A snapshotFileStore wraps raft's file-based snapshot store. It restricts access to the files and
+// syncs them.
 type snapshotFileStore struct {
 	raft.SnapshotStore
 	dir  string
 	free func() int64 // see freeSpace
 }
 
-// snapshotReserve is the free space that a snapshot leaves, so that it does not make a write to the log fail.
+// snapshotReserve is the disk space that a snapshot leaves free, so that it does not cause a log write
+// to fail.
 const snapshotReserve = 4 << 20
 
 // MakeRoom implements [BoundedStore].
@@ -130,7 +132,8 @@ func (s snapshotFileStore) MakeRoom(size int64) (missing int64) {
 	return s.reclaim(size + snapshotReserve)
 }
 
-// reclaim deletes the older snapshot if fewer than size bytes are free, and returns how many are still missing.
+// reclaim deletes the older snapshot if fewer than size bytes are free, and returns how many more
+// bytes are still needed.
 func (s snapshotFileStore) reclaim(size int64) (missing int64) {
 	if s.free() >= size {
 		return 0
@@ -149,7 +152,8 @@ func (s snapshotFileStore) Create(version raft.SnapshotVersion, index, term uint
 	}
 	sink, err := s.SnapshotStore.Create(version, index, term, configuration, configurationIndex, trans)
 	if err != nil {
-		// raft leaves the directory behind. Another snapshot may be in progress, but not at this position.
+		// raft leaves the temporary directory behind, so remove it. Another snapshot may be in progress, but
+		// not at this position.
 		return nil, errors.Join(err, removeUnfinished(s.dir, fmt.Sprintf("%d-%d-", term, index)))
 	}
 	dir := filepath.Join(s.dir, sink.ID()+unfinishedSuffix)
@@ -162,8 +166,8 @@ func (s snapshotFileStore) Create(version raft.SnapshotVersion, index, term uint
 			return nil, fmt.Errorf("create snapshot: %w", err)
 		}
 	}
-	// raft syncs the two files and the name of the directory, but not the names of the files in the
-	// directory. It then deletes the log up to the snapshot.
+	// raft syncs the two files and the parent directory, but not the directory that contains the files.
+	// That directory must be synced too, because raft then deletes the log up to the snapshot.
 	if err := durable.SyncDir(dir); err != nil {
 		_ = sink.Cancel()
 		return nil, fmt.Errorf("create snapshot: %w", err)
@@ -177,13 +181,13 @@ func (s snapshotFileStore) Create(version raft.SnapshotVersion, index, term uint
 }
 
 // removeOlder deletes all snapshots except the newest. raft would delete them only after the next one
-// is complete, which takes space for one more.
+// is complete, which requires space for an extra snapshot.
 func (s snapshotFileStore) removeOlder() error {
 	metas, err := s.List()
 	if err != nil || len(metas) < 2 {
 		return err
 	}
-	if err := durable.SyncDir(s.dir); err != nil { // a crash may have left the newest one's name unsynced
+	if err := durable.SyncDir(s.dir); err != nil { // a crash may have left the newest snapshot's directory entry unsynced
 		return err
 	}
 	for _, meta := range metas[1:] {
@@ -194,11 +198,11 @@ func (s snapshotFileStore) removeOlder() error {
 	return nil
 }
 
-// unfinishedSuffix ends the names of snapshots that are not complete.
+// unfinishedSuffix is the name suffix of incomplete snapshots.
 const unfinishedSuffix = ".tmp"
 
-// removeUnfinished deletes the incomplete snapshots whose names begin with prefix. raft never does, and
-// each may be as large as the whole state.
+// removeUnfinished deletes the incomplete snapshots whose names begin with prefix. raft never deletes
+// them, and each may be as large as the whole state.
 func removeUnfinished(dir, prefix string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -215,16 +219,16 @@ func removeUnfinished(dir, prefix string) error {
 	return nil
 }
 
-// syncBytes is how much of a snapshot is written between two syncs.
+// syncBytes is the number of snapshot bytes written between syncs.
 const syncBytes = 1 << 20
 
-// A syncingSink syncs a snapshot while it is written. A single sync at the end of a large snapshot
-// would delay the syncs of the log on the same file system until the disk has written the whole
-// snapshot, and no entry could be committed meanwhile.
+// A syncingSink syncs a snapshot periodically while it is being written. A single sync at the end of
+// a large snapshot would block log syncs on the same file system until the whole snapshot was on
+// disk. No entry could be committed during that time.
 type syncingSink struct {
 	raft.SnapshotSink
 	dir      string   // temporary; Close renames it
-	file     *os.File // the file of the sink, opened a second time
+	file     *os.File // a second handle to the sink's file
 	unsynced int      // bytes since the last sync
 	free     func() int64
 }
@@ -263,8 +267,8 @@ func (s *syncingSink) Cancel() error {
 	return s.removeOnError(s.SnapshotSink.Cancel())
 }
 
-// removeOnError deletes what raft's sink leaves behind if it fails. On a full disk these files may be
-// what fills it.
+// removeOnError deletes the files that raft's sink leaves behind after an error. They may be what is
+// filling the disk.
 func (s *syncingSink) removeOnError(err error) error {
 	if err == nil {
 		return nil

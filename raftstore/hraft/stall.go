@@ -10,14 +10,14 @@ import (
 
 var errStalled = errors.New("the disk has not responded")
 
-// stallSteps is the number of timers that must expire, one after the other, before a write counts as
-// stalled. If the process was suspended (SIGSTOP, or a virtual machine that moves), only one timer has
-// expired when it continues, however long that took.
+// stallSteps is the number of consecutive timers that must expire before a write counts as stalled. If
+// the process is suspended, by SIGSTOP or a virtual machine migration, only one timer expires, no matter
+// how long the suspension lasts.
 const stallSteps = 4
 
-// A stallTimer reports a failure if a write takes too long. raft sends heartbeats while its write hangs,
-// so that such a leader could write nothing, but would keep the leadership. Nothing can cancel the write;
-// only Engine.Close waits for it.
+// A stallTimer reports a failure if a write takes too long. raft keeps sending heartbeats while a write
+// hangs, so a leader would otherwise keep its leadership without being able to commit anything. The
+// write cannot be cancelled; only Engine.Close waits for it.
 type stallTimer struct {
 	storeWriter
 	operation string
@@ -32,7 +32,7 @@ func (w storeWriter) startStallTimer(operation string) *stallTimer {
 	s := &stallTimer{storeWriter: w, operation: operation, stepsLeft: stallSteps}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.timer = time.AfterFunc(s.stallLimit/stallSteps, s.tick) // stop ends it
+	s.timer = time.AfterFunc(s.stallLimit/stallSteps, s.tick) // cancelled by stop
 	return s
 }
 

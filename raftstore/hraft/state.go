@@ -14,12 +14,13 @@ import (
 )
 
 const (
-	// maxLeaderSilence is how long a node may hear no leader and still count as caught up. An idle leader
-	// sends several messages a second.
+	// maxLeaderSilence is how long a node can go without hearing from a leader and still count as caught up.
+	// Even an idle leader sends several messages per second.
 	maxLeaderSilence = 2 * time.Second
 
-	// staleMessageWindow is the time after such a silence in which messages do not count. They may have
-	// waited in the buffer of a connection, with a commit index that is long out of date.
+	// staleMessageWindow is how long catchUpTracker ignores messages after a silence longer than
+	// maxLeaderSilence. They may have been sitting in a connection's buffer, so their commit index may be
+	// long out of date.
 	staleMessageWindow = 300 * time.Millisecond
 )
 
@@ -27,7 +28,8 @@ const (
 func (e *Engine) State() (raftstore.State, <-chan struct{}) {
 	state, changed := e.state.Get()
 	if !state.Leader && e.catchUp.mayBeBehind() {
-		// The next message of a leader will set this too, but it may arrive, or be published, only after this call.
+		// The leader's next message also clears CaughtUp, but it might not arrive, or be published, until after
+		// this call.
 		state.CaughtUp = false
 	}
 	return state, changed
@@ -51,7 +53,7 @@ func (e *Engine) Trouble() error {
 // Stats implements [raftstore.Engine].
 func (e *Engine) Stats() raftstore.Stats {
 	s := raftstore.Stats{Last: e.raft.LastIndex()}
-	s.First, _ = e.cfg.LogStore.FirstIndex() // an error fails the node when raft reads the log
+	s.First, _ = e.cfg.LogStore.FirstIndex() // any error makes the node fail when raft next reads the log
 	if committed, applied := max(e.raft.CommitIndex(), e.committed.Load()), e.fsm.position().index; committed > applied {
 		s.Behind = committed - applied
 	}
@@ -84,8 +86,8 @@ func isLeadershipChange(o *raft.Observation) bool {
 	return false
 }
 
-// updateState keeps the state of the engine up to date, and is the only writer of it. If this node has
-// failed, updateState shuts raft down.
+// updateState keeps e.state up to date, and is its only writer. If this node fails, updateState shuts
+// raft down.
 func (e *Engine) updateState(ctx context.Context) {
 	defer func() {
 		state, _ := e.state.Get()
@@ -105,7 +107,7 @@ func (e *Engine) updateState(ctx context.Context) {
 				e.cfg.Logger.Warn("cannot close the transport", "error", err)
 			}
 			e.drain()
-			e.shutdown() // Close waits until it has ended
+			e.shutdown() // Close waits for the shutdown to finish
 			return
 		case <-ctx.Done():
 			return
@@ -113,8 +115,9 @@ func (e *Engine) updateState(ctx context.Context) {
 	}
 }
 
-// readState reads raft's state. Terms only rise, and a node gives up its role before it enters the next
-// term. If the term is the same before and after the reads, the role therefore belongs to that term.
+// readState returns a consistent view of raft's state. Terms only increase, and a node gives up its role
+// before it enters the next term. If the term is the same before and after the other reads, the role
+// therefore belongs to that term.
 func (e *Engine) readState() raftstore.State {
 	for {
 		term := e.raft.CurrentTerm()
@@ -129,16 +132,16 @@ func (e *Engine) readState() raftstore.State {
 		case leader:
 			state.LeaderID = e.cfg.LocalID
 		case state.LeaderID == e.cfg.LocalID, role == raft.Candidate:
-			state.LeaderID = "" // this node was the leader, or would never forget it (fault 24)
+			state.LeaderID = "" // outdated: this node has stepped down, or is a candidate that remembers an old leader (fault 24)
 		}
 		state.CaughtUp = e.catchUp.update(state, e.fsm.position())
 		return state
 	}
 }
 
-// onAppendEntries is called with each message of a leader, before raft gets it.
+// onAppendEntries is called for each AppendEntries request, before raft receives it.
 func (e *Engine) onAppendEntries(a *raft.AppendEntriesRequest) {
-	if a.LeaderCommitIndex > e.committed.Load() { // messages come one after the other, and Stats need not be exact
+	if a.LeaderCommitIndex > e.committed.Load() { // requests are handled one at a time, and Stats need not be exact
 		e.committed.Store(a.LeaderCommitIndex)
 	}
 	e.timeouts.observeLeader(a)
@@ -163,7 +166,7 @@ func (e *Engine) fellBehind() {
 	signal(e.progress)
 }
 
-// signal sends to a channel that holds one value, unless there is one already.
+// signal does a non-blocking send on a channel with a buffer of one.
 func signal(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -171,28 +174,28 @@ func signal(c chan<- struct{}) {
 	}
 }
 
-// A catchUpTracker decides whether this node has applied everything that was committed when it started.
-// The leader can decide this as soon as it has applied an entry of its own term, such as the barrier of
-// raftstore.Log. A follower must have applied
+// A catchUpTracker decides whether this node has applied everything that was committed before the node
+// started. A leader has done so once it has applied an entry from its own term, such as raftstore.Log's
+// barrier. A follower must have applied both of the following:
 //
-//   - an entry of the leader's term, because it comes after all entries of earlier terms, and
-//   - everything up to the commit index in the second message that this node got from the leader. The
-//     leader may have prepared the first message before this node started, but it prepares a message only
-//     after the previous one was answered.
+//   - An entry from the leader's term, because it follows all entries from earlier terms.
+//   - All entries up to the commit index in the leader's second message to this node. The leader may
+//     have prepared the first message before this node started, but it prepares the second only after
+//     receiving the response to the first.
 //
-// If a node hears no leader for longer than maxLeaderSilence, for example because the process was
-// suspended, it has to catch up again.
+// If a node does not hear from a leader for longer than maxLeaderSilence, for example because its
+// process was suspended, it must catch up again.
 type catchUpTracker struct {
 	mu          sync.Mutex
 	caughtUp    bool
-	lastMessage time.Time // of any leader
+	lastMessage time.Time // time of the last message from any leader
 	resumedAt   time.Time // when the last silence ended
-	term        uint64    // of the leader that sent the last messages
-	messages    int       // with a commit index, of that leader; at most 2
-	commitIndex uint64    // in the second of these
+	term        uint64    // term of the leader that sent the latest messages
+	messages    int       // number of messages with a commit index from that leader; at most 2
+	commitIndex uint64    // commit index in the second of those messages
 }
 
-// observe records a message of a leader. It returns true if update may now have another result.
+// observe records a message from a leader. It returns true if the result of update may have changed.
 func (c *catchUpTracker) observe(a *raft.AppendEntriesRequest) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -217,27 +220,28 @@ func (c *catchUpTracker) observe(a *raft.AppendEntriesRequest) bool {
 	return fellBehind || c.messages == 2
 }
 
-// reset makes this node catch up again.
+// reset marks this node as not caught up.
 func (c *catchUpTracker) reset() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.caughtUp, c.messages = false, 0
 }
 
-// mayBeBehind reports whether this node has to catch up, or has heard no leader for so long that it will have to.
+// mayBeBehind reports whether this node is not caught up, or has not heard from a leader for longer than
+// maxLeaderSilence.
 func (c *catchUpTracker) mayBeBehind() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return !c.caughtUp || !c.lastMessage.IsZero() && time.Since(c.lastMessage) > maxLeaderSilence
 }
 
-// update returns whether this node has caught up, given its state and the last entry that it applied.
+// update reports whether this node has caught up, given its state and the last entry that it applied.
 func (c *catchUpTracker) update(state raftstore.State, applied position) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
 	case c.caughtUp:
-	case state.Leader: // but not if there is a later leader, whose message raft has yet to handle
+	case state.Leader: // unless there is a newer leader whose message raft has not handled yet
 		c.caughtUp = applied.term == state.Term && c.term <= state.Term
 	case c.messages == 2:
 		c.caughtUp = applied.term >= c.term && applied.index >= c.commitIndex

@@ -8,8 +8,8 @@ import (
 	"os"
 )
 
-// raft-wal imports github.com/coreos/pkg/capnslog, whose init function redirects Go's standard logger. Programs
-// that import this package, as the tests that use coordtest do, must not notice that.
+// raft-wal imports github.com/coreos/pkg/capnslog, whose init function redirects Go's standard logger. Undo
+// that, so that it does not affect programs that import this package, such as tests that use coordtest.
 func init() { //nolint:gochecknoinits // it undoes another init function
 	if fmt.Sprintf("%T", log.Writer()) == "capnslog.packageWriter" {
 		log.SetOutput(os.Stderr)

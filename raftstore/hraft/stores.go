@@ -14,11 +14,11 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// The wrappers between raft and its log store: failStopLog, checksumLog and cachedLog. failStopStable
-// does for the stable store what failStopLog does for the log.
+// This file contains the wrappers around raft's log store: failStopLog, checksumLog and cachedLog.
+// failStopStable is the equivalent of failStopLog for the stable store.
 
-// A failStopLog stops the node at the first error of its log store. raft itself would only step down as
-// the leader, or retry the write as a follower.
+// A failStopLog stops the node on the first error from its log store. Without it, a leader would
+// merely step down, and a follower would retry the write.
 type failStopLog struct {
 	raft.LogStore
 	storeWriter
@@ -58,9 +58,9 @@ func (s failStopLog) DeleteRange(first, last uint64) error {
 	return s.write("truncate log", func() error { return s.LogStore.DeleteRange(first, last) })
 }
 
-// A failStopStable stops the node at the first error of its stable store. It also ends each goroutine
-// that writes to the store from then on: raft would panic, or continue as if its term or vote were
-// written. raft's other goroutines end when the node shuts raft down.
+// A failStopStable stops the node on the first error from its stable store. From then on, it also
+// terminates every goroutine that writes to the store. Otherwise, raft would panic, or continue as if
+// its term or vote had been written. raft's other goroutines exit when the node shuts raft down.
 type failStopStable struct {
 	raft.StableStore
 	storeWriter
@@ -87,19 +87,19 @@ func (s failStopStable) exitOnError(err error) error {
 	return err
 }
 
-// A storeWriter executes the writes of a node's log store and stable store.
+// A storeWriter executes the writes to a node's log store and stable store.
 type storeWriter struct {
 	failure    *failure
-	stallLimit time.Duration // for one write
+	stallLimit time.Duration // timeout for one write
 	times      *writeTimes
 
-	// tolerate is asked about a write that has taken stallLimit, and again after each further stallLimit. If it is
-	// nil or returns false, the write has failed.
+	// tolerate is called each time that a write has been blocked for another stallLimit. If it is nil or
+	// returns false, the write is treated as failed.
 	tolerate func(stall error) bool
 }
 
-// write executes a write, unless an earlier one failed. It reports an error, or a write that takes too
-// long.
+// write executes a write, unless the node has already failed. If the write returns an error or takes
+// too long, the node fails.
 func (w storeWriter) write(operation string, write func() error) error {
 	if err := w.failure.get(); err != nil {
 		return err
@@ -143,14 +143,14 @@ func (f *failure) get() error {
 	return f.err
 }
 
-// Each entry has a checksum in its Extensions. The leader that makes the entry adds it, and all nodes
-// store it:
+// Each entry carries a checksum in its Extensions field. The leader adds it when it creates the entry,
+// and all nodes store it:
 //
 //	byte     version
 //	uint32   CRC-32C of index, term (uint64 each), type (byte) and data, little endian
 //
-// The encoding of raftstore has another checksum, which covers only the commands. This one also proves
-// that the entry is in its right place in the log.
+// raftstore's entry encoding has its own checksum, which covers only the data. This one also proves
+// that the entry is at the correct position in the log.
 const (
 	checksumVersion = 1
 	checksumSize    = 1 + crc32.Size
@@ -179,8 +179,8 @@ func verifyEntry(index uint64, l *raft.Log) error {
 	return nil
 }
 
-// checkEntryFormat returns an error that wraps raftstore.ErrNewerFormat if a later version of coordd made
-// the entry.
+// checkEntryFormat returns an error wrapping raftstore.ErrNewerFormat if the entry was created by a
+// newer version of coordd.
 func checkEntryFormat(l *raft.Log) error {
 	if len(l.Extensions) > 0 && l.Extensions[0] > checksumVersion {
 		return newerFormat(fmt.Sprintf("the checksum of log entry %d is", l.Index), l.Extensions[0], checksumVersion)
@@ -194,9 +194,9 @@ func checkEntryFormat(l *raft.Log) error {
 	return nil
 }
 
-// A checksumLog adds checksums to the entries that this node makes, and verifies all entries that it
-// stores or reads, including those from the cache. A damaged entry is therefore neither applied nor sent,
-// whether the disk or the memory damaged it.
+// A checksumLog adds checksums to the entries that this node creates, and verifies all entries that
+// it stores or reads, including those from the cache. A corrupt entry is therefore never applied or
+// sent, whether it was corrupted on disk or in memory.
 type checksumLog struct{ raft.LogStore }
 
 // IsMonotonic implements [raft.MonotonicLogStore].
@@ -218,7 +218,7 @@ func (s checksumLog) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Lo
 func (s checksumLog) StoreLogs(logs []*raft.Log) error {
 	for _, l := range logs {
 		if len(l.Extensions) == 0 {
-			continue // this node makes it now
+			continue // this node is creating the entry
 		}
 		if err := verifyEntry(l.Index, l); err != nil {
 			return err
@@ -227,7 +227,7 @@ func (s checksumLog) StoreLogs(logs []*raft.Log) error {
 	return s.LogStore.StoreLogs(withChecksums(logs)) // failStopLog adds the context
 }
 
-// withChecksums returns the entries, with copies of those that have no checksum yet.
+// withChecksums returns the entries with checksums. It copies an entry before adding a checksum to it.
 func withChecksums(logs []*raft.Log) []*raft.Log {
 	out := make([]*raft.Log, len(logs))
 	for i, l := range logs {
@@ -244,19 +244,19 @@ func withChecksums(logs []*raft.Log) []*raft.Log {
 const cacheEntries = 8 << 10
 
 // A cachedLog keeps the newest entries of a log store in memory. raft.LogCache would limit only their
-// number, and so many of our batches can take gigabytes.
+// number, and a cache full of large batches could take gigabytes.
 //
-// It also hides entries that were deleted. raft-wal returns these until it deletes their file, so that
-// the entries sent to a follower would depend on file sizes.
+// It also hides deleted entries. raft-wal keeps returning them until it deletes their segment file,
+// which would make the entries sent to a follower depend on file sizes.
 type cachedLog struct {
 	raft.LogStore
 
 	mu          sync.RWMutex
-	firstStored uint64      // entries before it were deleted
+	firstStored uint64      // entries before this index have been deleted
 	ring        []*raft.Log // entry i is at i % len(ring)
-	first       uint64      // the ring has the entries from first to next-1
+	first       uint64      // the ring holds the entries from first to next-1
 	next        uint64
-	size        int // bytes of their data
+	size        int // total size of the cached entries' data
 	maxBytes    int
 }
 
@@ -299,7 +299,7 @@ func (c *cachedLog) StoreLogs(logs []*raft.Log) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(logs) > 0 && (c.firstStored == 0 || logs[0].Index < c.firstStored) {
-		c.firstStored = logs[0].Index // the log was empty, or was deleted completely and begins lower now
+		c.firstStored = logs[0].Index // the log was empty, or was deleted entirely and now starts at a lower index
 	}
 	for _, l := range logs {
 		if l.Index != c.next {
@@ -321,7 +321,7 @@ func (c *cachedLog) StoreLogs(logs []*raft.Log) error {
 // from the store. This ensures that the cache never returns a deleted entry.
 func (c *cachedLog) DeleteRange(first, last uint64) error {
 	c.mu.Lock()
-	if first > c.first && first < c.next { // the end of the log
+	if first > c.first && first < c.next { // deleting a suffix of the log
 		oldFirst, oldNext := c.first, c.next
 		c.first = first
 		c.dropBefore(oldNext)
@@ -329,7 +329,7 @@ func (c *cachedLog) DeleteRange(first, last uint64) error {
 	} else if last >= c.first {
 		c.dropBefore(min(last+1, c.next))
 	}
-	if first <= c.firstStored { // the beginning of the log
+	if first <= c.firstStored { // deleting a prefix of the log
 		c.firstStored = max(c.firstStored, last+1)
 	}
 	c.mu.Unlock()

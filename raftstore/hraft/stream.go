@@ -11,11 +11,12 @@ import (
 )
 
 const (
-	// rpcTimeout limits an RPC to a node that does not answer. It must be longer than a write of a slow
-	// disk. It is also how long a node keeps using a connection whose other end is gone.
+	// rpcTimeout is the timeout for an RPC to an unresponsive node. It must be longer than a write to a slow
+	// disk. It also determines how long a node keeps using a connection whose peer has disappeared.
 	rpcTimeout = 3 * time.Second
 
-	// poolSize is the number of connections kept to each node: for heartbeats, entries, and votes or Confirm.
+	// poolSize is the number of pooled connections per node: one for heartbeats, one for entries, and one for
+	// votes or Confirm.
 	poolSize = 3
 )
 
@@ -39,9 +40,9 @@ func newTransport(stream *trackedStream, timeout time.Duration, logger *slog.Log
 	})
 }
 
-// A trackedStream closes all its connections when it is closed. raft closes only those in its pool, and
-// waits until the others time out. It also limits how long a node waits for the rest of a request, see
-// acceptedConn.
+// A trackedStream closes all its connections when it is closed. raft itself closes only the pooled
+// connections, and lets the others time out. A trackedStream also limits how long a node waits for the rest
+// of a request; see acceptedConn.
 type trackedStream struct {
 	raft.StreamLayer
 	onClosed func() // called when another node has closed a connection; may be nil
@@ -106,13 +107,13 @@ func (c *trackedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// An acceptedConn fails, and closes the connection, if the rest of a request does not arrive within
-// rpcTimeout. Without this limit, a follower whose leader is cut off while it sends a snapshot waits until TCP
-// gives up the connection, which takes minutes. Meanwhile the follower does not vote, so that there may be no
-// new leader.
+// An acceptedConn closes the connection if the rest of a request does not arrive within rpcTimeout. Without
+// this limit, if a leader is partitioned while sending a snapshot, the follower waits for the TCP timeout,
+// which takes minutes. The follower does not vote during that time, which can prevent the election of a new
+// leader.
 //
-// raft answers each request before it reads the next one. A second read since the last response is therefore
-// for the rest of a request. Only one goroutine at a time uses the connection.
+// raft responds to each request before it reads the next one. After a response, every read except the first
+// is therefore for the rest of a request. Only one goroutine uses the connection at a time.
 type acceptedConn struct {
 	net.Conn
 	onClosed  func() // may be nil

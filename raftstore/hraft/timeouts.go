@@ -16,12 +16,12 @@ const (
 	// jitterAllowance is added to the leader lease after a delayed round trip.
 	jitterAllowance = 800 * time.Millisecond
 
-	// crowdAllowance is added instead while the cluster is crowded. It leaves the clients of an isolated leader
-	// time to renew a default lease elsewhere.
+	// crowdAllowance replaces jitterAllowance while Config.Crowded returns true. It still leaves an isolated
+	// leader's clients enough time to renew a default lease on another node.
 	crowdAllowance = 2 * time.Second
 
-	// roundTripLifetime is how long a peer's round-trip time applies after its last measurement. It leaves
-	// time for an election within the 5 s in which the cluster must recover from a fault.
+	// roundTripLifetime is how long a peer's round-trip time remains valid after its last measurement. It
+	// leaves time for an election within the 5 s in which the cluster must recover from a fault.
 	roundTripLifetime = 3 * time.Second
 )
 
@@ -43,17 +43,17 @@ type adaptiveTimeouts struct {
 	backoffEnd time.Time
 }
 
-// roundTrips holds the latest round-trip times to a peer. Only the shortest counts, and they do not
-// overlap in time, so a single partition or pause does not look like a slow network.
+// roundTrips holds the latest round-trip times to a peer. The samples do not overlap in time, and only
+// the shortest is used, so a single partition or pause is not mistaken for a slow network.
 type roundTrips struct {
 	samples [3]time.Duration // newest first
-	ended   time.Time        // of the newest
+	ended   time.Time        // when the newest round trip ended
 }
 
 func newAdaptiveTimeouts(cfg Config) *adaptiveTimeouts {
 	return &adaptiveTimeouts{
 		base:       *cfg.raft(),
-		maxBackoff: cfg.rpcTimeout(), // no vote arrives later
+		maxBackoff: cfg.rpcTimeout(), // a vote cannot take longer than this
 		crowded:    cfg.Crowded,
 		applied:    raftTimeouts{cfg.HeartbeatTimeout, cfg.ElectionTimeout},
 		peers:      make(map[raft.ServerID]roundTrips),
@@ -136,8 +136,9 @@ func (a *adaptiveTimeouts) extension() time.Duration {
 	return a.applied.election - a.base.ElectionTimeout
 }
 
-// leaseExtension is like extension, but also allows for jitter, which is how a lack of CPU time shows. An election
-// would only add to the load. With many clients, a burst of calls can outlast the lease without any warning.
+// leaseExtension is like extension, but also allows for jitter. Jitter usually indicates CPU starvation,
+// and an election would only add to the load. With many clients, a sudden burst of calls can outlast the
+// lease, so a crowded cluster always gets an allowance.
 func (a *adaptiveTimeouts) leaseExtension() time.Duration {
 	extension, crowded := a.extension(), a.crowded != nil && a.crowded()
 	a.mu.Lock()
@@ -164,7 +165,7 @@ func (a *adaptiveTimeouts) updateLocked() {
 	}
 	role, remaining := a.raft.State(), time.Until(a.backoffEnd)
 	if role == raft.Leader {
-		remaining += a.maxBackoff // it needs the longer lease until it has reached and measured its followers
+		remaining += a.maxBackoff // a new leader needs the longer lease until it has reached its followers and measured their latency
 	}
 	if _, leader := a.raft.LeaderWithID(); role == raft.Follower && leader != "" || remaining <= 0 {
 		a.backoff, a.backoffEnd = 0, time.Time{}
@@ -173,7 +174,7 @@ func (a *adaptiveTimeouts) updateLocked() {
 	extra := a.backoff + allowance
 	next := raftTimeouts{a.base.HeartbeatTimeout + extra, a.base.ElectionTimeout + extra}
 	if role == raft.Leader {
-		next.heartbeat = a.base.HeartbeatTimeout // it determines how often the leader sends heartbeats
+		next.heartbeat = a.base.HeartbeatTimeout // on a leader, this value determines the heartbeat interval
 	}
 	if next != a.applied {
 		if role == raft.Candidate { // raft restarts the election timer only when HeartbeatTimeout decreases
@@ -190,8 +191,8 @@ func (a *adaptiveTimeouts) updateLocked() {
 }
 
 // networkAllowance returns twice the round-trip time to the slowest peer, and how much longer that
-// measurement applies. It rounds down to whole leases, so the allowance changes rarely, and is zero on a
-// network for which the configured timeouts suffice.
+// measurement remains valid. The allowance is rounded down to a multiple of the leader lease, so it
+// rarely changes, and is zero if the configured timeouts are long enough for the network.
 func (a *adaptiveTimeouts) networkAllowance() (allowance, lifetime time.Duration) {
 	var slowest time.Duration
 	for id, p := range a.peers {
@@ -205,7 +206,7 @@ func (a *adaptiveTimeouts) networkAllowance() (allowance, lifetime time.Duration
 	return min(2*slowest, maxNetworkAllowance).Truncate(a.base.LeaderLeaseTimeout), lifetime
 }
 
-// raftTimeouts are the timeouts that raft can change while it runs. For the lease, see renewLease.
+// raftTimeouts are the timeouts that can be reconfigured while raft is running. For the lease, see renewLease.
 type raftTimeouts struct{ heartbeat, election time.Duration }
 
 func (t raftTimeouts) apply(r *raft.Raft) {
@@ -214,17 +215,18 @@ func (t raftTimeouts) apply(r *raft.Raft) {
 	_ = r.ReloadConfig(cfg) // extending valid timeouts keeps them in a valid order
 }
 
-// setTrailingLogs changes raft's TrailingLogs. raft can only reload all its settings together, so this
-// needs the same mutex as a change of the timeouts.
+// setTrailingLogs changes raft's TrailingLogs. raft reloads all of its settings together, so this change
+// needs the same mutex as timeout changes.
 func (a *adaptiveTimeouts) setTrailingLogs(n uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	cfg := a.raft.ReloadableConfig()
 	cfg.TrailingLogs = n
-	_ = a.raft.ReloadConfig(cfg) // every number is valid
+	_ = a.raft.ReloadConfig(cfg) // any value is valid
 }
 
-// A timedStable backs off when this node is slow to store a term or a vote.
+// A timedStable is a stable store that postpones the next election if this node is slow to store a term
+// or a vote.
 type timedStable struct {
 	raft.StableStore
 	timeouts *adaptiveTimeouts
@@ -242,6 +244,6 @@ func (s timedStable) SetUint64(key []byte, value uint64) error {
 	return s.StableStore.SetUint64(key, value)
 }
 
-// observe allows for the three writes that can follow in an election: the candidate's vote, and a voter's
-// term and vote.
+// observe backs off for long enough to cover the three writes that can follow in an election: the
+// candidate's vote, and a voter's term and vote.
 func (s timedStable) observe(began time.Time) { s.timeouts.backOff(3 * time.Since(began)) }

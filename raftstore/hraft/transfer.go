@@ -71,8 +71,9 @@ func (e *Engine) transfer(ctx context.Context, id raft.ServerID) error {
 	return e.handOver(ctx, term, target)
 }
 
-// longestReachable returns the nodes that have not been unreachable recently, or else the one that returned first. During
-// a rolling restart, clients might still be reconnecting to the others.
+// longestReachable returns the nodes that have been reachable for the past minute or, if there are none, the
+// one that has been reachable the longest. During a rolling restart, clients might still be reconnecting to
+// the others.
 func (e *Engine) longestReachable(term uint64, nodes []raft.Server) []raft.Server {
 	const reconnectTime = time.Minute
 	longAgo := time.Now().Add(-reconnectTime)
@@ -87,13 +88,14 @@ func (e *Engine) longestReachable(term uint64, nodes []raft.Server) []raft.Serve
 	return slices.DeleteFunc(slices.Clone(nodes), func(s raft.Server) bool { return since[s.ID].After(first) })
 }
 
-// transferTimeout returns the timeout for one step of a transfer. A step can include a new connection with
-// TLS, which takes several round trips, or the target's term and vote, which take two syncs each.
+// transferTimeout returns the timeout for one step of a transfer. A step may have to open a TLS connection,
+// which takes several round trips, or wait for the target to store its term and vote, which takes two syncs
+// each.
 func (e *Engine) transferTimeout() time.Duration {
 	return e.cfg.ElectionTimeout + 4*e.timeouts.extension() + 6*e.writes.typical()
 }
 
-// awaitUpToDate returns the first of the nodes that confirms that it has all entries that are now in the log.
+// awaitUpToDate returns the first node to confirm that it has every entry currently in the log.
 func (e *Engine) awaitUpToDate(ctx context.Context, term uint64, nodes []raft.Server) (raft.Server, error) {
 	limited, cancel := context.WithTimeout(ctx, e.transferTimeout())
 	defer cancel()
@@ -119,11 +121,12 @@ func (e *Engine) awaitUpToDate(ctx context.Context, term uint64, nodes []raft.Se
 	return raft.Server{}, raftstore.ErrBehind
 }
 
-// handOver tells a node to campaign, and waits until this one no longer leads in the term.
+// handOver tells a node to start an election, and waits until this node is no longer the leader in the
+// given term.
 func (e *Engine) handOver(ctx context.Context, term uint64, to raft.Server) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, e.transferTimeout(), errNoTakeover)
 	defer cancel()
-	e.spawn(func() { // the state shows whether the request arrived
+	e.spawn(func() { // ignore the error; raft's state shows whether the request arrived
 		_ = e.transport.TimeoutNow(to.ID, to.Address, &raft.TimeoutNowRequest{RPCHeader: e.header()}, new(raft.TimeoutNowResponse))
 	})
 	for {

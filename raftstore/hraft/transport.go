@@ -13,39 +13,42 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// A checkedTransport stands between raft and its transport, and checks each RPC before raft gets it:
+// A checkedTransport sits between raft and its transport, and checks each RPC before raft receives it:
 //
-//   - Heartbeats go through raft's main loop, like all other RPCs. raft would handle them on the goroutines
-//     of the connections, and change its term and role beside the main loop: a node could vote twice in a
-//     term, and a deposed leader could write an entry in the term of its successor (hashicorp/raft issue
-//     695).
-//   - While raft is busy with an RPC of the leader, checkedTransport answers the leader's heartbeats itself,
-//     so that a slow disk does not cost the leader its lease. See answerHeartbeat.
-//   - It reports the leader's messages to the catchUpTracker. raft reveals only how far this node has got,
-//     but not the commit index that the leader sent.
-//   - It refuses entries that do not match their checksums before raft writes them. TCP's checksum is too
-//     weak to rely on for data that are stored.
-//   - It stops this node if the leader sends a format that only a later version of coordd knows, before
-//     raft writes it.
-//   - It stops this node as damaged if the leader contradicts an entry that this node has applied.
-//   - It answers an InstallSnapshot itself if this node already has the entries of the snapshot. raft would
-//     replace its log by the old snapshot and lose entries that it had acknowledged.
+//   - It routes heartbeats through raft's main loop, like all other RPCs. By default, raft handles them
+//     on the connections' goroutines, which changes its term and role concurrently with the main loop. A
+//     node could then vote twice in a term, and a deposed leader could write an entry in its successor's
+//     term (hashicorp/raft issue 695).
+//   - While raft is busy with an RPC from the leader, it responds to the leader's heartbeats itself, so
+//     that a slow disk does not make the leader lose its lease. See answerHeartbeat.
+//   - It reports the leader's messages to the catchUpTracker. raft exposes only this node's own progress,
+//     not the commit index that the leader sent.
+//   - It rejects entries that do not match their checksums, before raft writes them. TCP's checksum is
+//     too weak to protect stored data.
+//   - It stops this node if the leader sends data in a newer format than this build supports, before raft
+//     writes it.
+//   - It stops this node with ErrDamaged if the leader's log conflicts with an entry that this node has
+//     applied.
+//   - It responds to an InstallSnapshot itself if this node already has the snapshot's entries.
+//     Otherwise, raft would replace its log with the old snapshot and lose entries that it had
+//     acknowledged.
 //   - It rejects entries and snapshots that do not fit on the disk. See spaceGate.
-//   - It corrects the commit index of a request, and removes the entries that are applied. See corrected.
-//   - It stops this node when a snapshot replaced a longer log. raft clears the log but remembers its old
-//     end, and refuses all further entries until it is started again.
+//   - It corrects a request's commit index, and removes entries that are already applied. See corrected.
+//   - It stops this node if a snapshot has replaced a longer log. raft clears the log but remembers its
+//     old last index, and rejects all further entries until it is restarted.
 //
-// These checks compare an RPC with raft's present state. checkedTransport therefore gives raft one RPC at a
-// time, so that the state cannot change in between. raft executes only one at a time anyway.
+// These checks compare an RPC with raft's current state. checkedTransport therefore passes raft one RPC at
+// a time, so that the state cannot change between the check and the execution. raft executes only one RPC
+// at a time anyway.
 //
-// replicate.go has the checks of what a leader sends, and election.go those of campaigns and votes.
+// The checks on a leader's outgoing requests are in replicate.go, and those on elections are in election.go.
 type checkedTransport struct {
 	raft.Transport
 	raft.WithPreVote
 	rpcs            chan raft.RPC                    // to raft
-	heartbeats      chan raft.RPC                    // from the goroutines of the connections
+	heartbeats      chan raft.RPC                    // from the connections' goroutines
 	own             chan raft.RPC                    // from this node
-	onAppendEntries func(*raft.AppendEntriesRequest) // called before raft gets the message
+	onAppendEntries func(*raft.AppendEntriesRequest) // called before raft receives the message
 	log             *overlappedLog
 	timeouts        *adaptiveTimeouts
 	leases          leaseTracker
@@ -55,18 +58,18 @@ type checkedTransport struct {
 	fail            func(error)                            // stops this node
 	consents        func(*raft.RequestPreVoteRequest) bool // see isConsentRequest
 
-	preVoted atomic.Pointer[position] // the end of the log at the last pre-vote; see RequestVote
-	voted    grantedVote              // the last one; only run uses it
+	preVoted atomic.Pointer[position] // the last log position at the time of the last pre-vote; see RequestVote
+	voted    grantedVote              // the last vote granted; used only by run
 
 	serving  chan struct{} // closed when serve has set state, fail and consents
 	closing  sync.Once
 	stop     chan struct{}
 	done     chan struct{}
-	discards sync.WaitGroup // run waits for these readers of snapshots that this node does not need
+	discards sync.WaitGroup // goroutines that discard unneeded snapshots; run waits for them
 }
 
-// newCheckedTransport returns a transport that neither gives an RPC to raft nor sends entries before serve is
-// called.
+// newCheckedTransport returns a checkedTransport. It does not pass RPCs to raft or send entries until serve
+// is called.
 func newCheckedTransport(t raft.Transport, log *overlappedLog, timeouts *adaptiveTimeouts, space *spaceGate,
 	onAppendEntries func(*raft.AppendEntriesRequest),
 ) *checkedTransport {
@@ -87,14 +90,14 @@ func newCheckedTransport(t raft.Transport, log *overlappedLog, timeouts *adaptiv
 	}
 }
 
-// serve is called once raft has loaded its data from disk.
+// serve starts passing RPCs to raft. Call it once raft has loaded its data from disk.
 func (t *checkedTransport) serve(s raftState, fail func(error), consents func(*raft.RequestPreVoteRequest) bool) {
 	t.state, t.fail, t.consents = s, fail, consents
 	close(t.serving)
 	t.Transport.SetHeartbeatHandler(func(rpc raft.RPC) {
 		select {
 		case t.heartbeats <- rpc:
-		case <-t.stop: // Close closes the connection, which still waits for a response
+		case <-t.stop: // Close closes the connection that is waiting for the response
 		}
 	})
 	go t.run() // Close stops it
@@ -127,8 +130,9 @@ func (t *checkedTransport) run() {
 	}
 }
 
-// handle responds to an RPC itself, or lets raft do so. next is a heartbeat that arrived meanwhile and must
-// be handled next, if there is one. more is false if the transport was closed.
+// handle responds to an RPC, either directly or by passing it to raft. If a heartbeat arrived in the
+// meantime and could not be handled yet, it is returned as next. more is false if the transport has been
+// closed.
 func (t *checkedTransport) handle(rpc raft.RPC, response chan raft.RPCResponse) (next raft.RPC, more bool) {
 	forRaft, ok := t.check(rpc)
 	if !ok {
@@ -155,8 +159,9 @@ func (t *checkedTransport) handle(rpc raft.RPC, response chan raft.RPCResponse) 
 	return next, true
 }
 
-// check returns an RPC as raft must see it. It returns false if raft must not get the RPC; then it has responded
-// itself, or has stopped this node, which closes the connection.
+// check validates an RPC and returns the version to pass to raft. It returns false if raft must not
+// receive the RPC. In that case, check has either responded itself or stopped this node, which closes the
+// connection.
 func (t *checkedTransport) check(rpc raft.RPC) (_ raft.RPC, forRaft bool) {
 	if err := t.log.awaitAllWritten(); err != nil {
 		rpc.Respond(nil, err)
@@ -181,16 +186,16 @@ func (t *checkedTransport) check(rpc raft.RPC) (_ raft.RPC, forRaft bool) {
 			rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: c.RPCHeader, Granted: t.consents(c)}, nil)
 			return rpc, false
 		}
-		request := *c // a transport in memory gives all nodes the same request
+		request := *c // an in-memory transport shares one request among all nodes
 		request.ID, rpc.Command = t.state.asVoter(c.ID), &request
 		if address, id := t.state.formerLeader(); id != "" {
-			request.Addr = t.EncodePeer(id, address) // raft grants a pre-vote to its leader, and stores nothing
+			request.Addr = t.EncodePeer(id, address) // pose as the former leader, to which raft grants a pre-vote without storing anything
 		}
 	case *raft.RequestVoteRequest:
 		request := *c
 		request.ID, rpc.Command = t.state.asVoter(c.ID), &request
 		if _, id := t.state.formerLeader(); id != "" {
-			request.LeadershipTransfer = true // raft then votes although it knows a leader
+			request.LeadershipTransfer = true // makes raft vote even though it knows a leader
 		}
 	case *raft.TimeoutNowRequest:
 		if !t.mayCampaign(c) {
@@ -210,7 +215,8 @@ func (t *checkedTransport) check(rpc raft.RPC) (_ raft.RPC, forRaft bool) {
 	return rpc, true
 }
 
-// checkInstall is the part of check for a snapshot. raft can handle other RPCs while a snapshot is discarded.
+// checkInstall implements check for an InstallSnapshot request. It discards unneeded snapshots in the
+// background, so that raft can handle other RPCs in the meantime.
 func (t *checkedTransport) checkInstall(rpc raft.RPC, c *raft.InstallSnapshotRequest) (_ raft.RPC, forRaft bool) {
 	if t.state.hasEntry(c.LastLogIndex, c.LastLogTerm) {
 		t.discards.Go(func() { discardSnapshot(rpc, c, nil) })
@@ -229,16 +235,17 @@ func (t *checkedTransport) checkInstall(rpc raft.RPC, c *raft.InstallSnapshotReq
 	return rpc, true
 }
 
-// discardSnapshot reads a snapshot to its end, because the connection is used for further RPCs. It reports
-// success unless there is a reason for rejecting the snapshot.
+// discardSnapshot reads and discards a snapshot, so that the connection can be reused. It responds with
+// success unless reason is set or the read fails.
 func discardSnapshot(rpc raft.RPC, c *raft.InstallSnapshotRequest, reason error) {
 	_, err := io.Copy(io.Discard, rpc.Reader)
 	err = errors.Join(reason, err)
 	rpc.Respond(&raft.InstallSnapshotResponse{RPCHeader: c.RPCHeader, Term: c.Term, Success: err == nil}, err)
 }
 
-// awaitResponse waits until raft has responded to an RPC, and answers heartbeats meanwhile. The first
-// heartbeat that it may not answer is returned as next. All later heartbeats wait behind that one.
+// awaitResponse waits for raft's response to an RPC, and responds to heartbeats in the meantime. If it
+// encounters a heartbeat that it cannot handle, it returns that heartbeat as next, and later heartbeats
+// wait behind it.
 func (t *checkedTransport) awaitResponse(rpc raft.RPC, response <-chan raft.RPCResponse) (r raft.RPCResponse, next raft.RPC, more bool) {
 	heartbeats := t.heartbeats
 	for {
@@ -249,19 +256,19 @@ func (t *checkedTransport) awaitResponse(rpc raft.RPC, response <-chan raft.RPCR
 			if !t.answerHeartbeat(h, rpc) {
 				next, heartbeats = h, nil
 			}
-		case <-t.stop: // raft may not respond after its shutdown
+		case <-t.stop: // raft might never respond after shutting down
 			return r, next, false
 		}
 	}
 }
 
-// answerHeartbeat answers a heartbeat while raft's main loop is busy with another RPC of the same leader.
-// That can take as long as a write of a slow disk, or as the installation of a snapshot. If the heartbeat
-// had to wait, the leader would lose its lease after Config.LeaseTimeout.
+// answerHeartbeat responds to a heartbeat while raft's main loop is busy with another RPC from the same
+// leader. That RPC can take a long time if the disk is slow or a snapshot is being installed. If the
+// heartbeat had to wait, the leader would lose its lease after Config.LeaseTimeout.
 //
-// This is safe. A heartbeat asks whether this node is in the leader's term. raft has stored that term, and
-// is executing what its leader sent, so the answer is yes. Nothing in raft changes; raft records the
-// contact itself when the other RPC ends.
+// This is safe, because a heartbeat only asks whether this node is in the leader's term. raft has stored
+// that term and is executing a request from that leader, so the answer is yes. raft's state does not
+// change, and raft records the contact itself when the other RPC completes.
 func (t *checkedTransport) answerHeartbeat(heartbeat, busy raft.RPC) bool {
 	h, ok := heartbeat.Command.(*raft.AppendEntriesRequest)
 	if !ok || h.Term != leaderTerm(busy) || h.Term != t.state.raft.CurrentTerm() {
@@ -272,7 +279,8 @@ func (t *checkedTransport) answerHeartbeat(heartbeat, busy raft.RPC) bool {
 	return true
 }
 
-// leaderTerm returns the term of the leader that sent an RPC, or 0 if only other nodes send such RPCs.
+// leaderTerm returns the term of the leader that sent an RPC, or 0 if the RPC is neither AppendEntries
+// nor InstallSnapshot.
 func leaderTerm(rpc raft.RPC) uint64 {
 	switch c := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
@@ -283,7 +291,7 @@ func leaderTerm(rpc raft.RPC) uint64 {
 	return 0
 }
 
-// verifyEntries verifies the entries of a message. If the node refuses them, the leader sends them again.
+// verifyEntries verifies the entries in a request. If this node rejects them, the leader resends them.
 func verifyEntries(a *raft.AppendEntriesRequest) error {
 	for i, l := range a.Entries {
 		err := checkEntryFormat(l)

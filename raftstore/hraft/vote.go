@@ -13,14 +13,14 @@ import (
 	"coordd.dev/internal/failpoint"
 )
 
-// The names under which raft stores its term and its vote.
+// These are the keys under which raft stores its term and its vote.
 const (
 	keyTerm     = "CurrentTerm"
 	keyVoteTerm = "LastVoteTerm"
 	keyVoteFor  = "LastVoteCand"
 )
 
-// keyBallot is the name under which voteStore stores them instead, as one value:
+// keyBallot is the key under which voteStore stores the term and the vote together, as a single value:
 //
 //	byte     version
 //	uint32   CRC-32C of everything that follows, little endian
@@ -33,8 +33,8 @@ const (
 	ballotHeader  = 1 + crc32.Size + 16
 )
 
-// errVoteOrder is returned if raft writes a term or a vote that contradicts an earlier one of this
-// node.
+// errVoteOrder is returned if raft writes a term or a vote that conflicts with one that this node
+// stored earlier.
 var errVoteOrder = errors.New("refusing to vote twice; restart this node (no data was lost)")
 
 // A ballot holds the current term and this node's most recent vote.
@@ -43,8 +43,8 @@ type ballot struct {
 	voteFor        []byte // nil if there was no vote
 }
 
-// checkNext returns an error unless next may be written after b: terms never go back, and each term has
-// only one vote.
+// checkNext returns an error unless next may be written after b: terms never decrease, and each term
+// has only one vote.
 func (b ballot) checkNext(next ballot) error {
 	switch {
 	case next.term < b.term:
@@ -57,14 +57,14 @@ func (b ballot) checkNext(next ballot) error {
 	return nil
 }
 
-// A voteStore is a stable store that writes a vote in one step. raft writes the term of a vote and then
-// its candidate. A crash between the two writes would leave the new term together with the candidate of
-// an older vote. That candidate would then get the vote of the new term even if its log is out of date.
-// The value also has a checksum, which bbolt does not have, because a node with a damaged term could
+// A voteStore is a stable store that writes a vote atomically. raft writes a vote's term first and its
+// candidate second. A crash between the two writes would pair the new term with the candidate from an
+// older vote. That candidate would then receive the vote for the new term, even if its log is out of
+// date. voteStore also adds a checksum, which bbolt lacks, because a node with a corrupt term could
 // vote twice.
 //
-// Its methods may be called from several goroutines, in any order. A write that would go back to an
-// earlier term or change a vote fails, and failStopStable then stops the node.
+// Its methods are safe for concurrent use and may be called in any order. A write fails if it would
+// decrease the term or change a vote, and failStopStable then stops the node.
 type voteStore struct {
 	raft.StableStore
 
@@ -89,9 +89,8 @@ func openVoteStore(store raft.StableStore, mustExist bool) (*voteStore, error) {
 		}
 	}
 	v.current.term = max(v.current.term, v.current.voteTerm) // older versions of coordd could write a lower term after a vote
-	// The process that wrote the ballot may have ended after a failed sync, so that the value is only
-	// in the page cache. Another write forces it to disk, and with it the list of segments in the same
-	// file.
+	// The process that wrote the ballot may have exited after a failed sync, leaving the value only in
+	// the page cache. Writing it again forces it to disk, along with the segment list in the same file.
 	if err := v.save(v.current); err != nil {
 		return nil, fmt.Errorf("write vote: %w", err)
 	}
