@@ -12,8 +12,8 @@ import (
 	"coordd.dev/raftstore/internal/trigger"
 )
 
-// chunkSize is how much of a snapshot is stored in one key. An append waits at most until one chunk is
-// written.
+// chunkSize is the number of snapshot bytes stored in one key. An append never waits for more than one
+// chunk to be written.
 const chunkSize = 256 << 10
 
 func chunkKey(name string, i int) string { return keyChunks + name + "/" + number(uint64(i)) }
@@ -66,7 +66,7 @@ func (e *Engine) restore(ctx context.Context, m manifest) error {
 	r := &chunkReader{ctx: ctx, engine: e, manifest: m}
 	if err := e.cfg.Machine.Restore(r); err != nil {
 		if r.err != nil && !errors.Is(r.err, io.EOF) {
-			return r.err // an error of etcd, after which the node reads everything again
+			return r.err // an etcd error, after which the node rereads the log
 		}
 		err = fmt.Errorf("restore snapshot %s: %w", m.Name, err)
 		e.fail(err)
@@ -74,7 +74,7 @@ func (e *Engine) restore(ctx context.Context, m manifest) error {
 	}
 	e.applied, e.grown = m.Index, trigger.Growth{}
 	e.reached.Store(m.Index)
-	e.trailing.clear() // there is a gap between the last entry and the next
+	e.trailing.clear() // the next entry does not follow the tracked ones
 	return nil
 }
 

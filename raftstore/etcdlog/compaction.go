@@ -13,15 +13,15 @@ import (
 // etcd keeps all revisions of all keys until its history is compacted: by etcd itself, by this package,
 // or by hand. Without compaction etcd grows until it is full.
 const (
-	// maxYoungRevisions is how many revisions an etcd may have without a compaction before
+	// maxYoungRevisions is the number of revisions that etcd may have without ever compacting before
 	// CheckCompaction fails. etcd's own compactor waits until there is something to compact.
 	maxYoungRevisions = 10_000
 
-	// maxHistory is how many revisions without a compaction a running node accepts before it logs a
-	// warning. With small entries they take some 250 MB, and etcd's default quota is 2 GB.
+	// maxHistory is the number of uncompacted revisions at which a running node logs a warning. With small
+	// entries, they take about 250 MB of etcd's default 2 GB quota.
 	maxHistory = 500_000
 
-	// compactTimeout limits the wait for a compaction, which continues in etcd.
+	// compactTimeout limits how long to wait for a compaction. After a timeout, the compaction continues in etcd.
 	compactTimeout = time.Minute
 )
 
@@ -64,8 +64,9 @@ func CheckMayCompact(ctx context.Context, client *clientv3.Client, _ string) err
 	return nil
 }
 
-// compact compacts etcd's history before a revision, if Config.Compact is true, and waits until the space is
-// free. An error is only logged, because the next measurement retries the compaction.
+// compact compacts etcd's history up to the given revision, and waits until the space is freed. It does
+// nothing unless Config.Compact is set. Errors are only logged, because the next measurement retries the
+// compaction.
 func (e *Engine) compact(ctx context.Context, revision int64) {
 	if !e.cfg.Compact {
 		return
@@ -82,14 +83,14 @@ func (e *Engine) compact(ctx context.Context, revision int64) {
 	e.cfg.Logger.Error("could not compact etcd's history; its database will keep growing", "err", err)
 }
 
-// A historyMonitor notices that etcd's history is not compacted. It belongs to the goroutine of
-// updateStats.
+// A historyMonitor detects whether etcd's history is being compacted. It is owned by the updateStats
+// goroutine.
 type historyMonitor struct {
 	since  int64 // the revision at which the history was last found compacted, or the first revision seen
 	warned bool
 }
 
-// check logs a warning, once, if the history is long. revision is etcd's present one.
+// check logs a single warning if the history is too long. revision is etcd's current revision.
 func (h *historyMonitor) check(ctx context.Context, e *Engine, revision int64) {
 	if h.since == 0 {
 		h.since = revision

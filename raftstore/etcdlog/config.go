@@ -63,7 +63,7 @@ type Config struct {
 	Quota int64
 }
 
-// withDefaults returns c with zero values replaced.
+// withDefaults returns c with zero values replaced by their defaults.
 func (c Config) withDefaults() Config {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

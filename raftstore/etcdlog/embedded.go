@@ -40,7 +40,7 @@ type Embedded interface {
 	Err() error
 }
 
-// failWithEtcd makes this node fail if its Embedded does, until ctx ends.
+// failWithEtcd makes this node fail if its embedded etcd member fails. It runs until ctx is cancelled.
 func (e *Engine) failWithEtcd(ctx context.Context) {
 	select {
 	case <-e.cfg.Embedded.Failed():
@@ -49,7 +49,7 @@ func (e *Engine) failWithEtcd(ctx context.Context) {
 	}
 }
 
-// leadsEtcd calls Embedded.Leads. Without an Embedded, no node leads etcd and that never changes.
+// leadsEtcd calls Embedded.Leads. With an external etcd, it returns false and a nil channel.
 func (e *Engine) leadsEtcd() (leads bool, changed <-chan struct{}) {
 	if e.cfg.Embedded == nil {
 		return false, nil
@@ -57,15 +57,16 @@ func (e *Engine) leadsEtcd() (leads bool, changed <-chan struct{}) {
 	return e.cfg.Embedded.Leads()
 }
 
-// demotionInterval is how often a leader checks that its member still leads etcd. It must poll, because etcd
-// announces only new leaders. The term also gets this long to end gracefully after a transfer.
+// demotionInterval is how often a leader checks that its etcd member is still the etcd leader. Polling is
+// necessary because etcd only announces new leaders. After a transfer, the interval also gives the term
+// time to end gracefully.
 const demotionInterval = 200 * time.Millisecond
 
 var errDemoted = errors.New("this node's etcd member is no longer the leader")
 
-// whenDemoted calls resign if the local member loses etcd's leadership, until stop is called. A partitioned
-// leader would otherwise keep its clients waiting until its lease expired, long after another node has taken
-// over.
+// whenDemoted calls resign if the local member loses the etcd leadership before stop is called. A
+// partitioned leader would otherwise keep its clients waiting until its lease expired, long after another
+// node had taken over.
 func (e *Engine) whenDemoted(ctx context.Context, resign func(error)) (stop func()) {
 	if e.cfg.Embedded == nil {
 		return func() {}
@@ -89,8 +90,8 @@ func (e *Engine) whenDemoted(ctx context.Context, resign func(error)) (stop func
 	}
 }
 
-// embeddedCampaignDelay is campaignDelay with an Embedded. The node that leads etcd campaigns at once,
-// and the others only after successorGrace.
+// embeddedCampaignDelay implements campaignDelay for embedded etcd. The node that hosts the etcd leader
+// campaigns immediately, and the others wait for successorGrace.
 func (v *leadershipView) embeddedCampaignDelay(now time.Time) time.Duration {
 	leads, _ := v.engine.leadsEtcd()
 	isVoter := func(m raftstore.Member) bool { return m.ID == v.engine.cfg.Self.ID && m.Voter }
@@ -103,7 +104,7 @@ func (v *leadershipView) embeddedCampaignDelay(now time.Time) time.Duration {
 	return max(0, v.vacantSince.Add(successorGrace).Sub(now))
 }
 
-// changeEtcdMembers calls do if this node leads.
+// changeEtcdMembers calls do if this node is the leader, and returns ErrNotLeader otherwise.
 func (e *Engine) changeEtcdMembers(do func() error) error {
 	if state, _ := e.state.Get(); !state.Leader {
 		return raftstore.ErrNotLeader
@@ -111,9 +112,9 @@ func (e *Engine) changeEtcdMembers(do func() error) error {
 	return do()
 }
 
-// transferEtcd is Transfer with an Embedded. It transfers the leadership of etcd first, because this
-// node would otherwise take over again at once. The new leader may already have deposed this node
-// before transferEtcd ends the term.
+// transferEtcd implements Transfer for embedded etcd. It transfers the etcd leadership first, because
+// this node would otherwise take over again immediately. By the time transferEtcd ends the term, the
+// new leader may already have deposed this node.
 func (e *Engine) transferEtcd(ctx context.Context, id string) error {
 	other := func(m raftstore.Member) bool { return m.Voter && m.ID != e.cfg.Self.ID && (id == "" || m.ID == id) }
 	switch state, _ := e.state.Get(); {

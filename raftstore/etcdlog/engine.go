@@ -16,51 +16,51 @@ import (
 )
 
 var (
-	// errReadAgain is returned if there is a gap between the entries that were read or watched and
-	// those that were applied. The node then reads everything again.
+	// errReadAgain means that there is a gap between the applied entries and those received from etcd.
+	// The node then rereads the log.
 	errReadAgain = errors.New("the log must be read again")
 
-	// errNotOurs is returned for a key that another program has written or deleted.
+	// errNotOurs means that another program has written or deleted one of the log's keys.
 	errNotOurs = errors.New("unexpected data in etcd")
 )
 
 // An Engine implements [raftstore.Engine] for one node, storing the log in etcd.
 type Engine struct {
 	cfg     Config
-	kv      clientv3.KV // adds the prefix to all keys, like watcher
+	kv      clientv3.KV // kv and watcher add the prefix to all keys
 	watcher clientv3.Watcher
 
 	state   *latest.Value[nodeState]
 	members atomic.Pointer[[]raftstore.Member]
 	failing sync.Once
 	failure error                  // why this node cannot continue; set before failed is closed
-	failed  chan struct{}          // closed once
-	trouble atomic.Pointer[string] // the last error of etcd; nil while requests succeed
-	reached atomic.Uint64          // applied, for Stats
-	latency atomic.Int64           // moving average of successful attempts, in nanoseconds
+	failed  chan struct{}          // closed when the node fails
+	trouble atomic.Pointer[string] // the last etcd error; nil while requests succeed
+	reached atomic.Uint64          // copy of applied, for Stats
+	latency atomic.Int64           // moving average latency of successful attempts, in nanoseconds
 	free    atomic.Int64           // the latest reading of Config.Disk
 
-	measurement atomic.Pointer[measurement] // the latest; never nil
+	measurement atomic.Pointer[measurement] // the latest measurement; never nil
 	tracker     spaceTracker
 
-	jobs      chan job // for the goroutine of run, while it leads
+	jobs      chan job // read by the run goroutine while this node is the leader
 	freshness *freshness
 	stop      context.CancelFunc
-	done      chan struct{} // closed when all goroutines have ended
+	done      chan struct{} // closed when all goroutines have exited
 
-	// The following fields belong to the goroutine of run.
-	applied    uint64           // the last entry that was applied
-	grown      trigger.Growth   // of the log since the last snapshot
-	trailing   trailingEntries  // the entries that stay in the log when it is truncated
+	// The following fields are owned by the run goroutine.
+	applied    uint64           // index of the last applied entry
+	grown      trigger.Growth   // log growth since the last snapshot
+	trailing   trailingEntries  // the entries to retain when the log is truncated
 	termStart  position         // where the log ended when this node won its latest term
 	campaigned clientv3.LeaseID // the lease of this node's latest campaign
-	removed    bool             // the leader removed this node from the members while it was running
+	removed    bool             // the leader removed this node from the cluster while it was running
 }
 
 var _ raftstore.Engine = (*Engine)(nil)
 
-// A job is work for the goroutine of run while this node leads. ctx ends with the term. The job runs
-// even if ctx has ended.
+// A job is a function that the run goroutine executes while this node is the leader. ctx is
+// cancelled when the term ends, but the job runs even if ctx is already cancelled.
 type job func(ctx context.Context, l *leader)
 
 // Open starts a node in a cluster that was created by [Found]. It does not wait for etcd to become
@@ -105,7 +105,7 @@ func (e *Engine) Name() string { return "etcd" }
 
 // State implements [raftstore.Engine].
 func (e *Engine) State() (raftstore.State, <-chan struct{}) {
-	e.noticePause() // right after a pause, watchForPauses may not have noticed it yet
+	e.noticePause() // right after a process pause, watchForPauses may not have noticed it yet
 	s, changed := e.state.Get()
 	if s.Term == s.unreachableTerm {
 		s.LeaderID = ""
@@ -126,7 +126,7 @@ func (e *Engine) Err() error {
 	}
 }
 
-// fail stops this node because of an error that a retry cannot solve.
+// fail stops this node because of an unrecoverable error.
 func (e *Engine) fail(err error) {
 	e.failing.Do(func() {
 		e.failure = err
@@ -151,8 +151,8 @@ func (e *Engine) Close() error {
 	return nil
 }
 
-// run takes one lease after another, and follows or leads with it, until ctx ends or the node has
-// failed.
+// run acquires an etcd lease and acts as a follower or leader, starting over whenever the lease is
+// lost. It returns when ctx is cancelled or the node fails.
 func (e *Engine) run(ctx context.Context) {
 	for ctx.Err() == nil && e.Err() == nil {
 		err := e.runWithLease(ctx)
@@ -166,7 +166,7 @@ func (e *Engine) run(ctx context.Context) {
 	}
 }
 
-// reportTrouble stores an error of etcd for Trouble, and logs it unless it is the same as the last one.
+// reportTrouble stores an etcd error for Trouble, and logs it unless it is the same as the last one.
 func (e *Engine) reportTrouble(err error) {
 	why := err.Error()
 	if before := e.trouble.Swap(&why); before == nil || *before != why {
@@ -181,7 +181,7 @@ func (e *Engine) clearTrouble() {
 	}
 }
 
-// runOnLeader runs do on the goroutine of run if this node leads, and waits for it.
+// runOnLeader executes do on the run goroutine and waits for it. It fails if this node is not the leader.
 func (e *Engine) runOnLeader(ctx context.Context, do func(ctx context.Context, l *leader) error) error {
 	var err error
 	done := make(chan struct{})
@@ -199,7 +199,7 @@ func (e *Engine) runOnLeader(ctx context.Context, do func(ctx context.Context, l
 	}
 }
 
-// submitJob gives a job to the goroutine of run. The error wraps ErrNotLeader if the job will not run.
+// submitJob passes a job to the run goroutine. The error wraps ErrNotLeader if the job will not run.
 func (e *Engine) submitJob(ctx context.Context, j job) error {
 	for {
 		state, changed := e.state.Get()

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// A node reads the log in pages. The first page has minPage entries, each of which can have almost
-	// 1 MiB. Each further page has twice as many, up to maxPage, unless the last one had more than
+	// A node reads the log in pages. The first page has only minPage entries, because each entry can be
+	// almost 1 MiB. The page size then doubles up to maxPage, but is reset after a page of more than
 	// pageBytes.
 	minPage, maxPage = 16, 512
 	pageBytes        = 1 << 20
@@ -24,7 +24,7 @@ const (
 
 var errOtherTerm = errors.New("the term changed before the proposed entry was appended")
 
-// follow applies the entries of other leaders until this node has won a term.
+// follow applies entries from other leaders until this node wins a term.
 func (e *Engine) follow(ctx context.Context, lease clientv3.LeaseID) (*leader, error) {
 	before := e.freshness.pauses.Load()
 	s, err := e.readLogState(ctx)
@@ -62,8 +62,8 @@ func (e *Engine) follow(ctx context.Context, lease clientv3.LeaseID) (*leader, e
 	}
 }
 
-// waitForChange waits until something happens, or until this node may campaign, and updates the view
-// and the Machine.
+// waitForChange waits for the next event and updates the view and the Machine accordingly. It also
+// returns when the campaign delay has passed.
 func (e *Engine) waitForChange(ctx context.Context, view *leadershipView, leadership, entries watch, delay time.Duration,
 	etcdLeaderChanged <-chan struct{}) error {
 	var campaign <-chan time.Time
@@ -102,8 +102,7 @@ func (e *Engine) waitForChange(ctx context.Context, view *leadershipView, leader
 	}
 }
 
-// A logState is what the keys of a log were at one revision, except for the entries and the chunks of
-// snapshots.
+// A logState holds the values of a log's keys at one revision, except for the entries and snapshot chunks.
 type logState struct {
 	revision       int64
 	truncatedAt    int64 // the revision of the latest truncation, or 0 if there was none
@@ -121,12 +120,12 @@ func (e *Engine) readLogState(ctx context.Context) (logState, error) {
 	}
 	s, err := parseLogState(res.Header.Revision, res.Responses)
 	if err != nil {
-		e.fail(err) // the keys are missing, or not written by coordd
+		e.fail(err) // the keys are missing or were not written by coordd
 	}
 	return s, err
 }
 
-// logStateReads returns the reads whose responses parseLogState expects.
+// logStateReads returns the read operations whose responses parseLogState parses.
 func logStateReads() []clientv3.Op {
 	return []clientv3.Op{
 		clientv3.OpGet(keyFirst),
@@ -136,8 +135,8 @@ func logStateReads() []clientv3.Op {
 	}
 }
 
-// catchUp applies everything up to the revision of s. It restores the snapshot if this node has no
-// state yet, or if the entries that it needs are truncated.
+// catchUp applies everything up to the revision of s. It first restores the snapshot if this node has
+// no state yet, or if the entries that it needs have been truncated.
 func (e *Engine) catchUp(ctx context.Context, s logState) error {
 	if seen := max(e.applied, e.cfg.MinIndex); s.tail < seen {
 		err := fmt.Errorf("the log ends at entry %d, but this node has applied entry %d: etcd was restored from a backup, "+
@@ -175,8 +174,8 @@ func (e *Engine) catchUp(ctx context.Context, s logState) error {
 	return nil
 }
 
-// applyNext applies an entry that was read from etcd. It skips entries that this node has applied
-// already, and returns errReadAgain if there is a gap before the entry.
+// applyNext applies an entry that was read from etcd. It skips entries that this node has already
+// applied, and returns errReadAgain if there is a gap before the entry.
 func (e *Engine) applyNext(kv *mvccpb.KeyValue) error {
 	entry, err := parseEntry(kv)
 	switch {
@@ -194,8 +193,8 @@ func (e *Engine) applyNext(kv *mvccpb.KeyValue) error {
 	return nil
 }
 
-// apply applies the next entry to the Machine. It skips an entry that was proposed in another term, as
-// all nodes do, and returns errOtherTerm.
+// apply applies the next entry to the Machine. If the entry was proposed in a different term, every
+// node skips it, and apply returns errOtherTerm.
 func (e *Engine) apply(r record) ([]any, error) {
 	entry, err := raftstore.DecodeEntry(r.data)
 	if err == nil && entry.Term != r.term {

@@ -30,9 +30,9 @@ func Found(ctx context.Context, client *clientv3.Client, prefix, cluster string)
 // FoundOnly is like [Found], but is meant for an etcd cluster dedicated to a single log. It creates
 // the log only if etcd is completely empty, and returns the prefix of the new or existing log.
 func FoundOnly(ctx context.Context, client *clientv3.Client, prefix, cluster string) (string, error) {
-	const all = "\x00" // as both ends of a range
+	const all = "\x00" // as both ends of a range, this key selects all keys
 	reads := []clientv3.Op{clientv3.OpGet(prefix + keyCluster), clientv3.OpGet(all, clientv3.WithFromKey(), clientv3.WithLimit(1))}
-	res, err := client.Txn(ctx).Then(reads...).Commit() // first, because the comparison makes every member read all values
+	res, err := client.Txn(ctx).Then(reads...).Commit() // read first, because the comparison below makes every member read all values
 	if err == nil && res.Responses[1].GetResponseRange().Count == 0 {
 		empty := clientv3.Compare(clientv3.CreateRevision(all), "=", 0).WithRange(all)
 		if res, err = client.Txn(ctx).If(empty).Then(foundingOps(prefix, cluster)...).Else(reads...).Commit(); err == nil && res.Succeeded {
@@ -45,7 +45,7 @@ func FoundOnly(ctx context.Context, client *clientv3.Client, prefix, cluster str
 	if res.Responses[0].GetResponseRange().Count > 0 {
 		return prefix, nil
 	}
-	return strings.TrimSuffix(string(res.Responses[1].GetResponseRange().Kvs[0].Key), keyCluster), nil // it sorts first in a log
+	return strings.TrimSuffix(string(res.Responses[1].GetResponseRange().Kvs[0].Key), keyCluster), nil // keyCluster sorts first among a log's keys
 }
 
 func foundingOps(prefix, cluster string) []clientv3.Op {

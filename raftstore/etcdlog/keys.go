@@ -10,8 +10,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// The keys without the prefix. A leader and its followers always watch the keys from heir to member/,
-// which sort as one range without the entries.
+// These are the log's keys, without the prefix. All nodes watch the keys from "heir" through
+// "member/", which sort as a single range that excludes the entries.
 const (
 	keyCluster   = "cluster"
 	keyEntries   = "entry/"
@@ -24,8 +24,8 @@ const (
 	keyTail      = "tail"
 )
 
-// number formats a number with as many digits as the largest one, so that keys sort and compare as
-// numbers and people can read them.
+// number formats n with zero padding, so that the results sort in numeric order and remain
+// human-readable.
 func number(n uint64) string { return fmt.Sprintf("%020d", n) }
 
 func parseNumber(kv *mvccpb.KeyValue) (uint64, error) {
@@ -58,13 +58,14 @@ func parseEntry(kv *mvccpb.KeyValue) (record, error) {
 	return record{index, binary.BigEndian.Uint64(kv.Value), kv.Value[8:]}, nil
 }
 
-// A leaderRecord is the value of the key leader. The lease shows a node whether the key is its own.
+// A leaderRecord is the value of the "leader" key. A node compares the lease with its own to tell
+// whether it wrote the key.
 type leaderRecord struct {
 	NodeID string           `json:"node"`
 	Lease  clientv3.LeaseID `json:"lease"`
 }
 
-// encode returns v as JSON, which people can read with etcdctl. It panics if v has no JSON form.
+// encode returns v as JSON, so that it is readable in etcdctl. It panics if v cannot be encoded.
 func encode(v any) string {
 	b, err := json.Marshal(v)
 	if err != nil {

@@ -14,25 +14,25 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// errDeposed is returned if the key leader was deleted, or belongs to another term.
+// errDeposed means that the "leader" key was deleted or belongs to another term.
 var errDeposed = errors.New("another term has begun")
 
-// A leader is the state of this node in a term that it has won. It belongs to the goroutine of run.
+// A leader holds this node's state for a term that it has won. It is owned by the run goroutine.
 type leader struct {
 	engine             *Engine
 	view               *leadershipView
 	term               uint64
-	tail               uint64 // the last entry; only this node can append
+	tail               uint64 // index of the last entry; only this node can append
 	first              uint64
-	ended              error // the reason if the term has ended, as far as this node knows
+	ended              error // why the term ended; nil while this node considers it current
 	leadership         watch
 	leadershipRevision int64 // the revision up to which view is current
 
 	manifest        manifest
 	writing         *snapshotJob // the snapshot that is being written, or nil
-	snapshotWaiters []chan error // callers that wait for the next snapshot
+	snapshotWaiters []chan error // callers waiting for the next snapshot
 
-	snapshotsBegun uint64    // in this term, for unique names
+	snapshotsBegun uint64    // number of snapshots started in this term, used for unique names
 	tidied         bool      // a job has already tried to make room for a snapshot
 	spaceChanged   time.Time // measurements from before this time may have missed a snapshot
 }
@@ -62,9 +62,9 @@ func (e *Engine) campaign(ctx context.Context, lease clientv3.LeaseID) (*leader,
 	if err != nil || v.leader != me {
 		return nil, err
 	}
-	// The node has won now, or with an earlier attempt of this transaction, or long ago. In each case
-	// the tail is final, because no other node can append, and this node waits for the result of each
-	// append.
+	// This node is the leader. It won either in this attempt, in an earlier attempt of this transaction, or
+	// long ago. In all three cases the tail is final, because no other node can append, and this node waits
+	// for the result of each of its appends.
 	l := &leader{engine: e, view: v, term: v.term, tail: s.tail, first: s.first, manifest: s.manifest, leadershipRevision: s.revision}
 	if e.termStart.term != l.term {
 		e.termStart = position{l.tail, l.term}
@@ -72,7 +72,7 @@ func (e *Engine) campaign(ctx context.Context, lease clientv3.LeaseID) (*leader,
 	return l, e.catchUp(ctx, s)
 }
 
-// lead does the work of a leader until the term ends.
+// lead runs the leader's event loop until the term ends.
 func (l *leader) lead(ctx context.Context) error {
 	e := l.engine
 	ctx, end := context.WithCancel(ctx)
@@ -94,7 +94,7 @@ func (l *leader) lead(ctx context.Context) error {
 	return l.ended
 }
 
-// handleNext waits for the next thing to do, and does it.
+// handleNext waits for the next job or event and handles it.
 func (l *leader) handleNext(ctx context.Context) error {
 	l.startSnapshot(ctx)
 	select {
@@ -113,7 +113,7 @@ func (l *leader) handleNext(ctx context.Context) error {
 	return nil
 }
 
-// applyLeadershipChange updates the view after a change of the leader, the successor or the members.
+// applyLeadershipChange updates the view when the leader, the successor or the members change.
 func (l *leader) applyLeadershipChange(ctx context.Context, res clientv3.WatchResponse, ok bool) error {
 	err := watchError(res, ok)
 	if errors.Is(err, errReadAgain) {
@@ -127,8 +127,8 @@ func (l *leader) applyLeadershipChange(ctx context.Context, res clientv3.WatchRe
 	return err
 }
 
-// reloadView replaces a watch whose revision etcd has compacted, without interrupting the term. The watched
-// keys rarely change, so that is common when a watch resumes on another connection.
+// reloadView replaces a watch whose revision has been compacted, without interrupting the term. This often
+// happens when a watch resumes on another connection, because the watched keys rarely change.
 func (l *leader) reloadView(ctx context.Context) error {
 	s, err := l.engine.readLogState(ctx)
 	if err != nil {
@@ -143,12 +143,13 @@ func (l *leader) reloadView(ctx context.Context) error {
 	return nil
 }
 
-// stillLeads returns the condition of all writes of a leader: the key leader is still that of its term.
+// stillLeads returns the condition that guards all of a leader's writes: the "leader" key still belongs to
+// its term.
 func (l *leader) stillLeads() clientv3.Cmp {
 	return clientv3.Compare(clientv3.CreateRevision(keyLeader), "=", int64(l.term))
 }
 
-// write commits a transaction if this node still leads. If it does not, the error is ErrUnknown,
+// write commits a transaction if this node is still the leader. Otherwise, the error wraps ErrUnknown,
 // because an earlier attempt of the transaction may have been committed.
 func (l *leader) write(ctx context.Context, t txn) (*clientv3.TxnResponse, error) {
 	t.when = append([]clientv3.Cmp{l.stillLeads()}, t.when...)
@@ -159,16 +160,16 @@ func (l *leader) write(ctx context.Context, t txn) (*clientv3.TxnResponse, error
 	return res, err
 }
 
-// An appendResult is what Append returns.
+// An appendResult holds the return values of Append.
 type appendResult struct {
 	index   uint64
 	results []any
 	err     error
 }
 
-// append writes the next entry to the log and applies it. If the write fails, the node gives up its
-// term, so that a delayed attempt cannot take the place of a later entry. An entry that is too large is an
-// exception, because it would fail on the next leader too.
+// append writes the next entry to the log and applies it. If the write fails, the node gives up its term,
+// so that a delayed attempt cannot take the place of a later entry. The node keeps its term if the entry
+// is merely too large, because the entry would fail on the next leader too.
 func (l *leader) append(ctx context.Context, data []byte) appendResult {
 	next := l.tail + 1
 	res, err := l.engine.commit(ctx, txn{
@@ -201,8 +202,8 @@ func (l *leader) append(ctx context.Context, data []byte) appendResult {
 	return appendResult{next, results, err}
 }
 
-// resolveAppend decides what happened to an append whose conditions are not true. It returns nil if an
-// earlier attempt wrote the entry.
+// resolveAppend determines the outcome of an append whose transaction conditions failed. It returns nil if
+// an earlier attempt wrote the entry.
 func (l *leader) resolveAppend(index uint64, res *clientv3.TxnResponse) error {
 	leader, first, entry := res.Responses[0].GetResponseRange(), res.Responses[1].GetResponseRange(), res.Responses[2].GetResponseRange()
 	if len(entry.Kvs) > 0 {
@@ -224,8 +225,9 @@ func (l *leader) resolveAppend(index uint64, res *clientv3.TxnResponse) error {
 	return fmt.Errorf("%w: %w", raftstore.ErrNotLeader, errDeposed)
 }
 
-// transfer ends the term and chooses the next leader. If successor is empty, that is the voter that has been running
-// longest. During a rolling restart, clients might still be reconnecting to the others.
+// transfer ends the term and chooses the next leader. If successor is empty, it chooses the
+// longest-running voter, because during a rolling restart clients might still be reconnecting to the
+// others.
 func (l *leader) transfer(ctx context.Context, successor string) error {
 	if successor == l.engine.cfg.Self.ID {
 		return nil

@@ -20,18 +20,18 @@ const successorGrace = time.Second
 
 // A nodeState determines the result of Engine.State.
 type nodeState struct {
-	raftstore.State        // according to etcd
+	raftstore.State        // as stored in etcd
 	unreachableTerm uint64 // see SetUnreachable
 }
 
-// A leadershipView is what this node knows about the leader, the chosen successor and the members. It
-// belongs to the goroutine of run.
+// A leadershipView is what this node knows about the leader, the chosen successor and the members. It is
+// owned by the run goroutine.
 type leadershipView struct {
 	engine      *Engine
-	lease       clientv3.LeaseID // of this node
-	term        uint64           // of the last leader
+	lease       clientv3.LeaseID // this node's lease
+	term        uint64           // term of the most recent leader
 	leader      leaderRecord     // the zero value if there is no leader
-	vacantSince time.Time        // when the last leader ended, or else when the view was created
+	vacantSince time.Time        // when the "leader" key was last deleted, or when the view was created
 	successor   string           // "" if none was chosen
 	members     map[string]raftstore.Member
 	registered  map[string]int64 // the revision at which each member's key was created
@@ -51,7 +51,7 @@ func newLeadershipView(e *Engine, lease clientv3.LeaseID, s logState) (*leadersh
 	return v, nil
 }
 
-// watchLeadership watches the keys of a leadershipView for changes after a revision.
+// watchLeadership watches the keys of a leadershipView for changes after the given revision.
 func (e *Engine) watchLeadership(ctx context.Context, revision int64) watch {
 	return e.watch(ctx, revision+1, keySuccessor, clientv3.WithRange(clientv3.GetPrefixRangeEnd(keyMembers)))
 }
@@ -97,7 +97,7 @@ func (v *leadershipView) dropKey(key string) {
 	}
 }
 
-// publish updates State and Members of the engine.
+// publish updates the values that Engine.State and Engine.Members return.
 func (v *leadershipView) publish(leading bool) {
 	changed := false
 	v.engine.state.Update(func(old nodeState) nodeState {
@@ -121,16 +121,16 @@ func (v *leadershipView) campaignDelay(now time.Time) time.Duration {
 	self := v.engine.cfg.Self.ID
 	switch {
 	case v.leader == leaderRecord{self, v.lease}:
-		return 0 // this node is the leader already, and only has to read the log again
+		return 0 // this node is already the leader, and only needs to reread the log
 	case v.engine.cfg.Embedded != nil:
 		return v.embeddedCampaignDelay(now)
 	case !v.members[self].Voter:
 		return -1
 	case v.leader == leaderRecord{self, v.engine.campaigned}:
-		return 0 // this node gave up that lease, but could not revoke it
+		return 0 // the key belongs to an old lease that this node could not revoke
 	case v.leader != leaderRecord{}:
 		return -1
-	case v.successor == self || !v.members[v.successor].Voter: // or none was chosen
+	case v.successor == self || !v.members[v.successor].Voter: // the second condition also holds if no successor was chosen
 		return 0
 	}
 	return max(0, v.vacantSince.Add(successorGrace).Sub(now))

@@ -14,14 +14,14 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// revokeTimeout limits the attempt to revoke the lease, which lets another node lead sooner.
+// revokeTimeout is the timeout for revoking the lease. Revoking it lets another node take over sooner.
 const revokeTimeout = time.Second
 
-// errLease is returned if the lease of this node may have ended.
+// errLease means that this node's lease may have expired.
 var errLease = errors.New("the lease could not be renewed in time")
 
-// runWithLease takes a lease, and follows or leads until the lease is lost, a request fails, or ctx
-// ends.
+// runWithLease acquires a lease and acts as a follower or leader until the lease is lost, a request
+// fails, or ctx is cancelled.
 func (e *Engine) runWithLease(ctx context.Context) error {
 	var asked time.Time
 	var lease *clientv3.LeaseGrantResponse
@@ -65,10 +65,10 @@ func (e *Engine) runWithLease(ctx context.Context) error {
 	}
 }
 
-// renew renews a lease until ctx is cancelled or the lease may have expired, and returns the reason. It measures
-// the time of the lease from before each request, so that this node gives up before etcd does. Renewals
-// overlap, so neither a slow etcd nor a request that hangs costs the lease. The caller cancels ctx and waits
-// for the remaining attempts.
+// renew renews a lease until ctx is cancelled or the lease may have expired, and returns the reason. It
+// measures the TTL from the time each request was sent, so that this node gives up the lease before etcd
+// expires it. Renewals may overlap, so that a slow etcd or a hung request does not make the node lose its
+// lease. The caller must then cancel ctx and wait for the remaining attempts.
 func (e *Engine) renew(ctx context.Context, attempts *sync.WaitGroup, id clientv3.LeaseID, asked time.Time, ttl time.Duration) error {
 	type renewal struct {
 		asked time.Time
@@ -110,8 +110,8 @@ func (e *Engine) renew(ctx context.Context, attempts *sync.WaitGroup, id clientv
 	}
 }
 
-// forgetLeader publishes that this node knows no leader. Without contact to etcd, it would otherwise keep
-// directing clients to a former leader.
+// forgetLeader publishes that this node knows no leader. Otherwise, a node that has lost contact with
+// etcd would keep directing clients to a former leader.
 func (e *Engine) forgetLeader() {
 	e.freshness.caughtUpSince = 0
 	e.state.Update(func(s nodeState) nodeState {
@@ -120,7 +120,7 @@ func (e *Engine) forgetLeader() {
 	})
 }
 
-// revokeLease ends a lease. etcd then deletes this node's keys leader and member/ID.
+// revokeLease revokes a lease, which makes etcd delete this node's "leader" and "member/ID" keys.
 func (e *Engine) revokeLease(id clientv3.LeaseID) {
 	ctx, cancel := context.WithTimeout(context.Background(), revokeTimeout)
 	defer cancel()
@@ -133,18 +133,18 @@ func (e *Engine) revokeLease(id clientv3.LeaseID) {
 // After a longer pause, the node assumes that it might have missed log entries.
 const maxPause = 2 * time.Second
 
-// A freshness decides whether this node is up to date: whether it has applied everything that was in
-// the log when the process started, or continued after a pause. During a pause other nodes write to the
-// log, and afterwards etcd's watch needs some time to deliver the entries.
+// A freshness tracks whether this node is caught up, meaning that it has applied everything that was in
+// the log when the process started or last resumed from a pause. Other nodes keep writing during a
+// pause, and etcd's watch needs some time afterwards to deliver their entries.
 type freshness struct {
 	pauses  atomic.Uint64 // number of pauses, counted from 1
-	resumed chan struct{} // wakes the goroutine of run after a pause
+	resumed chan struct{} // wakes the run goroutine after a pause
 
 	mu      sync.Mutex
 	lastRun time.Time // when the process was last seen running
 
-	// caughtUpSince is the value of pauses before the last time that this node read the whole log, or
-	// 0. It belongs to the goroutine of run.
+	// caughtUpSince is the value that pauses had just before this node last read the whole log, or 0. It is
+	// owned by the run goroutine.
 	caughtUpSince uint64
 }
 
@@ -164,7 +164,7 @@ func (f *freshness) pauseEnded() bool {
 	return paused
 }
 
-// noticePause publishes that this node may lack entries, if a pause has just ended.
+// noticePause marks this node as not caught up if a pause has just ended.
 func (e *Engine) noticePause() {
 	if !e.freshness.pauseEnded() {
 		return
@@ -173,11 +173,11 @@ func (e *Engine) noticePause() {
 	e.publishBehind()
 	select {
 	case e.freshness.resumed <- struct{}{}:
-	default: // the goroutine of run will wake up anyway
+	default: // a wakeup is already pending
 	}
 }
 
-// watchForPauses calls noticePause often enough to notice every pause, until ctx ends.
+// watchForPauses calls noticePause often enough to notice every pause, until ctx is cancelled.
 func (e *Engine) watchForPauses(ctx context.Context) {
 	tick := time.NewTicker(maxPause / 8)
 	defer tick.Stop()
@@ -198,16 +198,16 @@ func (e *Engine) publishBehind() {
 	})
 }
 
-// markBehind publishes that this node may lack entries. Only the goroutine of run may call it.
+// markBehind marks this node as not caught up. Only the run goroutine may call it.
 func (e *Engine) markBehind() {
 	e.freshness.caughtUpSince = 0
 	e.publishBehind()
 }
 
-// confirmLeadership asks etcd after a pause whether this node still leads. If it does, no other node
-// has written to the log. The transaction contains a read so that a majority of etcd's members must
-// confirm it. An empty transaction is answered by a single member, which may have been suspended as
-// well.
+// confirmLeadership checks with etcd after a pause that this node is still the leader. If it is, no
+// other node has written to the log. The transaction includes a read, so that a majority of etcd's
+// members must confirm it. An empty transaction would be served by a single member, which might have
+// been suspended too.
 func (l *leader) confirmLeadership(ctx context.Context) error {
 	before := l.engine.freshness.pauses.Load()
 	if _, err := l.write(ctx, txn{then: []clientv3.Op{clientv3.OpGet(keyLeader)}}); err != nil {

@@ -11,9 +11,9 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// Without an Embedded, the members are the running nodes. Each has a key with its record, which etcd
-// deletes when the lease of the node ends. A node becomes a member by starting. If the leader removes
-// it, it is no member until its process is restarted or the leader adds it again.
+// With an external etcd, the members are the running nodes. Each one stores its record in a key that
+// etcd deletes when the node's lease expires. A node becomes a member simply by starting. If the
+// leader removes it, it stays out until its process is restarted or the leader adds it again.
 
 // Members implements [raftstore.Engine].
 func (e *Engine) Members() []raftstore.Member {
@@ -23,7 +23,7 @@ func (e *Engine) Members() []raftstore.Member {
 	return *e.members.Load()
 }
 
-// register makes this node a member. If it was one already, it keeps its vote, or lack of one.
+// register makes this node a member. If it is already a member, it keeps its voter status.
 func (e *Engine) register(ctx context.Context, lease clientv3.LeaseID) error {
 	for done := e.removed || e.cfg.Embedded != nil; !done; {
 		res, err := e.read(ctx, memberKey(e.cfg.Self.ID))
@@ -49,8 +49,9 @@ func (e *Engine) register(ctx context.Context, lease clientv3.LeaseID) error {
 	return nil
 }
 
-// claimRecord ties this node's record to its lease. It returns false if the record has changed since
-// the revision, which happens if the lease of the node's previous process ended just then.
+// claimRecord attaches this node's record to its lease. It returns false if the record has changed
+// since the given revision, which can happen if the lease of the node's previous process has just
+// expired.
 func (e *Engine) claimRecord(ctx context.Context, lease clientv3.LeaseID, me raftstore.Member, revision int64) (done bool, err error) {
 	key := memberKey(me.ID)
 	res, err := e.commit(ctx, txn{
@@ -60,8 +61,8 @@ func (e *Engine) claimRecord(ctx context.Context, lease clientv3.LeaseID, me raf
 	return err == nil && res.Succeeded, err
 }
 
-// followOwnRecord handles changes of this node's record by others. It claims a record that the leader
-// wrote, and notes if the leader removed the node.
+// followOwnRecord handles changes that others make to this node's record. If the leader has written
+// the record, this node claims it. If the leader has deleted it, this node marks itself as removed.
 func (v *leadershipView) followOwnRecord(ctx context.Context, events []*clientv3.Event) error {
 	e := v.engine
 	for _, ev := range events {
@@ -72,7 +73,7 @@ func (v *leadershipView) followOwnRecord(ctx context.Context, events []*clientv3
 			left, err := e.cfg.Client.TimeToLive(try, v.lease)
 			cancel()
 			if err != nil || left.TTL < 0 {
-				return errors.Join(errLease, err) // etcd deleted the record because the lease ended
+				return errors.Join(errLease, err) // etcd deleted the record because the lease expired
 			}
 			e.removed = true
 			e.cfg.Logger.Warn("this node was removed from its cluster: it cannot lead until it is added again or restarted")
@@ -123,16 +124,17 @@ func (e *Engine) RemoveMember(ctx context.Context, id string) error {
 	return nil
 }
 
-// changeMember changes the record of a member. When it returns, Members has the change if this node
-// still leads.
+// changeMember modifies a member's record. When it returns, Members reflects the change, provided
+// that this node is still the leader.
 func (l *leader) changeMember(ctx context.Context, op clientv3.Op) error {
 	res, err := l.write(ctx, txn{then: []clientv3.Op{op}})
 	if err != nil {
 		return err
 	}
 	if op.IsDelete() && res.Responses[0].GetResponseDeleteRange().Deleted == 0 {
-		// An earlier attempt deleted the record, or its lease has ended. The watch reports the deletion
-		// with an older revision than that of this transaction, so that awaitRevision would wait forever.
+		// The record is already gone, because an earlier attempt deleted it or its lease expired. The watch
+		// reports that deletion at an older revision than this transaction's, so awaitRevision would wait
+		// forever.
 		l.view.dropKey(string(op.KeyBytes()))
 	} else {
 		l.awaitRevision(ctx, res.Header.Revision)
@@ -140,10 +142,10 @@ func (l *leader) changeMember(ctx context.Context, op clientv3.Op) error {
 	if l.ended == nil {
 		l.view.publish(true)
 	}
-	return nil // the record is changed, even if the term has ended since
+	return nil // the record has been changed, even if the term has since ended
 }
 
-// awaitRevision waits until the view is current up to a revision, or the term has ended.
+// awaitRevision waits until the view reflects the given revision, or until the term ends.
 func (l *leader) awaitRevision(ctx context.Context, revision int64) {
 	for l.leadershipRevision < revision && l.ended == nil {
 		select {

@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	// requestTimeout is the shortest timeout of an attempt. The timeout grows with each retry and with the
+	// requestTimeout is the minimum timeout for an attempt. The timeout grows with each retry and with the
 	// latency of recent requests, because resending an entry to a slow etcd only adds to its load.
 	requestTimeout = time.Second
 
-	// retryDelay is the time between two attempts, and retryLimit is the time after which none is started.
+	// retryDelay is the backoff between attempts. No new attempt starts after retryLimit.
 	retryDelay = 100 * time.Millisecond
 	retryLimit = 10 * time.Second
 )
@@ -26,7 +26,7 @@ const (
 // retry calls attempt until it succeeds or fails permanently, ctx is cancelled, or retryLimit has passed.
 // The error wraps ErrUnknown if any attempt may have taken effect.
 func (e *Engine) retry(ctx context.Context, attempt func(context.Context) error) error {
-	ctx = clientv3.WithRequireLeader(ctx) // a partitioned member then fails at once
+	ctx = clientv3.WithRequireLeader(ctx) // makes a partitioned member fail the request immediately
 	for began, unknown := time.Now(), false; ; {
 		sent, usual := time.Now(), time.Duration(e.latency.Load())
 		try, cancel := context.WithTimeout(ctx, max(requestTimeout, min(4*usual, retryLimit/2), sent.Sub(began)/2))
@@ -69,8 +69,8 @@ type txn struct {
 	then, orelse []clientv3.Op
 }
 
-// commit sends a transaction, with retries. Like the errors of Append, its error wraps ErrNotLeader if the
-// transaction will never be applied, and otherwise ErrUnknown.
+// commit sends a transaction, with retries. As with Append, the error wraps ErrNotLeader if the
+// transaction will never be applied, and ErrUnknown otherwise.
 func (e *Engine) commit(ctx context.Context, t txn) (res *clientv3.TxnResponse, err error) {
 	err = e.retry(ctx, func(ctx context.Context) (err error) {
 		res, err = e.kv.Txn(ctx).If(t.when...).Then(t.then...).Else(t.orelse...).Commit()
@@ -99,25 +99,25 @@ func (e *Engine) read(ctx context.Context, key string, opts ...clientv3.OpOption
 
 var errWatchEnded = errors.New("etcd ended the watch")
 
-// A watch receives the changes of some keys in order, until it is closed.
+// A watch receives changes to a range of keys in order, until it is closed.
 type watch struct {
 	responses clientv3.WatchChan
 	close     func()
 }
 
-// watch starts a watch at a revision. It ends if the member of etcd that serves it loses contact with
-// the other members.
+// watch starts a watch at the given revision. The watch fails if the etcd member that serves it is
+// partitioned from the other members.
 func (e *Engine) watch(ctx context.Context, revision int64, key string, opts ...clientv3.OpOption) watch {
 	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
 	responses := e.watcher.Watch(ctx, key, append(opts, clientv3.WithRev(revision), clientv3.WithFragment())...)
 	return watch{responses, func() {
 		cancel()
-		for range responses { // until etcd's client closes the channel
+		for range responses { // drain until the etcd client closes the channel
 		}
 	}}
 }
 
-// watchError returns an error if a response of a watch has no events.
+// watchError returns the error in a watch response, if any. ok is false if the watch's channel was closed.
 func watchError(res clientv3.WatchResponse, ok bool) error {
 	switch err := res.Err(); {
 	case !ok:

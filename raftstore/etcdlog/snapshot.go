@@ -12,20 +12,20 @@ import (
 	"coordd.dev/raftstore/internal/trigger"
 )
 
-// A manifest describes the snapshots that exist. The zero value means that there is none.
+// A manifest describes the stored snapshots. The zero value means that there are none.
 type manifest struct {
 	Index    uint64 `json:"index"` // the last entry in the snapshot
 	Name     string `json:"name"`
 	Chunks   int    `json:"chunks"`
 	Bytes    int64  `json:"bytes"`
-	CRC32C   uint32 `json:"crc32c"`             // of the whole snapshot
+	CRC32C   uint32 `json:"crc32c"`             // checksum of the whole snapshot
 	Previous string `json:"previous,omitempty"` // the name of the previous snapshot, if it was retained
 }
 
 // A position identifies a snapshot by its last entry and by the term in which it was taken.
 type position struct{ index, term uint64 }
 
-// name returns the start of the snapshot's name. Later snapshots have greater names.
+// name returns the prefix of the snapshot's name. Names sort in the order in which the snapshots were taken.
 func (p position) name() string { return number(p.index) + "-" + number(p.term) }
 
 var errNoRoom = errors.New("etcd has no room for a snapshot: delete data, compact etcd's history, or raise its quota")
@@ -33,15 +33,15 @@ var errNoRoom = errors.New("etcd has no room for a snapshot: delete data, compac
 // A snapshotJob writes one snapshot to etcd, or makes room for one.
 type snapshotJob struct {
 	leader  *leader
-	waiters []chan error   // callers that wait for the snapshot
-	grown   trigger.Growth // what the snapshot replaces
+	waiters []chan error   // callers waiting for the snapshot
+	grown   trigger.Growth // the log growth that the snapshot covers
 	done    chan struct{}
 
 	// The following fields belong to the writing goroutine until done is closed.
 	published manifest // the manifest in etcd
-	manifest  manifest // the one that this job publishes
-	first     uint64   // the first entry in the log, before and then after the truncation
-	trailing  uint64   // how many entries before the snapshot stay in the log
+	manifest  manifest // the manifest that this job publishes
+	first     uint64   // index of the first log entry; updated after the truncation
+	trailing  uint64   // number of entries to retain before the snapshot's index
 	err       error
 }
 
@@ -54,8 +54,7 @@ func (j *snapshotJob) finished() <-chan struct{} {
 	return j.done
 }
 
-// startSnapshot begins to write a snapshot if one is due or requested, unless one is being written
-// already.
+// startSnapshot starts writing a snapshot if one is due or requested and none is in progress.
 func (l *leader) startSnapshot(ctx context.Context) {
 	e := l.engine
 	if l.writing != nil {
@@ -71,7 +70,7 @@ func (l *leader) startSnapshot(ctx context.Context) {
 	}
 	switch {
 	case e.applied == l.manifest.Index:
-		answerAll(l.snapshotWaiters, nil) // the snapshot that exists has all entries
+		answerAll(l.snapshotWaiters, nil) // the existing snapshot already covers all entries
 	case s.fitsSnapshot():
 		next := manifest{Index: e.applied, Name: position{e.applied, l.term}.name() + "-" + number(l.snapshotsBegun)}
 		if l.manifest.Bytes <= s.percent(maxPreviousPercent) {
@@ -111,14 +110,14 @@ func (l *leader) remeasure() {
 	signal(l.engine.tracker.request)
 }
 
-// finishSnapshot handles the result of the snapshot that was written.
+// finishSnapshot handles the result of a finished snapshot job.
 func (l *leader) finishSnapshot() {
 	j := l.writing
 	l.writing = nil
 	e := l.engine
 	switch {
 	case errors.Is(j.err, errDeposed), errors.Is(j.err, raftstore.ErrUnknown):
-		l.ended = j.err // this leader no longer knows the manifest
+		l.ended = j.err // this leader no longer knows which manifest is stored
 		e.grown.Entries += j.grown.Entries
 		e.grown.Bytes += j.grown.Bytes
 		fallthrough
@@ -133,8 +132,8 @@ func (l *leader) finishSnapshot() {
 	answerAll(j.waiters, j.err)
 }
 
-// abandonSnapshots waits for the writing goroutine, whose ctx has ended, and answers all callers that
-// wait for a snapshot.
+// abandonSnapshots waits for the writing goroutine, whose ctx must already be cancelled, and responds to
+// all callers that are waiting for a snapshot.
 func (l *leader) abandonSnapshots() {
 	if l.writing != nil {
 		<-l.writing.done
@@ -149,8 +148,8 @@ func answerAll(waiters []chan error, err error) {
 	}
 }
 
-// write writes the chunks and then the manifest, which makes the snapshot valid. After that it deletes
-// what is no longer needed.
+// write writes the chunks and then the manifest, which makes the snapshot valid. It then deletes the
+// entries and snapshots that are no longer needed.
 func (j *snapshotJob) write(ctx context.Context, state raftstore.Snapshot) error {
 	w := &chunkWriter{ctx: ctx, job: j}
 	if err := state.Persist(w); err != nil {
@@ -165,7 +164,8 @@ func (j *snapshotJob) write(ctx context.Context, state raftstore.Snapshot) error
 	return j.truncate(ctx, j.manifest.Previous, j.manifest.Name)
 }
 
-// sameManifest returns the condition that the manifest is the one that this leader read or wrote last.
+// sameManifest returns a condition that holds if the manifest is unchanged since this leader last read or
+// wrote it.
 func (j *snapshotJob) sameManifest() clientv3.Cmp {
 	if j.published == (manifest{}) {
 		return clientv3.Compare(clientv3.CreateRevision(keyManifest), "=", 0)
@@ -185,7 +185,7 @@ func (j *snapshotJob) publishManifest(ctx context.Context) error {
 	}
 	if !res.Succeeded {
 		kvs := res.Responses[0].GetResponseRange().Kvs
-		if len(kvs) == 0 || string(kvs[0].Value) != encode(j.manifest) { // an earlier attempt has not written it either
+		if len(kvs) == 0 || string(kvs[0].Value) != encode(j.manifest) { // no earlier attempt wrote it either
 			return errDeposed
 		}
 	}
@@ -193,13 +193,14 @@ func (j *snapshotJob) publishManifest(ctx context.Context) error {
 	return nil
 }
 
-// truncate truncates the log behind the published snapshot. It also deletes the snapshots, complete or
-// abandoned, whose names are less than before or than the published one's. It keeps the published snapshot,
-// and the one named previous.
+// truncate deletes the log entries that the published snapshot covers, except for the trailing ones. It
+// also deletes old snapshots, whether complete or abandoned. A snapshot is old if its name sorts below the
+// published snapshot's name or below the before argument. The published snapshot and the one given as
+// previous are kept.
 //
-// A duplicate of the transaction may arrive late. It therefore requires that the manifest is unchanged and
-// that first would not move backwards. It also deletes no chunks with later names, which may belong to a
-// snapshot in progress.
+// A duplicate of the transaction might arrive late. The transaction therefore requires that the manifest
+// is unchanged and that "first" does not move backwards. It never deletes chunks with later names, which
+// may belong to a snapshot in progress.
 func (j *snapshotJob) truncate(ctx context.Context, previous, before string) error {
 	e := j.leader.engine
 	first := j.first
@@ -232,17 +233,17 @@ func (j *snapshotJob) truncate(ctx context.Context, previous, before string) err
 	return nil
 }
 
-// trailingEntries decides how many of the last entries stay in the log when it is truncated. It
-// limits their number and their total size, because thousands of large entries would fill an etcd.
+// trailingEntries decides how many of the latest entries to retain when the log is truncated. It limits
+// both their number and their total size, because thousands of large entries could fill etcd.
 type trailingEntries struct {
-	maxEntries uint64 // the limit for their number
-	maxBytes   int64  // the limit for their total size
+	maxEntries uint64 // limit on the number of entries
+	maxBytes   int64  // limit on their total size
 
-	sizes []int // of the entries that may stay, the oldest first
+	sizes []int // sizes of the entries that may be retained, oldest first
 	sum   int64
 }
 
-// add adds the next entry, and drops the oldest ones above the limits.
+// add adds the next entry, and drops the oldest entries until the rest are within the limits.
 func (t *trailingEntries) add(size int) {
 	t.sizes = append(t.sizes, size)
 	t.sum += int64(size)
@@ -253,7 +254,7 @@ func (t *trailingEntries) add(size int) {
 	t.sizes = t.sizes[drop:]
 }
 
-// count returns how many entries may stay, if their total size must also be at most limit.
+// count returns how many entries to retain, given an additional limit on their total size.
 func (t *trailingEntries) count(limit int64) uint64 {
 	drop := 0
 	for sum := t.sum; sum > limit; drop++ {

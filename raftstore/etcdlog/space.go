@@ -30,17 +30,17 @@ const (
 	snapshotPercent      = 90
 	ceilingPercent       = 95
 
-	// These limit the parts of the log, also as percentages of the quota.
-	maxLogPercent      = 7 // growth that counts as reaching Config.SnapshotBytes
-	minLogPercent      = 2 // gain that justifies an early snapshot
+	// These limits apply to parts of the log, and are also percentages of the quota.
+	maxLogPercent      = 7 // cap on Config.SnapshotBytes
+	minLogPercent      = 2 // space that an early snapshot must free to be worthwhile
 	maxTrailingPercent = 2
 	maxPreviousPercent = 5 // the previous snapshot, which followers may still be reading
 
 	historyLifetime = 10 * time.Minute
 	minPace         = 16 << 10 // bytes per second; lets clients release what they hold even above the ceiling
 
-	// entryOverhead is what etcd stores for an entry besides its data: two keys with their metadata, and
-	// later a tombstone.
+	// entryOverhead is the space that etcd uses for an entry in addition to its data: two keys with their
+	// metadata, and later a tombstone.
 	entryOverhead = 384
 
 	// negligibleSnapshot is the size below which a snapshot is taken regardless of space.
@@ -60,7 +60,7 @@ type Sizer interface {
 // A space describes etcd's database. All sizes are in bytes.
 type space struct {
 	quota     int64 // 0 if it is unknown
-	inUse     int64 // by all clients, including history; 0 if it is unknown
+	inUse     int64 // space used by all clients, including history; 0 if it is unknown
 	state     int64 // size of the next snapshot
 	reclaimed bool  // etcd has compacted what the latest truncation deleted
 }
@@ -96,7 +96,7 @@ func (e *Engine) recordWrite(n int) {
 	}
 }
 
-// space returns the latest measurement, plus the writes since.
+// space returns the latest measurement, adjusted for the writes since then.
 func (e *Engine) space() space {
 	m := e.measurement.Load()
 	s := m.space

@@ -21,8 +21,9 @@ const (
 	// database every 100 ms.
 	sizeDelay = 120 * time.Millisecond
 
-	// maxStatusFailures is how often in a row etcd may serve reads but not its status before its usage counts
-	// as unknown. Snapshots wait for a measurement, so they would otherwise stop.
+	// maxStatusFailures is the number of consecutive failed status requests after which etcd's usage is
+	// treated as unknown, provided that reads still work. Snapshots wait for a measurement, so without this
+	// limit they would stop.
 	maxStatusFailures = 3
 )
 
@@ -68,7 +69,7 @@ func (e *Engine) updateStats(ctx context.Context) {
 	}
 }
 
-// measure updates a copy of the previous measurement.
+// measure updates m, which is a copy of the previous measurement.
 func (e *Engine) measure(ctx context.Context, m *measurement, history *historyMonitor) error {
 	ctx, cancel := context.WithTimeout(clientv3.WithRequireLeader(ctx), statsEvery)
 	defer cancel()
@@ -126,8 +127,8 @@ func (e *Engine) measureEtcd(ctx context.Context, m *measurement) error {
 	return nil
 }
 
-// statusFailed handles an etcd that has served a read but not its status. It returns err if the failure may be
-// transient. Otherwise it records that the usage is unknown.
+// statusFailed handles a status request that failed even though a read succeeded. It returns err if the
+// failure may be transient. Otherwise, it records that the usage is unknown.
 func (e *Engine) statusFailed(m *measurement, err error) error {
 	denied := errors.Is(err, rpctypes.ErrPermissionDenied)
 	if e.tracker.failures++; !denied && e.tracker.failures < maxStatusFailures {
@@ -145,7 +146,8 @@ func (e *Engine) statusFailed(m *measurement, err error) error {
 	return nil
 }
 
-// reclaim finds out whether etcd has compacted the latest truncation, and helps etcd to free that space.
+// reclaim checks whether etcd has compacted its history past the latest truncation, and prompts etcd to
+// free that space.
 func (e *Engine) reclaim(ctx context.Context, m *measurement, log logState) {
 	m.space.reclaimed = log.truncatedAt == 0
 	if !m.space.reclaimed {
@@ -153,7 +155,7 @@ func (e *Engine) reclaim(ctx context.Context, m *measurement, log logState) {
 		m.space.reclaimed = errors.Is(err, rpctypes.ErrCompacted)
 	}
 	if !m.space.reclaimed && log.truncatedAt <= m.revision {
-		e.compact(ctx, log.truncatedAt) // the attempt after the truncation has failed
+		e.compact(ctx, log.truncatedAt) // retry, because the compaction after the truncation failed
 	}
 	if log.revision == m.revision && m.space.inUse > m.space.percent(earlySnapshotPercent) {
 		// etcd counts freed pages as used until it writes again, so rewrite a key without changing it.
