@@ -55,11 +55,11 @@ type round struct {
 	err  error // set before done is closed
 }
 
-// A roundQueue passes the rounds of one leadership to the goroutine that runs them.
+// A roundQueue passes rounds to the goroutine that runs them. Each period of leadership has its own queue.
 type roundQueue struct {
 	term uint64
 	wake chan struct{} // holds one value while next is set
-	next *round        // has callers and has not begun; guarded by Log.mu
+	next *round        // has callers but has not started; guarded by Log.mu
 }
 
 // joinRound returns the next round of leadership checks. A caller must never join a round that is
@@ -106,7 +106,7 @@ func (l *Log) startRounds(ctx context.Context, term uint64) (stop func()) {
 	}
 }
 
-// runRounds runs one round after the other until ctx ends.
+// runRounds runs rounds, one at a time, until ctx is cancelled.
 func (l *Log) runRounds(ctx context.Context, q *roundQueue) {
 	for {
 		select {
@@ -119,7 +119,7 @@ func (l *Log) runRounds(ctx context.Context, q *roundQueue) {
 	}
 }
 
-// takeRound returns the next round, or nil. Later callers get another one.
+// takeRound removes and returns the next round, or nil. Later callers join a new round.
 func (l *Log) takeRound(q *roundQueue) *round {
 	l.mu.Lock()
 	defer l.mu.Unlock()

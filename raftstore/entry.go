@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// The encoding of an entry, version 1:
+// An entry is encoded as follows (version 1):
 //
 //	byte     version
 //	uint32   CRC-32C of everything that follows, little endian
@@ -18,8 +18,8 @@ import (
 //	uvarint  number of commands
 //	         each command: uvarint length, bytes
 //
-// Raft and its stores do not verify what they read. With this checksum every node verifies each entry
-// before it applies it.
+// Raft and its stores do not verify the data that they read. The checksum lets every node verify an
+// entry before applying it.
 const (
 	entryVersion = 1
 	entryHeader  = 1 + crc32.Size
@@ -94,8 +94,8 @@ func CheckEntryVersion(b []byte) error {
 	return nil
 }
 
-// decodeBody decodes the part that the checksum covers. It checks every length, because a matching
-// checksum does not prove that the writer was correct.
+// decodeBody decodes the part of an entry that the checksum covers. It checks every length, because a
+// matching checksum does not prove that the writer was correct.
 func decodeBody(b []byte) (Entry, error) {
 	var head [3]uint64 // term, increment, number of commands
 	for i := range head {
@@ -108,7 +108,7 @@ func decodeBody(b []byte) (Entry, error) {
 	if head[1] > math.MaxInt64 {
 		return Entry{}, fmt.Errorf("%w: clock increment %d is out of range", ErrEntryDamaged, head[1])
 	}
-	if head[2] > uint64(len(b)) { // each command has at least one byte, its length
+	if head[2] > uint64(len(b)) { // each command takes at least one byte, for its length
 		return Entry{}, fmt.Errorf("%w: %d commands cannot fit in %d bytes", ErrEntryDamaged, head[2], len(b))
 	}
 	e := Entry{Term: head[0], Increment: time.Duration(head[1])}

@@ -52,7 +52,7 @@ type gatherer struct {
 	active   [8]int // commands in flight or queued when each recent entry completed
 	wanted   int    // target size of the last batch; 0 if it did not wait for all callers
 	credit   int
-	rest     int // entries until the next attempt
+	rest     int // entries to skip before waiting for all callers again
 	lastRest int
 }
 

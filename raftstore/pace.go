@@ -6,8 +6,8 @@ import "time"
 // commands. It never delays ticks, background commands or those with urgency [Ahead], so leases can still be
 // renewed and data can still be deleted.
 type Pacer interface {
-	// Pace returns how many bytes per second the engine can store, or 0 if there is no limit, and the
-	// number of bytes that each entry takes in addition to its commands. It does not block.
+	// Pace returns the number of bytes per second that the engine can store, or 0 if there is no limit. It also
+	// returns the storage overhead per entry, in bytes. It does not block.
 	Pace() (bytesPerSecond, entryOverhead int64)
 }
 
@@ -19,13 +19,14 @@ const (
 	maxPaceDelay = 5 * time.Second
 )
 
-// A throttle holds the proposer to its engine's pace. The zero value imposes no limit.
+// A throttle limits the proposer to its engine's pace. The zero value imposes no limit.
 type throttle struct {
 	pacer Pacer            // nil if the engine is not a Pacer
 	ready <-chan time.Time // receives when queued commands may proceed; nil if they already may
 }
 
-// take is like fairQueue.take, but takes only as much as the pace allows, and starts the delay that follows.
+// take is like fairQueue.take, but takes only as much as the pace allows, and then starts the delay before
+// the next batch.
 func (t *throttle) take(q *fairQueue, batch []command, limit int) []command {
 	var rate, size int64
 	if t.pacer != nil {

@@ -64,13 +64,13 @@ func (c *command) load() int { return max(len(c.data), c.weight) }
 // A queue is a FIFO queue of commands. The zero value is an empty queue.
 type queue struct {
 	commands []command
-	head     int // index of the oldest command; the elements before it are empty
+	head     int // index of the oldest command; the elements before it are unused
 }
 
 func (q *queue) len() int { return len(q.commands) - q.head }
 
 func (q *queue) push(c command) {
-	if q.head > 0 && len(q.commands) == cap(q.commands) { // reuse the empty elements
+	if q.head > 0 && len(q.commands) == cap(q.commands) { // reuse the space before head
 		n := copy(q.commands, q.commands[q.head:])
 		clear(q.commands[n:])
 		q.commands, q.head = q.commands[:n], 0
@@ -142,7 +142,7 @@ func (f *fairQueue) push(source Source, c command) {
 
 // addTurn puts a queue at the end of the rotation.
 func (f *fairQueue) addTurn(q *sourceQueue) {
-	if f.head > 0 && len(f.rotation) == cap(f.rotation) { // reuse the empty elements
+	if f.head > 0 && len(f.rotation) == cap(f.rotation) { // reuse the space before head
 		n := copy(f.rotation, f.rotation[f.head:])
 		clear(f.rotation[n:])
 		f.rotation, f.head = f.rotation[:n], 0
