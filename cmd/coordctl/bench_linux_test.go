@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -45,7 +44,7 @@ func TestBenchInterrupted(t *testing.T) {
 		t.Fatal(err)
 	}
 	screen.until(t, "")
-	if err := cmd.Wait(); cmd.ProcessState.ExitCode() != 128+int(syscall.SIGINT) {
+	if err := cmd.Wait(); !wasInterrupted(cmd) {
 		t.Errorf("coordctl: %v", err)
 	}
 	_, result, _ := strings.Cut(screen.seen.String(), "\r\x1b[K")
@@ -57,7 +56,7 @@ func TestBenchInterrupted(t *testing.T) {
 	}
 }
 
-// If a call gets no answer, a second press Ctrl-C to exit now. Here another client keeps the lock.
+// If a call gets no answer, a second Ctrl-C exits immediately. Here another client keeps the lock.
 func TestBenchInterruptedTwice(t *testing.T) {
 	cluster := newCluster(t)
 	screen, tty := openTerminal(t)
@@ -81,7 +80,7 @@ func TestBenchInterruptedTwice(t *testing.T) {
 		screen.until(t, text)
 	}
 	_ = cmd.Wait() // the state says how it ended
-	if status, ok := cmd.ProcessState.Sys().(syscall.WaitStatus); !ok || status.Signal() != syscall.SIGINT {
+	if !wasInterrupted(cmd) {
 		t.Errorf("coordctl ended with %v", cmd.ProcessState)
 	}
 }

@@ -13,8 +13,8 @@ func TestCleanupAsksOnATerminal(t *testing.T) {
 	}
 	for _, c := range []struct {
 		keys, want string
-		code       int
-	}{{"\n", "nothing was changed", app.ExitFailed}, {"\x03", "", 130}, {"y\n", "deleted 1 map", 0}} {
+		code       int // -1 if SIGINT terminates coordctl
+	}{{"\n", "nothing was changed", app.ExitFailed}, {"\x03", "", -1}, {"y\n", "deleted 1 map", 0}} {
 		screen, tty := openTerminal(t)
 		cmd := coordctl(target, "delete", "map", "--prefix", "a/")
 		screen.run(t, tty, cmd)
@@ -23,7 +23,7 @@ func TestCleanupAsksOnATerminal(t *testing.T) {
 			t.Fatal(err)
 		}
 		screen.until(t, c.want)
-		if err := cmd.Wait(); cmd.ProcessState.ExitCode() != c.code {
+		if err := cmd.Wait(); cmd.ProcessState.ExitCode() != c.code || wasInterrupted(cmd) != (c.code == -1) {
 			t.Errorf("after %q: %v, want exit code %d", c.keys, err, c.code)
 		}
 	}

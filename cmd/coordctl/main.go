@@ -23,9 +23,10 @@ func main() {
 	setVersion()
 	stopReaping := process.ReapOrphans()
 	a := &app.App{Args: os.Args[1:], Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Environ: os.Environ(), Version: version}
-	code := a.Execute(context.Background(), rootCommand(a))
+	ctx, exit := app.WithExit(context.Background())
+	code := a.Execute(ctx, rootCommand(a))
 	stopReaping()
-	os.Exit(code)
+	exit(code)
 }
 
 // rootCommand returns the tree of all commands.
@@ -49,7 +50,11 @@ Exit codes for all other subcommands:
   0  success                   4  held by another client
   1  failure                   5  rejected by the cluster
   2  invalid usage             6  cluster unavailable
-  3  not found               124  timed out`,
+  3  not found               124  timed out
+
+After Ctrl-C in a terminal, coordctl releases what it holds and then terminates with
+SIGINT, so that a calling script stops too. If the command that it runs handles the
+signal, coordctl returns that command's exit code instead.`,
 		Example: `  coordctl lock deploy -- echo "deploying"
   coordctl lock -w 1s deploy -- echo "deploying"
   coordctl sem --limit 4 build -- echo "building"

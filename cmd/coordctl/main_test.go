@@ -34,7 +34,9 @@ func TestMain(m *testing.M) {
 		// coordctl gets a session of its own, so that the tests do the same with and without a
 		// terminal. Under ttyin it already leads a session with a terminal, and Setsid fails.
 		"coordctl": func() {
-			_, _ = syscall.Setsid()
+			if os.Getenv(envKeepTerminal) == "" {
+				_, _ = syscall.Setsid()
+			}
 			if os.Getenv(envPatient) != "" {
 				os.Args = append(os.Args[:1:1], patient(os.Args[1:])...)
 			}
@@ -45,6 +47,9 @@ func TestMain(m *testing.M) {
 
 // envPatient makes coordctl apply patient to its arguments.
 const envPatient = "COORDCTL_TEST_PATIENT"
+
+// envKeepTerminal makes coordctl stay in the session of the shell that starts it.
+const envKeepTerminal = "COORDCTL_TEST_KEEP_TERMINAL"
 
 // patient returns a command line that a stall of the machine does not disturb: coordctl waits a minute for
 // each answer, and runs a command with a lease of an hour. Flags that args has take precedence.

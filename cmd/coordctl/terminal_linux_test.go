@@ -158,7 +158,7 @@ func TestDescribeWatchRewritesTerminal(t *testing.T) {
 		t.Fatal(err)
 	}
 	screen.until(t, "")
-	if err := cmd.Wait(); cmd.ProcessState.ExitCode() != 128+int(syscall.SIGINT) {
+	if err := cmd.Wait(); !wasInterrupted(cmd) {
 		t.Errorf("coordctl: %v", err)
 	}
 }

@@ -196,7 +196,12 @@ func (j *job) checkCancel(p place, e ending) {
 	if j.runner.name == "cron" || j.script.name == "trap" {
 		want = 0
 	}
-	if <-j.exited; j.cmd.ProcessState.ExitCode() != want {
+	<-j.exited
+	if p == inTerminal && e.signal == syscall.SIGINT && j.script.name != "trap" { // coordctl re-raises it
+		if status, _ := j.cmd.ProcessState.Sys().(syscall.WaitStatus); status.Signal() != syscall.SIGINT {
+			j.t.Errorf("coordctl: %v, want termination by SIGINT", j.cmd.ProcessState)
+		}
+	} else if j.cmd.ProcessState.ExitCode() != want {
 		j.t.Errorf("coordctl: %v, want exit status %d", j.cmd.ProcessState, want)
 	}
 }

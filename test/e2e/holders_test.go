@@ -176,7 +176,9 @@ func TestElectedProcessIsKilled(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	c := daemons.StartForTest(t, 3)
-	observer := startClient(t, c, exec.CommandContext(ctx, coordctlBinary(t), "--timeout", "60", "-o", "json", "elect", "--observe", "primary"))
+	observe := exec.CommandContext(ctx, coordctlBinary(t), "--timeout", "60", "-o", "json", "elect", "--observe", "primary")
+	observe.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // in a terminal, it would re-raise SIGINT
+	observer := startClient(t, c, observe)
 	expectElection(t, observer, "vacant", "", "0")
 
 	a := startRole(ctx, t, c, "campaign", "E2E_NAME=a", "E2E_TTL="+awaitedTTL.String())

@@ -162,7 +162,8 @@ func runBench(ctx context.Context, a *app.App, o options) error {
 		return errors.Join(printResult(a, result), failed)
 	})
 	if failed != nil {
-		return failed // it counts more than a signal
+		app.SetInterrupted(ctx, errors.Is(err, app.ExitCode(app.ExitSignal+int(syscall.SIGINT))))
+		return failed // takes precedence over a signal's exit code
 	}
 	return err
 }

@@ -44,7 +44,8 @@ Signals are forwarded to COMMAND. With --grace, SIGTERM is forwarded only after 
 period, which gives COMMAND time to finish.
 
 Exit codes: 0 stopped by a signal, 125 coordctl failed, 126 COMMAND cannot be run,
-127 COMMAND was not found.`
+127 COMMAND was not found. After Ctrl-C in a terminal, coordctl terminates with SIGINT
+instead, unless COMMAND handled the signal.`
 
 // cronPrefix comes before NAME in the names of the lock and the map of a job. The rights of the server
 // know it too.

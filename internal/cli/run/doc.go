@@ -15,7 +15,7 @@
 //  1. The command runs without a shell and inherits the standard streams. coordctl writes its own messages
 //     to standard error, one line at a time, and never blocks on those writes. It is silent in normal operation.
 //  2. coordctl exits with the command's exit code, or 128+n if signal n terminated the command. Package app
-//     lists the other codes.
+//     lists the other codes. After Ctrl-C, coordctl re-raises SIGINT unless the command handled it; see [app.WithExit].
 //  3. The command exits before the lease can expire in the cluster. If the lease cannot be renewed, coordctl sends
 //     SIGTERM and then SIGKILL to the command and its subprocesses. --kill-after sets the interval between the two.
 //     SIGKILL is sent at the client's lease deadline, which is earlier than the cluster's. Surviving processes are

@@ -2,7 +2,6 @@ package run
 
 import (
 	"context"
-	"os"
 	"os/signal"
 	"sync"
 	"syscall"
@@ -29,11 +28,10 @@ func runWithTokens(ctx context.Context, a *app.App, o *Options, t tokenRequest) 
 			return fail
 		}
 	}
-	r := &runner{App: a, Options: o, targets: targets, signals: make(chan os.Signal, 16)}
+	r := &runner{App: a, Options: o, targets: targets}
 	r.claim = r.tokenClaim(t)
 	a.Log() // so that the last message cannot block either
-	process.CatchSignals(r.signals)
-	defer signal.Stop(r.signals)
+	defer r.catchSignals(ctx)()
 	if cmd != nil {
 		r.launcher = process.NewLauncher(a)
 		defer r.launcher.Close()
@@ -99,6 +97,7 @@ func (r *runner) runWithoutHold(cmd *process.Command) error {
 		OnWaiting:    r.reportWaiting,
 		OnLostSignal: r.reportLostSignal,
 	}.Supervise(child)
+	r.interrupt.RecordExit(child)
 	if reason == process.MaxRunOver {
 		return r.failure(r.timeUp(reason)+": "+humanize.Quote(r.argv[0])+" "+child.Outcome(), "", app.ExitTimeout)
 	}

@@ -26,6 +26,7 @@ type runner struct {
 	subject   string         // what messages are about, if not the name of the claim
 	ancestors lineage        // what the coordctl processes hold inside which this one runs
 	signals   chan os.Signal // for the command; before it runs, a signal ends the wait
+	interrupt *process.InterruptWatch
 	launcher  *process.Launcher
 	onLost    func(*client.LostError) // may be nil
 }
@@ -51,7 +52,7 @@ func withRunner(ctx context.Context, a *app.App, o *Options, claim Claim, run fu
 	if err != nil {
 		return &app.Failure{Action: envLineage, Reason: err.Error(), Hint: "unset this environment variable", Code: app.ExitCoordctl}
 	}
-	r := &runner{App: a, Options: o, claim: claim, targets: targets, ancestors: ancestors, signals: make(chan os.Signal, 16)}
+	r := &runner{App: a, Options: o, claim: claim, targets: targets, ancestors: ancestors}
 	ctx, err = client.ContextWithLineage(ctx, ancestors.ids()...)
 	if err != nil {
 		return &app.Failure{Action: envLineage, Reason: err.Error(), Hint: "unset this environment variable", Code: app.ExitCoordctl}
@@ -64,13 +65,23 @@ func withRunner(ctx context.Context, a *app.App, o *Options, claim Claim, run fu
 		return fail
 	}
 	a.Log() // so that the last message cannot block either
-	process.CatchSignals(r.signals)
-	defer signal.Stop(r.signals)
+	defer r.catchSignals(ctx)()
 	if !o.confined {
 		r.launcher = process.NewLauncher(a)
 		defer r.launcher.Close()
 	}
 	return run(r, ctx, cmd)
+}
+
+// catchSignals subscribes r to signals. Call stop after everything has been released.
+func (r *runner) catchSignals(ctx context.Context) (stop func()) {
+	r.signals = make(chan os.Signal, 16)
+	process.CatchSignals(r.signals)
+	r.interrupt = process.WatchInterrupts()
+	return func() {
+		signal.Stop(r.signals)
+		app.SetInterrupted(ctx, r.interrupt.Stop())
+	}
 }
 
 // acquireAndRun acquires r.claim, runs the command, and releases the claim.
@@ -124,7 +135,9 @@ func (r *runner) awaitCommand(s process.Supervisor, hold holdState, child *proce
 	signal.Notify(resizes, syscall.SIGWINCH)
 	defer signal.Stop(resizes)
 	s.Resizes = resizes
-	switch s.Supervise(child) {
+	reason := s.Supervise(child)
+	r.interrupt.RecordExit(child)
+	switch reason {
 	case process.HoldLost:
 		return r.lostError(hold, child.Outcome())
 	case process.MaxRunOver:

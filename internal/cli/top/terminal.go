@@ -13,6 +13,8 @@ import (
 	"github.com/gdamore/tcell/v3"
 	"github.com/gdamore/tcell/v3/color"
 	"golang.org/x/sys/unix"
+
+	"coordd.dev/internal/cli/app"
 )
 
 // A SignalError is returned by Run after Ctrl-C or a signal that ends a program.
@@ -43,12 +45,26 @@ func Run(ctx context.Context, c Config) (lastAction string, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	err = t.loop(ctx)
 	t.screen.Fini()
+	if t.ctrlC && app.InForeground() {
+		interruptGroup()
+	}
 	cancel()
 	t.calls.Wait()
 	if t.model.acting != nil {
 		lastAction = layout{ascii: c.ASCII}.clean((<-t.outcomes).text)
 	}
 	return lastAction, err
+}
+
+// interruptGroup sends SIGINT to the process group, so that a calling script stops. The terminal does
+// not do that while it is in raw mode.
+func interruptGroup() {
+	own := make(chan os.Signal, 1)
+	signal.Notify(own, syscall.SIGINT)
+	defer signal.Stop(own)
+	if syscall.Kill(0, syscall.SIGINT) == nil {
+		<-own // otherwise it could terminate coordctl before the last action has been reported
+	}
 }
 
 // openScreen switches to the alternate screen. It sends no query, because the answer may take long over
@@ -83,6 +99,7 @@ type terminal struct {
 	outcomes chan outcome    // has room for the one action that is under way
 	calls    sync.WaitGroup
 
+	ctrlC     bool // the user has pressed Ctrl-C
 	pasting   bool // the keys come from the clipboard, and must not start or confirm an action
 	suspended bool // the shell has the terminal
 	stopping  bool // SIGSTOP is sent, and SIGCONT has not arrived
@@ -210,6 +227,7 @@ func (t *terminal) handleEvent(ctx context.Context, event tcell.Event) (quit boo
 func (t *terminal) handleKey(ctx context.Context, e *tcell.EventKey) (quit bool, err error) {
 	switch {
 	case e.Key() == tcell.KeyCtrlC:
+		t.ctrlC = true
 		return true, &SignalError{syscall.SIGINT}
 	case t.pasting && (!t.model.searching || e.Key() != tcell.KeyRune):
 		return false, nil
