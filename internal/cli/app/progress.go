@@ -2,7 +2,6 @@ package app
 
 import (
 	"fmt"
-	"io"
 	"strings"
 	"time"
 )
@@ -12,7 +11,7 @@ import (
 type Progress struct {
 	Total int64 // 0 if it is unknown
 
-	stderr io.Writer
+	line   StatusLine
 	verb   string
 	format func(int64) string
 	done   int64
@@ -22,7 +21,7 @@ type Progress struct {
 // NewProgress starts tracking a task. The format function renders amounts of work, such as byte
 // counts.
 func (a *App) NewProgress(verb string, total int64, format func(int64) string) *Progress {
-	return &Progress{Total: total, stderr: a.Stderr, verb: verb, format: format, next: time.Now().Add(QuietPeriod)}
+	return &Progress{Total: total, line: a.NewStatusLine(a.Stderr), verb: verb, format: format, next: time.Now().Add(QuietPeriod)}
 }
 
 // Add records n units of completed work.
@@ -47,15 +46,7 @@ func (p *Progress) Write(b []byte) (int, error) {
 }
 
 // Show replaces the progress line with text.
-func (p *Progress) Show(text string) {
-	if IsTerminal(p.stderr) {
-		fmt.Fprintf(p.stderr, "\rcoordctl: %s: %s\x1b[K", p.verb, text)
-	}
-}
+func (p *Progress) Show(text string) { p.line.Show(p.verb, text) }
 
 // End clears the progress line.
-func (p *Progress) End() {
-	if IsTerminal(p.stderr) {
-		fmt.Fprint(p.stderr, "\r\x1b[K")
-	}
-}
+func (p *Progress) End() { p.line.Clear() }

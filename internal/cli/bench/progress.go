@@ -15,10 +15,11 @@ const (
 	benchBarSize = 20 // characters
 )
 
-// showProgress keeps a line about a load on the terminal, if standard error is one. end removes
-// it. ctx is that of the load, which a signal ends.
+// showProgress displays the workload's progress on the terminal until end is called. ctx is the
+// workload's context, which a signal cancels.
 func showProgress(ctx context.Context, a *app.App, l *workload) (end func()) {
-	if !app.IsTerminal(a.Stderr) {
+	line := a.NewStatusLine(a.Stderr)
+	if !line.Enabled() {
 		return func() {}
 	}
 	stop, done := make(chan struct{}), make(chan struct{})
@@ -31,14 +32,14 @@ func showProgress(ctx context.Context, a *app.App, l *workload) (end func()) {
 			select {
 			case <-ticker.C:
 			case <-stop:
-				fmt.Fprint(a.Stderr, "\r\x1b[K")
+				line.Clear()
 				return
 			}
 			now := time.Now()
 			_, passes := l.ended()
 			rate := float64(passes-before) / now.Sub(last).Seconds()
 			last, before = now, passes
-			fmt.Fprintf(a.Stderr, "\rcoordctl: %s\x1b[K", l.options.progressText(now.Sub(began), rate, ctx.Err() != nil))
+			line.Show(benchAction, l.options.progressText(now.Sub(began), rate, ctx.Err() != nil))
 		}
 	}()
 	return func() {
