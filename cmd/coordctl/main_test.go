@@ -205,7 +205,7 @@ var slowClusterMessages = regexp.MustCompile(
 
 // noAnswerMessages are the failures to acquire something if the cluster does not say within a second
 // who holds it.
-var noAnswerMessages = regexp.MustCompile(`(?m)^coordctl: .*: (not .*|would have to wait|gave up .*): (the cluster did not report .*|no response from the cluster)$`)
+var noAnswerMessages = regexp.MustCompile(`(?m)^coordctl: .*: (not .*|would have to wait|gave up .*): (the cluster did not report .*|no response from the cluster|.*; try again)$`)
 
 func launch(ts *testscript.TestScript, name string, args []string) {
 	path := args[0]

@@ -10,7 +10,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/clipperhouse/displaywidth"
+	"golang.org/x/sys/unix"
+
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/internal/testenv/pty"
 )
 
@@ -31,6 +35,9 @@ func openTerminal(t *testing.T) (*terminal, *os.File) {
 func (s *terminal) run(t *testing.T, tty *os.File, cmd *exec.Cmd) {
 	t.Helper()
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = tty, tty, tty
+	if cmd.Env == nil {
+		cmd.Env = append(os.Environ(), "TERM=xterm")
+	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -140,6 +147,24 @@ func TestWaitLineIsRemovedFromTerminal(t *testing.T) {
 	last := screen.seen.String()[strings.LastIndex(screen.seen.String(), "\x1b[K"):]
 	if !strings.Contains(last, "mine") || strings.Contains(last, "waiting") {
 		t.Errorf("the terminal shows at the end %q", last)
+	}
+}
+
+// A line that wraps cannot be redrawn in place.
+func TestWaitLineFitsTerminal(t *testing.T) {
+	cluster := newCluster(t)
+	name := strings.Repeat("鍵", 30)
+	_, err := cluster.Dial(client.WithTTL(time.Hour)).Mutex(name).LockContext(t.Context())
+	testenv.Must(t, err)
+	const columns = 50
+	screen, tty := openTerminal(t)
+	testenv.Must(t, unix.IoctlSetWinsize(int(screen.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Col: columns, Row: 24}))
+	screen.run(t, tty, coordctl(cluster.Target(), "lock", name, "--", "true"))
+	screen.until(t, "\x1b[K")
+	line, _, _ := strings.Cut(screen.seen.String(), "\x1b[K")
+	line = line[strings.LastIndex(line, "\r")+1:]
+	if !strings.HasPrefix(line, "coordctl: waiting") || displaywidth.String(line) >= columns {
+		t.Errorf("the status line is %q", line)
 	}
 }
 

@@ -77,9 +77,10 @@ then does not count.
 Exit codes without --ack:
 
     0  received; with --follow, the channel is closed and empty
-    1  the channel is closed and empty
+    1  the channel is closed and empty, or an outage may have lost an element
     4  nothing to receive (with -n)
     5  rejected by the cluster
+    6  cluster unavailable
   124  timed out (with -w)
 
 The rest of this description, including the exit codes below, applies to --ack. If the
@@ -171,11 +172,13 @@ type receiver struct {
 	waitFlags
 	name    string
 	action  string
+	client  *client.Client
 	retrier app.Retrier
 	unknown error // from the last receive that might have lost an element
 }
 
 func (r *receiver) run(ctx context.Context, c *client.Client) error {
+	r.client = c
 	capacity := run.Capacity{Given: r.capacity}
 	if r.follow || r.count > 1 {
 		capacity.Learn(ctx, c, r.name, time.Duration(r.Timeout))
@@ -228,7 +231,7 @@ func (r *receiver) mayRetry(ctx context.Context, capacity *run.Capacity, began t
 // printNext receives an element and prints it. It returns false if the channel is closed and empty.
 func (r *receiver) printNext(ctx context.Context, ch *client.Chan[[]byte], obstacle func(context.Context) string) (bool, error) {
 	element := ch.OnRecv()
-	if err := r.selectCase(ctx, r.App, element, obstacle, r.action); err != nil || !element.OK {
+	if err := r.selectCase(ctx, r.App, r.client, element, obstacle, r.action); err != nil || !element.OK {
 		return false, err
 	}
 	return true, r.print(element.Value)
@@ -237,7 +240,7 @@ func (r *receiver) printNext(ctx context.Context, ch *client.Chan[[]byte], obsta
 // printNextWithReason is printNext for --reasons. Only a receiver that acknowledges gets the reason.
 func (r *receiver) printNextWithReason(ctx context.Context, ch *client.Chan[[]byte], obstacle func(context.Context) string) (bool, error) {
 	element := ch.OnRecvAck()
-	if err := r.selectCase(ctx, r.App, element, obstacle, r.action); err != nil || element.Delivery == nil {
+	if err := r.selectCase(ctx, r.App, r.client, element, obstacle, r.action); err != nil || element.Delivery == nil {
 		return false, err
 	}
 	if err := r.printDeadLetter(element.Delivery.Value, element.Delivery.DeadLetter); err != nil {

@@ -55,6 +55,7 @@ Exit codes:
     0  sent
     4  the send would block (with -n)
     5  the channel is closed, or has a different capacity or codec
+    6  cluster unavailable
   124  timed out (with -w)
 
 The values sent are always a prefix of the input. After a failure or a signal, the message

@@ -156,13 +156,13 @@ func (s *sender) sendChunk(ctx context.Context, values [][]byte) error {
 		return app.SessionError(s.action, client.ErrUnknown)
 	}
 	if n == 0 && errors.Is(err, context.Canceled) && s.wait > 0 && time.Since(began) >= time.Duration(s.wait) {
-		return s.gaveUp(ctx, s.obstacle, s.action)
+		return s.gaveUp(ctx, s.App, s.client, s.obstacle, s.action)
 	}
 	return nil
 }
 
 func (s *sender) sendOne(ctx context.Context, v []byte) error {
-	err := s.selectCase(ctx, s.App, s.channel.OnSendAfter(v, time.Duration(s.after)), s.obstacle, s.action)
+	err := s.selectCase(ctx, s.App, s.client, s.channel.OnSendAfter(v, time.Duration(s.after)), s.obstacle, s.action)
 	switch f, failed := errors.AsType[*app.Failure](err); {
 	case err == nil:
 		s.sent++

@@ -37,7 +37,7 @@ func (f *waitFlags) validate(cmd *cobra.Command) error {
 
 // selectCase waits until c is ready, as long as the flags allow. If the wait takes long, it tells the
 // user what obstacle returns: why c is not ready, or "" if the cluster does not answer.
-func (f *waitFlags) selectCase(ctx context.Context, a *app.App, c client.Case, obstacle func(context.Context) string, action string) error {
+func (f *waitFlags) selectCase(ctx context.Context, a *app.App, session *client.Client, c client.Case, obstacle func(context.Context) string, action string) error {
 	cases := []client.Case{c}
 	switch {
 	case f.nonblock:
@@ -52,11 +52,16 @@ func (f *waitFlags) selectCase(ctx context.Context, a *app.App, c client.Case, o
 		selectCtx, cancel = a.WithAnswerTimeout(ctx)
 		defer cancel()
 	}
+	began := time.Now()
 	selected, err := client.Select(selectCtx, cases...)
 	stopNotice()
 	switch done, ok := selected.(*client.DoneCase); {
 	case err != nil && ctx.Err() != nil && !errors.Is(err, client.ErrUnknown):
 		return context.Cause(ctx) // a signal, which has its own exit code
+	case errors.Is(err, client.ErrUnknown) && f.wait > 0 && time.Since(began) >= time.Duration(f.wait):
+		fail := app.AsFailure(app.SessionError(action, err))
+		fail.Reason = f.gaveUpText("no response from the cluster: " + client.ErrUnknown.Error())
+		return fail
 	case err != nil:
 		return app.SessionError(action, err)
 	case selected == c && ok:
@@ -66,12 +71,28 @@ func (f *waitFlags) selectCase(ctx context.Context, a *app.App, c client.Case, o
 	case f.nonblock:
 		return &app.Failure{Action: action, Reason: "would have to wait: " + obstacleText(ctx, obstacle), Code: app.ExitHeld}
 	}
-	return f.gaveUp(ctx, obstacle, action)
+	return f.gaveUp(ctx, a, session, obstacle, action)
 }
 
-// gaveUp returns the failure of a wait that -w has ended.
-func (f *waitFlags) gaveUp(ctx context.Context, obstacle func(context.Context) string, action string) error {
-	return &app.Failure{Action: action, Reason: "gave up after " + humanize.Duration(time.Duration(f.wait)) + ": " + obstacleText(ctx, obstacle), Code: app.ExitTimeout}
+// gaveUp returns the failure for an expired -w. It reports a timeout only if the cluster is available,
+// so that scripts do not mistake an outage for an empty or full channel.
+func (f *waitFlags) gaveUp(ctx context.Context, a *app.App, session *client.Client, obstacle func(context.Context) string, action string) error {
+	ctx, cancel := a.WithLeaderChangeTimeout(ctx)
+	defer cancel()
+	reason := obstacle(ctx)
+	if reason == "" { // the user might merely lack the read permission
+		if err := app.AwaitCluster(ctx, session); err != nil {
+			fail := app.AsFailure(app.SessionError(action, err))
+			fail.Reason = f.gaveUpText(fail.Reason)
+			return fail
+		}
+		reason = "the cluster did not report why"
+	}
+	return &app.Failure{Action: action, Reason: f.gaveUpText(reason), Code: app.ExitTimeout}
+}
+
+func (f *waitFlags) gaveUpText(reason string) string {
+	return "gave up after " + humanize.Duration(time.Duration(f.wait)) + ": " + reason
 }
 
 // startNotice reports the obstacle after the quiet period, unless stop is called first.

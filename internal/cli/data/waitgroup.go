@@ -137,6 +137,7 @@ Exit codes:
     0  all work is done
     1  the group was cut short because a process exited before its work was done
     4  the count is not 0 (with -n)
+    6  cluster unavailable
   124  timed out (with -w)`,
 		Example: `  coordctl waitgroup wait migration/7
   coordctl waitgroup wait -w 10m migration/7`,
@@ -195,7 +196,7 @@ func (g *groupRun) add(ctx context.Context, c *client.Client, n int) error {
 }
 
 func (g *groupRun) wait(ctx context.Context, c *client.Client, f *waitFlags) error {
-	err := f.selectCase(ctx, g.App, c.WaitGroup(g.name).OnDone(), func(ctx context.Context) string {
+	err := f.selectCase(ctx, g.App, c, c.WaitGroup(g.name).OnDone(), func(ctx context.Context) string {
 		d, err := c.Describe(ctx, client.KindWaitGroup, g.name)
 		if err != nil {
 			return ""

@@ -33,7 +33,7 @@ func (r *runner) acquire(ctx context.Context, c *client.Client) (*client.Client,
 		}
 	}
 	if err == nil {
-		hold, err = r.waitForHold(ctx, cancel, c)
+		hold, err = r.waitForHold(ctx, c)
 	}
 	cancel(nil)
 	if e := wait(); e != nil {
@@ -138,7 +138,7 @@ func worthRetrying(err error) bool {
 }
 
 // waitForHold acquires r.claim, and tells the user who holds it if that takes long.
-func (r *runner) waitForHold(ctx context.Context, cancel context.CancelCauseFunc, c *client.Client) (Hold, error) {
+func (r *runner) waitForHold(ctx context.Context, c *client.Client) (Hold, error) {
 	if r.nonblock {
 		limit := r.answerLimit(dialTimeout)
 		ctx, cancel := context.WithTimeoutCause(ctx, limit, errors.New("no response within "+humanize.Duration(limit)))
@@ -146,10 +146,19 @@ func (r *runner) waitForHold(ctx context.Context, cancel context.CancelCauseFunc
 		hold, err := r.claim.Acquire(ctx, c)
 		return hold, r.acquireError(err, "")
 	}
-	p := r.reportProgress(ctx, cancel, c)
-	hold, err := r.claim.Acquire(ctx, c)
-	for r.claim.retrier != nil && r.claim.retrier.Retry(ctx, r.Log(), r.title(), err) {
-		hold, err = r.claim.Acquire(ctx, c)
+	waiting, giveUp := context.WithCancelCause(ctx)
+	defer giveUp(nil)
+	p := r.reportProgress(waiting, giveUp, c)
+	hold, err := r.claim.Acquire(waiting, c)
+	for r.claim.retrier != nil && r.claim.retrier.Retry(waiting, r.Log(), r.title(), err) {
+		hold, err = r.claim.Acquire(waiting, c)
 	}
-	return hold, r.acquireError(err, p.stop())
+	status := p.stop()
+	if status == "" && errors.Is(err, errWaitOver) {
+		var fail *app.Failure
+		if status, fail = r.confirmConflict(ctx, c); fail != nil {
+			return nil, fail
+		}
+	}
+	return hold, r.acquireError(err, status)
 }

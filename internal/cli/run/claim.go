@@ -1,8 +1,11 @@
 package run
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"coordd.dev/client"
@@ -95,6 +98,11 @@ func (w wording) statusText(d *client.Description, ahead int) string {
 	return w.obstacleText(d.Holders, ahead)
 }
 
+// unreportedText replaces statusText if the user may not read the object.
+func (w wording) unreportedText() string {
+	return "the cluster did not report " + cmp.Or(w.question, "who holds it")
+}
+
 // holdersText names the first of the holders. held is the verb, such as "held" or "led".
 func holdersText(held string, holders []client.Holder) string {
 	if len(holders) == 0 {
@@ -132,6 +140,29 @@ func exposedTo(rival string) func(client.Token) string {
 			return rival + " at any moment, and nothing protects the data that this command writes"
 		}
 		return rival + " at any moment, and only the fencing token protects the data that this command writes"
+	}
+}
+
+// describe returns the object's state. A channel that does not exist is described as empty.
+func (c Claim) describe(ctx context.Context, cl *client.Client) (*client.Description, error) {
+	d, err := cl.Describe(ctx, c.Kind, c.Name)
+	if c.Kind == client.KindChan && errors.Is(err, client.ErrNotFound) {
+		return new(client.Description), nil
+	}
+	return d, err
+}
+
+// isBlocked reports whether session would have to wait for the object that d describes.
+func (c Claim) isBlocked(d *client.Description, session client.SessionID) bool {
+	switch c.Kind {
+	case client.KindChan:
+		return d.Held <= d.Unacked+d.Delayed+d.SetAside
+	case client.KindLimiter:
+		return d.Tokens < float64(c.share.count)
+	case client.KindSemaphore:
+		return d.Held+c.share.count > d.Limit || d.Waiting > 0
+	default:
+		return slices.ContainsFunc(d.Holders, func(h client.Holder) bool { return h.Session != session })
 	}
 }
 

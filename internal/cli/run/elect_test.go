@@ -20,7 +20,7 @@ func TestCandidateFollowsErrorPolicy(t *testing.T) {
 		}
 		r := newTestRunner(Options{quiet: true}, claim)
 		r.Stderr = io.Discard
-		if _, err := r.waitForHold(t.Context(), nil, nil); err == nil || len(errs) > 0 {
+		if _, err := r.waitForHold(t.Context(), nil); err == nil || len(errs) > 0 {
 			t.Errorf("the candidate returned %v before it saw %v", err, errs)
 		}
 	})

@@ -42,7 +42,7 @@ Exit codes: that of COMMAND (0 if omitted), 128+n if signal n terminated it, or:
 
    75  not enough tokens (with -n or -w)
   124  COMMAND ran longer than --max-run
-  125  coordctl failed
+  125  coordctl failed, for example because the cluster is unavailable
   126  COMMAND cannot be run
   127  COMMAND was not found
 

@@ -51,7 +51,7 @@ func runWithTokens(ctx context.Context, a *app.App, o *Options, t tokenRequest) 
 // tokenClaim returns the claim of tokens. Nothing is held afterwards, so its hold is nil.
 func (r *runner) tokenClaim(t tokenRequest) Claim {
 	return Claim{
-		Kind: client.KindLimiter, Name: t.name,
+		Kind: client.KindLimiter, Name: t.name, share: share{count: t.weight},
 		Acquire: func(ctx context.Context, c *client.Client) (Hold, error) { return nil, r.takeTokens(ctx, c, t) },
 		words: wording{
 			question: "its contents",

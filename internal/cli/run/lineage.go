@@ -42,7 +42,7 @@ type ancestor struct {
 // A share is how much of an object a hold takes. The zero value is all of it.
 type share struct {
 	shared bool  // it is a shared lock
-	count  int64 // permits of a semaphore
+	count  int64 // permits of a semaphore, or tokens of a limiter
 	limit  int64 // of that semaphore; a lineage does not have it
 }
 

@@ -67,7 +67,7 @@ func NewFlags(a *app.App, cmd *cobra.Command) *Flags {
 func (f *Flags) RegisterWait(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.VarP(&f.Wait, "wait", "w", "give up after waiting for `DUR` (default: wait indefinitely)")
-	flags.IntVarP(&f.conflictCode, "conflict-exit-code", "E", app.ExitNotAcquired, "exit `CODE` to use when giving up without running the command")
+	flags.IntVarP(&f.conflictCode, "conflict-exit-code", "E", app.ExitNotAcquired, "exit `CODE` to use when giving up without running the command; does not apply to outages")
 }
 
 // RegisterNonblock adds -n. An election does not have it, because nobody is elected without waiting.
@@ -183,10 +183,10 @@ to exit. Only the fencing token protects data from these surviving processes.
 
 Exit codes: that of COMMAND, 128+n if signal n terminated it, or:
 
-   75  not acquired
+   75  not acquired, because of other clients (see -E)
    79  the lock was lost and COMMAND was stopped (a failure to stop it is reported)
   124  COMMAND ran longer than --max-run
-  125  coordctl failed
+  125  coordctl failed, for example because the cluster is unavailable
   126  COMMAND cannot be run
   127  COMMAND was not found
 

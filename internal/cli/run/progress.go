@@ -1,20 +1,22 @@
 package run
 
 import (
+	"cmp"
 	"context"
-	"fmt"
+	"errors"
+	"strings"
 
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/humanize"
 )
 
-// A waitProgress tells the user what coordctl waits for, after a second. On a terminal it keeps the
-// line up to date. Elsewhere it prints one line, and a second one if the cluster did not answer at
-// first.
+// A waitProgress reports what coordctl is waiting for, starting after one second. On a terminal, it
+// keeps the line up to date. Elsewhere it prints one line, and a second one if the cluster did not
+// respond at first.
 //
-// It also ends the wait after -w. Just before, it asks who holds the object, because the answer then
-// contains coordctl's own place in the queue.
+// It also cancels the wait when -w expires. It looks up the holder just before that, while coordctl
+// still has its position in the queue.
 type waitProgress struct {
 	*runner
 	client *client.Client
@@ -53,51 +55,54 @@ func (p *waitProgress) run(ctx context.Context) {
 		next = app.NewTimer(0)
 	}
 	defer next.Stop()
-	rewrite, printed := app.IsTerminal(p.Stderr), false
+	line, printed := p.NewStatusLine(p.Log()), false
 	for {
 		select {
 		case <-ctx.Done():
 		case <-limit.C:
-			p.status = p.fetchStatus(ctx)
+			p.status, _ = p.fetchStatus(ctx) // without a status, confirmConflict finds the cause
 			p.giveUp(errWaitOver)
 		case <-next.C:
-			status := p.fetchStatus(waiting)
-			if waiting.Err() == nil && (status != "" || rewrite || !printed) {
-				p.print(status, rewrite)
+			status, err := p.fetchStatus(waiting)
+			forbidden := errors.Is(err, client.ErrForbidden)
+			if forbidden {
+				status = p.claim.words.unreportedText()
+			}
+			if waiting.Err() == nil && (status != "" || line.Enabled() || !printed) {
+				p.print(line, cmp.Or(status, "no response from the cluster"), !printed)
 				printed = true
 			}
-			if status == "" || rewrite {
+			if status == "" || line.Enabled() && !forbidden {
 				next.Reset(app.QuietPeriod)
 			}
 			continue
 		}
-		if rewrite && printed {
-			fmt.Fprint(p.Log(), "\r\x1b[K")
+		if printed {
+			line.Clear()
 		}
 		return
 	}
 }
 
-func (p *waitProgress) print(status string, rewrite bool) {
-	if status == "" {
-		status = "no response from the cluster"
-	}
-	line := "coordctl: waiting for " + humanize.Quote(p.claim.Name) + ": " + status + p.TimeoutHint(p.wait > 0)
-	if rewrite {
-		fmt.Fprint(p.Log(), "\r"+line+"\x1b[K")
+func (p *waitProgress) print(line app.StatusLine, status string, first bool) {
+	action, hint := "waiting for "+humanize.Quote(p.claim.Name), p.TimeoutHint(p.wait > 0)
+	if !line.Enabled() {
+		p.warnf("%s: %s%s", action, status, hint)
 		return
 	}
-	fmt.Fprintln(p.Log(), line)
+	if first && hint != "" { // the status line would truncate it
+		p.warnf("%s", strings.TrimPrefix(hint, "; "))
+	}
+	line.Show(action, status)
 }
 
-// fetchStatus returns who holds the object and how many waiters are ahead of coordctl, or "" if the
-// cluster does not answer.
-func (p *waitProgress) fetchStatus(ctx context.Context) string {
+// fetchStatus returns who holds the object and how many waiters are ahead of coordctl.
+func (p *waitProgress) fetchStatus(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, min(app.StatusTimeout, p.answerLimit(app.StatusTimeout)))
 	defer cancel()
-	d, err := p.client.Describe(ctx, p.claim.Kind, p.claim.Name)
+	d, err := p.claim.describe(ctx, p.client)
 	if err != nil {
-		return ""
+		return "", err
 	}
 	ahead := d.Waiting // if coordctl does not wait yet
 	if ahead > len(d.Waiters) {
@@ -110,5 +115,5 @@ func (p *waitProgress) fetchStatus(ctx context.Context) string {
 			break
 		}
 	}
-	return p.claim.words.statusText(d, ahead)
+	return p.claim.words.statusText(d, ahead), nil
 }

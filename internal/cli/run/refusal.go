@@ -2,6 +2,7 @@ package run
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -34,14 +35,38 @@ func (r *runner) refusal(err error, status string) *app.Failure {
 		return r.failure("deadlock: "+deadlockText(dead), "acquire them in the same order everywhere", app.ExitCoordctl)
 	}
 	if errors.Is(err, errWaitOver) { // if the cluster refused it at the same time, that counts
-		status = cmp.Or(status, "the cluster did not report "+cmp.Or(r.claim.words.question, "who holds it"))
-		return r.failure(cmp.Or(r.claim.words.missed, "not acquired")+" within "+humanize.Duration(r.wait)+": "+status, "", r.conflictCode)
+		return r.waitFailure(cmp.Or(status, r.claim.words.unreportedText()), "", r.conflictCode)
 	}
 	reason, hint := app.Explain(err)
 	if mismatchHint := r.claim.words.mismatchHint; mismatchHint != nil && errors.Is(err, client.ErrMismatch) {
 		hint = mismatchHint(err)
 	}
 	return r.failure(reason, hint, app.ExitCoordctl)
+}
+
+// waitFailure returns the failure for an expired -w.
+func (r *runner) waitFailure(reason, hint string, code int) *app.Failure {
+	return r.failure(cmp.Or(r.claim.words.missed, "not acquired")+" within "+humanize.Duration(r.wait)+": "+reason, hint, code)
+}
+
+// confirmConflict is called if -w expires and the object's status is unknown. It allows time for a
+// leader change, and then returns the status, or a failure if an outage is to blame. For a user who
+// may not read the object, it checks only that the cluster is available, and returns no status.
+func (r *runner) confirmConflict(ctx context.Context, c *client.Client) (status string, _ *app.Failure) {
+	ctx, cancel := r.WithLeaderChangeTimeout(ctx)
+	defer cancel()
+	d, err := r.claim.describe(ctx, c)
+	switch {
+	case err == nil && r.claim.isBlocked(d, c.Session().ID):
+		return r.claim.words.statusText(d, d.Waiting), nil
+	case err == nil, errors.Is(err, client.ErrNotFound):
+		return "", r.waitFailure("the cluster did not respond in time", "try again", app.ExitCoordctl)
+	}
+	if err := app.AwaitCluster(ctx, c); err != nil {
+		f := app.AsFailure(app.SessionError(r.title(), err))
+		return "", r.waitFailure(f.Reason, f.Hint, app.ExitCoordctl)
+	}
+	return "", nil
 }
 
 // deadlockText describes a deadlock: what each session holds, and what it waits for.
