@@ -1,8 +1,16 @@
 package data
 
-import "coordd.dev/client"
+import (
+	"bytes"
+	"encoding/json"
+	"unicode/utf8"
 
-// A rawCodec leaves the bytes as they are, but has the name of the codec that encoded them.
+	"coordd.dev/client"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+)
+
+// A rawCodec passes bytes through unchanged, but reports the name of the codec that encoded them.
 type rawCodec struct {
 	client.Codec
 	name string
@@ -10,7 +18,40 @@ type rawCodec struct {
 
 func (n rawCodec) Name() string { return n.name }
 
-// newRawCodec returns a rawCodec with a name.
 func newRawCodec(name string) client.Codec { return rawCodec{client.Raw(), name} }
 
-const codecHelp = "`name` of the codec that the values use, such as json (the Go client's default); coordctl passes the bytes through unchanged"
+const codecHelp = "`name` of the codec that the values use, such as json (the Go client's default); coordctl passes the bytes through unchanged, but rejects invalid JSON"
+
+// Hints for values that are not valid JSON.
+const (
+	jsonValueHint = `a JSON string needs double quotes, as in '"text"'`
+	jsonLinesHint = "each line must be a complete JSON value: use jq -c for JSON, or jq -R . for plain text"
+)
+
+// encodingProblem explains why clients could not decode value, or returns "". Only the JSON codec is
+// checked.
+func encodingProblem(codec string, value []byte) string {
+	switch {
+	case codec != client.JSON().Name():
+		return ""
+	case !utf8.Valid(value):
+		return "it is not UTF-8"
+	case json.Valid(value):
+		return ""
+	case len(bytes.TrimSpace(value)) == 0:
+		return "it is blank"
+	case bytes.HasPrefix(value, []byte("\uFEFF")):
+		return "it starts with a byte order mark"
+	}
+	return humanize.Sanitize(json.Unmarshal(value, new(json.RawMessage)).Error())
+}
+
+// checkEncoding returns a failure if clients could not decode value. subject names the value in the
+// message.
+func checkEncoding(action, codec, subject string, value []byte, hint string) error {
+	problem := encodingProblem(codec, value)
+	if problem == "" {
+		return nil
+	}
+	return &app.Failure{Action: action, Reason: subject + " is not valid JSON: " + problem, Hint: hint, Code: app.ExitRefused}
+}

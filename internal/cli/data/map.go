@@ -111,7 +111,7 @@ func (m *mapRun) putCommand() *cobra.Command {
 current value is OLD.
 
 Exit codes: 0 success, 1 the --if or --if-absent condition was not met,
-5 rejected by the cluster.`,
+5 rejected by the cluster, or not valid JSON (with --codec json).`,
 		Example: `  coordctl map put config mode fast
   coordctl map put --if-absent claims job-7 "$(hostname)"
   coordctl map put --idle-timeout 1d uploads/42 state begun
@@ -135,6 +135,11 @@ Exit codes: 0 success, 1 the --if or --if-absent condition was not met,
 			}
 		}
 		return m.withMap(cmd, args, func(ctx context.Context) error {
+			if len(value) <= core.MaxElement { // a longer value has been truncated, and is rejected for its size
+				if err := checkEncoding(m.action, m.codec, "the value", value, jsonValueHint); err != nil {
+					return err
+				}
+			}
 			ctx, cancel := m.WithAnswerTimeout(ctx)
 			defer cancel()
 			switch {

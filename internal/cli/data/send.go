@@ -30,6 +30,8 @@ With --lines, or if the only VALUE is -, send each line of standard input as a v
 endings and any byte order mark are stripped, and UTF-16 is converted to UTF-8. With
 --raw, send all of standard input unchanged as a single value.
 
+With --codec json, each value must be valid JSON. To get one value per line, use jq -c.
+
 Values are limited to 64 KiB. send blocks while the channel's buffer is full. On an
 unbuffered channel (capacity 0), it blocks until a receiver is ready. -w limits the wait
 for each value.
@@ -54,7 +56,7 @@ Exit codes:
 
     0  sent
     4  the send would block (with -n)
-    5  the channel is closed, or has a different capacity or codec
+    5  the channel is closed or has a different capacity or codec, or a value is invalid
     6  cluster unavailable
   124  timed out (with -w)
 

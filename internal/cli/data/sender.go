@@ -57,8 +57,20 @@ func (s *sender) run(ctx context.Context, c *client.Client, args []string) error
 	values := make([][]byte, len(args))
 	for i, arg := range args {
 		values[i] = []byte(arg)
+		if err := s.checkValue(fmt.Sprintf("value %d", i+1), values[i], jsonValueHint); err != nil {
+			return err
+		}
 	}
 	return s.sendValues(ctx, values)
+}
+
+// checkValue returns a failure if receivers could not decode value.
+func (s *sender) checkValue(subject string, value []byte, hint string) error {
+	err := checkEncoding(s.action, s.codec, subject, value, hint)
+	if err != nil && s.sent == 0 { // otherwise withPosition reports the count
+		app.AsFailure(err).Reason += " (nothing was sent)"
+	}
+	return err
 }
 
 func (s *sender) unit() string {

@@ -35,10 +35,7 @@ func (s *sender) sendLines(ctx context.Context) error {
 		for i := len(blocks); i > 0 && len(lines) < maxChunk; i-- {
 			lines = appendLines(lines, <-blocks)
 		}
-		if err := s.checkLines(lines, warned); err != nil {
-			return err
-		}
-		if err := s.sendValues(ctx, lines); err != nil {
+		if err := s.sendValidLines(ctx, lines, warned); err != nil {
 			return err
 		}
 	}
@@ -84,8 +81,8 @@ func appendLines(lines [][]byte, block []byte) [][]byte {
 	return lines
 }
 
-// checkLines inspects the lines that are about to be sent, and prints each kind of warning once.
-func (s *sender) checkLines(lines [][]byte, warned map[string]bool) error {
+// sendValidLines sends the lines up to the first invalid one. It prints each kind of warning once.
+func (s *sender) sendValidLines(ctx context.Context, lines [][]byte, warned map[string]bool) error {
 	if s.sent == 0 && isUTF16(lines[0]) {
 		return &app.Failure{
 			Action: s.action, Reason: "line 1 looks like UTF-16 without a byte order mark",
@@ -93,13 +90,19 @@ func (s *sender) checkLines(lines [][]byte, warned map[string]bool) error {
 		}
 	}
 	for i, line := range lines {
+		if encodingProblem(s.codec, line) != "" {
+			if err := s.sendValues(ctx, lines[:i]); err != nil {
+				return err
+			}
+			return s.checkValue(fmt.Sprintf("line %d", s.sent+1), line, jsonLinesHint)
+		}
 		if warning := lineWarning(line); warning != "" && !warned[warning] {
 			warned[warning] = true
 			s.progress.End()
 			fmt.Fprintf(s.Log(), "coordctl: %s: line %d %s; such lines are sent as they are\n", s.action, s.sent+i+1, warning)
 		}
 	}
-	return nil
+	return s.sendValues(ctx, lines)
 }
 
 // lineWarning describes suspicious whitespace in line, or returns "" if there is none. The whitespace may be
@@ -128,6 +131,9 @@ func (s *sender) sendRaw(ctx context.Context) error {
 	case len(value) > core.MaxElement:
 		return &app.Failure{Action: s.action, Reason: "the input exceeds 64 KiB", Hint: "store it elsewhere and send a reference instead", Code: app.ExitRefused}
 	default:
+		if err := s.checkValue("the input", value, "to send several values, use jq -c and --lines"); err != nil {
+			return err
+		}
 		return s.sendOne(ctx, value)
 	}
 }
