@@ -69,6 +69,14 @@ signal, coordctl returns that command's exit code instead.`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	a.RegisterFlags(root)
+	prepare := root.PersistentPreRunE
+	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
+		if err := prepare(cmd, args); err != nil {
+			return err
+		}
+		a.WarnOfOtherCluster(cmd)
+		return nil
+	}
 	root.Version = version
 	root.SetVersionTemplate("coordctl " + version + "   " + runtime.Version() + "   " + runtime.GOOS + "/" + runtime.GOARCH + "\n")
 	root.AddCommand(slices.Concat(run.Commands(a), data.Commands(a), inspect.Commands(a), admin.Commands(a), cleanup.Commands(a), bench.Commands(a))...)

@@ -29,6 +29,7 @@ func (r *runner) acquire(ctx context.Context, c *client.Client) (*client.Client,
 	var err error
 	if c == nil {
 		if c, err = r.connect(ctx); err == nil {
+			r.lookUpCluster(ctx)
 			err = r.checkAncestors(ctx, c)
 		}
 	}

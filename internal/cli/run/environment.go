@@ -1,9 +1,13 @@
 package run
 
 import (
+	"cmp"
+	"context"
+	"slices"
 	"strings"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/core"
 )
 
@@ -47,4 +51,22 @@ func childEnv(environ []string, held ancestor, token client.Token, session clien
 		envKind+"="+core.Kind(held.kind).String(),
 		envSession+"="+string(session),
 		envLineage+"="+ancestors.with(held).String())
+}
+
+// lookUpCluster fetches the cluster ID for claims that have no hold ID to take it from. That costs a
+// connection, so it is skipped unless --endpoints, which nested commands do not inherit, is set.
+func (r *runner) lookUpCluster(ctx context.Context) {
+	if r.Endpoints != "" && len(r.argv) > 0 && !slices.Contains(lineageKinds(), r.claim.Kind) {
+		r.clusterID = r.FetchClusterID(ctx)
+	}
+}
+
+// clusterEnv returns the variable that lets a nested coordctl detect that it uses a different cluster.
+// hold may be empty.
+func (r *runner) clusterEnv(hold client.HoldID) []string {
+	id, _, _ := strings.Cut(string(hold), ".")
+	if id = cmp.Or(id, r.clusterID); id == "" {
+		return nil
+	}
+	return []string{app.OuterClusterEnv(id, r.targets)}
 }

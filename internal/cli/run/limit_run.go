@@ -3,6 +3,7 @@ package run
 import (
 	"context"
 	"os/signal"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -83,7 +84,7 @@ func (r *runner) takeTokens(ctx context.Context, c *client.Client, t tokenReques
 
 // runWithoutHold runs a command that only --max-run and --grace stop.
 func (r *runner) runWithoutHold(cmd *process.Command) error {
-	cmd.Env = r.Environ
+	cmd.Env = slices.Concat(r.Environ, r.clusterEnv(""))
 	child, fail := r.launcher.Start(cmd)
 	if fail != nil {
 		return fail

@@ -164,6 +164,9 @@ to COMMAND and sets these environment variables:
   COORD_SESSION_ID     session ID, for coordctl explain and coordctl session revoke
   COORD_LINEAGE        used by nested coordctl commands to detect deadlocks
 
+A nested coordctl does not inherit --endpoints or other flags. It warns if it uses a
+different cluster than the outer one, unless you unset COORD_OUTER_CLUSTER.
+
 With --grace, SIGTERM starts a graceful shutdown: coordctl stops accepting work and waits
 for COMMAND to finish. If the grace period expires, coordctl sends SIGTERM, followed by
 SIGKILL after --kill-after. It then releases the unfinished work and exits. Other signals

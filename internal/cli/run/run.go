@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 	"time"
 
@@ -23,6 +24,7 @@ type runner struct {
 	*Options
 	claim     Claim
 	targets   []string
+	clusterID string         // set by lookUpCluster; "" if unknown
 	subject   string         // what messages are about, if not the name of the claim
 	ancestors lineage        // what the coordctl processes hold inside which this one runs
 	signals   chan os.Signal // for the command; before it runs, a signal ends the wait
@@ -116,7 +118,7 @@ func (r *runner) startCommand(c *client.Client, hold holdState, cmd *process.Com
 		held.id = ids[0]
 	}
 	cmd.Env = childEnv(r.Environ, held, hold.Token(), c.Session().ID, r.ancestors)
-	cmd.Env = append(cmd.Env, r.env...)
+	cmd.Env = slices.Concat(cmd.Env, r.clusterEnv(held.id), r.env)
 	if input, ok := hold.(inputHold); ok {
 		input.passTo(cmd)
 	}
