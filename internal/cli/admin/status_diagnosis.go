@@ -27,8 +27,8 @@ func diagnose(nodes []nodeJSON) (result statusJSON) {
 	leader, degraded := "", false
 	for i := range nodes {
 		v := &nodes[i]
-		credentials := humanize.CredentialProblems(v.label(), v.response.GetCertificates(), v.response.GetIssuers())
-		degraded = degraded || v.isDown() || v.BackupError != "" || v.hasExpiredCertificate() || len(credentials) > 0
+		warnings := humanize.NodeWarnings(v.label(), v.response)
+		degraded = degraded || v.isDown() || v.hasExpiredCertificate() || len(warnings) > 0
 		if v.Ready {
 			ready++
 		}
@@ -50,7 +50,7 @@ func diagnose(nodes []nodeJSON) (result statusJSON) {
 		if problem := v.problem(); problem != "" {
 			result.Problems = append(result.Problems, problem)
 		}
-		result.Problems = append(result.Problems, credentials...)
+		result.Problems = append(result.Problems, warnings...)
 	}
 	unfinished, affectsClients := unfinishedProcedures(nodes)
 	result.Problems, degraded = append(result.Problems, unfinished...), degraded || affectsClients
@@ -126,8 +126,6 @@ func (v *nodeJSON) problem() string {
 		return v.label() + " is not ready: " + v.NotReady
 	case v.member != nil && !v.member.GetVoter():
 		return v.label() + " is not a voter yet: it will be promoted once it catches up"
-	case v.BackupError != "":
-		return "scheduled backups on " + v.label() + " are failing: " + humanize.Sanitize(v.BackupError) + "; check that its --backup-dir is writable and has free space"
 	}
 	return ""
 }

@@ -72,6 +72,7 @@ type snapshot struct {
 	sessions   *coordv1.SearchSessionsResponse
 	contention *coordv1.GetContentionResponse
 	members    *coordv1.SurveyMembersResponse
+	usage      *coordv1.GetUsageResponse // nil if the node is too old or the user may not read it
 	activity   *coordv1.GetActivityResponse
 }
 
@@ -126,6 +127,9 @@ func readNode(ctx context.Context, conn grpc.ClientConnInterface, q query) (*sna
 		s.refusal = err
 	} else if err != nil {
 		return nil, err
+	}
+	if q.view == viewMembers { // the view is useful even without capacity warnings
+		s.usage, _ = coordv1.NewUsageServiceClient(conn).GetUsage(ctx, &coordv1.GetUsageRequest{Stale: true})
 	}
 	return s, nil
 }

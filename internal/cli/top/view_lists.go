@@ -184,6 +184,7 @@ func (p *page) members(s *snapshot) {
 		if h.GetProblem() != "" {
 			problems = append(problems, memberName(m)+": "+h.GetProblem())
 		}
+		problems = append(problems, humanize.NodeWarnings(memberName(m), h.GetDetails())...)
 		rows = append(rows, tableRow{cells: []string{memberName(m), role, health, lag, applied, cmp.Or(m.GetClientAddress(), "-"), m.GetPeerAddress()}, style: st})
 	}
 	p.print(stylePlain, capitalize(plural(int64(len(rows)), "member"))+"; lag is measured in log entries")
@@ -196,7 +197,7 @@ func (p *page) members(s *snapshot) {
 		{title: "CLIENTS", optional: 1},
 		{title: "PEERS", optional: 3},
 	}, rows)
-	if len(problems) > 0 {
+	if problems = append(problems, s.usage.GetWarnings()...); len(problems) > 0 {
 		p.heading("Problems")
 	}
 	for _, problem := range problems {

@@ -164,3 +164,13 @@ func TestShards(t *testing.T) {
 	u.types("2")
 	u.sees("Not shown: 2 workers")
 }
+
+func TestMembersShowClusterWarnings(t *testing.T) {
+	n := newNode("")
+	n.answers["GetUsage"] = `warnings: "the cluster uses 90% of its sessions"`
+	n.answers["SurveyMembers"] = `members {answers: true member {name: "n1"} details {
+		scheduled_backups {error: "disk full"} certificates {port: "peer" expires_in {seconds: 60} renewal_overdue: true}}}`
+	u := newUser(t, Config{}, n)
+	u.types("6")
+	u.sees("scheduled backups on n1 are failing: disk full", "n1: the peer port certificate or its CA expires in 1m", "90% of its sessions")
+}

@@ -75,7 +75,7 @@ func (c *Console) loadMembers(ctx context.Context, v *view) error {
 			Client: m.GetClientAddress(), Peer: m.GetPeerAddress(),
 		}
 		row.setDetails(h.GetDetails())
-		list.Warnings = append(list.Warnings, memberWarnings(row.Name, h.GetDetails())...)
+		list.Warnings = append(list.Warnings, humanize.NodeWarnings(row.Name, h.GetDetails())...)
 		if m.GetVoter() {
 			list.Voters++
 			if h.GetAnswers() {

@@ -90,12 +90,3 @@ func memoryDetail(m *coordv1.MemoryUsage) detail {
 	}
 	return d
 }
-
-// memberWarnings returns the problems that need more explanation than fits in a cell.
-func memberWarnings(name string, d *coordv1.MemberDetails) []string {
-	warnings := humanize.CredentialProblems(name, d.GetCertificates(), d.GetIssuers())
-	if failure := d.GetScheduledBackups().GetError(); failure != "" {
-		warnings = append(warnings, name+": scheduled backups are failing ("+humanize.Sanitize(failure)+"); check its --backup-dir")
-	}
-	return warnings
-}
