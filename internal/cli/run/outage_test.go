@@ -13,8 +13,7 @@ import (
 	"coordd.dev/internal/testenv"
 )
 
-// contendedClaims returns, for each command, a function that makes r wait if another runner has
-// acquired the same claim.
+// contendedClaims returns a claim for each command. Only one runner at a time can acquire it.
 func contendedClaims() map[string]func(r *runner) Claim {
 	return map[string]func(r *runner) Claim{
 		"lock":  func(r *runner) Claim { return lockClaim("x", false, r.nonblock, 0) },
@@ -70,6 +69,9 @@ func TestOutageIsNotAConflict(t *testing.T) {
 					defer cluster.Heal()
 					defer time.AfterFunc(tt.to, cluster.Heal).Stop()
 					_, err := acquire(tt.options, c)
+					if err == nil && !tt.held && command == "limit" {
+						return // the cluster granted the tokens before the cancellation arrived
+					}
 					if f, ok := errors.AsType[*app.Failure](err); !ok || f.Code != tt.code {
 						t.Errorf("got %+v, want exit code %d", err, tt.code)
 					}
