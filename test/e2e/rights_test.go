@@ -14,6 +14,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"coordd.dev/client"
 	"coordd.dev/internal/testenv"
@@ -73,6 +74,25 @@ func TestRights(t *testing.T) {
 	}
 	c.testGoClient(ctx)
 	c.checkAuditLog("root allowed admin session/" + session)
+}
+
+// A caller that may not read a lock cannot see its holder, but still gets the exit code of a conflict.
+func TestConflictWithoutReadPermission(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	c := startWithRights(ctx, t, map[string]string{"deployer": `{"kind":"*","name":"deploy","verbs":["acquire"]}`})
+	holder, err := client.Dial(ctx, c.Target(), client.WithCredentialsFile(c.tokenFile("deployer")), client.WithTTL(time.Hour))
+	testenv.Must(t, err)
+	defer holder.Close()
+	hold, err := holder.Mutex("deploy").LockContext(ctx)
+	testenv.Must(t, err)
+	for command, want := range map[string]int{"lock -w 2s deploy -- true": 75, "recv -w 10ms deploy": 124} {
+		args := append([]string{"--token-file", c.tokenFile("deployer"), "--endpoints", c.Target(), "--timeout", "60"}, strings.Fields(command)...)
+		if code, out := runWhenAvailable(ctx, t, args...); code != want || !strings.Contains(out, "the cluster did not report") {
+			t.Errorf("coordctl %s exits with %d, want %d: %s", command, code, want, out)
+		}
+	}
+	testenv.Must(t, hold.Unlock(ctx))
 }
 
 // A team needs no rights outside its prefix.
