@@ -159,7 +159,7 @@ func (s *usageService) RedriveDeadLetter(ctx context.Context, req *coordv1.Redri
 	if err := protocol.CheckVersion(action, core.VersionOfQuotas, s.cfg.Replica.State().Version); err != nil {
 		return nil, err
 	}
-	result, err := s.proposeRepeatable(ctx, action, c)
+	result, err := s.proposeIdempotent(ctx, action, c)
 	if err != nil {
 		return nil, err
 	}

@@ -123,7 +123,7 @@ const maxMembers = 64
 // AddMember implements coordv1.ClusterServiceServer.
 func (c *cluster) AddMember(ctx context.Context, req *coordv1.AddMemberRequest) (*coordv1.AddMemberResponse, error) {
 	action := "member add " + req.GetPeerAddress()
-	if err := c.managed(action); err != nil {
+	if err := c.checkManaged(action); err != nil {
 		return nil, err
 	}
 	if req.GetPeerAddress() == "" {
@@ -132,7 +132,7 @@ func (c *cluster) AddMember(ctx context.Context, req *coordv1.AddMemberRequest) 
 	if m := (raftstore.Member{ID: req.GetNodeId(), Address: req.GetPeerAddress()}); membership.AddressOf(m) != m.Address {
 		return c.vacate(ctx, m)
 	}
-	p, err := c.whoIs(ctx, req.GetPeerAddress())
+	p, err := c.queryPeer(ctx, req.GetPeerAddress())
 	if err != nil {
 		return nil, apierror.Unfit(action, fmt.Sprintf("no node responds at this address: %v", err),
 			"start the node with --join and the peer addresses of this cluster, then add it")
@@ -163,7 +163,7 @@ func (c *cluster) vacate(ctx context.Context, marked raftstore.Member) (*coordv1
 	if at < 0 {
 		return nil, apierror.NotFound(action, "there is no such member at this address", "see coordctl member ls")
 	}
-	if p, err := c.whoIs(ctx, address); err != nil || p.NodeID == marked.ID || p.ClusterID != c.cfg.ClusterID {
+	if p, err := c.queryPeer(ctx, address); err != nil || p.NodeID == marked.ID || p.ClusterID != c.cfg.ClusterID {
 		return nil, apierror.NotFound(action, "no new node is waiting at the member's address", "see coordctl status")
 	}
 	marked.Voter = members[at].Voter
@@ -174,8 +174,9 @@ func (c *cluster) vacate(ctx context.Context, marked raftstore.Member) (*coordv1
 	return &coordv1.AddMemberResponse{Member: &coordv1.Member{Id: marked.ID, PeerAddress: marked.Address, Voter: marked.Voter}}, nil
 }
 
-// whoIs queries the node at a peer address. A node cannot query itself, so its own description is built locally.
-func (c *cluster) whoIs(ctx context.Context, address string) (membership.Peer, error) {
+// queryPeer queries the node at a peer address. A node cannot query itself, so its own description is
+// built locally.
+func (c *cluster) queryPeer(ctx context.Context, address string) (membership.Peer, error) {
 	for _, m := range c.cfg.Log.Engine().Members() {
 		if m.ID == c.cfg.NodeID && m.Address == address {
 			return membership.Peer{NodeID: m.ID, ClusterID: c.cfg.ClusterID, Address: address, Member: true, Progress: c.cfg.Replica.Progress()}, nil
@@ -219,7 +220,7 @@ func (c *cluster) candidate(action string, p *membership.Peer) (raftstore.Member
 func (c *cluster) RemoveMember(ctx context.Context, req *coordv1.RemoveMemberRequest) (*coordv1.RemoveMemberResponse, error) {
 	id := req.GetNodeId()
 	action := "member rm " + id
-	if err := c.managed(action); err != nil {
+	if err := c.checkManaged(action); err != nil {
 		return nil, err
 	}
 	members := c.cfg.Log.Engine().Members()
@@ -228,7 +229,7 @@ func (c *cluster) RemoveMember(ctx context.Context, req *coordv1.RemoveMemberReq
 		return nil, apierror.NotFound(action, "there is no such member", "see coordctl member ls")
 	}
 	if members[at].Voter {
-		if err := c.spare(ctx, action, id, members); err != nil {
+		if err := c.checkQuorumWithout(ctx, action, id, members); err != nil {
 			return nil, err
 		}
 	}
@@ -242,14 +243,15 @@ func (c *cluster) RemoveMember(ctx context.Context, req *coordv1.RemoveMemberReq
 	return &coordv1.RemoveMemberResponse{}, nil
 }
 
-// spare returns an error if removing the given voter would leave the cluster without a reachable quorum.
-func (c *cluster) spare(ctx context.Context, action, id string, members []raftstore.Member) error {
-	answer, voters := c.members.AskVoters(ctx, members, id)
+// checkQuorumWithout returns an error if removing the given voter would leave the cluster without a
+// reachable quorum.
+func (c *cluster) checkQuorumWithout(ctx context.Context, action, id string, members []raftstore.Member) error {
+	reachable, voters := c.members.AskVoters(ctx, members, id)
 	switch {
 	case voters == 0:
 		return apierror.Unfit(action, "no other member is a voter", "add a member and wait until it becomes a voter")
-	case 2*answer <= voters:
-		return apierror.Unfit(action, fmt.Sprintf("the cluster would lose its quorum: %d voters would remain, with only %d reachable", voters, answer),
+	case 2*reachable <= voters:
+		return apierror.Unfit(action, fmt.Sprintf("the cluster would lose its quorum: %d voters would remain, with only %d reachable", voters, reachable),
 			"start the unreachable voters first, or add members")
 	}
 	return nil
@@ -257,7 +259,7 @@ func (c *cluster) spare(ctx context.Context, action, id string, members []raftst
 
 // leave transfers leadership and asks the next leader to remove this node.
 func (c *cluster) leave(ctx context.Context, action string, req *coordv1.RemoveMemberRequest) (*coordv1.RemoveMemberResponse, error) {
-	next, err := c.handTo(ctx, action, "")
+	next, err := c.transferTo(ctx, action, "")
 	if err != nil {
 		return nil, err
 	}
@@ -279,19 +281,20 @@ func (c *cluster) TransferLeader(ctx context.Context, req *coordv1.TransferLeade
 	if to == c.cfg.NodeID {
 		return &coordv1.TransferLeaderResponse{LeaderId: to}, nil
 	}
-	isIt := func(m raftstore.Member) bool { return m.ID != c.cfg.NodeID && m.Voter && (to == "" || m.ID == to) }
-	if !slices.ContainsFunc(c.cfg.Log.Engine().Members(), isIt) {
+	isTarget := func(m raftstore.Member) bool { return m.ID != c.cfg.NodeID && m.Voter && (to == "" || m.ID == to) }
+	if !slices.ContainsFunc(c.cfg.Log.Engine().Members(), isTarget) {
 		return nil, apierror.NotFound(action, "there is no such voting member", "see coordctl member ls")
 	}
-	next, err := c.handTo(ctx, action, to)
+	next, err := c.transferTo(ctx, action, to)
 	if err != nil {
 		return nil, err
 	}
 	return &coordv1.TransferLeaderResponse{LeaderId: next}, nil
 }
 
-// handTo transfers leadership to the given node, or to any voter if to is empty. It returns the id of the new leader.
-func (c *cluster) handTo(ctx context.Context, action, to string) (leader string, err error) {
+// transferTo transfers leadership to the given node, or to any voter if to is empty. It returns the id of
+// the new leader.
+func (c *cluster) transferTo(ctx context.Context, action, to string) (leader string, err error) {
 	limited, cancel := context.WithTimeout(ctx, transferLimit+c.cfg.SetupAllowance())
 	defer cancel()
 	failpoint.Here(failpoint.TransferUnasked)
@@ -321,8 +324,8 @@ func (c *cluster) handTo(ctx context.Context, action, to string) (leader string,
 	}
 }
 
-// managed returns an error if the cluster's membership is fixed.
-func (c *cluster) managed(action string) error {
+// checkManaged returns an error if the cluster's membership is fixed.
+func (c *cluster) checkManaged(action string) error {
 	if c.cfg.Ask == nil {
 		return apierror.Unfit(action, "the members of this cluster are fixed", "")
 	}

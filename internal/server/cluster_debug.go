@@ -61,8 +61,8 @@ type debugFiles struct {
 
 // add sends a file, truncating it if it is too large.
 func (d *debugFiles) add(file string, data []byte) error {
-	if most := min(maxDebugFile, maxDebugBytes-d.sent); len(data) > most {
-		data = data[:most]
+	if limit := min(maxDebugFile, maxDebugBytes-d.sent); len(data) > limit {
+		data = data[:limit]
 	}
 	d.sent += len(data)
 	for first := true; first || len(data) > 0; first = false {

@@ -54,7 +54,7 @@ type longWait struct {
 // summarizeObjects summarizes this node's state. It registers every name that it encounters with r.
 func summarizeObjects(ctx context.Context, from *replica.Replica, r *redact.Redactor) *objectSummary {
 	s := &objectSummary{Kinds: make(map[string]*kindCounts), Waits: []longWait{}}
-	list, queues, seen := &machine.List{Max: listMost}, 0, 0
+	list, queues, seen := &machine.List{Max: listMax}, 0, 0
 	for ctx.Err() == nil && seen < summarizedObjects {
 		page := from.List(list)
 		for i := range page.Objects {

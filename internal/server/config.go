@@ -128,20 +128,20 @@ type Config struct {
 }
 
 func (c Config) validate() error {
-	var faults []error
-	fault := func(bad bool, problem string) {
+	var errs []error
+	check := func(bad bool, problem string) {
 		if bad {
-			faults = append(faults, errors.New(problem))
+			errs = append(errs, errors.New(problem))
 		}
 	}
-	fault(c.Replica == nil, "Replica is nil")
-	fault(c.Log == nil, "Log is nil")
-	fault(c.NodeID == "", "NodeID is empty")
-	fault(c.ClusterID == "", "ClusterID is empty")
-	fault(c.Locate == nil, "Locate is nil")
-	fault(c.Dial == nil, "Dial is nil")
-	fault((c.Ask == nil) != (c.Heard == nil), "only one of Ask and Heard is set")
-	return errors.Join(faults...)
+	check(c.Replica == nil, "Replica is nil")
+	check(c.Log == nil, "Log is nil")
+	check(c.NodeID == "", "NodeID is empty")
+	check(c.ClusterID == "", "ClusterID is empty")
+	check(c.Locate == nil, "Locate is nil")
+	check(c.Dial == nil, "Dial is nil")
+	check((c.Ask == nil) != (c.Heard == nil), "only one of Ask and Heard is set")
+	return errors.Join(errs...)
 }
 
 func (c Config) withDefaults() Config {

@@ -117,10 +117,10 @@ func (f *forwarder) unary(ctx context.Context, leader, method string, req any) (
 	failpoint.Here(failpoint.ForwardUnsent)
 	if err := c.conn.Invoke(ctx, method, req, response); err != nil {
 		reason := coordv1.Reason_REASON_UNKNOWN_OUTCOME
-		if m.repeatable {
+		if m.idempotent {
 			reason = coordv1.Reason_REASON_NO_LEADER
 		}
-		return nil, c.fault(ctx, err, reason)
+		return nil, c.callError(ctx, err, reason)
 	}
 	failpoint.Here(failpoint.ForwardAnswered)
 	return response, nil
@@ -143,10 +143,10 @@ func (f *forwarder) stream(ss grpc.ServerStream, leader string, info *grpc.Strea
 	desc := &grpc.StreamDesc{ServerStreams: info.IsServerStream, ClientStreams: info.IsClientStream}
 	up, err := c.conn.NewStream(ctx, desc, info.FullMethod)
 	if err != nil {
-		return c.fault(ctx, err, coordv1.Reason_REASON_NO_LEADER)
+		return c.callError(ctx, err, coordv1.Reason_REASON_NO_LEADER)
 	}
 	reason := coordv1.Reason_REASON_NO_LEADER
-	if !info.IsServerStream && !m.repeatable { // only the single final response confirms that the call took effect
+	if !info.IsServerStream && !m.idempotent { // only the single final response confirms that the call took effect
 		reason = coordv1.Reason_REASON_UNKNOWN_OUTCOME
 	}
 	f.senders.Go(func() { c.sendRequests(ss, up, m.in) })
@@ -156,7 +156,7 @@ func (f *forwarder) stream(ss grpc.ServerStream, leader string, info *grpc.Strea
 		case errors.Is(err, io.EOF):
 			return nil
 		case err != nil:
-			return c.fault(ctx, err, reason)
+			return c.callError(ctx, err, reason)
 		}
 		if err := ss.SendMsg(message); err != nil {
 			return err
@@ -213,10 +213,10 @@ func (c *forwardedCall) end(err error) {
 	delete(c.f.calls, c)
 }
 
-// fault returns the error for a failed call. If the leader was unreachable, the error has the given
+// callError returns the error for a failed call. If the leader was unreachable, the error has the given
 // reason. A call that this node cancelled may already have been executed, so its outcome may be
 // unknown.
-func (c *forwardedCall) fault(ctx context.Context, err error, reason coordv1.Reason) error {
+func (c *forwardedCall) callError(ctx context.Context, err error, reason coordv1.Reason) error {
 	if cause := context.Cause(ctx); apierror.HasReason(cause) {
 		if reason == coordv1.Reason_REASON_UNKNOWN_OUTCOME {
 			return apierror.New(reason, "", fmt.Sprintf("forward to leader %s: the call was interrupted and may have taken effect", c.to.node),
@@ -381,9 +381,9 @@ func (f *forwarder) closeConns() {
 // A method holds the information that the forwarder needs from a method's descriptor.
 type method struct {
 	in, out protoreflect.MessageType
-	// repeatable is set if the .proto marks the method as idempotent, so that the client can retry an
+	// idempotent is set if the .proto marks the method as idempotent, so that the client can retry an
 	// interrupted call.
-	repeatable bool
+	idempotent bool
 	reads      bool // the .proto marks the method as free of side effects
 }
 
@@ -406,7 +406,7 @@ func methodOf(full string) (method, error) {
 		return method{}, status.Errorf(codes.Unimplemented, "forward %s: %v", full, err)
 	}
 	if options, ok := desc.Options().(*descriptorpb.MethodOptions); ok {
-		m.repeatable = options.GetIdempotencyLevel() != descriptorpb.MethodOptions_IDEMPOTENCY_UNKNOWN
+		m.idempotent = options.GetIdempotencyLevel() != descriptorpb.MethodOptions_IDEMPOTENCY_UNKNOWN
 		m.reads = options.GetIdempotencyLevel() == descriptorpb.MethodOptions_NO_SIDE_EFFECTS
 	}
 	return m, nil

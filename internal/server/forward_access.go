@@ -65,7 +65,7 @@ func (f *forwarder) hasRights(ctx context.Context, to route) (bool, error) {
 	defer c.end(nil)
 	has, err := c.conn.probeRights(ctx)
 	if err != nil {
-		return false, c.fault(ctx, err, coordv1.Reason_REASON_NO_LEADER)
+		return false, c.callError(ctx, err, coordv1.Reason_REASON_NO_LEADER)
 	}
 	return has, nil
 }

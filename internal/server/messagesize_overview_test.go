@@ -25,7 +25,7 @@ func addLargestOverviews(tb testing.TB, to map[string][]proto.Message) {
 	election := func(i int) core.Arm {
 		return core.Arm{On: protocol.Object(core.Election, longName(i)), Value: strings.Repeat("v", core.MaxCandidate)}
 	}
-	for i := range searchMost {
+	for i := range searchMax {
 		s := m.openSession(&machine.Attach{}).Session
 		m.applyOp(s, largestWait(election(i)))
 		m.applyOp(s, largestWait(election(0)))
@@ -33,15 +33,15 @@ func addLargestOverviews(tb testing.TB, to map[string][]proto.Message) {
 	view := m.machine.View(0)
 
 	objects := new(coordv1.SearchObjectsResponse)
-	for _, o := range query.SearchObjects(view, &query.ObjectSearch{Page: machine.Page{Limit: searchMost}}).Objects {
+	for _, o := range query.SearchObjects(view, &query.ObjectSearch{Page: machine.Page{Limit: searchMax}}).Objects {
 		objects.Objects = append(objects.Objects, &coordv1.FoundObject{Summary: summaryOf(&o.Summary), DeadLetter: longName(0)})
 	}
 	past := slices.Repeat([]replica.KeptChange{{Change: machine.Change{
 		Metadata: largestWho(tb), Note: strings.Repeat("n", core.MaxNote), Value: election(0).Value,
-	}}}, pastHoldsMost)
+	}}}, pastHoldsMax)
 	letter := &coordv1.DeadLetter{Channel: longName(0), Reason: strings.Repeat("r", core.MaxReason)}
 	object := &coordv1.GetObjectResponse{
-		Explanation:      explainPage(view, election(0).On, machine.Page{Limit: waitersMost}, past),
+		Explanation:      explainPage(view, election(0).On, machine.Page{Limit: waitersMax}, past),
 		History:          historyOf(past, func(*replica.KeptChange) time.Time { return time.Now() }).GetHolds(),
 		FirstDeadLetters: slices.Repeat([]*coordv1.DeadLetter{letter}, firstDeadLetters),
 	}
@@ -58,7 +58,7 @@ func addLargestOverviews(tb testing.TB, to map[string][]proto.Message) {
 
 	to["OverviewService.SearchObjects"] = []proto.Message{objects}
 	to["OverviewService.GetObject"] = []proto.Message{object, set}
-	to["OverviewService.SearchSessions"] = []proto.Message{&coordv1.SearchSessionsResponse{Sessions: slices.Repeat([]*coordv1.Session{session}, searchMost)}}
+	to["OverviewService.SearchSessions"] = []proto.Message{&coordv1.SearchSessionsResponse{Sessions: slices.Repeat([]*coordv1.Session{session}, searchMax)}}
 	to["OverviewService.GetContention"] = []proto.Message{largestContention(tb)}
 	to["OverviewService.GetActivity"] = []proto.Message{&coordv1.GetActivityResponse{
 		Intervals: slices.Repeat([]*coordv1.Activity{activity}, int(time.Hour/replica.ActivityInterval)),

@@ -51,7 +51,7 @@ func (s *objects) RevokeHold(ctx context.Context, req *coordv1.RevokeHoldRequest
 		return nil, apierror.Unfit(action, fmt.Sprintf("the call needs version %d of the state machine, but the cluster uses version %d", core.VersionOfRevokeHold, version),
 			"upgrade and start all members, or revoke the whole session")
 	}
-	result, err := s.proposeRepeatable(ctx, action, &machine.RevokeHold{Hold: id, On: on, Now: req.GetNow()})
+	result, err := s.proposeIdempotent(ctx, action, &machine.RevokeHold{Hold: id, On: on, Now: req.GetNow()})
 	if err != nil {
 		return nil, err
 	}

@@ -25,10 +25,10 @@ import (
 // Per-request limits.
 const (
 	pageDefault      = 50
-	searchMost       = 200 // objects or sessions
-	waitersMost      = 100
+	searchMax        = 200 // objects or sessions
+	waitersMax       = 100
 	pastHoldsDefault = 30
-	pastHoldsMost    = 200
+	pastHoldsMax     = 200
 	firstDeadLetters = 20
 )
 
@@ -60,12 +60,12 @@ func (o *overview) parseScope(ctx context.Context, action string, kind coordv1.K
 }
 
 // parsePage validates a request's offset and limit. field is the prefix of their names in error messages.
-func parsePage(action, field string, offset, limit, most int32) (machine.Page, error) {
+func parsePage(action, field string, offset, limit, maxLimit int32) (machine.Page, error) {
 	switch {
 	case offset < 0:
 		return machine.Page{}, apierror.Invalid(action, fmt.Sprintf("%soffset is %d", field, offset), "choose 0 or more")
-	case limit < 0 || limit > most:
-		return machine.Page{}, apierror.Invalid(action, fmt.Sprintf("%slimit is %d", field, limit), fmt.Sprintf("choose a value from 1 to %d", most))
+	case limit < 0 || limit > maxLimit:
+		return machine.Page{}, apierror.Invalid(action, fmt.Sprintf("%slimit is %d", field, limit), fmt.Sprintf("choose a value from 1 to %d", maxLimit))
 	}
 	return machine.Page{Offset: int64(offset), Limit: int64(cmp.Or(limit, pageDefault))}, nil
 }
@@ -77,7 +77,7 @@ func (o *overview) SearchObjects(ctx context.Context, req *coordv1.SearchObjects
 	if err != nil {
 		return nil, err
 	}
-	page, err := parsePage(action, "", req.GetOffset(), req.GetLimit(), searchMost)
+	page, err := parsePage(action, "", req.GetOffset(), req.GetLimit(), searchMax)
 	if err != nil {
 		return nil, err
 	}
@@ -128,13 +128,13 @@ func (o *overview) GetObject(ctx context.Context, req *coordv1.GetObjectRequest)
 	if err != nil {
 		return nil, err
 	}
-	page, err := parsePage(action, "waiter_", req.GetWaiterOffset(), req.GetWaiterLimit(), waitersMost)
+	page, err := parsePage(action, "waiter_", req.GetWaiterOffset(), req.GetWaiterLimit(), waitersMax)
 	if err != nil {
 		return nil, err
 	}
 	holds := int(cmp.Or(req.GetHistoryLimit(), pastHoldsDefault))
-	if holds < 0 || holds > pastHoldsMost {
-		return nil, apierror.Invalid(action, fmt.Sprintf("history_limit is %d", holds), fmt.Sprintf("choose a value from 1 to %d", pastHoldsMost))
+	if holds < 0 || holds > pastHoldsMax {
+		return nil, apierror.Invalid(action, fmt.Sprintf("history_limit is %d", holds), fmt.Sprintf("choose a value from 1 to %d", pastHoldsMax))
 	}
 	view := o.view()
 	if req.GetGroupShards() {
@@ -185,7 +185,7 @@ func explainPage(view machine.View, on core.Object, page machine.Page, past []re
 
 // SearchSessions implements coordv1.OverviewServiceServer.
 func (o *overview) SearchSessions(ctx context.Context, req *coordv1.SearchSessionsRequest) (*coordv1.SearchSessionsResponse, error) {
-	page, err := parsePage("search sessions", "", req.GetOffset(), req.GetLimit(), searchMost)
+	page, err := parsePage("search sessions", "", req.GetOffset(), req.GetLimit(), searchMax)
 	if err != nil {
 		return nil, err
 	}

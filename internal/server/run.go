@@ -164,14 +164,14 @@ func (s *Server) callMoved() error {
 // bootstrapCluster proposes the Bootstrap command, unless the cluster is already bootstrapped. A
 // failed proposal means that this node has lost leadership, so retrying is left to the next leader.
 func (s *Server) bootstrapCluster() {
-	if s.cfg.Replica.ClusterID() != "" || !s.founding.CompareAndSwap(false, true) {
+	if s.cfg.Replica.ClusterID() != "" || !s.bootstrapping.CompareAndSwap(false, true) {
 		return
 	}
-	s.founder.Store(true)
+	s.proposedBootstrap.Store(true)
 	floor := core.Token(time.Now().UnixMilli()) << replica.TokensPerMilli
 	data := machine.AppendCommand(nil, &machine.Bootstrap{Cluster: s.cfg.ClusterID, Floor: floor})
 	s.cfg.Log.Submit(data, 0, raftstore.Urgent, func(_ uint64, result any, err error) {
-		s.founding.Store(false)
+		s.bootstrapping.Store(false)
 		if err != nil {
 			s.cfg.Logger.Warn("failed to bootstrap cluster", "err", err)
 		} else if result != core.Done {

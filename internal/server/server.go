@@ -73,27 +73,27 @@ const (
 // A Server serves the coordd API, health checks and reflection on one node. While the node is the leader,
 // the Server also advances the cluster clock.
 type Server struct {
-	cfg        Config
-	grpc       *grpc.Server
-	services   registry
-	stats      []stats.Handler // used for both gRPC calls and direct calls
-	direct     directCalls
-	health     healthStatus
-	telemetry  *telemetry.Server
-	queues     usage.QueueCache
-	leadership *replica.Leadership
-	forward    *forwarder
-	renewals   *replica.Renewals
-	admission  *admission.Controller
-	hub        *stream.Hub
-	streams    *stream.Server
-	members    *membership.Reconciler
-	keys       *keys.Service
-	keyChecker *keys.Checker
-	founding   atomic.Bool   // a Bootstrap was proposed and has no result yet
-	founder    atomic.Bool   // this node has proposed a Bootstrap
-	saves      chan struct{} // semaphore that limits concurrent backups
-	debugs     chan struct{} // semaphore that limits concurrent CollectDebug calls
+	cfg               Config
+	grpc              *grpc.Server
+	services          registry
+	stats             []stats.Handler // used for both gRPC calls and direct calls
+	direct            directCalls
+	health            healthStatus
+	telemetry         *telemetry.Server
+	queues            usage.QueueCache
+	leadership        *replica.Leadership
+	forward           *forwarder
+	renewals          *replica.Renewals
+	admission         *admission.Controller
+	hub               *stream.Hub
+	streams           *stream.Server
+	members           *membership.Reconciler
+	keys              *keys.Service
+	keyChecker        *keys.Checker
+	bootstrapping     atomic.Bool   // a Bootstrap was proposed and has no result yet
+	proposedBootstrap atomic.Bool   // this node has proposed a Bootstrap
+	saves             chan struct{} // semaphore that limits concurrent backups
+	debugs            chan struct{} // semaphore that limits concurrent CollectDebug calls
 
 	watchBuffers  *watchbuffer.Pool
 	encodingState sync.Mutex // held while a watch has its own copy of an object's state, which can take megabytes

@@ -13,7 +13,7 @@ import (
 // firstUpgradeWait returns how long the first calls wait for the first Upgrade.
 func (s *Server) firstUpgradeWait() time.Duration {
 	wait := 3 * time.Second // enough for two membership checks, even if the first one times out
-	if !s.founder.Load() && len(s.cfg.Log.Engine().Members()) > 1 {
+	if !s.proposedBootstrap.Load() && len(s.cfg.Log.Engine().Members()) > 1 {
 		wait = time.Second // the callers may already have waited for the previous leader, and for an election
 	}
 	return wait + s.cfg.SetupAllowance()
@@ -42,7 +42,7 @@ func (s *Server) awaitFirstUpgrade(ctx context.Context) {
 // FinishUpgrade implements coordv1.ClusterServiceServer.
 func (c *cluster) FinishUpgrade(ctx context.Context, _ *coordv1.FinishUpgradeRequest) (*coordv1.FinishUpgradeResponse, error) {
 	const action = "upgrade finish"
-	if err := c.managed(action); err != nil {
+	if err := c.checkManaged(action); err != nil {
 		return nil, err
 	}
 	from := c.cfg.Replica.State().Version

@@ -63,7 +63,7 @@ func (c *forwardedCall) watch(ctx context.Context, ss grpc.ServerStream) error {
 		// Release 0.3.0 of the TypeScript client does not retry if an established watch fails with LIMIT.
 		return apierror.Overloaded("watch", "the leader has no room to resume the watch")
 	default:
-		return c.fault(ctx, err, coordv1.Reason_REASON_NO_LEADER)
+		return c.callError(ctx, err, coordv1.Reason_REASON_NO_LEADER)
 	}
 }
 

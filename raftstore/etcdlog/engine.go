@@ -256,13 +256,13 @@ func (e *Engine) Snapshot(ctx context.Context) error {
 
 // Transfer implements [raftstore.Engine].
 func (e *Engine) Transfer(ctx context.Context, id string) error {
-	hand := e.transferEtcd
+	transfer := e.transferEtcd
 	if e.cfg.Embedded == nil {
-		hand = func(ctx context.Context, id string) error {
+		transfer = func(ctx context.Context, id string) error {
 			return e.runOnLeader(ctx, func(ctx context.Context, l *leader) error { return l.transfer(ctx, id) })
 		}
 	}
-	if err := hand(ctx, id); err != nil {
+	if err := transfer(ctx, id); err != nil {
 		return fmt.Errorf("transfer leadership: %w", err)
 	}
 	return nil

@@ -15,7 +15,7 @@ import (
 func Found(ctx context.Context, client *clientv3.Client, prefix, cluster string) (string, error) {
 	res, err := namespace.NewKV(client.KV, prefix).Txn(ctx).
 		If(clientv3.Compare(clientv3.CreateRevision(keyCluster), "=", 0)).
-		Then(foundingOps("", cluster)...).
+		Then(bootstrapOps("", cluster)...).
 		Else(clientv3.OpGet(keyCluster)).
 		Commit()
 	if err != nil {
@@ -35,7 +35,7 @@ func FoundOnly(ctx context.Context, client *clientv3.Client, prefix, cluster str
 	res, err := client.Txn(ctx).Then(reads...).Commit() // read first, because the comparison below makes every member read all values
 	if err == nil && res.Responses[1].GetResponseRange().Count == 0 {
 		empty := clientv3.Compare(clientv3.CreateRevision(all), "=", 0).WithRange(all)
-		if res, err = client.Txn(ctx).If(empty).Then(foundingOps(prefix, cluster)...).Else(reads...).Commit(); err == nil && res.Succeeded {
+		if res, err = client.Txn(ctx).If(empty).Then(bootstrapOps(prefix, cluster)...).Else(reads...).Commit(); err == nil && res.Succeeded {
 			return prefix, nil
 		}
 	}
@@ -48,7 +48,7 @@ func FoundOnly(ctx context.Context, client *clientv3.Client, prefix, cluster str
 	return strings.TrimSuffix(string(res.Responses[1].GetResponseRange().Kvs[0].Key), keyCluster), nil // keyCluster sorts first among a log's keys
 }
 
-func foundingOps(prefix, cluster string) []clientv3.Op {
+func bootstrapOps(prefix, cluster string) []clientv3.Op {
 	return []clientv3.Op{
 		clientv3.OpPut(prefix+keyCluster, cluster),
 		clientv3.OpPut(prefix+keyFirst, number(1)),

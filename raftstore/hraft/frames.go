@@ -154,12 +154,12 @@ func (f *frameReader) readFull(b []byte) error {
 }
 
 const (
-	// restFactor is the ratio of sleep time to busy time while a snapshot is written. The writer
+	// sleepFactor is the ratio of sleep time to busy time while a snapshot is written. The writer
 	// therefore uses a quarter of a CPU core, and leaves the remainder for client requests.
-	restFactor = 3
+	sleepFactor = 3
 
-	// maxRest limits a single sleep, because time spent waiting for the disk also counts as busy time.
-	maxRest = 20 * time.Millisecond
+	// maxSleep limits a single sleep, because time spent waiting for the disk also counts as busy time.
+	maxSleep = 20 * time.Millisecond
 )
 
 // A throttledWriter sleeps after each write, until unthrottled is closed. It counts all time from
@@ -181,10 +181,10 @@ func (p *throttledWriter) Write(b []byte) (int, error) {
 	if p.isUrgent != nil && p.isUrgent() {
 		return n, nil
 	}
-	rest := time.NewTimer(min(restFactor*time.Since(p.busySince), maxRest))
-	defer rest.Stop()
+	sleep := time.NewTimer(min(sleepFactor*time.Since(p.busySince), maxSleep))
+	defer sleep.Stop()
 	select {
-	case <-rest.C:
+	case <-sleep.C:
 	case <-p.unthrottled:
 	}
 	p.busySince = time.Now()

@@ -118,7 +118,7 @@ func TestThrottledWriter(t *testing.T) {
 		if d := took(slowWriter(time.Millisecond)); d != 40*time.Millisecond {
 			t.Errorf("writes of 1 ms: 10 took %v", d)
 		}
-		if d := took(slowWriter(time.Second)); d != 10*(time.Second+maxRest) {
+		if d := took(slowWriter(time.Second)); d != 10*(time.Second+maxSleep) {
 			t.Errorf("writes of 1 s: 10 took %v", d)
 		}
 		time.AfterFunc(20*time.Millisecond, func() { close(hurry) })

@@ -85,12 +85,12 @@ func (t *checkedTransport) InstallSnapshot(id raft.ServerID, address raft.Server
 	if err == nil {
 		return nil
 	}
-	question := &raft.AppendEntriesRequest{RPCHeader: a.RPCHeader, Term: a.Term, PrevLogEntry: a.LastLogIndex, PrevLogTerm: a.LastLogTerm}
-	var answer raft.AppendEntriesResponse
-	if t.probe(raft.Server{ID: id, Address: address}, question, &answer) != nil || !answer.Success {
+	request := &raft.AppendEntriesRequest{RPCHeader: a.RPCHeader, Term: a.Term, PrevLogEntry: a.LastLogIndex, PrevLogTerm: a.LastLogTerm}
+	var response raft.AppendEntriesResponse
+	if t.probe(raft.Server{ID: id, Address: address}, request, &response) != nil || !response.Success {
 		return err
 	}
-	r.Term, r.Success = answer.Term, true
+	r.Term, r.Success = response.Term, true
 	return nil
 }
 

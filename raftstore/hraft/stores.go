@@ -232,9 +232,9 @@ func withChecksums(logs []*raft.Log) []*raft.Log {
 	out := make([]*raft.Log, len(logs))
 	for i, l := range logs {
 		if out[i] = l; len(l.Extensions) == 0 {
-			made := *l
-			made.Extensions = entryChecksum(l)
-			out[i] = &made
+			entry := *l
+			entry.Extensions = entryChecksum(l)
+			out[i] = &entry
 		}
 	}
 	return out

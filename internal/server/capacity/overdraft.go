@@ -55,13 +55,13 @@ func (g *Guard) admitsPayload(l *Limit, r *Request, load Load) bool {
 // overdraw reports whether a demand fits in the overdraft, and if so, records it. size is the payloads'
 // total size and room is the space left; both already account for the demand. The last argument is the
 // overdraft's limit. The caller must hold mu.
-func (g *Guard) overdraw(key overdraftKey, size, demand, room, most int64) bool {
+func (g *Guard) overdraw(key overdraftKey, size, demand, room, limit int64) bool {
 	o, before := g.overdrafts[key], size-demand
 	// An op uses at most twice its demand. Any further growth, such as stored results, is not an overdraft.
 	if o.baseline = max(o.baseline, before-2*o.lent); o.baseline >= before {
 		o = overdraft{baseline: before}
 	}
-	fits := min(size-o.baseline, -room)+2*demand <= most // large writes leave room for smaller ones
+	fits := min(size-o.baseline, -room)+2*demand <= limit // large writes leave room for smaller ones
 	if fits {
 		o.lent += demand
 	}

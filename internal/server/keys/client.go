@@ -203,7 +203,7 @@ func (c *Client) checkResult(method string, op *keyop.Op, o outcome) error {
 	}
 	switch o.Status {
 	case keyop.OK:
-		s.warnOfTwins(c.address, op, o.Keys)
+		s.warnOfRedlock(c.address, op, o.Keys)
 		return nil
 	case keyop.OverQuota, keyop.ClusterIsFull:
 		s.cfg.Refusals.Add(telemetry.LimitObjects, 1)
@@ -222,9 +222,9 @@ func errInvalid() error {
 		keyop.MaxKeys, keyop.MaxValue, keyop.MaxTTL/(24*time.Hour))
 }
 
-// warnOfTwins logs a warning if a take seems to come from a Redlock client that is configured with several
+// warnOfRedlock logs a warning if a take seems to come from a Redlock client that is configured with several
 // nodes' addresses (rule R15).
-func (s *Service) warnOfTwins(address string, op *keyop.Op, keys []keyop.Key) {
+func (s *Service) warnOfRedlock(address string, op *keyop.Op, keys []keyop.Key) {
 	if keys[0].Twin == "" || len(op.Value) < minRandomValue {
 		return
 	}

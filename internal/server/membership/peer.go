@@ -51,7 +51,7 @@ func (r *Reconciler) askAll(ctx context.Context, members []raftstore.Member) map
 	defer cancel()
 	var mu sync.Mutex
 	var asking sync.WaitGroup
-	views := make(map[string]reply, len(members))
+	replies := make(map[string]reply, len(members))
 	for _, m := range members {
 		if m.ID == r.cfg.NodeID {
 			continue
@@ -61,37 +61,37 @@ func (r *Reconciler) askAll(ctx context.Context, members []raftstore.Member) map
 			v.peer, v.err = r.cfg.Ask(ctx, AddressOf(m))
 			mu.Lock()
 			defer mu.Unlock()
-			views[m.ID] = v
+			replies[m.ID] = v
 		})
 	}
 	asking.Wait()
-	return views
+	return replies
 }
 
 // responds reports whether a member responded at its configured address.
-func (r *Reconciler) responds(views map[string]reply, id string) bool {
-	v, asked := views[id]
+func (r *Reconciler) responds(replies map[string]reply, id string) bool {
+	v, asked := replies[id]
 	return id == r.cfg.NodeID || asked && v.err == nil && v.peer.NodeID == id && v.peer.ClusterID == r.cfg.ClusterID
 }
 
 // countVoters returns the number of voters that responded and the total number of voters. Both counts exclude
 // the member whose id is without.
-func (r *Reconciler) countVoters(views map[string]reply, members []raftstore.Member, without string) (answer, voters int) {
+func (r *Reconciler) countVoters(replies map[string]reply, members []raftstore.Member, without string) (reachable, voters int) {
 	for _, m := range members {
 		if !m.Voter || m.ID == without {
 			continue
 		}
 		voters++
-		if r.responds(views, m.ID) {
-			answer++
+		if r.responds(replies, m.ID) {
+			reachable++
 		}
 	}
-	return answer, voters
+	return reachable, voters
 }
 
 // AskVoters queries the members, and returns the number of voters that responded and the total number of
 // voters. Both counts exclude the member whose id is without.
-func (r *Reconciler) AskVoters(ctx context.Context, members []raftstore.Member, without string) (answer, voters int) {
+func (r *Reconciler) AskVoters(ctx context.Context, members []raftstore.Member, without string) (reachable, voters int) {
 	return r.countVoters(r.askAll(ctx, members), members, without)
 }
 

@@ -112,24 +112,24 @@ func (t *leaderTerm) reconcile(ctx context.Context) (settled bool) {
 	applied := t.cfg.Replica.Index()
 	t.checkTokens()
 	t.proposeWallTime(ctx)
-	views := t.askAll(ctx, members)
+	replies := t.askAll(ctx, members)
 	settled = true
 	unreachable := int64(0)
 	for _, m := range members {
-		if err := t.reconcileMember(ctx, m, members, views); err != nil && ctx.Err() == nil {
+		if err := t.reconcileMember(ctx, m, members, replies); err != nil && ctx.Err() == nil {
 			t.cfg.Logger.Warn("failed to reconcile member", "node", m.ID, "err", err)
 		}
-		settled = settled && m.Voter && t.responds(views, m.ID)
-		if !t.responds(views, m.ID) {
+		settled = settled && m.Voter && t.responds(replies, m.ID)
+		if !t.responds(replies, m.ID) {
 			unreachable++
 		}
-		if t.responds(views, m.ID) && views[m.ID].peer.Client != "" {
-			t.cfg.Leader.SetAddress(m.ID, views[m.ID].peer.Client)
+		if t.responds(replies, m.ID) && replies[m.ID].peer.Client != "" {
+			t.cfg.Leader.SetAddress(m.ID, replies[m.ID].peer.Client)
 		}
 	}
 	t.applied = applied
 	t.unreachable.Store(unreachable)
-	upgrading := t.upgrade(ctx, members, views)
+	upgrading := t.upgrade(ctx, members, replies)
 	t.proposeWallTime(ctx) // the upgrade may have made this possible
 	if time.Since(t.compared) >= compareInterval {
 		t.compared = time.Now()
@@ -139,15 +139,15 @@ func (t *leaderTerm) reconcile(ctx context.Context) (settled bool) {
 }
 
 // reconcileMember takes the next step for one member.
-func (t *leaderTerm) reconcileMember(ctx context.Context, m raftstore.Member, members []raftstore.Member, views map[string]reply) error {
+func (t *leaderTerm) reconcileMember(ctx context.Context, m raftstore.Member, members []raftstore.Member, replies map[string]reply) error {
 	engine := t.cfg.Log.Engine()
-	v := views[m.ID]
+	v := replies[m.ID]
 	switch {
 	case m.ID == t.cfg.NodeID && len(members) == 1:
 		return nil // leave the configuration unchanged, as proof that the node has always been alone
 	case m.ID == t.cfg.NodeID:
 		return t.updateAddress(ctx, m, members)
-	case t.responds(views, m.ID):
+	case t.responds(replies, m.ID):
 		if m.Voter || t.applied == 0 || v.peer.Applied < t.applied {
 			return nil
 		}
@@ -160,7 +160,7 @@ func (t *leaderTerm) reconcileMember(ctx context.Context, m raftstore.Member, me
 	case m.Address != AddressOf(m) && isTaken(members, AddressOf(m)):
 		return engine.RemoveMember(ctx, m.ID) // its replacement is already a member
 	case v.err == nil && v.peer.ClusterID == t.cfg.ClusterID && v.peer.replaces(m):
-		return t.replace(ctx, m, members, views)
+		return t.replace(ctx, m, members, replies)
 	}
 	return t.updateAddress(ctx, m, members)
 }
@@ -201,13 +201,13 @@ func AddressOf(m raftstore.Member) string { return strings.TrimSuffix(m.Address,
 
 // replace replaces a member that has discarded its data with the new node at the same address. The
 // old member can never return.
-func (t *leaderTerm) replace(ctx context.Context, m raftstore.Member, members []raftstore.Member, views map[string]reply) error {
-	if answer, voters := t.countVoters(views, members, m.ID); 2*answer <= voters {
+func (t *leaderTerm) replace(ctx context.Context, m raftstore.Member, members []raftstore.Member, replies map[string]reply) error {
+	if reachable, voters := t.countVoters(replies, members, m.ID); 2*reachable <= voters {
 		t.cfg.Logger.Warn("cannot replace a member that discarded its data: too few voters are reachable",
-			"node", views[m.ID].peer.NodeID, "was", m.ID, "answer", answer, "voters", voters)
+			"node", replies[m.ID].peer.NodeID, "was", m.ID, "answer", reachable, "voters", voters)
 		return nil
 	}
-	next := raftstore.Member{ID: views[m.ID].peer.NodeID, Address: AddressOf(m)}
+	next := raftstore.Member{ID: replies[m.ID].peer.NodeID, Address: AddressOf(m)}
 	t.cfg.Logger.Info("replacing a member that discarded its data", "node", m.ID, "by", next.ID, "at", next.Address)
 	if m.Address == next.Address {
 		m.Address += replacedMark
@@ -233,15 +233,15 @@ func (t *leaderTerm) compareStates(ctx context.Context, members []raftstore.Memb
 	if err != nil {
 		return // the next leader will compare the states
 	}
-	views := t.awaitApplied(ctx, index, members)
+	replies := t.awaitApplied(ctx, index, members)
 	v := &machine.HashReport{Index: index}
 	for _, m := range members {
-		progress := views[m.ID].peer.Progress
+		progress := replies[m.ID].peer.Progress
 		if m.ID == t.cfg.NodeID {
 			progress = t.cfg.Replica.Progress()
 		}
 		for _, n := range progress.StateHashes {
-			if n.Index == index && t.responds(views, m.ID) {
+			if n.Index == index && t.responds(replies, m.ID) {
 				v.Hashes = append(v.Hashes, machine.NodeHash{Node: m.ID, Hash: n.Hash})
 			}
 		}
@@ -257,17 +257,17 @@ func (t *leaderTerm) awaitApplied(ctx context.Context, index uint64, members []r
 	ctx, cancel := context.WithTimeout(ctx, askTimeout+t.cfg.SetupAllowance())
 	defer cancel()
 	for {
-		views, behind := t.askAll(ctx, members), false
+		replies, behind := t.askAll(ctx, members), false
 		for _, m := range members {
-			behind = behind || m.ID != t.cfg.NodeID && t.responds(views, m.ID) && views[m.ID].peer.Applied < index
+			behind = behind || m.ID != t.cfg.NodeID && t.responds(replies, m.ID) && replies[m.ID].peer.Applied < index
 		}
 		if !behind {
-			return views
+			return replies
 		}
 		select {
 		case <-time.After(askInterval):
 		case <-ctx.Done():
-			return views
+			return replies
 		}
 	}
 }

@@ -20,12 +20,12 @@ type memberVersions struct {
 	manual         bool   // some member is configured for manual upgrades
 }
 
-func (r *Reconciler) versionsOf(members []raftstore.Member, views map[string]reply) memberVersions {
+func (r *Reconciler) versionsOf(members []raftstore.Member, replies map[string]reply) memberVersions {
 	v := memberVersions{common: machine.Version, latest: machine.Version, oldest: r.cfg.NodeID, manual: r.cfg.ManualUpgrade}
 	for _, m := range members {
-		switch p := views[m.ID].peer; {
+		switch p := replies[m.ID].peer; {
 		case m.ID == r.cfg.NodeID:
-		case !r.responds(views, m.ID):
+		case !r.responds(replies, m.ID):
 			v.silent = cmp.Or(v.silent, m.ID)
 		default:
 			v.latest, v.manual = max(v.latest, p.Version), v.manual || p.ManualUpgrade
@@ -48,8 +48,8 @@ func (t *leaderTerm) useInitialVersion(ctx context.Context) {
 
 // upgrade switches the cluster to the newest state machine version that all members support (rule H2), unless a
 // member is configured for manual upgrades. It reports whether a later check might still have to switch.
-func (t *leaderTerm) upgrade(ctx context.Context, members []raftstore.Member, views map[string]reply) (expected bool) {
-	now, v := t.cfg.Replica.State().Version, t.versionsOf(members, views)
+func (t *leaderTerm) upgrade(ctx context.Context, members []raftstore.Member, replies map[string]reply) (expected bool) {
+	now, v := t.cfg.Replica.State().Version, t.versionsOf(members, replies)
 	possible := v.silent == "" && v.common > now
 	switch {
 	case v.manual && now > 1: // a new cluster starts at version 1 and has no earlier release to roll back to

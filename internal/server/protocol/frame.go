@@ -145,11 +145,11 @@ func WithPrincipal(encoded, principal string) string {
 
 // CheckMaxTTL rejects a new session whose TTL exceeds the operator's limit. A limit of 0 allows any
 // TTL.
-func CheckMaxTTL(action string, ttl int64, most time.Duration) error {
-	if most == 0 || ttl <= int64(most) {
+func CheckMaxTTL(action string, ttl int64, limit time.Duration) error {
+	if limit == 0 || ttl <= int64(limit) {
 		return nil
 	}
-	return apierror.Invalid(action, fmt.Sprintf("ttl is %v", time.Duration(ttl)), fmt.Sprintf("choose at most %v (the server's --max-ttl)", most))
+	return apierror.Invalid(action, fmt.Sprintf("ttl is %v", time.Duration(ttl)), fmt.Sprintf("choose at most %v (the server's --max-ttl)", limit))
 }
 
 // HashSecret returns the hash that the log stores in place of a secret.

@@ -330,9 +330,9 @@ const MaxAnswerBytes = 4<<20 - 1<<10
 
 // NumFitting returns the length of the shortest prefix of items whose total size reaches the limit,
 // or len(items) if there is none. The result is at least 1 unless items is empty.
-func NumFitting[T any](items []T, most int, size func(*T) int) int {
+func NumFitting[T any](items []T, limit int, size func(*T) int) int {
 	for i, sum := 0, 0; i < len(items); i++ {
-		if sum >= most {
+		if sum >= limit {
 			return i
 		}
 		sum += size(&items[i])

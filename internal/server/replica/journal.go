@@ -71,8 +71,8 @@ type Journal struct {
 	spareBytes  int // see SetSpareMemory
 }
 
-func newJournal(limit uint64, most int) *Journal {
-	return &Journal{maxChanges: limit, maxTextBytes: most, watchers: newWatcherIndex()}
+func newJournal(changes uint64, textBytes int) *Journal {
+	return &Journal{maxChanges: changes, maxTextBytes: textBytes, watchers: newWatcherIndex()}
 }
 
 // append adds changes to the end of the journal, and wakes the watchers of the affected objects.
@@ -192,15 +192,15 @@ func (j *Journal) LastRevision() uint64 {
 // History returns an object's most recently ended holds, newest first. For a wait group, it returns
 // the sessions that ended with unfinished tasks. If session is not zero, History returns only that
 // session's holds.
-func (j *Journal) History(on core.Object, session core.SessionID, most int) []KeptChange {
+func (j *Journal) History(on core.Object, session core.SessionID, limit int) []KeptChange {
 	var out []KeptChange
 	j.mu.Lock()
 	next := j.last
 	j.mu.Unlock()
-	for len(out) < most && next > 0 {
+	for len(out) < limit && next > 0 {
 		j.mu.Lock()
 		stop := max(j.first(), next-min(next, maxScannedChanges)+1)
-		for ; next >= stop && len(out) < most; next-- {
+		for ; next >= stop && len(out) < limit; next-- {
 			// After an outage, every client with tasks searches its wait group's history, so that must be cheap.
 			if slot := j.slot(next); on.Kind == core.WaitGroup && j.numCutShort[slot/pageChanges] == 0 {
 				next -= slot % pageChanges

@@ -166,10 +166,10 @@ func (r *Replica) Leases(f func(of func(core.SessionID) (secret machine.Secret, 
 // WaitGraph returns the wait-for graph of this node's state, limited to the given number of edges.
 // unsearched is the number of waits for which this node skipped deadlock detection because they had
 // too many edges.
-func (r *Replica) WaitGraph(on core.Object, most int) (graph machine.WaitGraph, unsearched uint64) {
+func (r *Replica) WaitGraph(on core.Object, limit int) (graph machine.WaitGraph, unsearched uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.machine.WaitGraph(on, most), r.machine.Unsearched()
+	return r.machine.WaitGraph(on, limit), r.machine.Unsearched()
 }
 
 // OpensIn returns the time until a restored cluster starts accepting sessions, or 0 if it already does.

@@ -135,15 +135,15 @@ func (n *Network) connsOf(name string) (conns []*conn) {
 func (n *Network) kill(name string, closeWriter func(*pipe)) {
 	dead := n.connsOf(name)
 	n.mu.Lock()
-	var deaf []*listener
+	var listeners []*listener
 	for address, l := range n.listeners {
 		if host(address) == name {
-			deaf = append(deaf, l)
+			listeners = append(listeners, l)
 			delete(n.listeners, address)
 		}
 	}
 	n.mu.Unlock()
-	for _, l := range deaf {
+	for _, l := range listeners {
 		_ = l.Close() // it never fails
 	}
 	var read []*pipe // the pipes from which the host reads
