@@ -65,6 +65,13 @@ func awaitVote(ctx context.Context, a *app.App, action, id string, wait time.Dur
 		select {
 		case <-time.After(memberPollInterval):
 		case <-limit.C:
+			if err != nil {
+				f := app.AsFailure(err)
+				return &app.Failure{
+					Action: action, Reason: "the node was added, but it is unknown whether it has caught up: " + f.Reason,
+					Hint: "check with coordctl status", Code: f.Code, Err: f.Err,
+				}
+			}
 			return &app.Failure{
 				Action: action, Reason: "the node was added but did not catch up within " + humanize.Duration(wait),
 				Hint: "it will become a voter once it catches up, so check its log for progress", Code: app.ExitTimeout,

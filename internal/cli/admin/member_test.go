@@ -53,6 +53,15 @@ func TestFindMemberByName(t *testing.T) {
 	}
 }
 
+// An outage must not be blamed on the new node.
+func TestAwaitVoteDuringOutage(t *testing.T) {
+	a := &app.App{Endpoints: clitest.UnusedAddress(t), Timeout: app.Duration(time.Second)}
+	err := awaitVote(t.Context(), a, "member add", "id2", time.Nanosecond)
+	if err == nil || !strings.Contains(err.Error(), "unknown whether it has caught up") {
+		t.Errorf("the error is %v", err)
+	}
+}
+
 // Members are listed with their names.
 func TestMemberNames(t *testing.T) {
 	node := &clusterNode{status: &coordv1.StatusResponse{ClusterId: "aaa", NodeId: "id1", Members: []*coordv1.Member{{Id: "id1", Name: "n1"}, {Id: "id2"}}}}
