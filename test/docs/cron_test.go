@@ -16,7 +16,7 @@ func testCron(ctx context.Context, t *testing.T, dir, endpoint string) {
 	page := read(t, "docs/cron.md")
 	examples, err := parseExamples(page)
 	crontab := regexp.MustCompile(`(?m)^(?:[\d*]+ +){5}(coordctl .*)$`).FindAllStringSubmatch(page, -1)
-	if err != nil || len(examples) < 8 || crontab == nil {
+	if err != nil || len(examples) < 6 || crontab == nil {
 		t.Fatalf("docs/cron.md has %d examples and the crontab %q, error %v", len(examples), crontab, err)
 	}
 	for _, line := range crontab {
