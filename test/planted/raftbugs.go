@@ -187,7 +187,7 @@ func sendBugs() []bug {
 			file, "		return t.probe(to, a, r)\n", "		return err\n",
 		}}},
 		{"raft-17-install", "a follower that was slow to install a snapshot gets no entries for up to 10 s", tests + "TestEntriesFollowASlowInstall", []edit{{
-			file, "	if err == nil {\n		return nil\n	}\n	question", "	if err == nil || r != nil {\n		return err\n	}\n	question",
+			file, "	if err == nil {\n		return nil\n	}\n	request", "	if err == nil || r != nil {\n		return err\n	}\n	request",
 		}}},
 		{"raft-17-moved", "a leader waits for ever for a follower at its old address", tests + "TestFollowerThatIsDownMoves", []edit{{
 			file, " && s.Address == to.Address", "",
