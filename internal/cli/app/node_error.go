@@ -57,7 +57,7 @@ func (f *Failure) explainTransport(targets string) {
 	case codes.Unavailable:
 		f.Action, f.Code, f.Unreachable = "no coordd at "+targets, ExitUnavailable, true
 		f.Reason, f.Hint = humanize.Sanitize(transportReason(s.Message())), connectionHint(certs.ParseFault(s.Message()))
-		if f.Hint == StartClusterHint && !strings.Contains(s.Message(), "while dialing") { // something accepted the connection
+		if f.Hint == StartClusterHint && !strings.Contains(s.Message(), "connection refused") { // something may be listening
 			f.Hint = endpoint.CheckNodesHint
 		}
 	case codes.Unimplemented:
