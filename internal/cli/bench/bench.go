@@ -19,7 +19,7 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// Limits of a load. They only refuse what can hardly be meant.
+// Limits on a workload. They reject only implausible values.
 const (
 	maxBenchGoroutines = 100_000
 	maxBenchSessions   = 8_192 // what a node allows one client by default
@@ -38,7 +38,7 @@ type options struct {
 	sessions   int
 	oneLock    bool
 	delegation bool
-	rate       int // pairs a second of all goroutines together; 0: without limit
+	rate       int // total lock/unlock cycles per second; 0 means no limit
 	prefix     string
 }
 
@@ -138,8 +138,8 @@ func (o *options) lockNames() []string {
 	return names
 }
 
-// runBench puts the load on the cluster and prints the result. A signal ends the load, and a second one
-// coordctl.
+// runBench runs the benchmark and prints the result. The first signal stops the workload, and a second one
+// terminates coordctl.
 func runBench(ctx context.Context, a *app.App, o options) error {
 	var failed error // as the result says
 	err := a.WithSession(ctx, benchAction, func(ctx context.Context, c *client.Client) error {
@@ -201,8 +201,8 @@ func closeSessions(sessions []*client.Client) {
 	})
 }
 
-// checkLocks takes each lock once without waiting. So a lock that somebody else uses is left
-// alone, and a missing right is reported before the load begins.
+// checkLocks tries each lock once without waiting. This avoids disturbing a lock that is in use, and
+// reports a missing permission before the benchmark starts.
 func checkLocks(ctx context.Context, a *app.App, sessions []*client.Client, names []string) error {
 	return eachInParallel(ctx, len(names), func(ctx context.Context, i int) error {
 		ctx, cancel := a.WithAnswerTimeout(ctx)

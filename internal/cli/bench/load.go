@@ -79,7 +79,7 @@ type workload struct {
 const (
 	benchTallies = 64
 
-	// errorPause is how long a goroutine rests after an error, which may come at once each time.
+	// errorPause is the backoff after an error, which prevents a busy loop.
 	errorPause = 100 * time.Millisecond
 )
 
@@ -160,7 +160,8 @@ func (l *workload) awaitCalls(done <-chan struct{}) {
 	}
 }
 
-// loop is goroutine i. It makes at least one pass, and begins none after the end of load.
+// loop is the body of goroutine i. It runs at least one cycle, and starts no more once the benchmark is
+// over.
 func (l *workload) loop(load context.Context, i int) {
 	tally := &l.tallies[i%len(l.tallies)]
 	calls := context.WithoutCancel(load)
@@ -205,17 +206,17 @@ func (l *workload) ended() (all, passes int64) {
 	return all, passes
 }
 
-// A lockCheck shows whether two goroutines had a lock at the same time. Each holder visits it once.
+// A lockCheck detects whether two goroutines held a lock at the same time. Each holder calls visit once.
 type lockCheck struct {
 	visits   atomic.Int64
 	counter  atomic.Int64  // incremented without atomicity, so two holders at once lose an increment
 	token    atomic.Uint64 // of the last holder
 	repeated atomic.Int64  // tokens that were not greater than the one before
-	lost     atomic.Bool   // a holder lost the lock, and may have visited beside the next one
+	lost     atomic.Bool   // a holder lost the lock, and may have overlapped with the next one
 }
 
-// visit increments the counter as code does that relies on the lock. If yield is set, it gives others
-// an opportunity to interfere.
+// visit increments the counter non-atomically, like code that relies on the lock. If yield is set, it gives
+// other goroutines a chance to interfere.
 func (c *lockCheck) visit(token client.Token, yield bool) {
 	n := c.counter.Load()
 	if last := c.token.Swap(uint64(token)); token != 0 && uint64(token) <= last {
@@ -228,8 +229,8 @@ func (c *lockCheck) visit(token client.Token, yield bool) {
 	c.visits.Add(1)
 }
 
-// violations returns how often the lock was not exclusive, at least. It is 0 if a holder lost the
-// lock, because then nothing can be said.
+// violations returns a lower bound on the number of mutual exclusion violations. It returns 0 if a holder
+// lost the lock, because the check is then inconclusive.
 func (c *lockCheck) violations() int64 {
 	if c.lost.Load() {
 		return 0

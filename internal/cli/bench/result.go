@@ -15,8 +15,8 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// A latencyTally counts passes, by the latency of Lock rounded to three digits. That is as exact as the
-// output, and a long load takes no more memory than a short one.
+// A latencyTally is a histogram of Lock latencies, rounded to three significant digits. That matches the
+// output's precision, and keeps memory use independent of the benchmark's duration.
 type latencyTally struct {
 	mu        sync.Mutex
 	passes    int64
@@ -48,7 +48,7 @@ func (t *latencyTally) add(took time.Duration, err error) {
 	}
 }
 
-// ended returns how many passes were added, also with an error, and how many of them without.
+// ended returns the total number of cycles, and the number that succeeded.
 func (t *latencyTally) ended() (all, passes int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -70,7 +70,7 @@ func (t *latencyTally) merge(other *latencyTally) {
 	}
 }
 
-// percentile returns the shortest latency that so many thousandths of the passes did not exceed.
+// percentile returns the latency at the given quantile, which is expressed in thousandths.
 func (t *latencyTally) percentile(thousandths int64) time.Duration {
 	var seen int64
 	for _, took := range slices.Sorted(maps.Keys(t.latencies)) {
@@ -141,8 +141,8 @@ func (r *loadResult) failure() error {
 	return app.SessionError(benchAction, r.tally.first)
 }
 
-// resultJSON is a loadResult. Passes are in one of two fields, so that no program compares local
-// ones with committed ones.
+// resultJSON is the JSON form of a loadResult. Local and committed cycles use separate fields, so that
+// programs do not compare them by accident.
 type resultJSON struct {
 	Goroutines int       `json:"goroutines"`
 	Sessions   int       `json:"sessions"`
@@ -228,7 +228,7 @@ func (t *latencyTally) errorText() string {
 	return "none"
 }
 
-// formatRate returns a number a second for people, with at least two digits.
+// formatRate formats a per-second rate with at least two significant digits.
 func formatRate(perSecond float64) string {
 	if perSecond < 10 {
 		return strconv.FormatFloat(perSecond, 'f', 1, 64)

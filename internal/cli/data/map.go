@@ -36,7 +36,7 @@ remove it with coordctl delete, unless it was created with put --idle-timeout.`,
 	return group
 }
 
-// A mapRun carries out one command of map.
+// A mapRun implements one command of map.
 type mapRun struct {
 	*app.App
 	codec   string

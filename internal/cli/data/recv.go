@@ -136,7 +136,7 @@ func recvCommand(a *app.App) *cobra.Command {
 	return cmd
 }
 
-// recvPrintCommand carries out recv without --ack.
+// recvPrintCommand implements recv without --ack.
 func recvPrintCommand(a *app.App, cmd *cobra.Command, f *recvFlags, args []string) error {
 	for _, name := range append(retryFlagNames(), "conflict-exit-code", "ttl", "kill-after", "max-run", "grace", "reject-exit-code", "max-worker-backoff") {
 		if cmd.Flags().Changed(name) {
@@ -165,7 +165,7 @@ func recvPrintCommand(a *app.App, cmd *cobra.Command, f *recvFlags, args []strin
 	})
 }
 
-// A receiver carries out recv without --ack.
+// A receiver implements recv without --ack.
 type receiver struct {
 	*app.App
 	*recvFlags
@@ -286,7 +286,7 @@ func recvBlockedText(ctx context.Context, c *client.Client, name string) string 
 	return run.NothingReadyText(d)
 }
 
-// recvAckCommand carries out recv --ack.
+// recvAckCommand implements recv --ack.
 func recvAckCommand(a *app.App, cmd *cobra.Command, f *recvFlags, args []string) error {
 	for _, name := range []string{"raw", "count", "reasons"} {
 		if cmd.Flags().Changed(name) {

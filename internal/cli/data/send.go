@@ -121,7 +121,7 @@ func sendCommand(a *app.App) *cobra.Command {
 
 const capacityHelp = "channel capacity, 0 to 65536; -1 accepts any capacity"
 
-// resizeChannel carries out send --resize.
+// resizeChannel implements send --resize.
 func resizeChannel(a *app.App, cmd *cobra.Command, args []string, capacity int) error {
 	for _, name := range []string{"lines", "raw", "after", "capacity", "priority", "codec", "nonblock", "wait"} {
 		if cmd.Flags().Changed(name) {

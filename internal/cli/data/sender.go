@@ -24,7 +24,7 @@ const (
 	chunkTime = app.QuietPeriod / 2
 )
 
-// A sender carries out send.
+// A sender implements send.
 //
 // SendAll does not reveal which value it is waiting for, but -w and the waiting notice apply to each
 // value. The sender therefore interrupts a chunk that takes longer than chunkTime, and sends the next

@@ -172,7 +172,7 @@ func parseGroupCount(cmd *cobra.Command, args []string) (int, error) {
 	return n, nil
 }
 
-// A groupRun carries out waitgroup add or waitgroup wait.
+// A groupRun implements waitgroup add or waitgroup wait.
 type groupRun struct {
 	*app.App
 	name   string

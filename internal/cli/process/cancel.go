@@ -5,10 +5,11 @@ import (
 	"syscall"
 )
 
-// A cancellation is what coordctl knows about the signals that have asked a job to end. While the command runs,
-// it decides what they mean. Once it has ended, the processes that it has left are ended and waited for.
+// A cancellation records the termination signals that a job has received. While the command is running, it
+// is up to the command how to react. Once it has exited, coordctl terminates its remaining subprocesses and
+// waits for them.
 type cancellation struct {
-	askedToEnd  bool // coordctl has got such a signal
+	askedToEnd  bool // coordctl has received such a signal
 	terminated  bool // one was neither INT nor HUP, which may also mean "cancel this query" or "reload"
 	interrupted bool // one was not HUP
 	cancelled   bool // the command has ended, and the rest of the job has to end too
@@ -18,7 +19,8 @@ type cancellation struct {
 	unreached     map[int]bool // processes that the signal does not end: pids, and negative ids of groups
 }
 
-// noteSignal notes the processes that run when a signal comes, and which of them it does not reach.
+// noteSignal records which processes are running when a signal arrives, and which of them it does not
+// reach.
 func (c *Child) noteSignal(sig syscall.Signal, attached, daemons []process) {
 	c.askedToEnd = true
 	c.interrupted = c.interrupted || sig != syscall.SIGHUP
@@ -28,8 +30,8 @@ func (c *Child) noteSignal(sig syscall.Signal, attached, daemons []process) {
 		switch {
 		case p.group != c.group():
 			c.unreached[-p.group] = true
-		// A shell makes what it starts with & ignore INT and QUIT. A program that ignores only INT is probably
-		// cleaning up, and is left alone until the user insists.
+		// A shell's background commands ignore INT and QUIT. A program that ignores only INT is probably cleaning
+		// up, so it is left alone until the user sends another signal.
 		case (sig == syscall.SIGINT || sig == syscall.SIGQUIT) && p.ignores(syscall.SIGINT) && (p.ignores(syscall.SIGQUIT) || c.cancelled):
 			c.unreached[p.pid] = true
 		}
@@ -44,7 +46,7 @@ func (c *Child) checkCancelled() bool {
 		if !c.interrupted {
 			c.before, c.unreached = nil, make(map[int]bool)
 		}
-	case c.askedToEnd && !c.terminated && c.ExitStatus() == 0: // it may have gone on to its normal end
+	case c.askedToEnd && !c.terminated && c.ExitStatus() == 0: // it may have handled the signal and finished normally
 		attached, _ := c.running()
 		c.cancelled = slices.ContainsFunc(attached, func(p process) bool { return slices.ContainsFunc(c.before, p.is) })
 	case c.askedToEnd:
@@ -63,8 +65,8 @@ func (c *Child) checkCancelled() bool {
 	return c.cancelled
 }
 
-// includes reports whether a daemon ends with a cancelled job. One that was started after the signal stays: it
-// may be a service that a trap has started again.
+// includes reports whether a daemon must stop with a cancelled job. A daemon that started after the signal
+// keeps running, because it may be a service that a trap has restarted.
 func (c *cancellation) includes(daemon process) bool {
 	return c.cancelled && (slices.ContainsFunc(c.before, daemon.is) ||
 		slices.ContainsFunc(c.daemonsBefore, func(p process) bool { return p.session == daemon.session }))

@@ -17,9 +17,9 @@ type Child struct {
 	keeper   *keeperConn // nil when it has ended
 
 	cancellation
-	stopping    bool          // coordctl was asked to end, and has not passed that on
-	endedBefore bool          // it had ended by itself when it was to be stopped
-	overrun     time.Duration // how long it ran although it was to be stopped; 0 if it was stopped in time
+	stopping    bool          // coordctl was asked to stop, and has not forwarded the signal
+	endedBefore bool          // it had already exited when coordctl tried to stop it
+	overrun     time.Duration // how long it kept running after it should have stopped; 0 if it stopped in time
 }
 
 // reports returns the channel whose results must be passed to note.
@@ -30,7 +30,8 @@ func (c *Child) reports() <-chan report {
 	return c.keeper.reports
 }
 
-// note takes a report of the keeper. If ok is false, the keeper was killed, and coordctl has adopted its children.
+// note records a report from the keeper. If ok is false, the keeper was killed, and coordctl has adopted
+// its children.
 func (c *Child) note(r report, ok bool) {
 	if ok {
 		c.report = r
@@ -45,8 +46,8 @@ func (c *Child) note(r report, ok bool) {
 	}
 }
 
-// release lets go of the processes that are left. A keeper that has none can start the next command, unless it has
-// left the session of the terminal, or has a deadline.
+// release detaches from any remaining processes. A keeper without children is reused for the next command,
+// unless it has left the terminal's session or has a deadline.
 func (c *Child) release() {
 	switch {
 	case c.keeper == nil:
@@ -87,9 +88,10 @@ func (c *Child) group() int {
 	return c.PID
 }
 
-// forward passes a signal of coordctl on to the command, unless that has got it already. If the signal asks to
-// end, the other processes of the job in the group of the command get it too. A group that has a terminal
-// cannot be signalled as a whole, because it may have neighbours in a pipeline, or the caller of coordctl.
+// forward sends a signal that coordctl received to the command, unless the command has already received it.
+// A termination signal also goes to the job's other processes in the command's group. With a terminal, the
+// group cannot be signalled as a whole, because it may include coordctl's caller or other commands in a
+// pipeline.
 func (c *Child) forward(sig syscall.Signal) error {
 	var members []process
 	if AsksToEnd(sig) {
@@ -107,7 +109,7 @@ func (c *Child) forward(sig syscall.Signal) error {
 	return c.signalEach(members, sig)
 }
 
-// resume continues those of these processes that are stopped, because they could not act on a signal.
+// resume continues any stopped processes, so that they can act on a signal.
 func resume(processes []process) {
 	for _, p := range processes {
 		if p.stopped {
@@ -135,10 +137,10 @@ func (c *Child) ExitStatus() int {
 	return c.Status.ExitStatus()
 }
 
-// AskedToEnd reports whether coordctl got a signal that usually ends a process while the command ran.
+// AskedToEnd reports whether coordctl received a termination signal while the command was running.
 func (c *Child) AskedToEnd() bool { return c.askedToEnd || c.stopping }
 
-// SucceededBefore reports whether the command had exited with 0 already when it was to be stopped.
+// SucceededBefore reports whether the command had already exited with 0 when coordctl tried to stop it.
 func (c *Child) SucceededBefore() bool { return c.endedBefore && c.ExitStatus() == 0 }
 
 // KilledBy returns the signal that ended the command, or 0.

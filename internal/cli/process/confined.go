@@ -39,8 +39,8 @@ func instantNow() instant {
 // instantOf converts t. A pause during the call makes the result earlier, never later.
 func instantOf(t time.Time) instant { return instantNow() + instant(time.Until(t)) }
 
-// extendDeadline tells the keeper the deadline of a confined job again and again, until stop is called or lost is
-// closed. It has its own goroutine, because a supervisor can be slow while many jobs stop at once.
+// extendDeadline periodically sends a confined job's deadline to the keeper, until stop is called or lost
+// is closed. It uses its own goroutine, because a supervisor can be slow while many jobs are stopping.
 func (c *Child) extendDeadline(lost <-chan struct{}) (stop func()) {
 	keeper, done := c.keeper, make(chan struct{})
 	var extending sync.WaitGroup
@@ -75,7 +75,8 @@ func (c *Child) noteNewGroups(left []process) {
 	}
 }
 
-// stop acts as TERM does, unless a signal has stopped the job already: many programs take a second one for "at once".
+// stop acts like TERM, unless a signal has already stopped the job. Many programs treat a second signal as
+// a request to exit immediately.
 func (s *shutdown) stop() {
 	for len(s.Signals) > 0 {
 		s.handle(<-s.Signals)

@@ -3,13 +3,13 @@ package process
 import "time"
 
 const (
-	SuspendCheckInterval = time.Second           // the latest time at which a suspend of the machine is noticed
-	exitCheckInterval    = 20 * time.Millisecond // how often to look for grandchildren: only their parents learn of their end
+	SuspendCheckInterval = time.Second           // maximum delay in detecting that the machine was suspended
+	exitCheckInterval    = 20 * time.Millisecond // polling interval for grandchildren, whose exit only their parents observe
 	slowStop             = 10 * time.Second      // a command that takes longer to stop may be ignoring TERM
 )
 
-// A countdown is the time from TERM to KILL. It takes whichever clock says that more time has passed,
-// because the monotonic clock, and with it each timer, stands still while the machine is suspended.
+// A countdown measures the time from TERM to KILL. It uses the wall clock or the monotonic clock, whichever
+// has advanced further, because the monotonic clock and all timers stop while the machine is suspended.
 type countdown struct {
 	from   time.Time
 	length time.Duration

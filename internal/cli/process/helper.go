@@ -70,7 +70,8 @@ func openEnd(fd int) *os.File {
 	return os.NewFile(uintptr(fd), "helper")
 }
 
-// ownProgram returns the file of this program. The one in /proc is the same even after an upgrade.
+// ownProgram returns the path of this executable. It prefers /proc/self/exe, which refers to the same file
+// even after an upgrade.
 func ownProgram() (string, error) {
 	const running = "/proc/self/exe"
 	if _, err := os.Stat(running); err == nil {
@@ -82,7 +83,7 @@ func ownProgram() (string, error) {
 	return exec.LookPath(os.Args[0])
 }
 
-// stop ends the helper. It is gone before the connection is closed, so a keeper kills nothing.
+// stop kills the helper before closing the connection, so that a keeper does not kill its job.
 func (h *helper) stop() {
 	_ = h.cmd.Process.Kill()
 	_ = h.cmd.Wait() // ReapOrphans may have been first

@@ -19,9 +19,9 @@ type job struct {
 	confined bool        // see NewConfinedLauncher
 	scanning *sync.Mutex // shared by the confined jobs of coordctl; otherwise nil
 	session  int         // of coordctl
-	root     int         // the process whose descendants they are: the keeper, or coordctl if the keeper was killed
+	root     int         // the ancestor of the job's processes: the keeper, or coordctl if the keeper was killed
 	since    uint64      // children of root that began before this tick of the kernel are not part of the job
-	hidden   bool        // when running last looked, the job had processes, but /proc showed none
+	hidden   bool        // in the last scan, the job had processes, but /proc showed none
 }
 
 // A process is the command, or one that the command has started.
@@ -29,7 +29,7 @@ type process struct {
 	pid, parent, group, session int
 
 	name    string
-	start   uint64 // in ticks of the kernel; with the pid it identifies a process even if the pid is used again
+	start   uint64 // in clock ticks; distinguishes processes if a pid is reused
 	ignored uint64 // bit n-1 is set if it ignores signal n
 	stopped bool   // as by ^Z
 	zombie  bool   // it has ended, but its parent has not waited for it
@@ -40,12 +40,12 @@ func (p process) is(other process) bool { return p.pid == other.pid && p.start =
 func (p process) ignores(sig syscall.Signal) bool { return p.ignored>>(sig-1)&1 == 1 }
 
 func newJob(keeper int, r report) job {
-	session, _ := unix.Getsid(0) // cannot fail for the own process
+	session, _ := unix.Getsid(0) // cannot fail for the calling process
 	return job{report: r, name: "the command", session: session, root: keeper}
 }
 
-// running returns the processes of the job that have not ended, parents before their children. daemons are
-// those with a session of their own.
+// running returns the job's live processes, parents before their children. A daemon is a process with its
+// own session.
 func (j *job) running() (attached, daemons []process) {
 	if j.Adopts && j.Empty {
 		j.ownGroup, j.hidden = false, false
@@ -60,7 +60,7 @@ func (j *job) running() (attached, daemons []process) {
 	return attached, daemons
 }
 
-// scan looks once for the processes that running returns.
+// scan makes one pass over the process table for running.
 func (j *job) scan() (attached, daemons []process) {
 	all, ok := j.candidates()
 	if !ok || !j.Adopts {
@@ -68,7 +68,7 @@ func (j *job) scan() (attached, daemons []process) {
 	}
 	children := make(map[int][]process)
 	for _, p := range all {
-		otherJob := j.confined && p.name == keeperName && j.since != 0 // the own keeper was killed
+		otherJob := j.confined && p.name == keeperName && j.since != 0 // this job's keeper was killed
 		if p.parent != j.root || p.start >= j.since && p.name != witnessName && !otherJob {
 			children[p.parent] = append(children[p.parent], p)
 		}
@@ -94,8 +94,9 @@ func (j *job) scan() (attached, daemons []process) {
 	return attached, daemons
 }
 
-// candidates returns processes among which those of the job are. A thousand confined jobs cannot each read all
-// processes of the machine. The quicker way may miss one, so such a job is over only when its keeper has no children.
+// candidates returns a superset of the job's processes. Confined jobs avoid listing all processes, because
+// there can be a thousand such jobs. Their faster method may miss a process, so a confined job is finished
+// only when its keeper has no children.
 func (j *job) candidates() ([]process, bool) {
 	if j.scanning != nil {
 		j.scanning.Lock()
@@ -109,8 +110,8 @@ func (j *job) candidates() ([]process, bool) {
 	return processes()
 }
 
-// runningGroup is running for processes of which only kill(2) tells that they exist. One process stands for
-// the command and its process group.
+// runningGroup is like running, but relies only on kill(2). It returns a single entry that represents the
+// command and its process group.
 func (j *job) runningGroup() []process {
 	if errors.Is(j.signal(0), syscall.ESRCH) {
 		j.ownGroup = false // the id of the group may be used again
@@ -134,8 +135,8 @@ func (j *job) signal(sig syscall.Signal) error {
 	return syscall.Kill(j.PID, sig)
 }
 
-// signalEach sends sig to the command, to its process group if it leads one, and to the other ones of these
-// processes. It returns the error for the command, unless that has ended.
+// signalEach sends sig to the command, to its process group if it leads one, and to the rest of the given
+// processes. It returns the error from signalling the command, unless the command has exited.
 func (j *job) signalEach(processes []process, sig syscall.Signal) error {
 	others := slices.DeleteFunc(slices.Clone(processes), func(p process) bool {
 		return p.pid == j.PID && !j.Ended || j.ownGroup && p.group == j.PID
@@ -143,7 +144,7 @@ func (j *job) signalEach(processes []process, sig syscall.Signal) error {
 	kill := func(witnesses bool) {
 		for _, p := range others {
 			if witnesses == (p.name == witnessName) {
-				_ = syscall.Kill(p.pid, sig) // whoever survives it shows up in running
+				_ = syscall.Kill(p.pid, sig) // running reports any survivors
 			}
 		}
 	}

@@ -10,19 +10,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// dieWithParent lets the kernel kill the command when the thread that starts it ends, which also
-// happens when the keeper is killed. It has no effect on a program that changes its user, such as sudo.
+// dieWithParent makes the kernel kill the command when the thread that started it exits, which also happens
+// when the keeper is killed. It has no effect on a program that changes its user, such as sudo.
 func dieWithParent(attr *syscall.SysProcAttr) { attr.Pdeathsig = syscall.SIGKILL }
 
-// adoptOrphans makes this process the parent of each of its descendants whose parent has ended. It reports
-// whether the kernel can do that.
+// adoptOrphans makes this process a child subreaper, so that it becomes the parent of its orphaned
+// descendants. It reports whether the kernel supports that.
 func adoptOrphans() bool { return unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) == nil }
 
 // setName sets the name that ps and /proc show for this process, if there is a /proc.
 func setName(name string) { _ = os.WriteFile("/proc/self/comm", []byte(name), 0) }
 
-// endingSignals returns the signals that end a process and that only people and service managers send.
-// systemd stops containers with SIGRTMIN+3.
+// endingSignals returns additional terminating signals that only users and service managers send. systemd
+// stops containers with SIGRTMIN+3.
 func endingSignals() []os.Signal {
 	all := []os.Signal{syscall.SIGPWR}
 	const first, last = 35, 64 // real-time signals; the C library uses lower ones itself
@@ -32,7 +32,7 @@ func endingSignals() []os.Signal {
 	return all
 }
 
-// startTime returns when a process began, in ticks of the kernel, or 0 if that is unknown.
+// startTime returns a process's start time in clock ticks, or 0 if it is unknown.
 func startTime(pid int) uint64 {
 	p, _ := readStat(pid)
 	return p.start
@@ -69,8 +69,8 @@ func hasOwnProc() bool {
 	return err == nil && self == strconv.Itoa(os.Getpid())
 }
 
-// descendants returns the processes below root. It may miss one whose parent or sibling ends meanwhile. ok is false
-// as for processes, and if the kernel does not list children.
+// descendants returns the descendants of root. It may miss a process whose parent or sibling exits during
+// the call. ok is false if /proc is unusable or the kernel does not list children.
 func descendants(root int) (found []process, ok bool) {
 	if !hasOwnProc() {
 		return nil, false
@@ -93,8 +93,8 @@ func descendants(root int) (found []process, ok bool) {
 	return found, ok
 }
 
-// readStat returns a process, unless it is gone. It is called for each process of the machine, so it does
-// without the further system calls of os.ReadFile.
+// readStat returns a process's state, unless the process is gone. It is called for every process on the
+// machine, so it avoids the extra system calls of os.ReadFile.
 func readStat(pid int) (process, bool) {
 	fd, err := unix.Open(fmt.Sprintf("/proc/%d/stat", pid), unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {

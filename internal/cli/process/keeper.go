@@ -22,8 +22,8 @@ type request struct {
 	Deadline instant // at which the keeper kills a confined job; 0 for other jobs
 }
 
-// A report is what the keeper knows about a job. It sends one when it is ready for its first request, one in
-// answer to each request, and one whenever the rest changes.
+// A report is the keeper's view of a job. The keeper sends one when it is ready for its first request, one
+// in response to each request, and one whenever a field changes.
 type report struct {
 	Adopts  bool               // orphans become children of the keeper
 	PID     int                // of the command; 0 if it was not started
@@ -40,8 +40,8 @@ type report struct {
 // reading.
 const unreadInputLimit = time.Second
 
-// A keeper is the state of the helper that is the parent of the command. coordctl kills it when it has no more
-// use for it. So if the connection ends, coordctl has died.
+// A keeper is the state of the helper process that is the command's parent. coordctl kills a keeper that it
+// no longer needs, so a closed connection means that coordctl has died.
 type keeper struct {
 	job
 	parent     int // coordctl
@@ -50,9 +50,9 @@ type keeper struct {
 	awaitInput func() // waits until the input of the command is written
 }
 
-// keep is the program of the keeper.
+// keep is the keeper's main loop.
 func keep(conn *os.File, signals <-chan os.Signal) {
-	runtime.LockOSThread() // the kernel sends the parent-death signal when the thread ends that started the command
+	runtime.LockOSThread() // the parent-death signal is tied to the thread that started the command
 	k := keeper{job: newJob(os.Getpid(), report{Adopts: adoptOrphans()}), parent: os.Getppid(), out: gob.NewEncoder(conn), signals: signals}
 	children := make(chan os.Signal, 1)
 	signal.Notify(children, syscall.SIGCHLD)
@@ -131,8 +131,9 @@ func (k *keeper) start(r request) (err error) {
 	if k.PID, err = syscall.ForkExec(r.Path, r.Args, attr); err != nil || r.OwnGroup {
 		return err
 	}
-	// A parent in the same session would pass for a shell with job control, and ^Z would stop a job that nobody
-	// can continue. The leader of a process group cannot leave its session, so the keeper first joins another group.
+	// A parent in the same session would look like a shell with job control, and ^Z would stop a job that
+	// nobody can resume. A process group leader cannot leave its session, so the keeper first joins another
+	// group.
 	if r.Group != 0 {
 		_ = syscall.Setpgid(0, r.Group)
 	}
@@ -140,7 +141,7 @@ func (k *keeper) start(r request) (err error) {
 	return nil
 }
 
-// relay passes a signal on to coordctl, which `kill $PPID` in a script is meant for.
+// relay forwards a signal to coordctl, which is the intended target of `kill $PPID` in a script.
 func (k *keeper) relay(sig os.Signal) {
 	if sig, ok := sig.(syscall.Signal); ok && os.Getppid() == k.parent {
 		_ = syscall.Kill(k.parent, sig)

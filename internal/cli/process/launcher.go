@@ -36,8 +36,8 @@ func LookUp(argv []string) (*Command, *app.Failure) {
 	return &Command{Path: path, Args: argv}, nil
 }
 
-// A Launcher starts one command after the other. They get the streams of coordctl themselves, not copies, so
-// that they can use a terminal.
+// A Launcher starts commands one at a time. They inherit coordctl's standard streams directly, rather than
+// through pipes, so that they can use a terminal.
 type Launcher struct {
 	app      *app.App
 	terminal bool        // coordctl has a controlling terminal
@@ -56,8 +56,8 @@ type keeperConn struct {
 	ready   bool        // its first report has been read
 }
 
-// NewLauncher returns a launcher, which the caller must close. It starts the helpers now, so that they get
-// ready while coordctl asks the cluster.
+// NewLauncher returns a launcher, which the caller must close. It starts the helpers immediately, so that
+// they initialize while coordctl contacts the cluster.
 func NewLauncher(a *app.App) *Launcher {
 	adoptOrphans() // in case a keeper is killed
 	l := &Launcher{app: a, terminal: hasControllingTerminal()}

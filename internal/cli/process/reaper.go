@@ -6,11 +6,11 @@ import (
 	"syscall"
 )
 
-// ReapOrphans waits for each child of coordctl that ends, until stop is called. The kernel makes coordctl the
-// parent of orphans if it is process 1 of a container, or has run a command. Without a parent that waits for
-// them they would stay in the process table as zombies.
+// ReapOrphans reaps coordctl's children until stop is called. The kernel makes coordctl the parent of
+// orphans if it is process 1 of a container, or has run a command. Unless they are reaped, they remain in
+// the process table as zombies.
 //
-// coordctl needs no exit status of a child, because the keeper reports that of the command.
+// The exit statuses are discarded, because the keeper reports the command's.
 func ReapOrphans() (stop func()) {
 	ended, done := make(chan os.Signal, 1), make(chan struct{})
 	signal.Notify(ended, syscall.SIGCHLD)

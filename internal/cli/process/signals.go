@@ -13,8 +13,8 @@ func commonSignals() []os.Signal {
 	return []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2}
 }
 
-// catch subscribes c to signals. One that the process was started to ignore, as under nohup, stays ignored
-// for it and for its children.
+// catch subscribes c to signals. A signal that was ignored at startup, as under nohup, stays ignored in
+// this process and its children.
 func catch(c chan<- os.Signal, signals []os.Signal) {
 	for _, sig := range signals {
 		if !signal.Ignored(sig) {
@@ -39,7 +39,8 @@ func FlushSignals() {
 	signal.Stop(last) // waits for handlers in other threads
 }
 
-// takeSignals returns the signals for c that were sent before the call, also those that are still on their way.
+// takeSignals returns the signals for c that were sent before the call, including any that are still
+// pending.
 func takeSignals(c <-chan os.Signal) (sent []os.Signal) {
 	FlushSignals()
 	for len(c) > 0 {

@@ -12,42 +12,43 @@ import (
 	"coordd.dev/internal/cli/app"
 )
 
-// A Supervisor watches over a running command: it passes signals on, and stops the command if the hold
-// is lost or the command runs too long.
+// A Supervisor monitors a running command. It forwards signals, and stops the command if the hold is lost
+// or the command runs too long.
 type Supervisor struct {
 	Signals     <-chan os.Signal
 	Resizes     <-chan os.Signal // SIGWINCH
 	Stop        <-chan struct{}  // closed to stop only this job, as TERM would
 	Lost        <-chan struct{}  // closed when the hold is lost
-	HoldErr     func() error     // nil as long as the hold is valid by the clock
+	HoldErr     func() error     // returns nil until the hold is lost or its deadline passes
 	KillAfter   time.Duration    // from TERM to KILL
-	KillTimeout time.Duration    // from KILL until processes that still run are reported
-	MaxRun      time.Duration    // 0: without limit
-	Grace       *time.Duration   // for which TERM is held back; nil: it is passed on, and the command may take any time
+	KillTimeout time.Duration    // how long after KILL to report surviving processes
+	MaxRun      time.Duration    // 0 means no limit
+	Grace       *time.Duration   // how long to delay TERM; if nil, it is forwarded and the command has no time limit
 
 	OnSurvivors  func(why StopReason, s Survivors)   // called for processes that could not be stopped
 	OnWaiting    func(s Survivors)                   // called if a cancelled job is slow to end
-	OnEnded      func()                              // called when the command of a confined job has ended by itself, or after HUP
-	OnSlowStop   func()                              // called if the command still runs long after Stop, and nothing limits that
+	OnEnded      func()                              // called when a confined job's command exits on its own or after HUP
+	OnSlowStop   func()                              // called if the command is still running long after Stop, and there is no grace period
 	OnGrace      func()                              // called when the grace period begins
-	OnLostSignal func(sig syscall.Signal, err error) // called for a signal that could not be passed on
+	OnLostSignal func(sig syscall.Signal, err error) // called if a signal could not be forwarded
 }
 
-// A StopReason is why the command was stopped. A greater one replaces a smaller one.
+// A StopReason says why the command was stopped. Higher values take precedence.
 type StopReason int
 
 const (
-	NotStopped StopReason = iota + 1 // the command ended by itself, or because of a signal
+	NotStopped StopReason = iota + 1 // the command exited on its own or because of a signal
 	GraceOver
 	MaxRunOver
 	HoldLost
 )
 
-// Supervise waits until the command has ended. Unless it has ended by itself, Supervise also waits for the
-// processes that it started. Processes that it cannot stop are reported, and waited for.
+// Supervise waits for the command to exit. Unless the command exits on its own, Supervise also waits for
+// its subprocesses. It reports any that it cannot stop, and keeps waiting for them.
 //
-// The client declares the hold lost KillAfter before the lease can end in the cluster. TERM at that
-// time and KILL after KillAfter therefore end the processes before another client can get the lock.
+// The client declares the hold lost KillAfter before the lease can expire in the cluster. Sending TERM at
+// that time, and KILL after KillAfter, therefore stops the processes before another client can acquire the
+// lock.
 func (g Supervisor) Supervise(c *Child) StopReason {
 	if c.confined {
 		stopExtending := c.extendDeadline(g.Lost)
@@ -101,8 +102,8 @@ func (g Supervisor) Supervise(c *Child) StopReason {
 	}
 }
 
-// handle passes a signal on, or begins the grace period. Further TERMs do not shorten that, because timeout(1)
-// and sudo may deliver one signal twice.
+// handle forwards a signal or starts the grace period. Additional TERMs do not shorten the grace period,
+// because timeout(1) and sudo may deliver the same signal twice.
 func (s *shutdown) handle(sig os.Signal) {
 	switch {
 	case sig != syscall.SIGTERM || s.Grace == nil:
@@ -122,7 +123,7 @@ func (g Supervisor) forward(c *Child, sig os.Signal) {
 	}
 }
 
-// lostAt returns when the hold was lost. That may be earlier than its loss was noticed.
+// lostAt returns when the hold was lost, which may be earlier than when the loss was detected.
 func (g Supervisor) lostAt() time.Time {
 	if lost, ok := errors.AsType[*client.LostError](g.HoldErr()); ok {
 		return lost.At
@@ -137,7 +138,7 @@ type shutdown struct {
 	reason    StopReason
 	graceOver *time.Timer
 	untilKill countdown
-	killed    time.Time   // when KILL was first sent; after a pause of coordctl, that is later than the end of untilKill
+	killed    time.Time   // when KILL was first sent; later than untilKill if coordctl was suspended
 	nextCheck *time.Timer // fires when check is to be called
 
 	reported StopReason // the reason for which survivors were reported last
@@ -146,7 +147,8 @@ type shutdown struct {
 	noticed     bool      // OnWaiting has been called
 }
 
-// checkHold stops the job if the hold is lost. After a pause, the job may end before the client notices that.
+// checkHold stops the job if the hold is lost. After a suspension, the job may exit before the client
+// detects the loss.
 func (s *shutdown) checkHold(lost bool) {
 	if s.reason < HoldLost && (lost || s.child.Expired || s.HoldErr() != nil) {
 		s.start(HoldLost, s.lostAt())
@@ -164,7 +166,7 @@ func (s *shutdown) commandEnded() (over bool) {
 		return s.reason == NotStopped
 	}
 	if !c.confined || s.undisturbed() { // takeSignals is slow if hundreds of jobs call it at once
-		for _, sig := range takeSignals(s.Signals) { // the command may have been quicker to act on a signal for both
+		for _, sig := range takeSignals(s.Signals) { // the command may have reacted first to a signal that both received
 			s.handle(sig)
 		}
 	}
@@ -183,8 +185,8 @@ func (s *shutdown) undisturbed() bool {
 	return s.reason == NotStopped && !s.child.interrupted && !s.child.stopping && !s.child.Expired
 }
 
-// awaitCancelled is check for a job that a signal has cancelled. Its processes may take as long as they need,
-// because the hold is still valid.
+// awaitCancelled is like check, but for a job that a signal has cancelled. Its processes may take as long
+// as they need, because the hold is still valid.
 func (s *shutdown) awaitCancelled() (gone bool) {
 	left, _ := s.child.running()
 	if len(left) == 0 && !s.child.hidden {
@@ -204,7 +206,7 @@ func (s *shutdown) awaitCancelled() (gone bool) {
 	return false
 }
 
-// start sends TERM. from is when the time until KILL began.
+// start sends TERM. The countdown to KILL is measured from the given time.
 func (s *shutdown) start(reason StopReason, from time.Time) {
 	ran := s.child.signalAll(syscall.SIGTERM)
 	s.child.endedBefore = s.child.endedBefore || s.reason == NotStopped && !ran && !s.child.cancelled
@@ -213,8 +215,8 @@ func (s *shutdown) start(reason StopReason, from time.Time) {
 	s.nextCheck.Reset(exitCheckInterval)
 }
 
-// check sends KILL when it is time, reports processes that still run, and sets the time of the next
-// check. It returns true once everything that has to stop has done so.
+// check sends KILL when it is due, reports surviving processes, and schedules the next check. It returns
+// true once all processes that must stop have exited.
 func (s *shutdown) check() (gone bool) {
 	ended := s.child.Ended
 	if s.untilKill.over() {
@@ -228,7 +230,7 @@ func (s *shutdown) check() (gone bool) {
 		switch {
 		case s.reported == s.reason:
 			s.child.overrun = time.Since(s.untilKill.from)
-		case s.reason == HoldLost && len(daemons) > 0 && os.Getpid() != 1: // the end of process 1 ends all others
+		case s.reason == HoldLost && len(daemons) > 0 && os.Getpid() != 1: // when process 1 exits, the kernel kills all others
 			s.OnSurvivors(s.reason, Survivors{daemons, inOwnSession})
 		}
 		return true

@@ -8,7 +8,7 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// notSignalable returns the processes that coordctl has no right to signal.
+// notSignalable returns the processes that coordctl lacks permission to signal.
 func notSignalable(all []process) []process {
 	var denied []process
 	for _, p := range all {
@@ -19,7 +19,7 @@ func notSignalable(all []process) []process {
 	return denied
 }
 
-// Survivors still run although the command was to be stopped.
+// Survivors are processes that are still running after the command should have stopped.
 type Survivors struct {
 	processes []process // at least one
 	cause     remainingCause
@@ -32,7 +32,7 @@ const (
 	ofOtherUser  remainingCause = iota + 1 // they belong to another user
 	notKilledYet                           // KILL has had no effect yet, because they wait in the kernel
 	inOwnSession                           // they are daemons, which coordctl does not stop
-	stillEnding                            // a signal has cancelled the job, and they take their time or ignore it
+	stillEnding                            // a signal has cancelled the job, and they are slow to exit or ignore it
 )
 
 func (s Survivors) String() string {

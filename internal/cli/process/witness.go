@@ -6,9 +6,10 @@ import (
 	"syscall"
 )
 
-// A witness is a helper in the process group of coordctl. With a terminal the command is in that group too, and
-// must not get a signal twice: many programs take a second one for "at once". Go does not tell who sent a signal,
-// but one that the witness has got too went to the group.
+// A witness is a helper in coordctl's process group. With a terminal, the command is in that group too, and
+// must not receive a signal twice, because many programs treat a second one as a request to exit
+// immediately. Go does not report a signal's sender, but a signal that the witness also received must have
+// been sent to the group.
 type witness struct {
 	helper *helper // nil if there is no terminal, or it could not be started
 }
@@ -31,7 +32,8 @@ func (w *witness) reset() {
 	}
 }
 
-// ask reports whether the witness has got sig since it was last asked about it. ok is false if it does not answer.
+// ask reports whether the witness has received sig since the last query for it. ok is false if the witness
+// does not respond.
 func (w *witness) ask(sig syscall.Signal) (seen, ok bool) {
 	if w.helper == nil {
 		return false, false
@@ -45,7 +47,7 @@ func (w *witness) ask(sig syscall.Signal) (seen, ok bool) {
 	return err == nil && b[0] == 1, err == nil
 }
 
-// testify is the program of the witness. It answers the number of a signal with 1 or 0, until coordctl is gone.
+// testify is the witness's main loop. It responds to each signal number with 1 or 0, until coordctl exits.
 // The number 0 makes it forget all signals.
 func testify(conn *os.File, signals <-chan os.Signal) {
 	questions := make(chan syscall.Signal)

@@ -15,12 +15,12 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// errWaitOver is the cause of a context that ended because of -w.
+// errWaitOver is the cause of a context that was cancelled because -w expired.
 var errWaitOver = errors.New("--wait timed out")
 
-// acquire waits until r.claim is held. It opens a session if c is nil, and returns the client also with
-// an error, so that the caller can close it. If a signal comes at the same time as the grant, the
-// signal counts: no command has run yet.
+// acquire waits until r.claim is held. It opens a session if c is nil, and returns the client even on
+// error, so that the caller can close it. If a signal races with the grant, the signal wins, because no
+// command has run yet.
 func (r *runner) acquire(ctx context.Context, c *client.Client) (*client.Client, Hold, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -43,8 +43,8 @@ func (r *runner) acquire(ctx context.Context, c *client.Client) (*client.Client,
 	return c, hold, err
 }
 
-// cancelOnSignal cancels ctx at the first signal that asks to end. wait returns that signal, or nil if ctx ended for
-// another reason before it. It blocks until ctx has ended.
+// cancelOnSignal cancels ctx on the first termination signal. wait blocks until ctx is done, and returns
+// that signal, or nil if ctx was cancelled for another reason first.
 func (r *runner) cancelOnSignal(ctx context.Context, cancel context.CancelCauseFunc) (wait func() *app.SignalError) {
 	first := make(chan *app.SignalError, 1)
 	go func() { // ends with ctx
@@ -57,8 +57,8 @@ func (r *runner) cancelOnSignal(ctx context.Context, cancel context.CancelCauseF
 	return func() *app.SignalError { return <-first }
 }
 
-// awaitSignal returns the first signal that asks to end, or nil when ctx ends. It drops the others, such as the
-// USR1 of logrotate, because they are meant for a command.
+// awaitSignal returns the first termination signal, or nil when ctx is done. It drops other signals, such
+// as logrotate's USR1, because they are meant for a command.
 func (r *runner) awaitSignal(ctx context.Context) *app.SignalError {
 	for {
 		select {
@@ -131,9 +131,8 @@ func (r *runner) dial(ctx context.Context, limit time.Duration) (*client.Client,
 		client.WithTTL(r.ttl), client.WithEndEarly(r.killAfter), client.WithOnLost(r.onLost))
 }
 
-// worthRetrying reports whether a later dial may succeed: nodes answered, but none leads, or the
-// cluster opens no sessions yet because it is being restored. An address at which nobody listens is not
-// worth it.
+// worthRetrying reports whether a later dial may succeed, because the cluster has no leader yet or is being
+// restored. A refused connection is not retried.
 func worthRetrying(err error) bool {
 	return errors.Is(err, client.ErrNoLeader) || errors.Is(err, client.ErrRestoring)
 }

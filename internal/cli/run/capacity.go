@@ -12,9 +12,9 @@ import (
 	"coordd.dev/internal/cli/app"
 )
 
-// A Capacity is what a receiver that takes one element after the other names as the capacity of its channel. The
-// cluster forgets an empty channel between two receives. Without a capacity, the second one could not bring it
-// back, so the receiver remembers the one that it has seen.
+// A Capacity tracks the capacity that a looping receiver passes for its channel. The cluster may remove an
+// empty channel between two receives, and only a call with a capacity can recreate it. The receiver
+// therefore remembers the capacity that it has seen.
 type Capacity struct {
 	Given int // or client.AnyCapacity
 
@@ -38,7 +38,8 @@ func (k *Capacity) Learn(ctx context.Context, c *client.Client, channel string, 
 	}
 }
 
-// Forget is for a receive that was refused. It reports whether the remembered capacity may be the cause.
+// Forget discards the remembered capacity after a rejected receive. It reports whether that capacity may
+// have caused the rejection.
 func (k *Capacity) Forget() (retry bool) {
 	retry = k.seen != nil
 	k.seen, k.asked = nil, false

@@ -14,15 +14,15 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// A Claim is an object that coordctl wants to hold while it runs a command. It says how to acquire the
-// object and how to speak of it, so that the runner treats all kinds alike.
+// A Claim is an object that coordctl wants to hold while it runs a command. It defines how to acquire and
+// describe the object, so that the runner can treat all kinds alike.
 type Claim struct {
 	Kind    client.Kind
 	Name    string
 	Acquire AcquireFunc
 
-	// Exposure tells the user what may happen while the command runs on after the hold was lost. token is 0
-	// if the hold had none.
+	// Exposure describes what can happen if the command keeps running after the hold is lost. token is 0 if the
+	// hold has no fencing token.
 	Exposure func(token client.Token) string
 
 	words   wording
@@ -51,12 +51,12 @@ type holdState interface {
 	Lost() <-chan struct{}
 }
 
-// An inputHold is a Hold that has something for the command, such as an element or the numbers of permits.
+// An inputHold is a Hold that passes input to the command, such as an element or slot numbers.
 type inputHold interface {
 	passTo(cmd *process.Command)
 }
 
-// asHold converts the results of a method of the client, whose nil pointer would not be a nil Hold.
+// asHold converts the results of a client method, because a nil *client.Hold would not be a nil Hold.
 func asHold(h *client.Hold, err error) (Hold, error) {
 	if err != nil {
 		return nil, err
@@ -64,8 +64,8 @@ func asHold(h *client.Hold, err error) (Hold, error) {
 	return h, nil
 }
 
-// A wording has the parts of messages that differ between kinds. A field that is not set stands for the
-// words for a lock.
+// A wording holds the parts of messages that differ between kinds. Unset fields default to the wording for
+// a lock.
 type wording struct {
 	missed   string // "not acquired"
 	question string // "who holds it"
@@ -132,8 +132,8 @@ func keyText(h client.Holder) string {
 	return ", whose key expires in " + humanize.Duration(h.TTL-h.Renewed)
 }
 
-// exposedTo returns the Exposure of an object that others may get. rival says so, as in "another client may
-// lead".
+// exposedTo returns the Exposure of an object that other clients can acquire. rival is a clause such as
+// "another client may lead".
 func exposedTo(rival string) func(client.Token) string {
 	return func(token client.Token) string {
 		if token == 0 {
@@ -166,5 +166,5 @@ func (c Claim) isBlocked(d *client.Description, session client.SessionID) bool {
 	}
 }
 
-// ancestor returns the claim as the runs inside its command see it, without the id of its hold.
+// ancestor returns the claim as nested runs see it, without its hold ID.
 func (c Claim) ancestor() ancestor { return ancestor{kind: c.Kind, name: c.Name, share: c.share} }

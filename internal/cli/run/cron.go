@@ -47,8 +47,8 @@ Exit codes: 0 stopped by a signal, 125 coordctl failed, 126 COMMAND cannot be ru
 127 COMMAND was not found. After Ctrl-C in a terminal, coordctl terminates with SIGINT
 instead, unless COMMAND handled the signal.`
 
-// cronPrefix comes before NAME in the names of the lock and the map of a job. The rights of the server
-// know it too.
+// cronPrefix is prepended to NAME to form the names of a job's lock and map. The server's permission checks
+// depend on it too.
 const cronPrefix = "cron/"
 
 // cronFlags are the flags of cron, before they are checked.

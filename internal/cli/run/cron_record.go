@@ -11,8 +11,8 @@ import (
 	"coordd.dev/internal/cli/schedule"
 )
 
-// A cronRecord says how far a job has come: all ticks before Tick are over, and so is Tick unless it is
-// running. Tick never goes back, so no clock can make a tick run again that is over.
+// A cronRecord is a job's progress. All ticks before Tick are finished, and so is Tick unless it is
+// running. Tick never decreases, so a clock change cannot repeat a finished tick.
 //
 // Replicas of different releases share the record. Fields may be added, but not changed.
 type cronRecord struct {
@@ -45,10 +45,10 @@ type cronRules struct {
 	all         bool          // run each tick that is due, not only the latest
 	catchUp     time.Duration // how late a tick may begin
 	maxAttempts int
-	since       time.Time // when the schedule came into force; it has no earlier ticks
+	since       time.Time // when the schedule took effect; earlier ticks do not run
 }
 
-// over returns the time up to which no tick is left to begin.
+// over returns the time up to which all ticks have been started or skipped.
 func (r cronRules) over(last cronRecord) time.Time {
 	if r.since.After(last.Tick) {
 		return r.since
@@ -116,8 +116,8 @@ func (s cronStore) load(ctx context.Context, since time.Time) (cronRecord, error
 	return record, nil
 }
 
-// replace stores next if the record is still last, and returns it. Each attempt has a record of its own, so
-// a replica cannot end a tick that another one has begun again. The call may be repeated after an error.
+// replace stores next if the record still equals last, and returns it. Each attempt has a distinct record,
+// so a replica cannot finish a tick that another one has restarted. It is safe to retry after an error.
 func (s cronStore) replace(ctx context.Context, last, next cronRecord) (_ cronRecord, err error) {
 	if next.stored, err = json.Marshal(next); err != nil {
 		return next, err
@@ -133,7 +133,8 @@ func (s cronStore) replace(ctx context.Context, last, next cronRecord) (_ cronRe
 	return next, err
 }
 
-// A scheduleRecord has the schedule of the replica that started last, and says since when that is in force.
+// A scheduleRecord holds the schedule of the most recently started replica, and the time at which it took
+// effect.
 type scheduleRecord struct {
 	Schedule string    `json:"schedule"`
 	Since    time.Time `json:"since,omitzero"`

@@ -25,8 +25,8 @@ import (
 //  2. It reads the record. If that says "running", the previous holder was interrupted.
 //  3. It stores "running", runs the command, stores how that ended, and releases the lock.
 //
-// A once for each tick would not do: it cannot tell an interrupted tick from a missed one, nor a missed one
-// from one before the job existed.
+// One once per tick would not work, because it cannot distinguish an interrupted tick from a missed one, or
+// a missed tick from one that predates the job.
 type cronReplica struct {
 	*runner
 	rules  cronRules
@@ -283,8 +283,8 @@ func (r *cronReplica) finish(ctx context.Context, running, ended cronRecord) {
 	}
 }
 
-// untilSignal calls f with a context that ends grace after coordctl is asked to end. It drops other signals,
-// which are meant for a command.
+// untilSignal calls f with a context that is cancelled once grace has elapsed after a termination signal.
+// It drops other signals, which are meant for a command.
 func (r *cronReplica) untilSignal(ctx context.Context, grace time.Duration, f func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -105,8 +105,8 @@ func (w *elementWorker) reject(ctx context.Context, element elementHold, reason 
 	return err == nil
 }
 
-// giveBack ends a failed attempt. It returns whether the channel has given the element up, and the
-// channel's policy as far as the worker may read it.
+// giveBack ends a failed attempt. It reports whether the element became a dead letter, and returns the
+// channel's retry policy if the worker can determine it.
 func (w *elementWorker) giveBack(ctx context.Context, c *client.Client, element elementHold, reason string) (dead bool, p client.RetryPolicy) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.answerLimit(releaseTimeout))
 	defer cancel()
@@ -138,7 +138,7 @@ func attemptText(attempt int, dead bool, p client.RetryPolicy) string {
 	return s + "; the element was moved to " + humanize.Quote(p.DeadLetter)
 }
 
-// rest pauses after a failure, unless a signal comes.
+// rest backs off after a failure. A signal interrupts the backoff.
 func (w *elementWorker) rest(ctx context.Context) error {
 	if w.backoff.Pause() == 0 {
 		return nil

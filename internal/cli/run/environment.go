@@ -31,8 +31,8 @@ const (
 	envDeadReason   = "COORD_DEAD_REASON"
 )
 
-// childEnv returns the environment of the command. It leaves out the variables of an outer coordctl, so
-// that the command does not take an outer fencing token for that of the inner lock.
+// childEnv returns the command's environment. It omits the variables of an outer coordctl, so that the
+// command does not mistake the outer fencing token for the inner lock's.
 func childEnv(environ []string, held ancestor, token client.Token, session client.SessionID, ancestors lineage) []string {
 	env := make([]string, 0, len(environ)+7)
 	for _, kv := range environ {

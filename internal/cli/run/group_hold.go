@@ -8,8 +8,8 @@ import (
 	"coordd.dev/client"
 )
 
-// JoinGroup returns the function that adds 1 to a wait group. Unlock of its hold takes the 1 off. If the
-// session is lost during the call, Err of the hold says so.
+// JoinGroup returns a function that increments a wait group. Unlocking the resulting hold decrements it. If
+// the session is lost during the call, the hold's Err method reports that.
 func JoinGroup(name string) AcquireFunc {
 	return func(ctx context.Context, c *client.Client) (Hold, error) {
 		h := groupHold{client: c, group: c.WaitGroup(name), session: c.Session()}
@@ -20,7 +20,7 @@ func JoinGroup(name string) AcquireFunc {
 	}
 }
 
-// A groupHold is the 1 that waitgroup run has added. It belongs to the session.
+// A groupHold is the increment made by waitgroup run. It belongs to the session.
 type groupHold struct {
 	client  *client.Client
 	group   *client.WaitGroup
@@ -45,8 +45,8 @@ func (h groupHold) Err() error {
 	return nil
 }
 
-// Unlock takes the 1 off. If the session is lost, the cluster has done so already, and another Done
-// would take off what another process has added.
+// Unlock decrements the group. If the session is lost, the cluster has already done so, and another
+// decrement would remove another process's work.
 func (h groupHold) Unlock(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

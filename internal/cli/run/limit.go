@@ -128,7 +128,7 @@ func (t tokenRequest) limiter(c *client.Client) *client.Limiter {
 	return c.Limiter(t.name, client.Limit(t.rate), int(t.burst))
 }
 
-// limitRun carries out limit without --set and --adjust.
+// limitRun implements limit without --set and --adjust.
 func limitRun(a *app.App, cmd *cobra.Command, f *limitFlags, args []string) error {
 	t, err := f.request(cmd)
 	switch {
@@ -154,7 +154,7 @@ func limitRun(a *app.App, cmd *cobra.Command, f *limitFlags, args []string) erro
 	return runWithTokens(cmd.Context(), a, o, t)
 }
 
-// changeLimiter carries out limit --set and limit --adjust.
+// changeLimiter implements limit --set and limit --adjust.
 func changeLimiter(a *app.App, cmd *cobra.Command, f *limitFlags, args []string) error {
 	mode, flags := "--adjust", cmd.Flags()
 	if f.set {
@@ -198,7 +198,8 @@ func (f *limitFlags) change(ctx context.Context, flags *pflag.FlagSet, l *client
 	return l.SetLimitContext(ctx, client.Limit(f.rate))
 }
 
-// explainRefusal rewrites fail, the failure for the client's error cause, in terms of the flags of limit.
+// explainRefusal rewords fail in terms of the limit subcommand's flags. cause is the underlying client
+// error.
 func (t tokenRequest) explainRefusal(ctx context.Context, c *client.Client, cause, fail error) error {
 	f, ok := errors.AsType[*app.Failure](fail)
 	if !ok {
@@ -212,7 +213,7 @@ func (t tokenRequest) explainRefusal(ctx context.Context, c *client.Client, caus
 		return f
 	}
 	switch d, err := c.Describe(ctx, client.KindLimiter, t.name); {
-	case err != nil: // the client's words will do
+	case err != nil: // keep the client's message
 	case busy:
 		f.Reason = "not acquired: " + tokensText(d, d.Waiting)
 	case mismatch:

@@ -15,8 +15,8 @@ import (
 	"coordd.dev/internal/input"
 )
 
-// runWithTokens takes the tokens, and then runs the command, if there is one. The command holds
-// nothing. So it keeps the variables of an outer coordctl, and does not depend on the session.
+// runWithTokens takes the tokens and then runs the command, if there is one. The command holds nothing, so
+// it keeps the variables of an outer coordctl and does not depend on the session.
 func runWithTokens(ctx context.Context, a *app.App, o *Options, t tokenRequest) error {
 	targets, err := a.Targets()
 	if err != nil {

@@ -15,8 +15,8 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// A lineage is what the coordctl processes hold inside which this one runs, the outermost first. It is
-// passed on in COORD_LINEAGE, and has two uses:
+// A lineage lists the holds of the enclosing coordctl processes, outermost first. It is passed in
+// COORD_LINEAGE, and has two uses:
 //
 //   - With the ids, the cluster finds deadlocks between nested runs. Another cluster ignores ids that
 //     are not its own.
@@ -31,7 +31,7 @@ import (
 // of the hold may follow.
 type lineage []ancestor
 
-// An ancestor is a hold of a coordctl process inside which another one runs.
+// An ancestor is a hold of an enclosing coordctl process.
 type ancestor struct {
 	kind client.Kind
 	name string
@@ -46,7 +46,8 @@ type share struct {
 	limit  int64 // of that semaphore; a lineage does not have it
 }
 
-// lineageKinds returns the kinds that a lineage can have. Nobody can wait for a holder of the others.
+// lineageKinds returns the kinds that can appear in a lineage. Nobody can wait for a holder of the other
+// kinds.
 func lineageKinds() []client.Kind {
 	return []client.Kind{client.KindLock, client.KindSemaphore, client.KindElection, client.KindChan, client.KindOnce}
 }
@@ -142,8 +143,8 @@ func (l lineage) withoutIDs() lineage {
 	return slices.DeleteFunc(slices.Clone(l), func(c ancestor) bool { return c.id != "" })
 }
 
-// checkAncestors refuses a run that would wait for its own ancestor, or is nested too deeply. If it looks like that,
-// it first forgets the ancestors that have ended.
+// checkAncestors rejects a run that would wait for its own ancestor, or is nested too deeply. Before
+// rejecting it, checkAncestors discards any ancestors that have been released.
 func (r *runner) checkAncestors(ctx context.Context, c *client.Client) error {
 	if r.checkNesting(r.ancestors, r.ancestors) == nil {
 		return nil
@@ -163,7 +164,8 @@ func (r *runner) checkAncestors(ctx context.Context, c *client.Client) error {
 	return r.checkNesting(possible, certain)
 }
 
-// checkNesting is checkAncestors for the ancestors that may hold, and those of them that certainly do.
+// checkNesting implements checkAncestors, given the ancestors that may still be held and the subset that
+// certainly are.
 func (r *runner) checkNesting(possible, certain lineage) error {
 	if len(possible) >= core.MaxLineage {
 		return r.failure(fmt.Sprintf("too many nested coordctl commands (%d)", len(possible)), "", app.ExitCoordctl)

@@ -63,7 +63,7 @@ func plainUsageError(cmd *cobra.Command, reason string) *app.Failure {
 	return app.WithUsageCode(app.UsageError(cmd, reason))
 }
 
-// An observer carries out --observe.
+// An observer implements --observe.
 type observer struct {
 	*app.App
 	verb    string // elect or shards
@@ -173,8 +173,7 @@ func (o *observer) leaderText(l client.Leader) string {
 	return v.State + " " + v.Term + " " + humanize.Quote(v.Value) + " " + humanize.Sanitize(l.Who.String())
 }
 
-// A reachabilityLog takes the log of the client, and prints only retries and whether the observer can
-// reach the cluster.
+// A reachabilityLog handles the client's log records. It prints only retries and changes in connectivity.
 type reachabilityLog struct{ observer *observer }
 
 func (reachabilityLog) Enabled(_ context.Context, level slog.Level) bool {

@@ -15,11 +15,11 @@ var (
 	errNotCompleted = errors.New("the command has not succeeded")
 )
 
-// lossCheckInterval is how often Err looks whether the client has noticed the end of its lease.
+// lossCheckInterval is how often Err checks whether the client has detected that its lease has expired.
 const lossCheckInterval = 20 * time.Millisecond
 
-// A onceHold is the right to run the command of a once. The client grants that by calling a function, so a
-// goroutine waits in this function until complete or Unlock is called.
+// A onceHold is the permission to run a once's command. The client grants it by calling a function, so a
+// goroutine blocks in that function until complete or Unlock is called.
 type onceHold struct {
 	client  *client.Client
 	ctx     context.Context //nolint:containedctx // of the function; Context returns it
@@ -76,7 +76,8 @@ func (h *onceHold) Token() client.Token      { return h.token }
 func (h *onceHold) Context() context.Context { return h.ctx }
 func (h *onceHold) Lost() <-chan struct{}    { return h.ctx.Done() }
 
-// Err is correct also right after a pause of the process, when the context has not ended yet.
+// Err is accurate even immediately after the process resumes from a suspension, when the context has not
+// been cancelled yet.
 func (h *onceHold) Err() error {
 	for h.ctx.Err() == nil {
 		if s := h.client.Session(); s.ID == h.session && time.Now().Before(s.Deadline) {

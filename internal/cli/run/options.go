@@ -15,7 +15,7 @@ import (
 
 const defaultTTL = 10 * time.Second
 
-// Options say how a command is to be run. They are the checked command line; [Flags.Parse] returns them.
+// Options is the validated command line, as returned by [Flags.Parse].
 type Options struct {
 	verb          string // the command of coordctl, for messages
 	argv          []string
@@ -32,8 +32,8 @@ type Options struct {
 	answerTimeout time.Duration  // --timeout; 0: it is not set, and each call has its own limit
 }
 
-// Flags are the flags of a command that runs another one, before they are checked. They have the names of
-// flock(1), if it has such a flag.
+// Flags holds the unvalidated flags of a subcommand that runs a command. Their names match those of
+// flock(1) where possible.
 type Flags struct {
 	Nonblock bool         // -n
 	Wait     app.Duration // -w
@@ -70,7 +70,7 @@ func (f *Flags) RegisterWait(cmd *cobra.Command) {
 	flags.IntVarP(&f.conflictCode, "conflict-exit-code", "E", app.ExitNotAcquired, "exit `CODE` to use when giving up without running the command; does not apply to outages")
 }
 
-// RegisterNonblock adds -n. An election does not have it, because nobody is elected without waiting.
+// RegisterNonblock adds -n. Elections do not support it, because a campaign always waits.
 func (f *Flags) RegisterNonblock(cmd *cobra.Command) {
 	cmd.Flags().BoolVarP(&f.Nonblock, "nonblock", "n", false, "fail immediately instead of waiting")
 }
@@ -153,7 +153,7 @@ func missingDashes(cmd *cobra.Command) *app.Failure {
 	return f
 }
 
-// Help ends the help of each command that runs another one under a claim.
+// Help is the last part of the help text of each subcommand that runs a command under a claim.
 const Help = `COMMAND runs without a shell; for pipes, redirection or variable expansion, use
 sh -c 'COMMAND'. It inherits standard input, output and error. coordctl forwards signals
 to COMMAND and sets these environment variables:

@@ -33,7 +33,7 @@ func (r *runner) reportProgress(ctx context.Context, giveUp context.CancelCauseF
 	return p
 }
 
-// stop ends the reports. If the wait was given up, it returns the status at that time.
+// stop stops reporting. If -w has expired, it returns the status at that time.
 func (p *waitProgress) stop() string {
 	p.cancel()
 	<-p.done

@@ -7,7 +7,7 @@ import (
 	"coordd.dev/internal/input"
 )
 
-// A tokenRate is a number of tokens a second. As a flag it takes rates such as 100/m or 5/10s.
+// A tokenRate is a number of tokens per second. As a flag, it accepts rates such as 100/m or 5/10s.
 type tokenRate float64
 
 // unlimited is the rate that allows everything.

@@ -13,8 +13,8 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// acquireError returns the failure to acquire r.claim. status says who holds it. nil stays nil, and
-// errDrained and errOnceDone are for the caller.
+// acquireError converts an error from acquiring r.claim into a failure. status describes the holder. It
+// returns nil, errDrained and errOnceDone unchanged.
 func (r *runner) acquireError(err error, status string) error {
 	if err == nil || errors.Is(err, errDrained) || errors.Is(err, errOnceDone) {
 		return err
@@ -25,8 +25,8 @@ func (r *runner) acquireError(err error, status string) error {
 	return r.refusal(err, status)
 }
 
-// refusal returns why r.claim was not acquired. The exit code is 75 only if another client holds it, so
-// that no script takes an outage for a held lock.
+// refusal explains why r.claim was not acquired. The exit code is 75 only if another client holds it, so
+// that scripts do not mistake an outage for a held lock.
 func (r *runner) refusal(err error, status string) *app.Failure {
 	if busy, ok := errors.AsType[*client.BusyError](err); ok {
 		return r.failure("not acquired: "+r.claim.words.obstacleText(busy.Holders, busy.Waiting), "", r.conflictCode)
@@ -34,7 +34,7 @@ func (r *runner) refusal(err error, status string) *app.Failure {
 	if dead, ok := errors.AsType[*client.DeadlockError](err); ok {
 		return r.failure("deadlock: "+deadlockText(dead), "acquire them in the same order everywhere", app.ExitCoordctl)
 	}
-	if errors.Is(err, errWaitOver) { // if the cluster refused it at the same time, that counts
+	if errors.Is(err, errWaitOver) { // a simultaneous rejection takes precedence
 		return r.waitFailure(cmp.Or(status, r.claim.words.unreportedText()), "", r.conflictCode)
 	}
 	reason, hint := app.Explain(err)

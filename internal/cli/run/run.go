@@ -17,25 +17,25 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// A runner carries out a command of coordctl that runs another one: it acquires what the command line asks
-// for, runs the command, and releases it.
+// A runner implements the subcommands that run a user's command. It acquires the claim, runs the command,
+// and releases the claim.
 type runner struct {
 	*app.App
 	*Options
 	claim     Claim
 	targets   []string
 	clusterID string         // set by lookUpCluster; "" if unknown
-	subject   string         // what messages are about, if not the name of the claim
-	ancestors lineage        // what the coordctl processes hold inside which this one runs
-	signals   chan os.Signal // for the command; before it runs, a signal ends the wait
+	subject   string         // the name used in messages, if different from the claim's
+	ancestors lineage        // the holds of the enclosing coordctl processes
+	signals   chan os.Signal // forwarded to the command; before it starts, a signal cancels the wait
 	interrupt *process.InterruptWatch
 	launcher  *process.Launcher
 	onLost    func(*client.LostError) // may be nil
 }
 
 const (
-	dialTimeout    = 10 * time.Second // for the first answer of the cluster
-	releaseTimeout = 5 * time.Second  // for its confirmation of the release, in which a new leader may be elected
+	dialTimeout    = 10 * time.Second // for the cluster's first response
+	releaseTimeout = 5 * time.Second  // for confirming the release; allows for a leader change
 )
 
 // Under runs the command of o while it holds claim. It returns the exit code of the command as an error,
@@ -44,7 +44,8 @@ func Under(ctx context.Context, a *app.App, o *Options, claim Claim) error {
 	return withRunner(ctx, a, o, claim, (*runner).acquireAndRun)
 }
 
-// withRunner checks the arguments first, then the command, and then calls run, which asks the cluster.
+// withRunner validates the arguments and looks up the command, and then calls run, which contacts the
+// cluster.
 func withRunner(ctx context.Context, a *app.App, o *Options, claim Claim, run func(*runner, context.Context, *process.Command) error) error {
 	targets, err := a.Targets()
 	if err != nil {
@@ -99,7 +100,7 @@ func (r *runner) acquireAndRun(ctx context.Context, cmd *process.Command) error 
 	return err
 }
 
-// runCommand runs the command until it ends. It returns no child if the command was not started.
+// runCommand runs the command until it exits. It returns a nil child if the command was not started.
 func (r *runner) runCommand(c *client.Client, hold Hold, cmd *process.Command) (*process.Child, error) {
 	child, err := r.startCommand(c, hold, cmd)
 	if err != nil {
@@ -152,8 +153,8 @@ func (r *runner) awaitCommand(s process.Supervisor, hold holdState, child *proce
 	return nil
 }
 
-// release gives up the hold and closes the session. If the cluster does not confirm that in time, the
-// lease frees the hold.
+// release releases the hold and closes the session. If the cluster does not confirm that in time, the hold
+// is released when the lease expires.
 func (r *runner) release(ctx context.Context, c *client.Client, hold Hold) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
@@ -221,7 +222,7 @@ func (r *runner) supervisor(hold holdState) process.Supervisor {
 	}
 }
 
-// reportSurvivors tells the user at once that processes run on without the lock, or after --max-run.
+// reportSurvivors immediately warns that processes are still running without the lock, or after --max-run.
 func (r *runner) reportSurvivors(hold holdState, reason process.StopReason, s process.Survivors) {
 	if reason != process.HoldLost {
 		r.warnf("%s: %s; %s; nothing will be released until all processes have exited", r.title(), r.timeUp(reason), s)
@@ -230,7 +231,7 @@ func (r *runner) reportSurvivors(hold holdState, reason process.StopReason, s pr
 	r.warnf("%s: %s; %s; %s", r.title(), lossReason(hold.Err()), s, r.claim.Exposure(hold.Token()))
 }
 
-// timeUp says which time of the command is over.
+// timeUp describes which time limit has expired.
 func (r *runner) timeUp(reason process.StopReason) string {
 	if reason == process.GraceOver {
 		return "the grace period expired"

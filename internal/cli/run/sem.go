@@ -122,7 +122,7 @@ func (h permitHold) passTo(cmd *process.Command) {
 	}
 }
 
-// resizeSemaphore carries out sem --resize.
+// resizeSemaphore implements sem --resize.
 func resizeSemaphore(a *app.App, cmd *cobra.Command, args []string, limit int64) error {
 	for _, name := range []string{"limit", "count", "group", "idle-timeout", "nonblock", "wait", "conflict-exit-code", "ttl", "kill-after", "max-run", "grace"} {
 		if cmd.Flags().Changed(name) {

@@ -118,7 +118,7 @@ func checkShardCount(cmd *cobra.Command, count int) *app.Failure {
 	return nil
 }
 
-// printShardOf carries out shards --of. The number is also valid as JSON.
+// printShardOf implements shards --of. The number is also valid as JSON.
 func printShardOf(a *app.App, cmd *cobra.Command, args []string, key string, count int) error {
 	if err := refuseRunFlags(cmd, "--of"); err != nil {
 		return err

@@ -12,8 +12,8 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// A shardHold is a shard as one run of the command sees it. It tells a loss from the request to stop, because
-// a shard can be lost while its command takes its time to stop.
+// A shardHold is a shard as seen by one run of the command. It distinguishes a loss from a request to stop,
+// because a shard can be lost while its command is shutting down.
 type shardHold struct {
 	worker *shardWorker
 	shard  int
@@ -55,7 +55,7 @@ func (h *shardHold) Token() client.Token      { return h.term }
 func (h *shardHold) Context() context.Context { return h.ctx }
 func (h *shardHold) Lost() <-chan struct{}    { return h.ctx.Done() }
 
-// Err also looks at the clock, because the client may not have noticed a loss yet after a pause.
+// Err also checks the clock, because the client may not have detected a loss yet after a suspension.
 func (h *shardHold) Err() error {
 	if now, deadline := time.Now(), h.deadline(); h.ctx.Err() == nil && now.After(deadline) {
 		return &client.LostError{Kind: client.KindElection, Name: h.name, Token: h.term, Reason: client.ReasonExpired, At: deadline}

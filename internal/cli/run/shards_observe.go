@@ -17,15 +17,15 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// The pause between two readings of a set. The shortest one gathers the changes of a hand-over. The longest one
-// finds what no watch reports: an overdue renewal, or a node that has gone silent.
+// Bounds on the interval between reads of a set. The minimum coalesces the changes of a handover. The
+// maximum detects what watches do not report: an overdue renewal, or an unresponsive node.
 const (
 	minReadPause = 100 * time.Millisecond
 	maxReadPause = 5 * time.Second
 )
 
-// A shardObserver carries out shards --observe. It reads the whole set after changes, because
-// [client.Shards.Observe] needs the count, and follows neither workers nor standbys.
+// A shardObserver implements shards --observe. It rereads the whole set after changes, because
+// [client.Shards.Observe] needs the shard count and does not report workers or standbys.
 type shardObserver struct {
 	*observer
 	nodes       *app.Nodes
@@ -148,7 +148,7 @@ func (s *shardObserver) read(ctx context.Context) (*humanize.ShardSet, error) {
 	return cmp.Or(humanize.NewShardSet(parts), &humanize.ShardSet{Name: s.name}), nil
 }
 
-// shardsText returns a state for people. An empty line ends it.
+// shardsText formats a state as text, followed by an empty line.
 func shardsText(set *humanize.ShardSet) (string, error) {
 	if set.Count == 0 {
 		return humanize.Quote(set.Name) + ": no worker has joined\n\n", nil
@@ -179,7 +179,7 @@ type shardOwnerJSON struct {
 	Session string `json:"session_id,omitempty"`
 }
 
-// shardsJSONLine returns a state for programs. No list in it is null.
+// shardsJSONLine formats a state as JSON. Empty lists are never null.
 func shardsJSONLine(set *humanize.ShardSet) (string, error) {
 	v := shardsJSON{app.NewShardSetJSON(set), []shardOwnerJSON{}}
 	for _, p := range set.Owners {

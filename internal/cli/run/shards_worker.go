@@ -17,7 +17,7 @@ import (
 	"coordd.dev/internal/shell"
 )
 
-// restartPause is the time after a loss before a command starts again, if the client still has its shard.
+// restartPause is the delay before a command is restarted after a loss, if the client still owns its shard.
 const restartPause = 100 * time.Millisecond
 
 // A shardWorker runs the command for each shard that [client.Shards.Run] gives it. Each run has a copy of the runner,
@@ -213,8 +213,8 @@ func (w *shardWorker) shardSupervisor(ctx context.Context, r *runner, hold *shar
 	return s
 }
 
-// noteLoss takes the loss of a shard, or that of the worker's permit and so of all its shards. The context from Run
-// cannot tell a command that is already stopping.
+// noteLoss handles the loss of a shard, or of the worker's permit and therefore all its shards. Run's
+// context cannot report a loss to a command that is already stopping.
 func (w *shardWorker) noteLoss(lost *client.LostError) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -21,7 +21,7 @@ const (
 	tickPlaceholder = "{tick}"
 	envTick         = "COORD_TICK" // an inner coordctl passes it on, unless it has a schedule itself
 
-	// maxClockDifference is by how much the clocks of hosts with the same job may differ.
+	// maxClockDifference is the maximum clock skew between hosts that share a job.
 	maxClockDifference = time.Minute
 )
 
