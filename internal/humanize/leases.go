@@ -6,8 +6,8 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 )
 
-// HasLease reports whether a party ends by itself at a known time. A key may have no TTL, and a place that waits stays
-// as long as its client polls.
+// HasLease reports whether a party expires at a known time. A Redis key may have no TTL, and a waiting
+// Redis client keeps its place for as long as it polls.
 func HasLease(p *coordv1.Party) bool { return !p.GetRedis() || p.GetTtl().AsDuration() > 0 }
 
 // LeaseLeft returns the time until the lease of a party ends, unless it is renewed.

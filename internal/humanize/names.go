@@ -12,7 +12,7 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// Sanitize replaces the characters of a text that could act on the terminal. It may contain spaces.
+// Sanitize replaces characters that a terminal might interpret. It leaves spaces unchanged.
 func Sanitize(s string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsGraphic(r) {
@@ -47,7 +47,7 @@ func Party(p *coordv1.Party) string {
 	return Holder(p.GetSessionId(), p.GetWho(), p.GetNote(), p.GetRedis())
 }
 
-// Client is Party for messages that do not say whether the client is one of Redis.
+// Client is like Party, for messages that do not indicate whether the client is a Redis client.
 func Client(session uint64, w *coordv1.Who, note string) string {
 	return Holder(session, w, note, LooksLikeRedis(w))
 }

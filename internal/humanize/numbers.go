@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Duration returns d for people, with at most two units.
+// Duration formats d with at most two units.
 func Duration(d time.Duration) string {
 	switch {
 	case d <= 0:
@@ -42,7 +42,7 @@ func twoUnits(big int64, unit string, small int64, sub string) string {
 	return fmt.Sprintf("%d%s%d%s", big, unit, small, sub)
 }
 
-// Size returns a number of bytes for people.
+// Size formats a number of bytes.
 func Size(n int64) string {
 	switch {
 	case n < 10_000:
@@ -66,7 +66,7 @@ func Plural(n int, noun string) string {
 	}
 }
 
-// Rate returns tokens a second in a form that coordctl takes, with whole numbers if possible.
+// Rate formats a per-second rate in a form that coordctl accepts, using whole numbers if possible.
 func Rate(perSecond float64) string {
 	switch {
 	case perSecond == 0:

@@ -199,9 +199,8 @@ func Contents(o *coordv1.ObjectSummary) string {
 	return cmp.Or(strings.TrimSpace(s), "-") + Unready(o.GetDelayed(), o.GetSetAside())
 }
 
-// Summary is Contents for a list that has one column for the state of all kinds. It also counts the permits of
-// a semaphore, and says what the number of a wait group is, both in the words of Condition. It is empty for
-// an object that only has holders.
+// Summary is like Contents, for lists that show the state of all kinds in one column. For semaphores and
+// wait groups, it uses the wording of Condition. It is empty for an object that only has holders.
 func Summary(o *coordv1.ObjectSummary) string {
 	switch kind := o.GetKind(); {
 	case kind == coordv1.Kind_KIND_SEMAPHORE:
@@ -229,7 +228,7 @@ func sizeText(d *coordv1.Description) string {
 	return s
 }
 
-// Unready counts the elements of a channel that nobody has, and that cannot be received either.
+// Unready counts a channel's elements that are neither held nor ready to be received.
 func Unready(delayed, setAside int64) string {
 	s := ""
 	if delayed > 0 {

@@ -6,8 +6,7 @@ import (
 	"unicode"
 )
 
-// Quote returns a string that came from elsewhere in a form that cannot act on the terminal. It cuts the
-// string after 64 characters.
+// Quote makes an untrusted string safe to print on a terminal. It truncates the string after 64 characters.
 func Quote(s string) string {
 	const most = 64
 	runes := []rune(s)
@@ -21,7 +20,7 @@ func Quote(s string) string {
 	return strconv.Quote(short)
 }
 
-// QuoteFull is Quote without the cut.
+// QuoteFull is like Quote, but does not truncate.
 func QuoteFull(s string) string {
 	if isPlain(s) {
 		return s

@@ -12,7 +12,7 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// A ShardSet is a set of shards as one thing. All lists of shards in it are ascending.
+// A ShardSet combines the objects that make up a shard set. All its lists of shards are in ascending order.
 type ShardSet struct {
 	Name  string
 	Count int // of shards
@@ -27,7 +27,7 @@ type ShardSet struct {
 	Delayed []int         // those of Unowned that are in their lock-delay
 	Delay   time.Duration // until the last lock-delay ends
 
-	// These say that the reader lacks the right to the semaphore, or to the elections.
+	// These are set if the reader lacks permission to read the semaphore or the elections.
 	WorkersHidden, OwnersHidden bool
 }
 
@@ -78,8 +78,8 @@ func (p ShardParts) notedCount() int {
 	return 0
 }
 
-// ShardOf tells by the name of an election and the note of a leader which shard of which set it is. n is the
-// number of shards in the set, or 0 if the election is no shard.
+// ShardOf identifies a shard and its set from an election's name and its leader's note. n is the number of
+// shards in the set, or 0 if the election is not a shard.
 func ShardOf(election, note string) (set string, shard, n int) {
 	set, shard, ok := core.ParseShardName(election)
 	n, _ = strconv.Atoi(strings.TrimFunc(note, func(r rune) bool { return r < '0' || r > '9' })) // checked below
@@ -161,8 +161,8 @@ func (s *ShardSet) addOwners(elections []*coordv1.ObjectSummary) {
 	}
 }
 
-// memberFor returns the member that has a leadership, and adds it if it has no permit. Nothing tells apart
-// the workers of one session that have the same value, so their shards are divided evenly.
+// memberFor returns the member that holds a leadership, and adds one if the leader has no permit. Workers
+// with the same session and value are indistinguishable, so their shards are divided evenly.
 func (s *ShardSet) memberFor(leader *coordv1.Party) (found *ShardMember) {
 	role := ShardLeaving
 	if leader.GetNote() != core.ShardNote(s.Count) {
@@ -198,7 +198,7 @@ func (m ShardMember) State() string {
 	return string(m.Role)
 }
 
-// Remarkable reports whether a set at rest would not have a member in this state.
+// Remarkable reports whether the member is in a state that does not occur in a stable set.
 func (m ShardMember) Remarkable() bool {
 	return m.Role == ShardLeaving || m.Role == ShardForeign || MayBeDead(m.Party) || m.Party.GetRevoked()
 }

@@ -19,8 +19,8 @@ const (
 	stateDown     = "down"     // no node is ready
 )
 
-// diagnose says in one sentence whether the cluster works, and for each problem what to do next. nodes
-// are those of one cluster, and endpoints that lead to no node.
+// diagnose summarizes the cluster's health in one sentence, and suggests a fix for each problem. nodes
+// contains the nodes of one cluster, and any endpoints that lead to no node.
 func diagnose(nodes []nodeJSON) (result statusJSON) {
 	nodes = mergeEndpoints(nodes)
 	var voters, answering, working, ready, members int
@@ -74,7 +74,7 @@ func diagnose(nodes []nodeJSON) (result statusJSON) {
 	return result
 }
 
-// mergeEndpoints returns each node once. If several endpoints lead to it, it has all of them.
+// mergeEndpoints removes duplicate nodes. A node with several endpoints lists all of them.
 func mergeEndpoints(nodes []nodeJSON) (merged []nodeJSON) {
 	for _, v := range nodes {
 		same := func(n nodeJSON) bool {
@@ -89,7 +89,7 @@ func mergeEndpoints(nodes []nodeJSON) (merged []nodeJSON) {
 	return merged
 }
 
-// isDown reports whether a member does not do its part for the cluster.
+// isDown reports whether a member is not ready or is unreachable.
 func (v *nodeJSON) isDown() bool {
 	return v.response != nil && !v.Ready || v.response == nil && v.member != nil && !v.heardByLeader
 }
@@ -101,7 +101,7 @@ func leads(leader string) string {
 	return ", " + leader + " leads"
 }
 
-// label returns what to call a node: its name, else its id, else its endpoint.
+// label returns a node's name, falling back to its ID and then its endpoint.
 func (v *nodeJSON) label() string { return humanize.Quote(cmp.Or(v.Node, v.NodeID, v.Endpoint)) }
 
 // problem returns what is wrong with a node and what to do, or "".
@@ -185,8 +185,8 @@ func (v *nodeJSON) readyText() string {
 	return "yes"
 }
 
-// logTable writes the table about the logs. It has the ids and peer addresses too, by which other
-// commands name a member.
+// logTable writes the table of logs. It includes the member IDs and peer addresses that other commands
+// accept.
 func logTable(t *app.Table, nodes []nodeJSON) {
 	onEtcd := slices.ContainsFunc(nodes, func(v nodeJSON) bool { return v.Log != nil && (v.Log.EtcdLeader != "" || v.Log.EtcdUsed > 0) })
 	heads := []string{"NAME", "MEMBER", "PEER", "VOTER", "ENGINE", "TERM", "APPLIED", "BEHIND", "LOG", "SNAPSHOT", "SIZE"}

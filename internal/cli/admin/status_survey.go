@@ -20,15 +20,15 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// memberWait is how long a member has to answer whose address another node has named. That address may
-// be of no use from this machine.
+// memberWait is the timeout for a member that was discovered through another node. Its address may be
+// unreachable from this machine.
 const memberWait = 2 * time.Second
 
-// A survey asks the endpoints for their status, and all members that the answers name.
+// A survey queries the status of the endpoints, and of all members that they report.
 //
-// It asks an address that a node has named as the Go client asks the address of the leader: over TLS, or
-// on this machine, or with --insecure-allow-remote if there is no token. The certificate must be valid
-// for the address. So a node cannot make coordctl send its token to another host.
+// It applies the Go client's rules to a discovered address: it connects only over TLS, to this machine, or
+// with --insecure-allow-remote if there is no token. The certificate must be valid for the address. A node
+// therefore cannot make coordctl send its token to another host.
 type survey struct {
 	*app.App
 	own     endpoint.Cluster // of the user; zero: any
@@ -145,8 +145,8 @@ func (s *survey) askMember(ctx context.Context, m *coordv1.Member) {
 	s.ask(ctx, surveyed{node, -1}, memberWait)
 }
 
-// checkMember discards the answer of a node that is not the member that another node has named. From this
-// machine, the address can lead to an unrelated cluster.
+// checkMember discards a response that came from a different node than expected. From this machine, a
+// discovered address might lead to an unrelated cluster.
 func (v *nodeJSON) checkMember() {
 	if v.response != nil && v.NodeID != v.member.GetId() {
 		*v = nodeJSON{Endpoint: v.Endpoint, Discovered: true, member: v.member, Error: "a different node responded at this address: " + v.label()}
@@ -166,7 +166,7 @@ func findNode(nodes []nodeJSON, id string) *nodeJSON {
 	return &nodes[i]
 }
 
-// result returns the endpoints, and then each member that is none of them once, by name.
+// result returns the endpoints, followed by the remaining members in name order.
 func (s *survey) result() []nodeJSON {
 	var others []nodeJSON
 	for _, m := range s.knownMembers() {
@@ -197,7 +197,7 @@ func (s *survey) result() []nodeJSON {
 	return slices.Concat(s.endpoints, others)
 }
 
-// A knownMember is a member with what all nodes together know about it.
+// A knownMember combines what all nodes know about a member.
 type knownMember struct {
 	*coordv1.Member
 	heardBy  string // the name of the node that heard from it last; "" if none does
@@ -245,8 +245,9 @@ func (v *nodeJSON) memberRank() int {
 	return 0
 }
 
-// combineMember adds to m what the other nodes of its cluster know. answers begins with that of the leader,
-// if it has answered. The leader alone says whether the member lives, because it asks more often.
+// combineMember adds to m what the other nodes of its cluster know. If the leader responded, its response
+// is first in answers. Only the leader's view of the member's liveness counts, because the leader probes
+// more often.
 func combineMember(m *coordv1.Member, cluster string, answers []nodeJSON) knownMember {
 	known := knownMember{Member: proto.CloneOf(m)}
 	known.HeardAgo = nil
@@ -268,8 +269,8 @@ func combineMember(m *coordv1.Member, cluster string, answers []nodeJSON) knownM
 	return known
 }
 
-// isRefused reports whether the host has answered that nobody listens at the address. Then the node has most
-// likely ended a moment ago, although others have heard from it.
+// isRefused reports whether the connection was refused. In that case the node has probably just exited,
+// even if other nodes heard from it recently.
 func (v *nodeJSON) isRefused() bool {
 	return strings.Contains(status.Convert(v.err).Message(), syscall.ECONNREFUSED.Error()) // gRPC does not wrap it
 }

@@ -11,8 +11,8 @@ import (
 	"coordd.dev/internal/cli/app"
 )
 
-// addWarnings adds the limits that are nearly used up or cannot be enforced. It asks a node that has just said that it is
-// ready, and for its own state, so that no call waits for a leader.
+// addWarnings adds warnings about limits that are nearly reached or cannot be enforced. It makes a stale
+// read on a node that has just reported that it is ready, so that the call does not wait for a leader.
 func (s *statusJSON) addWarnings(ctx context.Context, a *app.App) {
 	isForeign := foreignTo(a.NamedCluster())
 	ready := slices.DeleteFunc(slices.Clone(s.Nodes), func(v nodeJSON) bool { return !v.Ready || isForeign(v) })

@@ -10,12 +10,12 @@ import (
 	"coordd.dev/internal/cli/app"
 )
 
-// watchWait is how long an endpoint has to answer with -w, once a node has answered before. An endpoint
-// that is down must not delay the others.
+// watchWait is the timeout for each endpoint with -w, after any node has responded. An endpoint that is
+// down must not delay the others.
 const watchWait = time.Second
 
-// A statusWatcher carries out status -w. It remembers the members, so that it shows them even while no
-// endpoint answers.
+// A statusWatcher implements status -w. It remembers the members, so that it can show them even while no
+// endpoint responds.
 type statusWatcher struct {
 	*app.App
 	targets  []string
@@ -26,8 +26,7 @@ type statusWatcher struct {
 	printed  bool
 }
 
-// run shows the state again and again until ctx ends. Only the first time it is an error if no node
-// answers.
+// run refreshes the status until ctx is cancelled. It fails only if no node responds to the first survey.
 func (w *statusWatcher) run(ctx context.Context) error {
 	return w.UntilReaderGone(ctx, func(ctx context.Context) error {
 		tick := time.NewTicker(max(w.interval, 100*time.Millisecond))

@@ -32,22 +32,21 @@ type Call func(ctx context.Context, conn grpc.ClientConnInterface) error
 // A Cluster reaches the nodes. Its methods limit their own time, and their errors are written for the
 // user. One Read may run at the same time as one Change or Redrive.
 type Cluster interface {
-	// Read runs call with one node after the other, for as long as it fails as UNAVAILABLE or is not
-	// answered.
+	// Read tries call on each node in turn, for as long as it fails with UNAVAILABLE or times out.
 	Read(ctx context.Context, call Call) error
 	// Discover tells the Cluster about the members that a node has named, so that it can use them too.
 	Discover(status *coordv1.StatusResponse)
-	// Change is Read for a call that changes something and can be repeated safely. The error matches
-	// ErrUnknown if the call may have had its effect.
+	// Change is like Read, but for an idempotent write. The error matches ErrUnknown if the call may have taken
+	// effect.
 	Change(ctx context.Context, call Call) error
-	// Redrive sends up to count dead letters from the channel deadLetter back to channel. It returns how
-	// many it is known to have moved, also with an error, which matches ErrUnknown if there may be more.
+	// Redrive moves up to count dead letters from the channel deadLetter back to channel. Even on error, it
+	// returns how many are known to have moved. The error matches ErrUnknown if there may be more.
 	Redrive(ctx context.Context, channel, deadLetter string, count int64) (moved int64, err error)
 }
 
 var (
-	// ErrUnknown says that an action may have happened or not.
+	// ErrUnknown indicates that an action may or may not have taken effect.
 	ErrUnknown = errors.New("the outcome is unknown")
-	// ErrTooOld says that no node that answers has OverviewService.
+	// ErrTooOld indicates that none of the responding nodes implements OverviewService.
 	ErrTooOld = errors.New("the nodes are too old for coordctl top")
 )

@@ -19,7 +19,7 @@ const (
 	slowRead = 2 * time.Second
 )
 
-// frame returns the lines of the screen: as many as it is high, each clean and no wider than the screen.
+// frame returns one line for each row of the screen, sanitized and truncated to its width.
 func (m *model) frame() []line {
 	l := layout{m.width, m.config.ASCII}
 	p := m.viewPage()

@@ -105,7 +105,7 @@ func read(ctx context.Context, cluster Cluster, q query) (*snapshot, error) {
 	return best, nil
 }
 
-// readFirst is the first read of a run, which ends if there is nothing to show.
+// readFirst performs the initial read. If it fails, top exits.
 func readFirst(ctx context.Context, cluster Cluster, q query) (*snapshot, error) {
 	s, err := read(ctx, cluster, q)
 	if err == nil && s.tooOld() { // the other members are known now, and may have been upgraded
@@ -134,7 +134,7 @@ func readNode(ctx context.Context, conn grpc.ClientConnInterface, q query) (*sna
 	return s, nil
 }
 
-// isRefusal reports whether an error concerns one view, while the node works.
+// isRefusal reports whether an error affects only one view, rather than the whole node.
 func isRefusal(err error) bool {
 	code := status.Code(err)
 	return code == codes.PermissionDenied || code == codes.Unimplemented || code == codes.InvalidArgument

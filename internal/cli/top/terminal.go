@@ -67,8 +67,8 @@ func interruptGroup() {
 	}
 }
 
-// openScreen switches to the alternate screen. It sends no query, because the answer may take long over
-// ssh, or arrive in the shell after a short run.
+// openScreen switches to the alternate screen. It does not query the terminal, because the response may be
+// slow over ssh, or reach the shell after top has exited.
 func openScreen() (tcell.Screen, error) {
 	tty, err := tcell.NewDevTty()
 	if err != nil { // su -c leaves a command without a controlling terminal
@@ -295,8 +295,8 @@ func (t *terminal) suspend() {
 	t.suspended = true
 }
 
-// hasJobControl reports whether a shell has started the process as a job. Under ssh -t HOST COMMAND none
-// has, and a stopped process would stay stopped.
+// hasJobControl reports whether a shell started the process as a job. Under ssh -t HOST COMMAND there is no
+// such shell, so a stopped process would never be resumed.
 func hasJobControl() bool {
 	session, err := unix.Getsid(0)
 	return err == nil && session != syscall.Getpgrp()

@@ -107,7 +107,8 @@ func (s *snapshot) inCycle(o *coordv1.ObjectSummary) bool {
 	return slices.ContainsFunc(s.contention.GetEdges(), func(e *coordv1.ContentionEdge) bool { return int(e.GetObject()) == i && e.GetCycle() != 0 })
 }
 
-// foundSubject returns an object in a list. It stands for its holder too, if it has only one.
+// foundSubject returns the subject of an object's row. If the object has only one holder, the row
+// represents that holder too.
 func foundSubject(f *coordv1.FoundObject) *subject {
 	o := f.GetSummary()
 	about := &subject{

@@ -14,9 +14,10 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// This file has the changes that a user can make, except that of letters.go. Each has a page that asks, and one that acts.
+// This file implements the actions that a user can take, except for the one in letters.go. Each action has
+// a confirmation page and a page that performs it.
 
-// changeTimeout is how long a change may take before its outcome is called unknown.
+// changeTimeout is how long a change may take before its outcome is reported as unknown.
 const changeTimeout = 15 * time.Second
 
 // fencingWarning follows a change that did not wait for the client.
@@ -67,7 +68,7 @@ func (c *Console) revoke(ctx context.Context, v *view) error {
 	return nil
 }
 
-// A releasePage asks whether to take a hold away.
+// A releasePage asks the user to confirm revoking a hold.
 type releasePage struct {
 	Object  link
 	Holder  partyRow

@@ -127,8 +127,8 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Referrer-Policy", "same-origin")
 	h.Set("Cache-Control", "no-store")
-	// The server reads the rest of a body before it answers, so refused requests need the deadline too. A
-	// ResponseRecorder of a test does not support deadlines.
+	// The server drains the body before it responds, so rejected requests need the deadline too.
+	// httptest.ResponseRecorder does not support deadlines.
 	if r.ContentLength != 0 {
 		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(ioTimeout))
 	}
@@ -143,7 +143,7 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// A handler answers a request whose sender and form are known.
+// A handler serves a request whose sender has been identified and whose form has been parsed.
 type handler func(http.ResponseWriter, *http.Request, *view)
 
 // handle identifies the sender of a request, and checks the CSRF token of a form.

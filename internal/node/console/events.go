@@ -18,8 +18,8 @@ import (
 const (
 	eventStream = "text/event-stream"
 
-	// A stream has an event at least once in updateInterval. The pause between two updates is pauseFactor
-	// times as long as an update takes, within these bounds.
+	// A stream sends at least one event per updateInterval. The delay between updates is pauseFactor times the
+	// duration of an update, within these bounds.
 	updateInterval    = 2 * time.Second
 	maxUpdateInterval = 30 * time.Second
 	pauseFactor       = 400
@@ -29,8 +29,8 @@ const (
 	streamsPerPrincipal = 32
 )
 
-// serveEvents sends the content of a page whenever it has changed, until the browser leaves, the user's
-// credentials end, or the node stops.
+// serveEvents sends a page's content whenever it changes, until the browser disconnects, the user's
+// credentials expire, or the node stops.
 func (c *Console) serveEvents(w http.ResponseWriter, r *http.Request, first *view, p page) {
 	w.Header().Set("Content-Type", eventStream)
 	w.Header().Set("X-Accel-Buffering", "no") // nginx would hold the events back
@@ -117,7 +117,8 @@ type streamCounter struct {
 	byPrincipal map[string]int
 }
 
-// enter counts a stream, unless there are too many. Users without a principal have no limit of their own.
+// enter counts a new stream, unless there are too many. The per-user limit does not apply to users without
+// a principal.
 func (s *streamCounter) enter(principal string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

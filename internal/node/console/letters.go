@@ -15,7 +15,8 @@ import (
 
 // This file shows dead letters, and sends a single one back.
 
-// lettersKey has the number of the page of dead letters in a query. A channel's page lists its waiters too.
+// lettersKey is the query parameter for the page number of the dead letters. It is separate because a
+// channel's page also lists waiters.
 const lettersKey = "letters"
 
 // A letterList is a page of the dead letters that a channel has given up.

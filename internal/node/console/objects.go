@@ -80,7 +80,7 @@ func (c *Console) loadQueues(ctx context.Context, v *view) error {
 	return err
 }
 
-// searchObjects makes the objects that the query asks for the content of the view.
+// searchObjects sets the view's content to the objects that match the query.
 func (c *Console) searchObjects(ctx context.Context, v *view, kind coordv1.Kind) (*objectList, error) {
 	s, err := v.chooseScope(kind)
 	if err != nil {

@@ -24,8 +24,8 @@ func badInput(format string, args ...any) *problem {
 	return &problem{http.StatusBadRequest, "The request is not valid", humanize.Sanitize(fmt.Sprintf(format, args...))}
 }
 
-// problemOf returns the problem for an error of a page, or nil for nil. The errors of the server say what to
-// do next already.
+// problemOf converts a page's error into a problem, or returns nil if err is nil. The server's errors
+// already include a hint.
 func problemOf(err error) *problem {
 	if p, ok := errors.AsType[*problem](err); ok || err == nil {
 		return p

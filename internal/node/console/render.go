@@ -29,7 +29,7 @@ type files struct {
 	version   string                        // a hash of the static files, which their URLs have
 }
 
-// loadFiles parses the embedded files. It panics if one is faulty, which any test of a page would show.
+// loadFiles parses the embedded files. It panics if one is invalid, which any page test would detect.
 func loadFiles() *files {
 	f := &files{templates: map[string]*template.Template{}, static: map[string][]byte{}}
 	sum := sha256.New()

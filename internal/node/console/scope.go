@@ -68,9 +68,9 @@ func (v *view) readableParts(s scope) []scope {
 	return parts
 }
 
-// chooseScope returns the scope of a list of objects of a kind, or of the kind in the query if there is none.
-// If the user may list only one part of it, that part is the scope. If the user may list none, the server
-// refuses the list.
+// chooseScope returns the scope for a list of the given kind, or of the kind in the query if none is given.
+// If the user may list only one part of that scope, it returns that part. If the user may list nothing, the
+// server rejects the request.
 func (v *view) chooseScope(kind coordv1.Kind) (s scope, err error) {
 	s = scope{kind, strings.TrimSuffix(v.input.Get("prefix"), "*")} // people copy prefixes from rules
 	if kind == coordv1.Kind_KIND_UNSPECIFIED {

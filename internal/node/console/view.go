@@ -84,7 +84,7 @@ func (*view) Now() string { return clockTime(time.Now()) }
 
 func clockTime(t time.Time) string { return t.UTC().Format("15:04:05 UTC") }
 
-// may reports whether the user has a right. The server decides again when it is used.
+// may reports whether the user has a permission. The server checks it again for each call.
 func (v *view) may(verb rights.Verb, on rights.Resource) bool {
 	if v.rights == nil {
 		return true
@@ -149,7 +149,7 @@ func (v *view) figureLinks() figure.Links {
 	return figure.Links{Object: v.objectURL, Session: v.sessionURL}
 }
 
-// shorten cuts a text of a client for a row of a list.
+// shorten truncates client-supplied text for a row of a list.
 func shorten(text string) string {
 	const most = 160
 	if runes := []rune(text); len(runes) > most {

@@ -58,8 +58,8 @@ func render(name string, data any) (template.HTML, error) {
 	return template.HTML(b.String()), nil
 }
 
-// attributes formats the coordinates of an element. One action for all of them is several times faster in a
-// template than an action for each. The result is not escaped, so format must consist of constants.
+// attributes formats an element's coordinates. One template action for all of them is several times faster
+// than one per coordinate. The result is not escaped, so format must consist of constants.
 func attributes[N int | float64](format string, numbers ...N) template.HTMLAttr {
 	args := make([]any, len(numbers))
 	for i, n := range numbers {

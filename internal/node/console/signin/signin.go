@@ -48,7 +48,7 @@ type Guard struct {
 	byPrincipal map[string][]cookieHash // the oldest first
 }
 
-// A cookieHash is the key of a session, so that the duration of a lookup tells nothing about cookies.
+// A cookieHash is the key of a session. Hashing prevents timing attacks on the lookup.
 type cookieHash [sha256.Size]byte
 
 type session struct {
@@ -72,8 +72,8 @@ type User struct {
 	certificate string // the name in it
 }
 
-// Identify returns the sender of a request. If the browser has no cookie yet, it gets one with the answer to
-// a GET. A token goes before a certificate, as on the client port.
+// Identify returns the sender of a request. If the browser has no cookie yet, the response to a GET sets
+// one. A token takes precedence over a certificate, as on the client port.
 func (g *Guard) Identify(w http.ResponseWriter, r *http.Request) *User {
 	u := &User{guard: g}
 	if c, err := r.Cookie(g.cfg.CookieName); err == nil && c.Value != "" {
@@ -96,8 +96,8 @@ func (g *Guard) Identify(w http.ResponseWriter, r *http.Request) *User {
 	return u
 }
 
-// Check returns nil if the user is signed in at this moment, or needs no credentials. Otherwise it
-// returns ErrSignedOut, or an error that says why the token or certificate does not count.
+// Check returns nil if the user is currently signed in, or needs no credentials. Otherwise it returns
+// ErrSignedOut, or an error that explains why the token or certificate was rejected.
 func (u *User) Check() error {
 	g := u.guard
 	switch {
@@ -176,8 +176,8 @@ func (g *Guard) session(cookie string) *session {
 	return g.sessions[hashOf(cookie)]
 }
 
-// checkSession returns an error if the console session of a cookie is over, and forgets it then. So the
-// session stays over even if its token becomes valid again.
+// checkSession returns an error if a cookie's console session has ended. It also deletes the session, so
+// that it cannot be resumed even if its token becomes valid again.
 func (g *Guard) checkSession(cookie string) error {
 	s := g.session(cookie)
 	err := ErrSignedOut
