@@ -68,7 +68,7 @@ func (c *forwardedCall) watch(ctx context.Context, ss grpc.ServerStream) error {
 }
 
 // exposingCredentials gives handlers access to their connection. It attaches the connection to the
-// local address, which is the only part of it that gRPC exposes.
+// local address, because gRPC does not expose the connection itself.
 type exposingCredentials struct {
 	credentials.TransportCredentials
 }
