@@ -9,7 +9,7 @@ import (
 type acks struct {
 	seqs      ranges
 	n         int
-	dataBytes int // size of their data, which the cluster stores meanwhile
+	dataBytes int // size of the results' data, which the cluster stores until they are acknowledged
 }
 
 func (a *acks) add(seq uint64) {

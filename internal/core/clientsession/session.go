@@ -341,7 +341,7 @@ func (s *Session) carryOver(c *call, reason Reason) {
 func (s *Session) endWithClose(c *call, reason Reason) {
 	switch {
 	case c.phase == lost: // the user still has to call End
-	case c == s.closeCall: // the last one, since no call starts after Close
+	case c == s.closeCall: // always the last call, since none can start after Close
 		s.finish(c, Event{Status: Ended})
 	case c.phase == held && !c.ending:
 		s.loseHold(c, reason)
