@@ -193,7 +193,7 @@ func (m *Machine) mayPark(id core.ID, op *Wait, released core.ID) bool {
 	}
 	var r rejection
 	switch {
-	case m.version < core.VersionOfExactLimits: // admit has made these checks
+	case m.version < core.VersionOfExactLimits: // admit has already made these checks
 	case slices.ContainsFunc(op.Arms, m.queueFull):
 		r = rejection{core.Limit, MaxWaiters}
 	default:

@@ -7,14 +7,16 @@ import (
 	"coordd.dev/internal/core/waitqueue"
 )
 
-// An op on one object can mark a select or a LockAll with core.MaxArms arms. This file keeps the op from paying
-// for all of them (rule H4): it looks up only the few arms that can show that the waiter is still blocked.
+// An op on one object can mark a select or a LockAll that has up to core.MaxArms arms. This file avoids
+// rechecking all of them (rule H4): it looks up only the few arms needed to show that the waiter is still
+// blocked.
 
-// smallLockAll is the number of arms up to which it is cheaper to check them all than to keep a list.
+// smallLockAll is the maximum number of arms for which checking them all is cheaper than tracking the
+// unchecked ones.
 const smallLockAll = 8
 
-// stillBlocked reports whether a few arms of a marked waiter show that it cannot proceed. on is the object of
-// the mark.
+// stillBlocked checks a few of a marked waiter's arms, and reports whether they prove that it cannot
+// proceed. on is the object recorded in the mark.
 func (m *Machine) stillBlocked(id core.ID, w *waitqueue.Waiter, on core.Object) bool {
 	if w.Commit == core.CommitAll {
 		return len(w.Arms) > smallLockAll && m.lockAllBlocked(id, w)
@@ -22,8 +24,8 @@ func (m *Machine) stillBlocked(id core.ID, w *waitqueue.Waiter, on core.Object) 
 	return on != core.Object{} && m.selectBlockedOn(id, w, on)
 }
 
-// selectBlockedOn reports whether no arm that a select has on an object can proceed. In each queue of the
-// object, it checks only the arm that asks for least.
+// selectBlockedOn reports whether all of a select's arms on the given object are blocked. In each of the
+// object's queues, it checks only the arm with the smallest request.
 func (m *Machine) selectBlockedOn(id core.ID, w *waitqueue.Waiter, on core.Object) bool {
 	least := [...]int{core.SideNone: -1, core.SideSend: -1, core.SideRecv: -1}
 	for i := range w.Arms {
@@ -39,7 +41,7 @@ func (m *Machine) selectBlockedOn(id core.ID, w *waitqueue.Waiter, on core.Objec
 	return true
 }
 
-// asksForLess orders the arms in one queue so that the first is ready whenever another one is.
+// asksForLess orders the arms in one queue by the size of their request. If any arm is ready, so is the smallest.
 func asksForLess(a, b *core.Arm) bool {
 	if a.Shared != b.Shared {
 		return a.Shared
@@ -47,8 +49,8 @@ func asksForLess(a, b *core.Arm) bool {
 	return cmp.Or(cmp.Compare(a.N, b.N), cmp.Compare(len(a.Value), len(b.Value))) < 0
 }
 
-// lockAllBlocked reports whether one of the unchecked arms of a LockAll is blocked. An arm that can proceed
-// is not checked again until recheckArm asks for that, or all others can proceed too.
+// lockAllBlocked reports whether any of a LockAll's unchecked arms is blocked. An arm that can proceed is
+// not checked again until recheckArm requests it, or until all the other arms can proceed too.
 func (m *Machine) lockAllBlocked(id core.ID, w *waitqueue.Waiter) bool {
 	arms, ok := m.uncheckedArms[id]
 	if !ok {
@@ -67,8 +69,8 @@ func (m *Machine) lockAllBlocked(id core.ID, w *waitqueue.Waiter) bool {
 	return false
 }
 
-// recheckArm notes that the arm of a waiter on an object may have become blocked. A missing call costs time,
-// but changes no result.
+// recheckArm records that a waiter's arm on the given object may have become blocked. Failing to call it
+// costs time, but does not change any result.
 func (m *Machine) recheckArm(id core.ID, on core.Object) {
 	arms, ok := m.uncheckedArms[id]
 	if !ok {
@@ -82,7 +84,7 @@ func (m *Machine) recheckArm(id core.ID, on core.Object) {
 	m.uncheckedArms[id] = append(arms, sortedArmOn(w.Arms, on))
 }
 
-// recheckBehind calls recheckArm for the waiters directly behind one that has just got its place.
+// recheckBehind calls recheckArm for the waiters directly behind w, which has just been queued or moved.
 func (m *Machine) recheckBehind(w *waitqueue.Waiter) {
 	if len(m.uncheckedArms) == 0 {
 		return

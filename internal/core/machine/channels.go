@@ -28,14 +28,14 @@ func (m *Machine) rendezvousPeer(id core.ID, a *core.Arm) (peer core.ID, w waitq
 }
 
 // rendezvous commits an arm together with an arm of the first waiter on the opposite side. This is
-// how a channel without a buffer passes an element from a sender to a receiver. It delivers the
-// waiter's result, and returns the arm's.
+// how an unbuffered channel passes an element from a sender to a receiver. It delivers the waiter's
+// result, and returns the arm's result.
 //
-// It is enough to try the heads of the queues. When a call comes that can meet a waiter, it does so
-// at once. So if calls wait on both sides of such a channel, they are all the same call, a select
-// that sends and receives, which meets the next call that comes. The exception is a channel that is
-// created while calls wait for it: then the heads are tried until one side is empty or one waiter
-// remains.
+// Only the heads of the queues need to be tried, because a new call that can pair with a waiter
+// does so immediately. If both sides of an unbuffered channel have waiters, they must therefore be
+// a single select that both sends and receives, and it pairs with the next call to arrive. The
+// exception is a channel that is created while calls are already waiting for it. In that case, the
+// heads are paired until one side is empty or only one waiter remains.
 func (m *Machine) rendezvous(id core.ID, w *waitqueue.Waiter, arm int) core.Result {
 	a := w.Arms[arm]
 	peerID, peer, ok := m.rendezvousPeer(id, &a)
@@ -53,8 +53,8 @@ func (m *Machine) rendezvous(id core.ID, w *waitqueue.Waiter, arm int) core.Resu
 }
 
 // channelCreated must be called when an op may have created a channel. Calls that accept any
-// capacity may wait for the channel already. Those that do not fit it are refused, and the others
-// may be able to proceed.
+// capacity may already be waiting for it. It rejects those that are incompatible with the new
+// channel, and marks the others as runnable.
 func (m *Machine) channelCreated(on core.Object) {
 	if m.queues.NumArmsOn(on) == 0 {
 		return
@@ -79,8 +79,8 @@ func (m *Machine) channelCreated(on core.Object) {
 	m.markAllRunnable(on)
 }
 
-// closeChannel closes a channel. Waiting senders are refused, and receivers get the remaining
-// elements. It releases something, so it is allowed for sessions with up to twice MaxOpenCalls.
+// closeChannel closes a channel. Waiting senders are rejected, and receivers get the remaining
+// elements. Closing frees resources, so it is allowed in sessions with up to twice MaxOpenCalls.
 func (m *Machine) closeChannel(id core.ID, on core.Object, capacity int64, codec string) {
 	if m.tooManyCalls(id, 2*session.MaxOpenCalls) {
 		return
@@ -99,9 +99,9 @@ func (m *Machine) closeChannel(id core.ID, on core.Object, capacity int64, codec
 	m.answerAndStore(id, session.StoredResult{Code: core.Done})
 }
 
-// resizeChannel changes the capacity of a channel, so that senders may be able to proceed. It
-// returns false, and does nothing, if the object is not a channel or the cluster's version cannot
-// resize channels.
+// resizeChannel changes a channel's capacity, which may unblock senders. It does nothing and
+// returns false if the object is not a channel, or if the state machine version does not support
+// resizing channels.
 func (m *Machine) resizeChannel(id core.ID, on core.Object, capacity int64) bool {
 	if on.Kind != core.Channel || m.version < core.VersionOfChannels {
 		return false

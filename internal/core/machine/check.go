@@ -14,8 +14,8 @@ import (
 	"coordd.dev/lock"
 )
 
-// Check verifies the invariants that must hold between two entries (rule J) and returns everything
-// that breaks one. It takes O(n log n), so tests and simulations call it, and the server does not.
+// Check verifies the invariants that must hold between entries (rule J), and returns all
+// violations. It takes O(n log n) time, so only tests and simulations call it.
 func (m *Machine) Check() error {
 	c := &checker{m: m, held: map[core.Object][]heldArm{}, tokens: map[core.Token]core.ID{}}
 	c.sessions()
@@ -82,7 +82,8 @@ func (c *checker) sessions() {
 	}
 }
 
-// keySession checks that a key session holds its lock, or is a place that waits for it (J12).
+// keySession checks that a key session holds its lock, or is a queued client (a place) waiting for
+// it (J12).
 func (c *checker) keySession(s core.SessionID, l session.Lease, st session.State) {
 	id, want := core.ID{Session: s, Seq: keySeq}, keyWait(l.Key.Name).Arms
 	h, holds := c.m.sessions.Hold(id)
@@ -99,7 +100,7 @@ func (c *checker) keySession(s core.SessionID, l session.Lease, st session.State
 	}
 }
 
-// calls checks that each seq of a session is in one state (J7).
+// calls checks that each of a session's calls is in exactly one state (J7).
 func (c *checker) calls(s core.SessionID, st session.State) {
 	seen, released := map[core.Seq]string{}, 0
 	note := func(id core.ID, what string) {
@@ -121,7 +122,7 @@ func (c *checker) calls(s core.SessionID, st session.State) {
 		o := h.Options.Get()
 		revoked := !st.Ended && o.Delay > 0 && c.m.version >= core.VersionOfLockDelays
 		if h.DelayedUntil != 0 && (revoked || h.DelayedUntil == h.Since+core.Clock(o.MinHold)) {
-			released++ // the hold stays for its minimum time or lock-delay, but its call is over
+			released++ // the hold remains for its minimum hold time or lock-delay, but its call has ended
 			continue
 		}
 		note(id, "held")
@@ -140,8 +141,7 @@ func (c *checker) calls(s core.SessionID, st session.State) {
 	}
 }
 
-// requests checks that the requests of a session without a stream that have not ended are its open
-// calls.
+// requests checks that, in a session without a stream, the unfinished requests match the open calls.
 func (c *checker) requests(s core.SessionID, open map[core.Seq]string) {
 	n := 0
 	for seq, a := range c.m.sessions.Requests(s) {
@@ -196,7 +196,7 @@ func (c *checker) holds() {
 	}
 }
 
-// objects checks that the holds of an object are compatible, and that the tables of objects agree
+// objects checks that each object's holds are compatible, and that the object tables are consistent
 // with the holds (J1, J2).
 func (c *checker) objects() {
 	// order-free: any fault may be reported first
@@ -211,7 +211,7 @@ func (c *checker) objects() {
 				c.failf(2, "%v holds %d permits of %v", t.id, t.arm.N, on)
 			}
 		}
-		elements := on.Kind == core.Channel // several calls hold one element each
+		elements := on.Kind == core.Channel // a channel can have several holds, one per element
 		if !elements && (alone > 1 || alone == 1 && len(holds) > 1) {
 			c.failf(2, "%v has %d exclusive holds among %d", on, alone, len(holds))
 		}
@@ -234,7 +234,7 @@ func (c *checker) holding(id core.ID, on core.Object, n int64) bool {
 	return slices.ContainsFunc(c.held[on], func(t heldArm) bool { return t.id == id && t.arm.N == n })
 }
 
-// countArms returns how many arms of all holds are on objects of a kind.
+// countArms returns the number of held arms on objects of the given kind.
 func (c *checker) countArms(of core.Kind) int {
 	n := 0
 	// order-free: a sum
@@ -246,7 +246,7 @@ func (c *checker) countArms(of core.Kind) int {
 	return n
 }
 
-// waiters checks that no waiter could proceed (J3), and the queues (J4).
+// waiters checks that no waiter could proceed (J3), and that the queues are consistent (J4).
 func (c *checker) waiters() {
 	for id, w := range c.m.queues.All() {
 		if st, live := c.m.sessions.Live(id.Session); !live || id.Seq > st.LastSeq {
@@ -270,7 +270,8 @@ func (c *checker) waiters() {
 	}
 }
 
-// condWaits checks that a waiter of a cond, or one that took a signal, has no other arms (J4).
+// condWaits checks that a call has only one arm if it is waiting on a condition variable or has
+// been signalled (J4).
 func (c *checker) condWaits(id core.ID, w *waitqueue.Waiter) {
 	for _, a := range w.Arms {
 		if _, took := lock.TookSignal(a); (took || isCond(a)) && len(w.Arms) != 1 {
@@ -289,7 +290,7 @@ func (c *checker) couldProceed(id core.ID, w *waitqueue.Waiter) bool {
 	return n == len(w.Arms) || n > 0 && w.Commit != core.CommitAll
 }
 
-// derived compares timers, indexes and running hashes with what the records say (J10).
+// derived compares timers, indexes and running hashes with the values recomputed from the records (J10).
 func (c *checker) derived() {
 	want := map[core.ID]core.Clock{}
 	for id, w := range c.m.queues.All() {
@@ -321,7 +322,7 @@ func (c *checker) derived() {
 	}
 }
 
-// timers compares the timers of objects with a new computation (J10).
+// timers compares the object timers with freshly computed ones (J10).
 func (c *checker) timers() {
 	for on := range c.m.idle.All() {
 		if !c.m.exists(on) {
@@ -334,9 +335,9 @@ func (c *checker) timers() {
 	}
 }
 
-// channels checks that channels agree with the holds (J1), and that the queues of each channel fit
-// its state (J3, J6, J10). It looks at all waiters, and uses none of the code that decides which of
-// them can proceed.
+// channels checks that channels are consistent with the holds (J1), and that each channel's queues
+// are consistent with its state (J3, J6, J10). It examines every waiter, and is independent of the
+// code that decides which waiters can proceed.
 func (c *checker) channels() {
 	m := c.m
 	c.faults = append(c.faults, m.channels.Check(func(id core.ID, on core.Object) bool {
@@ -369,9 +370,9 @@ func (c *checker) channels() {
 	}
 }
 
-// channelWaiters are the waiters of one channel.
+// channelWaiters summarizes the waiters on one channel.
 type channelWaiters struct {
-	senders, receivers int // arms
+	senders, receivers int // numbers of arms
 	ids                map[core.ID]bool
 	firstSender        waitqueue.Waiter
 	firstValue         string // what the first sender wants to send
@@ -395,7 +396,7 @@ func (c *checker) channelQueues(on core.Object, q *channelWaiters) {
 	t, exists := c.m.channels.Traits(on)
 	hasRoom := exists && t.Held < t.Limit
 	switch {
-	case !exists: // all waiters accept any capacity, and no call has said one
+	case !exists: // all waiters accept any capacity, and no call has specified one yet
 	case t.State == core.ChannelClosed && q.senders > 0:
 		c.failf(6, "%v is closed, but %d senders wait", on, q.senders)
 	case t.State == core.ChannelClosed && t.Held == t.Aside:

@@ -9,24 +9,25 @@ import (
 	"coordd.dev/table"
 )
 
-// This file has the commands with which operators clean up (rule H5).
+// This file implements the operators' bulk cleanup commands (rule H5).
 
-// The work of a step is counted in bytes, like the sizes of entries and elements.
+// The work done by a step is measured in bytes, like the sizes of entries and elements.
 const (
-	stepBytes   = 16 << 10 // after which a step ends
-	recordBytes = 1 << 10  // for an object, a session or a call
-	skipBytes   = 64       // for a session of another client
+	stepBytes   = 16 << 10 // work limit for one step
+	recordBytes = 1 << 10  // cost of an object, a session or a call
+	skipBytes   = 64       // cost of skipping another client's session
 )
 
-// DeleteObjects deletes the next objects of the kind of From whose names begin with Prefix. It leaves those that are in use.
-// It can exceed its preview, so DeleteListed replaces it from core.VersionOfExactCleanup on.
+// DeleteObjects deletes the next batch of objects that have From's kind and whose names begin with Prefix. It skips
+// objects that are in use. It can delete more than its preview counted, so DeleteListed replaces it as of
+// core.VersionOfExactCleanup.
 type DeleteObjects struct {
-	From   core.Object // the first one; its name is at least Prefix
+	From   core.Object // the object to start at; its name must not sort before Prefix
 	Prefix string
 }
 
-// RevokeSessions revokes the next sessions of a client, including key sessions. Those that hold nothing and have no
-// open tasks end at once, and with Now all do.
+// RevokeSessions revokes the next batch of a client's sessions, including key sessions. Sessions with no holds and no
+// unfinished tasks end immediately. If Now is set, all of them do.
 type RevokeSessions struct {
 	Client     quota.Client
 	From, Last core.SessionID
@@ -38,7 +39,7 @@ type Purge struct {
 	Name        string
 	Last        channel.ElementID
 	OnlyDelayed bool
-	Keep        []uint64 // sorted send numbers of the elements that receivers held at the preview
+	Keep        []uint64 // sorted send numbers of the elements that receivers held at the time of the preview
 }
 
 // RedriveLetter returns one dead letter to its channel. Its result is a core.Code.
@@ -55,10 +56,11 @@ func (*Purge) command() {}
 
 func (*RedriveLetter) command() {}
 
-// A StepResult is the result of DeleteObjects, DeleteListed, RevokeSessions and Purge. Before core.VersionOfQuotas it is zero.
+// A StepResult is the result of DeleteObjects, DeleteListed, RevokeSessions and Purge. It is always zero before
+// core.VersionOfQuotas.
 type StepResult struct {
-	Removed int64   // objects, sessions or elements that are gone
-	Left    int64   // objects that are in use, or sessions that were only asked for their holds
+	Removed int64   // objects, sessions or elements that were removed
+	Left    int64   // objects that are in use, or sessions that were only asked to release their holds
 	Next    Command // the next step; nil after the last one
 }
 
@@ -75,7 +77,7 @@ func (m *Machine) deleteObjects(c *DeleteObjects) (r StepResult) {
 			r.Left++
 			continue
 		}
-		if on.Kind == core.Channel { // a large one takes several steps
+		if on.Kind == core.Channel { // a large channel takes several steps
 			_, bytes := m.purgeElements(&Purge{Name: on.Name, Last: m.channels.LastElement(on)})
 			if work += bytes; m.Traits(on).Held > 0 {
 				return StepResult{r.Removed, r.Left, &DeleteObjects{on, c.Prefix}}
@@ -95,7 +97,7 @@ func (m *Machine) inUse(on core.Object) bool {
 	return held || m.queues.NumArmsOn(on) > 0 || m.heldShards(on) > 0
 }
 
-// deleteWork returns the work of deleting the contents of an object. A limiter has at most one reservation for each token.
+// deleteWork returns the cost of deleting an object's contents. A limiter has at most one reservation per reserved token.
 func (m *Machine) deleteWork(on core.Object) int64 {
 	t := m.Traits(on)
 	return t.Bytes + t.Held*table.Overhead + min(t.Reserved, stepBytes)*recordBytes
@@ -129,7 +131,7 @@ func (m *Machine) revokeSessions(c *RevokeSessions) (r StepResult) {
 	return r
 }
 
-// isReliedOn reports whether a program may be working under a session, because it has a hold or open tasks.
+// isReliedOn reports whether a program may be relying on a session, because the session has a hold or unfinished tasks.
 func (m *Machine) isReliedOn(s core.SessionID) bool {
 	if key := m.sessions.Key(s); key != nil {
 		return !key.Place

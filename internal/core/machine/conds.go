@@ -6,10 +6,11 @@ import (
 	"coordd.dev/lock"
 )
 
-// These are the ops of conds.
+// This file implements the ops on condition variables.
 
-// condWait releases a lock and waits for a signal of its cond, in one step. Once signalled, the
-// call waits for the lock, so its result is a hold of the lock. That hold inherits the lock-delay.
+// condWait atomically releases a lock and waits for a signal on its condition variable. Once
+// signalled, the call waits for the lock, so its result is a new hold on the lock. That hold
+// inherits the old one's lock-delay.
 func (m *Machine) condWait(id core.ID, to core.Seq, op *Wait) {
 	target := core.ID{Session: id.Session, Seq: to}
 	h, ok := m.activeHold(target)
@@ -41,7 +42,7 @@ func (m *Machine) condWait(id core.ID, to core.Seq, op *Wait) {
 	m.park(id, m.newWaiter(&wait), op.TimeLimit)
 }
 
-// signal wakes up to n waiters of a cond, in their order.
+// signal wakes up to n of a condition variable's waiters, in queue order.
 func (m *Machine) signal(id core.ID, on core.Object, n int64) {
 	if on.Kind != core.Cond || !core.ValidName(on.Name) || n < 1 {
 		m.answer(id, core.Invalid, 0)
@@ -53,16 +54,16 @@ func (m *Machine) signal(id core.ID, on core.Object, n int64) {
 	m.answerAndStore(id, session.StoredResult{Code: core.Done, Value: m.wakeWaiters(on, n)})
 }
 
-// wakeWaiters moves up to n waiters from the queue of a cond to the queue of their lock, and
-// returns how many it moved. If n is 1, the waiter remembers the cond, so that the signal can go to
-// another waiter if it ends before it has the lock.
+// wakeWaiters moves up to n waiters from a condition variable's queue to their lock's queue, and
+// returns how many it moved. If n is 1, the waiter remembers the condition variable, so that the
+// signal can be passed to another waiter if this one ends before acquiring the lock.
 func (m *Machine) wakeWaiters(on core.Object, n int64) (woken int64) {
 	for woken < n {
 		id, ok := m.queues.Head(on, core.SideNone)
 		if !ok {
 			break
 		}
-		w, _ := m.queues.Remove(id, func(core.Object, core.Side) {}) // the waiters behind it wait for a signal too
+		w, _ := m.queues.Remove(id, func(core.Object, core.Side) {}) // the waiters behind it still need their own signal
 		a := lock.Woken(w.Arms[0])
 		if n == 1 {
 			a = lock.Signalled(w.Arms[0])

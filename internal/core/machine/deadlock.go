@@ -57,46 +57,47 @@ import (
 // call's dependencies, or by following its dependents. The search tries both directions, because one
 // can be much cheaper than the other.
 
-// Limits of searches, in edges of the wait-for graph. They are constants of this version of the machine
-// (rule H1).
+// Search limits, measured in edges of the wait-for graph. They are fixed for a given state machine
+// version (rule H1).
 const (
-	minSearchEdges = 64    // in each direction, at the first attempt
-	maxSearchEdges = 4_096 // in each direction, at the last attempt
+	minSearchEdges = 64    // per direction, on the first attempt
+	maxSearchEdges = 4_096 // per direction, on the last attempt
 
-	// Once the searches of an entry have followed longEntryEdges, each further one makes a single attempt with
-	// shortSearchEdges, which is enough for a cycle of three waits that are alone in their queues. After
-	// maxEntryEdges, they only look whether a wait blocks itself.
+	// Once the searches in an entry have followed longEntryEdges edges, each further search makes a single
+	// attempt with a budget of shortSearchEdges. That is enough for a cycle of three waits that are alone
+	// in their queues. After maxEntryEdges, a search checks only whether a wait blocks itself.
 	longEntryEdges   = 8_192
 	maxEntryEdges    = 24_576
 	shortSearchEdges = 16
 )
 
-// Limits of the description of a deadlock, so that the answer stays far below the maximum size of a
-// message, 1 MiB. Metadata and notes are included up to maxTextBytes.
+// These limits keep a deadlock's description well below the maximum message size of 1 MiB. Metadata
+// and notes are included up to maxTextBytes.
 const (
-	maxCycleWaits = 32 // waits of a cycle
-	maxRefs       = 8  // objects that one wait holds
+	maxCycleWaits = 32 // waits listed per cycle
+	maxRefs       = 8  // held objects listed per wait
 )
 
-// A CycleWait is one wait of a deadlock. Each waits for the next one, which holds what it wants or
-// stands ahead of it. The last one waits for the first one, which is the wait that is refused.
+// A CycleWait is one wait in a deadlock cycle. Each wait is blocked by the next one, which either
+// holds the wanted object or is ahead in its queue. The last wait is blocked by the first, which is
+// the one being rejected.
 type CycleWait struct {
 	ID       core.ID
 	Metadata string
 	Note     string
-	Holds    []ObjectRef // what the wait promises to keep, at most 8; the object that the wait before wants comes first
+	Holds    []ObjectRef // up to 8 objects that the wait promises to keep; the one that the previous wait wants comes first
 	Wants    ObjectRef
-	Skipped  int // number of waits between this one and the next one that are left out
+	Skipped  int // number of waits omitted between this one and the next
 }
 
-// A ObjectRef is an object, and the place in the program that acquired it or waits for it.
+// An ObjectRef is an object, together with the source location that acquired it or is waiting for it.
 type ObjectRef struct {
 	On   core.Object
 	Site string // file:line
 }
 
-// findDeadlock returns the cycle of waits that a new waiter would be in, or nil. The waiter is
-// already in its queues.
+// findDeadlock returns the deadlock cycle that a new waiter is part of, or nil. The waiter must
+// already be in its queues.
 func (m *Machine) findDeadlock(id core.ID, w *waitqueue.Waiter) []CycleWait {
 	if m.queues.NumNamed() == 0 || !m.mayBlockOthers(w) {
 		return nil
@@ -109,13 +110,13 @@ func (m *Machine) findDeadlock(id core.ID, w *waitqueue.Waiter) []CycleWait {
 	return cycle
 }
 
-// mayBlockOthers reports whether another wait may depend on this one: because it is behind it in a
-// queue, or because it waits for a hold that this one promises to keep. Otherwise the wait cannot
-// be in a cycle. Almost every wait ends the search here.
+// mayBlockOthers reports whether another wait might depend on w, either by being queued behind w or by
+// waiting for a hold that w promises to keep. If not, w cannot be part of a cycle. Almost all searches
+// end with this check.
 func (m *Machine) mayBlockOthers(w *waitqueue.Waiter) bool {
 	limit, looked := m.searchLimit(), 0
 	tooMany := func() bool {
-		if looked++; looked <= shortSearchEdges { // these are free, so that many cheap waits leave the budget alone
+		if looked++; looked <= shortSearchEdges { // the first few are free, so that many cheap waits do not use up the budget
 			return false
 		}
 		m.searched++
@@ -149,14 +150,13 @@ func (m *Machine) searchLimit() int {
 	}
 }
 
-// refuseStuckAfterResize refuses the waits that can never proceed because the limit of a semaphore
-// was lowered.
+// refuseStuckAfterResize rejects the waits that can never proceed after a semaphore's limit is lowered.
 func (m *Machine) refuseStuckAfterResize(on core.Object) {
 	limit := m.searchLimit()
 	if m.queues.NumNamed() == 0 || m.queues.NumArmsOn(on) == 0 || m.isAcyclic([]core.Arm{{On: on}}, limit) {
 		return
 	}
-	if m.queues.NumArmsOn(on) > int64(limit) { // each of them counts as an edge
+	if m.queues.NumArmsOn(on) > int64(limit) { // each waiter counts as an edge
 		m.unsearched++
 		return
 	}
@@ -192,9 +192,9 @@ func namedHolds(w *waitqueue.Waiter) []waitqueue.NamedHold {
 	return w.Options.Lineage.Holds
 }
 
-// answerDeadlock refuses a call because its wait would never end.
+// answerDeadlock rejects a call that would deadlock.
 func (m *Machine) answerDeadlock(id core.ID, cycle []CycleWait) {
-	if m.sessions.Key(id.Session) != nil { // a place, which is of no use without its wait
+	if m.sessions.Key(id.Session) != nil { // a queued Redis client, whose session exists only for this wait
 		m.endSession(id.Session, EndReleased)
 		return
 	}
@@ -215,10 +215,10 @@ type pathStep struct {
 // A cycleSearch is a breadth-first search among the stuck nodes, from one wait back to itself.
 type cycleSearch struct {
 	g          *graph
-	cameFrom   []pathStep // for each node
-	seen       []bool     // for each node; set for the first wait only when the search comes back to it
-	waitQueue  []int      // waits to continue from
-	otherQueue []int      // holds and places in queues to continue from
+	cameFrom   []pathStep // indexed by node
+	seen       []bool     // indexed by node; set for the starting wait only when the search returns to it
+	waitQueue  []int      // waits to visit next
+	otherQueue []int      // holds and queue positions to visit next
 }
 
 // cycle returns the shortest cycle through a wait, or nil if there is none.
@@ -245,7 +245,7 @@ func (g *graph) cycle(id core.ID) []CycleWait {
 	return g.describeCycle(path)
 }
 
-// expand visits the waits for which a wait waits.
+// expand visits the waits that block the given wait.
 func (w *cycleSearch) expand(wait int) {
 	n := &w.g.nodes[wait]
 	for _, e := range n.out {
@@ -305,8 +305,8 @@ func (g *graph) describeCycle(path []pathStep) []CycleWait {
 	return cycle
 }
 
-// heldObjects returns the objects that a wait promises to keep. If the wait before it waits for one
-// of them, this object comes first.
+// heldObjects returns the objects that a wait promises to keep. If the previous wait in the cycle
+// wants one of them, that object comes first.
 func (g *graph) heldObjects(n *node, before pathStep) []ObjectRef {
 	var refs []ObjectRef
 	first := ObjectRef{}

@@ -6,29 +6,29 @@ import (
 )
 
 // A graph is the part of the wait-for graph that a search has explored. Its nodes are waits, holds,
-// and places in queues. A place depends on the waiter there and on the place ahead. So a queue has
-// as many edges as places, and not their square.
+// and places (positions in queues). A place depends on the waiter in it and on the place ahead of
+// it. The number of edges is therefore linear in a queue's length, rather than quadratic.
 type graph struct {
 	m       *Machine
 	nodes   []node
 	edges   []edge
 	indexOf map[nodeKey]int // never iterated over
-	budget  int             // how many more edges the search may follow; negative if it was too large
+	budget  int             // remaining number of edges that the search may follow; negative if the budget was exceeded
 }
 
 // A nodeKey identifies a node. It is a wait unless hold or on is set.
 type nodeKey struct {
 	id   core.ID
 	hold bool        // the node is the hold of id
-	on   core.Object // the node is the place of id in a queue of this object
+	on   core.Object // the node is id's place in one of this object's queues
 	side core.Side
 }
 
-// A node is stuck while all its arms are stuck, or one of them if it needs all. A hold or a place has
-// one arm, which is stuck while it depends on a stuck node.
+// A node is stuck if all of its arms are stuck or, if needsAll is set, if any of them is. A hold or
+// a place has a single arm, which is stuck if it depends on a stuck node.
 type node struct {
 	nodeKey
-	w        waitqueue.Waiter // if the node is a wait
+	w        waitqueue.Waiter // set if the node is a wait
 	needsAll bool
 	cleared  bool       // the node is not stuck
 	arms     []armState // nil if the node is never stuck
@@ -38,10 +38,10 @@ type node struct {
 // isWait reports whether the node is a wait.
 func (n *node) isWait() bool { return !n.hold && n.on == core.Object{} }
 
-// An armState counts what blocks an arm and is stuck.
+// An armState counts the stuck nodes that block an arm.
 type armState struct {
 	neverStuck   bool
-	stuckAhead   int   // waiters ahead in the queue; for holds and places, everything that they depend on
+	stuckAhead   int   // stuck waiters ahead in the queue; for a hold or a place, all stuck dependencies
 	stuckPermits int64 // permits of stuck holds; for a lock, the number of incompatible stuck holds
 	sparePermits int64 // how many permits can be stuck without blocking the arm; 0 for a lock
 }
@@ -56,8 +56,8 @@ func (a *armState) stuck() bool {
 	return !a.neverStuck && (a.stuckAhead > 0 || a.stuckPermits > a.sparePermits)
 }
 
-// stuckBy reports whether an edge blocks the arm if the node it leads to is stuck. A semaphore may
-// have enough permits left.
+// stuckBy reports whether an edge would block the arm if its target node were stuck. A stuck hold
+// does not block a semaphore arm if enough other permits remain.
 func (a *armState) stuckBy(e *edge) bool {
 	return !a.neverStuck && (e.permits == 0 || a.stuckPermits > a.sparePermits)
 }
@@ -71,12 +71,13 @@ func (n *node) stuck() bool {
 	return !n.needsAll && len(n.arms) > 0
 }
 
-// search explores everything that the given waits depend on, or everything that depends on them.
-// Either is enough, and often one needs a few edges and the other thousands, so the search tries
-// both with a small budget before it raises the budget. If both are too large, whole is false, and
-// the graph only shows whether each wait blocks itself.
+// search explores either all dependencies of the given waits or all their dependents. Either
+// direction is sufficient, and one often needs only a few edges while the other needs thousands.
+// The search therefore tries both with a small budget before raising the budget. If both exceed the
+// final budget, whole is false, and the graph shows only whether each wait blocks itself.
 //
-// arms are those of the only root, or nil. If isAcyclic clears them, the graph is empty.
+// If there is a single root, arms holds its arms; otherwise it is nil. If isAcyclic rules out a
+// cycle for these arms, the graph is empty.
 func (m *Machine) search(roots []core.ID, arms []core.Arm) (g *graph, whole bool) {
 	limit := m.searchLimit()
 	for left := min(minSearchEdges, limit); 0 < left && left <= limit; left *= 8 {
@@ -92,9 +93,9 @@ func (m *Machine) search(roots []core.ID, arms []core.Arm) (g *graph, whole bool
 	return m.buildGraph(roots, (*graph).addOwnHolds, max(limit, shortSearchEdges)), false
 }
 
-// buildGraph explores the graph from the given waits and clears all nodes that are not stuck.
-// The from callback adds what it finds from one node. If the budget does not suffice, unexplored nodes
-// count as not stuck.
+// buildGraph explores the graph from the given waits and clears all nodes that are not stuck. The
+// from callback adds the edges for one node. If the budget runs out, unexplored nodes are treated
+// as not stuck.
 func (m *Machine) buildGraph(roots []core.ID, from func(*graph, int), left int) *graph {
 	g := &graph{m: m, nodes: make([]node, 0, left/2), indexOf: make(map[nodeKey]int, left/2), budget: left}
 	for i := 0; i < len(roots) && g.budget >= 0; i++ {
@@ -157,8 +158,8 @@ func (g *graph) addEdge(from, arm, to int, held int64) {
 	}
 }
 
-// conflictWeight returns how much of an object a hold keeps from an arm that waits for it: permits
-// of a semaphore, otherwise 1, or 0 if the two are compatible.
+// conflictWeight returns how much the held arm "of" blocks the waiting arm a. The result is 0 if
+// the two are compatible, the number of held permits for a semaphore, and 1 otherwise.
 func conflictWeight(a, of core.Arm) int64 {
 	switch {
 	case a.Shared && of.Shared:
@@ -170,7 +171,7 @@ func conflictWeight(a, of core.Arm) int64 {
 }
 
 // holdCanBeStuck reports whether a hold can be stuck: a wait has promised to keep it, and its
-// session lives.
+// session is live.
 func (g *graph) holdCanBeStuck(hold core.ID) bool {
 	h, ok := g.m.sessions.Hold(hold)
 	return ok && h.DelayedUntil == 0 && g.m.queues.IsNamed(hold)
@@ -185,14 +186,14 @@ func (g *graph) reduce() {
 	}
 }
 
-// remove takes a wait out of the graph.
+// remove removes a wait from the graph.
 func (g *graph) remove(wait core.ID) {
 	if i, ok := g.indexOf[nodeKey{id: wait}]; ok {
 		g.clear(i)
 	}
 }
 
-// clear marks a node as not stuck, and then all nodes that are not stuck without it.
+// clear marks a node as not stuck, along with all nodes that were stuck only because of it.
 func (g *graph) clear(i int) {
 	if g.nodes[i].cleared {
 		return
@@ -297,7 +298,7 @@ func (g *graph) addDependents(i int) {
 	}
 }
 
-// addHoldDependents adds the waits that an arm of a hold blocks.
+// addHoldDependents adds the waits that are blocked by one of a hold's arms.
 func (g *graph) addHoldDependents(i int, a core.Arm) {
 	for id := range g.m.queues.OfObject(a.On) {
 		if g.budget--; g.budget < 0 {
@@ -307,8 +308,8 @@ func (g *graph) addHoldDependents(i int, a core.Arm) {
 	}
 }
 
-// addOwnHolds finds out whether a wait blocks itself because it waits for an object that it
-// promises to keep.
+// addOwnHolds adds the edges that show whether a wait blocks itself by waiting for an object that
+// it promises to keep.
 func (g *graph) addOwnHolds(i int) {
 	n := g.nodes[i]
 	if !n.isWait() {
@@ -330,7 +331,8 @@ func (g *graph) addOwnHolds(i int) {
 	}
 }
 
-// addEdgesToHold adds an edge to a hold from each arm of a wait that the given arm of the hold blocks.
+// addEdgesToHold adds an edge to a hold from each of a wait's arms that conflicts with the given
+// held arm.
 func (g *graph) addEdgesToHold(wait core.ID, hold int, of core.Arm) {
 	if !of.On.Kind.CanDeadlock() {
 		return
@@ -344,7 +346,7 @@ func (g *graph) addEdgesToHold(wait core.ID, hold int, of core.Arm) {
 	})
 }
 
-// addArmEdges makes those arms of a wait depend on a node for which depends returns true.
+// addArmEdges adds an edge to the given node from each of a wait's arms for which depends returns true.
 func (g *graph) addArmEdges(wait core.ID, to int, depends func(*core.Arm) (held int64, ok bool)) {
 	from := g.node(nodeKey{id: wait})
 	for arm := range g.nodes[from].arms {

@@ -2,18 +2,19 @@ package machine
 
 import "coordd.dev/internal/core"
 
-// The wait-for graph grows with the queues, so that a search in a long queue runs out of budget. The graph
-// of the objects does not. An object leads to another one through a waiter that has arms on both, or through
-// one of its holds, if a wait for the other object names that hold.
+// The wait-for graph grows with the queues, so a search through a long queue runs out of budget. This file
+// searches the object graph instead, whose size does not depend on queue length. That graph has an edge from
+// object A to object B if a waiter has arms on both, or if a waiter for B has promised to keep a hold on A.
 //
-// Every cycle of waits passes a hold, because waiters with several arms are in the same order in all their
-// queues. So a wait can only be in a cycle if its objects lead back to one of them through a hold.
+// Every cycle of waits passes through a hold, because waiters with several arms have the same relative order
+// in all their queues. A wait can therefore be in a cycle only if there is a path from its objects back to
+// one of them through a hold.
 
-// An objectSearch explores the graph of the objects.
+// An objectSearch explores the object graph.
 type objectSearch struct {
 	m      *Machine
 	budget int
-	own    map[core.Object]bool // the objects from which it has started
+	own    map[core.Object]bool // the objects that the search started from
 	seen   map[visit]bool
 	todo   []visit
 }
@@ -22,10 +23,11 @@ type objectSearch struct {
 type visit struct {
 	on       core.Object
 	wait     core.ID
-	pastHold bool // the way to it passes a hold
+	pastHold bool // the path to it passes through a hold
 }
 
-// isAcyclic reports whether it can show within a budget of edges that no wait with these arms is in a cycle.
+// isAcyclic reports whether it can prove, within the given budget of edges, that a wait with these arms is
+// not in a cycle.
 func (m *Machine) isAcyclic(arms []core.Arm, budget int) bool {
 	if len(arms) > budget {
 		return false
@@ -42,8 +44,8 @@ func (m *Machine) isAcyclic(arms []core.Arm, budget int) bool {
 	return ok
 }
 
-// addArms adds the objects of arms. Like the other methods, it returns false if the search has come back
-// through a hold or has used up its budget.
+// addArms adds the arms' objects to the search. Like the other methods, it returns false if the search has
+// returned to its start through a hold, or has used up its budget.
 func (s *objectSearch) addArms(arms []core.Arm, pastHold bool) bool {
 	for i := range arms {
 		v := visit{on: arms[i].On, pastHold: pastHold}
@@ -80,8 +82,8 @@ func (s *objectSearch) addJointWaiters(v visit) bool {
 	return true
 }
 
-// addNamedHolds adds the waits that name a hold of an object. It skips ahead in the holders and in the named
-// holds in turn, so that it is quick if there are few of either.
+// addNamedHolds adds the waits that have promised to keep a hold on an object. It intersects the holders
+// with the promised holds by seeking in each in turn, so it is fast if either set is small.
 func (s *objectSearch) addNamedHolds(on core.Object) bool {
 	for from := (core.ID{}); s.budget >= 0; s.budget-- {
 		holder, ok := s.m.nextHolder(on, from)
@@ -104,7 +106,8 @@ func (s *objectSearch) addNamedHolds(on core.Object) bool {
 	return false
 }
 
-// nextHolder returns the first call that holds an object that can deadlock, from the given call on.
+// nextHolder returns an object's first holder whose ID is at least from. The object must be of a kind that
+// can deadlock.
 func (m *Machine) nextHolder(on core.Object, from core.ID) (core.ID, bool) {
 	if on.Kind == core.Lock || on.Kind == core.Semaphore {
 		return m.locks.NextHolder(on, from)

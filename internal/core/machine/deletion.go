@@ -12,17 +12,18 @@ import (
 	"coordd.dev/table"
 )
 
-// The preview of a bulk deletion takes a fingerprint of each object that it counts, from its name and contents. A step
-// deletes only objects that still have theirs. So it leaves what was in use at the preview, and what is new or has changed.
+// The preview of a bulk deletion computes a fingerprint for each object that it counts, based on the object's name and
+// contents. A step deletes an object only if its fingerprint is unchanged. It therefore skips objects that were in use
+// during the preview, and those that have been created or modified since.
 
-// FingerprintSize is the length of a fingerprint in bytes. An object that is not among 100,000 previewed ones matches one
-// of them with a probability below 1 in 10^11.
+// FingerprintSize is the length of a fingerprint in bytes. With 100,000 previewed objects, the probability that another
+// object matches one of them is below 1 in 10^11.
 const FingerprintSize = 7
 
-// DeleteListed deletes each of its objects as a whole, unless it is in use or has another fingerprint.
+// DeleteListed deletes each listed object atomically, unless the object is in use or its fingerprint has changed.
 type DeleteListed struct{ Objects []ListedObject }
 
-// A ListedObject is an object as a preview has seen it.
+// A ListedObject is an object with its fingerprint at the time of the preview.
 type ListedObject struct {
 	On          core.Object
 	Fingerprint string // empty if the object is in use
@@ -62,7 +63,8 @@ func (m *Machine) deleteListed(c *DeleteListed) (r StepResult) {
 	return r
 }
 
-// fingerprint is part of the result of DeleteListed, so a change to it needs a new version of the machine.
+// fingerprint returns an object's fingerprint, or "" if the object is in use. It affects the result of DeleteListed, so
+// changing it requires a new state machine version.
 func (m *Machine) fingerprint(on core.Object) string {
 	if m.inUse(on) {
 		return ""

@@ -14,28 +14,28 @@ import (
 
 // These limits keep responses that describe objects well below the maximum message size of 1 MiB.
 const (
-	maxParties     = 100       // holders and waiters of a Description, each
-	busyParties    = 8         // holders that a Busy answer names
-	maxDeadLetters = 10        // elements of a channel that a Description looks at
-	slotRangeBytes = 16        // what a range of slots counts towards maxTextBytes
-	maxListed      = 1_000     // objects of a List
-	maxTextBytes   = 256 << 10 // metadata, notes and values; exceeded by one party at most
+	maxParties     = 100       // limit on each of a Description's holder and waiter lists
+	busyParties    = 8         // holders listed in a Busy result
+	maxDeadLetters = 10        // channel elements that a Description examines
+	slotRangeBytes = 16        // size of a slot range, counted against maxTextBytes
+	maxListed      = 1_000     // objects returned by a List
+	maxTextBytes   = 256 << 10 // metadata, notes and values; the last party may exceed it
 )
 
-// A Description shows an object after an entry of the log.
+// A Description describes an object as of a log entry.
 type Description struct {
 	On       core.Object
-	Index    uint64  // of the entry
+	Index    uint64  // index of that entry
 	Holders  []Party // at most 100
-	Waiters  []Party // at most 100, in the order of the queues
-	Waiting  int64   // number of all waiting arms
-	Revision uint64  // of the last change of any object
-	Stored   bool    // the object exists apart from its holders and waiters; Traits describes it
+	Waiters  []Party // at most 100, in queue order
+	Waiting  int64   // total number of waiting arms
+	Revision uint64  // latest revision in the whole cluster
+	Stored   bool    // the object is stored independently of its holders and waiters; see Traits
 	core.Properties
 
-	MoreHolders bool              // than are listed
+	MoreHolders bool              // there are more holders than are listed
 	DueIn       int64             // nanoseconds until the result of a once expires, or a delayed element is due; else 0
-	DeadLetters []core.DeadLetter // among the first buffered elements of a channel
+	DeadLetters []core.DeadLetter // dead letters among the channel's first buffered elements
 }
 
 // A Party is a holder of an object or a waiter for it.
@@ -44,28 +44,28 @@ type Party struct {
 	Seq           core.Seq
 	Metadata      string
 	Note          string
-	Value         string // of a leader or candidate
+	Value         string // a leader's or candidate's value
 	Trace         string
 	Token         core.Token
 	Shared        bool
 	Delegated     bool      // the holder may not be using the lock
-	Priority      int32     // of a waiter
-	Side          core.Side // of a waiter
+	Priority      int32     // for waiters only
+	Side          core.Side // for waiters only
 	N             int64     // permits
-	Age           int64     // since the hold or the wait began, in nanoseconds of the cluster clock
-	SinceRenewal  int64     // since the last renewal of the session, in nanoseconds
-	TTL           int64     // of the session; it ends TTL-Renewed from now unless it is renewed
-	LockDelayLeft int64     // nanoseconds for which the hold stays without its client; else 0
+	Age           int64     // cluster time since the hold or wait began, in nanoseconds
+	SinceRenewal  int64     // time since the session's last renewal, in nanoseconds
+	TTL           int64     // the session's TTL; unless renewed, the session expires in TTL-SinceRenewal
+	LockDelayLeft int64     // nanoseconds for which the hold remains after its client has gone; otherwise 0
 	Group         string
-	Slots         []SlotRange // of a holder
-	Key           bool        // the session is a key session; its TTL is 0 if it does not end by itself
-	Place         bool        // the key session is a place
-	Revoked       bool        // an operator has asked for the hold, and its client still has it
+	Slots         []SlotRange // for holders only
+	Key           bool        // the session is a key session; its TTL is 0 if it never expires
+	Place         bool        // the key session is a queued Redis client
+	Revoked       bool        // an operator has recalled the hold, but its client has not released it yet
 }
 
 // SessionList is the result of a Sessions command.
 type SessionList struct {
-	Index    uint64 // of the last entry
+	Index    uint64 // index of the last entry
 	Sessions []SessionInfo
 }
 
@@ -74,15 +74,15 @@ type SessionInfo struct {
 	ID           core.SessionID
 	Metadata     string
 	TTL          int64 // nanoseconds
-	Remaining    int64 // until the session ends unless it is renewed, in nanoseconds
+	Remaining    int64 // nanoseconds until the session expires, unless it is renewed
 	Holds, Waits int64
 	Revoked      bool
 }
 
 // An ObjectList is the result of a List.
 type ObjectList struct {
-	Index    uint64 // of the last entry
-	Revision uint64 // of the last change of any object
+	Index    uint64 // index of the last entry
+	Revision uint64 // latest revision in the whole cluster
 	Objects  []Summary
 	More     bool // more objects follow the last one
 }
@@ -151,7 +151,7 @@ func (m *Machine) describe(on core.Object, holders, waiters int) *Description {
 		textBytes += p.size()
 	}
 	slices.SortStableFunc(d.Holders, func(a, b Party) int { return cmp.Compare(b.Age, a.Age) })
-	seen := make(map[core.ID]bool) // used to look up only
+	seen := make(map[core.ID]bool) // used only for lookups
 	for id, w := range m.queues.OfObject(on) {
 		if len(d.Waiters) == waiters || textBytes > maxTextBytes {
 			break
@@ -195,8 +195,8 @@ func (p *Party) size() int {
 	return len(p.Metadata) + len(p.Note) + len(p.Value) + len(p.Group) + slotRangeBytes*len(p.Slots)
 }
 
-// holdersOf yields the calls that hold an object, ordered by ID, and the arm of each hold that is
-// on the object.
+// holdersOf yields the calls that hold an object, ordered by ID, together with each hold's arm on
+// that object.
 func (m *Machine) holdersOf(on core.Object) iter.Seq2[core.ID, core.Arm] {
 	return func(yield func(core.ID, core.Arm) bool) {
 		for id := range m.objects(on.Kind).Holders(on) {
@@ -208,12 +208,13 @@ func (m *Machine) holdersOf(on core.Object) iter.Seq2[core.ID, core.Arm] {
 	}
 }
 
-// sortedArmOn is armOn for one of the objects of a hold or a LockAll, whose arms are sorted (rule D4).
+// sortedArmOn is like armOn, but uses a binary search. The arms must be sorted and must include the
+// object, as for a hold or a LockAll (rule D4).
 func sortedArmOn(arms []core.Arm, on core.Object) int {
 	return sort.Search(len(arms)-1, func(i int) bool { return arms[i].On.Compare(on) >= 0 })
 }
 
-// armOn returns the index of the first arm that is on an object, or -1.
+// armOn returns the index of the first arm on the given object, or -1.
 func armOn(arms []core.Arm, on core.Object) int {
 	for i := range arms { // slices.IndexFunc would copy each arm
 		if arms[i].On == on {
@@ -223,8 +224,8 @@ func armOn(arms []core.Arm, on core.Object) int {
 	return -1
 }
 
-// sideOf returns in which queue of an object a waiter stands. If its arms stand in two of them,
-// again selects the second one.
+// sideOf returns which of an object's queues a waiter is in. If the waiter is in two of them, again
+// selects the second.
 func sideOf(arms []core.Arm, on core.Object, again bool) core.Side {
 	first, last := core.SideRecv, core.SideNone
 	for i := range arms {
@@ -270,7 +271,7 @@ func (m *Machine) ListObjects(l *List) ObjectList {
 	return out
 }
 
-// firstObject returns the first object of any kind, from the given one on.
+// firstObject returns the first object of any kind that sorts at or after from.
 func (m *Machine) firstObject(from core.Object) (on core.Object, ok bool) {
 	least := func(o core.Object, found bool) {
 		if found && (!ok || o.Compare(on) < 0) {
@@ -314,7 +315,7 @@ func (m *Machine) listSessions() SessionList {
 	return list
 }
 
-// leaseRemaining returns in how many nanoseconds a session ends unless it is renewed.
+// leaseRemaining returns the number of nanoseconds until a session expires, unless it is renewed.
 func leaseRemaining(l session.Lease, st session.State, clock core.Clock) int64 {
 	return int64(st.RenewedAt-clock) + l.TTL
 }

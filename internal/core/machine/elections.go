@@ -6,7 +6,7 @@ import (
 	"coordd.dev/internal/core/session"
 )
 
-// These are the ops with which a leader changes or hands over its leadership.
+// This file implements the ops that change an election leader's value or transfer its leadership.
 
 // electionHold returns the election hold that belongs to another call in the same session. If there is
 // no such hold, it responds to the requesting call.
@@ -26,7 +26,7 @@ func (m *Machine) electionHold(id core.ID, to core.Seq) (session.Hold, bool) {
 	return session.Hold{}, false
 }
 
-// proclaim changes the value of a leadership within its term.
+// proclaim changes the leader's value without starting a new term.
 func (m *Machine) proclaim(id core.ID, to core.Seq, value string) {
 	if len(value) > election.MaxValue {
 		m.answer(id, core.Invalid, election.MaxValue)
@@ -45,8 +45,8 @@ func (m *Machine) proclaim(id core.ID, to core.Seq, value string) {
 	m.answerAndStore(id, session.StoredResult{Code: core.Done})
 }
 
-// transfer gives a leadership to the first candidate of the session newLeader, ahead of all other
-// candidates. If the session has no candidate, the leader stays.
+// transfer hands the leadership to the first candidate in the session newLeader, bypassing all other
+// candidates. If that session has no candidate, the leader is unchanged.
 func (m *Machine) transfer(id core.ID, to core.Seq, newLeader core.SessionID) {
 	h, ok := m.electionHold(id, to)
 	if !ok {

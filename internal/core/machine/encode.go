@@ -8,7 +8,8 @@ import (
 	"coordd.dev/internal/core/wire"
 )
 
-// The first byte of an encoded command is its tag. The log contains the values: never reorder them.
+// The first byte of an encoded command is its tag. The values appear in the log and must never be
+// reordered.
 const (
 	tagBootstrap = iota + 1
 	tagRenew
@@ -41,7 +42,7 @@ const (
 	tagPurgeKeeping
 )
 
-// flagClient is added to the tag of an Attach or an Open if its client follows the tag.
+// flagClient is set in the tag of an Attach or Open if an encoded client follows the tag.
 const flagClient = 1 << 7
 
 func appendTag(b []byte, tag byte, c quota.Client) []byte {
@@ -168,15 +169,15 @@ func appendHashReport(b []byte, c *HashReport) []byte {
 	return b
 }
 
-// A CommandDecoder decodes the commands of one entry after the other. It reuses the memory of frames,
-// which are almost all commands of a busy cluster.
+// A CommandDecoder decodes commands, one entry at a time. It reuses the memory for frames, which
+// make up almost all commands in a busy cluster.
 type CommandDecoder struct {
 	frames []Frame
 	ops    []Op
 }
 
-// Decode decodes a command. An error means that this version does not know the command, or that it
-// is damaged: the node must stop before it applies the entry. The result shares no memory with b,
+// Decode decodes a command. An error means that the command is corrupt or unknown to this version,
+// in which case the node must stop without applying the entry. The result shares no memory with b,
 // and is valid until Reset.
 func (r *CommandDecoder) Decode(b []byte) (Command, error) {
 	if len(b) == 0 {
@@ -200,11 +201,11 @@ func (r *CommandDecoder) Reset() {
 	r.frames, r.ops = reuse(r.frames), reuse(r.ops)
 }
 
-// DecodeCommand decodes one command for a caller who may keep it.
+// DecodeCommand decodes a single command. The caller may retain the result.
 func DecodeCommand(b []byte) (Command, error) { return new(CommandDecoder).Decode(b) }
 
-// decodeFrame appends to the slices of the decoder. If one of them has to grow, the earlier frames
-// stay where they are.
+// decodeFrame decodes a frame into the decoder's slices. If a slice has to grow, earlier frames
+// remain valid because they still point to the old array.
 func (r *CommandDecoder) decodeFrame(d *wire.Decoder) *Frame {
 	r.frames = append(r.frames, Frame{
 		Session: core.SessionID(d.Uint(maxUint)),
@@ -323,7 +324,7 @@ func decodeHashReport(d *wire.Decoder) *HashReport {
 	return c
 }
 
-// decodeUpgrade fails if this build does not know the version, so that the node stops.
+// decodeUpgrade fails if this build does not support the version, so that the node stops.
 func decodeUpgrade(d *wire.Decoder) *Upgrade {
 	c := &Upgrade{Version: d.Uint(maxUint)}
 	if c.Version > Version && !d.Failed() {

@@ -7,7 +7,7 @@ import (
 	"coordd.dev/internal/core/wire"
 )
 
-// appendCleanup is AppendCommand for the commands of quotas.go and cleanup.go.
+// appendCleanup implements AppendCommand for the commands in quotas.go and cleanup.go.
 func appendCleanup(b []byte, c Command) []byte {
 	switch c := c.(type) {
 	case *SetQuota:

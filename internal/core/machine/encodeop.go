@@ -8,8 +8,9 @@ import (
 	"coordd.dev/table"
 )
 
-// flagOption is added to the encoded type of an OpEnd that is Unused, of an OpComplete whose Keep
-// follows, and of an op whose IdleTimeout follows.
+// flagOption is set in an op's encoded type if the op has an optional field. For OpEnd, it means
+// Unused. For OpComplete, it means that Keep follows. For other ops, it means that IdleTimeout
+// follows.
 const flagOption = 1 << 6
 
 func appendOp(b []byte, op *Op) []byte {

@@ -9,8 +9,8 @@ import (
 // A Filter selects the objects whose changes a watch reports. Its zero value selects all.
 type Filter struct {
 	Kind   core.Kind // 0 for all kinds
-	Name   string    // of the only object, or ""
-	Prefix string    // of the names, if Name is ""
+	Name   string    // selects a single object; "" for any name
+	Prefix string    // name prefix; used if Name is ""
 }
 
 // Matches reports whether f selects an object.

@@ -5,7 +5,7 @@ import (
 	"coordd.dev/internal/core/wire"
 )
 
-// This file deletes semaphores and maps that nobody has used for their idle timeout (rule E12).
+// This file deletes semaphores and maps whose idle timeout has expired (rule E12).
 
 // An idleTimer is the record of an object that has an idle timeout.
 type idleTimer struct {
@@ -19,7 +19,7 @@ func decodeIdleTimer(d *wire.Decoder) (core.Object, idleTimer) {
 	return core.DecodeObject(d), idleTimer{d.Int(), core.Clock(d.Int())}
 }
 
-// executeWithIdleTimeout executes an op, and gives its timeout to the semaphores or the map that it creates.
+// executeWithIdleTimeout executes an op, and sets its idle timeout on any semaphores or map that it creates.
 func (m *Machine) executeWithIdleTimeout(id core.ID, op *Op) {
 	if op.IdleTimeout < int64(core.MinIdleTimeout) || op.IdleTimeout > int64(core.MaxKeep) {
 		m.answer(id, core.Invalid, int64(core.MaxKeep))
@@ -53,13 +53,13 @@ func (m *Machine) startIdleTimer(on core.Object, timeout int64) {
 	m.updateTimer(on)
 }
 
-// stopIdleTimer makes an object stay.
+// stopIdleTimer removes an object's idle timeout.
 func (m *Machine) stopIdleTimer(on core.Object) {
 	m.idle.Delete(on)
 	m.updateTimer(on)
 }
 
-// markUsed starts the idle timeout of an object again, if it has one.
+// markUsed restarts an object's idle timer, if it has one.
 func (m *Machine) markUsed(on core.Object) {
 	if on.Kind != core.Semaphore && on.Kind != core.Map {
 		return
@@ -69,7 +69,8 @@ func (m *Machine) markUsed(on core.Object) {
 	}
 }
 
-// fireIdleTimer deletes an object unless it is held or waited for. It returns how many entries it has deleted.
+// fireIdleTimer deletes an object unless it has holders or waiters. It returns the number of map entries that
+// it deleted.
 func (m *Machine) fireIdleTimer(on core.Object) int64 {
 	entries := m.Traits(on).Held
 	if code, _ := m.remove(core.ID{}, on); code != core.Done {
@@ -79,7 +80,8 @@ func (m *Machine) fireIdleTimer(on core.Object) int64 {
 	return entries
 }
 
-// takeOverIdleTimers gives the objects of a backup their whole timeout, from when clients can use them again.
+// takeOverIdleTimers restarts the idle timers of objects restored from a backup. Each gets its full timeout,
+// counted from the time when clients can use the cluster again.
 func (m *Machine) takeOverIdleTimers(from *Machine, wait int64) {
 	for on, t := range from.idle.All() {
 		m.idle.Put(on, idleTimer{t.timeout, m.clock + core.Clock(wait+t.timeout)})

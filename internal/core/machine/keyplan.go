@@ -12,10 +12,10 @@ import (
 	"coordd.dev/internal/core/session"
 )
 
-// This file decides what an op of a Redis client does. Nothing in it changes the state, so the leader can
-// use it to refuse an op without an entry of the log (rule R7).
+// This file plans the effect of a Redis client's op. It never modifies the state, so the leader can use
+// it to reject an op without writing a log entry (rule R7).
 
-// twinAge is the age up to which a key counts as a twin of a refused Take; see keyop.Key.Twin.
+// twinAge is the maximum age at which a key counts as the twin of a rejected Take; see keyop.Key.Twin.
 const twinAge = int64(time.Second)
 
 // A KeyCheck predicts the outcome of a Redis client's op.
@@ -25,8 +25,8 @@ type KeyCheck struct {
 	Refused bool
 	Result  keyop.Result
 
-	// For a refused Take with Queue: the place of its client or, if there is none, whether the Take would
-	// get one in the log.
+	// These are set for a rejected Take with Queue. Place is the client's existing place, if any. If there
+	// is none, MayQueue reports whether the Take would get one by going through the log.
 	Place    core.SessionID
 	MayQueue bool
 }
@@ -59,7 +59,7 @@ func (m *Machine) notifiesHolder(name string) bool {
 	return held && notifies(&h.Arms[0])
 }
 
-// firstHold returns one of the holds of a lock.
+// firstHold returns one of a lock's holds.
 func (m *Machine) firstHold(name string) (core.ID, session.Hold, bool) {
 	if id, held := m.locks.NextHolder(lockNamed(name), core.ID{}); held {
 		h, _ := m.sessions.Hold(id)
@@ -107,7 +107,7 @@ func (m *Machine) planKeyOp(op *keyop.Op, elapsed int64) keyop.Result {
 func (m *Machine) checkKeyLimits(op *keyop.Op, n int64) keyop.Result {
 	client, status := quota.Client(op.Client), keyop.OverQuota
 	u, exceeds := m.ledger.Exceeds(client, quota.RedisKeys, n)
-	if !exceeds || m.version < core.VersionOfQuotas && u.Limit != keyop.MaxKeysPerClient { // it had no other limit for keys
+	if !exceeds || m.version < core.VersionOfQuotas && u.Limit != keyop.MaxKeysPerClient { // older versions had no other limit on keys
 		u, exceeds = m.ledger.Exceeds(client, quota.Holds, min(n, 1))
 		status = keyop.ClusterIsFull
 	}
@@ -120,7 +120,7 @@ func (m *Machine) checkKeyLimits(op *keyop.Op, n int64) keyop.Result {
 	return keyop.Result{Status: status, Limit: u.Encode()}
 }
 
-// planKey returns what an op would do to one lock if it had no others.
+// planKey returns the effect that an op would have on one lock, ignoring the op's other locks.
 func (m *Machine) planKey(op *keyop.Op, name string, elapsed int64) (keyop.Key, keyop.Status) {
 	id, h, held := m.firstHold(name)
 	if !held {
@@ -164,7 +164,8 @@ func (m *Machine) planKey(op *keyop.Op, name string, elapsed int64) (keyop.Key, 
 	return k, keyop.OK
 }
 
-// planFreeLock is planKey for a lock without holders. A Take does not overtake its waiters (rule R8).
+// planFreeLock implements planKey for a lock without holders. A Take never overtakes the lock's waiters
+// (rule R8).
 func (m *Machine) planFreeLock(op *keyop.Op, name string) keyop.Key {
 	if op.Verb != keyop.Take {
 		return keyop.Key{Holder: keyop.HolderNone}
@@ -180,10 +181,11 @@ func (m *Machine) planFreeLock(op *keyop.Op, name string) keyop.Key {
 	return k
 }
 
-// overdue is what remains of a hold that has to wait for the next entry to end.
+// overdue is the remaining time reported for a hold that has expired but is not removed until the next entry.
 const overdue = time.Nanosecond
 
-// holdRemaining returns how long after now a hold ends unless its session is renewed, or 0 if it never does.
+// holdRemaining returns the time from now until a hold expires, unless its session is renewed. It
+// returns 0 if the hold never expires.
 func holdRemaining(l session.Lease, st session.State, h *session.Hold, now core.Clock) time.Duration {
 	switch {
 	case h.DelayedUntil != 0:
@@ -194,7 +196,7 @@ func holdRemaining(l session.Lease, st session.State, h *session.Hold, now core.
 	return max(time.Duration(leaseRemaining(l, st, now)), overdue)
 }
 
-// fulfills reports whether a key with this remaining time fulfills the conditions of an op.
+// fulfills reports whether a key with the given remaining TTL satisfies an op's conditions.
 func fulfills(op *keyop.Op, remaining time.Duration) bool {
 	orNever := func(d time.Duration) time.Duration {
 		if d == 0 {

@@ -10,15 +10,15 @@ import (
 	"coordd.dev/internal/core/session"
 )
 
-// This file changes the locks of Redis clients (rules R2 and R3). planKeyOp, in keyplan.go, decides what
-// an op does.
+// This file applies Redis clients' ops to their locks (rules R2 and R3). planKeyOp, in keyplan.go, decides
+// what an op does.
 
-// keySeq is the only call of a key session.
+// keySeq is the seq of a key session's only call.
 const keySeq = 1
 
-// applyKeyOp executes an op of a Redis client. The answer is Done, and its data is the encoded result.
-// If the op has changed a key, the value of the answer is the index of the entry, and the answer is stored,
-// because the op must not be executed again.
+// applyKeyOp executes a Redis client's op. The outcome is always Done, with the encoded keyop.Result as
+// its data. If the op changed a key, the outcome's value is the entry's index, and the outcome is stored
+// so that a retry does not execute the op again.
 func (m *Machine) applyKeyOp(id core.ID, op *keyop.Op) {
 	if m.refuseKeyOpForLoad(id, op.Verb) {
 		return
@@ -45,8 +45,8 @@ func (m *Machine) applyKeyOp(id core.ID, op *keyop.Op) {
 	}
 }
 
-// refuseKeyOpForLoad refuses an op because its session has too many stored results, and reports whether it
-// did. Ops that extend or free keys have more room than a Take (rule H1).
+// refuseKeyOpForLoad rejects an op if its session has too many stored results, and reports whether it did.
+// Ops that extend or release keys have a higher limit than a Take (rule H1).
 func (m *Machine) refuseKeyOpForLoad(id core.ID, verb keyop.Verb) bool {
 	switch {
 	case verb == keyop.Read, verb == keyop.Undo: // their results are not stored
@@ -72,7 +72,7 @@ func (m *Machine) changeKey(op *keyop.Op, name string, k *keyop.Key) {
 	case k.Holder == keyop.HolderNone:
 		k.Session = m.openKey(keyLease(op, name))
 		k.Token = m.lastToken
-	default: // the client has the key already, or it is the turn of its place
+	default: // the client already holds the key, or has reached the front of the queue
 		l, old := keyLease(op, name), m.sessions.Key(k.Session)
 		l.Key.Confirmed, l.Key.Client, l.Key.Stamp = !k.Created, old.Client, old.NextStamp()
 		if k.Created || fulfills(op, k.Remaining) {
@@ -83,7 +83,7 @@ func (m *Machine) changeKey(op *keyop.Op, name string, k *keyop.Key) {
 	}
 }
 
-// keyLease returns the lease of a key that a Take gets.
+// keyLease returns the lease for a key that a Take acquires.
 func keyLease(op *keyop.Op, name string) session.Lease {
 	return session.Lease{
 		TTL: int64(op.TTL), Metadata: op.Metadata,
@@ -91,7 +91,7 @@ func keyLease(op *keyop.Op, name string) session.Lease {
 	}
 }
 
-// openKey opens a key session and grants it its lock, which must be free.
+// openKey opens a key session and grants it the lock, which must be free.
 func (m *Machine) openKey(l session.Lease) core.SessionID {
 	id := m.openKeySession(l)
 	w := m.newWaiter(keyWait(l.Key.Name))
@@ -106,13 +106,14 @@ func (m *Machine) openKeySession(l session.Lease) core.ID {
 	return id
 }
 
-// freeKey is endSession for a key that holds its lock. Its session has nothing else, so nothing is searched for.
+// freeKey is a fast version of endSession for a key session that holds its lock. Such a session has no
+// other calls, so there is nothing to search for.
 func (m *Machine) freeKey(s core.SessionID) {
 	m.release(core.ID{Session: s, Seq: keySeq}, EndReleased)
 	m.sessions.End(s, m.clock)
 }
 
-// keyWait returns the wait for the lock of a key.
+// keyWait returns a Wait for a key's lock.
 func keyWait(name string) *Wait {
 	return &Wait{Arms: []core.Arm{{On: lockNamed(name), N: 1}}, Commit: core.CommitAny}
 }
@@ -121,7 +122,7 @@ func lockNamed(name string) core.Object {
 	return core.Object{Kind: core.Lock, Name: name}
 }
 
-// extendKey moves the end of a key, which may be sooner than before.
+// extendKey changes a key's expiry time, which may become earlier than before.
 func (m *Machine) extendKey(op *keyop.Op, k *keyop.Key) {
 	l, _ := m.sessions.Lease(k.Session)
 	key := *l.Key
@@ -137,8 +138,8 @@ func (m *Machine) extendKey(op *keyop.Op, k *keyop.Key) {
 	m.sessions.RestartKey(k.Session, l, m.clock)
 }
 
-// extendedTTL returns what remains of a key after Take, ExtendTo or ExtendBy. 0 stands for no TTL, also in
-// remaining.
+// extendedTTL returns a key's remaining TTL after Take, ExtendTo or ExtendBy. In both the argument and
+// the result, 0 means no TTL.
 func extendedTTL(op *keyop.Op, remaining time.Duration) time.Duration {
 	switch {
 	case op.Verb != keyop.ExtendBy:
@@ -149,7 +150,7 @@ func extendedTTL(op *keyop.Op, remaining time.Duration) time.Duration {
 	return remaining + op.TTL
 }
 
-// leaveKeys has the side effects of an op that changes no key.
+// leaveKeys applies the side effects of an op that does not change any key.
 func (m *Machine) leaveKeys(op *keyop.Op, keys []keyop.Key) {
 	for i := range keys {
 		if m.confirms(op, &keys[i]) {
@@ -177,13 +178,13 @@ func (m *Machine) leaveKeys(op *keyop.Op, keys []keyop.Key) {
 	}
 }
 
-// confirms reports whether a client may learn that it has the key k from the answer to an op that
-// changes no key. That happens if the answer to its Take was lost (rule R6).
+// confirms reports whether the response to an op that changes no key could tell a client that it holds
+// the key k. This matters if the response to the client's Take was lost (rule R6).
 func (m *Machine) confirms(op *keyop.Op, k *keyop.Key) bool {
 	return k.Holder == keyop.HolderKey && (k.Applied || op.Reveal) && !m.sessions.Key(k.Session).Confirmed
 }
 
-// undoTake frees keys of which no client knows (rule R6).
+// undoTake releases the given keys, unless a client is known to hold them (rule R6).
 func (m *Machine) undoTake(sessions []core.SessionID) {
 	for _, s := range sessions {
 		if key := m.sessions.Key(s); key != nil && !key.Confirmed && !key.Place {
@@ -192,7 +193,8 @@ func (m *Machine) undoTake(sessions []core.SessionID) {
 	}
 }
 
-// mayHavePlace reports whether a refused Take has no place yet, and no limit keeps it from getting one.
+// mayHavePlace reports whether a rejected Take may join the queue: it must not have a place yet, and
+// must be within all limits.
 func (m *Machine) mayHavePlace(op *keyop.Op) bool {
 	name := op.Names[0]
 	_, tooManyWaits := m.ledger.Exceeds(quota.Client(op.Client), quota.Waits, 1)
@@ -200,15 +202,15 @@ func (m *Machine) mayHavePlace(op *keyop.Op) bool {
 		m.queues.NumArmsOn(lockNamed(name)) < MaxWaiters && !tooManyWaits
 }
 
-// startTurn starts the lease of a place that was granted its lock. The client must take the lock before
-// that lease ends (rule R9).
+// startTurn starts the lease of a place that was granted its lock. The client must claim the lock
+// before that lease expires (rule R9).
 func (m *Machine) startTurn(place core.SessionID) {
 	l, _ := m.sessions.Lease(place)
 	l.TTL = int64(keyop.PlaceTTL)
 	m.sessions.RestartKey(place, l, m.clock)
 }
 
-// endPlaces ends those of the sessions that are still places.
+// endPlaces ends the listed sessions if they are still places.
 func (m *Machine) endPlaces(c *EndPlaces) core.Code {
 	for _, s := range c.Sessions {
 		if key := m.sessions.Key(s); key != nil && key.Place {
@@ -221,14 +223,14 @@ func (m *Machine) endPlaces(c *EndPlaces) core.Code {
 // Places returns the key sessions that are places.
 func (m *Machine) Places() []core.SessionID { return slices.Collect(m.sessions.Places()) }
 
-// A savedKey is a key of a backup.
+// A savedKey is a Redis key in a backup.
 type savedKey struct {
 	lease   session.Lease
 	token   core.Token
 	revoked bool
 }
 
-// savedKeys returns the keys that a restore brings back.
+// savedKeys returns the keys that a restore recreates.
 func (m *Machine) savedKeys() (keys []savedKey) {
 	for id, h := range m.sessions.Holds() {
 		if l, _ := m.sessions.Lease(id.Session); l.Key != nil && !l.Key.Place {
@@ -239,8 +241,9 @@ func (m *Machine) savedKeys() (keys []savedKey) {
 	return keys
 }
 
-// restoreKeys gives the keys of a backup new sessions with their whole TTL (rule R17). They keep their
-// tokens, so that a resource refuses a key whose lock had another holder after the backup was taken.
+// restoreKeys recreates a backup's keys in new sessions, with their full TTL (rule R17). The keys keep
+// their tokens, so that a fenced resource rejects a key whose lock has had another holder since the
+// backup was taken.
 func (m *Machine) restoreKeys(keys []savedKey) {
 	for _, k := range keys {
 		id, arms := m.openKeySession(k.lease), keyWait(k.lease.Key.Name).Arms

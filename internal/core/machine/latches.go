@@ -5,10 +5,10 @@ import (
 	"coordd.dev/internal/core/session"
 )
 
-// These are the ops of wait groups and onces.
+// This file implements the ops on wait groups and onces.
 
-// addToWaitGroup adds delta to the counter of a wait group. A negative delta releases something, so
-// it is allowed for sessions with up to twice MaxOpenCalls.
+// addToWaitGroup adds delta to a wait group's counter. A negative delta frees resources, so it is
+// allowed in sessions with up to twice MaxOpenCalls.
 func (m *Machine) addToWaitGroup(id core.ID, on core.Object, delta int64) {
 	limit := m.maxCallsForResult()
 	if delta < 0 {
@@ -39,8 +39,9 @@ func (m *Machine) returnBalances(s core.SessionID) {
 	}
 }
 
-// completeOnce stores the result of a once, which only the call that runs it can do. The result is
-// also sent to all calls that wait for the once. It expires after keep nanoseconds, unless keep is 0.
+// completeOnce stores a once's result, and sends it to all calls that are waiting for the once. Only
+// the call that is running the function can complete it. The result expires after keep nanoseconds,
+// unless keep is 0.
 func (m *Machine) completeOnce(id core.ID, to core.Seq, result string, how, keep int64) {
 	if m.tooManyCalls(id, 2*session.MaxOpenCalls) {
 		return

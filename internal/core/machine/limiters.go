@@ -11,12 +11,12 @@ import (
 // A LimiterOp is an op on a limiter that never waits.
 type LimiterOp struct {
 	Verb        LimiterVerb
-	Rate        core.Rate // with Burst, the settings that the caller expects
+	Rate        core.Rate // Rate and Burst are the settings that the caller expects
 	Burst       int64     // AnyCapacity accepts the stored settings
 	Tokens      int64     // for LimiterReserve and LimiterAdjust
-	Reservation string    // for LimiterCancel: the data of the result of LimiterReserve
+	Reservation string    // for LimiterCancel: the Data that LimiterReserve returned
 
-	// For LimiterSet; nil keeps the value.
+	// For LimiterSet; nil leaves the setting unchanged.
 	NewRate  *core.Rate
 	NewBurst *int64
 }
@@ -26,13 +26,13 @@ type LimiterOp struct {
 type LimiterVerb uint8
 
 const (
-	LimiterReserve LimiterVerb = iota + 1 // the value of the result is the delay in nanoseconds
-	LimiterCancel                         // the value of the result is the number of freed tokens
-	LimiterAdjust                         // take or return tokens at once
-	LimiterSet                            // the value of the result is the burst
+	LimiterReserve LimiterVerb = iota + 1 // the result's Value is the delay in nanoseconds
+	LimiterCancel                         // the result's Value is the number of freed tokens
+	LimiterAdjust                         // take or return tokens immediately
+	LimiterSet                            // the result's Value is the burst
 )
 
-// ReservationSize is the length of the name of a reservation, which is its ticket.
+// ReservationSize is the length of a reservation's identifier, which is its encoded ticket.
 const ReservationSize = 8
 
 // applyLimiterOp executes an op on a limiter (rule E10).
@@ -68,7 +68,7 @@ func (m *Machine) applyLimiterOp(id core.ID, on core.Object, op *LimiterOp) {
 	m.answerAndStore(id, r)
 }
 
-// limiterChanged refuses the waiters that ask for more than the new settings allow.
+// limiterChanged rejects the waiters that request more tokens than the new settings allow.
 func (m *Machine) limiterChanged(id core.ID, on core.Object) {
 	t, _ := m.limiters.Traits(on)
 	if t.Rate != core.InfiniteRate {
@@ -77,8 +77,8 @@ func (m *Machine) limiterChanged(id core.ID, on core.Object) {
 	m.addChange(ChangeResized, id, core.Arm{On: on, N: t.Limit})
 }
 
-// expectedWait returns in how many nanoseconds a new waiter of a limiter would get its tokens. If its
-// priority lets it overtake others, the result counts no waiter, and so may be too low.
+// expectedWait returns how many nanoseconds a new waiter would wait for a limiter's tokens. If its
+// priority lets it overtake other waiters, the estimate ignores all waiters, and so may be too low.
 func (m *Machine) expectedWait(w *waitqueue.Waiter) int64 {
 	a := w.Arms[0]
 	if _, overtakes := m.queues.NextBehind(a.On, a.Side, w.Place(0)); overtakes {
@@ -87,8 +87,8 @@ func (m *Machine) expectedWait(w *waitqueue.Waiter) int64 {
 	return m.limiters.ExpectedWait(a, m.queues.Demand(a.On))
 }
 
-// limiterDueAt returns when the first waiter or reservation of a limiter gets its tokens, or when the
-// limiter vanishes.
+// limiterDueAt returns when a limiter's first waiter or reservation gets its tokens, or when the idle
+// limiter will be removed.
 func (m *Machine) limiterDueAt(on core.Object) core.Clock {
 	head, hasWaiters := m.queues.Head(on, core.SideNone)
 	at := m.limiters.DueAt(on, hasWaiters)

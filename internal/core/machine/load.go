@@ -15,8 +15,8 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Restore reads what WriteTo wrote. It verifies the checksum, the encoding, the order of the
-// records and the state hash.
+// Restore reads a snapshot written by WriteTo. It verifies the checksum, the encoding, the order of
+// the records and the state hash.
 func Restore(r io.Reader) (*Machine, error) {
 	m, err := restore(bufio.NewReaderSize(r, ioBuffer))
 	if err != nil {
@@ -53,7 +53,7 @@ func restore(r *bufio.Reader) (*Machine, error) {
 	return m, nil
 }
 
-// CheckFormat returns ErrNewer if a snapshot has a later format than this version can read. head is
+// CheckFormat returns ErrNewer if a snapshot has a newer format than this version can read. head is
 // the beginning of the snapshot.
 func CheckFormat(head []byte) error {
 	var format int
@@ -129,7 +129,7 @@ func (m *Machine) load(take func() (*wire.Decoder, error), version int) error {
 	return m.verifyHash(take)
 }
 
-// derive computes what snapshots leave out.
+// derive recomputes the derived state that snapshots omit.
 func (m *Machine) derive() error {
 	if err := m.restoreHolders(); err != nil {
 		return err
@@ -146,7 +146,7 @@ func (m *Machine) derive() error {
 	return nil
 }
 
-// loadRequests reads what format 2 adds.
+// loadRequests reads the sections that were added in format 2.
 func (m *Machine) loadRequests(take func() (*wire.Decoder, error)) error {
 	d, err := take()
 	if err != nil {
@@ -162,7 +162,7 @@ func (m *Machine) loadRequests(take func() (*wire.Decoder, error)) error {
 	return nil
 }
 
-// loadRooms reads what format 3 adds.
+// loadRooms reads the sections that were added in format 3.
 func (m *Machine) loadRooms(take func() (*wire.Decoder, error)) error {
 	if err := m.waitGroups.Restore(take); err != nil {
 		return fmt.Errorf("wait groups: %w", err)
@@ -232,8 +232,8 @@ func (m *Machine) loadRestore(take func() (*wire.Decoder, error)) error {
 	return m.checkStaged()
 }
 
-// checkStaged checks that the staged pieces have no gap, keep the limits, and have the size that is
-// counted.
+// checkStaged checks that the staged pieces have no gaps, are within the limits, and add up to the
+// recorded size.
 func (m *Machine) checkStaged() error {
 	next, size := pieceNumber(0), int64(0)
 	for n, p := range m.staged.pieces.All() {
@@ -326,10 +326,10 @@ func (m *Machine) loadFormat9(take func() (*wire.Decoder, error), format int) er
 	return nil
 }
 
-// restoreHolders tells the tables of objects which calls hold their objects. Snapshots store this
-// only in the holds.
+// restoreHolders rebuilds each object table's record of its holders. Snapshots store this
+// information only in the holds.
 func (m *Machine) restoreHolders() error {
-	var n [lastKind + 1]int // arms by kind
+	var n [lastKind + 1]int // number of arms of each kind
 	for _, h := range m.sessions.Holds() {
 		for _, a := range h.Arms {
 			if a.On.Kind == 0 || a.On.Kind > lastKind {
@@ -368,7 +368,7 @@ func (m *Machine) holdsIn(r objectTable) iter.Seq2[core.ID, core.Arm] {
 	}
 }
 
-// verifyHash compares the state hash in the snapshot with that of the machine.
+// verifyHash compares the state hash in the snapshot with the hash of the restored state.
 func (m *Machine) verifyHash(take func() (*wire.Decoder, error)) error {
 	d, err := take()
 	if err != nil {
@@ -390,7 +390,7 @@ type chunkReader struct {
 	r   *bufio.Reader
 	sum *xxhash.Digest
 	buf []byte
-	d   wire.Decoder // of buf
+	d   wire.Decoder // decodes buf
 }
 
 func (s *chunkReader) readFull(b []byte) error {

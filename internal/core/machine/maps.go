@@ -6,7 +6,7 @@ import (
 	"coordd.dev/table"
 )
 
-// Entries are the entries of a map at a revision of the machine.
+// Entries holds a map's entries as of a cluster-wide revision.
 type Entries struct {
 	Revision uint64
 	Pairs    []table.Pair
@@ -15,12 +15,12 @@ type Entries struct {
 // ReadResult is the result of a Read.
 type ReadResult struct {
 	table.Result
-	Index    uint64 // of the last entry of the log
-	Revision uint64 // of the last change of the machine
+	Index    uint64 // index of the last log entry
+	Revision uint64 // latest revision in the whole cluster
 }
 
-// applyMapOp executes an op on a map. It stores the results of all ops that can change the map,
-// even if this one changed nothing, because a retry would find another map.
+// applyMapOp executes an op on a map. It stores the result of every op that can modify the map, even
+// if this execution changed nothing, because a retry might find the map in a different state.
 func (m *Machine) applyMapOp(id core.ID, on core.Object, op *table.Op) {
 	reads := op.Verb == table.Load || op.Verb == table.Range
 	limit := m.maxCallsForResult()
@@ -49,7 +49,7 @@ func (m *Machine) applyMapOp(id core.ID, on core.Object, op *table.Op) {
 }
 
 // answerRead responds to a Load or a Range. The result is normally not stored, because the client can
-// repeat the read. If the session has no stream, however, the value returned by Load is stored. A
+// retry the read. If the session has no stream, however, the value returned by Load is stored. A
 // retried Range in such a session returns Over, so that the response is not mistaken for an empty map.
 func (m *Machine) answerRead(id core.ID, verb table.Verb, k session.StoredResult, entries *Entries) {
 	m.emit(Event{
@@ -73,19 +73,19 @@ func (m *Machine) Read(r *Read) ReadResult {
 	return out
 }
 
-// doMapOp executes an op on a map by the rules of the cluster's version.
+// doMapOp executes an op on a map according to the current state machine version.
 func (m *Machine) doMapOp(on core.Object, op table.Op) table.Result {
 	op.EmptyKey = m.version >= core.VersionOfEmptyKeys
 	return m.maps.Do(on, op, m.nextRevision)
 }
 
-// nextRevision returns the revision of a change that the caller records at once.
+// nextRevision allocates a revision. The caller must record the corresponding change immediately.
 func (m *Machine) nextRevision() uint64 {
 	m.revision++
 	return m.revision
 }
 
-// addEntryChanges records changes of a map's entries, which have their revisions already.
+// addEntryChanges records changes to a map's entries. The changes already have their revisions.
 func (m *Machine) addEntryChanges(id core.ID, on core.Object, changes []table.Change) {
 	metadata := m.sessions.Metadata(id.Session)
 	for i := range changes {
@@ -112,8 +112,8 @@ func (m *Machine) deleteObject(id core.ID, on core.Object) {
 	m.answerAndStore(id, session.StoredResult{Code: core.Done})
 }
 
-// remove deletes an object that is not in use (rule E9), for a call or for the zero ID. The entries of a map are
-// deleted one by one before it, so that its watches see this.
+// remove deletes an object unless it is in use (rule E9). id is the deleting call, or zero if there is
+// none. A map's entries are first deleted one by one, so that watches see each deletion.
 func (m *Machine) remove(id core.ID, on core.Object) (core.Code, int64) {
 	if n := m.queues.NumArmsOn(on); n > 0 {
 		return core.Busy, n

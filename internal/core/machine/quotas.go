@@ -6,7 +6,7 @@ import (
 	"coordd.dev/internal/core/session"
 )
 
-// This file connects the tables with the ledger, which counts what each client uses (rules Q1 to Q4).
+// This file connects the tables to the ledger, which tracks each client's usage (rules Q1 to Q4).
 
 // SetQuota replaces the quota of a client, or of quota.Cluster.
 type SetQuota struct {
@@ -24,11 +24,11 @@ func (m *Machine) setQuota(c *SetQuota) core.Code {
 	return core.Done
 }
 
-// A countedTable counts its records in the ledger.
+// A countedTable is a table whose records are charged to the ledger.
 type countedTable interface {
 	SetLedger(*quota.Ledger)
 
-	// Charges passes to add what each record counts. The ledger has the sum.
+	// Charges calls add with each record's charge. The ledger holds the sum of these charges.
 	Charges(add func(quota.Charge))
 }
 
@@ -36,7 +36,7 @@ func (m *Machine) countedTables() []countedTable {
 	return []countedTable{&m.sessions, &m.queues, &m.locks, &m.elections, &m.waitGroups, &m.onces, &m.maps, &m.channels, &m.limiters}
 }
 
-// useLedger has all tables count in l.
+// useLedger makes all tables charge their records to l.
 func (m *Machine) useLedger(l *quota.Ledger) {
 	m.ledger = l
 	l.SetSessions(&m.sessions)
@@ -52,8 +52,8 @@ func (m *Machine) charges(add func(quota.Charge)) {
 	}
 }
 
-// admitSession returns the client to which a new session counts. If it may not have one more, limit is the
-// encoded quota.Usage that is in the way.
+// admitSession returns the client to charge for a new session. If that client may not open another
+// session, limit is the encoded quota.Usage that prevents it.
 func (m *Machine) admitSession(c quota.Client) (_ quota.Client, limit string) {
 	if m.version < core.VersionOfQuotas {
 		c = quota.Nobody
@@ -64,8 +64,8 @@ func (m *Machine) admitSession(c quota.Client) (_ quota.Client, limit string) {
 	return c, ""
 }
 
-// answerLimit refuses a call because of a limit. If that is a quota, the data of the answer is its encoded
-// quota.Usage. Older versions do not store the data for retries.
+// answerLimit rejects a call that exceeds a limit. If the limit is a quota, the outcome's data is the
+// encoded quota.Usage. Older versions do not store this data for retries.
 func (m *Machine) answerLimit(id core.ID, limit int64) {
 	r := session.StoredResult{Code: core.Limit, Value: limit}
 	usage := m.ledger.Refusal()
@@ -76,7 +76,7 @@ func (m *Machine) answerLimit(id core.ID, limit int64) {
 	m.events[len(m.events)-1].Data = usage
 }
 
-// Ledger returns a copy of the usage and the quotas of all clients in O(1), for another goroutine to read.
+// Ledger returns an O(1) copy of all clients' usage and quotas, which another goroutine may read.
 func (m *Machine) Ledger() *quota.Ledger {
 	l := m.ledger.Copy()
 	l.SetSessions(nil)

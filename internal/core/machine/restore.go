@@ -12,9 +12,9 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Limits of a restore. They are constants of this version of the machine (rule H1).
+// Restore limits. They are fixed for a given state machine version (rule H1).
 const (
-	// MaxSnapshotBytes limits the size of the snapshot that a restore brings, in bytes, before
+	// MaxSnapshotBytes limits the size of a restored snapshot, in bytes. It applies only before
 	// core.VersionOfLargeRestores.
 	MaxSnapshotBytes = int64(1) << 30
 
@@ -28,10 +28,10 @@ const (
 	// (rule C1).
 	floorShift = 20
 
-	// numberShift is log2 of the number of session ids, and of revisions, that a restore reserves
-	// for each millisecond. After a restore they continue from its wall clock, so that two clusters
-	// restored from one backup have none in common. No cluster uses that many, and 53 bits suffice
-	// until 2039.
+	// numberShift is log2 of the number of session ids and revisions that a restore reserves per
+	// millisecond. After a restore, both counters continue from the current wall-clock time, so that two
+	// clusters restored from one backup never issue the same values. No cluster consumes them that fast,
+	// and the values fit in 53 bits until 2039.
 	numberShift = 12
 
 	// restoredGap is the minimum amount by which a restore advances session IDs and revisions,
@@ -47,17 +47,17 @@ const (
 // session opens, because the cluster is then in use.
 type RestoreBegin struct{ ID string } // 1 to session.MaxRequestID bytes
 
-// RestorePiece adds one piece of a snapshot. A piece that is there already is ignored.
+// RestorePiece adds one piece of a snapshot. A duplicate piece is ignored.
 type RestorePiece struct {
 	ID   string
 	N    uint64 // number of the piece, from 0
 	Data string // 1 to MaxPieceBytes bytes
 }
 
-// RestoreFinish replaces the state by the snapshot, if the cluster is empty.
+// RestoreFinish replaces the state with the snapshot, provided that the cluster is empty.
 type RestoreFinish struct {
 	ID      string
-	Size    int64  // bytes of all pieces
+	Size    int64  // total size of all pieces
 	Sum     uint64 // xxHash64 of all pieces
 	Now     int64  // the proposer's wall clock in unix milliseconds; determines the token floor
 	TakenAt int64  // the wall clock when the backup was taken, in unix milliseconds
@@ -66,9 +66,9 @@ type RestoreFinish struct {
 // RestoreAbort discards a restore.
 type RestoreAbort struct{ ID string }
 
-// SkipRestoreWait lets sessions open at once after a restore. It is for operators who know that the
-// old cluster and its clients no longer run. Its result is a RestoreResult whose Wait is the skipped
-// time.
+// SkipRestoreWait lets sessions open immediately after a restore. It is for operators who know that
+// the old cluster and its clients have stopped. Its result is a RestoreResult whose OpensIn is the
+// skipped time.
 type SkipRestoreWait struct{}
 
 func (*RestoreBegin) command() {}
@@ -86,17 +86,17 @@ type RestoreCode uint8
 
 const (
 	RestoreDone        RestoreCode = iota + 1
-	RestoreInvalid                 // an argument breaks a limit
-	RestoreUnready                 // there was no Bootstrap yet
+	RestoreInvalid                 // an argument exceeds a limit
+	RestoreUnready                 // the cluster has not been bootstrapped
 	RestoreInUse                   // the cluster is not empty
 	RestoreSuperseded              // another restore has begun, or a session has opened
 	RestoreIncomplete              // a piece is missing
 	RestoreTooLarge                // the snapshot exceeds MaxSnapshotBytes
-	RestoreClockBehind             // the wall clock is before the time of the backup
+	RestoreClockBehind             // the wall clock is earlier than the backup's timestamp
 	RestoreDamaged                 // the pieces are not a valid snapshot
 )
 
-// RestoreResult is the result of every command of a restore.
+// RestoreResult is the result of every restore command.
 type RestoreResult struct {
 	Code     RestoreCode
 	Reason   string      // for RestoreDamaged
@@ -105,17 +105,17 @@ type RestoreResult struct {
 
 	// For a successful RestoreFinish.
 	From     string     // id of the cluster in the backup
-	Token    core.Token // tokens continue above it
+	Token    core.Token // new tokens are greater than this
 	OpensIn  int64      // nanoseconds until sessions can open
-	Revision uint64     // revisions continue above it
+	Revision uint64     // new revisions are greater than this
 	Replaced bool       // the state was replaced
 }
 
-// A stagedSnapshot has the pieces of a restore. It is part of the replicated state, so that each
-// node has all pieces when RestoreFinish comes, even if the leader has changed.
+// A stagedSnapshot holds the pieces of a restore in progress. It is part of the replicated state, so
+// that every node has all pieces when RestoreFinish is applied, even after a leader change.
 type stagedSnapshot struct {
 	id     string // "" if there is no restore
-	size   int64  // bytes of all pieces
+	size   int64  // total size of all pieces
 	pieces cow.Table[pieceNumber, piece]
 }
 
@@ -152,8 +152,8 @@ func (s *stagedSnapshot) hash() uint64 {
 	return sum.Sum64()
 }
 
-// A pieceReader reads the pieces as one stream. It removes them, so that they do not stay in memory
-// beside the state that is built from them.
+// A pieceReader reads the pieces as one stream. It deletes each piece as it reads it, so that the
+// pieces and the state built from them are not both kept in memory.
 type pieceReader struct {
 	stage *stagedSnapshot
 	next  pieceNumber
@@ -174,12 +174,12 @@ func (r *pieceReader) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// CanRestore reports whether a version of the machine accepts a snapshot of size bytes.
+// CanRestore reports whether the given state machine version accepts a snapshot of size bytes.
 func CanRestore(version uint64, size int64) bool {
 	return version >= core.VersionOfLargeRestores || size <= MaxSnapshotBytes
 }
 
-// Restoring reports whether the machine has pieces of a restore.
+// Restoring reports whether a restore has staged any pieces.
 func (m *Machine) Restoring() bool { return m.staged.size > 0 }
 
 func (m *Machine) beginRestore(c *RestoreBegin) RestoreResult {
@@ -232,8 +232,8 @@ func (m *Machine) abortRestore(c *RestoreAbort) RestoreResult {
 	return RestoreResult{Code: RestoreDone}
 }
 
-// finishRestore replaces the state by the staged snapshot. The staged pieces are gone afterwards,
-// even if it fails.
+// finishRestore replaces the state with the staged snapshot. It discards the staged pieces even if
+// it fails.
 func (m *Machine) finishRestore(c *RestoreFinish) RestoreResult {
 	if c.ID == "" || c.ID != m.staged.id {
 		return RestoreResult{Code: RestoreSuperseded}
@@ -257,7 +257,7 @@ func (m *Machine) finishRestore(c *RestoreFinish) RestoreResult {
 	if from.cluster == "" {
 		return RestoreResult{Code: RestoreDamaged, Reason: "it was taken before the cluster had an id"}
 	}
-	if from.version > m.version { // nodes of this version could not read it either
+	if from.version > m.version { // nodes that support only the cluster's version could not read it either
 		return RestoreResult{Code: RestoreDamaged, Reason: "its version is newer than the one that this cluster uses"}
 	}
 	out := RestoreResult{Code: RestoreDone, From: from.cluster, OpensIn: from.LongestHold(), Replaced: true}
@@ -286,9 +286,10 @@ func tokenGap(last core.Token, c *RestoreFinish) core.Token {
 	return restoredGap + core.Token(c.Now-takenAt)<<numberShift
 }
 
-// LongestHold returns for how many nanoseconds from now a client may still rely on a hold: the longest
-// TTL with the lock-delay that follows it, or what remains of a lock-delay, of a minimum hold or of the
-// wait after a restore. Keys do not count, because a restore brings them back (rule R17).
+// LongestHold returns the longest time, in nanoseconds from now, for which any client may still rely
+// on a hold. This is the maximum of each session's TTL plus its lock-delay, and of the time
+// remaining in any lock-delay, minimum hold time or post-restore wait. Redis keys are excluded,
+// because a restore recreates them (rule R17).
 func (m *Machine) LongestHold() int64 {
 	longest := max(0, int64(m.opensAt-m.clock))
 	delays := map[core.SessionID]int64{}
@@ -329,13 +330,14 @@ func (m *Machine) endAllSessions() (ended int64) {
 		m.sessions.Forget(s)
 		m.events, m.changes = m.events[:0], m.changes[:0] // no client of this cluster knows these sessions
 	}
-	m.serveRunnable() // there are no waiters left; this removes unnecessary objects
+	m.serveRunnable() // no waiters are left; this only removes unused objects
 	return ended
 }
 
-// takeOver takes the objects of a backup whose sessions have ended. The cluster keeps its id, clock
-// and index, and its own ended sessions, whose clients may still ask for results. All counters
-// continue above those of both. now is the wall clock in unix milliseconds.
+// takeOver adopts the objects from a backup, whose sessions must already have ended. The cluster
+// keeps its own id, clock and index. It also keeps its own ended sessions, whose clients may still
+// ask for results. Every counter continues from the higher of the two values. now is the wall-clock
+// time in Unix milliseconds.
 func (m *Machine) takeOver(from *Machine, now uint64, wait int64) {
 	numbers := now << numberShift
 	if m.version < core.VersionOfNumbers {
@@ -359,7 +361,7 @@ func (m *Machine) takeOver(from *Machine, now uint64, wait int64) {
 	m.revision = max(m.revision, from.revision+restoredGap, numbers)
 	m.addSources(from)
 	m.beginRestoreWait(wait)
-	m.changes = m.changes[:0] // they are about objects of the old state
+	m.changes = m.changes[:0] // these changes refer to objects in the old state
 }
 
 // addSources records that the state comes from another cluster.
@@ -376,8 +378,8 @@ func (m *Machine) addSources(from *Machine) {
 	m.sources = sources[:min(len(sources), MaxSources)]
 }
 
-// beginRestoreWait keeps sessions from opening for the given number of nanoseconds. From version 4
-// on, a second restore does not shorten the wait of the first one.
+// beginRestoreWait blocks new sessions for the given number of nanoseconds. As of version 4, a
+// second restore does not shorten the first one's wait.
 func (m *Machine) beginRestoreWait(wait int64) {
 	if wait <= 0 {
 		return

@@ -9,9 +9,9 @@ import (
 	"coordd.dev/internal/core/session"
 )
 
-// These are the ops for elements whose attempts fail (rule E11).
+// This file implements the ops for failed delivery attempts (rule E11).
 
-// The values of the result of an OpNack. Messages contain them: never change them.
+// These are the result values of an OpNack. They appear in messages and must never change.
 const (
 	NackRetry = 1 // the element will be received again
 	NackDead  = 2 // the element is a dead letter
@@ -21,12 +21,12 @@ const (
 type attempt struct {
 	reason    string // "" if the receiver gave none
 	permanent bool   // further attempts would fail too
-	unused    bool   // no program has seen the element, or its worker stops
-	revoked   bool   // an operator has taken the hold away
+	unused    bool   // no program has seen the element, or its worker is shutting down
+	revoked   bool   // an operator has revoked the hold
 }
 
-// returnElement takes an unacknowledged element from its holder, and reports whether it has become a
-// dead letter.
+// returnElement returns an unacknowledged element to its channel, and reports whether it has become
+// a dead letter.
 func (m *Machine) returnElement(id core.ID, a core.Arm, why Ending, how attempt) (dead bool) {
 	switch {
 	case m.version < core.VersionOfChannels:
@@ -42,8 +42,8 @@ func (m *Machine) returnElement(id core.ID, a core.Arm, why Ending, how attempt)
 	return false
 }
 
-// defaultReason returns the reason of a dead letter whose receiver gave none. The texts are part of
-// the replicated state, so changing one needs a new version of the machine.
+// defaultReason returns a dead letter's reason if the receiver gave none. These strings are part of
+// the replicated state, so changing one requires a new state machine version.
 func defaultReason(why Ending) string {
 	switch why {
 	case EndReleased:
@@ -57,7 +57,7 @@ func defaultReason(why Ending) string {
 	}
 }
 
-// nack ends the attempt at a received element.
+// nack marks the delivery attempt for a received element as failed.
 func (m *Machine) nack(id core.ID, to core.Seq, how attempt) {
 	target, on, ok := m.heldElement(id, to)
 	switch {
@@ -96,7 +96,7 @@ func (m *Machine) setPolicy(id core.ID, op *Op) {
 	m.answerAndStore(id, session.StoredResult{Code: core.Done})
 }
 
-// redrive returns up to n dead letters of a channel to it.
+// redrive moves up to n of a channel's dead letters back into the channel.
 func (m *Machine) redrive(id core.ID, on, from core.Object, n int64) {
 	if m.tooManyCalls(id, m.maxCallsForResult()) {
 		return
@@ -109,12 +109,13 @@ func (m *Machine) redrive(id core.ID, on, from core.Object, n int64) {
 	m.channelChanged(on, false)
 	m.channelChanged(from, false)
 	if name := m.Traits(on).Policy.DeadLetter; name != "" {
-		m.markChanged(channel.Named(name)) // the element that waits aside first may be a smaller one now
+		m.markChanged(channel.Named(name)) // the first dead letter that is set aside may now be a smaller one
 	}
 	m.answerAndStore(id, session.StoredResult{Code: core.Done, Value: value})
 }
 
-// moveDeadLetters moves the elements that wait aside for a channel into it, as far as it has room.
+// moveDeadLetters moves dead letters that were set aside into their dead-letter channel, as long as
+// it has room.
 func (m *Machine) moveDeadLetters(to core.Object) {
 	channels := m.channels.Len()
 	move := m.channels.MoveDeadLettersQuickly

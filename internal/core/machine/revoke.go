@@ -5,20 +5,21 @@ import (
 	"coordd.dev/internal/core/session"
 )
 
-// This file takes a single hold away from its client (rule A9).
+// This file implements revoking a single hold (rule A9).
 
 // RevokeHoldResult is the result of a RevokeHold.
 type RevokeHoldResult struct {
-	// Code is Done, NotFound if the call does not hold the object, Busy for a key without a TTL
-	// unless Now is set, or Invalid before core.VersionOfRevokeHold. Only Done changes anything.
+	// Code is Done on success, which is the only case that changes the state. It is NotFound if the call
+	// does not hold the object, Busy if the hold is a Redis key without a TTL and Now is not set, and
+	// Invalid before core.VersionOfRevokeHold.
 	Code core.Code
 
-	EndsWithin     int64 // nanoseconds after which the hold has ended at the latest; 0 if it has ended
-	SessionRevoked bool  // the session of the hold is revoked as a whole
-	OtherObjects   int   // how many more objects the hold has, because it is a LockAll
+	EndsWithin     int64 // maximum time until the hold ends, in nanoseconds; 0 if it has already ended
+	SessionRevoked bool  // the hold's whole session is revoked
+	OtherObjects   int   // number of other objects in the hold, if it is a LockAll
 }
 
-// revokeHold takes a hold away, at once or by asking its client for it.
+// revokeHold revokes a hold, either immediately or by asking its client to release it.
 func (m *Machine) revokeHold(r *RevokeHold) RevokeHoldResult {
 	if m.version < core.VersionOfRevokeHold {
 		return RevokeHoldResult{Code: core.Invalid}
@@ -30,7 +31,7 @@ func (m *Machine) revokeHold(r *RevokeHold) RevokeHoldResult {
 	out := RevokeHoldResult{Code: core.Done, OtherObjects: len(h.Arms) - 1}
 	l, _ := m.sessions.Lease(r.Hold.Session)
 	switch {
-	case h.DelayedUntil != 0 && r.Now: // no client has it any more
+	case h.DelayedUntil != 0 && r.Now: // only a lock-delay or minimum hold time remains
 		m.release(r.Hold, EndRevoked)
 		return out
 	case h.DelayedUntil != 0:
@@ -66,8 +67,8 @@ func (m *Machine) recallHold(id core.ID, ttl int64) {
 	}
 }
 
-// takeHold ends a hold and leaves the result Revoked in its place, so that the client learns of it
-// after a lost stream too.
+// takeHold ends a hold immediately and stores the result Revoked, so that the client is notified even
+// if its stream breaks.
 func (m *Machine) takeHold(id core.ID) {
 	m.endHold(id, EndRevoked, attempt{reason: revokedAttempt, revoked: true})
 	if m.sessions.Unary(id.Session) {
@@ -77,12 +78,12 @@ func (m *Machine) takeHold(id core.ID) {
 	m.answerAndStore(id, session.StoredResult{Code: core.Revoked})
 }
 
-// revokedAttempt is the reason of a dead letter whose hold was taken away. It is part of the
-// replicated state, like the texts of defaultReason.
+// revokedAttempt is the dead-letter reason for an element whose hold was revoked. Like the strings in
+// defaultReason, it is part of the replicated state.
 const revokedAttempt = "an operator revoked the delivery"
 
-// latestEnd returns when a revoked hold ends if its client renews for as long as it can, and never
-// gives the hold back.
+// latestEnd returns the latest time at which a revoked hold can end, assuming that its client keeps
+// renewing and never releases it.
 func (m *Machine) latestEnd(id core.ID, h *session.Hold, st session.State, ttl int64) core.Clock {
 	lastRenewal := st.RenewedAt
 	if deadline, ok := m.sessions.Recalled(id); ok && !st.Revoked {
@@ -92,15 +93,16 @@ func (m *Machine) latestEnd(id core.ID, h *session.Hold, st session.State, ttl i
 	return max(lastRenewal+core.Clock(ttl+o.Delay), h.Since+core.Clock(o.MinHold))
 }
 
-// isRevoked reports whether an operator has asked for a hold, or for all holds of its session.
+// isRevoked reports whether an operator has revoked a hold or its whole session.
 func (m *Machine) isRevoked(id core.ID) bool {
 	st, _ := m.sessions.State(id.Session)
 	_, recalled := m.sessions.Recalled(id)
 	return st.Revoked || recalled
 }
 
-// isAboutTakenHold reports whether an op of a stream needs a hold that takeHold has ended while the
-// op was under way. Its answer is Over, after which clients handle it like any call about a lost hold.
+// isAboutTakenHold reports whether an op from a stream refers to a hold that takeHold ended while the
+// op was in flight. Such an op gets the result Over, which clients handle like any other call on a
+// lost hold.
 func (m *Machine) isAboutTakenHold(s core.SessionID, op *Op) bool {
 	switch op.Type {
 	case OpRelease, OpReleaseSlots, OpProclaim, OpTransfer, OpComplete, OpAck, OpNack, OpCondWait:

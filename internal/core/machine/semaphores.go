@@ -10,9 +10,9 @@ import (
 	"coordd.dev/lock"
 )
 
-// A SlotRange is a range of slots that an arm of a hold has.
+// A SlotRange is a range of slots that belongs to one of a hold's arms.
 type SlotRange struct {
-	Arm int // index in the arms of the hold: 0 except in a LockAll
+	Arm int // index into the hold's arms; 0 except in a LockAll
 	lock.SlotRange
 }
 
@@ -44,7 +44,7 @@ func (m *Machine) assignAllSlots() {
 	}
 }
 
-// slotsOf returns the slots of some arms of a hold.
+// slotsOf returns the slots that belong to the given arms of a hold.
 func (m *Machine) slotsOf(id core.ID, arms ...core.Arm) (slots []SlotRange) {
 	for i, a := range arms {
 		if !isSemaphore(a) {
@@ -91,10 +91,10 @@ func (m *Machine) releasePart(id core.ID, to core.Seq, n int64, slots []int64) {
 	m.answerAndStore(id, session.StoredResult{Code: core.Done})
 }
 
-// closeGaps moves up the first waiter of each group that has lost one (rule D6), unless the waiters
-// that it overtakes would then be in a deadlock.
+// closeGaps promotes the first waiter in each group that has lost a waiter (rule D6), unless overtaking other
+// waiters would cause a deadlock.
 func (m *Machine) closeGaps() {
-	var heldBack map[waitqueue.Group]bool // since the last move; another try would end in the same way
+	var heldBack map[waitqueue.Group]bool // groups held back since the last move; retrying them would give the same result
 	for _, g := range m.shortened {
 		if heldBack[g] {
 			continue
@@ -116,8 +116,8 @@ func (m *Machine) closeGaps() {
 	m.shortened = reuse(m.shortened)
 }
 
-// mayStayAhead reports whether a waiter that has moved up keeps its new place. Before core.VersionOfBounds, it
-// also loses the place if the search for a deadlock is too large.
+// mayStayAhead reports whether a promoted waiter may keep its new position. Before core.VersionOfBounds, it
+// also loses the position if the deadlock search exceeds its budget.
 func (m *Machine) mayStayAhead(id core.ID, w *waitqueue.Waiter) bool {
 	if m.queues.NumNamed() == 0 {
 		return true
@@ -129,8 +129,8 @@ func (m *Machine) mayStayAhead(id core.ID, w *waitqueue.Waiter) bool {
 	return m.findDeadlock(id, w) == nil
 }
 
-// resize sets the limit of a semaphore or the capacity of a channel. It refuses waiters that ask
-// for more permits than the new limit.
+// resize sets the limit of a semaphore or the capacity of a channel. It rejects waiters that request more
+// permits than the new limit.
 func (m *Machine) resize(id core.ID, on core.Object, limit int64) {
 	if m.tooManyCalls(id, m.maxCallsForResult()) {
 		return
@@ -151,7 +151,7 @@ func (m *Machine) resize(id core.ID, on core.Object, limit int64) {
 	if m.version >= core.VersionOfAnyLimit {
 		m.locks.AcceptAnyLimit(on)
 	}
-	m.stopIdleTimer(on) // or the new limit would be forgotten
+	m.stopIdleTimer(on) // otherwise the new limit would be lost when the semaphore is deleted
 	m.refuseTooLarge(on, limit)
 	if limit < was.Limit {
 		m.refuseStuckAfterResize(on)
@@ -164,7 +164,7 @@ func (m *Machine) resize(id core.ID, on core.Object, limit int64) {
 	m.answerAndStore(id, session.StoredResult{Code: core.Done, Value: value})
 }
 
-// heldShards returns how many shards are held or in their lock-delay, if on is the semaphore of a set (rule E13).
+// heldShards returns how many shards are held or in their lock-delay, if on is a shard set's semaphore (rule E13).
 func (m *Machine) heldShards(on core.Object) (held int64) {
 	if on.Kind != core.Semaphore || m.version < core.VersionOfShardGuard {
 		return 0
@@ -185,7 +185,8 @@ func (m *Machine) heldShards(on core.Object) (held int64) {
 	return held
 }
 
-// numShards returns the limit of the semaphore of a set, or 0 if there is none with a possible limit.
+// numShards returns the limit of a shard set's semaphore, or 0 if the semaphore does not exist or its limit
+// is too large for a shard set.
 func (m *Machine) numShards(set string) int {
 	if limit := m.Traits(core.Object{Kind: core.Semaphore, Name: set}).Limit; limit <= core.MaxShards {
 		return int(limit)
@@ -193,7 +194,7 @@ func (m *Machine) numShards(set string) int {
 	return 0
 }
 
-// refuseTooLarge refuses the waiters that ask an object for more permits or tokens than limit.
+// refuseTooLarge rejects an object's waiters that request more than limit permits or tokens.
 func (m *Machine) refuseTooLarge(on core.Object, limit int64) {
 	for _, waiter := range m.queues.Larger(on, limit) {
 		m.cancelWait(waiter)

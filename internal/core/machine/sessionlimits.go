@@ -119,7 +119,7 @@ func (m *Machine) refuseOverQuota(id core.ID, w *waitqueue.Waiter, arm int) bool
 	return true
 }
 
-// sourceOf returns the source under which the data of a hold is counted.
+// sourceOf returns the session.Source that a hold's data is counted against.
 func sourceOf(id core.ID, h *session.Hold) session.Source {
 	return session.Source{Session: id.Session, Channel: h.Arms[0].On.Name}
 }

@@ -44,7 +44,7 @@ type Demand struct {
 	// op adds to Size.Coordination.
 	Payload quota.Resource
 
-	Records int64 // 0 if the op adds nothing, whatever the state
+	Records int64 // 0 if the op never adds anything, in any state
 	Bytes   int64 // total length of its values and notes
 
 	Finishes bool // the op completes work that is already in progress
@@ -156,7 +156,8 @@ func (m *Machine) backlogOf(on core.Object) int64 {
 	return t.Bytes + t.Held*channel.Overhead
 }
 
-// forecastArm also returns a lower bound on the bytes that the call would be charged for.
+// forecastArm reports whether an arm would grow the state, and returns a lower bound on the bytes that
+// the call would be charged for.
 func (m *Machine) forecastArm(a core.Arm) (grows bool, charge int) {
 	t, exists := m.objects(a.On.Kind).Traits(a.On)
 	switch {

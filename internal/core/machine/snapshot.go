@@ -13,16 +13,16 @@ import (
 	"coordd.dev/internal/core/wire"
 )
 
-// A snapshot begins with a line that names its format. Chunks follow, each with its length as a
-// uvarint: the scalar fields of the machine, the records of each table, and the state hash. The
-// last eight bytes are the xxHash64 of everything before them, little-endian.
+// A snapshot begins with a line that names its format. It continues with chunks, each prefixed with
+// its length as a uvarint. They contain the machine's scalar fields, the records of each table, and
+// the state hash. The last eight bytes are the xxHash64 of everything before them, little-endian.
 const (
 	magic1 = "coordd snapshot 1\n"
 	magic2 = "coordd snapshot 2\n" // adds requests and revisions
 	magic3 = "coordd snapshot 3\n" // adds wait groups, onces, maps and channels
-	magic4 = "coordd snapshot 4\n" // adds a restore that is under way, for version 1 of the machine
-	magic5 = "coordd snapshot 5\n" // adds the version, for versions 2 and 3 of the machine
-	magic6 = "coordd snapshot 6\n" // adds the sources, for versions 4 and 5 of the machine
+	magic4 = "coordd snapshot 4\n" // adds a restore in progress, for state machine version 1
+	magic5 = "coordd snapshot 5\n" // adds the version, for versions 2 and 3
+	magic6 = "coordd snapshot 6\n" // adds the sources, for versions 4 and 5
 	magic7 = "coordd snapshot 7\n" // adds limiters, slots, rounds and withheld elements, for version 6
 	magic8 = "coordd snapshot 8\n" // adds keys to leases, for versions 7 and 8
 	magic9 = "coordd snapshot 9\n" // adds owners to records, quotas and idle timeouts, for version 9
@@ -37,8 +37,8 @@ var (
 	// ErrSnapshot means that a snapshot cannot be restored.
 	ErrSnapshot = errors.New("bad snapshot")
 
-	// ErrNewer means that a later version of the machine wrote the snapshot. The snapshot is not
-	// damaged: its checksum was verified when it was stored or sent.
+	// ErrNewer means that the snapshot was written by a newer state machine version. The snapshot is
+	// not corrupt: its checksum was verified when it was stored or sent.
 	ErrNewer = errors.New("a later version of coordd wrote it")
 )
 
@@ -66,10 +66,10 @@ func (s *Snapshot) Hash() uint64 { return s.m.Hash() }
 // Index returns the index of the last entry that the snapshot contains.
 func (s *Snapshot) Index() uint64 { return s.m.index }
 
-// An SnapshotInfo summarizes a snapshot for people.
+// A SnapshotInfo summarizes a snapshot for display.
 type SnapshotInfo struct {
 	Cluster     string
-	Index       uint64 // of the last entry
+	Index       uint64 // index of the last entry
 	Clock       core.Clock
 	Token       core.Token // last token that was granted
 	Sessions    int64      // live sessions
@@ -136,7 +136,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	return out.n, nil
 }
 
-// saveVersion emits the version if the format has it.
+// saveVersion emits the version if the format includes it.
 func (m *Machine) saveVersion(emit func([]byte) error) error {
 	if m.version == core.FirstVersion {
 		return nil
@@ -150,7 +150,7 @@ func (m *Machine) restoreScalars(b []byte) []byte {
 	return wire.AppendInt(b, m.staged.size)
 }
 
-// saveRestore emits the state of a restore if the format has it.
+// saveRestore emits the state of a restore if the format includes it.
 func (m *Machine) saveRestore(emit func([]byte) error) error {
 	if !m.hasRestoreState() && m.version == core.FirstVersion {
 		return nil // the format has no such field
@@ -169,7 +169,7 @@ func (m *Machine) appendSources(b []byte) []byte {
 	return b
 }
 
-// saveSources emits the sources if the format has them.
+// saveSources emits the sources if the format includes them.
 func (m *Machine) saveSources(emit func([]byte) error) error {
 	if m.version < core.VersionOfSources {
 		return nil
@@ -185,8 +185,8 @@ func (m *Machine) saveFormat7(emit func([]byte) error) error {
 	return errors.Join(m.limiters.Save(emit), m.locks.SaveSlots(emit), m.queues.SaveRounds(emit), m.channels.SaveWithheld(emit))
 }
 
-// saveRecalls emits the table that version 8 adds. It needs no new format, because an older coordd
-// stops at the version, which comes first.
+// saveRecalls emits the table that version 8 adds. It needs no new format, because the version
+// comes earlier in the snapshot, and an older coordd stops reading there.
 func (m *Machine) saveRecalls(emit func([]byte) error) error {
 	if m.version < core.VersionOfRevokeHold {
 		return nil
@@ -210,7 +210,7 @@ func (m *Machine) saveResultData(emit func([]byte) error) error {
 	return m.sessions.SaveData(emit)
 }
 
-// A countingWriter counts the bytes that it passes on.
+// A countingWriter counts the bytes written through it.
 type countingWriter struct {
 	to io.Writer
 	n  int64

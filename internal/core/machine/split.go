@@ -1,9 +1,9 @@
 package machine
 
-// Split ends a frame at these limits, so that it fits in a log entry together with renewals.
+// Split cuts a frame at these limits, so that it fits in a log entry together with renewals.
 const (
 	maxFrameWeight = 128 << 10
-	maxFrameBytes  = 256 << 10 // of its ops
+	maxFrameBytes  = 256 << 10 // total size of its ops
 	maxFrameAcks   = 4_096     // ranges, of up to 20 bytes each
 )
 

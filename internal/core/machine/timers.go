@@ -42,7 +42,7 @@ func (t *objectTimers) get(on core.Object) core.Clock {
 	return core.Never
 }
 
-// set sets the timer of an object. Never stops it.
+// set sets an object's timer. Passing core.Never stops it.
 func (t *objectTimers) set(on core.Object, at core.Clock) {
 	old := t.get(on)
 	if old == at {
@@ -65,7 +65,7 @@ func (t *objectTimers) next() objectTimer {
 	return objectTimer{at: core.Never}
 }
 
-// dueAt returns when an object changes next if no call comes, or Never.
+// dueAt returns when an object will next change on its own, or Never.
 func (m *Machine) dueAt(on core.Object) core.Clock {
 	switch on.Kind {
 	case core.Limiter:
@@ -80,7 +80,8 @@ func (m *Machine) dueAt(on core.Object) core.Clock {
 	}
 }
 
-// dueIn returns the nanoseconds until the timer of an object fires, at least 1, or 0 if it has none.
+// dueIn returns the nanoseconds until an object's timer fires, or 0 if it has no timer. The result for a
+// pending timer is at least 1.
 func (m *Machine) dueIn(on core.Object) int64 {
 	at := m.timers.get(on)
 	if at == core.Never {
@@ -92,7 +93,7 @@ func (m *Machine) dueIn(on core.Object) int64 {
 // updateTimer must be called after an object has changed.
 func (m *Machine) updateTimer(on core.Object) { m.timers.set(on, m.dueAt(on)) }
 
-// fireTimers makes up to MaxTimersPerEntry changes that are due, and marks the waiters that they concern.
+// fireTimers fires up to MaxTimersPerEntry timers that are due, and marks the affected waiters.
 func (m *Machine) fireTimers() {
 	for n := int64(0); n < MaxTimersPerEntry; n++ {
 		t := m.timers.next()
@@ -130,14 +131,15 @@ func (m *Machine) computeTimers() objectTimers {
 	return timers
 }
 
-// shareClock tells the cluster clock to the tables that need it.
+// shareClock passes the cluster clock to the tables that need it.
 func (m *Machine) shareClock() {
 	m.limiters.SetClock(m.clock)
 	m.channels.SetClock(m.clock)
 	m.channels.SetWallTime(m.wallTime())
 }
 
-// wallTime returns the time for people, in unix milliseconds, or 0 if it is unknown. No decision depends on it.
+// wallTime returns the wall-clock time in Unix milliseconds, or 0 if it is unknown. It is only for
+// display; no decision depends on it.
 func (m *Machine) wallTime() int64 {
 	if m.wallOrigin == 0 {
 		return 0

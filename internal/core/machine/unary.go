@@ -8,9 +8,9 @@ import (
 	"coordd.dev/lock"
 )
 
-// Sessions without a stream make each call as one command under a request id (rule B6).
+// In a session without a stream, each call is a separate command, identified by a request id (rule B6).
 
-// OpenResult is the result of an Open: the session, or why it was refused.
+// OpenResult is the result of an Open: the session, or the reason why it was rejected.
 type OpenResult struct {
 	Session core.SessionID
 	Refusal Refusal
@@ -25,7 +25,7 @@ type CallResult struct {
 	Code    core.Code
 }
 
-// openUnary opens a session without a stream. If the client does not get the answer, the session
+// openUnary opens a session without a stream. If the client does not receive the response, the session
 // expires.
 func (m *Machine) openUnary(o *Open) OpenResult {
 	client, limit := m.admitSession(o.Client)
@@ -44,8 +44,8 @@ func (m *Machine) openUnary(o *Open) OpenResult {
 	return OpenResult{Session: m.sessions.Open(session.Lease{Secret: o.Secret, TTL: o.TTL, Metadata: o.Metadata, Client: client}, 0, m.clock)}
 }
 
-// applyCall executes a call of a session without a stream. A call with a known request id is a
-// retry, which is not executed again (rule B6).
+// applyCall executes a call in a session without a stream. A call with a known request id is a retry,
+// which is not executed again (rule B6).
 func (m *Machine) applyCall(c *Call) CallResult {
 	if refusal := m.checkCall(c); refusal != 0 {
 		return CallResult{Refusal: refusal}
@@ -82,7 +82,7 @@ func (m *Machine) applyCall(c *Call) CallResult {
 	return CallResult{}
 }
 
-// checkCall returns why a call is refused, or 0 if its session accepts it.
+// checkCall returns why a call is rejected, or 0 if its session accepts it.
 func (m *Machine) checkCall(c *Call) Refusal {
 	st, live := m.sessions.Live(c.Session)
 	switch {
@@ -114,7 +114,7 @@ func (m *Machine) isRevokedAndIdle(s core.SessionID) bool {
 	return true
 }
 
-// startRequest gives a request the next seq of its session.
+// startRequest assigns the session's next seq to a request.
 func (m *Machine) startRequest(c *Call) core.ID {
 	st, _ := m.sessions.State(c.Session)
 	id := core.ID{Session: c.Session, Seq: st.LastSeq + 1}
@@ -123,8 +123,9 @@ func (m *Machine) startRequest(c *Call) core.ID {
 	return id
 }
 
-// endRequest ends the call of a request. If the request is unknown, the End may have overtaken it
-// on another connection. Then its id is used up, so that the late call has no effect.
+// endRequest ends the call with the given request id. If the id is unknown, the End may have overtaken
+// the call on another connection. endRequest then marks the id as used, so that the call has no effect
+// when it arrives.
 func (m *Machine) endRequest(c *Call, was session.RequestRecord, known bool) {
 	if !known {
 		m.sessions.EndRequest(m.startRequest(c), session.StoredResult{Code: core.Over})

@@ -15,9 +15,9 @@ type Edge struct {
 	Kept bool        // To is a hold that a wait promises to keep
 }
 
-// Blockers returns what is in the way of a wait. For each arm these are the incompatible holds and
-// the next waiter ahead. more is true if some are left out. The result is empty if the call does
-// not wait.
+// Blockers returns the edges to everything that blocks a wait: for each arm, the incompatible holds
+// and the waiter directly ahead. more is true if some edges were omitted. The result is empty if the
+// call is not waiting.
 func (m *Machine) Blockers(id core.ID) (edges []Edge, more bool) {
 	w, ok := m.queues.Get(id)
 	if !ok {
@@ -43,8 +43,7 @@ func (m *Machine) Blockers(id core.ID) (edges []Edge, more bool) {
 	return edges, false
 }
 
-// KeptBy returns the waits that promise to keep a hold, ordered by ID. more is true if some are
-// left out.
+// KeptBy returns the waits that promise to keep a hold, ordered by ID. more is true if some were omitted.
 func (m *Machine) KeptBy(hold core.ID) (waits []core.ID, more bool) {
 	for wait := range m.queues.WaitsNaming(hold) {
 		if len(waits) == maxBlockedEdges {
@@ -57,13 +56,13 @@ func (m *Machine) KeptBy(hold core.ID) (waits []core.ID, more bool) {
 
 // A WaitGraph shows the dependencies between calls. It combines the results of Blockers and KeptBy.
 type WaitGraph struct {
-	Index uint64 // of the last entry
+	Index uint64 // index of the last entry
 	Calls []GraphCall
 	Edges []GraphEdge
-	Cut   bool // a part of the graph is left out
+	Cut   bool // the graph was truncated
 }
 
-// A GraphCall is a call that waits or holds.
+// A GraphCall is a call that is waiting or has a hold.
 type GraphCall struct {
 	Party
 	ID      core.ID
@@ -94,12 +93,12 @@ type graphBuilder struct {
 	maxEdges  int
 	graph     WaitGraph
 	seen      map[core.ID]bool // never iterated over
-	waitQueue []core.ID        // waits to continue from
+	waitQueue []core.ID        // waits to visit next
 	textBytes int              // size of all names, metadata and notes so far
 }
 
-// WaitGraph returns the waits for an object and everything that they depend on, with at most
-// maxEdges edges. If the object has no name, the graph contains all waits.
+// WaitGraph returns the waits for an object and everything that they depend on, limited to the given
+// number of edges. If the object has no name, the graph contains all waits.
 func (m *Machine) WaitGraph(on core.Object, most int) WaitGraph {
 	s := &graphBuilder{m: m, maxEdges: most, graph: WaitGraph{Index: m.index}, seen: make(map[core.ID]bool)}
 	waits := m.queues.OfObject(on)
@@ -120,8 +119,8 @@ func (m *Machine) WaitGraph(on core.Object, most int) WaitGraph {
 	return s.graph
 }
 
-// addCall adds a call that is not in the graph yet. It limits the number of calls too, because a
-// wait with nothing in its way has no edge.
+// addCall adds a call that is not in the graph yet. It limits the number of calls too, because a wait
+// without blockers has no edges.
 func (s *graphBuilder) addCall(id core.ID, waits bool) {
 	if s.seen[id] {
 		return
@@ -153,7 +152,7 @@ func (s *graphBuilder) addCall(id core.ID, waits bool) {
 	s.graph.Calls = append(s.graph.Calls, c)
 }
 
-// expand adds what is in the way of a wait, and the waits that keep it there.
+// expand adds a wait's blockers, and the waits that have promised to keep the blocking holds.
 func (s *graphBuilder) expand(wait core.ID) {
 	edges, more := s.m.Blockers(wait)
 	s.graph.Cut = s.graph.Cut || more

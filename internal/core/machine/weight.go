@@ -9,17 +9,18 @@ import (
 // The leader therefore limits log entries by weight (rule H4). No result depends on weights, so they
 // can differ between builds.
 
-// The log counts a weight like a size in bytes, of which an entry has 512 KiB.
+// The log treats a weight like a size in bytes, and limits an entry to 512 KiB.
 const (
-	// OpWeight is the weight of a simple op, such as a Lock. So an entry has at most 2,048 ops.
+	// OpWeight is the weight of a simple op, such as a Lock. An entry therefore has at most 2,048 ops.
 	OpWeight = 256
 
-	// maxWeight keeps two such commands out of one entry, but leaves room for renewals, which go first.
+	// maxWeight caps a command's weight. Two commands of this weight do not fit in one entry, but one leaves
+	// room for renewals, which go first.
 	maxWeight = 257 << 10
 )
 
-// Weight estimates the work of a command in the state that is worst for it. It leaves out the work for what
-// the command frees or wakes, because the commands that made these things have been weighed.
+// Weight estimates a command's worst-case cost. It excludes the cost of whatever the command frees or
+// wakes, because that was counted in the weights of the commands that created those things.
 func Weight(c Command) int {
 	ops := int64(1)
 	switch c := c.(type) {
@@ -48,16 +49,16 @@ func Weight(c Command) int {
 	return int(min(ops*OpWeight, maxWeight))
 }
 
-// Costs of ops, in simple ops.
+// Op costs, in multiples of a simple op.
 const (
 	describeCost = 48  // reads 100 holders and 100 waiters, with all their arms
 	rangeCost    = 128 // reads table.MaxEntries entries
-	slotsCost    = 16  // writes the slots of a hold again
+	slotsCost    = 16  // rewrites a hold's slots
 	clearCost    = 256 // empties a map or a channel
 	redriveCost  = 512 // reads a dead-letter channel, and moves core.MaxRedrive elements
 )
 
-// cost returns the weight of an op, in simple ops.
+// cost returns an op's weight, in multiples of a simple op.
 func (op *Op) cost() int64 {
 	switch op.Type {
 	case OpWait, OpCondWait:
@@ -82,7 +83,7 @@ func (op *Op) cost() int64 {
 }
 
 func (w *Wait) cost() int64 {
-	slots := int64(0) // each may be a range of its own
+	slots := int64(0) // each slot may need its own range
 	for i := range w.Arms {
 		if a := &w.Arms[i]; a.On.Kind == core.Semaphore && a.N > 0 && a.N <= core.MaxSlots {
 			slots += a.N
