@@ -12,19 +12,19 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// Some ops concern only a few waiters of a queue. An index of classes finds these without reading the
-// others. Most waiters are in no class.
+// Some ops affect only a few of a queue's waiters. An index by class finds those waiters without
+// scanning the others. Most waiters are not in any class.
 
 type class uint8
 
 const (
-	classLarge     class = iota + 1 // asks for more than one permit or token; the value is their number
-	classCandidate                  // can be handed a leadership; the value is its session
+	classLarge     class = iota + 1 // requests more than one permit or token; the value is the amount
+	classCandidate                  // can receive a leadership transfer; the value is its session
 	classJoint                      // has several arms, so that a deadlock can pass through it to another queue
-	classDemanding                  // accepts any capacity of a channel, but names a codec or, with the value 1, needs a buffer
+	classDemanding                  // accepts any channel capacity, but specifies a codec or needs a buffer (value 1)
 )
 
-// A classKey sorts the waiters of an object that are in a class by codec and value, and then by rank.
+// A classKey sorts an object's waiters within a class by codec and value, and then by priority and ticket.
 type classKey struct {
 	class    class
 	object   core.Object
@@ -68,7 +68,7 @@ func (w *Waiter) classKeys(id core.ID) iter.Seq[classKey] {
 	}
 }
 
-// inClass yields the waiters of an object that are in a class, from a value on.
+// inClass yields an object's waiters in the given class whose value is at least from.
 func (q *Queues) inClass(c class, obj core.Object, from uint64) iter.Seq[core.ID] {
 	return func(yield func(core.ID) bool) {
 		for key, id := range q.classes.Scan(classKey{c, obj, "", from, math.MaxInt32, 0}) {
@@ -79,7 +79,7 @@ func (q *Queues) inClass(c class, obj core.Object, from uint64) iter.Seq[core.ID
 	}
 }
 
-// Larger returns the waiters that ask a semaphore or limiter for more than n, in the order of service.
+// Larger returns the waiters that request more than n from a semaphore or limiter, in service order.
 func (q *Queues) Larger(obj core.Object, n int64) (ids []core.ID) {
 	if n < 1 {
 		for id := range q.OfObject(obj) {
@@ -90,13 +90,14 @@ func (q *Queues) Larger(obj core.Object, n int64) (ids []core.ID) {
 	return q.inOrder(obj, slices.Collect(q.inClass(classLarge, obj, uint64(n)+1)))
 }
 
-// Unfit returns the waiters that accept any capacity of a channel and have an arm that does not fit it, in the
-// order of OfObject. It calls fits with arms that only have a codec, and Ack if they need a buffer.
+// Unfit returns the waiters that accept any channel capacity but are incompatible with the channel, in the
+// same order as OfObject. To test compatibility, it calls fits with an arm that has only a codec, plus Ack
+// if the waiter needs a buffer.
 func (q *Queues) Unfit(obj core.Object, fits func(core.Arm) bool) (ids []core.ID) {
 	key, id, ok := q.classes.First(classKey{class: classDemanding, object: obj, priority: math.MaxInt32})
 	for ; ok && key.class == classDemanding && key.object == obj; key, id, ok = q.classes.First(key) {
 		if fits(core.Arm{On: obj, Limit: core.AnyCapacity, Codec: key.codec, Ack: key.value != 0}) {
-			key.value, key.priority, key.ticket = key.value+1, math.MaxInt32, 0 // skips all that demand the same
+			key.value, key.priority, key.ticket = key.value+1, math.MaxInt32, 0 // skip all waiters with the same requirements
 		} else {
 			ids = append(ids, id)
 			key.ticket++
@@ -124,8 +125,8 @@ func (q *Queues) inOrder(obj core.Object, ids []core.ID) []core.ID {
 	return ids
 }
 
-// FirstCandidate returns the first wait of a session for an election. It skips a LockAll that also
-// needs other objects.
+// FirstCandidate returns a session's first waiter in an election. It skips a LockAll that also needs other
+// objects.
 func (q *Queues) FirstCandidate(obj core.Object, of core.SessionID) (core.ID, bool) {
 	for id := range q.inClass(classCandidate, obj, uint64(of)) {
 		return id, id.Session == of

@@ -12,14 +12,15 @@ import (
 	"coordd.dev/internal/core/wire"
 )
 
-// The queue of a semaphore serves groups in turn (rule D6). Each group has at most one waiter in each
-// round. Here group b comes after three waiters of group a, and is served second:
+// A semaphore's queue serves groups round-robin (rule D6). Each group has at most one waiter per
+// round. In this example, group b's waiter arrives after three waiters from group a, and is served
+// second:
 //
 //	round    1         2     3
 //	waiter   a#1 b#4   a#2   a#3
 //
-// Within a group the rounds rise with the tickets. Waiters with several arms have no group, so any
-// two of them are in the same order in all their queues, which LockAll relies on.
+// Within a group, rounds increase with tickets. Waiters with several arms have no group, so any two
+// of them are in the same order in all their queues, which LockAll relies on.
 
 // A level is the part of a semaphore's queue that has one priority. Each level counts its own rounds.
 type level struct {
@@ -33,13 +34,14 @@ func (a level) Compare(b level) int {
 
 func (a level) Append(b []byte) []byte { return wire.AppendInt(a.object.Append(b), a.priority) }
 
-// A Round is a turn of all groups that wait for a semaphore. It is 0 in all other queues.
+// A Round is one pass of a semaphore's queue, in which each group gets one turn. It is 0 in all
+// other queues.
 type Round uint64
 
 // Append appends the encoding of the round.
 func (r Round) Append(b []byte) []byte { return wire.AppendUint(b, r) }
 
-// A Group is the waiters of a semaphore that have the same priority and name the same group.
+// A Group identifies a semaphore's waiters that have the same priority and group name.
 type Group struct {
 	level level
 	name  string
@@ -48,7 +50,7 @@ type Group struct {
 // Object returns the semaphore of the group.
 func (g Group) Object() core.Object { return g.level.object }
 
-// A member is a waiter in its group.
+// A member identifies a waiter within its group.
 type member struct {
 	group  Group
 	ticket uint64
@@ -73,8 +75,8 @@ func (w *Waiter) Groups() iter.Seq2[int, Group] {
 	}
 }
 
-// AssignRounds gives a new waiter its rounds: for each semaphore the one after the last round of its
-// group, and after the round that was served last.
+// AssignRounds assigns a new waiter a round for each semaphore. The round follows both the last
+// round in the waiter's group and the most recently served round.
 func (q *Queues) AssignRounds(w *Waiter) {
 	for i, g := range w.Groups() {
 		round, _ := q.served.Get(g.level)
@@ -89,7 +91,7 @@ func (q *Queues) AssignRounds(w *Waiter) {
 	}
 }
 
-// Serve records that a waiter, which is not in the queues, was granted permits of a semaphore.
+// Serve records that a waiter was granted a semaphore's permits. The waiter must not be in the queues.
 func (q *Queues) Serve(w *Waiter, obj core.Object) {
 	l, round := level{obj, w.Priority}, w.PlaceIn(obj).Round
 	if last, _ := q.served.Get(l); round > last && q.hasMembers(l) {
@@ -97,8 +99,8 @@ func (q *Queues) Serve(w *Waiter, obj core.Object) {
 	}
 }
 
-// MoveUp moves the first waiter of a group into the next round, if cancelled waits have left it in a
-// later one. It then calls keep, and moves the waiter back unless keep returns true.
+// MoveUp promotes a group's first waiter to the next round to be served, if cancelled waits have left
+// it in a later one. It then calls keep, and undoes the move unless keep returns true.
 func (q *Queues) MoveUp(g Group, keep func(core.ID) bool) {
 	first, id, ok := q.members.First(member{group: g})
 	if !ok || first.group != g {
@@ -127,7 +129,7 @@ func (q *Queues) setRound(id core.ID, obj core.Object, round Round) {
 	q.waiters.Put(id, w)
 }
 
-// leaveGroups takes a waiter out of its groups. A level without waiters begins with round 1 again.
+// leaveGroups removes a waiter from its groups. When a level has no waiters left, it restarts at round 1.
 func (q *Queues) leaveGroups(w *Waiter) {
 	for _, g := range w.Groups() {
 		q.members.Delete(member{g, w.Ticket})
@@ -142,7 +144,7 @@ func (q *Queues) hasMembers(l level) bool {
 	return ok && first.group.level == l
 }
 
-// SaveRounds emits the rounds that were served last as records of a snapshot.
+// SaveRounds emits each level's last served round as snapshot records.
 func (q *Queues) SaveRounds(emit func([]byte) error) error { return q.served.Save(emit) }
 
 // RestoreRounds reads what SaveRounds emitted.
@@ -152,7 +154,7 @@ func (q *Queues) RestoreRounds(take func() (*wire.Decoder, error)) error {
 	})
 }
 
-// checkRounds verifies the index of the groups, and that the rounds of a group rise with its tickets.
+// checkRounds verifies the group index, and that rounds increase with tickets within each group.
 func (q *Queues) checkRounds() error {
 	rounds := map[member]Round{}
 	for _, w := range q.waiters.All() {

@@ -8,8 +8,8 @@ import (
 	"coordd.dev/internal/core/cow"
 )
 
-// Size returns the space that the queues occupy. Calls that wait to send or for a once are part of a
-// backlog, so they are reported separately.
+// Size returns the space that the queues occupy. Waiting senders and calls that are waiting for a
+// once count as backlog, so they are reported separately.
 func (q *Queues) Size() (others, backlog cow.Size) {
 	all := cow.Total(q.waiters.Size(), q.served.Size(), q.positions.Size(), q.armsOn.Size(), q.demand.Size(), q.members.Size(), q.named.Size(), q.classes.Size())
 	arms := int64(q.positions.Len())

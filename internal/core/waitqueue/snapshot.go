@@ -63,8 +63,8 @@ func decodeWaiter(d *wire.Decoder) Waiter {
 	return w
 }
 
-// decodeOptions decodes the end of a waiter into t. Records of the first versions may end after the note.
-// A trace may follow, and then a lineage.
+// decodeOptions decodes the end of a waiter record into t. The record may end after the note, as it
+// did in the earliest versions. Otherwise, a trace follows, and optionally a lineage.
 func decodeOptions(d *wire.Decoder, t Options) *Options {
 	t.Delay, t.Note = d.Int(), d.String()
 	if !d.More() {
@@ -105,8 +105,8 @@ func DecodeLineage(d *wire.Decoder) *Lineage {
 	return l
 }
 
-// AppendWaitOptions appends a group and a minimum hold, or nothing if there are none. A flag of the
-// record must say which.
+// AppendWaitOptions appends a group and a minimum hold time, or nothing if neither is set. The
+// record must have a flag that indicates whether they are present.
 func AppendWaitOptions(b []byte, group string, minHold int64) []byte {
 	if group == "" && minHold == 0 {
 		return b
@@ -114,7 +114,8 @@ func AppendWaitOptions(b []byte, group string, minHold int64) []byte {
 	return wire.AppendInt(wire.AppendString(b, group), minHold)
 }
 
-// DecodeWaitOptions decodes a group and a minimum hold that a flag has announced.
+// DecodeWaitOptions decodes a group and a minimum hold time. Call it only if the record's flag says
+// that they are present.
 func DecodeWaitOptions(d *wire.Decoder) (group string, minHold int64) {
 	if group, minHold = d.String(), d.Int(); group == "" && minHold == 0 {
 		d.Fail("a record without the options that it announces")
@@ -122,7 +123,7 @@ func DecodeWaitOptions(d *wire.Decoder) (group string, minHold int64) {
 	return group, minHold
 }
 
-// Save emits the waiters and the last ticket as records of a snapshot.
+// Save emits the waiters and the last ticket as snapshot records.
 func (q *Queues) Save(emit func([]byte) error) error {
 	if err := emit(wire.AppendUint(nil, q.lastTicket)); err != nil {
 		return err
@@ -158,7 +159,7 @@ func (q *Queues) Restore(take func() (*wire.Decoder, error)) error {
 // ErrSameTicket means that two waiters of a snapshot have the same ticket in one queue.
 var ErrSameTicket = errors.New("two waiters with the same ticket")
 
-// Check compares the fields that are derived from the waiters with a new computation.
+// Check recomputes the derived indexes from the waiters, and compares them with the stored ones.
 func (q *Queues) Check() error {
 	arms, armsOn, names := 0, map[core.Object]int64{}, 0
 	tickets := map[uint64]core.ID{}
@@ -211,5 +212,5 @@ func (q *Queues) checkDemand() error {
 	return nil
 }
 
-// CheckSum compares the running hash of the waiters with a new computation.
+// CheckSum recomputes the waiters' hash and compares it with the running hash.
 func (q *Queues) CheckSum() error { return errors.Join(q.waiters.Check(), q.served.Check()) }
