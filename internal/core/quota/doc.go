@@ -25,9 +25,10 @@
 //   - The cluster limit allows a call that replaces another client's record without growing the total.
 //   - A running Once can store its result even if that exceeds the limits by up to [OnceOverdraft].
 //
-// Q6. What sessions keep for retries is counted, but has no quota, because it is a side effect of calls
-// that must not be rejected, such as reads and receives. The leader sets the cluster's limit on
-// [ResultBytes] to the capacity of the nodes, and the sessions derive their budget from it (rule B10).
+// Q6. The data that sessions keep for retries is counted but has no quota, because it is a side effect
+// of calls that must not be rejected, such as reads and receives. The leader sets the cluster's
+// [ResultBytes] limit to the nodes' capacity, and the sessions derive their budget from that limit
+// (rule B10).
 //
 // Usage is computed by summing the charges of all records, so it is not stored in snapshots.
 //

@@ -11,26 +11,28 @@ import (
 	"coordd.dev/internal/core/wire"
 )
 
-// A SessionTable knows the clients of sessions. Package session has it, and imports this package.
+// A SessionTable maps sessions to their clients. It is an interface because package session, which
+// implements it, imports this package.
 type SessionTable interface {
 	Client(core.SessionID) Client
 }
 
-// A Ledger has the usage and the quotas of all clients. All tables of a machine share one. Only one goroutine
-// may use it: even methods that only read may change its cache. Create it with NewLedger.
+// A Ledger tracks the usage and quotas of all clients. All tables in a state machine share one ledger.
+// It is not safe for concurrent use, even for reads, because reads may update the cache. Use NewLedger
+// to create one.
 type Ledger struct {
-	quotas   cow.Table[Client, Quota] // without zero values
+	quotas   cow.Table[Client, Quota] // zero values are omitted
 	reserve  bool
 	exact    bool
 	sessions SessionTable // nil if all sessions belong to Nobody
 
-	// These are derived.
-	used   cow.Index[Client, Amounts] // without zero values
+	// These fields are derived.
+	used   cow.Index[Client, Amounts] // zero values are omitted
 	total  Amounts
-	limits Amounts // of the cluster
-	cached account // a write-back cache of used: most ops come from the same client as the op before
+	limits Amounts // cluster-wide limits
+	cached account // write-back cache for used; consecutive ops usually share a client
 
-	// These are only valid during an op.
+	// These fields are valid only during an op.
 	caller  Client
 	refusal Usage
 }
@@ -42,24 +44,25 @@ type account struct {
 	dirty  bool
 }
 
-// NewLedger returns an empty ledger of a cluster without a reserve.
+// NewLedger returns an empty ledger. The reserve is disabled until AddReserve is called.
 func NewLedger() *Ledger {
 	l := &Ledger{quotas: cow.NewTable[Client, Quota](), used: cow.NewIndex[Client, Amounts]()}
 	l.applyQuotas()
 	return l
 }
 
-// Copy returns an independent copy in O(1). The caller then calls SetSessions.
+// Copy returns an independent copy in O(1). The caller must then call SetSessions on the copy.
 func (l *Ledger) Copy() *Ledger {
 	c := *l
 	c.quotas, c.used = l.quotas.Copy(), l.used.Copy()
 	return &c
 }
 
-// SetSessions tells the ledger where it finds the clients of sessions.
+// SetSessions sets the table that the ledger uses to look up a session's client.
 func (l *Ledger) SetSessions(t SessionTable) { l.sessions = t }
 
-// AddReserve raises the limits of the cluster from one default share to two. The machine calls it at its version 9.
+// AddReserve raises the cluster limits from one default share to two. The state machine calls it at
+// version 9.
 func (l *Ledger) AddReserve() {
 	l.reserve = true
 	l.applyQuotas()
@@ -87,7 +90,7 @@ func (l *Ledger) SetQuota(c Client, q Quota) {
 // Quotas yields the quotas that differ from the default.
 func (l *Ledger) Quotas() iter.Seq2[Client, Quota] { return l.quotas.All() }
 
-// applyQuotas updates what is derived from the quotas.
+// applyQuotas recomputes the fields that are derived from the quotas.
 func (l *Ledger) applyQuotas() {
 	l.cached.quota, _ = l.quotas.Get(l.cached.client)
 	cluster, _ := l.quotas.Get(Cluster)
@@ -98,7 +101,7 @@ func (l *Ledger) applyQuotas() {
 	}
 }
 
-// load returns the account of a client. It is valid until the next call.
+// load returns a client's account. The pointer is valid until the next call to load.
 func (l *Ledger) load(c Client) *account {
 	a := &l.cached
 	if a.client != c {
@@ -129,7 +132,7 @@ func (l *Ledger) ClientOf(s core.SessionID) Client {
 	return l.sessions.Client(s)
 }
 
-// Add counts n more of a resource to a client. n is negative for what the client frees.
+// Add charges n units of a resource to a client. Pass a negative n when the client frees them.
 func (l *Ledger) Add(c Client, r Resource, n int64) {
 	a := l.load(c)
 	a.used[r] += n
@@ -137,7 +140,7 @@ func (l *Ledger) Add(c Client, r Resource, n int64) {
 	l.total[r] += n
 }
 
-// AddFor is Add for the client of a session.
+// AddFor is like Add, but charges the given session's client.
 func (l *Ledger) AddFor(s core.SessionID, r Resource, n int64) { l.Add(l.ClientOf(s), r, n) }
 
 // Usage returns how much of a resource a client, or the Cluster, uses and may use.
@@ -155,7 +158,7 @@ func (l *Ledger) Usage(c Client, r Resource) Usage {
 	return Usage{c, r, a.used[r], cmp.Or(a.quota.Limits[r], share)}
 }
 
-// Clients returns the clients that use anything, in order.
+// Clients returns a sorted list of the clients with nonzero usage.
 func (l *Ledger) Clients() (clients []Client) {
 	l.flush()
 	for c := range l.used.All() {
@@ -164,7 +167,8 @@ func (l *Ledger) Clients() (clients []Client) {
 	return clients
 }
 
-// Exceeds reports whether n more of a resource are too much for a client, and returns the limit that is in the way (rule Q2).
+// Exceeds reports whether n more units of a resource would put a client over a limit. If so, it
+// returns that limit (rule Q2).
 func (l *Ledger) Exceeds(c Client, r Resource, n int64) (Usage, bool) {
 	return l.exceeds(c, r, demand{own: n, total: n})
 }
@@ -190,14 +194,15 @@ func (l *Ledger) exceeds(c Client, r Resource, d demand) (Usage, bool) {
 	return Usage{}, false
 }
 
-// SetCaller begins an op of a client.
+// SetCaller starts an op on behalf of the given client.
 func (l *Ledger) SetCaller(c Client) { l.caller, l.refusal = c, Usage{} }
 
 // Caller returns the client that issued the current op. Anything that the op creates is charged to
 // this client.
 func (l *Ledger) Caller() Client { return l.caller }
 
-// Admit returns 0 if the caller may have n more of a resource, and otherwise core.Limit and the limit.
+// Admit checks whether the caller may use n more units of a resource. It returns 0 if so. Otherwise
+// it returns core.Limit and the limit that would be exceeded.
 func (l *Ledger) Admit(r Resource, n int64) (core.Code, int64) {
 	return l.admit(r, demand{own: n, total: n})
 }
@@ -239,7 +244,8 @@ func (l *Ledger) Refusal() string {
 	return l.refusal.Encode()
 }
 
-// Recount replaces the usage by the sum of the charges that the function passes to its argument.
+// Recount recomputes the usage from scratch. The charges function must call its argument once for
+// each charge.
 func (l *Ledger) Recount(charges func(func(Charge))) {
 	l.used, l.total, l.cached.used = cow.NewIndex[Client, Amounts](), Amounts{}, Amounts{}
 	charges(func(c Charge) { l.Add(c.Client, c.Resource, c.N) })
@@ -257,13 +263,13 @@ func (l *Ledger) Check(charges func(func(Charge))) error {
 	return l.quotas.Check()
 }
 
-// Sum returns a hash of the quotas, by which replicas notice that they differ.
+// Sum returns a hash of the quotas. Replicas compare hashes to detect divergence.
 func (l *Ledger) Sum() uint64 { return l.quotas.Sum() }
 
-// Save passes the records of the quotas to emit.
+// Save emits the quota records.
 func (l *Ledger) Save(emit func([]byte) error) error { return l.quotas.Save(emit) }
 
-// Restore reads what Save wrote into a new ledger. The caller then calls Recount.
+// Restore loads the records written by Save into a new ledger. The caller must then call Recount.
 func (l *Ledger) Restore(take func() (*wire.Decoder, error)) error {
 	defer l.applyQuotas()
 	return l.quotas.Restore(take, func(d *wire.Decoder) (Client, Quota) { return DecodeClient(d), DecodeQuota(d) })

@@ -7,18 +7,20 @@ import (
 	"coordd.dev/internal/core/wire"
 )
 
-// A Client is the name under which usage is counted: "principal NAME", "host ADDRESS", or one of the constants.
+// A Client identifies who is charged for usage. It is "principal NAME", "host ADDRESS", or one of the
+// constants below.
 type Client string
 
 const (
-	// Nobody has what programs without a principal do over loopback, and what is older than version 9 of the machine.
+	// Nobody is charged for loopback clients that have no principal, and for anything created before state
+	// machine version 9.
 	Nobody Client = ""
 
-	// Nodes has the sessions in which nodes send the commands of Redis clients. No limit of the cluster applies
-	// to it, because those clients must always be able to release their keys.
+	// Nodes is charged for the sessions that nodes use to send commands on behalf of Redis clients. It is
+	// exempt from the cluster's session limit, because Redis clients must always be able to release their keys.
 	Nodes Client = "nodes"
 
-	// Cluster stands for all clients together. Its quota lowers the limits of the cluster.
+	// Cluster represents all clients combined. Its quota lowers the cluster limits.
 	Cluster Client = "cluster"
 )
 
@@ -28,10 +30,10 @@ func Principal(name string) Client { return Client("principal " + name) }
 // Host returns the client for an IP address, in a cluster without a credentials file.
 func Host(address string) Client { return Client("host " + address) }
 
-// Principal returns the argument of [Principal], or "" for another client.
+// Principal returns the name that was passed to [Principal], or "" if c is not a principal.
 func (c Client) Principal() string { return c.after("principal ") }
 
-// Host returns the argument of [Host], or "" for another client.
+// Host returns the address that was passed to [Host], or "" if c is not a host.
 func (c Client) Host() string { return c.after("host ") }
 
 func (c Client) after(prefix string) string {
@@ -47,10 +49,10 @@ func (c Client) Compare(other Client) int { return cmp.Compare(c, other) }
 // Append appends the encoding of the client.
 func (c Client) Append(b []byte) []byte { return wire.AppendString(b, c) }
 
-// DecodeClient decodes a client. Equal names share their memory, because millions of records may have them.
+// DecodeClient decodes a client. It interns the name, because millions of records may contain it.
 func DecodeClient(d *wire.Decoder) Client { return Client(d.Shared()) }
 
-// AppendOwner appends the client as the last field of a record. A record of Nobody has no such field.
+// AppendOwner appends the client as the last field of a record. The field is omitted if the client is Nobody.
 func (c Client) AppendOwner(b []byte) []byte { return wire.AppendOptional(b, string(c)) }
 
 // DecodeOwner decodes what AppendOwner appended.
@@ -68,11 +70,11 @@ func DecodeOwner(d *wire.Decoder) Client {
 // A Quota limits a client's resource usage. The zero value uses the defaults in rule Q2.
 type Quota struct {
 	Limits Amounts // 1 to Resource.Max, or 0 for the default
-	Admin  bool    // the cluster's limit of sessions does not apply
+	Admin  bool    // exempt from the cluster's session limit
 }
 
-// Append appends the encoding of the quota: pairs of a resource and its limit, so that later versions can add
-// resources, and then 0.
+// Append appends the encoding of the quota. The limits are encoded as a zero-terminated list of (resource,
+// limit) pairs, so that later versions can add resources.
 func (q Quota) Append(b []byte) []byte {
 	b = wire.AppendBool(b, q.Admin)
 	for r := range Resources() {
@@ -96,7 +98,7 @@ func DecodeQuota(d *wire.Decoder) Quota {
 
 func decodeResource(d *wire.Decoder) Resource { return Resource(d.Uint(uint64(end - 1))) }
 
-// A Usage is how much of one limit is used.
+// A Usage describes how much of a limit is in use.
 type Usage struct {
 	Client      Client // or Cluster
 	Resource    Resource
@@ -106,15 +108,16 @@ type Usage struct {
 // Fraction returns how much of the limit is used. It may exceed 1 (rule Q4).
 func (u Usage) Fraction() float64 { return float64(u.Used) / float64(u.Limit) }
 
-// IsHigh reports whether operators should be warned, because 80% of the limit are used.
+// IsHigh reports whether usage has reached 80% of the limit, at which point operators should be warned.
 func (u Usage) IsHigh() bool { return 5*u.Used >= 4*u.Limit }
 
-// Encode returns the usage as the data of a refusal.
+// Encode encodes the usage so that it can be attached to a rejection.
 func (u Usage) Encode() string {
 	return string(wire.AppendInt(wire.AppendInt(wire.AppendUint(u.Client.Append(nil), u.Resource), u.Used), u.Limit))
 }
 
-// DecodeUsage decodes the data of a refusal. ok is false if it has none, because it is not about a resource.
+// DecodeUsage decodes the data attached to a rejection. ok is false if the data is not a Usage, which means
+// that the rejection is not about a resource.
 func DecodeUsage(data string) (u Usage, ok bool) {
 	d := wire.NewDecoder([]byte(data))
 	u = Usage{Client(d.String()), decodeResource(d), d.Int(), d.Int()}

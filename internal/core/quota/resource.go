@@ -6,8 +6,8 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// A Resource is something of which the cluster has a limited amount. The log and snapshots contain
-// the values: never reorder them.
+// A Resource is something that the cluster has a limited amount of. The values are stored in the log
+// and in snapshots, and must never be reordered.
 type Resource uint8
 
 // The resources. [Resource.Noun] describes what each one measures.
@@ -36,7 +36,7 @@ const (
 	end // one above the last resource
 )
 
-// The default shares of one client. In a ledger without a reserve, they are the limits of the whole cluster.
+// Default per-client shares. If the ledger has no reserve, they are also the cluster limits.
 const (
 	SessionShare      = 100_000
 	HoldShare         = 1<<20 + 1<<16
@@ -44,9 +44,9 @@ const (
 	SlotRangeShare    = 1 << 22
 	MapShare          = 100_000
 	BytesShare        = 1 << 30   // for each of onces, maps and channels
-	CountShare        = 1_000_000 // of all other resources
+	CountShare        = 1_000_000 // for all other resources
 
-	// NamedShare replaces the share of RedisKeys and of Waits for all clients except Nobody.
+	// NamedShare is the share of RedisKeys and Waits for all clients except Nobody.
 	NamedShare = 250_000
 )
 
@@ -102,7 +102,7 @@ func Quotas() iter.Seq[Resource] {
 // never cause a call to be rejected (rule Q6).
 func (r Resource) IsQuota() bool { return r < ResultBytes }
 
-// ParseResource returns the quota with a name that String has returned.
+// ParseResource is the inverse of String. It accepts only resources that have a quota.
 func ParseResource(name string) (Resource, bool) {
 	for r := range Quotas() {
 		if r.String() == name {
@@ -123,13 +123,14 @@ func (r Resource) IsBytes() bool {
 	return r == WaitingBytes || r == OnceBytes || r == MapBytes || r == ChannelBytes || r == ResultBytes
 }
 
-// Kind returns the kind of objects whose deletion frees the resource, or 0 if it ends with sessions.
+// Kind returns the kind of object that must be deleted to free the resource, or 0 if the resource is
+// freed when sessions end.
 func (r Resource) Kind() core.Kind { return resources[r].kind }
 
 // Max returns the highest limit that a cluster or a client can have.
 func (r Resource) Max() int64 { return 2 * resources[r].share }
 
-// Amounts has a number for each resource.
+// Amounts holds one number per resource.
 type Amounts [end]int64
 
 // A Charge records how much of a resource a client is using. If the charge is for a session, the On
@@ -141,7 +142,7 @@ type Charge struct {
 	N        int64
 }
 
-// KeyCharge returns the charge for a key of a Redis client, or for its place in the queue of that lock.
+// KeyCharge returns the charge for a Redis client's key, or for its place in the lock's queue.
 func KeyCharge(c Client, name string) Charge {
 	return Charge{c, core.Object{Kind: core.Lock, Name: name}, RedisKeys, 1}
 }
