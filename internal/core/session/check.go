@@ -9,8 +9,8 @@ import (
 	"coordd.dev/internal/core/cow"
 )
 
-// Check verifies the timers, the derived fields and the running hashes. calls has the expected
-// timers of waits and of holds in their lock-delay.
+// Check verifies the timers, derived fields and running hashes. The calls map contains the expected
+// timers for waiting calls and for holds in their lock-delay.
 func (t *Table) Check(calls map[core.ID]core.Clock) error {
 	t.flush()
 	found := 0
@@ -90,8 +90,8 @@ func (t *Table) checkBytes() error {
 	return nil
 }
 
-// checkRequests verifies the fields that are derived from the requests. The machine checks which
-// requests should exist.
+// checkRequests verifies the fields that are derived from the request records. Package machine
+// checks that the right set of requests exists.
 func (t *Table) checkRequests() error {
 	r := &t.requests
 	done := map[core.SessionID]uint64{}
@@ -129,8 +129,8 @@ func (t *Table) checkRequests() error {
 	return r.records.Check()
 }
 
-// checkTimer verifies the timer of a session: it may be early for a live session, and must be exact
-// for an ended one.
+// checkTimer verifies a session's timer. A live session's timer may be early, but an ended
+// session's timer must be exact.
 func (t *Table) checkTimer(a timer) error {
 	s := a.id.Session
 	st, ok := t.State(s)

@@ -10,17 +10,17 @@ import (
 	"coordd.dev/internal/core/wire"
 )
 
-// This file stores equal data once, however many results contain it (rule B10).
+// This file deduplicates the data in stored results (rule B10).
 
 // sharedData indexes the results that have data. It is derived from the results.
 type sharedData struct {
 	uses     cow.Index[dataUse, struct{}]
-	distinct cow.Size // counts equal data once
+	distinct cow.Size // counts duplicate data once
 	bytes    int64    // counts the data of every result
 }
 
-// A dataUse is a call whose result contains the data. Uses of equal data are adjacent, and the first
-// one is charged for it.
+// A dataUse records that a call's result contains the given data. Uses of the same data are adjacent
+// in the index, and the first one is charged for the data.
 type dataUse struct {
 	data string
 	id   core.ID
@@ -91,7 +91,8 @@ func (t *Table) dataCharges(add func(quota.Charge)) {
 	}
 }
 
-// saved returns a result as Save and SaveRequests write it: without the data that SaveData writes.
+// saved returns a result in the form that Save and SaveRequests write. If data limits are enabled, it
+// omits the data, which SaveData writes instead.
 func (t *Table) saved(k StoredResult) StoredResult {
 	if t.limitsData {
 		k.Data = ""

@@ -140,11 +140,12 @@
 // concurrent calls, within two limits:
 //
 //   - A session's results contain at most MaxDataBytes.
-//   - The old data of all sessions has a budget, which the leader derives from the nodes' capacity and
-//     replicates like a quota. Beyond it, the session with the most old data loses some.
+//   - The total old data in all sessions has a budget, which the leader derives from the nodes'
+//     capacity and replicates like a quota. When the budget is exceeded, data is dropped from the
+//     session with the most old data.
 //
-// The oldest result loses its data first, but its request ID stays. A retry is therefore not executed
-// again. It returns Over with the value core.DataDropped.
+// Data is dropped from the oldest result first. The request ID is kept, so a retry is not executed
+// again. Instead, it returns Over with the value core.DataDropped.
 //
 // Before version 11, snapshots contain every copy and there is no budget. A session that exceeds
 // MaxDataBytes then drops its oldest request IDs together with their data.

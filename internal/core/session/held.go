@@ -39,9 +39,9 @@ func (t *Table) HeldBytes() iter.Seq2[Source, int64] { return t.heldBytes.All() 
 // AtHeldLimit reports whether a session must release an element before it can hold another one from a
 // channel. The limit does not apply to sessions without a stream.
 //
-// A channel can take only as much of MaxHeldBytes as it leaves free. This is the dynamic threshold
-// scheme for shared buffers (Choudhury and Hahne, 1998). A busy channel therefore leaves room for the
-// channels that its jobs depend on.
+// A channel reaches its limit when it uses as much of MaxHeldBytes as remains free. This is the
+// dynamic threshold scheme for shared buffers (Choudhury and Hahne, 1998). A busy channel therefore
+// leaves room for the channels that its jobs depend on.
 func (t *Table) AtHeldLimit(from Source) bool {
 	st, _ := t.State(from.Session)
 	held, _ := t.heldBytes.Get(from)

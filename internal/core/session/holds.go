@@ -15,7 +15,7 @@ import (
 // affects results.
 type holdTable struct {
 	table     cow.Table[core.ID, Hold]
-	recent    []recentHold // cacheSize slots, by session; nil before the first add
+	recent    []recentHold // cacheSize slots, indexed by session; nil before the first add
 	numRecent int
 }
 

@@ -12,13 +12,14 @@ import (
 	"coordd.dev/internal/core/wire"
 )
 
-// A Key is the part of a lease that only a key session has. Such a session stands for one lock of a
-// Redis client (rule R2). Copies of the table share keys, so none may be changed in place.
+// A Key contains the lease fields that are specific to key sessions. A key session represents one
+// lock of a Redis client (rule R2). Keys are shared between copies of the table, and must not be
+// modified in place.
 type Key struct {
-	Name   string // of the lock
+	Name   string // lock name
 	Value  string
 	Owner  string // principal
-	Client string // to whom the key counts; "" for nobody
+	Client string // the client charged for the key; "" for quota.Nobody
 
 	// Place is true while the session is waiting for the lock. It is also true while the lock is
 	// granted but reserved for the client's next Take op (rule R9).
@@ -28,7 +29,7 @@ type Key struct {
 	// lost (rule R6).
 	Confirmed bool
 
-	// Stamp is 0 until a client watches the key. From then on it grows with each change (rule R18).
+	// Stamp is 0 until a client watches the key. After that, it increases with each change (rule R18).
 	Stamp uint64
 }
 
@@ -66,7 +67,8 @@ type keyIndex struct {
 	places cow.Index[placeKey, core.SessionID]
 }
 
-// A placeKey is what the tries of one polling client have in common.
+// A placeKey identifies a place in a queue. All attempts by the same polling client have the same
+// placeKey.
 type placeKey struct{ name, owner, value string }
 
 func (a placeKey) Compare(b placeKey) int {
@@ -104,15 +106,15 @@ func (t *Table) Key(s core.SessionID) *Key {
 	return nil
 }
 
-// UpdateKey replaces the key of a key session. The end of the session stays.
+// UpdateKey replaces a key session's key without changing when the session expires.
 func (t *Table) UpdateKey(s core.SessionID, k Key) {
 	l := *t.modify(s).lease
 	l.Key = &k
 	t.replaceLease(s, l)
 }
 
-// RestartKey gives a key session a new lease that begins at clock. The session may end sooner than
-// before, so its timer always moves (rule R3).
+// RestartKey gives a key session a new lease that starts at the given time. It always reschedules
+// the session's timer, because the new lease may expire sooner than the old one (rule R3).
 func (t *Table) RestartKey(s core.SessionID, l Lease, clock core.Clock) {
 	t.replaceLease(s, l)
 	t.modify(s).RenewedAt = clock
@@ -127,10 +129,11 @@ func (t *Table) replaceLease(s core.SessionID, l Lease) {
 	t.leases.Put(sessionKey(s), &l)
 }
 
-// NumKeys returns the number of key sessions, and how many of them are places.
+// NumKeys returns the number of key sessions, and how many of them are places in a queue.
 func (t *Table) NumKeys() (all, places int64) { return t.keys.n, int64(t.keys.places.Len()) }
 
-// Place returns the place that an owner has for a lock with this value, or 0.
+// Place returns the session that holds a place in a lock's queue for the given owner and value, or
+// 0 if there is none.
 func (t *Table) Place(name, owner, value string) core.SessionID {
 	s, _ := t.keys.places.Get(placeKey{name, owner, value})
 	return s
@@ -147,7 +150,7 @@ func (t *Table) Places() iter.Seq[core.SessionID] {
 	}
 }
 
-// checkKeys compares the index of the keys with a new computation.
+// checkKeys verifies the key index by rebuilding it.
 func (t *Table) checkKeys() error {
 	want, places := newKeyIndex(), 0
 	for s, l := range t.leases.All() {

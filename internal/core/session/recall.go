@@ -9,10 +9,10 @@ import (
 	"coordd.dev/internal/core/wire"
 )
 
-// This file has the single holds that an operator has recalled. They are rare, so they have a table
-// of their own instead of a field in every Hold.
+// This file tracks individual holds that an operator has recalled. Recalls are rare, so they are
+// stored in a separate table instead of a field in every Hold.
 
-// A recall has the time by which the client must have given the hold back.
+// A recall records the deadline by which the client must release the hold.
 type recall struct{ deadline core.Clock }
 
 func (r recall) Append(b []byte) []byte { return wire.AppendInt(b, r.deadline) }
@@ -32,7 +32,7 @@ func (t *Table) Recall(id core.ID, deadline core.Clock) {
 	t.recallsByTime.Put(recallKey{deadline, id}, struct{}{})
 }
 
-// Recalled returns the deadline of a hold. ok is false unless the hold was passed to Recall.
+// Recalled returns a hold's recall deadline, and reports whether the hold has been recalled.
 func (t *Table) Recalled(id core.ID) (deadline core.Clock, ok bool) {
 	r, ok := t.recalls.Get(id)
 	return r.deadline, ok
@@ -49,7 +49,8 @@ func (t *Table) RecallsOf(s core.SessionID) iter.Seq2[core.ID, core.Clock] {
 	}
 }
 
-// RecallOverdue reports whether a session has a recalled hold whose deadline has come by clock.
+// RecallOverdue reports whether any of a session's recalled holds has reached its deadline as of the
+// given time.
 func (t *Table) RecallOverdue(s core.SessionID, clock core.Clock) bool {
 	if t.recalls.Len() == 0 {
 		return false
@@ -70,7 +71,7 @@ func (t *Table) endRecall(id core.ID) {
 // SaveRecalls emits the recalls.
 func (t *Table) SaveRecalls(emit func([]byte) error) error { return t.recalls.Save(emit) }
 
-// RestoreRecalls reads what SaveRecalls emitted, after Restore.
+// RestoreRecalls loads the records written by SaveRecalls. It must be called after Restore.
 func (t *Table) RestoreRecalls(take func() (*wire.Decoder, error)) error {
 	err := t.recalls.Restore(take, func(d *wire.Decoder) (core.ID, recall) {
 		return core.DecodeID(d), recall{core.Clock(d.Int())}
@@ -84,7 +85,8 @@ func (t *Table) RestoreRecalls(take func() (*wire.Decoder, error)) error {
 	return t.checkRecalls()
 }
 
-// checkRecalls verifies that only holds are recalled whose client has a stream and can give them back.
+// checkRecalls verifies that every recall refers to a hold that its client can still release, in a
+// live session with a stream.
 func (t *Table) checkRecalls() error {
 	if t.recallsByTime.Len() != t.recalls.Len() {
 		return fmt.Errorf("%d of %d recalls are indexed", t.recallsByTime.Len(), t.recalls.Len())

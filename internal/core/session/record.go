@@ -151,7 +151,8 @@ func decodeState(d *wire.Decoder) State {
 	}
 }
 
-// flagWaitOptions is added to the encoded ArmIndex of a hold if a group and a minimum hold follow.
+// flagWaitOptions is set in a hold's encoded ArmIndex if it is followed by a group and a minimum
+// hold time.
 const flagWaitOptions = 1 << 16
 
 // Append appends the encoding of the hold.

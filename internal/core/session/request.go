@@ -12,7 +12,7 @@ import (
 	"coordd.dev/internal/core/wire"
 )
 
-// Limits of this version of the machine (rules B6 and H1).
+// Limits for this version of the state machine (rules B6 and H1).
 const (
 	// MaxRequestID is the maximum length of a request id, in bytes.
 	MaxRequestID = 128
@@ -22,7 +22,7 @@ const (
 	MaxEndedRequests = 128
 )
 
-// requests has the calls of sessions without a stream, by the request ids that the clients chose.
+// requests stores the calls of sessions without a stream, keyed by client-chosen request ID.
 type requests struct {
 	records cow.Table[requestKey, RequestRecord]
 
@@ -44,11 +44,11 @@ type requestKey struct {
 // returns it.
 type RequestRecord struct {
 	Seq       core.Seq
-	EndNumber uint64 // numbers the ended requests of a session from 1; 0 while the call waits or holds
+	EndNumber uint64 // order in which the session's requests ended, from 1; 0 while the call waits or holds
 	StoredResult
 }
 
-// An endKey sorts the ended requests of a session by the time of their end, the last one first.
+// An endKey sorts a session's ended requests by when they ended, most recent first.
 type endKey struct {
 	session core.SessionID
 	number  uint64

@@ -16,9 +16,9 @@ const (
 
 	// A call is open if it is waiting, has a hold, or has a stored result. A new call is rejected if
 	// the session's open calls have reached the limit for what the call would do (rule B3).
-	MaxOpenCalls      = 65_536 // to wait; a call that releases something has twice this limit
-	MaxCallsForHold   = 81_920 // to acquire a hold without waiting
-	MaxCallsForResult = 98_304 // to do anything else that stores a result
+	MaxOpenCalls      = 65_536 // for a call that waits; a release has twice this limit
+	MaxCallsForHold   = 81_920 // for a call that acquires a hold without waiting
+	MaxCallsForResult = 98_304 // for any other call that stores a result
 
 	// MaxHeldBytes limits the channel elements that a session holds, and MaxDataBytes limits the data
 	// in its stored results. Each limit is checked before data is added, so the total can exceed it by

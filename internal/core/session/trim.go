@@ -8,11 +8,11 @@ import (
 	"coordd.dev/internal/core/quota"
 )
 
-// This file limits the data that sessions without a stream keep for retries (rule B10). A session's old
-// data is that of all its results except the result of its most recent call.
+// This file limits the data that sessions without a stream keep for retries (rule B10). A session's
+// "old data" is the data in all its results, except the result of its most recent call.
 
 const (
-	// DataBudgetDivisor is the cluster's limit on quota.ResultBytes divided by the budget for old data.
+	// The budget for old data is the cluster's quota.ResultBytes limit divided by DataBudgetDivisor.
 	DataBudgetDivisor = 8
 
 	// maxTrimmed limits how many results TrimData changes in one log entry (rule H4).
@@ -29,9 +29,9 @@ func (a oldDataKey) Compare(b oldDataKey) int {
 	return cmp.Or(cmp.Compare(a.bytes, b.bytes), cmp.Compare(a.session, b.session))
 }
 
-// TrimData drops old data until it fits in the budget. It takes from the session that has the most, so
-// every session can keep at least an equal share. Data that is shared is cheap, so it stays as long as
-// all stored data fits.
+// TrimData drops old data until it fits in the budget. It always trims the session with the most old
+// data, so every session can keep at least an equal share. Shared data is cheap, so nothing is dropped
+// as long as all stored data fits in the budget after deduplication.
 func (t *Table) TrimData() {
 	r := &t.requests
 	if r.oldBytes == 0 || !t.limitsData {
@@ -44,12 +44,12 @@ func (t *Table) TrimData() {
 	}
 }
 
-// dropOldestData removes the data from the oldest result of a session that has old data. The record
-// stays, so that a retry is not executed again.
+// dropOldestData removes the data from a session's oldest result. The session must have old data. The
+// request record is kept, so that a retry is not executed again.
 func (t *Table) dropOldestData(s core.SessionID) {
 	r := &t.requests
 	oldest, seq, _ := r.withData.Last(endKey{s, 0})
-	if st, _ := t.State(s); seq == st.LastSeq { // earlier calls have ended after the most recent one
+	if st, _ := t.State(s); seq == st.LastSeq { // skip the most recent call, which ended before some earlier calls
 		_, seq, _ = r.withData.Last(endKey{s, oldest.number + 1})
 	}
 	id := core.ID{Session: s, Seq: seq}
