@@ -24,8 +24,8 @@ type Index[K Key[K], V any] struct {
 // NewIndex returns an empty index.
 func NewIndex[K Key[K], V any]() Index[K, V] { return Index[K, V]{newTree[K, V]()} }
 
-// From yields the entries whose keys are at least from, in order. Each step searches the tree
-// again, so Scan is several times faster for many entries.
+// From yields the entries whose keys are at least from, in order. It searches the tree again at
+// each step, so Scan is several times faster for long ranges.
 func (x *Index[K, V]) From(from K) iter.Seq2[K, V] {
 	return func(yield func(K, V) bool) {
 		for k, v, ok := x.First(from); ok && yield(k, v); {
@@ -34,12 +34,12 @@ func (x *Index[K, V]) From(from K) iter.Seq2[K, V] {
 	}
 }
 
-// Scan yields the same as From, with one search of the tree. The index must not change meanwhile.
+// Scan is like From, but searches the tree only once. The index must not be modified during iteration.
 func (x *Index[K, V]) Scan(from K) iter.Seq2[K, V] {
 	return func(yield func(K, V) bool) { x.scan(from, yield) }
 }
 
-// Keys yields the keys of Scan.
+// Keys is like Scan, but yields only the keys.
 func (x *Index[K, V]) Keys(from K) iter.Seq[K] {
 	return func(yield func(K) bool) { x.scan(from, func(k K, _ V) bool { return yield(k) }) }
 }
@@ -52,9 +52,10 @@ func (x *Index[K, V]) All() iter.Seq2[K, V] {
 // Copy returns an independent copy in O(1).
 func (x *Index[K, V]) Copy() Index[K, V] { return Index[K, V]{x.copy()} }
 
-// Fill adds n entries, in any order, to an empty index. It returns false if two of them have the
-// same key. For many entries Fill is several times faster than Put, because it sorts them first.
-// As a method, it would have the sort compiled for every table in each package above the machine.
+// Fill adds n entries, in any order, to an empty index. It returns false if there is a duplicate
+// key. For large inputs Fill is several times faster than Put, because it sorts the entries first.
+// It is not a method, because the sort would then be compiled for every table type in every package
+// that depends on the state machine.
 func Fill[K Key[K], V any](x *Index[K, V], n int, entries iter.Seq2[K, V]) bool {
 	all := make([]entry[K, V], 0, n)
 	for k, v := range entries {
@@ -69,11 +70,12 @@ func Fill[K Key[K], V any](x *Index[K, V], n int, entries iter.Seq2[K, V]) bool 
 	return true
 }
 
-// A tree has the methods of an Index, on top of btree.BTreeG. It is an interface to save compile
-// time: the compiler generates all sixty methods of btree.BTreeG again in each package that uses
-// some kind of table, which takes 18 s instead of 4 s of CPU time for each package above the
-// primitives. In return, the machine needs 10% more time for a Lock and Unlock. Methods that the
-// machine calls often take no function, because it would have to be allocated.
+// A tree implements the methods of an Index on top of btree.BTreeG. It is an interface to save
+// compile time. Otherwise the compiler would instantiate all sixty methods of btree.BTreeG again in
+// every package that uses a table, and each package that depends on the primitives would take 18 s
+// of CPU time instead of 4 s. The cost is that a Lock and Unlock take 10% longer in the state
+// machine. The frequently called methods take no callback, because it would have to be
+// heap-allocated.
 type tree[K Key[K], V any] interface {
 	// Get returns the value of k.
 	Get(k K) (V, bool)
@@ -107,11 +109,11 @@ type tree[K Key[K], V any] interface {
 type bTree[K Key[K], V any] struct {
 	of *btree.BTreeG[entry[K, V]]
 
-	// hint is the path of the last search, where the next one looks first: an op often searches for the
-	// same key several times.
+	// hint is the path of the last search. The next search tries it first, because an op often looks up
+	// the same key several times.
 	hint btree.PathHint
 
-	// steps counts searches and scanned entries. The tests of package machine measure work by it.
+	// steps counts searches and scanned entries. Tests in package machine use it to measure work.
 	steps int64
 }
 
@@ -202,7 +204,8 @@ func (t *bTree[K, V]) load(k K, v V) bool {
 	return true
 }
 
-// A Record has exactly one encoding. Snapshots contain it, and the sum of a table depends on it.
+// A Record is a value with exactly one encoding. The encoding is stored in snapshots and used to
+// compute a table's hash.
 type Record interface{ Append(b []byte) []byte }
 
 // A RecordKey is a Key that is part of a record's encoding.
@@ -215,7 +218,7 @@ type RecordKey[K any] interface {
 type Table[K RecordKey[K], V Record] struct {
 	index    Index[K, V]
 	sum      uint64
-	contents Size   // of all records
+	contents Size   // total size of all records
 	scratch  []byte // for hash; copies do not share it
 }
 
@@ -271,10 +274,10 @@ func (t *Table[K, V]) Last(to K) (K, bool) {
 // From yields the records whose keys are at least from, in order.
 func (t *Table[K, V]) From(from K) iter.Seq2[K, V] { return t.index.From(from) }
 
-// Scan yields the same as From, with one search of the tree. The table must not change meanwhile.
+// Scan is like From, but searches the tree only once. The table must not be modified during iteration.
 func (t *Table[K, V]) Scan(from K) iter.Seq2[K, V] { return t.index.Scan(from) }
 
-// Keys yields the keys of Scan.
+// Keys is like Scan, but yields only the keys.
 func (t *Table[K, V]) Keys(from K) iter.Seq[K] { return t.index.Keys(from) }
 
 // All yields all records in order.
@@ -286,7 +289,7 @@ func (t *Table[K, V]) Len() int { return t.index.Len() }
 // Sum returns the sum of the hashes of all records.
 func (t *Table[K, V]) Sum() uint64 { return t.sum }
 
-// Recount computes Sum again from all records, for checks.
+// Recount recomputes Sum from scratch, for consistency checks.
 func (t *Table[K, V]) Recount() uint64 {
 	var sum uint64
 	for k, v := range t.All() {
@@ -316,8 +319,8 @@ func (t *Table[K, V]) count(k K, v V, sign int64) {
 	t.contents.Encoded += sign * n
 }
 
-// hash returns the hash of a record. The length of the encoded key is part of it, so that two
-// records with the same bytes in a row differ if their keys end at different places.
+// hash returns the hash of a record. It includes the length of the encoded key, so that two records
+// hash differently even if their keys and values concatenate to the same bytes.
 func (t *Table[K, V]) hash(k K, v V) uint64 {
 	b := k.Append(t.scratch[:0])
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(b))) // keys are under 2 KiB
@@ -326,11 +329,10 @@ func (t *Table[K, V]) hash(k K, v V) uint64 {
 	return xxhash.Sum64(b)
 }
 
-// ErrDisorder means that saved records are not sorted by key, so that Save cannot have written
-// them.
+// ErrDisorder means that saved records are not sorted by key, so they cannot have been written by Save.
 var ErrDisorder = errors.New("records out of order")
 
-// Save emits the number of records, and then each record in order. The slice that emit gets is
+// Save emits the number of records, followed by each record in order. The slice passed to emit is
 // valid only during the call.
 func (t *Table[K, V]) Save(emit func(record []byte) error) error { return t.SaveAs(emit, V.Append) }
 
