@@ -9,18 +9,18 @@ import (
 	"coordd.dev/internal/core/quota"
 )
 
-// Limits of an Op. They are constants because all nodes must decide alike.
+// Limits on an Op. They are constants because all nodes must enforce the same values.
 const (
-	MaxKeys  = 100                  // of one op
-	MaxValue = 4 << 10              // bytes in the value of a key
-	MinTTL   = time.Millisecond     // unless the key has none
-	MaxTTL   = 366 * 24 * time.Hour // also of what remains after ExtendBy
+	MaxKeys  = 100                  // per op
+	MaxValue = 4 << 10              // bytes in a key's value
+	MinTTL   = time.Millisecond     // unless the key has no TTL
+	MaxTTL   = 366 * 24 * time.Hour // also limits the remaining TTL after ExtendBy
 
-	// MaxKeysPerClient is how many keys and places one Op.Client may have by default.
+	// MaxKeysPerClient is the default limit on the keys and queue places of one Op.Client.
 	MaxKeysPerClient = quota.NamedShare
 
-	// PlaceTTL is how long a place in a queue stays after the last try of its client, and how long a
-	// lock waits for that client once it is its turn.
+	// PlaceTTL is how long a place in a queue is kept after its client's last attempt. It is also how long the
+	// lock is reserved for that client when its turn comes.
 	PlaceTTL = time.Second
 )
 
@@ -28,18 +28,19 @@ const (
 type Verb uint8
 
 const (
-	// Take takes all keys or none. Each lock must be free and without waiters, or its key must match. All
-	// keys then have Op.Value and Op.TTL. A key that matches keeps its token and, with IfLonger, an end that is
-	// later than Op.TTL. With Op.All, either all keys must be new or all must match.
+	// Take acquires all the keys or none. Each lock must either be free with no waiters, or be held by a
+	// matching key. Take sets every key's value to Op.Value and its TTL to Op.TTL. A matching key keeps its
+	// token. With IfLonger, it also keeps its expiry if that is later than Op.TTL from now. With Op.All, the
+	// keys must either all be new or all match.
 	Take Verb = iota + 1
 
-	ExtendTo // matching keys end Op.TTL from now, or never if that is 0
-	ExtendBy // matching keys end Op.TTL later; keys without a TTL stay without
-	Read     // only describes the keys
-	Free     // frees matching keys
+	ExtendTo // matching keys expire Op.TTL from now, or never if Op.TTL is 0
+	ExtendBy // matching keys expire Op.TTL later; keys without a TTL still never expire
+	Read     // describes the keys without changing them
+	Free     // releases matching keys
 
-	// Undo frees the keys with Op.Sessions, which a Take has created for a client that did not get the
-	// answer. It leaves a key alone if a later op has matched it, because a client may rely on it then.
+	// Undo releases the keys in Op.Sessions, which a Take created for a client that did not receive the
+	// response. It skips any key that a later op has matched, because a client may be relying on that key.
 	Undo
 )
 
@@ -51,57 +52,58 @@ const (
 	MatchNothing  Match = iota + 1
 	MatchValue          // keys of Op.Owner whose value is Op.Compare
 	MatchPrefix         // keys of Op.Owner whose value begins with Op.Compare
-	MatchOwner          // all keys of Op.Owner; to extend or free that of another one is Forbidden
+	MatchOwner          // all keys of Op.Owner; extending or freeing another owner's key is Forbidden
 	MatchAnyOwner       // all keys; only for administrators
 
-	// MatchStamp matches the key of Op.Owner whose stamp is Op.Compare. A Read with it gives the key a stamp, which
-	// every later change replaces. It needs version 9 of the machine.
+	// MatchStamp matches Op.Owner's key if its stamp is Op.Compare. A Read with MatchStamp assigns the key a
+	// stamp, which changes whenever the key does. It requires state machine version 9.
 	MatchStamp
 )
 
-// A Condition limits ExtendTo, ExtendBy and Free to keys with certain TTLs. No TTL counts as the longest,
-// and Free ends a key sooner than any TTL. The log contains the values: never reorder them.
+// A Condition restricts ExtendTo, ExtendBy and Free to keys with certain TTLs. A key without a TTL is
+// treated as having an infinite one, and Free is treated as shortening any TTL. The values are stored in
+// the log and must never be reordered.
 type Condition uint8
 
-// Conditions are bits, all of which must hold. 0 always holds.
+// Conditions are bit flags, all of which must be satisfied. The zero value is always satisfied.
 const (
 	IfNoTTL   Condition = 1 << iota // the key has no TTL
 	IfTTL                           // the key has a TTL
-	IfLonger                        // the key would end later
-	IfShorter                       // the key would end sooner
+	IfLonger                        // the key would expire later
+	IfShorter                       // the key would expire sooner
 
 	allConditions = IfNoTTL | IfTTL | IfLonger | IfShorter
 )
 
-// An Op does one thing to 1 to MaxKeys keys, in one step.
+// An Op is a single atomic operation on 1 to MaxKeys keys.
 type Op struct {
 	Verb    Verb
-	Names   []string // of the locks; distinct
+	Names   []string // lock names; must be distinct
 	Match   Match
 	Compare string // for MatchValue, MatchPrefix and MatchStamp
 
 	Value    string        // for Take, and with SetValue
-	SetValue bool          // for ExtendTo and ExtendBy: the keys also get Value
+	SetValue bool          // for ExtendTo and ExtendBy: also set the keys to Value
 	TTL      time.Duration // 0, or MinTTL to MaxTTL; see the verbs
 
-	If     Condition // keys that do not fulfill it count as not matching
+	If     Condition // keys that fail the condition are treated as not matching
 	All    bool      // change nothing unless all keys match
-	Reveal bool      // the result has Key.Value and Key.Metadata, unless the op changes a key
+	Reveal bool      // return Key.Value and Key.Metadata, unless the op changes a key
 
-	// Queue gives a Take of one key a place in the queue of the lock if it is refused. A later Take
-	// with the same owner and value gets the lock once it is the turn of that place.
+	// Queue reserves a place in the lock's queue if a single-key Take is rejected. Once that place reaches
+	// its turn, a later Take with the same owner and value acquires the lock.
 	Queue bool
 
 	Sessions []core.SessionID // for Undo, which has no Names
 
-	// The node to which the client is connected fills in these.
+	// These fields are filled in by the node that the client is connected to.
 	Owner    string // the principal of the client; "" if the cluster has no credentials
-	Client   string // to whom new keys count; "" for nobody
-	Metadata string // describes the client of new keys to people
+	Client   string // the client charged for new keys; "" for quota.Nobody
+	Metadata string // human-readable description of the client, stored with new keys
 }
 
-// Matches reports whether the op applies to a key with this owner and value, apart from Op.If. For MatchStamp,
-// value is the stamp of the key.
+// Matches reports whether the op applies to a key with the given owner and value, ignoring Op.If. For
+// MatchStamp, value is the key's stamp.
 func (op *Op) Matches(owner, value string) bool {
 	switch op.Match {
 	case MatchValue, MatchStamp:
@@ -117,7 +119,7 @@ func (op *Op) Matches(owner, value string) bool {
 	}
 }
 
-// Valid reports whether the op keeps all limits and its fields fit its verb.
+// Valid reports whether the op is within all limits and its fields are valid for its verb.
 func (op *Op) Valid() bool {
 	switch {
 	case op.Verb == Undo:

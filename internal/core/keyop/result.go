@@ -6,11 +6,11 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// A Result is the answer to an Op.
+// A Result is the outcome of an Op.
 type Result struct {
 	Status Status
 	Keys   []Key  // one for each of Op.Names if Status is OK; otherwise none
-	Limit  string // for OverQuota and ClusterIsFull, from version 9 of the machine: the encoded quota.Usage
+	Limit  string // encoded quota.Usage for OverQuota and ClusterIsFull, since state machine version 9
 }
 
 // A Status indicates whether an Op was executed. The values are stored in snapshots and must never be
@@ -19,10 +19,10 @@ type Status uint8
 
 const (
 	OK            Status = iota + 1 // the op was executed; Key.Applied reports its effect
-	Invalid                         // the op is not valid, or a key would last longer than MaxTTL
+	Invalid                         // the op is invalid, or a key's TTL would exceed MaxTTL
 	Forbidden                       // with MatchOwner: a key belongs to another owner
 	OverQuota                       // the client would have too many keys
-	ClusterIsFull                   // the client or the cluster has as many holds as it may have
+	ClusterIsFull                   // the client or the cluster has reached its limit on holds
 )
 
 // A Holder indicates who holds a lock. The values are stored in snapshots and must never be reordered.
@@ -31,8 +31,8 @@ type Holder uint8
 const (
 	HolderNone Holder = iota + 1 // the lock is free
 	HolderKey                    // a key of Op.Owner
-	// HolderOther is a native client, a key of another owner, or a place whose client has not come for
-	// the lock yet. For a refused Take of a lock that nobody holds, it is the first waiter.
+	// HolderOther is a native client, another owner's key, or a queue place whose client has not yet
+	// claimed the lock. If a Take is rejected even though nobody holds the lock, it is the first waiter.
 	HolderOther
 )
 
@@ -46,20 +46,20 @@ type Key struct {
 	Created bool
 
 	Holder    Holder
-	Session   core.SessionID // of the holder; if Created, that of the new key
-	Token     core.Token     // likewise, but only if Applied
-	Remaining time.Duration  // until the hold would have ended by itself; 0 if never, or if there was none
+	Session   core.SessionID // the holder's session; if Created, the new key's session
+	Token     core.Token     // the token of Session's hold; set only if Applied
+	Remaining time.Duration  // time until the hold would have expired; 0 if never, or if there was no hold
 
-	// These are only set with Op.Reveal, if the op has changed no key.
-	Value    string // for HolderKey; with MatchStamp it is the stamp, also without Op.Reveal
-	Metadata string // for HolderOther: describes the holder to people
+	// These fields are set only with Op.Reveal, and only if the op did not change any key.
+	Value    string // for HolderKey; with MatchStamp, the stamp, even without Op.Reveal
+	Metadata string // for HolderOther: human-readable description of the holder
 
-	// Twin is set for a refused Take if the holder is a key with the same owner and value, at most a
-	// second old. It describes the client of that key to people.
+	// Twin is set if a Take is rejected and the holder is a key with the same owner and value that is at
+	// most one second old. It is a human-readable description of that key's client.
 	Twin string
 }
 
-// NumApplied returns to how many keys the op was applied.
+// NumApplied returns the number of keys that the op was applied to.
 func (r Result) NumApplied() (n int) {
 	for i := range r.Keys {
 		if r.Keys[i].Applied {
