@@ -1,12 +1,12 @@
-// Package wire is the encoding of the machine's data: commands in the log, records in snapshots,
-// and the bytes from which the state hash is computed.
+// Package wire implements the state machine's binary encoding. It is used for commands in the log,
+// for records in snapshots, and as the input to the state hash.
 //
 // The fields of a record follow each other without tags. Unsigned numbers are uvarints, signed ones
 // are zigzag varints, and strings and lists begin with their length. Each value has exactly one
 // encoding, which the state hash needs and protocol buffers do not guarantee. The file format, such
 // as the header of a snapshot, specifies which version of the records follows.
 //
-// The package does not know any record, and it does no I/O.
+// The package does not define any record types, and it does no I/O.
 package wire
 
 import (
@@ -15,7 +15,7 @@ import (
 	"fmt"
 )
 
-// ErrCorrupt means that the input is not what an encoder writes.
+// ErrCorrupt means that the input is not a valid encoding.
 var ErrCorrupt = errors.New("corrupt encoding")
 
 // AppendUint appends an unsigned number.
@@ -33,8 +33,8 @@ func AppendString[T ~string | ~[]byte](b []byte, s T) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
-// AppendOptional appends the last field of a record, or nothing if the field is empty. With it, a
-// field can be added to records that exist already.
+// AppendOptional appends the last field of a record, or nothing if the field is empty. This allows
+// a field to be added to an existing record type.
 func AppendOptional(b []byte, s string) []byte {
 	if s == "" {
 		return b
@@ -58,7 +58,7 @@ type Decoder struct {
 	shared map[string]string // results of Shared
 }
 
-// NewDecoder returns a decoder for b, which it does not change.
+// NewDecoder returns a decoder that reads from b without modifying it.
 func NewDecoder(b []byte) *Decoder { return &Decoder{rest: b} }
 
 // Reset makes the decoder read from b and clears any earlier error.
@@ -67,7 +67,7 @@ func (d *Decoder) Reset(b []byte) { d.rest, d.err = b, nil }
 // Failed reports whether there was an error.
 func (d *Decoder) Failed() bool { return d.err != nil }
 
-// Fail makes the decoder fail, because the caller found an error in the record.
+// Fail records an error that the caller found in the record, and discards the remaining input.
 func (d *Decoder) Fail(what string) {
 	if d.err == nil {
 		d.err = fmt.Errorf("%w: %s", ErrCorrupt, what)
@@ -107,10 +107,10 @@ func (d *Decoder) Int32() int32 {
 	return int32(v)
 }
 
-// Len reads the length of a list. It fails if the input has fewer bytes than the list has elements,
-// so that a damaged length cannot make the caller allocate much more memory than the input has. An
-// element that takes few bytes may still be a large struct, so callers should allocate for a few
-// elements at a time, and stop when Failed returns true.
+// Len reads the length of a list. It fails if the length exceeds the number of remaining bytes, so
+// that a corrupt length cannot cause a huge allocation. A short encoded element may still decode to
+// a large struct, so callers should allocate a few elements at a time, and stop when Failed returns
+// true.
 func (d *Decoder) Len() int {
 	return int(d.Uint(uint64(len(d.rest))))
 }
