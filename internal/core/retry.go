@@ -3,8 +3,8 @@ package core
 // A RetryPolicy specifies what a channel does with an element after a failed attempt (rule E11).
 type RetryPolicy struct {
 	MaxAttempts int64  // 0 for no limit
-	Backoff     int64  // pause after the first attempt, in nanoseconds; it doubles with each further one
-	MaxBackoff  int64  // longest pause, in nanoseconds; 0 for MaxDelay
+	Backoff     int64  // delay after the first attempt, in nanoseconds; doubles with each further attempt
+	MaxBackoff  int64  // maximum delay, in nanoseconds; 0 means MaxDelay
 	DeadLetter  string // name of the dead-letter channel
 }
 
@@ -15,7 +15,7 @@ type DeadLetter struct {
 	Reason   string // why the last attempt failed
 }
 
-// Size returns the length of the texts in bytes, or 0 if d is nil.
+// Size returns the total length of d's strings in bytes, or 0 if d is nil.
 func (d *DeadLetter) Size() int {
 	if d == nil {
 		return 0

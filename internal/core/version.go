@@ -22,7 +22,7 @@ const (
 	VersionOfChannels        = 4 // adds channel resizing, and moves repeatedly returned elements to the back
 	VersionOfEmptyKeys       = 4 // allows the empty string as a map key
 	VersionOfAnyLimit        = 4 // accepts any limit for a semaphore after a resize
-	VersionOfSources         = 4 // remembers the clusters that the state comes from
+	VersionOfSources         = 4 // records the clusters that the state was restored from
 	VersionOfReplaced        = 4 // limits stored results so that they fit in the response to an Attach that replaces a session
 
 	VersionOfDelegation = 5 // adds delegated arms
