@@ -1,8 +1,8 @@
 package capacity
 
-// These constants are the costs of serving a client that count against a memory limit. Each is half of
-// the actual memory usage, because a limit leaves room for two copies of the state, whereas this memory
-// is never duplicated.
+// These constants are the number of bytes charged against a memory limit for serving a client. A limit
+// reserves two bytes of memory for each byte charged, to leave room for a second copy of the state. The
+// memory used for serving is never copied, so each constant is half of the actual usage.
 //
 // BenchmarkServing in test/bench measures the heap and the stacks of a node with mutual TLS.
 const (

@@ -5,8 +5,8 @@ import "coordd.dev/internal/core/machine"
 // A Class is a category of usage. Each class has a guaranteed share of each limit.
 type Class uint8
 
-// The classes. Connections are never rejected for lack of room, so that clients can reconnect to a full
-// node and release what they hold.
+// The usage classes. Although connections count as Serving, a full node never rejects them, so that
+// clients can reconnect and release what they hold.
 const (
 	Payloads     Class = iota + 1 // channels, maps, onces and the contents of stored results
 	Coordination                  // the rest of the state, session streams and waiting calls
