@@ -33,6 +33,10 @@ func (l *Limiter) Reserve() *Reservation { return l.ReserveN(1) }
 // the cluster responds, without waiting for the tokens. The caller must then either sleep for
 // [Reservation.Delay] before proceeding, or call [Reservation.Cancel].
 //
+// The delay is a prediction that is never revised. A rate reduction, a cluster outage or a call to
+// [Limiter.Adjust] can delay the tokens. The caller then still proceeds at the predicted time, possibly
+// ahead of earlier callers. To maintain the overall rate, the limiter delays the calls that are still waiting.
+//
 // If n exceeds the burst size or the required delay exceeds 366 days, the reservation fails. Use
 // [Reservation.OK] to check for failure.
 func (l *Limiter) ReserveN(n int) (r *Reservation) {

@@ -47,8 +47,8 @@ func doAll(do doer, end func(run int64) (any, error), calls ...string) string {
 	return fmt.Sprint(got)
 }
 
-// Each row is a statement in the documentation of singleflight.Group, or a behaviour that its users know. docs/go.md
-// lists the rows that differ.
+// Each row is a statement in the documentation of singleflight.Group, or a behaviour that its users know. The
+// documentation of Flight.Do describes the differences.
 func TestFlightAgainstSingleflight(t *testing.T) {
 	value := func(run int64) (any, error) { return run, nil }
 	failure := func(run int64) (any, error) { return nil, fmt.Errorf("e%d", run) }

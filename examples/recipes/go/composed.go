@@ -17,6 +17,12 @@ import (
 
 // lockTree locks a path in a hierarchy and runs f. While f runs, no other caller can lock that path,
 // its ancestors or its descendants.
+//
+// All callers lock from the top down, so they cannot deadlock. Nor can they starve: once a caller is waiting
+// for site, later requests for names under site queue behind it.
+//
+// Do not nest calls within the same tree. If another client tries to lock a shared ancestor, that client waits
+// for the outer call. The inner call then has to wait for that client, which creates a cycle.
 func lockTree(ctx context.Context, c *client.Client, name string, f func(context.Context, client.Token) error) error {
 	if !fs.ValidPath(name) || name == "." { // a//b and a/b would be different locks
 		return fmt.Errorf("lock %q: use a clean relative path, such as site/docs", name)
@@ -49,6 +55,12 @@ func useDevice(ctx context.Context, c *client.Client, devices []string, f func(c
 
 // runInGroup runs f as one task in a group; mine is the name of that task. It returns the first error
 // from any task, or nil once all tasks have succeeded.
+//
+// If a task fails or is stopped, the other tasks are cancelled immediately. If a process dies, they are
+// cancelled when its lease expires. The other processes all receive the same error message.
+//
+// If a process crashes and restarts before the others notice, it runs its task again with a higher fencing
+// token. It skips the task if the task has already succeeded or the group has already failed.
 func runInGroup(ctx context.Context, c *client.Client, group string, tasks []string, mine string, f func(context.Context, client.Token) error) error {
 	if !slices.Contains(tasks, mine) {
 		return fmt.Errorf("%q is not one of the tasks %q", mine, tasks)
