@@ -20,7 +20,7 @@ import (
 // goFile matches a block that is a whole file. Its first line names the file.
 var goFile = regexp.MustCompile(`^// (\w+\.go)\npackage `)
 
-// The worker from docs/go.md passes its test, and processes a job that coordctl sends to a real node.
+// The test in README.md passes, and the worker from docs/go.md processes a job that coordctl sends to a real node.
 func TestWorkerInGo(t *testing.T) {
 	testenv.System(t)
 	ctx, cancel := context.WithTimeout(t.Context(), testLimit)

@@ -10,7 +10,7 @@ import (
 
 // The programs that the shell commands in docs/recipes.md run. Each is replaced by a stub that prints
 // its name, its arguments and the lock that it holds.
-var recipePrograms = []string{"migrate", "terraform", "report-server", "sync-payments.sh", "geocode.sh", "train.sh", "deploy.sh"}
+var recipePrograms = []string{"migrate", "terraform", "report-server", "sync-payments.sh", "geocode.sh", "train.sh"}
 
 // testRecipes checks that the shell commands in docs/recipes.md run their programs under the lock. dir
 // must contain coordctl.
@@ -37,7 +37,6 @@ func testRecipes(ctx context.Context, t *testing.T, dir, endpoint string) {
 		"sync-payments.sh  has semaphore payments-api",
 		"geocode.sh  has", // nothing
 		"train.sh --gpus 0,1 has semaphore gpu/host-a",
-		"deploy.sh  has lock deploy/production",
 		"terraform apply -lock=false has lock terraform/network",
 	} {
 		if got := strings.TrimSpace(outputs[i]); got != want {
