@@ -100,9 +100,10 @@ client-module: ## write a Go module with only the client, and few requirements, 
 
 GENERATORS := tool-buf tool-protoc-gen-go tool-protoc-gen-go-grpc
 
-generate: $(GENERATORS) ## generate the Go code of the protocol and the synchronous Python client
+generate: $(GENERATORS) ## generate the Go code of the protocol, the synchronous Python client and docs/settings.md
 	cd api && ../bin/tools/buf generate
 	$(PYTHON) clients/python/derive.py
+	$(GO) test ./cmd/coordd -run TestSettingsPage -update
 
 clean: ## remove the output of build, packages and run
 	rm -rf bin dist coordd-data
@@ -151,9 +152,9 @@ test-rounds: ## the part of test-system that repeats the most expensive quick te
 
 ETCDTEST := COORDD_ENGINE=etcd $(GOTEST) -tags onetcd,$(TESTTAGS)
 
-# The client's other tests do not depend on COORDD_ENGINE, and neither do the skipped tests, which start no cluster.
+# The client's other tests do not depend on COORDD_ENGINE, and neither do the skipped tests.
 test-etcd: test-binaries ## run the tests with real processes or real time on the etcd engine
-	$(ETCDTEST) $(OVERLAP) -skip '^Test(Links|CitedDocuments|Usage|ManualPages)$$' ./test/e2e ./test/docs ./cmd/coordctl \
+	$(ETCDTEST) $(OVERLAP) -skip '^Test(Links|ReleasedLinks|CitedDocuments|Usage|ManualPages|Tutorial)$$' ./test/e2e ./test/docs ./cmd/coordctl \
 		./test/jepsen-lite/load ./test/fence ./internal/cli/bench ./internal/cli/inspect ./coordtest ./examples/...
 	$(ETCDTEST) ./client -run '^TestHammer' -skip WithFaults
 
@@ -327,7 +328,7 @@ lint-clients: typescript ## run the linters and type checkers for Python and Typ
 	cd clients/python && $(PYTHON) -m mypy
 	cd clients/typescript && npm run lint -- test/hosts test/bench test/compat/samples test/compat/behavior
 
-# clients/python/tests/test_derive.py does the same for the Python client.
+# clients/python/tests/test_derive.py does the same for the Python client, and TestSettingsPage for docs/settings.md.
 check-generated: $(GENERATORS) ## check that the Go code of the protocol is current, without changing it
 	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && cp -R api "$$dir" && find "$$dir" -name '*.pb.go' -delete && \
 		(cd api && ../bin/tools/buf generate -o "$$dir/api") && \

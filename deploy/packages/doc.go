@@ -39,6 +39,8 @@
 //	v1.2.1-0                              1.2.1.dev0 (a source archive after v1.2.0)
 //	v1.2.0-dirty, other pre-releases      1.2.0.dev0+dirty, and so on
 //
+// The deb and rpm packages write v1.2.1-0.TIME-COMMIT as 1.2.1~0.TIME.COMMIT.
+//
 // # The manual
 //
 // Packages and archives include the docs directory, README.md as overview.md, and every page they link to.

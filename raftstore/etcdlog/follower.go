@@ -142,7 +142,7 @@ func (e *Engine) catchUp(ctx context.Context, s logState) error {
 		err := fmt.Errorf("the log ends at entry %d, but this node has applied entry %d: etcd was restored from a backup, "+
 			"or its data was replaced, so held locks may appear free. Stop all nodes, start them with empty data directories, a new "+
 			"--etcd-prefix and --await-restore, wait until all clients have stopped or their leases have expired, and run "+
-			"coordctl snapshot restore. If you have no backup of coordd, see \"If your etcd was rolled back\" in docs/recovery.md", s.tail, seen)
+			"coordctl snapshot restore. If you have no backup of coordd, see \"If your etcd was rolled back\" in docs/etcd.md", s.tail, seen)
 		e.fail(err)
 		return err
 	}

@@ -199,7 +199,7 @@ func expectExit(ctx context.Context, t *testing.T, reason string, flags ...strin
 	}
 }
 
-// coordd works on an etcd that was just started with the flags of docs/operations.md, although this
+// coordd works on an etcd that was just started with the flags of docs/etcd.md, although this
 // has compacted nothing yet. It also works if coordd has to compact etcd.
 func TestNewEtcd(t *testing.T) {
 	needEtcd(t)

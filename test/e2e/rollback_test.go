@@ -164,7 +164,7 @@ func TestRollbackOfExternalEtcd(t *testing.T) {
 	}
 }
 
-// recoverFromEtcd follows "If your etcd was rolled back" in docs/recovery.md.
+// recoverFromEtcd follows "If your etcd was rolled back" in docs/etcd.md.
 func recoverFromEtcd(ctx context.Context, t *testing.T, e *daemons.Etcd) *daemons.Cluster {
 	file, temporary := filepath.Join(t.TempDir(), "backup"), daemons.StartForTest(t, 1, onEtcd(e)...)
 	snapshot(ctx, t, temporary, "save", file)

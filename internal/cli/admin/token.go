@@ -37,11 +37,11 @@ the file to the client as follows:
   Go programs   client.WithCredentialsFile
   curl          -H "Authorization: Bearer $(cat FILE)"
 
-Example credentials file:
+Example entry for "principals" in the credentials file:
 
-  {"principals": [{"name": "deployer",
-     "tokens": [{"sha256": "9f86d0...", "expires": "2027-01-31T12:00:00Z"}],
-     "rules": [{"kind": "lock", "name": "deploy*", "verbs": ["read", "acquire"]}]}]}`,
+  {"name": "deployer",
+   "tokens": [{"sha256": "9f86d0...", "expires": "2030-01-31T12:00:00Z"}],
+   "rules": [{"kind": "lock", "name": "deploy/*", "verbs": ["read", "acquire"]}]}`,
 		Example:     `  coordctl token new deployer.token`,
 		Annotations: map[string]string{app.NeedsNoCluster: ""},
 		Args:        app.ArgRange(1, 1),

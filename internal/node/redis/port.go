@@ -53,8 +53,8 @@ type Port struct {
 	failing atomic.Bool  // the node has not been ready for failAfter
 	warned  atomic.Int64 // Unix time of the last warning about an HTTP request
 
-	stopping context.Context //nolint:containedctx // ends when Stop begins; connections register with it
-	closing  context.Context //nolint:containedctx // likewise, when commands have had their time
+	stopping context.Context //nolint:containedctx // cancelled when Stop begins; connections register with it
+	closing  context.Context //nolint:containedctx // cancelled when the grace period for commands is over
 	stop     context.CancelFunc
 	closeAll context.CancelFunc
 

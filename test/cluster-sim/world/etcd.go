@@ -160,7 +160,7 @@ func (e *embeddedEtcd) configure(p *nodeProcess, cfg *node.Config, ports *node.P
 	dir := filepath.Join(cfg.DataDir, "etcd")
 	p.server.newMember.Store(!etcd.HasData(dir) || p.server.joining() && etcd.Unstarted(dir))
 	cfg.Engine, cfg.Etcd.Prefix = node.EngineEtcd, "/coordd/"
-	cfg.ElectionTimeout = 10 * e.w.plan.roundTrip // as docs/operations.md advises
+	cfg.ElectionTimeout = 10 * e.w.plan.roundTrip // as docs/etcd.md advises
 	ports.OpenEtcdLog = func(cfg etcdlog.Config) (*etcdlog.Engine, error) {
 		e.configs.Store(p, cfg)
 		return e.cluster.openLog(p, cfg)

@@ -70,7 +70,7 @@ func (m *etcdMember) in(members []raft.Server) raft.Server {
 	return raft.Server{}
 }
 
-// start starts a member with etcd's default timeouts and limits, and the auto-compaction that docs/operations.md requires.
+// start starts a member with etcd's default timeouts and limits, and the auto-compaction that docs/etcd.md requires.
 func (e *externalEtcd) start(m *etcdMember) {
 	w, p, cfg := e.w, &etcdProcess{process: process{host: m.host}}, embed.NewConfig()
 	var initial []string

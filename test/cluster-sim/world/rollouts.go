@@ -79,7 +79,7 @@ func (w *world) replaceCA() {
 	w.checkpoint("the CA has been replaced")
 }
 
-// upgradeNodes follows docs/operations.md. All nodes run the current code, so a node with --manual-upgrade stands in
+// upgradeNodes follows docs/upgrading.md. All nodes run the current code, so a node with --manual-upgrade stands in
 // for one with the old binary: both prevent the automatic switch. In a reversible upgrade, the nodes keep the flag.
 func (w *world) upgradeNodes() {
 	w.newCluster()
