@@ -18,7 +18,7 @@ import (
 // such source has two backlogs: one with its codec, and one with anyCodec.
 type backlog struct{ deadLetter, codec, source string }
 
-// anyCodec is not the name of any codec, because it is a control character.
+// anyCodec is a control character, so it cannot collide with the name of a real codec.
 const anyCodec = "\x00"
 
 func (a backlog) Compare(b backlog) int {
@@ -58,7 +58,7 @@ func (t *Table) setAside(obj core.Object, c channel, d delivery, reason string) 
 	t.putWithBacklog(obj, c)
 }
 
-// takeAside removes the first element that waits aside. The caller stores the channel.
+// takeAside removes the first element that is set aside. The caller stores the channel.
 func (t *Table) takeAside(c *channel) withheldElement {
 	w := t.takeWithheld(*c, core.Never)
 	c.aside--
@@ -66,14 +66,15 @@ func (t *Table) takeAside(c *channel) withheldElement {
 	return w
 }
 
-// reviveAside puts the first element that waits aside into the buffer, like a new one.
+// reviveAside moves the first element that is set aside into the buffer, as a new element.
 func (t *Table) reviveAside(c *channel) {
 	w := t.takeAside(c)
 	t.add(c, w.priority, w.revived())
 }
 
-// openDeadLetter returns a dead-letter channel, and whether it can take elements of a codec. If there
-// is none, it creates one for owner, even beyond its quota. The channel stays, like one that was resized.
+// openDeadLetter returns a dead-letter channel, and reports whether it can accept elements with the given
+// codec. If the channel does not exist, openDeadLetter creates it and charges it to owner, even if that
+// exceeds owner's quota. Like a resized channel, it is kept when it becomes empty.
 func (t *Table) openDeadLetter(obj core.Object, codec string, owner quota.Client) (c channel, fits bool) {
 	c, exists := t.channels.Get(obj)
 	if !exists {
@@ -113,7 +114,7 @@ func (t *Table) moveDeadLetters(to core.Object, hasRoom func(channel) bool) (sou
 	}
 	c, _ := t.channels.Get(Named(first.source))
 	dead, _ := t.openDeadLetter(to, c.codec, c.owner)
-	for key := range t.backlogs.From(backlog{deadLetter: to.Name, codec: dead.codec}) { // From allows changes of the index
+	for key := range t.backlogs.From(backlog{deadLetter: to.Name, codec: dead.codec}) { // From allows the index to change during iteration
 		if key.deadLetter != to.Name || key.codec != dead.codec || !dead.mayStore() || !hasRoom(dead) {
 			break
 		}
@@ -196,7 +197,7 @@ func (t *Table) takeBack(obj core.Object, c, dead *channel, n int64) (moved int6
 	return moved, false
 }
 
-// moveBack moves one dead letter from the buffer of dead to that of c, unless it does not fit.
+// moveBack moves one dead letter from dead's buffer to c's buffer. It returns false if there is no room.
 func (t *Table) moveBack(at position, c, dead *channel) bool {
 	e, _ := t.buffered.Get(at)
 	if !c.hasRoom(e.value) {

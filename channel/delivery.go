@@ -76,7 +76,8 @@ func (t *Table) requeue(obj core.Object, c channel, d delivery) {
 	t.putBack(obj, c, d)
 }
 
-// moveToBack gives a delivery a position behind all buffered elements. The caller stores both.
+// moveToBack gives a delivery a position behind all buffered elements. The caller stores the delivery and
+// the channel.
 func (t *Table) moveToBack(c *channel, d *delivery) {
 	c.lastSend++
 	d.sendNumber = c.lastSend
@@ -97,8 +98,7 @@ func (t *Table) Ack(id core.ID, obj core.Object) {
 	t.putCounted(obj, c, d.element, -1)
 }
 
-// takeDelivery removes the element that a call holds from the deliveries. The caller stores the
-// channel.
+// takeDelivery removes and returns the delivery that a call holds. The caller stores the channel.
 func (t *Table) takeDelivery(id core.ID, obj core.Object) (channel, delivery) {
 	c, _ := t.channels.Get(obj)
 	d, ok := t.deliveries.Delete(deliveryKey{c.number, id})
@@ -116,7 +116,8 @@ func (t *Table) HasDeliveries(c quota.Client) bool {
 	return ok
 }
 
-// CountDeliveries updates HasDeliveries. Call it if the ledger learns the sessions' clients only after Restore.
+// CountDeliveries rebuilds the index that HasDeliveries uses. Call it if sessions are assigned to their
+// clients in the ledger only after Restore.
 func (t *Table) CountDeliveries() {
 	t.holders = cow.NewIndex[quota.Client, int64]()
 	for key := range t.deliveries.All() {

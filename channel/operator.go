@@ -61,7 +61,7 @@ func (t *Table) PurgeExcept(obj core.Object, last ElementID, keep []uint64, only
 		t.count(&c, e, -1)
 		n, bytes = n+1, bytes+e.storedSize()
 	}
-	// These go first, because an element whose time comes gets a new id.
+	// Purge withheld elements first, because an element gets a new ID when its delay ends.
 	for key, w := range t.withheld.From(withheldKey{channel: c.number}) {
 		aside := key.until == core.Never
 		if key.channel != c.number || bytes >= maxBytes || aside && onlyDelayed {

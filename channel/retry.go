@@ -90,9 +90,9 @@ func (t *Table) Fail(id core.ID, obj core.Object, reason string, permanent bool)
 	return false
 }
 
-// Postpone ends a hold after an attempt that failed through no fault of the element, and does not count
-// the attempt. The element returns after its backoff, or goes to the back of the buffer, because other
-// elements might succeed.
+// Postpone ends a hold after an attempt that failed for a reason unrelated to the element. The attempt is
+// not counted. The element returns after its backoff or, if there is no backoff, goes to the back of the
+// buffer, because other elements might succeed.
 func (t *Table) Postpone(id core.ID, obj core.Object) {
 	c, d := t.takeDelivery(id, obj)
 	d.attempts--
@@ -154,7 +154,7 @@ func (t *Table) EndDelay(obj core.Object) {
 	t.channels.Put(obj, c)
 }
 
-// takeWithheld removes the first element of a channel that is withheld until the given time or longer.
+// takeWithheld removes and returns a channel's first withheld element whose due time is at or after until.
 func (t *Table) takeWithheld(c channel, until core.Clock) withheldElement {
 	key, ok := t.withheld.First(withheldKey{channel: c.number, until: until})
 	if !ok || key.channel != c.number {

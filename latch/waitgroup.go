@@ -32,14 +32,13 @@ type Groups struct {
 	cut      cow.Table[core.Object, cutShort]
 	ledger   *quota.Ledger
 
-	// These are derived from balances, and not in snapshots.
+	// These fields are derived from balances. Snapshots do not contain them.
 	counters    cow.Index[core.Object, int64]   // the sum of the balances of a group
-	orders      cow.Index[sessionGroup, uint64] // finds the balance of a session in a group
+	orders      cow.Index[sessionGroup, uint64] // the order of each session's balance in a group
 	numBalances cow.Index[sessionKey, int]
 }
 
-// A balanceKey orders the balances by group, and within a group in the order in which they became
-// positive.
+// A balanceKey sorts balances by group, and then by when they became positive.
 type balanceKey struct {
 	group core.Object
 	order uint64
@@ -53,13 +52,13 @@ func (a balanceKey) Compare(b balanceKey) int {
 	return cmp.Compare(a.order, b.order)
 }
 
-// A balance is what a session has added to a group and nobody has settled.
+// A balance is the number of unfinished tasks that a session has added to a group.
 type balance struct {
 	session core.SessionID
 	n       int64
 }
 
-// A sessionGroup orders the balances by session, so that those of a session are a range.
+// A sessionGroup sorts balances by session, so that each session's balances are contiguous.
 type sessionGroup struct {
 	session core.SessionID
 	group   core.Object
@@ -134,8 +133,8 @@ func (g *Groups) Add(s core.SessionID, group core.Object, delta int64, order uin
 	return core.Done, count - settled
 }
 
-// increase adds n to the balance of a session. If there is no space for a new balance, it changes
-// nothing and returns the limit, else 0.
+// increase adds n to a session's balance and returns 0. If a new balance would exceed a limit, increase
+// changes nothing and returns that limit.
 func (g *Groups) increase(s core.SessionID, group core.Object, n int64, order uint64) (limit int64) {
 	if existing, ok := g.orders.Get(sessionGroup{s, group}); ok {
 		key := balanceKey{group, existing}
@@ -158,7 +157,7 @@ func (g *Groups) increase(s core.SessionID, group core.Object, n int64, order ui
 		return limit
 	}
 	if !positive {
-		g.Delete(group) // a new round is not cut short
+		g.Delete(group) // a new round clears the "cut short" mark
 	}
 	if _, taken := g.balances.Put(balanceKey{group, order}, balance{s, n}); taken {
 		panic("latch: two balances of a group have the same order")
@@ -170,8 +169,8 @@ func (g *Groups) increase(s core.SessionID, group core.Object, n int64, order ui
 	return 0
 }
 
-// settle subtracts n, which is at most the counter, from the balance of the session and then from
-// others.
+// settle subtracts n from a group, starting with the session's own balance and continuing with the oldest
+// of the others. n must not exceed the group's counter.
 func (g *Groups) settle(s core.SessionID, group core.Object, n int64) {
 	if order, ok := g.orders.Get(sessionGroup{s, group}); ok && n > 0 {
 		n -= g.decrease(balanceKey{group, order}, n)
@@ -185,8 +184,7 @@ func (g *Groups) settle(s core.SessionID, group core.Object, n int64) {
 	}
 }
 
-// decrease subtracts n from a balance, or all of the balance if that is less. It returns how much
-// it has subtracted.
+// decrease subtracts n from a balance, stopping at zero. It returns the amount that it subtracted.
 func (g *Groups) decrease(key balanceKey, n int64) int64 {
 	b, ok := g.balances.Get(key)
 	if !ok {
@@ -370,7 +368,8 @@ func (g *Groups) Objects(from core.Object) iter.Seq[core.Object] {
 	return union(g.counters.Keys(from), g.cut.Keys(from))
 }
 
-// union merges two sorted sequences, and yields each object once. It keeps all of few in memory.
+// union merges two sorted sequences and yields each object once. It loads the second sequence, few, into
+// memory.
 func union(many, few iter.Seq[core.Object]) iter.Seq[core.Object] {
 	return func(yield func(core.Object) bool) {
 		rest := slices.Collect(few)

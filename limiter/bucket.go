@@ -8,7 +8,7 @@ import (
 	"coordd.dev/internal/core/quota"
 )
 
-// maxRefill is the longest time that a bucket computes, in nanoseconds: 73 years. Adding it to the
+// maxRefill is the longest refill time that a bucket computes, in nanoseconds (73 years). Adding it to the
 // cluster clock cannot overflow.
 const maxRefill = 1 << 61
 
@@ -16,15 +16,15 @@ const maxRefill = 1 << 61
 type bucket struct {
 	rate     core.Rate
 	burst    int64
-	changed  bool // by Set, so that requests may name other settings
+	changed  bool // Set was called, so requests may specify different settings
 	tokens   float64
-	at       core.Clock // when the bucket had these tokens
-	reserved int64      // tokens of its reservations, which are still to be taken
+	at       core.Clock // when tokens was last updated
+	reserved int64      // tokens that pending reservations have yet to take
 	owner    quota.Client
 }
 
-// hasSettings reports whether a request names the settings of the bucket. Rates may differ by a millionth,
-// because 7 a minute and one every minute/7 are not the same float64.
+// hasSettings reports whether rate and burst match the bucket's settings. Rates may differ by one part per
+// million, because "7 per minute" and "one every minute/7" yield different float64 values.
 func (b *bucket) hasSettings(rate core.Rate, burst int64) bool {
 	return burst == b.burst && math.Abs(rate.PerSecond()-b.rate.PerSecond()) <= b.rate.PerSecond()/1e6
 }
@@ -35,8 +35,8 @@ func (b *bucket) allows(n int64) bool { return n <= b.burst || b.rate == core.In
 // refill adds the tokens that have accrued by now.
 func (b *bucket) refill(now core.Clock) {
 	now = max(now, b.at)
-	// The outer conversion keeps the compiler from fusing this product with the sum in add, which it
-	// would do for some processors only.
+	// The outer conversion keeps the compiler from fusing this multiplication with the addition in add. It
+	// would do so only on some CPU architectures, so the nodes would diverge.
 	b.add(float64(float64(now-b.at) / float64(time.Second) * b.rate.PerSecond()))
 	b.at = now
 }
@@ -49,7 +49,7 @@ func (b *bucket) add(tokens float64) {
 	}
 }
 
-// timeOf returns when the bucket will have gathered n tokens, or Never.
+// timeOf returns the time at which the bucket will contain n tokens, or Never.
 func (b *bucket) timeOf(n int64) core.Clock { return b.after(b.at, float64(n)-b.tokens) }
 
 // after returns the time at which the given number of tokens will have accrued since start, or Never.
@@ -64,7 +64,7 @@ func (b *bucket) after(start core.Clock, tokens float64) core.Clock {
 	return start + core.Clock(nanos)
 }
 
-// idleAt returns when the limiter may vanish if nobody uses it, or Never.
+// idleAt returns the time at which the limiter can be removed if it stays unused, or Never.
 func (b *bucket) idleAt() core.Clock {
 	full := b.timeOf(b.burst)
 	if b.changed || b.reserved > 0 || full == core.Never {

@@ -27,7 +27,7 @@ type Table struct {
 	reservations cow.Table[reservationKey, reservation]
 	ledger       *quota.Ledger
 
-	now core.Clock // snapshots have it in the machine
+	now core.Clock // not saved here: snapshots store the state machine's clock
 }
 
 // NewTable returns an empty table.
@@ -76,8 +76,8 @@ func (t *Table) Admit(a core.Arm) (core.Code, int64) {
 	return 0, 0
 }
 
-// open returns the bucket that an arm names, or a new one, which the caller stores. With the code
-// Mismatch it returns the bucket too.
+// open returns the bucket that an arm refers to. If there is none, it returns a new bucket, which the
+// caller must store. The bucket is valid even if the code is Mismatch.
 func (t *Table) open(a core.Arm) (bucket, core.Code, int64) {
 	b, exists := t.buckets.Get(a.On)
 	named := a.Limit != core.AnyCapacity
@@ -100,7 +100,7 @@ func (t *Table) open(a core.Arm) (bucket, core.Code, int64) {
 	return bucket{rate: a.Rate, burst: a.Limit, tokens: float64(a.Limit), at: t.now, owner: t.ledger.Caller()}, 0, 0
 }
 
-// put stores a bucket that may be new.
+// put stores a bucket, and charges it to its owner if it is new.
 func (t *Table) put(obj core.Object, b bucket) {
 	if _, existed := t.buckets.Put(obj, b); !existed {
 		t.ledger.Add(b.owner, quota.Limiters, 1)

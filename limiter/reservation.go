@@ -33,7 +33,7 @@ func (t *Table) ExpectedWait(a core.Arm, queued int64) int64 {
 	b.refill(t.now)
 	at := b.timeOf(b.reserved + queued + a.N)
 	if key, ok := t.reservations.Last(reservationKey{a.On, math.MaxUint64}); ok && key.object == a.On {
-		last, _ := t.reservations.Get(key) // it keeps its time even if calls before it were cancelled
+		last, _ := t.reservations.Get(key) // its due time is fixed, even if earlier calls were cancelled
 		at = max(at, b.after(last.at, float64(a.N)))
 	}
 	return int64(at - t.now)
@@ -100,7 +100,8 @@ func (t *Table) Settle(obj core.Object) bool {
 	return true
 }
 
-// settleAll lets all reservations of a limiter take their tokens at once. The caller stores the bucket.
+// settleAll makes all of a limiter's reservations take their tokens immediately. The caller stores the
+// bucket.
 func (t *Table) settleAll(obj core.Object, b *bucket) {
 	for key, _, ok := t.firstReservation(obj); ok; key, _, ok = t.firstReservation(obj) {
 		t.removeReservation(key)

@@ -28,10 +28,10 @@ type SlotRange struct{ First, N int64 }
 
 func (s SlotRange) end() int64 { return s.First + s.N }
 
-// A slotSet has ascending ranges with gaps between them. It is never changed in place.
+// A slotSet is a sorted list of ranges that neither overlap nor touch. It is never modified in place.
 type slotSet []SlotRange
 
-// newSlotSet returns the set of ascending numbers.
+// newSlotSet returns the set that contains numbers, which must be in ascending order.
 func newSlotSet(numbers []int64) (set slotSet) {
 	for _, n := range numbers {
 		if last := len(set) - 1; last >= 0 && set[last].end() == n {
@@ -52,7 +52,7 @@ func (set slotSet) numbers() (numbers []int64) {
 	return numbers
 }
 
-// without yields the ranges that other does not have in the same form.
+// without yields the ranges of set for which other has no identical range.
 func (set slotSet) without(other slotSet) iter.Seq[SlotRange] {
 	return func(yield func(SlotRange) bool) {
 		for _, s := range set {
@@ -167,7 +167,7 @@ func (t *Table) replaceSlots(key holderKey, set slotSet) {
 	}
 }
 
-// markTaken adds a range to the derived fields. It returns false if one of its slots is taken.
+// markTaken adds a range to t.taken. It returns false if any slot in the range is already taken.
 func (t *slotTable) markTaken(obj core.Object, s SlotRange) bool {
 	first, end := s.First, s.end()
 	if run, runEnd, ok := t.taken.Last(slotKey{obj, end - 1}); ok && run.object == obj && runEnd >= first {
@@ -183,7 +183,7 @@ func (t *slotTable) markTaken(obj core.Object, s SlotRange) bool {
 	return true
 }
 
-// markFree removes a range from the derived fields.
+// markFree removes a range from t.taken.
 func (t *slotTable) markFree(obj core.Object, s SlotRange) {
 	run, runEnd, _ := t.taken.Last(slotKey{obj, s.First})
 	if run.slot < s.First {
@@ -196,7 +196,7 @@ func (t *slotTable) markFree(obj core.Object, s SlotRange) {
 	}
 }
 
-// derive computes the derived fields.
+// derive rebuilds t.taken from t.held.
 func (t *slotTable) derive() error {
 	t.taken = cow.NewIndex[slotKey, int64]()
 	for key, set := range t.held.All() {
