@@ -21,23 +21,24 @@ import (
 const (
 	detectTimeout = 5 * time.Second // begins after the TLS handshake
 
-	// maxAhead bounds what is read of an HTTP/2 connection. Before it knows the settings of the server, a
-	// client may send headers and 64 KiB of data.
+	// maxAhead limits how much of an HTTP/2 connection is read ahead. Before a client has received the
+	// server's settings, it may send headers and 64 KiB of data.
 	maxAhead = 128 << 10
 
-	// Defaults of HTTP/2, in bytes, which hold until a server announces other values.
+	// HTTP/2 defaults, in bytes. They apply until a server announces other values.
 	maxFrameBytes    = 16 << 10
 	headerTableBytes = 4 << 10
 
-	maxHeaderBytes = 32 << 10 // more than either server accepts, so that the server refuses the request
+	maxHeaderBytes = 32 << 10 // more than either server accepts, so that rejecting the request is left to the server
 )
 
-// tlsRequired answers a request in plain text on a port with TLS, in the form of the API's errors.
+// tlsRequired is the response to a plaintext request on a TLS port. It uses the API's error format.
 const tlsRequired = "HTTP/1.1 400 Bad Request\r\nContent-Type: application/json\r\nConnection: close\r\n\r\n" +
 	`{"error": {"code": 3, "status": "INVALID_ARGUMENT", "reason": "INVALID", ` +
 	`"message": "request: received plain text, but this port requires TLS; use https with the cluster's CA certificate"}}` + "\n"
 
-// classify does the TLS handshake if the port has TLS, and finds out which server the client wants.
+// classify performs the TLS handshake, if the port uses TLS, and determines which server should get the
+// connection.
 func (p *Port) classify(ctx context.Context, raw net.Conn) (c *conn, isHTTP bool, err error) {
 	c = &conn{Conn: raw, gate: p.gate}
 	var offered []string
@@ -62,19 +63,20 @@ func (p *Port) classify(ctx context.Context, raw net.Conn) (c *conn, isHTTP bool
 	return c, isHTTP, errors.Join(err, raw.SetDeadline(time.Time{}))
 }
 
-// beginsHTTP1 reports whether four or more bytes begin with a method other than that of HTTP/2's preface.
+// beginsHTTP1 reports whether first, which must have at least four bytes, starts with an HTTP method other
+// than the PRI of the HTTP/2 preface.
 func beginsHTTP1(first []byte) bool {
 	return first[0] >= 'A' && first[0] <= 'Z' && !bytes.HasPrefix(first, []byte("PRI "))
 }
 
-// handshake puts TLS on the connection, and returns the protocols that the client offers. If it fails,
-// it gives the client time to read why.
+// handshake upgrades the connection to TLS and returns the ALPN protocols that the client offered. If the
+// handshake fails, it gives the client time to read the reason.
 func (c *conn) handshake(ctx context.Context, h *certs.Handshaker, conf *tls.Config) (offered []string, err error) {
 	raw := c.Conn
 	secured, offered, err := h.Handshake(ctx, raw, conf)
 	if err != nil {
 		if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && plain.Conn != nil && beginsHTTP1(plain.RecordHeader[:]) {
-			_, _ = io.WriteString(raw, tlsRequired) // fails if the client has gone
+			_, _ = io.WriteString(raw, tlsRequired) // fails if the client has disconnected
 		}
 		certs.Linger(raw)
 		return nil, err
@@ -83,13 +85,13 @@ func (c *conn) handshake(ctx context.Context, h *certs.Handshaker, conf *tls.Con
 	return offered, nil
 }
 
-// peekRequest reports whether the first request of an HTTP/2 connection is something other than gRPC.
-// If no request comes in time, it tells the client to connect again when it has one: a guess could
-// leave a connection to the wrong server in the client's pool.
+// peekRequest reports whether the first request of an HTTP/2 connection is something other than gRPC. If
+// no request arrives in time, it sends GOAWAY, so that the client reconnects when it has one. Guessing
+// instead could leave a connection to the wrong server in the client's pool.
 //
-// Many clients send no request before they have the server's settings, so peekRequest sends an empty
-// SETTINGS frame. It removes the client's acknowledgement, which the HTTP server would take for a
-// protocol error. The gRPC server ignores acknowledgements.
+// Many clients send no request until they have received the server's settings, so peekRequest sends an
+// empty SETTINGS frame. It removes the client's acknowledgement from the bytes that are replayed, because
+// the HTTP server would treat it as a protocol error. The gRPC server ignores acknowledgements.
 func (c *conn) peekRequest() (isHTTP bool, err error) {
 	var ahead bytes.Buffer
 	defer func() { c.ahead = ahead.Bytes() }()

@@ -9,10 +9,11 @@ import (
 	"sync"
 )
 
-// A conn is a connection whose first bytes were read ahead. Read returns them again. Later reads pass the port's gate.
+// A conn is a connection whose first bytes were read ahead. Read replays those bytes first. Later reads go
+// through the port's gate.
 type conn struct {
 	net.Conn                      // a *tls.Conn if the port has TLS
-	state    *tls.ConnectionState // nil in plain text
+	state    *tls.ConnectionState // nil without TLS
 	ahead    []byte
 	gate     gate
 }
@@ -30,7 +31,8 @@ func (c *conn) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// CloseWrite lets the HTTP server deliver its refusal of a request that it has not read to the end.
+// CloseWrite half-closes the connection. The HTTP server needs this to deliver an error response to a
+// request that it has not fully read.
 func (c *conn) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
@@ -38,8 +40,9 @@ func (c *conn) CloseWrite() error {
 	return errors.ErrUnsupported
 }
 
-// A securedConn shows the gRPC server that the TLS handshake is done. The HTTP server gets a conn
-// instead, because it serves HTTP/2 only on a *tls.Conn or on what it takes for plain text.
+// A securedConn tells the gRPC server that the TLS handshake is complete. The HTTP server gets a plain
+// conn instead, because it serves HTTP/2 only on a *tls.Conn or on a connection that appears to be
+// unencrypted.
 type securedConn struct{ *conn }
 
 // ConnectionState returns the result of the handshake.
@@ -47,9 +50,9 @@ func (c securedConn) ConnectionState() tls.ConnectionState { return *c.state }
 
 type stateKey struct{}
 
-// Configure prepares a server for the listener from Port.HTTP: it serves HTTP/1 and HTTP/2, and its
-// requests have the TLS state of their connection. Its Shutdown does not wait for connections that have
-// not sent a request. Set the server's Handler first.
+// Configure prepares s to serve the listener returned by Port.HTTP. It enables HTTP/1 and HTTP/2, sets
+// each request's TLS field from its connection, and keeps Shutdown from waiting for connections that have
+// not sent a request. Set s.Handler before calling Configure.
 func Configure(s *http.Server) {
 	s.Protocols = new(http.Protocols)
 	s.Protocols.SetHTTP1(true)
@@ -69,10 +72,10 @@ func Configure(s *http.Server) {
 	})
 }
 
-// closeUnusedAtShutdown closes connections without a first request when s shuts down. By itself, s
-// closes only those that are idle after a request.
+// closeUnusedAtShutdown makes s close connections that have not sent a request when it shuts down. By
+// default, s closes only connections that are idle after a request.
 func closeUnusedAtShutdown(s *http.Server) {
-	var unused sync.Map // of net.Conn
+	var unused sync.Map // keys are net.Conn values
 	s.ConnState = func(c net.Conn, state http.ConnState) {
 		if state == http.StateNew {
 			unused.Store(c, nil)

@@ -2,15 +2,15 @@ package clientport
 
 import "runtime"
 
-// readsPerTurn is how many reads pass a gate before the node's other work gets a turn. Their requests need a few
-// milliseconds of CPU time.
+// readsPerTurn is the number of reads that pass through a gate before it yields to the node's other
+// goroutines. Handling that many requests takes a few milliseconds of CPU time.
 const readsPerTurn = 32
 
 // A gate keeps a burst of client requests out of Go's run queue, which has no priorities. If thousands of connections
 // became readable together, Raft's messages would otherwise wait for all of their requests, and the leader would lose its
 // term. Instead, the readers wait at the gate in FIFO order. They wait only while other goroutines are runnable.
 type gate struct {
-	passed chan uint // holds the number of callers so far, unless one is passing
+	passed chan uint // holds the number of callers so far; empty while a caller is passing
 }
 
 func newGate() gate {
@@ -19,7 +19,7 @@ func newGate() gate {
 	return g
 }
 
-// pass returns when the caller may process what it has read.
+// pass blocks until the caller may process the data that it has read.
 func (g gate) pass() {
 	n := <-g.passed + 1
 	if n%readsPerTurn == 0 {

@@ -10,7 +10,7 @@ import (
 	"coordd.dev/internal/certs"
 )
 
-// A Port is the listener of the gRPC server. Its method HTTP returns that of the HTTP server.
+// A Port is the gRPC server's listener. Its HTTP method returns the HTTP server's listener.
 type Port struct {
 	listener   net.Listener
 	tls        *tls.Config
@@ -21,11 +21,11 @@ type Port struct {
 	running    sync.WaitGroup
 }
 
-// Split begins to accept the connections of l, which the Port then owns. conf is nil for plain text;
-// otherwise it must offer the protocols h2 and http/1.1, in this order.
+// Split starts accepting connections from l, and takes ownership of l. A nil conf disables TLS. Otherwise
+// conf must offer the protocols h2 and http/1.1, in that order.
 //
-// With TLS, the connections of the gRPC server have the method ConnectionState of a tls.Conn. The HTTP
-// server must be prepared by Configure.
+// With TLS, the connections passed to the gRPC server have a ConnectionState method, like a tls.Conn. The
+// HTTP server must be prepared with Configure.
 func Split(l net.Listener, conf *tls.Config, h *certs.Handshaker) *Port {
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &Port{listener: l, tls: conf, handshaker: h, gate: newGate(), grpc: newQueue(l.Addr()), http: newQueue(l.Addr()), cancel: cancel}
@@ -33,7 +33,7 @@ func Split(l net.Listener, conf *tls.Config, h *certs.Handshaker) *Port {
 	return p
 }
 
-// Accept returns the next gRPC connection, or the next error of the listener below.
+// Accept returns the next gRPC connection, or the next error from the underlying listener.
 func (p *Port) Accept() (net.Conn, error) { return p.grpc.Accept() }
 
 // Addr implements net.Listener.
@@ -58,14 +58,14 @@ func (p *Port) accept(ctx context.Context) {
 			p.gate.pass()
 			continue
 		}
-		// The gRPC server pauses after a temporary error, and closes the port after any other.
+		// The gRPC server backs off after a temporary error, and closes the port after any other error.
 		if !p.grpc.put(accepted{err: err}) {
 			return
 		}
 	}
 }
 
-// dispatch gives a new connection to its server, or closes it.
+// dispatch hands a new connection to the appropriate server, or closes it on failure.
 func (p *Port) dispatch(ctx context.Context, raw net.Conn) {
 	keepOpen := context.AfterFunc(ctx, func() { _ = raw.Close() })
 	c, isHTTP, err := p.classify(ctx, raw)
@@ -101,7 +101,7 @@ func newQueue(addr net.Addr) *queue {
 	return &queue{addr: addr, next: make(chan accepted), closed: make(chan struct{})}
 }
 
-// put waits until Accept takes a. It returns false if the queue is closed first.
+// put blocks until Accept receives a. It returns false if the queue is closed first.
 func (q *queue) put(a accepted) bool {
 	select {
 	case q.next <- a:

@@ -18,7 +18,7 @@ import (
 	"coordd.dev/internal/operror"
 )
 
-// callContext returns the context that the server would get if the client of a request used gRPC.
+// callContext returns the context that the server would receive if r had been sent over gRPC.
 func callContext(r *http.Request) (context.Context, context.CancelFunc, error) {
 	md := metadata.MD{}
 	for _, header := range []string{"Authorization", "Coord-Cluster", "Traceparent", "Tracestate"} {
@@ -55,8 +55,8 @@ func isPrintableASCII(s string) bool {
 	return true
 }
 
-// OnBehalfOf returns the context of a request with the identity of its sender: the address, the verified
-// certificate, and a token unless that is empty.
+// OnBehalfOf returns r's context with the sender's identity attached: its address, its verified
+// certificate, and the given token, if it is not empty.
 func OnBehalfOf(r *http.Request, token string) context.Context {
 	md := metadata.MD{}
 	if token != "" {
@@ -66,7 +66,7 @@ func OnBehalfOf(r *http.Request, token string) context.Context {
 }
 
 func withClient(r *http.Request, md metadata.MD) context.Context {
-	host, _, _ := net.SplitHostPort(r.RemoteAddr) // empty for a connection in memory
+	host, _, _ := net.SplitHostPort(r.RemoteAddr) // empty for an in-memory connection
 	client := &peer.Peer{Addr: hostAddr(host)}
 	if r.TLS != nil {
 		client.AuthInfo = credentials.TLSInfo{State: *r.TLS}
@@ -80,8 +80,8 @@ type hostAddr string
 func (hostAddr) Network() string  { return "ip" }
 func (a hostAddr) String() string { return string(a) }
 
-// Conn lets other handlers of HTTP requests make unary calls with the generated clients. Each call needs
-// a context from OnBehalfOf.
+// Conn returns a connection through which other HTTP handlers can make unary calls with the generated gRPC
+// clients. Each call needs a context from OnBehalfOf.
 func (g *Gateway) Conn() grpc.ClientConnInterface { return conn{g.server} }
 
 type conn struct{ server func() Server }

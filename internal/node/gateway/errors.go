@@ -17,21 +17,22 @@ import (
 	"coordd.dev/internal/operror"
 )
 
-// An errorBody is the value of "error" in the body of each response that reports an error.
+// An errorBody is the value of the "error" field in an error response.
 type errorBody struct {
-	// Code and Status are the code of gRPC and its name, for example 10 and "ABORTED".
+	// Code and Status are the gRPC status code and its name, for example 10 and "ABORTED".
 	Code   int    `json:"code"`
 	Status string `json:"status"`
-	// Reason is a coord.v1.Reason without its prefix, WAITING, or empty.
+	// Reason is the name of a coord.v1.Reason without its prefix. It can also be WAITING or empty.
 	Reason string `json:"reason"`
 	// Message has the form "what failed: why; what to do next".
 	Message  string            `json:"message"`
 	Metadata map[string]string `json:"metadata,omitempty"`
-	// Repeat is set if the client should send the same request again, to this node or another.
+	// Repeat is set if the client should retry the same request, on this node or another.
 	Repeat bool `json:"repeat,omitempty"`
-	// RetryAfter is the delay that the server asks for, such as "0.2s", or empty.
+	// RetryAfter is how long the server asks the client to wait before retrying, such as "0.2s". It may be
+	// empty.
 	RetryAfter string `json:"retry_after,omitempty"`
-	// Details has further messages, such as a Description, each with its @type.
+	// Details contains additional messages, such as a Description, each with its @type.
 	Details []json.RawMessage `json:"details,omitempty"`
 }
 
@@ -61,7 +62,7 @@ func newErrorBody(st *status.Status) errorBody {
 	return body
 }
 
-// defaultReason returns the reason of a request that was refused before it reached the server.
+// defaultReason returns the reason to report for a request that was rejected before it reached the server.
 func defaultReason(code codes.Code) string {
 	switch code {
 	case codes.InvalidArgument:
@@ -75,13 +76,13 @@ func defaultReason(code codes.Code) string {
 	}
 }
 
-// shouldRepeat reports whether an error is no result of the call, so that the same request can still
-// get one without anybody correcting anything.
+// shouldRepeat reports whether the client should retry. This is the case if the error is not the call's
+// result, so that the same request can still get a result without any correction.
 func shouldRepeat(code codes.Code, reason, limit string) bool {
 	switch reason {
 	case "NO_LEADER", "STOPPING", "RESTORED", "OVERLOADED", "UNKNOWN_OUTCOME", reasonWaiting:
 		return true
-	case "LIMIT": // the other limits are those of the state machine, which remembers its refusal
+	case "LIMIT": // other limits are enforced by the state machine, which stores the rejection as the result
 		return limit == "connection" || limit == "client"
 	case "":
 		return code == codes.Unavailable || code == codes.DeadlineExceeded || code == codes.Canceled
@@ -100,7 +101,7 @@ func newStatus(code codes.Code, reason, op, cause, hint string) *status.Status {
 	return st
 }
 
-// codeName returns the name of a code as the documentation of gRPC writes it, for example NOT_FOUND.
+// codeName returns a code's name as it is spelled in the gRPC documentation, for example NOT_FOUND.
 func codeName(c codes.Code) string {
 	var b strings.Builder
 	for i, r := range c.String() {
@@ -112,7 +113,7 @@ func codeName(c codes.Code) string {
 	return strings.ToUpper(b.String())
 }
 
-// askToCorrect adds the next step to a fault of a request. It returns nil for nil.
+// askToCorrect adds the hint "correct the request" to err. It returns nil if err is nil.
 func askToCorrect(err error) error {
 	if err == nil {
 		return nil
@@ -120,7 +121,7 @@ func askToCorrect(err error) error {
 	return operror.New("", err.Error(), "correct the request")
 }
 
-// writeRPCError answers with the error of a unary call.
+// writeRPCError writes the error response for a failed unary call.
 func writeRPCError(w http.ResponseWriter, st *status.Status) {
 	for _, d := range st.Details() {
 		if retry, ok := d.(*errdetails.RetryInfo); ok {
@@ -130,7 +131,8 @@ func writeRPCError(w http.ResponseWriter, st *status.Status) {
 	writeBody(w, runtime.HTTPStatusFromCode(st.Code()), newErrorBody(st))
 }
 
-// writeHeader sends the status of a response, with the header that HTTP demands of status 401.
+// writeHeader writes the response status. For status 401, it adds the WWW-Authenticate header that HTTP
+// requires.
 func writeHeader(w http.ResponseWriter, httpCode int) {
 	if httpCode == http.StatusUnauthorized {
 		w.Header().Set("WWW-Authenticate", `Bearer realm="coordd"`)
@@ -138,14 +140,14 @@ func writeHeader(w http.ResponseWriter, httpCode int) {
 	w.WriteHeader(httpCode)
 }
 
-// WriteUnauthenticated answers a request without a client certificate on a port that requires one.
+// WriteUnauthenticated rejects a request that has no client certificate on a port that requires one.
 func WriteUnauthenticated(w http.ResponseWriter) {
 	w.Header().Set("Cache-Control", "no-store")
 	writeError(w, http.StatusUnauthorized, codes.Unauthenticated,
 		"request", "there is no client certificate", "send one signed by a CA in --trusted-ca-file")
 }
 
-// WriteUnavailable answers a request while the node cannot serve it, at its start and when it stops.
+// WriteUnavailable rejects a request that the node cannot serve because it is starting or shutting down.
 func WriteUnavailable(w http.ResponseWriter, reason error) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("Retry-After", "1")

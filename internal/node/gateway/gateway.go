@@ -21,7 +21,7 @@ import (
 	"coordd.dev/internal/operror"
 )
 
-// A Server is what the gateway needs of server.Server, which documents the methods.
+// A Server is the subset of server.Server that the gateway uses. The methods are documented there.
 type Server interface {
 	Call(ctx context.Context, method string, req proto.Message) (proto.Message, error)
 	Stream(ctx context.Context, method string, req proto.Message, encode func(proto.Message) ([]byte, error), send func(context.Context, []byte) error) error
@@ -37,8 +37,8 @@ type Gateway struct {
 	crossOrigin http.CrossOriginProtection
 }
 
-// New returns a new Gateway. A node opens its admin port before it has a server, so the gateway calls
-// server for each request. It must get no request before there is one.
+// New returns a new Gateway. A node opens its admin port before its Server exists, so the gateway calls
+// the server function for each request. The gateway must not receive requests until the Server exists.
 func New(server func() Server, hosts Hosts) (*Gateway, error) {
 	routes, err := newRoutes()
 	if err != nil {
@@ -74,8 +74,8 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// parseRequest fills req from the URL of a GET, or from the body of a POST. An unknown field is an error:
-// it is a mistake, or this version does not support it yet.
+// parseRequest fills req from the URL of a GET request or the body of a POST request. An unknown field is
+// an error, because it is either a mistake or not yet supported by this version.
 func parseRequest(r *http.Request, body []byte, req proto.Message) error {
 	switch {
 	case r.Method == http.MethodGet:
@@ -92,8 +92,8 @@ func parseRequest(r *http.Request, body []byte, req proto.Message) error {
 	return nil
 }
 
-// marshal returns the JSON of a response. Fields have the names of the .proto files, which error texts use
-// too. Fields with the value 0 are written, because a token of 0 has a meaning.
+// marshal encodes a response as JSON. It uses the field names from the .proto files, as error messages do.
+// It includes fields with zero values, because a token of 0 is meaningful.
 func marshal(response proto.Message) ([]byte, error) {
 	text, err := protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true}.Marshal(response)
 	if err != nil {
@@ -117,7 +117,8 @@ func (g *Gateway) serveUnary(ctx context.Context, w http.ResponseWriter, r *http
 	_, _ = w.Write(text) // it fails only if the client has disconnected
 }
 
-// serveStream writes a line for each response, and one for the error that ends the stream.
+// serveStream writes one line per response. If the stream ends with an error, it writes a final line for
+// the error.
 func (g *Gateway) serveStream(ctx context.Context, w http.ResponseWriter, rpc string, req proto.Message) {
 	begun := false
 	begin := func(httpCode int) {
@@ -127,7 +128,7 @@ func (g *Gateway) serveStream(ctx context.Context, w http.ResponseWriter, rpc st
 			if httpCode != http.StatusUnauthorized { // anonymous callers must not learn the leader's address
 				g.setHeaders(w.Header())
 			}
-			w.Header().Set("X-Accel-Buffering", "no") // nginx would hold the lines back
+			w.Header().Set("X-Accel-Buffering", "no") // otherwise nginx would buffer the lines
 			writeHeader(w, httpCode)
 		}
 	}
@@ -138,7 +139,7 @@ func (g *Gateway) serveStream(ctx context.Context, w http.ResponseWriter, rpc st
 	if err != nil {
 		st := status.Convert(err)
 		body, httpCode := newErrorBody(st), runtime.HTTPStatusFromCode(st.Code())
-		if body.Reason == "LIMIT" { // a resumed watch gets the code UNAVAILABLE, but 503 would make clients leave the node
+		if body.Reason == "LIMIT" { // a resumed watch gets UNAVAILABLE, but status 503 would make clients switch nodes
 			httpCode = http.StatusTooManyRequests
 		}
 		begin(httpCode)
@@ -146,7 +147,7 @@ func (g *Gateway) serveStream(ctx context.Context, w http.ResponseWriter, rpc st
 	}
 }
 
-// marshalResult returns the line for a response in a stream.
+// marshalResult encodes a streamed response as one line.
 func marshalResult(response proto.Message) ([]byte, error) {
 	text, err := marshal(response)
 	if err != nil {
@@ -157,8 +158,8 @@ func marshalResult(response proto.Message) ([]byte, error) {
 	return line.Bytes(), err
 }
 
-// writeResult sends a line of a stream. It gives up when ctx ends, so that a client that does not read
-// cannot keep the node from stopping.
+// writeResult sends one line of a stream. It aborts the write when ctx is cancelled, so that a client that
+// stops reading cannot block the node's shutdown.
 func writeResult(ctx context.Context, w http.ResponseWriter, line []byte) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -171,7 +172,7 @@ func writeResult(ctx context.Context, w http.ResponseWriter, line []byte) error 
 	_, err := w.Write(line)
 	err = errors.Join(err, control.Flush())
 	if !stop() {
-		<-interrupted // w must not be used after the request
+		<-interrupted // w must not be used after the handler returns
 	}
 	if err != nil {
 		return status.Errorf(codes.Canceled, "write response: %v", err)
@@ -179,7 +180,7 @@ func writeResult(ctx context.Context, w http.ResponseWriter, line []byte) error 
 	return nil
 }
 
-// setHeaders tells a client which cluster has answered, and where it can reach the leader directly.
+// setHeaders tells the client which cluster is responding, and where it can reach the leader directly.
 func (g *Gateway) setHeaders(h http.Header) {
 	h.Set("Content-Type", "application/json")
 	if cluster := g.server().Cluster(); cluster.ID != "" {

@@ -16,14 +16,15 @@ const (
 	bodyTimeout = 10 * time.Second
 )
 
-// guard refuses requests of web pages, and returns the body of all others. ok is false if it has answered.
+// guard rejects requests from web pages, and returns the body of any other request. If ok is false, guard
+// has already written an error response.
 func (g *Gateway) guard(w http.ResponseWriter, r *http.Request) (body []byte, ok bool) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	if r.ContentLength != 0 {
-		// The deadline also applies to requests that are refused here, because the HTTP server
-		// reads the rest of a body before it sends the response. A ResponseRecorder of a test
-		// does not support deadlines.
+		// The deadline also applies to requests that are rejected here, because the HTTP server reads the rest
+		// of the body before it sends the response. The error is ignored because the ResponseRecorder used in
+		// tests does not support deadlines.
 		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyTimeout))
 	}
 	if g.crossOrigin.Check(r) != nil {
@@ -39,8 +40,8 @@ func (g *Gateway) guard(w http.ResponseWriter, r *http.Request) (body []byte, ok
 	return readBody(w, r)
 }
 
-// readBody reads the whole body, or refuses the request. Only a POST needs a body, but that of another
-// method has the same limits.
+// readBody reads the whole body, or rejects the request. Only a POST needs a body, but the same limits
+// apply to every method.
 func readBody(w http.ResponseWriter, r *http.Request) (body []byte, ok bool) {
 	if r.Method == http.MethodPost && !isJSON(r.Header.Get("Content-Type")) {
 		writeError(w, http.StatusUnsupportedMediaType, codes.InvalidArgument,
@@ -61,7 +62,7 @@ func readBody(w http.ResponseWriter, r *http.Request) (body []byte, ok bool) {
 		writeBody(w, http.StatusBadRequest, late)
 		return nil, false
 	}
-	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // otherwise the deadline would end a call that waits
+	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // otherwise the deadline would cancel a blocking call
 	return body, true
 }
 

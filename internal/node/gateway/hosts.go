@@ -8,10 +8,11 @@ import (
 	"strings"
 )
 
-// Hosts are the names by which clients may ask for a node. Ports are ignored.
+// Hosts lists the host names that clients may use to reach a node. Ports are ignored.
 //
-// A web page can make its own domain point at the node, and so get the node's origin (DNS rebinding).
-// Its requests then name that domain. They cannot name an IP address or localhost, so these are always allowed.
+// In a DNS rebinding attack, a web page points its own domain at the node, so that the browser treats the
+// two as the same origin. The page's requests then have that domain in their Host header. They cannot have
+// an IP address or localhost there, so those are always allowed.
 type Hosts []string
 
 // Allow reports whether a request may have this Host header.
@@ -23,7 +24,7 @@ func (h Hosts) Allow(header string) bool {
 	return name != "" && slices.ContainsFunc(h, func(allowed string) bool { return HostName(allowed) == name })
 }
 
-// HostName returns a host in small letters, without port, brackets and final dot.
+// HostName returns the host of an address in lower case, without its port, brackets or trailing dot.
 func HostName(address string) string {
 	if host, _, err := net.SplitHostPort(address); err == nil {
 		address = host
@@ -31,8 +32,9 @@ func HostName(address string) string {
 	return strings.ToLower(strings.TrimSuffix(strings.Trim(address, "[]"), "."))
 }
 
-// isRebound reports whether an unknown name led the request to a loopback address. With TLS, DNS
-// rebinding fails, because the node has no certificate for the domain.
+// isRebound reports whether the request reached a loopback address through an unknown host name. It
+// returns false with TLS, which defeats DNS rebinding because the node has no certificate for the page's
+// domain.
 func (h Hosts) isRebound(r *http.Request) bool {
 	local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
 	return ok && r.TLS == nil && local.IP.IsLoopback() && !h.Allow(r.Host)

@@ -14,19 +14,20 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 )
 
-// Bounds of the preference wait. A shorter request could end before its call has reached the leader,
-// however often the client repeats it. No call waits longer than the upper bound.
+// Bounds on the wait preference in a Prefer header. With a shorter wait, a request could time out before
+// its call reaches the leader, no matter how often the client retries. No call waits longer than the upper
+// bound.
 const (
 	minPreferredWait = 100 * time.Millisecond
 	maxPreferredWait = 366 * 24 * time.Hour
 )
 
-// reasonWaiting is the reason of a request that ends because of its preference wait. Only the gateway
-// has it: a gRPC client sets a deadline instead.
+// reasonWaiting is the error reason for a request whose preferred wait has expired. Only the gateway uses
+// it, because a gRPC client sets a deadline instead.
 const reasonWaiting = "WAITING"
 
-// preferredWait returns after how long a request should end, or 0 if it has no preference or its call
-// cannot wait.
+// preferredWait returns the timeout that a request's Prefer header asks for. It returns 0 if there is
+// none, or if the call never blocks.
 func preferredWait(r *http.Request, req proto.Message) time.Duration {
 	_, mayWait := req.(interface{ GetWaitLimit() *durationpb.Duration })
 	if q, ok := req.(interface{ GetTry() bool }); !mayWait || ok && q.GetTry() {
@@ -35,12 +36,12 @@ func preferredWait(r *http.Request, req proto.Message) time.Duration {
 	return parsePreferredWait(r.Header["Prefer"])
 }
 
-// parsePreferredWait returns the preference wait in the values of Prefer headers, or 0. As RFC 7240 demands,
-// only its first occurrence counts, and what is unknown or malformed is ignored. Unlike there, the
-// seconds may have decimals.
+// parsePreferredWait extracts the wait preference from the values of the Prefer headers, or returns 0. As
+// RFC 7240 requires, only the first occurrence counts, and unknown or malformed preferences are ignored.
+// Unlike the RFC, it accepts fractional seconds.
 func parsePreferredWait(headers []string) time.Duration {
 	for _, preference := range splitList(strings.Join(headers, ",")) {
-		preference, _, _ = strings.Cut(preference, ";") // parameters
+		preference, _, _ = strings.Cut(preference, ";") // drop any parameters
 		name, value, _ := strings.Cut(preference, "=")
 		if !strings.EqualFold(strings.TrimSpace(name), "wait") {
 			continue
@@ -55,7 +56,7 @@ func parsePreferredWait(headers []string) time.Duration {
 	return 0
 }
 
-// splitList splits the value of a header at the commas outside quoted strings.
+// splitList splits a header value at each comma that is not inside a quoted string.
 func splitList(list string) []string {
 	var quoted, escaped bool
 	var items []string
@@ -94,7 +95,7 @@ func (g *Gateway) callWithin(ctx context.Context, wait time.Duration, rpc string
 	if status.Code(err) != codes.Canceled || !errors.Is(context.Cause(ctx), errPreferredWaitOver) {
 		return response, err
 	}
-	if _, known := g.server().Leader(); !known { // WAITING would keep the client at a node that is cut off from the others
+	if _, known := g.server().Leader(); !known { // WAITING would keep the client on a partitioned node
 		return nil, newStatus(codes.Unavailable, "NO_LEADER", "call", "no leader is known at this node", "send the same request to another node").Err()
 	}
 	return nil, newStatus(codes.Aborted, reasonWaiting,

@@ -39,15 +39,15 @@ func parseQuery(raw string, req proto.Message) error {
 	return checkUTF8(req)
 }
 
-// checkUTF8 refuses a request with a string that is not UTF-8. Handlers rely on this check, which the
-// decoders of JSON and protobuf make for other requests.
+// checkUTF8 rejects a request that contains a string that is not valid UTF-8. Handlers rely on this check.
+// For requests that are decoded from JSON or protobuf, the decoder performs it.
 func checkUTF8(req proto.Message) error {
 	_, err := proto.Marshal(req)
 	return askToCorrect(err)
 }
 
-// checkQuery returns an error if a parameter is none of the fields. grpc-gateway ignores such parameters,
-// so a misspelled filter would select everything.
+// checkQuery returns an error if a parameter does not match any of the fields. grpc-gateway ignores such
+// parameters, so a misspelled filter would select everything.
 func checkQuery(query url.Values, fields protoreflect.FieldDescriptors) error {
 	for _, name := range slices.Sorted(maps.Keys(query)) {
 		if findField(fields, name) == nil {

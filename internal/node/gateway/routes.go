@@ -21,7 +21,7 @@ type route struct {
 	streams bool
 }
 
-// findRoute returns the route of a request, or answers that it has none.
+// findRoute returns the route for a request. If there is none, it writes an error response and returns false.
 func (g *Gateway) findRoute(w http.ResponseWriter, r *http.Request) (route, bool) {
 	to, ok := g.routes[r.URL.Path]
 	switch {

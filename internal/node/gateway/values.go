@@ -24,10 +24,11 @@ import (
 const (
 	durationType = "google.protobuf.Duration"
 
-	maxValueBytes = 64 // of a value that an error quotes
+	maxValueBytes = 64 // longest value that an error message quotes in full
 )
 
-// explainQuery returns an error with the valid form of a parameter's invalid value, or nil if it finds none.
+// explainQuery looks for a parameter with an invalid value, and returns an error that describes the valid
+// form. It returns nil if it finds none.
 func explainQuery(query url.Values, req proto.Message) error {
 	for _, name := range slices.Sorted(maps.Keys(query)) {
 		field := findField(req.ProtoReflect().Descriptor().Fields(), name)
@@ -47,7 +48,8 @@ func explainQuery(query url.Values, req proto.Message) error {
 	return nil
 }
 
-// explainJSON is like explainQuery, for the JSON of a message of m's type. path is the prefix of its field names.
+// explainJSON is like explainQuery, but for the JSON encoding of a message of m's type. The error message
+// prefixes field names with path.
 func explainJSON(text []byte, m protoreflect.Message, path string) error {
 	var object map[string]json.RawMessage
 	_ = json.Unmarshal(text, &object) // the caller reports malformed JSON

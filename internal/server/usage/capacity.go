@@ -13,8 +13,9 @@ import (
 	"coordd.dev/internal/telemetry"
 )
 
-// ExplainCapacity describes the usage of a node's resource and the remedy. It names the client that
-// uses the most if the reader is that client, or is quota.Cluster and may therefore see all clients.
+// ExplainCapacity describes the usage of one of a node's resources, and suggests a remedy. It names the
+// client with the highest usage only if reader is that client or is quota.Cluster, which may see all
+// clients.
 func ExplainCapacity(g *capacity.Guard, u capacity.Usage, reader quota.Client) *operror.Error {
 	switch u.Resource {
 	case capacity.EtcdDatabase:
@@ -78,7 +79,7 @@ func AddCapacity(out *coordv1.GetUsageResponse, g *capacity.Guard, reader quota.
 	out.Warnings = append(warnings, out.Warnings...)
 }
 
-// CapacityMetrics returns the nodes' resources as limits of the cluster.
+// CapacityMetrics reports the nodes' resources as cluster-wide limits.
 func CapacityMetrics(g *capacity.Guard) (all []telemetry.Quota) {
 	for _, u := range g.Usages() {
 		all = append(all, capacityQuota(u))
@@ -86,7 +87,7 @@ func CapacityMetrics(g *capacity.Guard) (all []telemetry.Quota) {
 	return all
 }
 
-// capacityQuota never returns a limit of 0, because readers divide by it.
+// capacityQuota converts u to a metric. The limit is never 0, because consumers divide by it.
 func capacityQuota(u capacity.Usage) telemetry.Quota {
 	return telemetry.Quota{Client: Name(quota.Cluster), Resource: u.Resource.QuotaName(), Used: u.Used, Limit: max(u.Max, 1)}
 }

@@ -12,16 +12,18 @@ import (
 )
 
 const (
-	// maxRanked is how many clients the metrics name for each resource, and how many channels for each measure.
+	// maxRanked is the number of clients that the metrics report per resource, and the number of channels
+	// that they report per statistic.
 	maxRanked = 5
 
-	// After it has read the queues, a node pauses for minQueuePause, or for queuePauseFactor times as long as it took.
+	// The minimum interval between two scans of the queues is minQueuePause, or queuePauseFactor times the
+	// duration of the last scan if that is longer.
 	minQueuePause    = 15 * time.Second
 	queuePauseFactor = 100
 )
 
-// A ranking has the maxRanked items with the highest scores above 0, the highest first. Of equal ones it keeps
-// the earliest, so that an unchanged state gives the same time series.
+// A ranking holds the maxRanked items with the highest positive scores, in descending order. Ties go to
+// the item that was added first, so that an unchanged state yields the same time series.
 type ranking[T any] []scored[T]
 
 type scored[T any] struct {
@@ -40,10 +42,11 @@ func (r ranking[T]) with(item T, score float64) ranking[T] {
 	return slices.Insert(r[:min(len(r), maxRanked-1)], at, scored[T]{item, score})
 }
 
-// QuotaMetrics returns, for each resource, the usage of the cluster and of the clients that are nearest to their quotas.
+// QuotaMetrics returns, for each resource, the usage of the cluster and of the clients that are closest to
+// their quotas.
 func QuotaMetrics(l *quota.Ledger) (all []telemetry.Quota) {
 	var nearest [len(quota.Amounts{})]ranking[quota.Usage]
-	if l.HasReserve() { // without one, the only client has the numbers of the cluster
+	if l.HasReserve() { // without a reserve, there is only one client, and its usage equals the cluster's
 		for _, c := range l.Clients() {
 			for r := range quota.Resources() {
 				u := l.Usage(c, r)
@@ -63,15 +66,16 @@ func QuotaMetrics(l *quota.Ledger) (all []telemetry.Quota) {
 	return all
 }
 
-// A QueueCache keeps the metrics of queues, so that the number of scrapes does not decide how often a node reads all
-// elements. The zero value is ready, and several goroutines may use it at once.
+// A QueueCache caches the queue metrics, so that frequent scrapes do not make a node scan all elements
+// more often. The zero value is ready to use. It is safe for concurrent use.
 type QueueCache struct {
 	mu      sync.Mutex
 	metrics *telemetry.Queues
 	expires time.Time
 }
 
-// Metrics returns the metrics, which the caller must not change. It calls read if they are too old.
+// Metrics returns the cached metrics, first calling read to refresh them if they have expired. The caller
+// must not modify the result.
 func (c *QueueCache) Metrics(read func() iter.Seq[channel.Queue]) *telemetry.Queues {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -20,13 +20,14 @@ import (
 )
 
 const (
-	// Interval is how often the leader looks at its credentials file and at the usage.
+	// Interval is how often the leader checks its credentials file and the current usage.
 	Interval = time.Second
 
 	// warnInterval is the time between two warnings about the same limit.
 	warnInterval = 10 * time.Minute
 
-	// minResultLimit gives the cluster a budget for all the data that one session may keep (rule B10).
+	// minResultLimit is the lowest limit on stored results whose budget still covers all the data that one
+	// session may keep (rule B10).
 	minResultLimit = session.DataBudgetDivisor * session.MaxDataBytes
 )
 
@@ -44,7 +45,8 @@ type limit struct {
 	resource string
 }
 
-// Run proposes quotas and warns of high usage until ctx ends. Call it when this node begins to lead.
+// Run proposes quotas and warns about high usage until ctx is cancelled. Call it when this node becomes
+// the leader.
 func (m Monitor) Run(ctx context.Context) {
 	warned := map[limit]time.Time{}
 	for ctx.Err() == nil {
@@ -61,8 +63,9 @@ func (m Monitor) Run(ctx context.Context) {
 	}
 }
 
-// proposeQuotas proposes the quotas in which the cluster differs from the credentials file (rule Q3), and the limit
-// on stored results. If a proposal fails, the difference is still there the next time.
+// proposeQuotas proposes each quota that differs between the cluster and the credentials file (rule Q3),
+// as well as the limit on stored results. If a proposal fails, the difference remains, so the next call
+// retries it.
 func (m Monitor) proposeQuotas(ctx context.Context, l *quota.Ledger) {
 	changes := map[quota.Client]quota.Quota{}
 	if m.Rights != nil {
@@ -78,7 +81,7 @@ func (m Monitor) proposeQuotas(ctx context.Context, l *quota.Ledger) {
 		if wanted := changes[c]; wanted == stored {
 			delete(changes, c)
 		} else {
-			changes[c] = wanted // the default, if the file has none
+			changes[c] = wanted // resets the quota to the default if the file has none
 		}
 	}
 	var proposals sync.WaitGroup

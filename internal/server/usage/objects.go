@@ -12,11 +12,11 @@ import (
 
 const (
 	maxObjectRows = 20
-	maxObjects    = 10_000 // tracked at a time
+	maxObjects    = 10_000 // maximum number of objects tracked at a time
 )
 
-// objectSums finds the largest objects in bounded memory. When it is full, it forgets the smaller half. If a forgotten
-// object is charged again, its sum is therefore too low.
+// objectSums finds the largest objects in bounded memory. When it is full, it discards the smaller half of
+// its objects. If a discarded object is charged again, its sum is therefore too low.
 type objectSums map[core.Object]*quota.Amounts
 
 // add counts c if deleting or purging its object would free it.

@@ -10,16 +10,17 @@ import (
 	"coordd.dev/internal/core/quota"
 )
 
-// Limits of a report.
+// Size limits for a report.
 const (
-	maxRows     = 200 // of clients, and of prefixes
+	maxRows     = 200 // per table: clients or prefixes
 	MaxWarnings = 20
-	maxPrefixes = 10_000 // that are told apart
+	maxPrefixes = 10_000 // distinct prefixes that are tracked
 )
 
-// High returns the limits of the cluster and of some clients about which operators should be warned, the fullest first.
+// High returns the usages that operators should be warned about, for the cluster and the given clients.
+// Those closest to their limits come first.
 func High(l *quota.Ledger, clients []quota.Client) (high []quota.Usage) {
-	if l.HasReserve() { // without one, the limits of the cluster are those of quota.Nobody
+	if l.HasReserve() { // without a reserve, the cluster's limits are reported under quota.Nobody
 		clients = append(slices.Clip(clients), quota.Cluster)
 	}
 	for _, c := range clients {
@@ -33,7 +34,8 @@ func High(l *quota.Ledger, clients []quota.Client) (high []quota.Usage) {
 	return high
 }
 
-// Report returns the usage of the cluster and of some clients. With seesAll, its warnings may name other clients too.
+// Report returns the usage of the cluster and the given clients. If seesAll is set, the warnings may also
+// name other clients.
 func Report(l *quota.Ledger, clients []quota.Client, seesAll bool) *coordv1.GetUsageResponse {
 	out := &coordv1.GetUsageResponse{QuotasApply: l.HasReserve()}
 	for r := range quota.Resources() {
@@ -55,8 +57,9 @@ func Report(l *quota.Ledger, clients []quota.Client, seesAll bool) *coordv1.GetU
 	return out
 }
 
-// AddPrefixes adds up the charges that counts accepts by the next part of their names after prefix. It adds the
-// largest sums to out, along with the largest objects whose names have no further part. It reads the whole state.
+// AddPrefixes sums the charges for which counts returns true, grouped by the name component that follows
+// prefix. It adds the largest sums to out, along with the largest objects whose names have no further
+// component. It scans the whole state.
 func AddPrefixes(out *coordv1.GetUsageResponse, v machine.View, prefix string, counts func(quota.Charge) bool) {
 	sums, objects := map[string]*quota.Amounts{prefix: {}}, objectSums{}
 	v.Charges(func(c quota.Charge) {
@@ -90,7 +93,8 @@ func shareOfCluster(l *quota.Ledger, sum *quota.Amounts) []*coordv1.ResourceUsag
 	})
 }
 
-// NextPrefix returns a name that begins with prefix up to the next slash or colon, or prefix if there is none.
+// NextPrefix returns name up to and including the first slash or colon after prefix, or prefix itself if
+// there is none. The name must begin with prefix.
 func NextPrefix(name, prefix string) string {
 	return name[:len(prefix)+strings.IndexAny(name[len(prefix):], "/:")+1]
 }
@@ -99,7 +103,7 @@ func encode(u quota.Usage) *coordv1.ResourceUsage {
 	return &coordv1.ResourceUsage{Resource: u.Resource.String(), Used: u.Used, Limit: u.Limit}
 }
 
-// usedResources returns the resources of which anything is used, the fullest first.
+// usedResources returns the resources with nonzero usage. Those closest to their limits come first.
 func usedResources(of func(quota.Resource) quota.Usage) (used []*coordv1.ResourceUsage) {
 	for r := range quota.Resources() {
 		if u := of(r); u.Used > 0 {
@@ -119,7 +123,7 @@ type row interface {
 	GetResources() []*coordv1.ResourceUsage
 }
 
-// fullest returns the maxRows rows that are nearest to a limit, and the number of the others.
+// fullest returns the maxRows rows that are closest to a limit, and the number of rows omitted.
 func fullest[R row](rows []R) ([]R, int64) {
 	slices.SortStableFunc(rows, func(a, b R) int { return fullerFirst(a.GetResources()[0], b.GetResources()[0]) })
 	n := min(len(rows), maxRows)

@@ -11,11 +11,12 @@ import (
 	"coordd.dev/internal/shell"
 )
 
-// Name returns the name of a client for people.
+// Name returns a client's human-readable name.
 func Name(c quota.Client) string { return cmp.Or(string(c), "no principal") }
 
-// Explain says who uses how much of a limit, and which command helps. For a limit of the cluster it also names
-// the client that uses the most, unless all is nil because the reader may not know that.
+// Explain describes who uses how much of a limit, and suggests a command to run. For a cluster-wide limit,
+// it also names the client with the highest usage. Pass nil for all if the reader is not allowed to see
+// other clients.
 func Explain(u quota.Usage, all *quota.Ledger) *operror.Error {
 	r := u.Resource
 	text := fmt.Sprintf("%s %s of %s %s", subject(u.Client), amount(r, u.Used), amount(r, u.Limit), r.Noun())
@@ -54,7 +55,7 @@ func amount(r quota.Resource, n int64) string {
 	return humanize.Comma(n)
 }
 
-// advice names the commands that free what a client uses.
+// advice suggests the commands that free the resources a client is using.
 func advice(u quota.Usage) string {
 	flag := ""
 	if name := u.Client.Principal(); name != "" {
