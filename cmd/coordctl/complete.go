@@ -18,24 +18,25 @@ import (
 	"coordd.dev/internal/shell"
 )
 
-// This file completes arguments and the values of flags when a user presses TAB. The scripts of
-// internal/cmdline/completion call coordctl for that. It reads the cluster without a session, and changes
-// nothing. Whatever goes wrong, it offers nothing and the user types on.
+// This file implements shell completion for arguments and flag values. The scripts from
+// internal/cmdline/completion run coordctl when the user presses TAB. Completion only reads from the
+// cluster, and opens no session. On any error, it silently offers no candidates.
 
 const (
-	// completionTimeout is how long a user waits for names at most.
+	// completionTimeout limits how long the user waits for candidates.
 	completionTimeout = 400 * time.Millisecond
 
-	// maxCompletions is how many names are read. If more begin with what the user has typed, none is
-	// offered, because the shell would take what the first of them have in common for the only choice.
+	// maxCompletions is the maximum number of names to fetch. If more names match what the user has typed,
+	// none are offered. Given a truncated list, the shell would insert its common prefix as if that were the
+	// only choice.
 	maxCompletions = 1_000
 )
 
-// A nameSource returns the names that an argument can have. before are the arguments before it. The names
-// may have a tab and a description behind them.
+// A nameSource returns the candidates for an argument, given the arguments before it. Each name may be
+// followed by a tab and a description.
 type nameSource func(ctx context.Context, n *app.Nodes, before []string, prefix string) ([]string, error)
 
-// argumentSources returns what to offer for the arguments of each command.
+// argumentSources maps each command to the sources of candidates for its arguments.
 func argumentSources() map[string][]nameSource {
 	lock, semaphore, election := objectsOf(coordv1.Kind_KIND_LOCK), objectsOf(coordv1.Kind_KIND_SEMAPHORE), objectsOf(coordv1.Kind_KIND_ELECTION)
 	channel, group, table := objectsOf(coordv1.Kind_KIND_CHAN), objectsOf(coordv1.Kind_KIND_WAIT_GROUP), objectsOf(coordv1.Kind_KIND_MAP)
@@ -54,7 +55,8 @@ func argumentSources() map[string][]nameSource {
 	}
 }
 
-// registerCompletions tells cobra what to offer. Arguments of other commands are files.
+// registerCompletions registers the completion functions with cobra. For commands that are not in
+// argumentSources, the shell completes file names.
 func registerCompletions(a *app.App, root *cobra.Command) {
 	root.InitDefaultCompletionCmd()
 	for path, sources := range argumentSources() {
@@ -70,7 +72,7 @@ func registerCompletions(a *app.App, root *cobra.Command) {
 func completeArgument(a *app.App, sources []nameSource) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, prefix string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		if slices.Contains(a.Args[:len(a.Args)-1], "--") {
-			return nil, cobra.ShellCompDirectiveDefault // the command that coordctl is to run
+			return nil, cobra.ShellCompDirectiveDefault // after "--" comes the user's own command
 		}
 		if len(args) >= len(sources) {
 			return nil, cobra.ShellCompDirectiveNoFileComp
@@ -83,8 +85,9 @@ func completeArgument(a *app.App, sources []nameSource) cobra.CompletionFunc {
 	}
 }
 
-// namesFrom connects as the flags on the line say, and returns the names that begin with prefix and can be
-// inserted as they are: shells insert what several names have in common without quoting it.
+// namesFrom connects using the flags on the partial command line, and returns the names that begin with
+// prefix. It omits names that would need quoting, because shells insert the candidates' common prefix
+// without quoting it.
 func namesFrom(a *app.App, cmd *cobra.Command, source nameSource, before []string, prefix string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 	defer cancel()
@@ -108,7 +111,7 @@ func verbNames(context.Context, *app.Nodes, []string, string) ([]string, error) 
 	return []string{"read", "acquire", "admin"}, nil
 }
 
-// objectsOf offers the objects of a kind; of all kinds, if it is unspecified.
+// objectsOf offers the names of the objects of the given kind, or of all kinds if kind is unspecified.
 func objectsOf(kind coordv1.Kind) nameSource {
 	return func(ctx context.Context, n *app.Nodes, _ []string, prefix string) (names []string, err error) {
 		page, err := n.ListObjects(ctx, "complete", &coordv1.ListObjectsRequest{Kind: kind, Prefix: prefix, PageSize: maxCompletions})
@@ -122,7 +125,7 @@ func objectsOf(kind coordv1.Kind) nameSource {
 	}
 }
 
-// namesOfKind offers the names of the kind that the argument before has.
+// namesOfKind offers the names that exist for the kind given as the first argument.
 func namesOfKind(ctx context.Context, n *app.Nodes, before []string, prefix string) ([]string, error) {
 	t, err := app.ParseResource(before[0])
 	switch {
@@ -138,7 +141,8 @@ func namesOfKind(ctx context.Context, n *app.Nodes, before []string, prefix stri
 	return objectsOf(t.Kind)(ctx, n, before, prefix)
 }
 
-// namesOfKindOrSet also offers sets of shards, each of which is a semaphore.
+// namesOfKindOrSet is like namesOfKind, but also accepts the kind "shards". Each shard set is stored as a
+// semaphore.
 func namesOfKindOrSet(ctx context.Context, n *app.Nodes, before []string, prefix string) ([]string, error) {
 	if before[0] == "shards" {
 		before = []string{"semaphore"}
@@ -170,7 +174,7 @@ func prefixes(ctx context.Context, n *app.Nodes, before []string, prefix string)
 	return slices.Compact(found), err
 }
 
-// clientsBy offers the principals or hosts that use something.
+// clientsBy offers the principals or hosts that are using any resources.
 func clientsBy(name func(*coordv1.ClientUsage) string) nameSource {
 	return func(ctx context.Context, n *app.Nodes, _ []string, _ string) (names []string, err error) {
 		err = n.Call(ctx, "complete", func(ctx context.Context, conn grpc.ClientConnInterface) error {
@@ -211,7 +215,7 @@ func heldKindsAndLocks(ctx context.Context, n *app.Nodes, before []string, prefi
 	return names, err
 }
 
-// mapKeys offers the keys of the map that the argument before names.
+// mapKeys offers the keys of the map given as the first argument.
 func mapKeys(ctx context.Context, n *app.Nodes, before []string, _ string) (names []string, err error) {
 	err = n.Call(ctx, "complete", func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		r, err := coordv1.NewMapServiceClient(conn).Range(ctx, &coordv1.RangeRequest{Name: before[0]})
@@ -238,8 +242,8 @@ func sessionNames(ctx context.Context, n *app.Nodes, _ []string, _ string) (ids 
 	return ids, err
 }
 
-// memberNames offers the names of members, with their peer addresses. A member without a known name has its
-// id.
+// memberNames offers the names of members, with their peer addresses. If a member's name is unknown, it
+// offers the ID instead.
 func memberNames(ctx context.Context, n *app.Nodes, _ []string, _ string) (names []string, err error) {
 	err = n.Call(ctx, "complete", func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		s, err := coordv1.NewClusterServiceClient(conn).Status(ctx, &coordv1.StatusRequest{})
@@ -251,8 +255,8 @@ func memberNames(ctx context.Context, n *app.Nodes, _ []string, _ string) (names
 	return names, err
 }
 
-// describedName returns a name with a description, in which characters that a shell could interpret are
-// left out.
+// describedName appends a description to a name. It drops any characters in the description that a shell
+// could interpret.
 func describedName(name, description string) string {
 	return name + "\t" + strings.Map(func(r rune) rune {
 		if unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune(" _-./:,()", r) {

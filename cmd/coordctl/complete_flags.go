@@ -10,8 +10,9 @@ import (
 	"coordd.dev/internal/cli/app"
 )
 
-// registerFlagCompletions tells cobra what to offer for the values of flags. The placeholder in the help
-// text says what a value is: a file, a channel, or something that only the user knows.
+// registerFlagCompletions registers the completion functions for flag values. It infers a value's type
+// from the placeholder in the flag's help text: a file, a channel, or free-form input that cannot be
+// completed.
 func registerFlagCompletions(a *app.App, cmd *cobra.Command) {
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		if _, exists := cmd.GetFlagCompletionFunc(f.Name); exists {
@@ -39,7 +40,7 @@ func registerFlagCompletions(a *app.App, cmd *cobra.Command) {
 		case "format":
 			complete = completeFormat
 		}
-		_ = cmd.RegisterFlagCompletionFunc(f.Name, complete) // fails only for an unknown flag, or the second time
+		_ = cmd.RegisterFlagCompletionFunc(f.Name, complete) // fails only if the flag is unknown or already registered
 	})
 	for _, sub := range cmd.Commands() {
 		registerFlagCompletions(a, sub)
@@ -53,7 +54,7 @@ func completeValue(a *app.App, source nameSource) cobra.CompletionFunc {
 	}
 }
 
-// completeFormat offers the formats of -o that a command has.
+// completeFormat offers the -o formats that a command supports.
 func completeFormat(cmd *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	formats := []string{app.FormatTable, app.FormatJSON}
 	if _, ok := cmd.Annotations[app.SupportsWide]; ok {

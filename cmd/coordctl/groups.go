@@ -8,7 +8,7 @@ import (
 	"coordd.dev/internal/cli/app"
 )
 
-// groupCommands sorts the list of commands in coordctl --help by what a user wants to do.
+// groupCommands groups the commands in "coordctl --help" by task.
 func groupCommands(root *cobra.Command) {
 	for _, g := range []struct {
 		title    string
@@ -28,7 +28,8 @@ func groupCommands(root *cobra.Command) {
 	}
 }
 
-// checkHelpTopic lets coordctl help report an unknown command, instead of showing the help of another one.
+// checkHelpTopic makes "coordctl help" report an unknown command, instead of showing the help for a
+// different one.
 func checkHelpTopic(root *cobra.Command) {
 	root.InitDefaultHelpCmd()
 	help, _, err := root.Find([]string{"help"})
@@ -45,7 +46,7 @@ func checkHelpTopic(root *cobra.Command) {
 	}
 }
 
-// commandSynonyms returns the names that other programs have for our commands, by command path.
+// commandSynonyms maps each command path to the names that other programs use for that command.
 func commandSynonyms() map[string][]string {
 	return map[string][]string{
 		"coordctl lock":           {"flock", "mutex", "acquire", "run", "exec"},
@@ -81,7 +82,8 @@ func commandSynonyms() map[string][]string {
 	}
 }
 
-// addSynonyms lets cobra suggest a command for its synonyms. Names that are mere spellings of one verb become aliases.
+// addSynonyms makes cobra suggest a command when the user types one of its synonyms. Alternative spellings
+// of the same verb, such as ls and list, become aliases.
 func addSynonyms(cmd *cobra.Command) {
 	for _, names := range [][]string{{"ls", "list"}, {"rm", "remove", "delete"}} {
 		if i := slices.Index(names, cmd.Name()); i >= 0 {

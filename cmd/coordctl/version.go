@@ -9,11 +9,11 @@ import (
 	"coordd.dev/internal/cli/app"
 )
 
-// version is what users see as the version of this program. Build scripts may set it with -ldflags "-X
-// main.version=VERSION"; otherwise setVersion does.
+// version is the version that this program reports. Build scripts may set it with -ldflags "-X
+// main.version=VERSION"; otherwise setVersion sets it.
 var version = buildinfo.Unknown
 
-// setVersion asks package buildinfo for the version, unless the linker has set it here.
+// setVersion gets the version from package buildinfo, unless the linker has already set it.
 func setVersion() {
 	if version == buildinfo.Unknown {
 		version = buildinfo.Version()

@@ -25,7 +25,7 @@ const (
 	defaultCertDir = "coord-certs"
 	caLifetime     = 10 * 365 * 24 * time.Hour
 	certLifetime   = 365 * 24 * time.Hour // default of --lifetime
-	backdate       = 5 * time.Minute      // certificates begin earlier, for machines whose clocks are slow
+	backdate       = 5 * time.Minute      // NotBefore is this far in the past, to tolerate slow clocks
 	firstClient    = "admin"
 )
 
@@ -34,12 +34,12 @@ func isFileName(s string) bool {
 	return regexp.MustCompile(`^[A-Za-z0-9_@][A-Za-z0-9._@:-]*$`).MatchString(s)
 }
 
-// A certIssuer carries out the cert commands.
+// A certIssuer implements the cert commands.
 type certIssuer struct {
 	*app.App
 	action   string
 	dir      string
-	lifetime app.Duration // of all certificates but the CA's
+	lifetime app.Duration // applies to all certificates except the CA's
 	now      time.Time
 }
 
@@ -109,7 +109,7 @@ first may be a wildcard such as *.example.`,
 			if len(args) == 0 {
 				return app.UsageError(cmd, "HOST is missing: specify the node's name or address")
 			}
-			// The first host is also the name of the file.
+			// The first host cannot be a wildcard, because it is also used in the file name.
 			if err := c.validate(cmd, append(args[:1:1], withoutWildcards(args[1:])...)); err != nil {
 				return err
 			}
@@ -137,7 +137,7 @@ func (c *certIssuer) clientCommand() *cobra.Command {
 	return cmd
 }
 
-// validate checks --lifetime and the names, which also become names of files.
+// validate checks --lifetime and the given names, which are also used in file names.
 func (c *certIssuer) validate(cmd *cobra.Command, names []string) error {
 	c.action, c.now = strings.TrimPrefix(cmd.CommandPath(), "coordctl "), time.Now()
 	if life := time.Duration(c.lifetime); life == 0 || life > caLifetime {
@@ -154,7 +154,7 @@ func (c *certIssuer) validate(cmd *cobra.Command, names []string) error {
 	return nil
 }
 
-// withoutWildcards returns hosts with example in place of *.example.
+// withoutWildcards returns a copy of hosts in which "*.example" becomes "example".
 func withoutWildcards(hosts []string) []string {
 	names := make([]string, len(hosts))
 	for i, host := range hosts {
@@ -167,7 +167,7 @@ func (c *certIssuer) path(name string) string { return filepath.Join(c.dir, name
 
 func (c *certIssuer) keyPath(name string) string { return filepath.Join(c.dir, name+"-key.pem") }
 
-// init makes all files, or none if one of them exists.
+// init creates the CA, node and client files. If any of them already exists, it creates none.
 func (c *certIssuer) init(hosts []string) error {
 	client := "client-" + firstClient
 	for _, name := range []string{"ca", "node", client} {
@@ -193,7 +193,7 @@ func (c *certIssuer) init(hosts []string) error {
 	return c.printInstructions(hosts, client)
 }
 
-// issue makes a certificate of the CA in the directory.
+// issue issues a certificate signed by the CA in c.dir.
 func (c *certIssuer) issue(name string, s certs.Subject) error {
 	ca, err := certs.ReadAuthority(c.path("ca"), c.keyPath("ca"))
 	switch {
@@ -234,7 +234,7 @@ func (c *certIssuer) failure(err error, hint string) error {
 	return &app.Failure{Action: c.action, Reason: err.Error(), Hint: hint, Code: app.ExitFailed}
 }
 
-// printInstructions tells the user what init has made, and how to use it.
+// printInstructions tells the user which files init created, and how to use them.
 func (c *certIssuer) printInstructions(hosts []string, client string) error {
 	files := struct {
 		Node   certJSON `json:"node"`

@@ -18,7 +18,7 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// debugTimeout is the default of --timeout for debug, which collects more than one answer.
+// debugTimeout is the default --timeout for debug, which has to collect many responses.
 const debugTimeout = 30 * time.Second
 
 func debugCommand(a *app.App) *cobra.Command {
@@ -74,16 +74,16 @@ Exit codes:
 	return cmd
 }
 
-// A debugCollector carries out debug.
+// A debugCollector implements the debug command.
 type debugCollector struct {
 	*app.App
 	targets []string
-	path    string // of the archive; "" chooses one
+	path    string // archive path; "" selects the default name
 	names   bool
-	key     []byte // of the hashes in place of names; the archive does not have it
+	key     []byte // key for hashing names; not included in the archive
 
 	archive  *debugArchive
-	progress sync.Mutex // one line at a time
+	progress sync.Mutex // serializes progress messages
 }
 
 // debugJSON is the result of debug.
@@ -93,7 +93,7 @@ type debugJSON struct {
 	Nodes []debugNodeJSON `json:"nodes"`
 }
 
-// debugNodeJSON is what coordctl saw of a node. The archive has it too.
+// debugNodeJSON holds coordctl's observations of one node. It is also included in the archive.
 type debugNodeJSON struct {
 	Node     string `json:"node"`
 	NodeID   string `json:"node_id,omitempty"`
@@ -103,13 +103,13 @@ type debugNodeJSON struct {
 	Bytes    int64  `json:"bytes"`
 	Error    string `json:"error,omitempty"` // why files are missing
 
-	RoundTrip string `json:"round_trip,omitempty"`       // the shortest of a few
-	Clock     string `json:"clock_difference,omitempty"` // how far the node's clock is ahead, with half a round trip of error
+	RoundTrip string `json:"round_trip,omitempty"`       // the fastest of several calls
+	Clock     string `json:"clock_difference,omitempty"` // how far the node's clock is ahead, accurate to half a round trip
 
 	err error
 }
 
-// run writes the archive. If ctx ends, it leaves none behind.
+// run writes the archive. If ctx is cancelled, it removes the partial archive.
 func (c *debugCollector) run(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, time.Duration(c.Timeout))
 	defer cancel()
@@ -138,7 +138,7 @@ func (c *debugCollector) run(ctx context.Context) error {
 	return c.report(result)
 }
 
-// shortCluster returns the beginning of the cluster's id.
+// shortCluster returns a short prefix of the cluster ID.
 func shortCluster(nodes []nodeJSON) string {
 	for _, v := range nodes {
 		if id := safeFileName(v.Cluster); v.Cluster != "" {
@@ -156,7 +156,7 @@ func debugFailure(path string, err error) *app.Failure {
 	return f
 }
 
-// collect asks all nodes at the same time and completes the archive.
+// collect queries all nodes concurrently and finishes the archive.
 func (c *debugCollector) collect(ctx context.Context, nodes []nodeJSON) (result debugJSON, err error) {
 	fmt.Fprintf(c.Stderr, "coordctl: collecting from %s, which may take up to %s\n", humanize.Plural(len(nodes), "node"), humanize.Duration(time.Duration(c.Timeout)))
 	result = debugJSON{File: c.path, Nodes: make([]debugNodeJSON, len(nodes))}
@@ -181,7 +181,8 @@ func (c *debugCollector) collect(ctx context.Context, nodes []nodeJSON) (result 
 	return result, nil
 }
 
-// allRefused returns the error if the user has no right to collect from any node that has answered.
+// allRefused returns the authentication or permission error if a node rejected the user and no other node
+// returned any files. Otherwise it returns nil.
 func allRefused(nodes []debugNodeJSON) (refused error) {
 	for _, v := range nodes {
 		switch app.ReasonOf(v.err) {

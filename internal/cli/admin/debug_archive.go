@@ -29,7 +29,7 @@ type debugArchive struct {
 	folders map[string]bool
 }
 
-// createDebugArchive returns an error if the file exists. Only the user may read it.
+// createDebugArchive creates an archive that only its owner can read. It fails if the file exists.
 func createDebugArchive(name string) (*debugArchive, error) {
 	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
@@ -41,7 +41,7 @@ func createDebugArchive(name string) (*debugArchive, error) {
 	return d, nil
 }
 
-// folder returns the folder for the files of a node. Two nodes can have the same name.
+// folder returns a unique folder name for a node's files, even if two nodes have the same name.
 func (d *debugArchive) folder(node string) string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -73,13 +73,14 @@ func (d *debugArchive) close() (size int64, err error) {
 	return size, errors.Join(err, d.file.Close())
 }
 
-// remove deletes an archive that is not complete.
+// remove deletes an incomplete archive.
 func (d *debugArchive) remove() error {
-	_ = d.file.Close() // the file is not needed, and close may have closed it
+	_ = d.file.Close() // the file is being discarded, and may already be closed
 	return os.Remove(d.file.Name())
 }
 
-// safeFileName returns a name without separators, because a node has chosen it.
+// safeFileName sanitizes a name for use as a file name. Names come from the nodes, so path separators must
+// be replaced.
 func safeFileName(name string) string {
 	name = strings.Map(func(r rune) rune {
 		switch {
@@ -94,13 +95,13 @@ func safeFileName(name string) string {
 	return name[:min(len(name), 100)]
 }
 
-// ownView is what coordctl itself has seen.
+// ownView holds coordctl's own observations, as opposed to data from the nodes.
 type ownView struct {
 	Time     time.Time       `json:"time"`
 	Version  string          `json:"version"`
 	Platform string          `json:"platform"`
 	TLS      bool            `json:"tls"`
-	Token    bool            `json:"token"` // whether there is one
+	Token    bool            `json:"token"` // whether a token is configured
 	Nodes    []debugNodeJSON `json:"nodes"`
 }
 
@@ -118,7 +119,7 @@ func (d *debugArchive) addOwnFiles(a *app.App, status *statusJSON, nodes []debug
 		return err
 	}
 	var text bytes.Buffer
-	_ = app.WriteTable(&text, func(t *app.Table) { writeStatus(t, status) }) // a buffer accepts everything
+	_ = app.WriteTable(&text, func(t *app.Table) { writeStatus(t, status) }) // writes to a buffer cannot fail
 	hashes := "Object and client names are replaced with hashes such as name-0123456789ab. Hashes are consistent\n" +
 		"within this archive but differ between archives. In log.txt, a name is replaced only if it is quoted\n" +
 		"or was in use when the archive was created, so some names may remain."

@@ -20,7 +20,7 @@ import (
 
 const (
 	debugRoundTrips = 3
-	maxDebugFile    = 16 << 20 // a node sends less
+	maxDebugFile    = 16 << 20 // more than a node ever sends
 	maxDebugFiles   = 100
 )
 
@@ -48,7 +48,7 @@ func (c *debugCollector) collectNode(ctx context.Context, v *nodeJSON) (result d
 	return result
 }
 
-// measureRoundTrip returns the time of the fastest of a few calls, or "".
+// measureRoundTrip returns the fastest round-trip time of several calls, or "" if none succeeded.
 func measureRoundTrip(ctx context.Context, service coordv1.ClusterServiceClient) string {
 	best := time.Duration(-1)
 	for range debugRoundTrips {
@@ -66,7 +66,7 @@ func measureRoundTrip(ctx context.Context, service coordv1.ClusterServiceClient)
 	return best.Round(time.Microsecond).String()
 }
 
-// receiveFiles adds each file to the archive when it is complete.
+// receiveFiles streams a node's files, and adds each one to the archive once it is complete.
 func (c *debugCollector) receiveFiles(ctx context.Context, service coordv1.ClusterServiceClient, result *debugNodeJSON) error {
 	began := time.Now()
 	stream, err := service.CollectDebug(ctx, &coordv1.CollectDebugRequest{IncludeNames: c.names, HashKey: c.key})
@@ -111,8 +111,8 @@ func (c *debugCollector) receiveFiles(ctx context.Context, service coordv1.Clust
 	}
 }
 
-// clockDifference compares the clocks of the node and of this machine. The node has read its clock between
-// two moments of this machine.
+// clockDifference estimates how far the node's clock is ahead of the local clock. text is the node's time,
+// which the node read between the local times before and after.
 func clockDifference(text string, before, after time.Time) string {
 	at, err := time.Parse(time.RFC3339Nano+"\n", text)
 	if err != nil {

@@ -165,8 +165,8 @@ func memberTransferCommand(a *app.App) *cobra.Command {
 	}
 }
 
-// fetchMembers returns the members of the cluster. It skips nodes that wait to be added, because they
-// know none.
+// fetchMembers returns the cluster's members. It skips nodes that are waiting to be added, because they
+// have no member list.
 func fetchMembers(ctx context.Context, a *app.App, action string) ([]*coordv1.Member, error) {
 	var s *coordv1.StatusResponse
 	err := a.CallAnyNode(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
@@ -179,8 +179,8 @@ func fetchMembers(ctx context.Context, a *app.App, action string) ([]*coordv1.Me
 	return s.GetMembers(), err
 }
 
-// findMember finds a member by its id, its peer address or its name. If it is to be replaced by the node at
-// an address, that node can have the same name and be a member already.
+// findMember looks up a member by ID, peer address or name. If the member is being replaced, replacement
+// is the new node's address. The new node may have the same name, and may already be a member.
 func findMember(ctx context.Context, a *app.App, action, name, replacement string) (id, address string, err error) {
 	members, err := fetchMembers(ctx, a, action)
 	if err != nil {
@@ -202,8 +202,9 @@ func findMember(ctx context.Context, a *app.App, action, name, replacement strin
 	return m.GetId(), m.GetPeerAddress(), err
 }
 
-// findMemberByName finds the only member with a name. It asks all members, because two can have the same
-// name, such as that of their host. A member whose name nobody knows could have the name too.
+// findMemberByName finds the only member with the given name. It queries all members, because two of them
+// can share a name, such as their host name. It fails if a member's name is unknown, because that member
+// might match too. A replacement that is still starting is exempt.
 func findMemberByName(ctx context.Context, a *app.App, action, name, replacement string) (*coordv1.Member, error) {
 	nodes, err := surveyMembers(ctx, a)
 	if err != nil {

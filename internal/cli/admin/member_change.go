@@ -16,7 +16,7 @@ import (
 // memberPollInterval is how often coordctl asks whether a new node has caught up.
 const memberPollInterval = 250 * time.Millisecond
 
-// addMember adds the node at an address and waits for its vote.
+// addMember adds the node at address and waits for it to become a voter.
 func addMember(ctx context.Context, a *app.App, address string, wait time.Duration) error {
 	action := "member add " + humanize.Quote(address)
 	added, err := requestAdd(ctx, a, action, address, "")
@@ -39,7 +39,7 @@ func requestAdd(ctx context.Context, a *app.App, action, address, id string) (ad
 	return added, nil
 }
 
-// finishAdd waits for the vote of a member that was added, and prints the result.
+// finishAdd waits for a newly added member to become a voter, and prints the result.
 func finishAdd(ctx context.Context, a *app.App, action string, added *coordv1.Member, wait time.Duration) error {
 	id := added.GetId()
 	if !added.GetVoter() {
@@ -53,7 +53,7 @@ func finishAdd(ctx context.Context, a *app.App, action string, added *coordv1.Me
 	return a.PrintText("added " + id + " at " + added.GetPeerAddress() + "\n")
 }
 
-// awaitVote waits until a member has a vote.
+// awaitVote waits until a member becomes a voter.
 func awaitVote(ctx context.Context, a *app.App, action, id string, wait time.Duration) error {
 	limit := time.NewTimer(wait)
 	defer limit.Stop()

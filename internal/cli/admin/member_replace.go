@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	// memberKey is the metadata key of an error that names the member with a given address.
+	// memberKey is the error metadata key that identifies the member that already uses an address.
 	memberKey = "member"
 
-	// replacedMark follows the peer address of a member that has vacated this address for its replacement.
+	// replacedMark is appended to a member's peer address when it vacates the address for its replacement.
 	replacedMark = "#replaced"
 )
 
@@ -58,7 +58,8 @@ func replaceMember(ctx context.Context, a *app.App, old, address string, wait ti
 	return removeMember(ctx, a, command, id)
 }
 
-// addReplacement adds the node at an address. If the old member has that address, it vacates it first.
+// addReplacement adds the node at address. If the old member is using that address, addReplacement first
+// makes it vacate the address.
 func addReplacement(ctx context.Context, a *app.App, action, oldID, oldAddress, address string) (*coordv1.Member, error) {
 	added, err := requestAdd(ctx, a, action, address, "")
 	if err == nil || operror.Info(app.AsFailure(err).Err).GetMetadata()[memberKey] != oldID {

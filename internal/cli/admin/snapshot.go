@@ -33,7 +33,7 @@ func snapshotCommand(a *app.App) *cobra.Command {
 	return group
 }
 
-// stdio stands for stdin or stdout in place of a file name.
+// stdio is the file name that means standard input or standard output.
 const stdio = "-"
 
 func snapshotInspectCommand(a *app.App) *cobra.Command {
@@ -83,7 +83,7 @@ func inspectBackup(a *app.App, name string, from io.Reader) error {
 	})
 }
 
-// verifyBackup is backup.Inspect with progress.
+// verifyBackup is like backup.Inspect, but displays its progress.
 func verifyBackup(a *app.App, verb string, from io.Reader) (backup.Header, int64, error) {
 	p := a.NewProgress(verb, 0, humanize.Size)
 	defer p.End()
@@ -133,7 +133,7 @@ func (v backupJSON) String() string {
 		humanize.Plural(int(v.Sessions), "session"))
 }
 
-// readFailure returns the failure to read a backup.
+// readFailure converts an error from reading a backup into a Failure.
 func readFailure(verb, name string, err error) error {
 	f := &app.Failure{Action: "snapshot " + verb + " " + humanize.Quote(name), Reason: humanize.Sanitize(err.Error()), Code: app.ExitFailed}
 	switch {
@@ -145,7 +145,7 @@ func readFailure(verb, name string, err error) error {
 	return f
 }
 
-// writeFailure returns the failure to write a backup.
+// writeFailure converts an error from writing a backup into a Failure.
 func writeFailure(name string, err error) error {
 	return &app.Failure{Action: "snapshot save " + humanize.Quote(name), Reason: humanize.Sanitize(err.Error()), Code: app.ExitFailed}
 }
@@ -186,7 +186,8 @@ Exit codes:
 	return cmd
 }
 
-// saveToStdout verifies the backup while it writes it. If it is damaged, only the exit code can say so.
+// saveToStdout writes a backup to standard output, verifying it along the way. Corruption is detected only
+// after the data has been written, so a script must check the exit code.
 func saveToStdout(ctx context.Context, a *app.App) error {
 	return receiveBackup(ctx, a, stdio, func(r io.Reader) error {
 		h, size, err := verifyBackup(a, "saving", io.TeeReader(r, a.ResultWriter()))

@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	restoreMessage    = 64 << 10    // bytes in a message
-	minRestoreTimeout = time.Minute // for the cluster to restore the backup, once it has all of it
-	slowestLoad       = 4 << 20     // bytes of the backup for which the cluster gets another second
+	restoreMessage    = 64 << 10    // bytes per message
+	minRestoreTimeout = time.Minute // time for the cluster to restore a fully uploaded backup
+	slowestLoad       = 4 << 20     // in bytes per second; extends the timeout for large backups
 )
 
 func snapshotRestoreCommand(a *app.App) *cobra.Command {
@@ -98,18 +98,18 @@ Exit codes:
 	}
 }
 
-// skipRestoreWait ends the wait after a restore, and returns how long it would have lasted.
+// skipRestoreWait ends the waiting period after a restore, and returns how much of it was left.
 func skipRestoreWait(ctx context.Context, a *app.App, action string) (skipped time.Duration, err error) {
 	err = a.RetryAnyNode(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		r, err := coordv1.NewClusterServiceClient(conn).SkipRestoreWait(ctx, &coordv1.SkipRestoreWaitRequest{})
-		skipped = max(skipped, r.GetSkipped().AsDuration()) // an attempt without an answer may have skipped it
+		skipped = max(skipped, r.GetSkipped().AsDuration()) // an earlier attempt that got no response may have ended the wait
 		return err
 	})
 	return skipped, err
 }
 
-// restoreFile verifies a backup and sends it to the cluster. gone says that the old cluster and its
-// clients do not run any more.
+// restoreFile verifies a backup and uploads it to the cluster. gone means that the old cluster and its
+// clients have stopped.
 func restoreFile(ctx context.Context, a *app.App, path string, gone bool) error {
 	f, err := os.Open(path)
 	if err != nil {

@@ -80,7 +80,7 @@ Exit codes:
 func showStatus(ctx context.Context, a *app.App, targets []string) error {
 	limit := a.ConnectTimeout()
 	if !a.TimeoutSet {
-		limit *= 2 // for the endpoints, and then for the members that they report
+		limit *= 2 // once for the endpoints, and once for the members that they report
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -102,12 +102,12 @@ func showStatus(ctx context.Context, a *app.App, targets []string) error {
 	return nil
 }
 
-// noAnswerFailure returns the most informative error if no node has answered.
+// noAnswerFailure returns the most informative error if no node responded, and nil otherwise.
 func noAnswerFailure(action string, nodes []nodeJSON, targets []string) error {
 	if slices.ContainsFunc(nodes, func(v nodeJSON) bool { return v.response != nil }) {
 		return nil
 	}
-	worst := slices.MaxFunc(nodes[:len(targets)], func(a, b nodeJSON) int { return cmp.Compare(app.ErrorRank(a.err), app.ErrorRank(b.err)) }) // of several, the first
+	worst := slices.MaxFunc(nodes[:len(targets)], func(a, b nodeJSON) int { return cmp.Compare(app.ErrorRank(a.err), app.ErrorRank(b.err)) }) // on a tie, the first
 	fail := app.CallError(action, strings.Join(targets, ","), worst.err)
 	if app.ReasonOf(worst.err) != coordv1.Reason_REASON_UNAUTHENTICATED {
 		fail.Code = app.ExitUnavailable // even if a program other than coordd responded
@@ -130,7 +130,8 @@ func checkOneCluster(ctx context.Context, a *app.App, action string, endpoints [
 	return nil
 }
 
-// diagnoseCluster is diagnose for the nodes of the user's cluster. It keeps the others in the result.
+// diagnoseCluster runs diagnose on the nodes of the user's cluster. Nodes of other clusters do not affect
+// the diagnosis, but are still listed in the result.
 func diagnoseCluster(a *app.App, nodes []nodeJSON) statusJSON {
 	setBehind(nodes)
 	isForeign := foreignTo(a.NamedCluster())
@@ -149,7 +150,7 @@ func diagnoseCluster(a *app.App, nodes []nodeJSON) statusJSON {
 	return result
 }
 
-// foreignTo returns a function that reports whether a node belongs to another cluster than own.
+// foreignTo returns a function that reports whether a node belongs to a cluster other than own.
 func foreignTo(own endpoint.Cluster) func(nodeJSON) bool {
 	return func(v nodeJSON) bool { return v.response != nil && !own.Matches(endpoint.ClusterOf(v.response)) }
 }

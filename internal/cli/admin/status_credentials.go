@@ -35,7 +35,8 @@ func (v *nodeJSON) fillCredentials() {
 	}
 }
 
-// hasExpiredCertificate reports whether the TLS handshake failed because of the node's validity period.
+// hasExpiredCertificate reports whether the TLS handshake failed because the node's certificate has
+// expired or is not valid yet.
 func (v *nodeJSON) hasExpiredCertificate() bool {
 	return v.err != nil && certs.ParseFault(v.err.Error()) == certs.FaultExpired
 }

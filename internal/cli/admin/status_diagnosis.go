@@ -15,7 +15,7 @@ import (
 // States of a cluster.
 const (
 	stateOK       = "ok"
-	stateDegraded = "degraded" // the cluster works, but an operator has something to do
+	stateDegraded = "degraded" // the cluster works, but needs an operator's attention
 	stateDown     = "down"     // no node is ready
 )
 
@@ -55,7 +55,7 @@ func diagnose(nodes []nodeJSON) (result statusJSON) {
 	unfinished, affectsClients := unfinishedProcedures(nodes)
 	result.Problems, degraded = append(result.Problems, unfinished...), degraded || affectsClients
 	count := fmt.Sprintf("%d of %s", ready, humanize.Plural(max(members, ready), "node"))
-	spare := working - (voters/2 + 1) // voters that may fail
+	spare := working - (voters/2 + 1) // number of further voter failures that the cluster can tolerate
 	switch {
 	case ready == 0 && voters > 0 && answering < voters/2+1:
 		result.State = stateDown
@@ -141,7 +141,7 @@ func versionsOf(nodes []nodeJSON) (versions []string) {
 	return versions
 }
 
-// text returns the diagnosis for people.
+// text returns the diagnosis in human-readable form.
 func (s *statusJSON) text() string {
 	var b strings.Builder
 	if s.Time != "" {
@@ -219,7 +219,7 @@ func memberCells(id string, m *coordv1.Member) []string {
 	return []string{humanize.Quote(id), m.GetPeerAddress(), yesNo(m.GetVoter())}
 }
 
-// firstEndpoint returns one of the endpoints that mergeEndpoints has joined.
+// firstEndpoint returns the first of the endpoints that mergeEndpoints has joined.
 func firstEndpoint(endpoints string) string {
 	first, _, _ := strings.Cut(endpoints, ",")
 	return first

@@ -14,14 +14,14 @@ type statusJSON struct {
 	Time     string     `json:"time,omitempty"` // with -w
 	State    string     `json:"state"`          // ok, degraded or down
 	Summary  string     `json:"summary"`
-	Problems []string   `json:"problems,omitempty"` // each with what to do next
-	Warnings []string   `json:"warnings,omitempty"` // of limits that are nearly used up
+	Problems []string   `json:"problems,omitempty"` // each includes a suggested fix
+	Warnings []string   `json:"warnings,omitempty"` // about limits that are nearly reached
 	Nodes    []nodeJSON `json:"nodes"`
 }
 
-// nodeJSON is the state of one endpoint, or of a member that other nodes have named.
+// nodeJSON is the state of one endpoint, or of a member that was discovered through other nodes.
 type nodeJSON struct {
-	Endpoint string `json:"endpoint"` // "" if no node knows where the member serves clients
+	Endpoint string `json:"endpoint"` // "" if no node knows the member's client address
 	Error    string `json:"error,omitempty"`
 	Node     string `json:"node,omitempty"`
 	NodeID   string `json:"node_id,omitempty"`
@@ -29,7 +29,7 @@ type nodeJSON struct {
 	Etcd     string `json:"engine_cluster_id,omitempty"` // id of the etcd cluster that stores the log
 	Version  string `json:"version,omitempty"`
 	Engine   string `json:"engine,omitempty"`
-	Role     string `json:"role,omitempty"` // humanize.Leader, or humanize.Follower also for a node without a vote
+	Role     string `json:"role,omitempty"` // humanize.Leader or humanize.Follower, which includes non-voters
 	Ready    bool   `json:"ready"`
 	NotReady string `json:"not_ready_reason,omitempty"`
 	Leader   string `json:"leader_address,omitempty"`
@@ -43,12 +43,12 @@ type nodeJSON struct {
 
 	SessionsOpenIn string `json:"sessions_open_in,omitempty"` // only after a restore
 
-	MachineVersion       uint64 `json:"machine_version,omitempty"`        // that the cluster uses
-	LatestMachineVersion uint64 `json:"latest_machine_version,omitempty"` // that the node knows
+	MachineVersion       uint64 `json:"machine_version,omitempty"`        // the version that the cluster uses
+	LatestMachineVersion uint64 `json:"latest_machine_version,omitempty"` // the latest version that the node supports
 	ManualUpgrade        bool   `json:"manual_upgrade,omitempty"`
 
-	BackupAge   string `json:"backup_age,omitempty"`   // of the node's last good scheduled backup
-	BackupError string `json:"backup_error,omitempty"` // why its last attempt failed
+	BackupAge   string `json:"backup_age,omitempty"`   // age of the node's last successful scheduled backup
+	BackupError string `json:"backup_error,omitempty"` // why the last scheduled backup failed
 
 	Certificates []certificateJSON `json:"certificates,omitempty"`
 	Issuers      []issuerJSON      `json:"issuers,omitempty"`
@@ -56,23 +56,23 @@ type nodeJSON struct {
 	Log     *logJSON     `json:"log,omitempty"`
 	Members []memberJSON `json:"members,omitempty"`
 
-	RestoredFrom []string `json:"restored_from,omitempty"` // clusters from whose backups this one was restored, the latest first
+	RestoredFrom []string `json:"restored_from,omitempty"` // clusters whose backups this one was restored from, most recent first
 
-	// Discovered is true for a member that no endpoint names. HeardAgo is the time since another node
-	// last heard from a member that has not answered here.
+	// Discovered is true for a member that is not among the endpoints. If the member did not respond to
+	// coordctl, HeardAgo is the time since another node last heard from it.
 	Discovered bool   `json:"discovered,omitempty"`
 	HeardAgo   string `json:"heard_ago,omitempty"`
 	HeardBy    string `json:"heard_by,omitempty"`
 
-	response *coordv1.StatusResponse // nil if the endpoint did not answer
-	member   *coordv1.Member         // of the cluster, as the other nodes see it; nil if it is none
-	err      error                   // of the call
-	latency  time.Duration           // of the response, including the time to connect
+	response *coordv1.StatusResponse // nil if the endpoint did not respond
+	member   *coordv1.Member         // as reported by the other nodes; nil if the node is not a member
+	err      error                   // error from the Status call
+	latency  time.Duration           // response time, including the time to connect
 
-	heardByLeader bool // so the member works, although this machine does not reach it
+	heardByLeader bool // the member is up, although this machine cannot reach it
 }
 
-// logJSON is the log of a node. It may be some seconds old.
+// logJSON describes a node's log. It may be a few seconds out of date.
 type logJSON struct {
 	First      string `json:"first_index"`
 	Last       string `json:"last_index"`
@@ -138,8 +138,8 @@ func (v *nodeJSON) fill(s *coordv1.StatusResponse) {
 	}
 }
 
-// setBehind compares the nodes of each cluster. A node does not know how far it is behind, because its
-// own log may lack the latest entries.
+// setBehind computes how far each node is behind by comparing it with the other nodes in its cluster. A
+// node cannot tell this itself, because its own log may lack the latest entries.
 func setBehind(nodes []nodeJSON) {
 	ends := make(map[string]uint64) // by cluster
 	for _, v := range nodes {

@@ -72,7 +72,7 @@ func bootstrapWarnings(nodes []nodeJSON) (warnings []string) {
 
 // warnOfBootstrap prints bootstrapWarnings after a membership change. It skips nodes that do not respond.
 func warnOfBootstrap(ctx context.Context, a *app.App) {
-	nodes, _ := surveyMembers(ctx, a) // fails only for invalid endpoints, and the change has just used them
+	nodes, _ := surveyMembers(ctx, a) // fails only for invalid endpoints, and these have just been used
 	for _, warning := range bootstrapWarnings(nodes) {
 		fmt.Fprintln(a.Stderr, "coordctl: warning: "+warning)
 	}

@@ -31,7 +31,7 @@ const memberWait = 2 * time.Second
 // therefore cannot make coordctl send its token to another host.
 type survey struct {
 	*app.App
-	own     endpoint.Cluster // of the user; zero: any
+	own     endpoint.Cluster // the cluster that the user selected; zero accepts any
 	results chan surveyed
 	pending int
 	known   []*coordv1.Member // from an earlier survey
@@ -40,22 +40,23 @@ type survey struct {
 	responded chan struct{} // closed at the first response
 	latency   time.Duration // of the first response; set before responded is closed
 
-	endpoints []nodeJSON // in the order of the command line
-	members   []nodeJSON // other nodes, which the answers have named
+	endpoints []nodeJSON // in command-line order
+	members   []nodeJSON // other nodes, discovered from the responses
 	asked     map[string]bool
 }
 
-// A surveyed is the answer of one address.
+// A surveyed is the result of querying one address.
 type surveyed struct {
 	node  nodeJSON
-	place int // in endpoints; -1: another member
+	place int // index in endpoints, or -1 for a discovered member
 }
 
-// surveyNodes returns the state of each endpoint, then of each other member by name. known are members that
-// an earlier survey has found; they are asked too.
+// surveyNodes returns the state of each endpoint, followed by the other members in name order. known lists
+// the members found by an earlier survey, which are queried too.
 //
-// The first response may take as long as patience. After it, the other endpoints must respond within
-// wait. All limits are extended by the latency of the first response, because connecting might be slow.
+// patience is the timeout for the first response. Once it arrives, the other endpoints must respond within
+// wait. The remaining timeouts are extended by the latency of the first response, because connecting might
+// be slow.
 func surveyNodes(ctx context.Context, a *app.App, targets []string, patience, wait time.Duration, known []*coordv1.Member) []nodeJSON {
 	own := a.NamedCluster()
 	s := &survey{App: a, own: own, results: make(chan surveyed), endpoints: make([]nodeJSON, len(targets)), asked: make(map[string]bool), known: known}
@@ -92,10 +93,10 @@ func surveyNodes(ctx context.Context, a *app.App, targets []string, patience, wa
 	return s.result()
 }
 
-// ask starts a call whose result comes through s.results.
+// ask queries one address in the background and sends the result to s.results.
 func (s *survey) ask(ctx context.Context, r surveyed, wait time.Duration) {
 	s.pending++
-	go func() { // ends when surveyNodes has received the result
+	go func() { // exits once surveyNodes has received the result
 		ctx, cancel := context.WithCancelCause(ctx)
 		var limit sync.WaitGroup
 		limit.Go(func() { s.enforceLimit(ctx, wait, func() { cancel(app.ErrNoAnswer) }) })
@@ -129,7 +130,8 @@ func (s *survey) enforceLimit(ctx context.Context, wait time.Duration, expire fu
 	stop()
 }
 
-// askMember asks a member at the address that another node has named, unless that is not allowed.
+// askMember queries a member at the address that another node reported, unless the connection flags forbid
+// that address.
 func (s *survey) askMember(ctx context.Context, m *coordv1.Member) {
 	address := m.GetClientAddress()
 	if m == nil || address == "" || s.asked[address] {
@@ -157,7 +159,7 @@ func (s *survey) hasAnswered(nodeID string) bool {
 	return findNode(s.endpoints, nodeID) != nil || findNode(s.members, nodeID) != nil
 }
 
-// findNode returns the node with this id that has answered, or nil.
+// findNode returns the node with the given ID if it responded, or nil.
 func findNode(nodes []nodeJSON, id string) *nodeJSON {
 	i := slices.IndexFunc(nodes, func(v nodeJSON) bool { return v.response != nil && v.NodeID == id })
 	if i < 0 {
@@ -200,11 +202,11 @@ func (s *survey) result() []nodeJSON {
 // A knownMember combines what all nodes know about a member.
 type knownMember struct {
 	*coordv1.Member
-	heardBy  string // the name of the node that heard from it last; "" if none does
-	byLeader bool   // that node leads
+	heardBy  string // name of the node that heard from it most recently; "" if none has
+	byLeader bool   // whether heardBy is the leader
 }
 
-// knownMembers returns the members of each cluster, from the answer of the node that knows them best.
+// knownMembers returns the members of each cluster, as reported by the node with the most up-to-date view.
 func (s *survey) knownMembers() (members []knownMember) {
 	answers := slices.DeleteFunc(slices.Concat(s.endpoints, s.members), func(v nodeJSON) bool {
 		return v.response == nil || !s.own.Matches(endpoint.ClusterOf(v.response))
@@ -234,7 +236,7 @@ func (s *survey) knownMembers() (members []knownMember) {
 	return members
 }
 
-// memberRank is higher for nodes whose view of the members is newer.
+// memberRank scores how up to date a node's member list is likely to be. Higher is better.
 func (v *nodeJSON) memberRank() int {
 	switch {
 	case v.response.GetLeading():
@@ -272,10 +274,10 @@ func combineMember(m *coordv1.Member, cluster string, answers []nodeJSON) knownM
 // isRefused reports whether the connection was refused. In that case the node has probably just exited,
 // even if other nodes heard from it recently.
 func (v *nodeJSON) isRefused() bool {
-	return strings.Contains(status.Convert(v.err).Message(), syscall.ECONNREFUSED.Error()) // gRPC does not wrap it
+	return strings.Contains(status.Convert(v.err).Message(), syscall.ECONNREFUSED.Error()) // gRPC does not wrap the error
 }
 
-// fillSilent describes a member that has not answered as the other nodes know it.
+// fillSilent fills in what the other nodes know about a member that did not respond.
 func (v *nodeJSON) fillSilent(m knownMember) {
 	v.member = m.Member
 	v.Node, v.NodeID = m.GetName(), m.GetId()

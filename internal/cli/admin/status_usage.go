@@ -20,7 +20,7 @@ func (s *statusJSON) addWarnings(ctx context.Context, a *app.App) {
 		return
 	}
 	newest := slices.MaxFunc(ready, func(a, b nodeJSON) int { return cmp.Compare(a.memberRank(), b.memberRank()) })
-	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // a silent endpoint may have used up the time of ctx
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // an unresponsive endpoint may have used up ctx's deadline
 	defer cancel()
 	defer app.RunAfterRunning(memberWait+newest.latency, cancel)()
 	err := a.CallNode(ctx, newest.Endpoint, func(ctx context.Context, conn grpc.ClientConnInterface) error {
@@ -28,7 +28,7 @@ func (s *statusJSON) addWarnings(ctx context.Context, a *app.App) {
 		s.Warnings = usage.GetWarnings()
 		return err
 	})
-	if err == nil && len(s.Warnings) > 0 { // older nodes refuse the call
+	if err == nil && len(s.Warnings) > 0 { // older nodes reject the call
 		s.State = stateDegraded
 		s.Summary += "; capacity needs attention"
 	}

@@ -21,8 +21,8 @@ type statusWatcher struct {
 	targets  []string
 	interval time.Duration
 
-	known    []*coordv1.Member // of the last state
-	patience time.Duration     // for the next first response; 0 if no node responded last time
+	known    []*coordv1.Member // members found by the previous survey
+	patience time.Duration     // timeout for the next survey's first response; 0 if no node responded last time
 	printed  bool
 }
 
@@ -86,6 +86,6 @@ func (w *statusWatcher) show(ctx context.Context) error {
 		out.WriteString("\n")
 	}
 	w.printed = true
-	_ = app.WriteTable(&out, func(t *app.Table) { writeStatus(t, &result) }) // a buffer accepts everything
+	_ = app.WriteTable(&out, func(t *app.Table) { writeStatus(t, &result) }) // writes to a buffer cannot fail
 	return w.PrintText(out.String())
 }

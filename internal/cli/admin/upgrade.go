@@ -57,7 +57,7 @@ func finishUpgrade(ctx context.Context, a *app.App) error {
 	err := a.RetryAnyNode(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		r, err := coordv1.NewClusterServiceClient(conn).FinishUpgrade(ctx, &coordv1.FinishUpgradeRequest{})
 		if tooOld = status.Code(err) == codes.Unimplemented; tooOld {
-			return nil // no other node can do it either
+			return nil // stop retrying, because no other node could finish the upgrade either
 		}
 		v = upgradeJSON{r.GetPreviousMachineVersion(), r.GetMachineVersion()}
 		return err
@@ -75,7 +75,8 @@ func finishUpgrade(ctx context.Context, a *app.App) error {
 	return a.PrintResult(v, func(t *app.Table) { t.Row(text) })
 }
 
-// pendingUpgrade says what to do if a node keeps the cluster from a newer version of the machine, or returns "".
+// pendingUpgrade returns advice if a node with --manual-upgrade is holding the cluster at an older state
+// machine version. Otherwise it returns "".
 func pendingUpgrade(nodes []nodeJSON) string {
 	var inUse, latest uint64
 	for _, v := range nodes {
@@ -84,7 +85,7 @@ func pendingUpgrade(nodes []nodeJSON) string {
 			latest = max(latest, v.LatestMachineVersion)
 		}
 	}
-	if inUse <= 1 || latest <= inUse { // a new cluster leaves version 1 by itself
+	if inUse <= 1 || latest <= inUse { // a new cluster upgrades from version 1 automatically
 		return ""
 	}
 	return fmt.Sprintf("the switch from version %d to version %d of the state machine is pending, so you can still roll back. "+

@@ -95,7 +95,7 @@ func (a *App) Execute(ctx context.Context, root *cobra.Command) int {
 func (a *App) Log() io.Writer {
 	a.openLog.Do(func() {
 		if _, isFile := a.Stderr.(*os.File); isFile {
-			signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // children would inherit signal.Ignore
+			signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // not signal.Ignore, which child processes would inherit
 		}
 		a.log = logqueue.NewWriter(a.Stderr, func(w io.Writer, n int64) error {
 			_, err := fmt.Fprintf(w, "coordctl: %s dropped because standard error was not accepting writes\n", humanize.Plural(int(n), "message"))

@@ -14,8 +14,9 @@ import (
 	"coordd.dev/internal/endpoint"
 )
 
-// closedHint is for a connection that was closed without a response. A node that has not joined its cluster, a node at its
-// connection limit and a plaintext peer port all do that, and a client cannot tell them apart.
+// closedHint is the hint for a connection that was closed without a response. The cause might be a node
+// that has not joined its cluster, a node at its connection limit, or a plaintext peer port. A client
+// cannot tell these apart.
 const closedHint = "the node may be waiting for its peers: check its log or /readyz, and make sure that this is its client port (7600 by default)"
 
 // probeTimeout limits how long [App.diagnose] delays the exit.

@@ -71,7 +71,7 @@ func Explain(err error) (reason, hint string) {
 	}
 	if errors.Is(err, client.ErrForbidden) && e.Hint == "" {
 		e.Hint = AskAdminHint
-		if why, ok := errors.AsType[*operror.Error](e.Cause); ok { // last, because scripts compare the text before it
+		if why, ok := errors.AsType[*operror.Error](e.Cause); ok { // the details go last, because scripts match the text before them
 			e.Cause, e.Hint = client.ErrForbidden, AskAdminHint+": "+why.Error()
 		}
 	}
@@ -130,10 +130,10 @@ const (
 // NotUpgraded is the Reason reported when an operation requires a newer release on the nodes.
 const NotUpgraded = "the cluster has a node that is too old for this operation"
 
-// WithEndpointsHint adds a hint about configuring endpoints if coordctl fell back to the default
-// endpoint and could not reach it. Services and cron jobs often have this problem, because they do not
-// inherit COORD_ENDPOINTS from the user's shell. It also withdraws the advice to start a development
-// cluster if the connection settings could not reach one.
+// WithEndpointsHint adds a hint about configuring endpoints if coordctl fell back to the default endpoint
+// and could not reach it. Services and cron jobs often have this problem, because they do not inherit
+// COORD_ENDPOINTS from the user's shell. WithEndpointsHint also drops the advice to start a development
+// cluster if the connection settings could not reach such a cluster.
 func (a *App) WithEndpointsHint(f *Failure) *Failure {
 	if f.Hint == StartClusterHint {
 		targets, _ := a.Targets() // the command has checked them

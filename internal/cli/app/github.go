@@ -152,7 +152,8 @@ func parseIDToken(body []byte) (*idToken, error) {
 	if err != nil || json.Unmarshal(payload, &claims) != nil || claims.Expiry <= claims.IssuedAt {
 		return nil, errNoIDToken
 	}
-	// The remaining time depends on the local clock, which might be wrong, so the lifetime bounds the delay.
+	// The remaining time depends on the local clock, which might be wrong. Keep the refresh delay between a
+	// tenth and half of the token's lifetime.
 	expiry := time.Unix(int64(claims.Expiry), 0)
 	lifetime := expiry.Sub(time.Unix(int64(claims.IssuedAt), 0))
 	return &idToken{value, max(min(time.Until(expiry), lifetime)/2, lifetime/10, minFetchBackoff)}, nil

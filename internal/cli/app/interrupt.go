@@ -70,7 +70,7 @@ func onReaderGone(w io.Writer, f func()) (stop func()) {
 	if !ok {
 		return func() {}
 	}
-	end, wake, err := os.Pipe() // closing wake ends the poll
+	end, wake, err := os.Pipe() // closing wake interrupts the poll
 	if err != nil {
 		return func() {} // the next write will fail
 	}

@@ -162,7 +162,7 @@ func (n *Nodes) Retry(ctx context.Context, action string, f RPC, retryable func(
 		if !ok {
 			return err
 		}
-		if last == nil || fail.Code != ExitTimeout { // the previous failure explains a timeout
+		if last == nil || fail.Code != ExitTimeout { // keep the previous failure, which says more than a timeout
 			last = fail
 		}
 		maybeDone = maybeDone || fail.MaybeDone

@@ -90,9 +90,9 @@ func awaitConnection(ctx context.Context, conn *grpc.ClientConn) time.Duration {
 	return time.Since(start)
 }
 
-// FollowRestore switches n to a cluster that was restored from a backup of its own, as the client does.
-// Call it with the error from a failed call. It does nothing if the user has pinned the cluster, or
-// while a node of the old cluster still responds.
+// FollowRestore switches n to a cluster that was restored from a backup of n's current cluster, as the Go
+// client does. Call it with the error from a failed call. It does nothing if the user has pinned the
+// cluster, or if a node of the old cluster still responds.
 func (n *Nodes) FollowRestore(ctx context.Context, err error) {
 	if !errors.Is(classify(err), client.ErrWrongCluster) || n.app.NamedCluster().ID != "" {
 		return

@@ -15,8 +15,9 @@ const (
 	pingInterval = 500 * time.Millisecond
 )
 
-// WithLeaderChangeTimeout returns a context for the calls that distinguish a leader change from an
-// outage after -w has expired. --timeout can shorten its deadline, but not extend it.
+// WithLeaderChangeTimeout returns a context for the calls that coordctl makes after -w has expired, to
+// distinguish a leader change from an outage. --timeout can shorten the context's deadline, but not extend
+// it.
 func (a *App) WithLeaderChangeTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	limit := leaderChangeTimeout
 	if a.TimeoutSet {

@@ -8,11 +8,12 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// A job that fails because the cluster is full does not use up an attempt, provided that the reason for
-// its failure says so (rule E11). A script reports only an exit code. A coordctl that the script runs
-// therefore leaves the rejection in a file, which the worker adds to the reason.
+// A job that fails because the cluster is full does not use up an attempt, provided that its failure
+// reason says so (rule E11). A script, however, reports only an exit code. When the script runs a nested
+// coordctl, that process therefore writes the rejection to a file, and the worker adds the file's contents
+// to the failure reason.
 
-// envRejectionFile names that file.
+// envRejectionFile is the environment variable that holds the path of the rejection file.
 const envRejectionFile = "COORD_REJECTION_FILE"
 
 // A RejectionFile is the path at which nested commands report that the cluster is full.
@@ -23,14 +24,14 @@ func NewRejectionFile() RejectionFile {
 	return RejectionFile(filepath.Join(os.TempDir(), "coordctl-rejection-"+rand.Text()))
 }
 
-// Env returns the variable that passes the path to a command.
+// Env returns the environment variable that passes the path to a command.
 func (f RejectionFile) Env() string { return envRejectionFile + "=" + string(f) }
 
 // Take removes the file and returns its contents, or "" if no command has been rejected.
 func (f RejectionFile) Take() string {
 	text, err := os.ReadFile(string(f))
 	if err == nil {
-		_ = os.Remove(string(f)) // each attempt has its own path
+		_ = os.Remove(string(f)) // a leftover file is harmless, because each attempt has its own path
 	}
 	return string(text)
 }
@@ -41,7 +42,7 @@ func (a *App) reportRejection(f *Failure) {
 	if path == "" || !core.ReportsFullCluster(f.Reason) {
 		return
 	}
-	// After an error, the attempt counts like any other.
+	// If the file cannot be written, the attempt counts like any other failure.
 	if file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600); err == nil {
 		_, _ = file.WriteString(f.Reason)
 		_ = file.Close()

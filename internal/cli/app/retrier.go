@@ -45,7 +45,7 @@ func (r *Retrier) Retry(ctx context.Context, log io.Writer, action string, err e
 	}
 	switch {
 	case IsOutage(err):
-	case r.backoff == 0 && ReasonOf(AsFailure(err).Err) == coordv1.Reason_REASON_UNAUTHENTICATED: // routine in a token rotation
+	case r.backoff == 0 && ReasonOf(AsFailure(err).Err) == coordv1.Reason_REASON_UNAUTHENTICATED: // expected during a token rotation
 	case errors.Is(classify(err), client.ErrUnknown), r.call.ShouldLog(): // an element might be lost, which must not go unnoticed
 		printRetry(log, action, err)
 	}

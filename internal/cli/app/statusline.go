@@ -12,8 +12,8 @@ import (
 const (
 	defaultColumns = 80 // for terminals that do not report their size
 
-	// lineMargin is the number of columns that a status line leaves free, so that neither the cursor
-	// nor an echoed ^C wraps.
+	// lineMargin is the number of columns that a status line leaves free, so that neither the cursor nor an
+	// echoed ^C wraps to the next line.
 	lineMargin = 3
 )
 
@@ -56,7 +56,8 @@ func (l StatusLine) Clear() {
 	}
 }
 
-// fitLine joins head and tail within width columns. If both are long, each gets half of them.
+// fitLine joins head and tail, truncating them to fit in width columns. If both are too long, each gets
+// half the width.
 func fitLine(head, tail string, width int) string {
 	head = truncate(head, max(width/2, width-displaywidth.String(tail)))
 	return head + truncate(tail, width-displaywidth.String(head))

@@ -37,7 +37,8 @@ func NewTimer(d time.Duration) *time.Timer {
 	return t
 }
 
-// RunAfter calls f after d. stop prevents the call, or waits for it if it has begun.
+// RunAfter calls f after d. The stop function cancels the call or, if f has already started, waits for it
+// to return.
 func RunAfter(d time.Duration, f func()) (stop func()) { return runAfterSteps(1, d, f) }
 
 // RunAfterRunning is like [RunAfter], but tolerates this process being suspended. Use it for short

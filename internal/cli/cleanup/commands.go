@@ -19,7 +19,8 @@ func Commands(a *app.App) []*cobra.Command {
 	return []*cobra.Command{usageCommand(a), purgeCommand(a)}
 }
 
-// defaultTimeout replaces the default of --timeout, because a node may have to read its whole state.
+// defaultTimeout is the default --timeout for these commands. It is longer than usual, because a node may
+// have to scan its whole state.
 const defaultTimeout = 30 * time.Second
 
 func openNodes(a *app.App) (*app.Nodes, error) {
@@ -29,7 +30,8 @@ func openNodes(a *app.App) (*app.Nodes, error) {
 	return a.OpenNodes()
 }
 
-// withUpgradeHint explains the error of a node that has no UsageService.
+// withUpgradeHint converts the error from a node that is too old to have UsageService into a Failure that
+// advises an upgrade. Other errors are returned unchanged.
 func withUpgradeHint(action string, err error) error {
 	if status.Code(err) == codes.Unimplemented {
 		return &app.Failure{Action: action, Reason: app.NotUpgraded, Hint: app.UpgradeHint, Code: app.ExitRefused}
@@ -37,7 +39,7 @@ func withUpgradeHint(action string, err error) error {
 	return err
 }
 
-// clientFlags name a client.
+// clientFlags holds the flags that select a client.
 type clientFlags struct{ principal, host string }
 
 // register adds the flags, whose help texts begin with purpose.
@@ -59,7 +61,7 @@ func (c *clientFlags) check(cmd *cobra.Command) error {
 	return nil
 }
 
-// name returns the client for people, and flag for a command line.
+// name describes the client in a message. The flag method formats it for a command line.
 func (c *clientFlags) name() string {
 	if c.host != "" {
 		return "host " + humanize.Quote(c.host)

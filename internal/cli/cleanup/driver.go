@@ -18,57 +18,57 @@ import (
 )
 
 const (
-	stopWait = 2 * time.Second // after a signal, for the answer that says what the last call has done
+	stopWait = 2 * time.Second // after a signal, how long to wait for the call in flight to report what it did
 )
 
-// A task is a cleanup that a command line asks for.
+// A task describes the cleanup that the user requested.
 type task struct {
-	action  string // for errors
+	action  string // used in error messages
 	verb    string // such as "delete"
 	past    string // such as "deleted"
-	noun    string // what it counts
-	whyLeft string // why some stay, and what helps
+	noun    string // the unit that is counted, such as "element"
+	whyLeft string // why some items remain, and what to do about it
 
-	whyAlsoLeft string // precedes whyLeft if more stay than the plan has said
+	whyAlsoLeft string // prepended to whyLeft if more items remain than planned
 
-	unattended  bool // it goes ahead without a terminal and without --yes
-	changesLeft bool // it also acts on what stays
+	unattended  bool // the task may run without a terminal and without --yes
+	changesLeft bool // the task also modifies the items that remain
 
-	// countsLeft is false if only the plan says how many stay.
+	// countsLeft is true if each step reports how many items remain, and false if only the plan does.
 	countsLeft bool
 
 	parts []*part
-	find  func(context.Context, *app.Nodes) ([]*part, error) // if not nil, it returns the parts
+	find  func(context.Context, *app.Nodes) ([]*part, error) // if non-nil, computes parts
 }
 
-// A part is one cleanup of the UsageService: that of a kind, a client or a channel.
+// A part is a single UsageService cleanup, which covers one kind, client or channel.
 type part struct {
 	noun, scope string // such as "element" and "of channel jobs"
 	call        partCall
 	plan        *coordv1.CleanupProgress
-	rest        *part // set with the plan, if that covers only some of the things
+	rest        *part // the remaining items, if the plan does not cover all of them
 }
 
-// A partCall returns the plan if token is empty, and otherwise takes the next steps.
+// A partCall returns the plan if token is empty. Otherwise it executes the next steps of the plan.
 type partCall func(ctx context.Context, c coordv1.UsageServiceClient, token string) (answer, error)
 
 type answer interface {
 	GetProgress() *coordv1.CleanupProgress
 }
 
-// A driver carries out one task.
+// A driver executes one task.
 type driver struct {
 	*app.App
 	task
 	dryRun, yes bool
 
 	nodes    *app.Nodes
-	answered bool // by any node, so the endpoints are right
+	answered bool // a node has responded, so the endpoints are correct
 	planned  result
 	done     result
 }
 
-// newDriver gives cmd the flags that all cleanups have.
+// newDriver returns a driver for cmd, and registers the flags that all cleanups share.
 func newDriver(a *app.App, cmd *cobra.Command) *driver {
 	d := &driver{App: a}
 	cmd.Flags().BoolVar(&d.dryRun, "dry-run", false, "show what would be removed without changing anything")
@@ -107,7 +107,7 @@ func (d *driver) run(ctx context.Context, t task) (err error) {
 	})
 }
 
-// plan asks what each part would do.
+// plan asks the cluster what each part would remove.
 func (d *driver) plan(ctx context.Context) (err error) {
 	if d.find != nil {
 		if d.parts, err = d.find(ctx, d.nodes); err != nil {
@@ -133,7 +133,7 @@ func (d *driver) plan(ctx context.Context) (err error) {
 	return nil
 }
 
-// work returns the number of things that a call has changed, or that a plan would change.
+// work returns the number of items that a call has changed, or that a plan would change.
 func (d *driver) work(p *coordv1.CleanupProgress) int64 {
 	if d.changesLeft {
 		return p.GetRemoved() + p.GetLeft()
@@ -148,7 +148,7 @@ func (d *driver) plannedWork() (sum int64) {
 	return sum
 }
 
-// asks reports whether a user has to confirm the plan, and can do so.
+// asks reports whether to prompt for confirmation, which requires a terminal and the absence of --yes.
 func (d *driver) asks() bool {
 	stdin, isFile := d.Stdin.(*os.File)
 	return !d.yes && isFile && app.IsTerminal(stdin) && app.IsTerminal(d.Stderr)
@@ -171,13 +171,13 @@ func (d *driver) confirm(ctx context.Context) error {
 	return nil
 }
 
-// carryOut takes the steps of all parts, and counts them in d.done.
+// carryOut executes all parts, and accumulates the results in d.done.
 func (d *driver) carryOut(ctx context.Context) error {
 	progress := d.NewProgress(d.past, d.plannedWork(), humanize.Count)
 	defer progress.End()
 	for _, p := range d.parts {
 		token := p.plan.GetNextPageToken()
-		if d.work(p.plan) == 0 { // the user has not agreed to remove anything here
+		if d.work(p.plan) == 0 { // the plan that the user confirmed removes nothing here
 			token = ""
 		}
 		if token == "" || !d.countsLeft {
@@ -197,7 +197,7 @@ func (d *driver) carryOut(ctx context.Context) error {
 	return nil
 }
 
-// call makes one call of a part. While the cluster has no leader, it repeats the call for the time of --timeout.
+// call makes one call for a part. If the cluster has no leader, it retries until --timeout expires.
 func (d *driver) call(ctx context.Context, p *part, token string, progress *app.Progress) (*coordv1.CleanupProgress, error) {
 	calling, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()

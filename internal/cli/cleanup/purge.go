@@ -58,7 +58,7 @@ Purging a single CHANNEL does not require --yes, even without a terminal.`,
 	return cmd
 }
 
-// channelParts returns a part for each channel that has the prefix, and elements.
+// channelParts returns a part for each nonempty channel whose name begins with prefix.
 func channelParts(ctx context.Context, n *app.Nodes, prefix string, delayed bool) (parts []*part, err error) {
 	for req := (&coordv1.ListObjectsRequest{Kind: coordv1.Kind_KIND_CHAN, Prefix: prefix, PageSize: 1_000}); ; {
 		page, err := n.ListObjects(ctx, "purge", req)

@@ -7,10 +7,10 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// Limits of a plan for people.
+// Limits on the human-readable form of a plan.
 const (
 	maxPlanLines = 10
-	maxExamples  = 3 // in a line
+	maxExamples  = 3 // per line
 )
 
 // A result says what a cleanup has done, or would do.
@@ -21,7 +21,7 @@ type result struct {
 	AtLeast  bool     `json:"at_least,omitempty"` // a call that failed may have removed more
 	Left     int64    `json:"left"`
 	WhyLeft  string   `json:"why_left,omitempty"`
-	Examples []string `json:"examples,omitempty"` // of names, in a dry run
+	Examples []string `json:"examples,omitempty"` // sample names, in a dry run
 }
 
 func (d *driver) print(r result, text string) error {
@@ -73,7 +73,8 @@ func (d *driver) doneText() string {
 	return text
 }
 
-// leftText tells of the things that stay. It begins with one of two verbs.
+// leftText describes the n items that remain. It starts with the verb changed if the task modifies those
+// items, and with the verb unchanged otherwise.
 func (d *driver) leftText(unchanged, changed string, n int64) string {
 	verb := unchanged
 	if d.changesLeft {
@@ -82,7 +83,7 @@ func (d *driver) leftText(unchanged, changed string, n int64) string {
 	return verb + " " + count(n, d.noun) + " " + d.whyLeft
 }
 
-// count is humanize.Plural for large numbers.
+// count is like humanize.Plural, but formats large numbers with humanize.Count.
 func count(n int64, noun string) string {
 	if n < 2 {
 		return humanize.Plural(int(n), noun)

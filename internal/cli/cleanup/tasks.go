@@ -14,13 +14,14 @@ import (
 	"coordd.dev/internal/shell"
 )
 
-// Help is the part of a help text that holds for all cleanups.
+// Help is the help text that all cleanup commands share.
 const Help = `coordctl previews what it will remove and asks for confirmation. If there is no terminal,
 pass --yes. Removal runs in batches to avoid delaying other clients. During a failover,
 coordctl waits up to --timeout (default 30s) for a new leader. If interrupted, it reports
 its progress. The exit code is 0 even if nothing matched or some items remain.`
 
-// addForm makes cmd call run in place of its own functions if the command line has one of some flags.
+// addForm adds a bulk form to cmd. If any of the given flags is set, cmd skips its own argument check and
+// calls run instead of its own RunE.
 func (d *driver) addForm(cmd *cobra.Command, flags []string, run func(args []string) error) {
 	checkOne, runOne := cmd.Args, cmd.RunE
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
@@ -40,10 +41,11 @@ func (d *driver) addForm(cmd *cobra.Command, flags []string, run func(args []str
 	}
 }
 
-// emptyPrefix protects from a shell variable that is not set.
+// emptyPrefix is the error message for an empty --prefix, which is rejected to guard against unset shell
+// variables.
 const emptyPrefix = "--prefix is empty, which would match all names"
 
-// WithDeleteByPrefix gives the command delete the form with --prefix.
+// WithDeleteByPrefix adds the --prefix form to the delete command.
 func WithDeleteByPrefix(a *app.App, cmd *cobra.Command) *cobra.Command {
 	prefix := cmd.Flags().String("prefix", "", "delete all objects of the kind whose names begin with `PREFIX`")
 	d := newDriver(a, cmd)
@@ -70,7 +72,8 @@ func WithDeleteByPrefix(a *app.App, cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// deleteTask deletes objects of some kinds. word is what coordctl get calls them.
+// deleteTask returns a task that deletes objects of the given kinds. word is the argument that selects
+// those kinds in "coordctl get".
 func deleteTask(word, noun string, kinds []app.Resource, prefix string) task {
 	t := task{
 		action: "delete objects", verb: "delete", past: "deleted", noun: noun, countsLeft: true,
@@ -89,7 +92,7 @@ func deleteTask(word, noun string, kinds []app.Resource, prefix string) task {
 	return t
 }
 
-// deletePart deletes as many objects as one preview can cover, from a name on.
+// deletePart returns a part that deletes as many objects as one preview can cover, starting at the name from.
 func deletePart(kind app.Resource, prefix, from string) *part {
 	p := &part{noun: kind.Name, scope: "with the prefix " + humanize.QuoteFull(prefix)}
 	p.call = func(ctx context.Context, c coordv1.UsageServiceClient, token string) (answer, error) {
@@ -103,7 +106,8 @@ func deletePart(kind app.Resource, prefix, from string) *part {
 	return p
 }
 
-// WithRevokeByClient gives the command session revoke the form with --principal or --host. now is its flag --now.
+// WithRevokeByClient adds the --principal and --host forms to the "session revoke" command. now points to
+// the value of that command's --now flag.
 func WithRevokeByClient(a *app.App, cmd *cobra.Command, now *bool) *cobra.Command {
 	var client clientFlags
 	client.register(cmd, "revoke all sessions of")

@@ -127,7 +127,8 @@ func newResourcesJSON(resources []*coordv1.ResourceUsage) (out []resourceJSON) {
 	return out
 }
 
-// write writes the tables, and then the warnings, so that they stay on the screen. prefix is that of the request.
+// write writes the tables, followed by the warnings, which come last so that they stay on the screen.
+// prefix is the prefix that the user asked for.
 func (u *usageJSON) write(t *app.Table, prefix string) {
 	t.Row("RESOURCE", "USED", "CLUSTER LIMIT", "USE%")
 	writeResources(t, u.Cluster)
@@ -173,7 +174,7 @@ func (u *usageJSON) write(t *app.Table, prefix string) {
 	}
 }
 
-// writeResources writes a row for each resource, which begins with the cells of labels.
+// writeResources writes one row per resource. Each row starts with the given labels.
 func writeResources(t *app.Table, resources []resourceJSON, labels ...string) {
 	for _, r := range resources {
 		amount, percent := humanize.Count, fmt.Sprintf("%d%%", r.Percent)

@@ -36,7 +36,7 @@ remove it with coordctl delete, unless it was created with put --idle-timeout.`,
 	return group
 }
 
-// A mapRun implements one command of map.
+// A mapRun implements one map subcommand.
 type mapRun struct {
 	*app.App
 	codec   string
@@ -61,7 +61,8 @@ func (m *mapRun) withMap(cmd *cobra.Command, args []string, f func(ctx context.C
 	})
 }
 
-// failure returns a failure that is not an error of the cluster.
+// failure returns a Failure for an outcome that the cluster does not treat as an error, such as a missing
+// key.
 func (m *mapRun) failure(code int, reason string) error {
 	return &app.Failure{Action: m.action, Reason: reason, Code: code}
 }
@@ -264,7 +265,7 @@ standard error and lists all keys and values again.`,
 }
 
 func (m *mapRun) watch(ctx context.Context) error {
-	var retrier app.Retrier // stays established when the watch restarts
+	var retrier app.Retrier // outside the loop, so that it remembers earlier successes when the watch restarts
 	for {
 		for e, err := range m.entries.Watch(ctx, 0) {
 			switch {

@@ -17,7 +17,7 @@ import (
 	"coordd.dev/internal/retry"
 )
 
-// recvFlags are the flags of recv. Those of package run need --ack, except for -n and -w.
+// recvFlags holds the flags of recv. The flags from package run require --ack, except for -n and -w.
 type recvFlags struct {
 	*run.Flags
 	retry            retryFlags
@@ -215,8 +215,8 @@ func (r *receiver) run(ctx context.Context, c *client.Client) error {
 	return nil
 }
 
-// mayRetry reports whether to repeat a failed receive, which was first attempted at the given time.
-// With --follow, it applies the error policy for as long as -n and -w allow.
+// mayRetry reports whether to retry a failed receive that was first attempted at began. With --follow, it
+// applies the error policy for as long as -n and -w allow.
 func (r *receiver) mayRetry(ctx context.Context, capacity *run.Capacity, began time.Time, err error) bool {
 	if errors.Is(app.AsFailure(err).Err, client.ErrMismatch) {
 		return capacity.Forget() || r.follow && capacity.Adopt(r.Log(), r.action, err)
@@ -237,7 +237,8 @@ func (r *receiver) printNext(ctx context.Context, ch *client.Chan[[]byte], obsta
 	return true, r.print(element.Value)
 }
 
-// printNextWithReason is printNext for --reasons. Only a receiver that acknowledges gets the reason.
+// printNextWithReason is like printNext, but for --reasons. It receives with an acknowledgement, because
+// only such a receive returns the failure reason.
 func (r *receiver) printNextWithReason(ctx context.Context, ch *client.Chan[[]byte], obstacle func(context.Context) string) (bool, error) {
 	element := ch.OnRecvAck()
 	if err := r.selectCase(ctx, r.App, r.client, element, obstacle, r.action); err != nil || element.Delivery == nil {
@@ -274,7 +275,7 @@ func (r *receiver) print(element []byte) error {
 	return r.PrintText(string(element) + "\n")
 }
 
-// recvBlockedText returns why a receiver has to wait, or "" if the cluster does not answer.
+// recvBlockedText returns why a receiver has to wait, or "" if the cluster does not respond.
 func recvBlockedText(ctx context.Context, c *client.Client, name string) string {
 	d, err := c.Describe(ctx, client.KindChan, name)
 	switch {

@@ -30,7 +30,7 @@ failure, up to --max-backoff. After --max-attempts attempts, the element moves t
 dead-letter channel (--dead) along with the failure reason. Passing any of these four
 flags replaces the whole policy, and omitted flags revert to their defaults.`
 
-// retryFlags are the flags for a retry policy, of recv --ack and retry-policy.
+// retryFlags holds the retry policy flags, which "recv --ack" and retry-policy share.
 type retryFlags struct {
 	maxAttempts         int
 	backoff, maxBackoff app.Duration
@@ -48,7 +48,7 @@ func (f *retryFlags) register(cmd *cobra.Command) {
 	flags.StringVar(&f.dead, "dead", "", "retry policy: dead-letter `channel` (default CHANNEL"+deadSuffix+")")
 }
 
-// given reports whether the command line asks for a policy.
+// given reports whether any retry policy flag was passed.
 func (f *retryFlags) given(cmd *cobra.Command) bool {
 	return slices.ContainsFunc(retryFlagNames(), cmd.Flags().Changed)
 }

@@ -147,7 +147,7 @@ func resizeChannel(a *app.App, cmd *cobra.Command, args []string, capacity int) 
 	})
 }
 
-// noSuchChannel is why a channel that was used before is not found.
+// noSuchChannel explains why a previously used channel might not be found.
 const noSuchChannel = "there is no such channel (open channels are removed when empty)"
 
 func closeCommand(a *app.App) *cobra.Command {

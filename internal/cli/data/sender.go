@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// maxChunk is the largest number of values for one call of SendAll.
+	// maxChunk is the maximum number of values per call to SendAll.
 	maxChunk = 8 * core.MaxBatch
 
 	// chunkTime is how long a chunk may take before the sender assumes that the channel is full.
@@ -42,7 +42,7 @@ type sender struct {
 	sent, unknown int // as in client.SendError
 }
 
-// run sends args, or standard input if the flags say so.
+// run sends args or, with --raw or --lines, standard input.
 func (s *sender) run(ctx context.Context, c *client.Client, args []string) error {
 	s.client, s.chunkSize = c, maxChunk
 	s.channel = client.NewChan[[]byte](c, s.name, s.capacity, client.WithCodec(newRawCodec(s.codec)), client.WithPriority(s.priority))
@@ -80,7 +80,8 @@ func (s *sender) unit() string {
 	return "value"
 }
 
-// withPosition adds to a failure or a signal what was sent, what is in doubt, and where to resume.
+// withPosition extends err, which reports a failure or a signal, with how many values were sent, which
+// ones are in doubt, and where to resume.
 func (s *sender) withPosition(err error) error {
 	if s.sent+s.unknown == 0 {
 		return err
@@ -140,8 +141,8 @@ func (s *sender) sendValues(ctx context.Context, values [][]byte) error {
 	return nil
 }
 
-// sendChunk sends a prefix of values. It leaves a blocked or rejected value to sendOne, which waits or
-// reports the reason.
+// sendChunk sends a prefix of values. It stops at a value that blocks or is rejected. That value is left
+// to sendOne, which waits or reports the reason.
 func (s *sender) sendChunk(ctx context.Context, values [][]byte) error {
 	chunkCtx, interrupt := context.WithCancel(ctx)
 	began := time.Now()
@@ -190,13 +191,14 @@ func (s *sender) sendOne(ctx context.Context, v []byte) error {
 	return app.WithMismatchHint(err, "channel", s.name)
 }
 
-// obstacle returns the reason for a message about waiting, and clears the progress line for that message.
+// obstacle returns why the send is blocked. It also clears the progress line, because the caller is about
+// to print that reason.
 func (s *sender) obstacle(ctx context.Context) string {
 	s.progress.End()
 	return sendBlockedText(ctx, s.client, s.name)
 }
 
-// sendBlockedText returns why a sender has to wait, or "" if the cluster does not answer.
+// sendBlockedText returns why a sender has to wait, or "" if the cluster does not respond.
 func sendBlockedText(ctx context.Context, c *client.Client, name string) string {
 	d, err := c.Describe(ctx, client.KindChan, name)
 	switch {

@@ -14,7 +14,7 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// waitFlags are the flags -n and -w of commands that wait, but run no command.
+// waitFlags holds the -n and -w flags of commands that block but run no child process.
 type waitFlags struct {
 	nonblock bool
 	wait     app.Duration
@@ -30,13 +30,13 @@ func (f *waitFlags) validate(cmd *cobra.Command) error {
 		if f.nonblock {
 			return app.UsageError(cmd, "-n and -w cannot be combined")
 		}
-		f.nonblock = f.wait == 0 // as flock(1) does
+		f.nonblock = f.wait == 0 // -w 0 means -n, as in flock(1)
 	}
 	return nil
 }
 
-// selectCase waits until c is ready, as long as the flags allow. If the wait takes long, it tells the
-// user what obstacle returns: why c is not ready, or "" if the cluster does not answer.
+// selectCase waits until c is ready, for as long as the flags allow. During a long wait, it prints the
+// result of obstacle, which returns why c is not ready, or "" if the cluster does not respond.
 func (f *waitFlags) selectCase(ctx context.Context, a *app.App, session *client.Client, c client.Case, obstacle func(context.Context) string, action string) error {
 	cases := []client.Case{c}
 	switch {
@@ -74,13 +74,13 @@ func (f *waitFlags) selectCase(ctx context.Context, a *app.App, session *client.
 	return f.gaveUp(ctx, a, session, obstacle, action)
 }
 
-// gaveUp returns the failure for an expired -w. It reports a timeout only if the cluster is available,
-// so that scripts do not mistake an outage for an empty or full channel.
+// gaveUp returns the failure to report when -w expires. It reports a timeout only if the cluster is
+// available, so that scripts do not mistake an outage for an empty or full channel.
 func (f *waitFlags) gaveUp(ctx context.Context, a *app.App, session *client.Client, obstacle func(context.Context) string, action string) error {
 	ctx, cancel := a.WithLeaderChangeTimeout(ctx)
 	defer cancel()
 	reason := obstacle(ctx)
-	if reason == "" { // the user might merely lack the read permission
+	if reason == "" { // not necessarily an outage: the user might lack read permission
 		if err := app.AwaitCluster(ctx, session); err != nil {
 			fail := app.AsFailure(app.SessionError(action, err))
 			fail.Reason = f.gaveUpText(fail.Reason)

@@ -157,7 +157,7 @@ Exit codes:
 	return cmd
 }
 
-// parseGroupCount returns N of the arguments NAME [N], which is 1 if it is missing.
+// parseGroupCount parses the arguments NAME [N] and returns N, which defaults to 1.
 func parseGroupCount(cmd *cobra.Command, args []string) (int, error) {
 	if args[0] == "" {
 		return 0, app.UsageError(cmd, "NAME is empty")

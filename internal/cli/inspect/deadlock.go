@@ -13,14 +13,15 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// The wait graph has only the dependencies that calls declare, and the cluster refuses their cycles. This file tells
-// of the other cycles, from the same answer as the console and top.
+// The wait graph contains only the dependencies that calls declare, and the cluster rejects calls that
+// would form a cycle in it. This file reports all other cycles, using the same GetContention response as
+// the console and top.
 
-// A contention is the graph of clients and objects of one node. Its zero value is empty.
+// A contention is one node's graph of clients and objects. The zero value is an empty graph.
 type contention struct{ *coordv1.GetContentionResponse }
 
-// fetchContention returns the widest graph around an object that the user may read, or that of all objects if name
-// is empty. The graph is empty if no node answers.
+// fetchContention returns the widest graph around the named object that the user may read. If name is
+// empty, it returns the graph of all objects. The graph is empty if no node responds.
 func fetchContention(ctx context.Context, n *app.Nodes, action string, kind coordv1.Kind, name string) (c contention) {
 	scopes := []*coordv1.GetContentionRequest{{}}
 	if team, _, ok := strings.Cut(name, "/"); ok {
@@ -41,7 +42,7 @@ func fetchContention(ctx context.Context, n *app.Nodes, action string, kind coor
 			if hasIt || c.GetContentionResponse == nil {
 				c = found
 			}
-			if hasIt || r.GetCycles() == 0 || r.GetContended() == int64(len(r.GetObjects())) { // a narrower graph tells no more
+			if hasIt || r.GetCycles() == 0 || r.GetContended() == int64(len(r.GetObjects())) { // a narrower graph would add nothing
 				return err
 			}
 		}
@@ -50,7 +51,7 @@ func fetchContention(ctx context.Context, n *app.Nodes, action string, kind coor
 	return c
 }
 
-// index returns the number of an object in the graph, or -1.
+// index returns an object's index in the graph, or -1.
 func (c contention) index(kind coordv1.Kind, name string) int32 {
 	return int32(slices.IndexFunc(c.GetObjects(), func(o *coordv1.ContendedObject) bool { return o.GetKind() == kind && o.GetName() == name }))
 }
@@ -75,7 +76,7 @@ func (c contention) deadlocks() (all []deadlock) {
 	return all
 }
 
-// calls returns the holds of the cycle, or its waits.
+// calls returns the cycle's holds if holds is true, and its waits otherwise.
 func (d deadlock) calls(holds bool) []*coordv1.ContentionEdge {
 	return d.edges(func(e *coordv1.ContentionEdge) bool { return e.GetCycle() == d.cycle && e.GetHolds() == holds })
 }
@@ -114,8 +115,8 @@ func (d deadlock) waits() (all []deadlockWait) {
 	return all
 }
 
-// release returns a command line that takes one hold of the cycle away, if possible of the object with this index.
-// It returns "" if the graph has no such hold.
+// release returns a command line that revokes one hold in the cycle, preferably a hold on the object with
+// the given index. It returns "" if the graph contains none of the cycle's holds.
 func (d deadlock) release(a *app.App, object int32) string {
 	holds := d.calls(true)
 	if len(holds) == 0 {
@@ -129,7 +130,7 @@ func (d deadlock) release(a *app.App, object int32) string {
 	return e.unlockCommandLine(on.GetKind(), on.GetName(), h.GetSessionId())
 }
 
-// note describes the deadlock below a graph.
+// note returns a description of the deadlock, to be printed below a graph.
 func (d deadlock) note(a *app.App) string {
 	s := "DEADLOCK: these clients are waiting for each other in a cycle and will remain blocked unless a call times out or another thread releases a hold"
 	for _, w := range d.waits() {
@@ -141,7 +142,7 @@ func (d deadlock) note(a *app.App) string {
 	return s
 }
 
-// addDeadlock says how a deadlock concerns an object, and how to end it.
+// addDeadlock explains how a deadlock affects an object, and how to resolve it.
 func (e *explainer) addDeadlock(x *explanation, of *coordv1.Description, d *deadlock) {
 	object := d.index(of.GetKind(), of.GetName())
 	if slices.ContainsFunc(d.calls(false), func(e *coordv1.ContentionEdge) bool { return e.GetObject() == object }) {

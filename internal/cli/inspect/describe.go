@@ -69,7 +69,7 @@ Exit codes: 0 success, 3 object not found.`,
 	return cmd
 }
 
-// A describer carries out describe.
+// A describer implements the describe command.
 type describer struct {
 	*app.App
 	resource app.Resource
@@ -112,7 +112,7 @@ func (d *describer) fetch(ctx context.Context) (desc *coordv1.Description, err e
 	return desc, err
 }
 
-// fetchPast fetches the last holds. Only the leader knows them, so there are none with --stale.
+// fetchPast fetches the object's recent holds. Only the leader knows them, so it returns none with --stale.
 func (d *describer) fetchPast(ctx context.Context) ([]*coordv1.PastHold, error) {
 	if d.stale {
 		return nil, nil
@@ -148,7 +148,7 @@ func (d *describer) display(ctx context.Context, revision uint64) (display, erro
 	return display{revision: desc.GetRevision(), json: newDescriptionJSON(desc, past), text: d.tables(desc, past)}, err
 }
 
-// print prints the object in the format of -o.
+// print prints the object in the format selected by -o.
 func (d *describer) print(desc *coordv1.Description, past []*coordv1.PastHold) error {
 	if d.Output == app.FormatJSON {
 		return d.PrintResult(newDescriptionJSON(desc, past), nil)
@@ -165,7 +165,7 @@ func (d *describer) tables(desc *coordv1.Description, past []*coordv1.PastHold) 
 	return b.String()
 }
 
-// writeObject writes the state of an object, with a table of its holders and one of its waiters.
+// writeObject writes an object's state, followed by tables of its holders and waiters.
 func (d *describer) writeObject(b *bytes.Buffer, desc *coordv1.Description) {
 	fmt.Fprintf(b, "%s %s: %s\n", humanize.Kind(desc.GetKind()), humanize.QuoteFull(desc.GetName()), humanize.State(desc))
 	if d.stale {
@@ -194,7 +194,7 @@ func (d *describer) writeObject(b *bytes.Buffer, desc *coordv1.Description) {
 	}
 }
 
-// writeTable writes a table after an empty line, without its empty columns.
+// writeTable writes a blank line and then the table, omitting empty columns.
 func (d *describer) writeTable(b *bytes.Buffer, t *pagedTable) {
 	b.WriteByte('\n')
 	t.dropEmpty()
@@ -254,7 +254,7 @@ func slotsText(slots []*coordv1.SlotRange) string {
 	return strings.Join(all, ",")
 }
 
-// countCell returns n for a column that applies only to some kinds.
+// countCell formats n for a column that applies only to some kinds, or returns "-" if it does not apply.
 func countCell(n int64, applies bool) string {
 	if !applies {
 		return "-"
@@ -262,7 +262,7 @@ func countCell(n int64, applies bool) string {
 	return strconv.FormatInt(n, 10)
 }
 
-// writeHistory writes a table of the last holds.
+// writeHistory writes a table of the recent holds.
 func (d *describer) writeHistory(b *bytes.Buffer, past []*coordv1.PastHold) {
 	if len(past) == 0 && !app.HasHolds(d.resource.Kind) {
 		return
@@ -285,12 +285,12 @@ func (d *describer) writeHistory(b *bytes.Buffer, past []*coordv1.PastHold) {
 	d.writeTable(b, t)
 }
 
-// partyCell names a holder or a waiter in a table. Its principal is never cut off.
+// partyCell formats a holder or waiter for a table cell. The principal is never truncated.
 func partyCell(a *app.App, p *coordv1.Party) string {
 	return a.ShortenText(humanize.Process(p.GetSessionId(), p.GetWho(), p.GetNote(), p.GetRedis())) + humanize.As(p.GetWho())
 }
 
-// clientCell is partyCell for past holds and changes.
+// clientCell is like partyCell, but for past holds and changes.
 func clientCell(a *app.App, session uint64, who *coordv1.Who, note string) string {
 	return partyCell(a, &coordv1.Party{SessionId: session, Who: who, Note: note, Redis: humanize.LooksLikeRedis(who)})
 }

@@ -9,8 +9,9 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// descriptionJSON is an object in JSON. Here and in the other JSON types, ids, tokens, indexes and
-// revisions are strings, so that no program rounds them. Durations have the format of Go.
+// descriptionJSON is the JSON representation of an object. Here and in the other JSON types, IDs, tokens,
+// indexes and revisions are encoded as strings, so that parsers cannot round them. Durations use Go's
+// format.
 type descriptionJSON struct {
 	Kind     string         `json:"kind"`
 	Name     string         `json:"name"`
@@ -24,7 +25,7 @@ type descriptionJSON struct {
 	State    string         `json:"state,omitempty"`
 	Holders  []*partyJSON   `json:"holders"`
 	Waiters  []*partyJSON   `json:"waiters"` // in order, at most 100
-	Waiting  int64          `json:"waiting"` // number of all waiters
+	Waiting  int64          `json:"waiting"` // total number of waiters
 	Past     []pastHoldJSON `json:"past,omitempty"`
 
 	Bucket      *bucketJSON          `json:"bucket,omitempty"`   // of a limiter
@@ -33,7 +34,7 @@ type descriptionJSON struct {
 	Delayed     int64                `json:"delayed,omitempty"`      // elements, included in Held
 	SetAside    int64                `json:"set_aside,omitempty"`    // elements, included in Held
 	DeadLetters []app.DeadLetterJSON `json:"dead_letters,omitempty"` // among the first 10 elements
-	DueIn       string               `json:"due_in,omitempty"`       // until a once expires, or the next delayed element is due
+	DueIn       string               `json:"due_in,omitempty"`       // time until a once expires, or the next delayed element is due
 }
 
 type pastHoldJSON struct {
@@ -100,18 +101,18 @@ type partyJSON struct {
 	Token     string            `json:"token,omitempty"`
 	Shared    bool              `json:"shared,omitempty"`
 
-	Delegated bool `json:"delegated,omitempty"` // perhaps unlocked, see client.WithDelegation
+	Delegated bool `json:"delegated,omitempty"` // the program may already have unlocked it; see client.WithDelegation
 	Redis     bool `json:"redis,omitempty"`
-	Polling   bool `json:"polling,omitempty"` // a Redis client with a place; as a holder, it gets the lock with its next try
-	Revoked   bool `json:"revoked,omitempty"` // by an operator; its client has not given the hold back yet
+	Polling   bool `json:"polling,omitempty"` // a queued Redis client; if listed as a holder, its next attempt gets the lock
+	Revoked   bool `json:"revoked,omitempty"` // revoked by an operator, but not yet released by its client
 
 	Count    int64  `json:"count"`
 	For      string `json:"for"`
 	Priority int32  `json:"priority,omitempty"`
 	Renewed  string `json:"renewed_ago"`
-	TTL      string `json:"ttl,omitempty"` // this and Left are missing for a key without a TTL, and for a place that waits
+	TTL      string `json:"ttl,omitempty"` // TTL and Left are omitted for a Redis key without a TTL, and for a waiting Redis client
 	Left     string `json:"lease_left,omitempty"`
-	Delayed  string `json:"lock_delay_left,omitempty"` // also the rest of a minimum hold
+	Delayed  string `json:"lock_delay_left,omitempty"` // remaining lock-delay or minimum hold
 	TraceID  string `json:"trace_id,omitempty"`
 
 	Group string  `json:"group,omitempty"`

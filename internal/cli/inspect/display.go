@@ -24,8 +24,9 @@ type display struct {
 	json     any
 	text     string
 
-	// state is the content without times. It is set if the content can change without a change that the watch
-	// reports. Such a display is fetched at each heartbeat too, and printed if its state is new.
+	// state summarizes the content, excluding times. It is set only if the content can change without the
+	// watch reporting a change. Such a display is also fetched on each heartbeat, and printed if its state
+	// has changed.
 	state string
 }
 

@@ -74,11 +74,11 @@ exist and has no recent history.`,
 	return cmd
 }
 
-// An explainer carries out explain.
+// An explainer implements the explain command.
 type explainer struct {
 	*app.App
 	resources []app.Resource // kinds in which the name is looked up
-	shards    bool           // the name is that of a set of shards instead
+	shards    bool           // name refers to a shard set rather than an object
 	name      string
 	action    string
 	nodes     *app.Nodes
@@ -119,7 +119,7 @@ func (e *explainer) display(ctx context.Context, revision uint64) (display, erro
 	return display{revision: max(revision, x.desc.GetRevision()), json: x, text: e.text(x)}, nil
 }
 
-// text returns the explanation for people.
+// text returns the explanation in human-readable form.
 func (e *explainer) text(x *explanation) string {
 	s := strings.Join(x.Sentences, "\n") + "\n" + membersTable(x.set)
 	if e.Output != app.FormatWide || x.desc == nil {
@@ -130,7 +130,7 @@ func (e *explainer) text(x *explanation) string {
 	return s + "\n" + b.String()
 }
 
-// find looks the name up. session allows it to be the id of a session.
+// find looks up e.name and explains what it finds. If session is true, the name may also be a session ID.
 func (e *explainer) find(ctx context.Context, session bool) (*explanation, error) {
 	if e.shards {
 		return e.findShards(ctx)
@@ -191,7 +191,8 @@ func (e *explainer) fetchGraphs(ctx context.Context, d *coordv1.Description) (wa
 	return waits, graph
 }
 
-// explainAbsent explains an object that nobody holds or waits for, by its last hold, or a session.
+// explainAbsent handles a name that matches no current object. It explains the session with that ID or, if
+// the name is not a session ID, the object's last hold.
 func (e *explainer) explainAbsent(ctx context.Context, session bool) (*explanation, error) {
 	id, err := humanize.ParseSessionID(e.name)
 	switch {
@@ -217,8 +218,7 @@ func (e *explainer) explainAbsent(ctx context.Context, session bool) (*explanati
 	return e.explainFree(kind, []*coordv1.PastHold{last}), nil
 }
 
-// explainFree explains an object that nobody holds or waits for. past has its last hold, if that is
-// known.
+// explainFree explains an object that has no holders or waiters. past contains its last hold, if known.
 func (e *explainer) explainFree(r app.Resource, past []*coordv1.PastHold) *explanation {
 	d := &coordv1.Description{Kind: r.Kind, Name: e.name}
 	x := &explanation{Object: new(newDescriptionJSON(d, past))}
@@ -281,7 +281,8 @@ func (e *explainer) explainSession(s *coordv1.Session) *explanation {
 	return x
 }
 
-// revokeCommand returns the command line that revokes a session, with the connection flags of this one.
+// revokeCommand returns the command line that revokes a session, including this invocation's connection
+// flags.
 func (e *explainer) revokeCommand(session uint64) string {
 	return e.CommandPrefix() + "session revoke " + humanize.SessionID(session)
 }

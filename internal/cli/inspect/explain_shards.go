@@ -14,7 +14,7 @@ import (
 	"coordd.dev/internal/shell"
 )
 
-// findShards carries out explain shards NAME, which takes the user's word that the semaphore is a set.
+// findShards implements "explain shards NAME". It trusts the user that the semaphore is a shard set.
 func (e *explainer) findShards(ctx context.Context) (*explanation, error) {
 	r, err := e.fetch(ctx, app.Resource{Kind: coordv1.Kind_KIND_SEMAPHORE})
 	if err != nil && !isNotFound(err) && !isRefused(err) {
@@ -33,7 +33,7 @@ func (e *explainer) findShards(ctx context.Context) (*explanation, error) {
 	return nil, &app.Failure{Action: e.action, Reason: "there is no such shard set", Hint: "shard sets are stored as semaphores; to list them, run: coordctl get semaphores", Code: app.ExitNotFound}
 }
 
-// asShards explains an object as a set of shards. It returns nil if the object is none.
+// asShards explains an object as a shard set. It returns nil if the object is not one.
 func (e *explainer) asShards(ctx context.Context, d *coordv1.Description) (*explanation, error) {
 	parts := humanize.ShardParts{Name: e.name, Semaphore: d}
 	if d.GetKind() != coordv1.Kind_KIND_SEMAPHORE || !parts.InUse() && !e.nodeKnowsSet(ctx) {
@@ -45,7 +45,8 @@ func (e *explainer) asShards(ctx context.Context, d *coordv1.Description) (*expl
 	return explainShards(parts), nil
 }
 
-// nodeKnowsSet reports whether a node remembers that a semaphore without workers is a set. Older nodes do not.
+// nodeKnowsSet reports whether a node remembers that the semaphore is a shard set, even though it
+// currently has no workers. Older nodes do not track this.
 func (e *explainer) nodeKnowsSet(ctx context.Context) (known bool) {
 	_ = e.nodes.Call(ctx, e.action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		r, err := coordv1.NewOverviewServiceClient(conn).GetObject(ctx,
@@ -56,7 +57,7 @@ func (e *explainer) nodeKnowsSet(ctx context.Context) (known bool) {
 	return known
 }
 
-// listShards adds the elections to the parts of a set.
+// listShards fetches the shard set's elections and stores them in parts.
 func (e *explainer) listShards(ctx context.Context, parts *humanize.ShardParts) (err error) {
 	parts.Elections, err = e.nodes.ListShards(ctx, e.action, e.name)
 	if parts.ElectionsHidden = isRefused(err); parts.ElectionsHidden {
@@ -70,7 +71,7 @@ func isRefused(err error) bool {
 	return ok && f.Code == app.ExitRefused
 }
 
-// explainShards returns nil if the parts cannot be a set.
+// explainShards explains a shard set. It returns nil if parts cannot form one.
 func explainShards(parts humanize.ShardParts) *explanation {
 	s := humanize.NewShardSet(parts)
 	if s == nil {
@@ -87,7 +88,8 @@ func explainShards(parts humanize.ShardParts) *explanation {
 	return x
 }
 
-// membersTable returns the members of a set after an empty line, or "" if there are none. s may be nil.
+// membersTable returns a blank line followed by a table of the set's members, or "" if there are none. s
+// may be nil.
 func membersTable(s *humanize.ShardSet) string {
 	if s == nil || len(s.Members) == 0 {
 		return ""
@@ -99,8 +101,8 @@ func membersTable(s *humanize.ShardSet) string {
 	return "\n" + b.String()
 }
 
-// addSet points from the semaphore of a set, or from one of its elections, to the set. It reports whether the
-// object is such a part.
+// addSet adds a sentence that refers the user to the shard set, if the object is the set's semaphore or
+// one of its elections. It reports whether the object belongs to a set.
 func (e *explainer) addSet(x *explanation, d *coordv1.Description, past []*coordv1.PastHold) bool {
 	command := e.CommandPrefix() + "explain shards "
 	if set, shard, n := humanize.ShardOfObject(d, past); n > 0 {
@@ -113,7 +115,8 @@ func (e *explainer) addSet(x *explanation, d *coordv1.Description, past []*coord
 	return x.PartOf != ""
 }
 
-// watchShards carries out explain shards NAME -w. It follows the owners, or the workers if it may not read these.
+// watchShards implements "explain shards NAME -w". It watches the shards' owners or, if the user may not
+// read those, the set's workers.
 func (e *explainer) watchShards(ctx context.Context) error {
 	var parts humanize.ShardParts
 	if err := e.listShards(ctx, &parts); err != nil {

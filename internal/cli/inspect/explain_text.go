@@ -11,7 +11,7 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// maxHoldersExplained is how many holders get sentences of their own.
+// maxHoldersExplained is the maximum number of holders that are described individually.
 const maxHoldersExplained = 3
 
 // explain builds the explanation for an existing object. Either graph may be nil.
@@ -143,7 +143,7 @@ func (x *explanation) addHolders(d *coordv1.Description, findings []humanize.Fin
 	}
 }
 
-// addNote says why a native client holds the object.
+// addNote adds the note in which a non-Redis client says why it holds the object.
 func (x *explanation) addNote(p *coordv1.Party) {
 	if note := p.GetNote(); note != "" {
 		x.addf("The holder's note: %s.", strings.TrimSuffix(humanize.Sanitize(note), "."))
@@ -155,7 +155,7 @@ func (x *explanation) addNote(p *coordv1.Party) {
 	}
 }
 
-// addQueue says who waits.
+// addQueue describes the waiters.
 func (x *explanation) addQueue(d *coordv1.Description) {
 	n := d.GetWaiting()
 	switch {
@@ -165,7 +165,7 @@ func (x *explanation) addQueue(d *coordv1.Description) {
 	case n == 0:
 		x.addf("Nobody is waiting.")
 		return
-	case len(d.GetWaiters()) == 0: // their notes and values are too long for one answer
+	case len(d.GetWaiters()) == 0: // the waiters' notes and values are too large for one response
 		x.addf("%s waiting.", clientsAre(int(n)))
 		return
 	case d.GetKind() == coordv1.Kind_KIND_CHAN:
@@ -228,7 +228,7 @@ func (x *explanation) addFirstWaiter(n int, toDo string, first *coordv1.Party, w
 
 func clientsAre(n int) string { return humanize.Plural(n, "client") + " " + app.IsAre(n) }
 
-// addForecast says how long waits may take, judged by the last holds.
+// addForecast estimates the wait times from recent holds.
 func (x *explanation) addForecast(r *coordv1.ExplainObjectResponse) {
 	if r.GetHoldTimes() != nil && x.PartOf == "" {
 		x.addHoldTimes(r.GetHoldTimes())
@@ -244,7 +244,8 @@ func (x *explanation) addForecast(r *coordv1.ExplainObjectResponse) {
 	}
 }
 
-// expectedWaitsText says when the first waiter, the last one and a new one will do what verb says.
+// expectedWaitsText describes the expected waits of the first waiter, the last waiter and a new waiter.
+// verb says what happens when a wait ends, such as "acquires it".
 func expectedWaitsText(r *coordv1.ExplainObjectResponse, verb string) string {
 	var all []string
 	waits := r.GetExpectedWaits()
@@ -267,7 +268,7 @@ func (x *explanation) addHoldTimes(t *coordv1.HoldTimes) {
 		humanize.Duration(t.GetMedian().AsDuration()), humanize.Duration(t.GetP90().AsDuration()), humanize.Duration(t.GetLongest().AsDuration()))
 }
 
-// overdue reports whether all present holds are longer than 90% of the last ones.
+// overdue reports whether every current hold has lasted longer than the 90th percentile of recent holds.
 func overdue(r *coordv1.ExplainObjectResponse) bool {
 	for _, p := range r.GetDescription().GetHolders() {
 		if p.GetDelayed() != nil || p.GetPolling() || p.GetFor().AsDuration() <= r.GetHoldTimes().GetP90().AsDuration() {

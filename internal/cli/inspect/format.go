@@ -15,7 +15,7 @@ func capitalize(s string) string {
 	return strings.ToUpper(s[:1]) + s[1:]
 }
 
-// formatNonZero returns n, or "" for 0, which JSON leaves out.
+// formatNonZero formats n. For 0 it returns "", which the JSON output omits.
 func formatNonZero(n uint64) string {
 	if n == 0 {
 		return ""
@@ -25,7 +25,7 @@ func formatNonZero(n uint64) string {
 
 func formatMillis(d time.Duration) string { return d.Round(time.Millisecond).String() }
 
-// clockTime returns a local time for people, with the date if it is not recent.
+// clockTime formats t in local time, and includes the date unless t is recent.
 func clockTime(t time.Time) string {
 	t = t.Local()
 	if time.Since(t) < 20*time.Hour {
@@ -42,12 +42,12 @@ func stateName(s coordv1.ObjectState) string {
 	return enumName(s.String(), "OBJECT_STATE_")
 }
 
-// grantedInTurn reports whether the next waiter gets an object when a hold of it ends. explain can
-// estimate waits only for such kinds.
+// grantedInTurn reports whether objects of kind k pass to the next waiter when a hold ends. The explain
+// command can estimate waits only for these kinds.
 func grantedInTurn(k coordv1.Kind) bool {
 	return k == coordv1.Kind_KIND_LOCK || k == coordv1.Kind_KIND_SEMAPHORE || k == coordv1.Kind_KIND_ELECTION
 }
 
-// enumName returns the name of a protobuf enum value for JSON. A value that only newer nodes know is a
-// number.
+// enumName returns the name of a protobuf enum value for JSON. A value that only newer nodes know appears
+// as a number.
 func enumName(name, prefix string) string { return strings.ToLower(strings.TrimPrefix(name, prefix)) }

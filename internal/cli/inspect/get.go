@@ -17,8 +17,8 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// pageSize is how many objects one call lists. coordctl keeps no more than one page, however long the
-// list is.
+// pageSize is the number of objects to fetch per call. coordctl keeps only one page in memory, however
+// long the list is.
 const pageSize = 500
 
 func getCommand(a *app.App) *cobra.Command {
@@ -86,7 +86,7 @@ Exit codes: 0 success (even if the list is empty), 3 NAME not found.`,
 	return cmd
 }
 
-// A getter carries out get, except for --graph.
+// A getter implements the get command, except for --graph.
 type getter struct {
 	*app.App
 	resources []app.Resource
@@ -127,8 +127,8 @@ func (g *getter) run(ctx context.Context, watch bool) (err error) {
 	return t.flush()
 }
 
-// printJSON writes one JSON document page by page. If a page fails, the document ends in the middle,
-// and the exit code says so.
+// printJSON writes one JSON document, page by page. If a page fails, the document is left incomplete, and
+// the exit code reports the failure.
 func (g *getter) printJSON(ctx context.Context) error {
 	n, index := 0, uint64(0)
 	err := g.eachPage(ctx, func(page []*coordv1.ObjectSummary, at uint64) error {
@@ -156,7 +156,7 @@ func (g *getter) printJSON(ctx context.Context) error {
 	return g.PrintText("\n  ],\n  \"index\": \"" + strconv.FormatUint(index, 10) + "\"\n}\n")
 }
 
-// eachPage calls each for every page of the list, one kind after the other.
+// eachPage calls the callback for every page of the list, one kind at a time.
 func (g *getter) eachPage(ctx context.Context, each func(page []*coordv1.ObjectSummary, index uint64) error) error {
 	for _, t := range g.resources {
 		req := &coordv1.ListObjectsRequest{Kind: t.Kind, Prefix: g.names.Text, PageSize: pageSize}
@@ -186,8 +186,8 @@ func (g *getter) eachPage(ctx context.Context, each func(page []*coordv1.ObjectS
 	return nil
 }
 
-// notFoundFailure returns the failure that no object has a name. If there are similar names, it
-// suggests them.
+// notFoundFailure returns the failure to report when no object has the given name. It suggests similar
+// names, if there are any.
 func notFoundFailure(ctx context.Context, n *app.Nodes, action, name string, resources []app.Resource) *app.Failure {
 	f := &app.Failure{Action: action, Reason: "nobody holds it or is waiting for it", Hint: "see coordctl get " + resources[0].Plural, Code: app.ExitNotFound}
 	if len(resources) == 1 && !grantedInTurn(resources[0].Kind) {
@@ -200,7 +200,7 @@ func notFoundFailure(ctx context.Context, n *app.Nodes, action, name string, res
 	for _, t := range resources {
 		page, err := n.ListObjects(ctx, action, &coordv1.ListObjectsRequest{Kind: t.Kind, Prefix: searchPrefix(name), PageSize: maxNamesCompared})
 		if err != nil {
-			break // the suggestion is only a help
+			break // suggestions are best effort
 		}
 		for _, o := range page.GetObjects() {
 			names = append(names, o.GetName())
@@ -215,20 +215,20 @@ func notFoundFailure(ctx context.Context, n *app.Nodes, action, name string, res
 // maxNamesCompared is how many names of a kind notFoundFailure looks at.
 const maxNamesCompared = 1_000
 
-// isNotFound reports whether a node answered that an object does not exist.
+// isNotFound reports whether err means that an object does not exist.
 func isNotFound(err error) bool {
 	f, ok := errors.AsType[*app.Failure](err)
 	return ok && f.Code == app.ExitNotFound
 }
 
-// maySkip reports whether a search across all kinds can ignore an error from listing resource t. The
-// error can be ignored only if the cluster refused to list limiters. This keeps "coordctl get all"
+// maySkip reports whether a search across all kinds can ignore an error from listing resource t. The error
+// can be ignored only if the cluster rejected a request to list limiters. This keeps "coordctl get all"
 // working with nodes and credentials files that predate limiters.
 func maySkip(t app.Resource, searched []app.Resource, err error) bool {
 	return isRefused(err) && t.Kind == coordv1.Kind_KIND_LIMITER && len(searched) == len(app.ObjectResources())
 }
 
-// searchPrefix returns the start of a name, which notFoundFailure takes to be typed correctly.
+// searchPrefix returns the first few characters of name, which notFoundFailure assumes are spelled correctly.
 func searchPrefix(name string) string {
 	runes := []rune(name)
 	return string(runes[:min((len(runes)+1)/2, 3)])
@@ -276,7 +276,7 @@ func newObjectTable(a *app.App, resources []app.Resource) *objectTable {
 	return t
 }
 
-// addPage adds a row for each object. It writes the rows when there are enough for a page.
+// addPage adds one row per object, and flushes the table once it holds a full page.
 func (t *objectTable) addPage(objects []*coordv1.ObjectSummary) error {
 	for _, o := range objects {
 		t.addObject(o)
@@ -291,7 +291,8 @@ func (t *objectTable) addHeader() {
 	t.addCells("KIND", "NAME", "HOLDER", "HELD", "WAITING", "PERMITS", "CONTENT", []string{"SESSION", "TOKEN", "TTL", "RENEWED", "VALUE", "NOTE"})
 }
 
-// addCells adds a row with the columns that this table has. wide are the columns of -o wide.
+// addCells adds a row, keeping only the columns that this table shows. wide holds the extra cells for -o
+// wide.
 func (t *objectTable) addCells(kind, name, holder, held, waiting, permits, content string, wide []string) {
 	cells := []string{name, holder, held, waiting}
 	if t.showKinds {
@@ -335,7 +336,7 @@ func (t *objectTable) addObject(o *coordv1.ObjectSummary) {
 	t.addCells(humanize.Kind(o.GetKind()), t.app.ShortenName(o.GetName()), holder, held, strconv.FormatInt(o.GetWaiting(), 10), permits, humanize.Contents(o), wide)
 }
 
-// holderText names h, one of n holders.
+// holderText describes h, which is one of an object's n holders.
 func holderText(a *app.App, h *coordv1.Party, n int64) string {
 	s := partyCell(a, h)
 	if h.GetDelayed() != nil {
@@ -350,5 +351,5 @@ func holderText(a *app.App, h *coordv1.Party, n int64) string {
 	return s
 }
 
-// maxCountedHolders is the number of holders to which a node counts in a list.
+// maxCountedHolders is the number at which a node stops counting an object's holders in a listing.
 const maxCountedHolders = 100

@@ -14,10 +14,10 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// maxGraphEdges is how many edges of the graph a node returns.
+// maxGraphEdges is the maximum number of wait graph edges to request from a node.
 const maxGraphEdges = 4_096
 
-// graphCommand carries out get --graph.
+// graphCommand implements "get --graph".
 func graphCommand(a *app.App, cmd *cobra.Command, args []string, watch bool) error {
 	g := &graphPrinter{App: a, req: &coordv1.GetWaitGraphRequest{Limit: maxGraphEdges}, action: strings.Join(append([]string{"get --graph"}, humanize.QuoteAll(args)...), " ")}
 	switch {
@@ -55,7 +55,7 @@ func graphCommand(a *app.App, cmd *cobra.Command, args []string, watch bool) err
 	return g.print(r)
 }
 
-// fetchWaitGraph fetches the graph of waits.
+// fetchWaitGraph fetches the wait graph.
 func fetchWaitGraph(ctx context.Context, n *app.Nodes, action string, req *coordv1.GetWaitGraphRequest) (r *coordv1.GetWaitGraphResponse, err error) {
 	err = n.Call(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		r, err = coordv1.NewInspectServiceClient(conn).GetWaitGraph(ctx, req)
@@ -64,7 +64,7 @@ func fetchWaitGraph(ctx context.Context, n *app.Nodes, action string, req *coord
 	return r, err
 }
 
-// A graphPrinter prints a graph of waits.
+// A graphPrinter prints a wait graph.
 type graphPrinter struct {
 	*app.App
 	req       *coordv1.GetWaitGraphRequest
@@ -87,10 +87,10 @@ func fromOf(e *coordv1.WaitGraphEdge) callID { return callID{e.GetFromSessionId(
 
 func toOf(e *coordv1.WaitGraphEdge) callID { return callID{e.GetToSessionId(), e.GetToSeq()} }
 
-// A waitGraph finds the calls and edges of an answer.
+// A waitGraph indexes the calls and edges of a GetWaitGraph response.
 type waitGraph struct {
 	calls map[callID]*coordv1.WaitGraphCall
-	from  map[callID][]*coordv1.WaitGraphEdge // edges by their start
+	from  map[callID][]*coordv1.WaitGraphEdge // outgoing edges of each call
 }
 
 func newWaitGraph(r *coordv1.GetWaitGraphResponse) waitGraph {
@@ -104,7 +104,7 @@ func newWaitGraph(r *coordv1.GetWaitGraphResponse) waitGraph {
 	return g
 }
 
-// print prints the graph in the format of -o.
+// print prints the graph in the format selected by -o.
 func (g *graphPrinter) print(r *coordv1.GetWaitGraphResponse) error {
 	v, notes := newGraphJSON(r), graphNotes(r)
 	for _, d := range g.deadlocks {
@@ -132,7 +132,7 @@ func (g *graphPrinter) print(r *coordv1.GetWaitGraphResponse) error {
 	return g.PrintText(b.String())
 }
 
-// writeWait writes a call that waits, and below it what it waits for.
+// writeWait writes a line for a waiting call, followed by the calls that it is waiting for.
 func (g *graphPrinter) writeWait(b *strings.Builder, graph waitGraph, c *coordv1.WaitGraphCall) {
 	fmt.Fprintf(b, "%s has waited %s for ", partyCell(g.App, c.GetParty()), humanize.Duration(c.GetParty().GetFor().AsDuration()))
 	for _, o := range c.GetObjects() {
@@ -156,7 +156,7 @@ func (g *graphPrinter) writeWait(b *strings.Builder, graph waitGraph, c *coordv1
 	}
 }
 
-// graphNotes returns what the graph does not show.
+// graphNotes returns notes about anything that the graph omits.
 func graphNotes(r *coordv1.GetWaitGraphResponse) (notes []string) {
 	if r.GetCut() {
 		notes = append(notes, "the graph is too large to be shown in full: specify a single object")
@@ -167,7 +167,7 @@ func graphNotes(r *coordv1.GetWaitGraphResponse) (notes []string) {
 	return notes
 }
 
-// objectText names an object, and the line of the program that asked for it, if it is known.
+// objectText formats an object's kind and name, along with the source location that requested it, if known.
 func objectText(r *coordv1.Ref) string {
 	s := humanize.Kind(r.GetKind()) + " " + humanize.Quote(r.GetName())
 	if at := r.GetSite(); at != "" && !app.IsOwnSite(at) {
@@ -184,7 +184,7 @@ func objectsText(refs []*coordv1.Ref) string {
 	return strings.Join(words, ", ")
 }
 
-// graphviz returns the graph in the language of Graphviz. Calls that wait are boxes, holds are
+// graphviz returns the graph in Graphviz's DOT language. Waiting calls are drawn as boxes, and holds as
 // ellipses.
 func graphviz(r *coordv1.GetWaitGraphResponse, notes []string) string {
 	var b strings.Builder
@@ -212,7 +212,7 @@ func graphviz(r *coordv1.GetWaitGraphResponse, notes []string) string {
 	return b.String()
 }
 
-// quoteDot quotes a string for Graphviz, which escapes less than Go.
+// quoteDot quotes a string for Graphviz, which supports fewer escape sequences than Go.
 func quoteDot(s string) string {
 	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`).Replace(s) + `"`
 }

@@ -11,7 +11,7 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// watch carries out get -w.
+// watch implements "get -w".
 func (g *getter) watch(ctx context.Context) error {
 	req := new(coordv1.WatchRequest)
 	if len(g.resources) == 1 {
@@ -113,7 +113,7 @@ func (g *getter) printChange(c *coordv1.ObjectChange) error {
 type changeJSON struct {
 	Type      string            `json:"type"`
 	Revision  string            `json:"revision,omitempty"`
-	Skipped   string            `json:"skipped,omitempty"` // how many changes were missed at most
+	Skipped   string            `json:"skipped,omitempty"` // upper bound on the number of missed changes
 	Kind      string            `json:"kind,omitempty"`
 	Name      string            `json:"name,omitempty"`
 	Session   string            `json:"session_id,omitempty"`
@@ -128,9 +128,9 @@ type changeJSON struct {
 	Waited    string            `json:"waited,omitempty"`
 	Held      string            `json:"held,omitempty"`
 	Reason    string            `json:"reason,omitempty"`
-	Key       *string           `json:"key,omitempty"`    // in a map
+	Key       *string           `json:"key,omitempty"`    // map key
 	Data      *app.BytesJSON    `json:"data,omitempty"`   // value of the key
-	Object    *objectJSON       `json:"object,omitempty"` // if the type is present
+	Object    *objectJSON       `json:"object,omitempty"` // set if Type is "present"
 }
 
 func newChangeJSON(c *coordv1.ObjectChange) changeJSON {
@@ -199,7 +199,8 @@ func changeText(a *app.App, c *coordv1.ObjectChange) string {
 	}
 }
 
-// delayText says why an object is not free although its holder has gone, or nothing if it is free.
+// delayText explains why an object is still unavailable after its hold has ended. It returns "" if the
+// object is free.
 func delayText(c *coordv1.ObjectChange) string {
 	switch r := c.GetEndReason(); {
 	case c.GetType() != coordv1.ChangeType_CHANGE_TYPE_DELAYED:
@@ -222,7 +223,8 @@ func resizeText(c *coordv1.ObjectChange) string {
 	}
 }
 
-// heldPart says which part of an object is held, if it is not the whole.
+// heldPart describes the part of an object that a hold covers, such as some permits. It returns "" if the
+// hold covers the whole object.
 func heldPart(c *coordv1.ObjectChange) string {
 	switch c.GetKind() {
 	case coordv1.Kind_KIND_SEMAPHORE:

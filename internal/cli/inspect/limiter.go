@@ -8,14 +8,14 @@ import (
 	"coordd.dev/internal/shell"
 )
 
-// This file has what get, describe and explain say about a limiter.
+// This file formats rate limiters for get, describe and explain.
 
 // bucketJSON is the state of a limiter.
 type bucketJSON struct {
-	Rate      string  `json:"rate"` // as --rate takes it
+	Rate      string  `json:"rate"` // in the syntax of --rate
 	PerSecond float64 `json:"per_second"`
 	Burst     int64   `json:"burst"`
-	Tokens    float64 `json:"tokens"` // less those that are waited for or reserved, so it may be negative
+	Tokens    float64 `json:"tokens"` // excludes reserved and awaited tokens, so it may be negative
 }
 
 func newBucketJSON(b *coordv1.TokenBucket, tokens float64) *bucketJSON {

@@ -10,10 +10,11 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// This file describes Redis clients. Their session stands for one key, or for one place in a queue. Nobody renews it,
-// and nothing tells its client that it was revoked.
+// This file formats Redis clients. A Redis client's session represents one key, or one place in a queue.
+// Such a session is never renewed, and its client is not notified if it is revoked.
 
-// leaseCell returns a time of the lease of a party for a table, or why there is none.
+// leaseCell formats d, the TTL or remaining time of p's lease, for a table cell. If p has no lease, the
+// cell says why.
 func leaseCell(p *coordv1.Party, d time.Duration) string {
 	switch {
 	case humanize.HasLease(p):
@@ -24,7 +25,7 @@ func leaseCell(p *coordv1.Party, d time.Duration) string {
 	return "no TTL"
 }
 
-// renewedCell returns the time since the last renewal for a table.
+// renewedCell formats the time since the last lease renewal for a table cell.
 func renewedCell(p *coordv1.Party) string {
 	if p.GetRedis() {
 		return "-"
@@ -47,8 +48,8 @@ func (e *explainer) addKeyAdvice(x *explanation, p *coordv1.Party) {
 	}
 }
 
-// isUnlisted reports whether the list of sessions leaves out a session, as it does those of Redis clients. It returns
-// false if the cluster does not answer within half of --timeout.
+// isUnlisted reports whether a session is missing from the session list, as the sessions of Redis clients
+// are. It returns false if the cluster does not respond within half of --timeout.
 func isUnlisted(ctx context.Context, a *app.App, action string, id uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(a.Timeout)/2)
 	defer cancel()

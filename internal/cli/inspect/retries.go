@@ -11,7 +11,7 @@ import (
 	"coordd.dev/internal/shell"
 )
 
-// This file has what describe and explain say about retry policies and dead letters.
+// This file formats retry policies and dead letters for describe and explain.
 
 type retryPolicyJSON struct {
 	MaxAttempts int64  `json:"max_attempts"` // 0: no limit
@@ -46,7 +46,7 @@ func (d *describer) writeRetries(b *bytes.Buffer, desc *coordv1.Description) {
 	d.writeTable(b, t)
 }
 
-// addRetries explains the retry policy of a channel, and its delayed and dead elements.
+// addRetries explains a channel's retry policy, delayed elements and dead letters.
 func (e *explainer) addRetries(x *explanation, d *coordv1.Description) {
 	name := shell.Operand(d.GetName())
 	if p := d.GetRetryPolicy(); p != nil {

@@ -101,7 +101,7 @@ type sessionJSON struct {
 	Revoked   bool              `json:"revoked"`
 }
 
-// listSessions prints the sessions whose id or name matches. An empty principal stands for all.
+// listSessions prints the sessions whose ID or name matches. An empty principal selects all principals.
 func listSessions(ctx context.Context, a *app.App, action, principal string, names app.NamePattern) error {
 	list, own, err := fetchSessions(ctx, a, action, principal)
 	if err != nil {
@@ -125,8 +125,9 @@ func listSessions(ctx context.Context, a *app.App, action, principal string, nam
 	}{strconv.FormatUint(list.GetIndex(), 10), sessions}, func(t *app.Table) { sessionRows(t, sessions, a.Output == app.FormatWide) })
 }
 
-// fetchSessions returns the sessions of a principal, or all if that is empty. own is true if the user may not read all,
-// and has got only its own. Nodes of the first release answer with a single page.
+// fetchSessions returns a principal's sessions, or all sessions if principal is empty. own is true if the
+// user may not read all sessions, in which case only the user's own are returned. Nodes running the first
+// release return everything in a single page.
 func fetchSessions(ctx context.Context, a *app.App, action, principal string) (list *coordv1.ListSessionsResponse, own bool, err error) {
 	err = a.CallAnyNode(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		list = new(coordv1.ListSessionsResponse)
@@ -208,7 +209,7 @@ func metadataText(metadata map[string]string) string {
 
 func revokeSession(ctx context.Context, a *app.App, id uint64, now bool) error {
 	action := "session revoke " + humanize.SessionID(id)
-	redis := !now && isUnlisted(ctx, a, action, id) // before, because a native client may close its session at once
+	redis := !now && isUnlisted(ctx, a, action, id) // check first, because a native client may close a revoked session immediately
 	err := a.CallAnyNode(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		_, err := coordv1.NewSessionServiceClient(conn).RevokeSession(ctx,
 			&coordv1.RevokeSessionRequest{SessionId: id, Now: now})

@@ -8,8 +8,8 @@ import (
 	"coordd.dev/internal/cli/app"
 )
 
-// A pagedTable writes a long table page by page, so that memory does not grow with it. Each flush
-// writes the rows since the last one. Columns never get narrower, and may get wider from page to page.
+// A pagedTable writes a long table page by page, so that its memory use is bounded. Each flush writes the
+// rows added since the previous one. Columns may grow from page to page, but never shrink.
 type pagedTable struct {
 	w      io.Writer
 	widths []int

@@ -15,7 +15,7 @@ import (
 	"coordd.dev/internal/cli/top"
 )
 
-// minTopInterval keeps coordctl top from loading a node.
+// minTopInterval keeps "coordctl top" from overloading a node.
 const minTopInterval = 100 * time.Millisecond
 
 const topHelp = `Show a live view of the cluster, similar to the web console. Views include objects sorted
@@ -122,14 +122,15 @@ func topFailure(err error) error {
 	return &app.Failure{Action: "top", Reason: err.Error(), Hint: "to print a report without a terminal, run: coordctl top --once", Code: app.ExitFailed}
 }
 
-// hasScreen reports whether a user can see a screen and press keys.
+// hasScreen reports whether coordctl is running in an interactive terminal.
 func hasScreen(a *app.App) bool {
 	keyboard, ok := a.Stdin.(*os.File)
 	term := a.Getenv("TERM")
 	return ok && app.IsTerminal(keyboard) && app.IsTerminal(a.Stdout) && term != "" && term != "dumb"
 }
 
-// localeIsUTF8 reads the variables of the locale in the order of POSIX.
+// localeIsUTF8 reports whether the locale uses UTF-8. It checks the environment variables in POSIX order
+// of precedence.
 func localeIsUTF8(a *app.App) bool {
 	locale := strings.ToLower(cmp.Or(a.Getenv("LC_ALL"), a.Getenv("LC_CTYPE"), a.Getenv("LANG")))
 	return strings.Contains(locale, "utf-8") || strings.Contains(locale, "utf8")

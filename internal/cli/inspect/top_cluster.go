@@ -14,8 +14,9 @@ import (
 	"coordd.dev/internal/cli/top"
 )
 
-// A topCluster is the top.Cluster of the command line. After the first answer it accepts only nodes of
-// that cluster or of its restored successor, so that an action reaches only the cluster on the screen.
+// A topCluster implements top.Cluster for coordctl. After the first response, it accepts only nodes of
+// that cluster or of one restored from its backup. An action can therefore affect only the cluster on the
+// screen.
 type topCluster struct {
 	app    *app.App
 	reader *app.Nodes                // used by Read and Discover only
@@ -29,7 +30,7 @@ func (c *topCluster) Read(ctx context.Context, call top.Call) error {
 	if !ok || c.route.Load() == nil {
 		return err
 	}
-	if !f.Unreachable { // the screen needs no name of the command
+	if !f.Unreachable { // the screen does not need the command's name
 		f.Action, f.Reason = f.Reason, ""
 	}
 	if f.Hint == app.StartClusterHint { // the cluster exists, so nobody should start another one
@@ -58,7 +59,7 @@ func (c *topCluster) Redrive(ctx context.Context, channel, deadLetter string, co
 	if err != nil {
 		return 0, actionError(err, false)
 	}
-	defer session.Close() // it holds nothing
+	defer session.Close() // the session holds nothing
 	ctx, cancel := c.app.WithAnswerTimeout(ctx)
 	defer cancel()
 	d, err := session.Describe(ctx, client.KindChan, channel)
@@ -72,7 +73,7 @@ func (c *topCluster) Redrive(ctx context.Context, channel, deadLetter string, co
 	return int64(moved), actionError(app.SessionError("", err), errors.Is(err, client.ErrUnknown) || ctx.Err() != nil)
 }
 
-// An unknownOutcomeError is top.ErrUnknown with its reason.
+// An unknownOutcomeError wraps top.ErrUnknown with a reason.
 type unknownOutcomeError struct{ reason string }
 
 func (e *unknownOutcomeError) Error() string { return e.reason }

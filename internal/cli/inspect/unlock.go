@@ -70,7 +70,7 @@ func unlockCommand(a *app.App) *cobra.Command {
 	return cmd
 }
 
-// An unlocker carries out unlock.
+// An unlocker implements the unlock command.
 type unlocker struct {
 	*app.App
 	force, now  bool
@@ -156,7 +156,7 @@ type unlockJSON struct {
 	OtherObjects   int64      `json:"other_objects"`
 }
 
-// notef tells people what happens. With -o json, stderr has errors only.
+// notef prints a progress message. It does nothing with -o json, where standard error carries only errors.
 func (u *unlocker) notef(format string, args ...any) {
 	if u.Output != app.FormatJSON {
 		fmt.Fprintf(u.Stderr, "coordctl: %s: %s\n", u.action, fmt.Sprintf(format, args...))
@@ -174,7 +174,7 @@ func (u *unlocker) fetchHolders(ctx context.Context) (holders []*coordv1.Party, 
 	return holders, err
 }
 
-// choose returns the only hold that the flags allow.
+// choose returns the hold that the flags select. It fails unless exactly one hold matches.
 func (u *unlocker) choose(holders []*coordv1.Party) (*coordv1.Party, error) {
 	chosen := slices.DeleteFunc(slices.Clone(holders), func(p *coordv1.Party) bool {
 		return u.session != 0 && p.GetSessionId() != u.session || u.seq != 0 && p.GetSeq() != u.seq
@@ -185,7 +185,7 @@ func (u *unlocker) choose(holders []*coordv1.Party) (*coordv1.Party, error) {
 			Action: u.action, Reason: "nobody holds a " + humanize.Kind(u.kind) + " with this name",
 			Hint: "to search all kinds of objects, run: coordctl get all " + shell.Operand(u.name), Code: app.ExitNotFound,
 		}
-	case holders[0].GetSeq() == 0: // the leader does not number holds
+	case holders[0].GetSeq() == 0: // an older leader does not report sequence numbers
 		return nil, u.notUpgradedError(holders[0])
 	case len(chosen) == 0:
 		f := &app.Failure{Action: u.action, Reason: "that hold has ended or never existed", Hint: "omit --session and --seq only if you mean the current holder", Code: app.ExitNotFound}
@@ -224,7 +224,7 @@ func (u *unlocker) printChoices(holders []*coordv1.Party) error {
 	})
 }
 
-// revoke revokes a hold. If a node may have done so without saying it, the failure has MaybeDone.
+// revoke revokes a hold. If the call fails but might have taken effect, the Failure has MaybeDone set.
 func (u *unlocker) revoke(ctx context.Context, p *coordv1.Party) (r *coordv1.RevokeHoldResponse, err error) {
 	err = u.nodes.Call(ctx, u.action, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		r, err = coordv1.NewObjectServiceClient(conn).RevokeHold(ctx,
@@ -234,7 +234,7 @@ func (u *unlocker) revoke(ctx context.Context, p *coordv1.Party) (r *coordv1.Rev
 	return r, err
 }
 
-// revokeError says what the user can do after revoke has failed.
+// revokeError adds advice to an error from revoke.
 func (u *unlocker) revokeError(p *coordv1.Party, err error) error {
 	f, ok := errors.AsType[*app.Failure](err)
 	switch {
@@ -259,10 +259,10 @@ func (u *unlocker) notUpgradedError(p *coordv1.Party) error {
 	}
 }
 
-// revokedText says from whom the hold was taken, and what that ends.
+// revokedText describes whose hold was revoked, and the consequences.
 func (u *unlocker) revokedText(p *coordv1.Party, r *coordv1.RevokeHoldResponse) string {
 	s := "revoked the hold of " + humanize.Party(p)
-	if id := humanize.SessionID(p.GetSessionId()); !strings.Contains(s, id) { // a client without a name is named by it
+	if id := humanize.SessionID(p.GetSessionId()); !strings.Contains(s, id) { // an unnamed client is already described by its session ID
 		s += ", session " + id
 	}
 	if n := int(r.GetOtherObjects()); n > 0 {
@@ -288,8 +288,8 @@ func (u *unlocker) revokedText(p *coordv1.Party, r *coordv1.RevokeHoldResponse) 
 	return s
 }
 
-// unlockLine returns the command line that revokes the hold of p, or "" if the leader cannot do that, or if
-// the name looks like a flag.
+// unlockLine returns the command line that revokes p's hold. It returns "" if the leader is too old to
+// revoke a single hold, or if the object's name looks like a flag.
 func (e *explainer) unlockLine(d *coordv1.Description, p *coordv1.Party) string {
 	if p.GetSeq() == 0 || strings.HasPrefix(d.GetName(), "-") {
 		return ""
@@ -301,7 +301,7 @@ func (e *explainer) unlockLine(d *coordv1.Description, p *coordv1.Party) string 
 	return s
 }
 
-// unlockCommandLine returns the command line that takes an object away from a session.
+// unlockCommandLine returns the command line that revokes a session's hold on an object.
 func (e *explainer) unlockCommandLine(kind coordv1.Kind, name string, session uint64) string {
 	s := e.CommandPrefix() + "unlock --force "
 	if kind != coordv1.Kind_KIND_LOCK {

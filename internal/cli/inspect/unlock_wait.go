@@ -12,17 +12,18 @@ import (
 )
 
 const (
-	// The pause between two looks at a revoked hold doubles from firstUnlockPause to maxUnlockPause.
+	// The interval for polling a revoked hold doubles from firstUnlockPause up to maxUnlockPause.
 	firstUnlockPause = 10 * time.Millisecond
 	maxUnlockPause   = time.Second
 
-	// minHoldersListed is how many holders a description lists at least, even if all their texts have the
-	// largest size. A shorter list is complete.
+	// minHoldersListed is the number of holders that always fit in a description, even if all their strings
+	// have the maximum length. A shorter list is therefore complete.
 	minHoldersListed = 16
 )
 
-// awaitEnd waits until a revoked hold has ended, which the cluster has promised within the given time. After
-// a second it says what it waits for, and again whenever that changes.
+// awaitEnd waits for a revoked hold to end. The cluster has promised that it will end within the given
+// time. After a second, awaitEnd prints what it is waiting for, and it prints an update whenever that
+// changes.
 func (u *unlocker) awaitEnd(ctx context.Context, p *coordv1.Party, within time.Duration) error {
 	start, answered, reported := time.Now(), time.Now(), ""
 	for pause := firstUnlockPause; ; pause = min(2*pause, maxUnlockPause) {
@@ -74,9 +75,9 @@ func (u *unlocker) findHold(ctx context.Context, hold *coordv1.Party) (*coordv1.
 	case i >= 0:
 		return holders[i], nil
 	case len(holders) < minHoldersListed:
-		return nil, nil // nil is the hold that has ended
+		return nil, nil // the hold has ended
 	}
-	_, err = u.revoke(ctx, hold) // the list may leave the hold out; revoking it again changes nothing
+	_, err = u.revoke(ctx, hold) // the list may be truncated; revoking is idempotent, and reveals whether the hold exists
 	if f, ok := errors.AsType[*app.Failure](err); ok && f.Code == app.ExitNotFound {
 		return nil, nil
 	}
@@ -94,7 +95,8 @@ func obstacleOf(p *coordv1.Party) string {
 	return "its client has not released it"
 }
 
-// remainingText says when the hold ends. The cluster's clock is behind ours if there was no leader for a while.
+// remainingText says when the hold will end. left can be negative, because the cluster clock falls behind
+// the local clock while there is no leader.
 func remainingText(left time.Duration) string {
 	if left <= 0 {
 		return "it should have ended by now"

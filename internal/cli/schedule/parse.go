@@ -14,7 +14,8 @@ import (
 	"github.com/robfig/cron/v3"
 )
 
-// Zone returns the time zone with an IANA name. It refuses the zone of the host, on which hosts may differ.
+// Zone returns the time zone with the given IANA name. It rejects the local time zone, which may differ
+// between hosts.
 func Zone(name string) (*time.Location, error) {
 	zone, err := time.LoadLocation(name)
 	if err != nil || name == "" || name == "Local" || name == "localtime" {
@@ -23,7 +24,7 @@ func Zone(name string) (*time.Location, error) {
 	return zone, nil
 }
 
-// Every returns the schedule whose ticks are the multiples of d since the start of 1970 in UTC.
+// Every returns a schedule that ticks at each multiple of d since the Unix epoch.
 func Every(d time.Duration) (*Schedule, error) {
 	if d < time.Second || d > 366*24*time.Hour || d%time.Second != 0 {
 		return nil, errors.New("an interval must be a whole number of seconds from 1s to 366d")
@@ -31,9 +32,9 @@ func Every(d time.Duration) (*Schedule, error) {
 	return &Schedule{interval: int64(d / time.Second), zone: time.UTC, layout: time.RFC3339, text: "@every " + d.String()}, nil
 }
 
-// Parse reads a schedule of the calendar: the five fields of a crontab, six fields that begin with the
-// second, a shorthand such as @daily, or a unit such as day. The ticks of the units day, week, month and
-// year are named by their date.
+// Parse parses a calendar schedule: five crontab fields, six fields starting with seconds, a shorthand
+// such as @daily, or a unit such as day. For the units day, week, month and year, [Schedule.Format] names
+// each tick by its date alone.
 func Parse(spec string, zone *time.Location) (*Schedule, error) {
 	s := &Schedule{zone: zone, layout: time.RFC3339}
 	spec = strings.ToLower(strings.TrimSpace(spec))
@@ -43,7 +44,7 @@ func Parse(spec string, zone *time.Location) (*Schedule, error) {
 	}
 	fields := strings.Fields(expand(spec))
 	switch {
-	case strings.Contains(spec, "tz="): // the library would take it, or panic
+	case strings.Contains(spec, "tz="): // the library would accept this, or panic
 		return nil, errors.New("the time zone is not part of the schedule: use --tz")
 	case spec == "@reboot":
 		return nil, errors.New("@reboot is not supported because hosts do not boot at the same time: use coordctl once without a schedule")
@@ -63,7 +64,7 @@ func Parse(spec string, zone *time.Location) (*Schedule, error) {
 	return s, nil
 }
 
-// expand returns the fields for which a word stands, or else spec.
+// expand returns the crontab fields for a unit or shorthand. Any other spec is returned unchanged.
 func expand(spec string) string {
 	switch spec {
 	case "second":
@@ -86,10 +87,12 @@ func expand(spec string) string {
 	return spec
 }
 
-// fieldSyntax is stricter than the library, which takes "," for no value at all and "*-5" for all.
+// fieldSyntax is stricter than the library, which treats "," as matching no value and "*-5" as matching
+// all values.
 var fieldSyntax = regexp.MustCompile(`^((\*|\?|\w+(-\w+)?)(/\d{1,2})?,)+$`)
 
-// parseFields parses six fields. It checks each by itself first, so that an error can name the field.
+// parseFields parses six fields. It first validates each field separately, so that an error can name the
+// field.
 func parseFields(fields []string) (*cron.SpecSchedule, error) {
 	const dayOfMonth, dayOfWeek = 3, 5
 	texts := slices.Clone(fields)
@@ -121,8 +124,9 @@ func parseFields(fields []string) (*cron.SpecSchedule, error) {
 		return nil, fmt.Errorf("parse fields: %w", err)
 	}
 	spec.Location = time.UTC
-	// In a crontab, a day must match both fields if one begins with a star. The library marks a star with
-	// the highest bit, but also one later in a list, and none that a step follows.
+	// In a crontab, if either day field begins with a star, a day must match both fields. The library records
+	// a star in the highest bit, but its rule differs: it also counts a star later in a list, and ignores a
+	// star that is followed by a step. Recompute the bit.
 	const star = 1 << 63
 	spec.Dom, spec.Dow = spec.Dom&^star, spec.Dow&^star
 	if strings.ContainsAny(fields[dayOfMonth][:1]+fields[dayOfWeek][:1], "*?") {
@@ -131,10 +135,10 @@ func parseFields(fields []string) (*cron.SpecSchedule, error) {
 	return spec, nil
 }
 
-// untilSunday matches a range of days that ends with Sunday, with its first day and its step.
+// untilSunday matches a range of days that ends on Sunday, and captures its first day and its step.
 var untilSunday = regexp.MustCompile(`^(\w+)-(?:0?7|sun)(?:/([1-9]\d?))?$`)
 
-// sundayAsZero rewrites days of the week for the library, which does not know Sunday as day 7.
+// sundayAsZero rewrites a day-of-week field for the library, which does not accept 7 for Sunday.
 func sundayAsZero(field string) string {
 	items := strings.Split(field, ",")
 	for i, item := range items {

@@ -16,10 +16,11 @@ type Schedule struct {
 	text     string
 }
 
-// String returns the fields and the zone, or the interval. Schedules with the same text have the same ticks.
+// String returns the fields and the time zone, or the interval. Schedules with the same string have the
+// same ticks.
 func (s *Schedule) String() string { return s.text }
 
-// Format returns the name of a tick. No two ticks have the same.
+// Format returns the name of a tick. Each tick has a unique name.
 func (s *Schedule) Format(tick time.Time) string { return tick.In(s.zone).Format(s.layout) }
 
 // Next returns the first tick after t.
@@ -40,14 +41,15 @@ func (s *Schedule) Next(t time.Time) time.Time {
 	}
 }
 
-// firstAtOffset returns the first tick at or after from, if the zone kept the offset that it has had since
-// start.
+// firstAtOffset returns the first tick at or after from, assuming that the UTC offset in effect since
+// start never changes.
 func (s *Schedule) firstAtOffset(from, start time.Time) time.Time {
 	const allHours = 1<<24 - 1
 	local := localSeconds(from)
 	offset := local - from.Unix()
 	if s.fields.Hour&allHours != allHours && !start.IsZero() {
-		// Go on where the clocks stood before the change. That adds skipped times, and leaves out repeated ones.
+		// Resume from the local time that the clocks had reached before the offset changed. This includes
+		// skipped times and excludes repeated ones.
 		if reached := localSeconds(start.Add(-time.Second)) + 1; from.Equal(start) || reached > local {
 			local = reached
 		}
@@ -56,7 +58,7 @@ func (s *Schedule) firstAtOffset(from, start time.Time) time.Time {
 	return time.Unix(max(match-offset, from.Unix()), 0).In(s.zone)
 }
 
-// localSeconds returns the Unix time at which clocks in UTC show the same as those in the zone of t do at t.
+// localSeconds returns t's local wall-clock time as a Unix time, as if its time zone were UTC.
 func localSeconds(t time.Time) int64 {
 	_, offset := t.Zone()
 	return t.Unix() + int64(offset)
@@ -64,7 +66,8 @@ func localSeconds(t time.Time) int64 {
 
 // firstMatch returns the first Unix time at or after from that matches the fields in UTC.
 func firstMatch(fields *cron.SpecSchedule, from int64) (match int64, ok bool) {
-	// The library looks five years ahead. It can take 40 until February 29 is the same day of the week again.
+	// The library searches only five years ahead, but February 29 can take 40 years to fall on the same day
+	// of the week again.
 	for years := 0; years <= 40; years += 4 {
 		if t := fields.Next(time.Unix(from-1, 0).UTC().AddDate(years, 0, 0)); !t.IsZero() {
 			return t.Unix(), true
@@ -84,8 +87,9 @@ func (s *Schedule) Last(t time.Time) time.Time {
 	return firstWithin(sort.Search(span, hasTick))
 }
 
-// Current returns the tick for which a job was started at t. That is the last one, unless the next one is
-// nearer and at most tolerance away: then the clock that started the job is ahead of the one that says t.
+// Current returns the tick that a job started at t belongs to. This is the most recent tick, unless the
+// next tick is closer and at most tolerance away. In that case, the clock that started the job is assumed
+// to be ahead of the clock that reported t.
 func (s *Schedule) Current(t time.Time, tolerance time.Duration) time.Time {
 	last, next := s.Last(t), s.Next(t)
 	if early := next.Sub(t); early <= tolerance && early < t.Sub(last) {
@@ -94,8 +98,8 @@ func (s *Schedule) Current(t time.Time, tolerance time.Duration) time.Time {
 	return last
 }
 
-// LongestGap returns the longest time from one tick to the next, among the 2,000 ticks or four years that
-// begin with tick.
+// LongestGap returns the longest interval between consecutive ticks. Starting at tick, it examines 2,000
+// ticks or four years, whichever comes first.
 func (s *Schedule) LongestGap(tick time.Time) (longest time.Duration) {
 	end := tick.AddDate(4, 0, 0)
 	for n := 0; n < 2_000 && tick.Before(end); n++ {
