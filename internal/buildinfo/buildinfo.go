@@ -20,10 +20,11 @@ var latestRelease string
 // linked is set by the linker, for releases and packages:
 //
 //	go build -ldflags "-X coordd.dev/internal/buildinfo.linked=v1.2.3" ./cmd/...
-var linked string //nolint:gochecknoglobals // the linker can only set variables of a package
+var linked string //nolint:gochecknoglobals // the linker can set only package-level variables
 
-// Version returns the version that the linker has set, or else the commit's tag, or else a pre-release version that
-// sorts after the latest release. It ends in "+dirty" if the files differed from the commit.
+// Version returns the version set by the linker, falling back to the commit's tag and then to a
+// pre-release version that sorts after the latest release. The version ends in "+dirty" if the working
+// tree had uncommitted changes.
 func Version() string {
 	if linked != "" {
 		return linked
@@ -38,7 +39,8 @@ func Version() string {
 // pseudoVersion matches the time and the commit at the end of a pseudo-version.
 var pseudoVersion = regexp.MustCompile(`\d{14}-[0-9a-f]{12}(\+dirty)?$`)
 
-// fromBuild returns the version that Go has recorded, or the one that it would have recorded if the release had a tag.
+// fromBuild returns the version that Go recorded in info. If the given release has no git tag, it returns
+// the version that Go would have recorded if the tag existed.
 func fromBuild(info *debug.BuildInfo, release string) string {
 	released, recorded := numbers(release), info.Main.Version
 	next := fmt.Sprintf("v%d.%d.%d-0", released[0], released[1], released[2]+1)
@@ -51,14 +53,14 @@ func fromBuild(info *debug.BuildInfo, release string) string {
 	return recorded
 }
 
-// numbers returns the major, minor and patch number of a version.
+// numbers returns the major, minor and patch numbers of a version.
 func numbers(version string) []int {
 	n := make([]int, 3)
 	_, _ = fmt.Sscanf(version, "v%d.%d.%d", &n[0], &n[1], &n[2]) // Go and the tests have validated the version
 	return n
 }
 
-// commitSuffix returns the end of a pseudo-version, or "" if Go has not recorded the commit.
+// commitSuffix returns the time and commit that end a pseudo-version, or "" if Go did not record the commit.
 func commitSuffix(settings []debug.BuildSetting) string {
 	var committed, revision, dirty string
 	for _, s := range settings {

@@ -22,7 +22,7 @@ import (
 	"coordd.dev/internal/input"
 )
 
-// An Authority is a CA for development. Its key is a file next to its certificate.
+// An Authority is a CA for development. Its private key is stored in a file next to its certificate.
 type Authority struct {
 	KeyPair
 	cert *x509.Certificate
@@ -89,8 +89,8 @@ func newAuthority(p KeyPair) (*Authority, error) {
 	return &Authority{KeyPair: p, cert: pair.Leaf, key: key}, nil
 }
 
-// Issue creates a key and signs a certificate for it. If the subject has hosts, the certificate is
-// that of a node, valid for both sides of a connection. Otherwise it is that of a client.
+// Issue generates a key and signs a certificate for it. If the subject has hosts, the result is a node
+// certificate, valid for both server and client authentication. Otherwise it is a client certificate.
 func (a *Authority) Issue(s Subject) (KeyPair, error) {
 	if err := checkPrincipal(s.Name); err != nil {
 		return KeyPair{}, fmt.Errorf("issue certificate: %w", err)
@@ -144,7 +144,7 @@ func newTemplate(name string, notBefore, notAfter time.Time) (*x509.Certificate,
 	}, nil
 }
 
-// sign returns a certificate for key. parent and parentKey are those of the CA.
+// sign returns a certificate for key, signed by the CA whose certificate and key are parent and parentKey.
 func sign(template, parent *x509.Certificate, key, parentKey crypto.Signer) (KeyPair, error) {
 	cert, err := x509.CreateCertificate(rand.Reader, template, parent, key.Public(), parentKey)
 	if err != nil {
@@ -160,8 +160,8 @@ func sign(template, parent *x509.Certificate, key, parentKey crypto.Signer) (Key
 	}, nil
 }
 
-// Write writes the certificate and the key to new files, and creates missing directories. It
-// returns an error if one of the files exists. After an error, neither file was created.
+// Write writes the certificate and the key to new files, creating any missing directories. It returns an
+// error if either file exists. On error, it leaves no new file behind.
 func (p KeyPair) Write(certFile, keyFile string) error {
 	if err := createFile(keyFile, p.Key); err != nil {
 		return fmt.Errorf("write key: %w", err)

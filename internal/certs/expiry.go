@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// maxExpiryWarning is the longest time before its expiry at which a certificate is reported.
+// maxExpiryWarning limits how long before its expiry a certificate triggers a warning.
 const maxExpiryWarning = 14 * 24 * time.Hour
 
 // A Validity is the validity period of the certificate that expires first in a chain.
@@ -32,7 +32,7 @@ func (v Validity) RenewalOverdue() bool {
 // validityOf returns the validity of the chain that remains valid the longest.
 func validityOf(chains [][]*x509.Certificate) (v Validity) {
 	for _, chain := range chains {
-		// MinFunc prefers the leaf if its issuer has capped it at the CA's own expiry.
+		// On a tie, MinFunc returns the leaf. This happens if the issuer capped the leaf at the CA's own expiry.
 		first := slices.MinFunc(chain, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
 		if first.NotAfter.After(v.NotAfter) {
 			v = Validity{first.NotBefore, first.NotAfter}

@@ -39,7 +39,7 @@ func (a fileInfos) equal(b fileInfos) bool {
 	return true
 }
 
-// load reads the files. The error has the faults of all of them.
+// load reads the files. If both the key pair and the CA file are invalid, the error reports both problems.
 func (f Files) load() (loaded, error) {
 	var l loaded
 	var certErr, caErr error

@@ -12,12 +12,12 @@ const (
 	lingerBytes = 64 << 10
 )
 
-// Linger gives the other side of a refused connection time to read why it was refused, for example
-// a TLS alert. Call it after the last write and before Close.
+// Linger gives the peer of a rejected connection time to read the reason, such as a TLS alert. Call it
+// after the last write and before Close.
 //
-// Closing a connection with unread data resets it, and the reset can overtake the last write. That
-// is likely here: in TLS 1.3 a client sends its first request before the server has checked its
-// certificate. Linger therefore reads until the other side hangs up, for at most a second.
+// Closing a connection with unread data resets it, and the reset can overtake the last write. Unread data
+// is likely here, because a TLS 1.3 client sends its first request before the server has verified its
+// certificate. Linger therefore reads until the peer closes the connection, for at most a second.
 func Linger(conn net.Conn) {
 	halfCloser, ok := conn.(interface{ CloseWrite() error })
 	if !ok || halfCloser.CloseWrite() != nil {
@@ -28,13 +28,13 @@ func Linger(conn net.Conn) {
 	}
 }
 
-// A Fault says why a client cannot use a port. The text continues a sentence that begins with the
-// address of the port.
+// A Fault describes why a client cannot use a port. Its text is meant to follow the port's address in an
+// error message.
 type Fault string
 
 func (f Fault) Error() string { return string(f) }
 
-// Faults, as the client sees them.
+// Faults, worded from the client's point of view.
 const (
 	FaultUntrustedCA        Fault = "its certificate is signed by an untrusted CA"
 	FaultExpired            Fault = "its certificate has expired, or is not valid yet"
@@ -49,8 +49,8 @@ const (
 	FaultConnectionClosed   Fault = "it closed the connection: it is not ready, is not a client port, has too many connections, or requires TLS or another certificate"
 )
 
-// ParseFault finds the fault in the text of a gRPC error, which does not wrap the error of
-// crypto/tls. It returns "" if the error has another cause.
+// ParseFault extracts the Fault from the text of a gRPC error. It has to parse the text because gRPC does
+// not wrap errors from crypto/tls. It returns "" if the error has another cause.
 func ParseFault(message string) Fault {
 	for _, f := range []struct {
 		text  string
@@ -76,7 +76,7 @@ func ParseFault(message string) Fault {
 		return FaultWrongHost + Fault(": "+strings.Trim(detail, `"`))
 	}
 	if strings.Contains(message, "error reading server preface") && strings.Contains(message, "frame too large") {
-		return FaultOtherProtocol // HTTP/2 took the start of a text response for a frame's length
+		return FaultOtherProtocol // HTTP/2 parsed the start of a text response as a frame length
 	}
 	// The alert that says why the server closed the connection may have been lost.
 	closed := strings.Contains(message, "EOF") || strings.Contains(message, "connection reset")

@@ -27,12 +27,12 @@ const handshakeTimeout = 30 * time.Second
 // overload, FIFO order alone would serve only clients that are about to time out, and LIFO order would starve some.
 type Handshaker struct {
 	mu             sync.Mutex
-	free           int       // slots; 0 unless both queues are empty
-	started, fresh list.List // of chan struct{}, which is closed to grant a slot
+	free           int       // number of free slots; 0 unless both queues are empty
+	started, fresh list.List // queues of chan struct{}; closing a channel grants a slot
 	newestNext     bool
 }
 
-// NewHandshaker returns a Handshaker that computes at most the given number of handshakes at a time.
+// NewHandshaker returns a Handshaker that lets at most the given number of handshakes use the CPU at a time.
 func NewHandshaker(slots int) *Handshaker { return &Handshaker{free: slots} }
 
 // Handshake secures a new connection. It also returns the ALPN protocols that the client offered. It replaces the
@@ -49,7 +49,7 @@ func (h *Handshaker) Handshake(ctx context.Context, raw net.Conn, conf *tls.Conf
 				_ = raw.Close() // an alert would look like a configuration error, which clients do not retry
 				return nil, err
 			}
-			offered, hello.Conn = hello.SupportedProtos, raw // CloseOnExpiry needs its own connection
+			offered, hello.Conn = hello.SupportedProtos, raw // CloseOnExpiry needs to see the connection that it created
 			if conf.GetConfigForClient == nil {
 				return conf, nil
 			}
@@ -67,7 +67,8 @@ func (h *Handshaker) Handshake(ctx context.Context, raw net.Conn, conf *tls.Conf
 	return secured, offered, raw.SetDeadline(time.Time{})
 }
 
-// request takes a free slot and returns nil, or else joins a queue and returns the place in it.
+// request takes a free slot and returns nil. If no slot is free, it joins the queue and returns the new
+// queue element.
 func (h *Handshaker) request(queue *list.List) *list.Element {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -80,7 +81,8 @@ func (h *Handshaker) request(queue *list.List) *list.Element {
 
 func granted(place *list.Element) chan struct{} { return place.Value.(chan struct{}) }
 
-// withdraw gives up a place in the queue of new handshakes, or the slot that it was granted.
+// withdraw removes place from the queue of new handshakes. If place was already granted a slot, it
+// releases the slot.
 func (h *Handshaker) withdraw(place *list.Element) {
 	h.mu.Lock()
 	h.fresh.Remove(place)
@@ -120,7 +122,8 @@ type slotConn struct {
 	ahead      []byte // read while queued
 }
 
-// begin waits for the first slot. It reads from the connection meanwhile, to notice if the client leaves.
+// begin waits for the handshake's first slot. It reads from the connection while it waits, to detect a
+// client that disconnects.
 func (c *slotConn) begin(ctx context.Context) error {
 	place := c.handshaker.request(&c.handshaker.fresh)
 	if place == nil {
@@ -154,7 +157,8 @@ func (c *slotConn) begin(ctx context.Context) error {
 	return nil
 }
 
-// resume waits for a slot after a read or write. The wait is short, because no new handshake begins meanwhile.
+// resume reacquires a slot after a read or write. The wait is short, because handshakes in progress take
+// precedence over new ones.
 func (c *slotConn) resume() {
 	if place := c.handshaker.request(&c.handshaker.started); place != nil {
 		<-granted(place)

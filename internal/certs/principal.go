@@ -12,11 +12,11 @@ import (
 // maxPrincipalLength bounds the name of a principal, in bytes.
 const maxPrincipalLength = 256
 
-// ErrNoPrincipal is returned by Principal if the other side cannot be authenticated.
+// ErrNoPrincipal is returned by Principal if the peer cannot be authenticated.
 var ErrNoPrincipal = errors.New("no principal")
 
-// Principal returns the principal at the other side of a connection, according to its certificate
-// (see invariant 4 of the package). state is nil if the connection has no TLS.
+// Principal returns the principal that the peer's certificate identifies (see invariant 4 in the package
+// documentation). state is nil if the connection does not use TLS.
 func Principal(state *tls.ConnectionState) (name string, err error) {
 	if state == nil || len(state.PeerCertificates) == 0 || len(state.VerifiedChains) == 0 {
 		return "", fmt.Errorf("%w: there is no verified certificate", ErrNoPrincipal)

@@ -16,42 +16,43 @@ import (
 	"coordd.dev/internal/shell"
 )
 
-// Files names the PEM files for the TLS connections of a port or a client. An empty name stands for
-// no file.
+// Files names the PEM files for the TLS connections of a port or a client. An empty name means that there
+// is no such file.
 type Files struct {
-	// Cert has the certificate, followed by intermediate ones, and Key its private key. A server
-	// needs both. A client has both or neither.
+	// Cert contains the certificate, followed by any intermediate certificates. Key contains the private key.
+	// A server needs both. A client needs both or neither.
 	Cert, Key string
-	// CA has the CAs that may have signed the certificate of the other side. Without it, a server
-	// accepts no client certificate, and a client trusts the CAs of the operating system.
+	// CA contains the CAs that are trusted to sign the peer's certificate. If it is empty, a server accepts
+	// no client certificates, and a client trusts the operating system's CAs.
 	CA string
 
-	// Host is the name or address at which others reach the port. If it is set, a certificate is used
-	// only if it is valid for this host. With ForPeers, the certificate must also be one that other
-	// nodes with the same CA accept, both as a server's and as a client's.
+	// Host is the name or address at which others reach the port. If it is set, a certificate is used only if
+	// it is valid for this host. If ForPeers is also set, other nodes that trust the same CAs must accept the
+	// certificate for both server and client authentication.
 	Host     string
 	ForPeers bool
 }
 
-// A Source provides TLS configurations from files, and reads the files again when they change.
-// Several goroutines may use it at once. Create it with Open.
+// A Source provides TLS configurations from files, and reloads the files when they change. It is safe for
+// concurrent use. Use [Open] to create one.
 type Source struct {
 	files  Files // as the user named them
 	paths  Files // the same files, with absolute paths
 	logger *slog.Logger
 
-	validity atomic.Pointer[Validity] // of current; readable while a slow disk blocks mu
+	validity atomic.Pointer[Validity] // validity of current; readable even while a slow disk blocks mu
 
 	mu      sync.Mutex
-	infos   fileInfos // of the files that were read last, even if they could not be used
-	current loaded    // the last content that could be used
+	infos   fileInfos // metadata of the files last read, even if they were unusable
+	current loaded    // the last usable content
 	retryAt time.Time // when to reread unchanged files that could not be used; zero if they are in use
 }
 
 // retryInterval is the minimum time between attempts to load the same unusable files.
 const retryInterval = time.Second
 
-// fileInfos are those of the certificate, the key and the CA. An element is nil if there is no file.
+// fileInfos holds the metadata of the certificate, key and CA files. An element is nil if there is no such
+// file.
 type fileInfos [3]os.FileInfo
 
 // loaded is the content of the files.
@@ -62,8 +63,8 @@ type loaded struct {
 	keyPairPEM, casPEM []byte // see Source.PEM
 }
 
-// Open reads the files and returns an error if they cannot be used. logger receives a message each
-// time they change. Relative paths keep referring to the same files if the working directory changes.
+// Open reads the files and returns an error if they cannot be used. The Source logs a message each time
+// the files change. Relative paths keep referring to the same files if the working directory changes.
 func Open(files Files, logger *slog.Logger) (*Source, error) {
 	s := &Source{files: files, paths: files, logger: logger}
 	s.paths.Cert, s.paths.Key, s.paths.CA = input.AbsPath(files.Cert), input.AbsPath(files.Key), input.AbsPath(files.CA)
@@ -104,9 +105,9 @@ func (s *Source) ServerConfig(auth tls.ClientAuthType, protocols ...string) *tls
 	return conf
 }
 
-// ClientConfig returns the configuration for a connection to a server with a certificate for
-// serverName. If serverName is empty, the code that dials has to set it. The CAs are those that the
-// file has now, so get a new configuration for each connection.
+// ClientConfig returns the configuration for connecting to a server whose certificate is valid for
+// serverName. If serverName is empty, the dialer must set it. The configuration contains a snapshot of the
+// CA file, so call ClientConfig again for each connection.
 func (s *Source) ClientConfig(serverName string) *tls.Config {
 	l := s.load()
 	conf := &tls.Config{MinVersion: tls.VersionTLS13, ServerName: serverName, RootCAs: l.cas}
@@ -125,8 +126,8 @@ func (s *Source) PEM() (keyPair, cas []byte) {
 	return l.keyPairPEM, l.casPEM
 }
 
-// Check returns an error if others would refuse the certificate of this port. It checks what the
-// fields Host and ForPeers of [Files] ask for.
+// Check returns an error if peers would reject this port's certificate. The Host and ForPeers fields of
+// [Files] determine what is checked.
 func (s *Source) Check() error { return s.files.check(s.load()) }
 
 // Validity returns the validity of the certificate in use, or of one of its CAs if that expires earlier. It
@@ -163,7 +164,7 @@ func (f Files) check(l loaded) error {
 func (l loaded) chains(usage x509.ExtKeyUsage) ([][]*x509.Certificate, error) {
 	intermediates := x509.NewCertPool()
 	for _, der := range l.cert.Certificate[1:] {
-		if c, err := x509.ParseCertificate(der); err == nil { // others cannot use a malformed one either
+		if c, err := x509.ParseCertificate(der); err == nil { // peers cannot use a malformed certificate either
 			intermediates.AddCert(c)
 		}
 	}
@@ -189,7 +190,8 @@ func (l loaded) findValidity() Validity {
 	return validityOf([][]*x509.Certificate{chain})
 }
 
-// verifiedValidity returns the validity of the chains to the CA file, if there currently are any.
+// verifiedValidity returns the validity of the certificate's chains to the CA file. ok is false if no
+// chain currently verifies.
 func (l loaded) verifiedValidity() (_ Validity, ok bool) {
 	if l.cert == nil || l.cas == nil {
 		return Validity{}, false
@@ -203,9 +205,11 @@ func (l loaded) verifiedValidity() (_ Validity, ok bool) {
 func (s *Source) load() loaded {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// Files that are written while they are read have other infos the next time, and are read again.
+	// Stat the files before reading them. If one is modified during the read, its metadata will differ on the
+	// next call, which reads it again.
 	infos := s.paths.stat()
-	// Unchanged files can become usable, for example when their validity begins or their permissions are fixed.
+	// Unchanged files can become usable, for example when a certificate's validity period begins or file
+	// permissions are fixed.
 	if changed := !infos.equal(s.infos); changed || !s.retryAt.IsZero() && !time.Now().Before(s.retryAt) {
 		s.infos = infos
 		s.read(changed)
@@ -234,5 +238,5 @@ func (s *Source) read(logFailure bool) {
 	}
 	s.logger.Info("certificates have changed; new connections will use the updated certificates", "cert", s.files.Cert, "ca", s.files.CA)
 	s.current, s.retryAt = l, time.Time{}
-	s.validity.Store(new(l.findValidity())) // now, because an expired CA is in no chain
+	s.validity.Store(new(l.findValidity())) // computed now, because no chain verifies once its CA has expired
 }

@@ -5,8 +5,8 @@ import (
 	"net/netip"
 )
 
-// IsLoopback reports whether host is an address of this machine that no other machine can reach. It looks up
-// no names: the only one for which it returns true is localhost.
+// IsLoopback reports whether host is a loopback address, which no other machine can reach. It does not
+// resolve names: the only name that it accepts is localhost.
 func IsLoopback(host string) bool {
 	ip, err := netip.ParseAddr(host)
 	return host == "localhost" || err == nil && ip.IsLoopback()
@@ -19,7 +19,8 @@ const (
 	WrongPortHint    = "use a node's client port (7600 by default), not its peer, admin or Redis port, and make sure that any proxy supports HTTP/2"
 )
 
-// NoResponseHint returns the hint for endpoints of which none responds. A development cluster can help only on this machine.
+// NoResponseHint returns the hint to show when none of the addresses responds. It suggests starting a
+// development cluster only if all of them are loopback addresses.
 func NoResponseHint(addresses []string) string {
 	for _, address := range addresses {
 		if host, _, _ := net.SplitHostPort(address); !IsLoopback(host) {

@@ -11,19 +11,19 @@ import (
 	"coordd.dev/internal/operror"
 )
 
-// MetadataKey is the key of the request metadata in which a client names the cluster that a call is
-// for. The value is the text of a [Cluster].
+// MetadataKey is the request metadata key under which a client specifies the cluster that a call is
+// intended for. The value is the result of [Cluster.String].
 const MetadataKey = "coord-cluster"
 
-// maxClusterText is the greatest length of the text of a Cluster, in bytes.
+// maxClusterText is the maximum length of a Cluster's string form, in bytes.
 const maxClusterText = 256
 
-// A Cluster identifies a cluster. The zero value stands for no cluster, or for an unknown one.
+// A Cluster identifies a cluster. The zero value means no cluster, or an unknown one.
 type Cluster struct {
 	ID string
-	// Engine is the id of the etcd cluster that stores the log, and empty with the raft engine. It
-	// tells two clusters apart that were made from one backup of an etcd and therefore have the
-	// same ID.
+	// Engine is the ID of the etcd cluster that stores the log. It is empty with the raft engine. It
+	// distinguishes two clusters that were restored from the same etcd backup and therefore have the same ID
+	// field.
 	Engine string
 }
 
@@ -32,7 +32,7 @@ func ClusterOf(s *coordv1.StatusResponse) Cluster {
 	return Cluster{ID: s.GetClusterId(), Engine: s.GetEngineClusterId()}
 }
 
-// ParseCluster parses the result of [Cluster.String]. An empty text gives the zero Cluster.
+// ParseCluster parses the result of [Cluster.String]. An empty string yields the zero Cluster.
 func ParseCluster(text string) (Cluster, error) {
 	id, engine, _ := strings.Cut(text, "/")
 	invalid := func(r rune) bool { return r <= ' ' || r > '~' }
@@ -50,19 +50,19 @@ func (c Cluster) String() string {
 	return c.ID + "/" + c.Engine
 }
 
-// Matches reports whether c and d can be the same cluster. It compares only ids that both have.
+// Matches reports whether c and d might be the same cluster. It compares only the IDs that are set in both.
 func (c Cluster) Matches(d Cluster) bool {
 	same := func(a, b string) bool { return a == "" || b == "" || a == b }
 	return same(c.ID, d.ID) && same(c.Engine, d.Engine)
 }
 
-// Or returns c, with the ids of d in place of those that c lacks.
+// Or returns c, with any empty IDs filled in from d.
 func (c Cluster) Or(d Cluster) Cluster {
 	return Cluster{ID: cmp.Or(c.ID, d.ID), Engine: cmp.Or(c.Engine, d.Engine)}
 }
 
-// RestoredFrom reports whether the cluster of node was restored from a backup of old, either a backup
-// of coordd or one of etcd.
+// RestoredFrom reports whether node's cluster was restored from a backup of old. The backup may be a
+// coordd backup or an etcd backup.
 func RestoredFrom(node *coordv1.StatusResponse, old Cluster) bool {
 	c := ClusterOf(node)
 	if c.ID == "" || old.ID == "" || c.Matches(old) {
@@ -77,9 +77,10 @@ type NodeStatus struct {
 	Status   *coordv1.StatusResponse
 }
 
-// WithoutLeftovers returns the nodes except those left over from a recovery. Such a node has no leader, and a cluster
-// that was restored from its own has taken over a member's peer address. A trial restore at other addresses therefore
-// never replaces a cluster that is merely holding an election.
+// WithoutLeftovers returns nodes without those that are left over from a recovery. A node is a leftover if
+// it has no leader, and a cluster restored from its cluster's backup has taken over the peer address of
+// one of its members. A trial restore at other addresses therefore never replaces a cluster that is merely
+// holding an election.
 func WithoutLeftovers(nodes []NodeStatus) []NodeStatus {
 	return slices.DeleteFunc(slices.Clone(nodes), func(old NodeStatus) bool {
 		reusesAddress := func(m *coordv1.Member) bool {
@@ -94,8 +95,8 @@ func WithoutLeftovers(nodes []NodeStatus) []NodeStatus {
 // CheckSameCluster returns an error if the nodes belong to several clusters, or if two of them are
 // copies of one data directory. The error names the endpoints and says what to do.
 //
-// A node that was restarted between two answers looks like two copies. CheckSameCluster therefore
-// asks such endpoints again, with getStatus.
+// A node that restarted between two responses looks like two copies. CheckSameCluster therefore calls
+// getStatus to query such endpoints again.
 func CheckSameCluster(nodes []NodeStatus, getStatus func(endpoint string) (*coordv1.StatusResponse, error)) error {
 	if groups := groupByCluster(nodes); len(groups) > 1 {
 		return operror.New("", fmt.Sprintf("the endpoints belong to %d clusters: %s", len(groups), listClusters(groups)),
@@ -117,8 +118,8 @@ func CheckSameCluster(nodes []NodeStatus, getStatus func(endpoint string) (*coor
 	return nil
 }
 
-// MismatchError returns the error for a client of cluster want whose endpoints all lead to nodes of
-// other clusters.
+// MismatchError returns the error to report when a client expects the cluster want, but all of its
+// endpoints belong to other clusters.
 func MismatchError(want Cluster, nodes []NodeStatus) error {
 	text := fmt.Sprintf("no endpoint belongs to cluster %s: %s", want, listClusters(groupByCluster(nodes)))
 	for _, n := range nodes {
@@ -132,9 +133,9 @@ func MismatchError(want Cluster, nodes []NodeStatus) error {
 // Successor returns the cluster that was restored from a backup of old, or the zero Cluster if
 // there is none. If there are several, it returns an error.
 //
-// Nodes of releases without process ids do not report from which clusters theirs was restored.
-// Successor assumes that it was restored from old, so the caller must leave out nodes for which that
-// is impossible.
+// Nodes from older releases, which report no process ID, also do not report which cluster they were
+// restored from. Successor assumes that they were restored from old, so the caller must omit any nodes for
+// which that is impossible.
 func Successor(old Cluster, nodes []NodeStatus) (Cluster, error) {
 	groups := groupByCluster(slices.DeleteFunc(slices.Clone(nodes), func(n NodeStatus) bool {
 		return !RestoredFrom(n.Status, old) && n.Status.GetProcessId() != ""
@@ -149,7 +150,7 @@ func Successor(old Cluster, nodes []NodeStatus) (Cluster, error) {
 		"set COORD_CLUSTER to the correct one and restart", old, listClusters(groups))
 }
 
-// A clusterNodes has the nodes of one cluster.
+// A clusterNodes holds the nodes of one cluster.
 type clusterNodes struct {
 	cluster Cluster
 	nodes   []NodeStatus
@@ -176,7 +177,7 @@ func groupByCluster(nodes []NodeStatus) (groups []clusterNodes) {
 	return groups
 }
 
-// findCopies returns a group for each node id that several processes have.
+// findCopies returns one group for each node ID that is reported by more than one process.
 func findCopies(nodes []NodeStatus) (groups [][]NodeStatus) {
 	seen := make(map[string]bool)
 	for i, n := range nodes {
@@ -198,7 +199,7 @@ func findCopies(nodes []NodeStatus) (groups [][]NodeStatus) {
 	return groups
 }
 
-// listClusters returns a text with each cluster and its endpoints.
+// listClusters formats each cluster with its endpoints.
 func listClusters(groups []clusterNodes) string {
 	texts := make([]string, len(groups))
 	for i, g := range groups {
@@ -215,6 +216,6 @@ func listEndpoints(nodes []NodeStatus) string {
 	return strings.Join(texts, " and ")
 }
 
-// DiscardWarning follows any advice to give up one of several clusters.
+// DiscardWarning is appended to any advice to discard one of several clusters.
 const DiscardWarning = "Before you discard a cluster, stop its clients and back it up with coordctl snapshot save. Its data and locks will be lost, " +
 	"and the remaining cluster may issue lower fencing tokens"

@@ -7,7 +7,7 @@ import (
 	"coordd.dev/internal/certs"
 )
 
-// Environment variables that configure the connection of a client to its cluster.
+// Environment variables that configure a client's connection to its cluster.
 const (
 	EnvEndpoints = "COORD_ENDPOINTS"
 	EnvCluster   = "COORD_CLUSTER"
@@ -18,10 +18,10 @@ const (
 	EnvToken     = "COORD_TOKEN"
 )
 
-// Default is the endpoint of a client that has no other.
+// Default is the endpoint that a client uses if none is configured.
 const Default = "127.0.0.1:7600"
 
-// An Environment has the values of these variables.
+// An Environment holds the values of the COORD_* connection variables.
 type Environment struct {
 	Endpoints string
 	Cluster   string
@@ -41,8 +41,8 @@ func ReadEnvironment(getenv func(key string) string) Environment {
 	}
 }
 
-// Errors of OpenCertificates. A caller that also takes the files from flags can replace them by
-// errors that name the flags.
+// Errors returned by OpenCertificates. A caller that also accepts the files as flags can replace these
+// errors with ones that name the flags.
 var (
 	ErrNoCert = errors.New(EnvKey + " is set without " + EnvCert)
 	ErrNoKey  = errors.New(EnvCert + " is set without " + EnvKey)

@@ -17,7 +17,8 @@ import (
 const maxTokenBytes = 8 << 10
 
 var (
-	// ErrNoToken reports a malformed token. Its message follows the name of the token's origin.
+	// ErrNoToken reports a malformed token. Its message is meant to follow the name of the file or variable
+	// that the token came from.
 	ErrNoToken = errors.New("does not contain a token (expected one line without spaces, up to 8 KiB)")
 	// ErrPlaintext reports that a token would have left this machine unencrypted.
 	ErrPlaintext = errors.New("a token is only sent over TLS or to a loopback address")

@@ -15,7 +15,8 @@ type Class int
 const (
 	// Retryable means that the request had no effect, and may succeed later or on another member.
 	Retryable Class = iota + 1
-	// Permanent means that the request had no effect, and will fail until it or etcd's configuration changes.
+	// Permanent means that the request had no effect, and will keep failing until either the request or
+	// etcd's configuration changes.
 	Permanent
 	// Unknown means that the request may have taken effect, or may still do so.
 	Unknown

@@ -2,8 +2,9 @@
 
 package failpoint
 
-// Here marks a point. This build has no failpoints, so it does nothing.
+// Here marks a failpoint. This build has no failpoints, so it does nothing.
 func Here(Name) {}
 
-// Configure returns environ unchanged. Without failpoints, their variable is an unknown setting.
+// Configure returns environ unchanged. In this build, COORDD_FAILPOINTS is therefore treated as an unknown
+// setting.
 func Configure(environ []string) ([]string, error) { return environ, nil }

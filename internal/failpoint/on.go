@@ -15,19 +15,19 @@ import (
 
 const variable = "COORDD_FAILPOINTS="
 
-// configured has the actions at each point. It is global, so that a point needs no access to any
+// configured holds the actions for each failpoint. It is global, so that call sites need no access to any
 // configuration. Configure sets it once.
-var configured atomic.Pointer[map[Name][]*action] //nolint:gochecknoglobals // released builds do not have it
+var configured atomic.Pointer[map[Name][]*action] //nolint:gochecknoglobals // not compiled into release builds
 
 type action struct {
 	text   string
 	kill   bool
 	sleep  time.Duration
-	nth    int64 // the visit at which the action happens, from 1; 0 for each visit
+	nth    int64 // the hit that triggers the action, counting from 1; 0 for every hit
 	visits atomic.Int64
 }
 
-// Here marks a point and runs the actions that were configured for it.
+// Here marks a failpoint and runs the actions that are configured for it.
 func Here(point Name) {
 	actions := configured.Load()
 	if actions == nil {
@@ -47,7 +47,7 @@ func Here(point Name) {
 	}
 }
 
-// Configure reads the actions from their environment variable, and returns environ without it.
+// Configure reads the actions from COORDD_FAILPOINTS, and returns environ without that variable.
 func Configure(environ []string) ([]string, error) {
 	actions := make(map[Name][]*action)
 	var rest []string

@@ -15,8 +15,8 @@ const Day = 24 * time.Hour
 
 var errNoDuration = errors.New("not a duration: use a value such as 500ms, 90s, 5m or 1d12h")
 
-// ParseDuration reads a time that is not negative: one or more numbers with units from ns to weeks, such as
-// "1m30s", "5min", "1d12h" or "2 hours". Only 0 needs no unit.
+// ParseDuration parses a non-negative duration: one or more numbers with units from nanoseconds to weeks,
+// such as "1m30s", "5min", "1d12h" or "2 hours". The unit may be omitted only for 0.
 func ParseDuration(s string) (time.Duration, error) {
 	s = strings.TrimSpace(s)
 	d, err := time.ParseDuration(s)
@@ -32,7 +32,7 @@ func ParseDuration(s string) (time.Duration, error) {
 	return d, nil
 }
 
-// sumTerms adds up the numbers with units of which s consists.
+// sumTerms parses s as a sequence of numbers with units, and returns their sum.
 func sumTerms(s string) (sum time.Duration, err error) {
 	term := regexp.MustCompile(`^(\d+\.?\d*|\.\d+)\s*(\pL+)\s*`)
 	for {
@@ -43,7 +43,7 @@ func sumTerms(s string) (sum time.Duration, err error) {
 		if m[2] == "M" {
 			return 0, errors.New("the unit M may mean minutes or months: use m for minutes, or a number of days such as 30d")
 		}
-		n, _ := strconv.ParseFloat(m[1], 64) // too great a number is infinite
+		n, _ := strconv.ParseFloat(m[1], 64) // on overflow, n is infinite and is rejected below
 		length := math.Round(n * float64(unit(m[2])))
 		switch {
 		case unit(m[2]) == 0:
@@ -57,7 +57,8 @@ func sumTerms(s string) (sum time.Duration, err error) {
 	}
 }
 
-// unit returns the length of a unit, or 0 if the word is none. Months and years have no fixed length.
+// unit returns the duration of a unit, or 0 if word is not a unit. Months and years are not supported,
+// because their length varies.
 func unit(word string) time.Duration {
 	switch strings.ToLower(word) {
 	case "ns":
@@ -80,8 +81,8 @@ func unit(word string) time.Duration {
 	return 0
 }
 
-// ParseRate reads a rate such as "100/m", "300/15min", "5 per second" or "unlimited", and returns it as a number
-// for each second. An unlimited rate is [math.MaxFloat64]. Only 0 needs no period.
+// ParseRate parses a rate such as "100/m", "300/15min", "5 per second" or "unlimited", and returns it in
+// events per second. An unlimited rate is [math.MaxFloat64]. The period may be omitted only for 0.
 func ParseRate(s string) (float64, error) {
 	s = strings.ReplaceAll(strings.Replace(s, " per ", "/", 1), " ", "")
 	if strings.EqualFold(s, "inf") || strings.EqualFold(s, "unlimited") {
@@ -96,7 +97,7 @@ func ParseRate(s string) (float64, error) {
 		return 0, errors.New("must not be negative")
 	case !hasPeriod && n == 0:
 		return 0, nil
-	case !hasPeriod: // a guess could be 60 times too fast
+	case !hasPeriod: // guessing the period could make the rate 60 times too high
 		return 0, errors.New("the period is missing: use " + count + "/s, " + count + "/m or " + count + "/h")
 	}
 	if strings.IndexFunc(per, unicode.IsLetter) == 0 {

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// A DurationFlag is the value of a flag that [ParseDuration] reads.
+// A DurationFlag is a flag value that is parsed with [ParseDuration].
 type DurationFlag time.Duration
 
 // Set implements pflag.Value.
@@ -18,7 +18,8 @@ func (d *DurationFlag) Set(s string) error {
 	return err
 }
 
-// String returns "0" for no duration, because pflag then shows no default in help texts.
+// String implements pflag.Value. It formats a zero duration as "0", so that pflag omits the default from
+// the help text.
 func (d *DurationFlag) String() string {
 	switch v := time.Duration(*d); {
 	case v == 0:
@@ -33,16 +34,16 @@ func (d *DurationFlag) String() string {
 // Type implements pflag.Value.
 func (d *DurationFlag) Type() string { return "duration" }
 
-// A ListFlag is the value of a flag that [List] reads. Each use of the flag adds to it.
+// A ListFlag is a flag value that is parsed with [List]. Repeating the flag appends to the list.
 type ListFlag []string
 
-// Set implements pflag.Value. Items may stand in double quotes.
+// Set implements pflag.Value. Items may be enclosed in double quotes.
 func (l *ListFlag) Set(s string) error {
 	*l = append(*l, List(strings.ReplaceAll(s, `"`, ""))...)
 	return nil
 }
 
-// String returns a text from which Set makes the same list.
+// String returns the list in a form that Set accepts.
 func (l *ListFlag) String() string { return strings.Join(*l, ",") }
 
 // Type implements pflag.Value.

@@ -11,27 +11,29 @@ import (
 	"unicode/utf8"
 )
 
-// A Document is a JSON file that a person has written. It may have comments that begin with // or #, or stand
-// between /* and */, and a comma after the last item of an object or a list.
+// A Document is a hand-written JSON file. It may contain line comments (// or #), block comments (/* */),
+// and a trailing comma in an object or array.
 type Document struct {
 	Root *Node
 
-	// Doubts are the places at which encoding/json guesses: it takes the last of two equal keys, replaces bytes
-	// that are not UTF-8, and stops at a closing bracket too many. Each names its line.
+	// Doubts lists the problems that encoding/json silently tolerates: it uses the last of two duplicate
+	// keys, replaces invalid UTF-8, and stops at an extra closing bracket. Each error includes the line
+	// number.
 	Doubts []error
 
-	text     []byte // standard JSON, with each value at its place in the file
-	newlines []int  // their offsets in text
+	text     []byte // standard JSON; each value keeps its original offset
+	newlines []int  // offsets of the newlines in text
 }
 
-// A Node says where a value stands in a [Document].
+// A Node records the position of a value in a [Document].
 type Node struct {
-	Key      string // empty unless it is a member of an object
-	Line     int    // from 1; for a member, that of its key
+	Key      string // empty unless the value is an object member
+	Line     int    // 1-based; for an object member, the line of its key
 	Children []*Node
 }
 
-// Member returns the member that encoding/json takes for a key, or a node at the line of n if there is none.
+// Member returns the member that encoding/json would use for key. If there is none, it returns an empty
+// node on the same line as n.
 func (n *Node) Member(key string) *Node {
 	for _, c := range slices.Backward(n.Children) {
 		if strings.EqualFold(c.Key, key) {
@@ -41,7 +43,8 @@ func (n *Node) Member(key string) *Node {
 	return &Node{Line: n.Line}
 }
 
-// ParseJSON reads the [Text] of a file that has one JSON value. Its errors name the line.
+// ParseJSON parses a file that contains one JSON value, after converting it with [Text]. Errors include
+// the line number.
 func ParseJSON(data []byte) (*Document, error) {
 	text, err := Text(data)
 	if err != nil {
@@ -72,7 +75,8 @@ func ParseJSON(data []byte) (*Document, error) {
 	return d, nil
 }
 
-// Decode stores the value of d in v. Numbers in an interface become a [json.Number]. Its errors name the line.
+// Decode stores the document's value in v. A number decoded into an interface value becomes a
+// [json.Number]. Errors include the line number.
 func (d *Document) Decode(v any) error {
 	in := json.NewDecoder(bytes.NewReader(d.text))
 	in.UseNumber()
@@ -93,7 +97,7 @@ func (d *Document) Decode(v any) error {
 	return err
 }
 
-// standardize replaces comments and trailing commas by spaces.
+// standardize replaces comments and trailing commas with spaces.
 func (d *Document) standardize() error {
 	text, last, beforeLast := d.text, -1, -1 // offsets of the last two bytes that are neither space nor comment
 	for i := 0; i < len(text); i++ {
@@ -119,7 +123,7 @@ func (d *Document) standardize() error {
 	return nil
 }
 
-// commentLength returns the length of the comment with which text begins, or 0.
+// commentLength returns the length of the comment at the start of text, or 0 if there is none.
 func commentLength(text []byte) (int, error) {
 	switch {
 	case text[0] == '#', bytes.HasPrefix(text, []byte("//")):
@@ -151,14 +155,14 @@ func (d *Document) endOfString(start int) int {
 	return end
 }
 
-// readValue reads the next value of valid JSON.
+// readValue reads the next value from in, which must contain valid JSON.
 func (d *Document) readValue(in *json.Decoder) *Node {
 	first, _ := in.Token()
 	n := &Node{Line: d.line(int(in.InputOffset()) - 1)}
 	if _, nested := first.(json.Delim); !nested {
 		return n
 	}
-	lines := make(map[string]int) // of the keys, folded as encoding/json compares them
+	lines := make(map[string]int) // line of each key, case-folded as in encoding/json
 	for in.More() {
 		if first == json.Delim('[') {
 			n.Children = append(n.Children, d.readValue(in))

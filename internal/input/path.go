@@ -22,14 +22,15 @@ func AbsPath(path string) string {
 	}
 	abs := dir + string(filepath.Separator) + path // filepath.Join would misinterpret ".." after a link
 	if _, err := os.Stat(abs); err != nil {
-		return path // for example, the process may not search a parent directory
+		return path // for example, the process lacks search permission on a parent directory
 	}
 	return abs
 }
 
-// FileHint returns advice for an error from reading a file. It includes create, which says how to create the file, only
-// if an absolute path does not exist. A missing relative path is more likely due to the working directory, and new
-// credentials would not be accepted in place of existing ones.
+// FileHint returns advice for an error from reading a file. The create argument says how to create the
+// file, and is included only if the missing file has an absolute path. With a relative path, the cause is
+// more likely a wrong working directory, and newly created credentials would not be accepted in place of
+// the existing ones.
 func FileHint(err error, create string) string {
 	path, ok := errors.AsType[*fs.PathError](err)
 	switch {

@@ -14,8 +14,9 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// NewReader returns the text of r as UTF-8. It removes a byte order mark, and converts the UTF-16 that such a mark
-// announces. Other input passes unchanged. It waits for the first byte of r.
+// NewReader returns a reader that yields r's text as UTF-8. It strips a byte order mark, and decodes
+// UTF-16 if the mark indicates that encoding. Other input passes through unchanged. NewReader blocks until
+// it can read the first byte of r.
 func NewReader(r io.Reader) io.Reader {
 	in := bufio.NewReader(r)
 	// The transformer waits for three bytes, which would delay a short first line in a pipe.
@@ -25,7 +26,7 @@ func NewReader(r io.Reader) io.Reader {
 	return transform.NewReader(in, unicode.BOMOverride(transform.Nop))
 }
 
-// Text returns the content of a file as [NewReader] does. It refuses UTF-16 without a byte order mark.
+// Text converts a file's content as [NewReader] does. It rejects UTF-16 without a byte order mark.
 func Text(data []byte) ([]byte, error) {
 	text, err := io.ReadAll(NewReader(bytes.NewReader(data)))
 	if err == nil && len(text) >= 2 && (text[0] == 0 || text[1] == 0) {
@@ -34,7 +35,7 @@ func Text(data []byte) ([]byte, error) {
 	return text, err
 }
 
-// ReadFile returns the [Text] of a file. Its errors name the file.
+// ReadFile reads a file and converts it with [Text]. Errors include the file name.
 func ReadFile(path string) ([]byte, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
