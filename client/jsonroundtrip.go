@@ -31,8 +31,8 @@ const marshalerAdvice = "implement both MarshalJSON with a value receiver and a 
 type jsonTypes struct {
 	types sync.Map // reflect.Type to *jsonType
 
-	// decoding serializes round trips. A program that only sends has never needed its UnmarshalJSON
-	// methods to be safe for concurrent use.
+	// The decoding mutex allows only one round trip at a time. In a program that only sends values,
+	// the UnmarshalJSON methods might not be safe for concurrent use.
 	decoding sync.Mutex
 }
 

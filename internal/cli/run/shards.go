@@ -35,7 +35,7 @@ SIGTERM is sent after the grace period, followed by SIGKILL after --kill-after.
 If coordctl receives SIGTERM or any command exits on its own, the worker hands over all
 its shards in the same way and leaves the set. Other signals are forwarded immediately.
 SIGINT and SIGQUIT also make the worker leave. SIGHUP does so only if it causes a command
-to exit.
+to exit, or if the worker has no shards.
 
 If the worker loses a shard, for example during an outage, that shard's processes receive
 SIGTERM, followed by SIGKILL after --kill-after. The worker itself keeps running. If
