@@ -59,7 +59,7 @@ type round struct {
 type roundQueue struct {
 	term uint64
 	wake chan struct{} // holds one value while next is set
-	next *round        // has callers but has not started; guarded by Log.mu
+	next *round        // the round that callers are joining, which has not started yet; guarded by Log.mu
 }
 
 // joinRound returns the next round of leadership checks. A caller must never join a round that is
@@ -76,7 +76,7 @@ func (l *Log) joinRound(term uint64) (*round, error) {
 		return nil, ErrNotLeader
 	case q.next == nil:
 		q.next = &round{done: make(chan struct{})}
-		q.wake <- struct{}{} // does not block: the last value was received before next was cleared
+		q.wake <- struct{}{} // never blocks, because the previous signal was received before q.next was cleared
 	}
 	return q.next, nil
 }

@@ -49,8 +49,8 @@ const (
 // A gatherer decides how many commands to wait for before proposing the next entry. It is reset to its
 // zero value whenever the node starts leading.
 type gatherer struct {
-	active   [8]int // commands in flight or queued when each recent entry completed
-	wanted   int    // target size of the last batch; 0 if it did not wait for all callers
+	active   [8]int // for each recent entry, the number of commands in flight or queued when it completed
+	wanted   int    // target size of the last batch; 0 if the proposer did not wait for all callers
 	credit   int
 	rest     int // entries to skip before waiting for all callers again
 	lastRest int

@@ -75,14 +75,14 @@ type Log struct {
 	cfg             Config
 	telemetry       *telemetry.Log
 	leadership      *latest.Value[Leadership]
-	pendingProposes sync.Pool     // of *pendingPropose
+	pendingProposes sync.Pool     // holds *pendingPropose values
 	wake            chan struct{} // wakes the proposer; capacity 1
 	cancel          context.CancelFunc
 	done            chan struct{} // closed when the proposer exits
 
 	mu               sync.Mutex
 	phase            phase
-	asleep           bool  // the proposer is blocked on wake
+	asleep           bool  // the proposer is blocked on the wake channel
 	wakeAt           int   // queue length at which to wake the proposer
 	tickRequested    bool  // propose an entry even if no commands are queued
 	ahead            queue // commands with urgency Ahead
@@ -98,9 +98,9 @@ type Log struct {
 type phase uint8
 
 const (
-	phaseFollowing phase = iota + 1 // rejected with ErrNotLeader
-	phaseLeading                    // accepted
-	phaseClosed                     // rejected with ErrClosed
+	phaseFollowing phase = iota + 1 // commands are rejected with ErrNotLeader
+	phaseLeading                    // commands are accepted
+	phaseClosed                     // commands are rejected with ErrClosed
 )
 
 // NewLog starts a Log that uses the given engine. Close the Log before closing the engine.

@@ -12,17 +12,19 @@ type Pacer interface {
 }
 
 const (
-	// pacedEntriesPerSecond determines the size limit of a paced entry. Small entries keep the delays short.
+	// pacedEntriesPerSecond is the target number of entries per second while a Pacer limits the write rate. Each
+	// entry may use that fraction of one second's bytes. Small entries keep the delays between them short.
 	pacedEntriesPerSecond = 20
 
-	// maxPaceDelay limits the delay after a single large command, which stalls all other sources.
+	// maxPaceDelay limits the delay that follows a single large command, because the delay stalls all other sources
+	// too.
 	maxPaceDelay = 5 * time.Second
 )
 
-// A throttle limits the proposer to its engine's pace. The zero value imposes no limit.
+// A throttle limits the proposer to the write rate that the engine's Pacer allows. The zero value imposes no limit.
 type throttle struct {
 	pacer Pacer            // nil if the engine is not a Pacer
-	ready <-chan time.Time // receives when queued commands may proceed; nil if they already may
+	ready <-chan time.Time // fires when the current delay ends; nil if there is no delay
 }
 
 // take is like fairQueue.take, but takes only as much as the pace allows, and then starts the delay before

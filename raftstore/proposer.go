@@ -267,7 +267,7 @@ func (p *proposer) handOver(ctx context.Context, term uint64, cause error) {
 	}
 	if errors.Is(cause, ErrUnknown) {
 		ctx, cancel := context.WithTimeout(ctx, p.cfg.AppendTimeout)
-		_ = p.engine.Transfer(ctx, "") // run learns the outcome from the engine's state
+		_ = p.engine.Transfer(ctx, "") // the proposer's run loop learns the outcome from Engine.State
 		cancel()
 	}
 	retry := time.NewTimer(retryAfter)

@@ -150,7 +150,7 @@ func (f *fairQueue) addTurn(q *sourceQueue) {
 	f.rotation = append(f.rotation, q)
 }
 
-// nextLoad returns the load of the command whose turn it is. The queue must not be empty.
+// nextLoad returns the load (see command.load) of the next command in round-robin order. The queue must not be empty.
 func (f *fairQueue) nextLoad() int {
 	q := f.rotation[f.head]
 	return q.commands[q.head].load()

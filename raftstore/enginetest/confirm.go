@@ -71,8 +71,8 @@ func testConfirm(h *harness) {
 	})
 }
 
-// The leader needs only a majority. Once it is partitioned, Confirm fails, and it keeps failing when the node
-// rejoins after another node has become the leader.
+// Confirm succeeds as long as the leader can reach a majority. It fails once the leader is partitioned from the
+// majority, and keeps failing when the node rejoins after another node has become the leader.
 func testConfirmDeposed(h *harness) {
 	h.withStableLeader(func(leader *node) error {
 		term, others := leader.leadingTerm(), allExcept(h, leader.number)
@@ -93,7 +93,8 @@ func testConfirmDeposed(h *harness) {
 		if leader.delaying == nil {
 			return nil
 		}
-		// The Log has noticed the end of the term by now. The engine must not rely on that.
+		// By now, the Log knows that the term has ended and rejects Confirm itself. Call the engine directly, because
+		// it must not rely on the Log's check.
 		ctx, cancel := context.WithTimeout(h.t.Context(), patience)
 		defer cancel()
 		if err := leader.delaying.Confirm(ctx, term); !errors.Is(err, raftstore.ErrNotLeader) {
@@ -120,7 +121,7 @@ func testConfirmLateAnswers(h *harness) {
 					h.t.Error("a leader that is cut off confirms its term with answers from before the call")
 				}
 			})
-			h.pause(h.t.Context()) // if the call begins later, the test still passes but proves less
+			h.pause(h.t.Context()) // let the second Confirm begin; if it begins later, the test passes but proves less
 		}
 		leader.delaying.delay.Store(&delay)
 		err := h.confirm(leader, term)

@@ -147,8 +147,8 @@ func (h *harness) awaitLeader(except ...int) *node {
 	return h.awaitLeaderWhere(nil, func(n *node, _ uint64) bool { return !slices.Contains(except, n.number) })
 }
 
-// awaitLeaderWhere waits for a leader for which accept returns true, and returns it. It returns nil if
-// it receives from stop first.
+// awaitLeaderWhere returns the first leader for which accept returns true, waiting if necessary. It returns nil if a
+// value arrives on the stop channel first.
 func (h *harness) awaitLeaderWhere(stop <-chan *node, accept func(n *node, term uint64) bool) *node {
 	h.t.Helper()
 	receive := func(from any) reflect.SelectCase {
@@ -173,9 +173,9 @@ func (h *harness) awaitLeaderWhere(stop <-chan *node, accept func(n *node, term 
 	}
 }
 
-// withStableLeader calls do with the leader. If the leadership changes while do is running, do must
-// return an error, and it is then called again with the next leader. In a bubble, nodes never stall,
-// so the first call must succeed.
+// withStableLeader calls the do function with the current leader. If leadership changes during the call, the function
+// must return an error, and it is then called again with the next leader. In a synctest bubble, nodes never stall, so
+// the first call must succeed.
 func (h *harness) withStableLeader(do func(leader *node) error) {
 	h.t.Helper()
 	for began := time.Now(); ; {
@@ -235,7 +235,7 @@ func (h *harness) propose(ctx context.Context, n *node) commandResult {
 	return h.record(command, result, err)
 }
 
-// submit submits a new command and returns it. done is called with the result.
+// submit submits a new command without waiting, and returns the command. The done callback receives the result.
 func (h *harness) submit(n *node, done func(commandResult)) string {
 	command := h.newCommand()
 	n.log.Submit([]byte(command), 0, raftstore.Ordinary, func(_ uint64, result any, err error) {

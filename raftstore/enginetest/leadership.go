@@ -25,7 +25,7 @@ func testBarrier(h *harness) {
 	h.checkAll()
 }
 
-// Transfer moves the leadership to another node. Only the leader can do it.
+// Transfer moves leadership to another node. It fails on any node other than the leader.
 func testTransfer(h *harness) {
 	stop := h.startLoad()
 	ctx, cancel := context.WithTimeout(h.t.Context(), patience)
@@ -196,7 +196,7 @@ func testFlapping(h *harness) {
 			h.commit()
 			h.start(leader.number)
 		case 2:
-			// If the transfer fails, the leader must continue.
+			// Ignore the error. If the transfer fails, the old leader must still be able to commit.
 			_ = leader.engine.Transfer(h.t.Context(), "")
 			h.commit()
 		}

@@ -143,7 +143,7 @@ func (h *harness) tick(n *node, term uint64) error {
 		if !lead.Leading || lead.Term != term {
 			return raftstore.ErrNotLeader
 		}
-		n.log.Tick() // this repeats the request only if the leadership changed
+		n.log.Tick() // runs more than once only if the leadership state changed
 		select {
 		case <-applied:
 		case <-changed:

@@ -277,7 +277,7 @@ func (c *chaos) step() {
 	case what == 2:
 		c.kill(i)
 	case what == 3 && n.machine.current().Entries > 0:
-		// It may fail, for example because there is nothing new.
+		// Ignore the error. Snapshot may fail, for example if there are no new entries.
 		_ = n.engine.Snapshot(c.t.Context())
 	case what == 4:
 		_ = n.engine.Transfer(c.t.Context(), "")

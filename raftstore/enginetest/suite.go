@@ -44,7 +44,6 @@ type Suite struct {
 	Uncut bool
 }
 
-// A test is one test of the suite.
 type test struct {
 	name            string
 	nodes           int
@@ -52,7 +51,7 @@ type test struct {
 	do              func(h *harness)
 }
 
-// tests returns the suite.
+// tests returns all tests in the suite.
 func tests() []test {
 	return []test{
 		{"TotalOrder", 3, false, testTotalOrder},

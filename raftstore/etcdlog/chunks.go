@@ -74,7 +74,7 @@ func (e *Engine) restore(ctx context.Context, m manifest) error {
 	}
 	e.applied, e.grown = m.Index, trigger.Growth{}
 	e.reached.Store(m.Index)
-	e.trailing.clear() // the next entry does not follow the tracked ones
+	e.trailing.clear() // the entries tracked so far precede the snapshot, so the next entry does not follow them
 	return nil
 }
 

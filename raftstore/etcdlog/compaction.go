@@ -13,8 +13,8 @@ import (
 // etcd keeps all revisions of all keys until its history is compacted: by etcd itself, by this package,
 // or by hand. Without compaction etcd grows until it is full.
 const (
-	// maxYoungRevisions is the number of revisions that etcd may have without ever compacting before
-	// CheckCompaction fails. etcd's own compactor waits until there is something to compact.
+	// maxYoungRevisions is the revision count above which CheckCompaction fails if etcd has never compacted its
+	// history. Fewer revisions prove nothing, because etcd's own compactor waits until there is something to compact.
 	maxYoungRevisions = 10_000
 
 	// maxHistory is the number of uncompacted revisions at which a running node logs a warning. With small

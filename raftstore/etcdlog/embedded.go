@@ -57,9 +57,9 @@ func (e *Engine) leadsEtcd() (leads bool, changed <-chan struct{}) {
 	return e.cfg.Embedded.Leads()
 }
 
-// demotionInterval is how often a leader checks that its etcd member is still the etcd leader. Polling is
-// necessary because etcd only announces new leaders. After a transfer, the interval also gives the term
-// time to end gracefully.
+// demotionInterval is how often a leader checks that its etcd member is still the etcd leader. Polling is necessary
+// because etcd announces a new leader, but not the loss of leadership. After a transfer, the interval also gives the
+// term time to end gracefully.
 const demotionInterval = 200 * time.Millisecond
 
 var errDemoted = errors.New("this node's etcd member is no longer the leader")
@@ -104,7 +104,7 @@ func (v *leadershipView) embeddedCampaignDelay(now time.Time) time.Duration {
 	return max(0, v.vacantSince.Add(successorGrace).Sub(now))
 }
 
-// changeEtcdMembers calls do if this node is the leader, and returns ErrNotLeader otherwise.
+// changeEtcdMembers runs the given membership change if this node is the leader. Otherwise, it returns ErrNotLeader.
 func (e *Engine) changeEtcdMembers(do func() error) error {
 	if state, _ := e.state.Get(); !state.Leader {
 		return raftstore.ErrNotLeader

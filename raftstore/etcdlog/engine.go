@@ -36,9 +36,9 @@ type Engine struct {
 	failure error                  // why this node cannot continue; set before failed is closed
 	failed  chan struct{}          // closed when the node fails
 	trouble atomic.Pointer[string] // the last etcd error; nil while requests succeed
-	reached atomic.Uint64          // copy of applied, for Stats
+	reached atomic.Uint64          // copy of the applied field that Stats can read concurrently
 	latency atomic.Int64           // moving average latency of successful attempts, in nanoseconds
-	free    atomic.Int64           // the latest reading of Config.Disk
+	free    atomic.Int64           // free disk space, as last reported by Config.Disk
 
 	measurement atomic.Pointer[measurement] // the latest measurement; never nil
 	tracker     spaceTracker
@@ -181,7 +181,8 @@ func (e *Engine) clearTrouble() {
 	}
 }
 
-// runOnLeader executes do on the run goroutine and waits for it. It fails if this node is not the leader.
+// runOnLeader executes the given function on the run goroutine and waits for it to return. It fails if this node is
+// not the leader.
 func (e *Engine) runOnLeader(ctx context.Context, do func(ctx context.Context, l *leader) error) error {
 	var err error
 	done := make(chan struct{})

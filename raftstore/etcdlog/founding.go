@@ -30,7 +30,7 @@ func Found(ctx context.Context, client *clientv3.Client, prefix, cluster string)
 // FoundOnly is like [Found], but is meant for an etcd cluster dedicated to a single log. It creates
 // the log only if etcd is completely empty, and returns the prefix of the new or existing log.
 func FoundOnly(ctx context.Context, client *clientv3.Client, prefix, cluster string) (string, error) {
-	const all = "\x00" // as both ends of a range, this key selects all keys
+	const all = "\x00" // etcd interprets the range from this key to itself as all keys
 	reads := []clientv3.Op{clientv3.OpGet(prefix + keyCluster), clientv3.OpGet(all, clientv3.WithFromKey(), clientv3.WithLimit(1))}
 	res, err := client.Txn(ctx).Then(reads...).Commit() // read first, because the comparison below makes every member read all values
 	if err == nil && res.Responses[1].GetResponseRange().Count == 0 {

@@ -38,7 +38,8 @@ func parseNumber(kv *mvccpb.KeyValue) (uint64, error) {
 
 func entryKey(index uint64) string { return keyEntries + number(index) }
 
-// entryValue returns the value of an entry's key: the term in which it is appended, and its data.
+// entryValue encodes the value that is stored under an entry's key. The value consists of the term in which the entry
+// is appended, followed by the entry's data.
 func entryValue(term uint64, data []byte) string {
 	b := make([]byte, 0, 8+len(data))
 	return string(append(binary.BigEndian.AppendUint64(b, term), data...))

@@ -26,15 +26,15 @@ type leader struct {
 	first              uint64
 	ended              error // why the term ended; nil while this node considers it current
 	leadership         watch
-	leadershipRevision int64 // the revision up to which view is current
+	leadershipRevision int64 // the etcd revision up to which the view field is current
 
 	manifest        manifest
 	writing         *snapshotJob // the snapshot that is being written, or nil
 	snapshotWaiters []chan error // callers waiting for the next snapshot
 
 	snapshotsBegun uint64    // number of snapshots started in this term, used for unique names
-	tidied         bool      // a job has already tried to make room for a snapshot
-	spaceChanged   time.Time // measurements from before this time may have missed a snapshot
+	tidied         bool      // a job has tried to make room in etcd since the last successful snapshot
+	spaceChanged   time.Time // when the term began or the last snapshot job ended; earlier measurements are outdated
 }
 
 // campaign tries to win a term. It returns nil if another node is the leader.
@@ -143,8 +143,8 @@ func (l *leader) reloadView(ctx context.Context) error {
 	return nil
 }
 
-// stillLeads returns the condition that guards all of a leader's writes: the "leader" key still belongs to
-// its term.
+// stillLeads returns the condition that guards all of a leader's writes: the "leader" key must still belong to this
+// leader's term.
 func (l *leader) stillLeads() clientv3.Cmp {
 	return clientv3.Compare(clientv3.CreateRevision(keyLeader), "=", int64(l.term))
 }

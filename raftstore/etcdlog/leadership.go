@@ -18,7 +18,7 @@ import (
 // successorGrace is how long other nodes wait for the chosen successor before they campaign themselves.
 const successorGrace = time.Second
 
-// A nodeState determines the result of Engine.State.
+// A nodeState holds the values from which Engine.State computes its result.
 type nodeState struct {
 	raftstore.State        // as stored in etcd
 	unreachableTerm uint64 // see SetUnreachable

@@ -65,10 +65,10 @@ func (e *Engine) runWithLease(ctx context.Context) error {
 	}
 }
 
-// renew renews a lease until ctx is cancelled or the lease may have expired, and returns the reason. It
-// measures the TTL from the time each request was sent, so that this node gives up the lease before etcd
-// expires it. Renewals may overlap, so that a slow etcd or a hung request does not make the node lose its
-// lease. The caller must then cancel ctx and wait for the remaining attempts.
+// renew keeps renewing a lease until ctx is cancelled or the lease may have expired, and returns the reason for
+// stopping. It measures the TTL from the time each request was sent, so that this node gives up the lease before etcd
+// expires it. Renewals may overlap, so that a slow etcd or a hung request does not make the node lose its lease.
+// After renew returns, the caller must cancel ctx and wait for the remaining attempts.
 func (e *Engine) renew(ctx context.Context, attempts *sync.WaitGroup, id clientv3.LeaseID, asked time.Time, ttl time.Duration) error {
 	type renewal struct {
 		asked time.Time
@@ -137,14 +137,14 @@ const maxPause = 2 * time.Second
 // the log when the process started or last resumed from a pause. Other nodes keep writing during a
 // pause, and etcd's watch needs some time afterwards to deliver their entries.
 type freshness struct {
-	pauses  atomic.Uint64 // number of pauses, counted from 1
+	pauses  atomic.Uint64 // number of pauses plus one, so that it never equals an unset caughtUpSince
 	resumed chan struct{} // wakes the run goroutine after a pause
 
 	mu      sync.Mutex
 	lastRun time.Time // when the process was last seen running
 
-	// caughtUpSince is the value that pauses had just before this node last read the whole log, or 0. It is
-	// owned by the run goroutine.
+	// caughtUpSince is the value of the pauses counter just before this node last read the whole log, or 0 if the
+	// node is marked as behind. It is owned by the run goroutine.
 	caughtUpSince uint64
 }
 

@@ -11,9 +11,9 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// With an external etcd, the members are the running nodes. Each one stores its record in a key that
-// etcd deletes when the node's lease expires. A node becomes a member simply by starting. If the
-// leader removes it, it stays out until its process is restarted or the leader adds it again.
+// With an external etcd, the members are the running nodes. Each node stores its member record in a key that etcd
+// deletes when the node's lease expires. A node becomes a member simply by starting. A node that the leader has
+// removed does not rejoin until its process is restarted or the leader adds it again.
 
 // Members implements [raftstore.Engine].
 func (e *Engine) Members() []raftstore.Member {
@@ -23,7 +23,7 @@ func (e *Engine) Members() []raftstore.Member {
 	return *e.members.Load()
 }
 
-// register makes this node a member. If it is already a member, it keeps its voter status.
+// register makes this node a member. If the node is already a member, its voter status is preserved.
 func (e *Engine) register(ctx context.Context, lease clientv3.LeaseID) error {
 	for done := e.removed || e.cfg.Embedded != nil; !done; {
 		res, err := e.read(ctx, memberKey(e.cfg.Self.ID))

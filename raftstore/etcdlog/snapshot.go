@@ -193,10 +193,10 @@ func (j *snapshotJob) publishManifest(ctx context.Context) error {
 	return nil
 }
 
-// truncate deletes the log entries that the published snapshot covers, except for the trailing ones. It
-// also deletes old snapshots, whether complete or abandoned. A snapshot is old if its name sorts below the
-// published snapshot's name or below the before argument. The published snapshot and the one given as
-// previous are kept.
+// truncate deletes the log entries that the published snapshot covers, except for the trailing ones. It also deletes
+// old snapshots, whether complete or abandoned. A snapshot is old if its name sorts before either the published
+// snapshot's name or the "before" argument. The published snapshot and the snapshot named by the "previous" argument
+// are always kept.
 //
 // A duplicate of the transaction might arrive late. The transaction therefore requires that the manifest
 // is unchanged and that "first" does not move backwards. It never deletes chunks with later names, which

@@ -21,8 +21,8 @@ import (
 //	80%  Other commands are paced, so that the space up to 95% lasts until the next compaction.
 //	90%  Only small snapshots may go beyond this level.
 //
-// A snapshot frees at least its own size once it is compacted, so there is room for the next one unless the
-// state has grown. That growth counts as used space.
+// Once etcd has compacted what a snapshot replaces, at least the snapshot's own size is free again. There is
+// therefore room for the next snapshot unless the state has grown, and that growth is counted as used space.
 const (
 	earlySnapshotPercent = 50
 	payloadPercent       = 75
@@ -34,10 +34,10 @@ const (
 	maxLogPercent      = 7 // cap on Config.SnapshotBytes
 	minLogPercent      = 2 // space that an early snapshot must free to be worthwhile
 	maxTrailingPercent = 2
-	maxPreviousPercent = 5 // the previous snapshot, which followers may still be reading
+	maxPreviousPercent = 5 // size limit for keeping the previous snapshot, which followers may still be reading
 
 	historyLifetime = 10 * time.Minute
-	minPace         = 16 << 10 // bytes per second; lets clients release what they hold even above the ceiling
+	minPace         = 16 << 10 // bytes per second; lets clients release their holds even above ceilingPercent
 
 	// entryOverhead is the space that etcd uses for an entry in addition to its data: two keys with their
 	// metadata, and later a tombstone.
@@ -57,7 +57,7 @@ type Sizer interface {
 	SnapshotSize() int64
 }
 
-// A space describes etcd's database. All sizes are in bytes.
+// A space value describes the size and usage of etcd's database. All sizes are in bytes.
 type space struct {
 	quota     int64 // 0 if it is unknown
 	inUse     int64 // space used by all clients, including history; 0 if it is unknown
@@ -106,7 +106,7 @@ func (e *Engine) space() space {
 	return s
 }
 
-// used returns the space in use plus the space set aside for the next snapshot, or 0 if it is unknown.
+// used returns the space in use plus the space set aside for the next snapshot, or 0 if etcd's usage is unknown.
 func (e *Engine) used(s space) int64 {
 	if s.inUse == 0 {
 		return 0
@@ -136,7 +136,7 @@ func (e *Engine) needsSnapshot(s space, size int64) bool {
 	case !due || raftstore.IsLoading(e.cfg.Machine):
 		return false
 	case s.state >= negligibleSnapshot && !s.reclaimed && grown < 4*s.state:
-		return false // snapshots would make up much of the history
+		return false // until etcd compacts, frequent snapshots would take up much of its history
 	}
 	// The new entries count twice, because they may also enlarge the snapshot.
 	lowDisk := e.cfg.Embedded != nil && size+2*e.grown.Bytes > e.free.Load()/2

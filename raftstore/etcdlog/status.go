@@ -29,7 +29,7 @@ const (
 
 // A measurement holds what this node has read about the log and about etcd.
 type measurement struct {
-	at       time.Time // when it began
+	at       time.Time // when the measurement began
 	written  int64     // spaceTracker.written at that time
 	revision int64
 	stats    raftstore.Stats

@@ -24,7 +24,7 @@ const (
 	// because the follower might be permanently slower than the leader.
 	catchUpFactor = 4
 
-	// spareBytes is free space that a postponed snapshot never uses. It covers new log segments.
+	// spareBytes is the disk space that must remain free, for new log segments, when a snapshot is postponed.
 	spareBytes = 256 << 20
 )
 
@@ -129,7 +129,7 @@ func (e *Engine) limitTrailing(log raft.LogStore) {
 type installTracker struct {
 	mu      sync.Mutex
 	sending int       // snapshots in transit
-	until   time.Time // when a follower that makes no further progress is no longer considered active
+	until   time.Time // a follower counts as catching up until this time; each sign of progress extends it
 }
 
 func (i *installTracker) begin() {

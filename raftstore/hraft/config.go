@@ -183,7 +183,7 @@ func (c Config) raft() *raft.Config {
 	r.LeaderLeaseTimeout = c.LeaseTimeout
 	r.CommitTimeout = c.CommitTimeout
 	r.MaxAppendEntries = maxAppendEntries
-	r.BatchApplyCh = true                // so that an abandoned append does not delay the next one
+	r.BatchApplyCh = true                // queue proposals, so that an abandoned append does not delay the next one
 	r.SnapshotThreshold = math.MaxUint64 // see Engine.takeSnapshots
 	r.SnapshotInterval = c.SnapshotInterval
 	r.TrailingLogs = c.TrailingEntries

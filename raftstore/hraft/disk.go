@@ -118,9 +118,9 @@ func (d *Disk) openLog(dir, walDir string, snapshots snapshotFileStore, logger *
 	createFailure, preallocated := newFailure(), new(atomic.Int64)
 	known := d.endMark.last.index
 	if known <= snapshot.index {
-		known = 0 // the snapshot may have replaced the log
+		known = 0 // require no entry, because the snapshot may have replaced the log
 	}
-	var db metadb.BoltMetaDB // after an error, wal.Open leaves it open and locked
+	var db metadb.BoltMetaDB // kept here because wal.Open leaves the database open and locked after an error
 	err = wrapLogDamage(recoverDamage(func() (err error) {
 		d.wal, err = wal.Open(walDir,
 			wal.WithMetaStore(&db),
@@ -217,7 +217,7 @@ func wrapLogDamage(err error) error {
 	return wrapDamage(err)
 }
 
-// recoverDamage calls do and converts a panic to ErrDamaged. Corrupt data can make the libraries read
+// recoverDamage calls the given function and converts a panic to ErrDamaged. Corrupt data can make the libraries read
 // past the end of a buffer or a memory-mapped file.
 func recoverDamage(do func() error) (err error) {
 	faults := debug.SetPanicOnFault(true) // affects only this goroutine

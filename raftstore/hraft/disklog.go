@@ -81,8 +81,8 @@ func (d *diskLog) DeleteRange(first, last uint64) error {
 	return err
 }
 
-// lowerEndMark updates the endMark before the entries starting at from are deleted. The new last
-// entry is the preceding one in the log or, if there is none, the last entry of the newest snapshot.
+// lowerEndMark moves the endMark back before the log is truncated at the given index. The new last entry is the one
+// that precedes that index in the log or, if there is none, the last entry of the newest snapshot.
 func (d *diskLog) lowerEndMark(from uint64) error {
 	begin, err := d.FirstIndex()
 	if err != nil {

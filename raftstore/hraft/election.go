@@ -59,9 +59,10 @@ type grantedVote struct {
 	candidate string
 }
 
-// protectElection denies pre-votes to rival candidates by modifying raft's response. It does so while this node is
-// backing off, if the node is a candidate or has voted in the current term. Otherwise, raft would let rivals
-// interrupt a slow election.
+// protectElection denies pre-votes to rival candidates by modifying raft's response. Without it, raft would let
+// rivals interrupt a slow election. It acts only while this node is backing off. If this node has voted for another
+// node in the current term, every other node is a rival. Otherwise, there are rivals only if this node is itself a
+// candidate.
 func (t *checkedTransport) protectElection(request, response any) {
 	switch c := request.(type) {
 	case *raft.RequestVoteRequest:
@@ -100,8 +101,8 @@ func skipDeadConns(send func() error) error {
 // obeys it in any state. A delayed request could therefore depose the next leader, or elect a node that has been
 // removed (fault 23).
 func (t *checkedTransport) mayCampaign(c *raft.TimeoutNowRequest) bool {
-	// TimeoutNow skips the pre-vote, so clear the recorded position. If an ordinary election starts after the check
-	// below, its pre-vote records a new position.
+	// An election that TimeoutNow starts has no pre-vote, so clear the log position that the last pre-vote recorded
+	// (see RequestVote). If an ordinary election starts after the check below, its pre-vote records a new position.
 	recorded := t.preVoted.Swap(nil)
 	_, leader := t.state.raft.LeaderWithID()
 	if t.state.raft.State() == raft.Follower && leader != "" && string(leader) == string(c.ID) && t.state.isVoter(t.state.self) {
@@ -113,9 +114,9 @@ func (t *checkedTransport) mayCampaign(c *raft.TimeoutNowRequest) bool {
 
 // asVoter returns the candidate id to pass to raft. raft rejects a candidate that is not a voter in this node's
 // configuration, even though that configuration may be outdated and the candidate may be the only node that can win
-// (fault 21). asVoter therefore substitutes a known voter's id, which raft uses for nothing else. raft still
-// rejects the candidate if it knows a leader, or if the candidate lacks entries, as a node that missed its own
-// removal does.
+// (fault 21). asVoter therefore substitutes a known voter's id, which raft uses for nothing else. raft still rejects
+// the candidate if this node knows a leader, or if the candidate's log lacks entries. The latter applies to a node
+// that missed its own removal.
 func (s raftState) asVoter(candidate []byte) []byte {
 	if all := voters(s.raft); len(all) > 0 && !s.isVoter(raft.ServerID(candidate)) {
 		return []byte(all[0].ID)

@@ -54,7 +54,7 @@ type Engine struct {
 	connClosed   chan struct{}         // another node has closed a connection; its process may have exited
 
 	dead    atomic.Pointer[deadLeader] // the most recently detected dead leader, or nil
-	isAhead chan struct{}              // a would-be successor of the dead leader lacks entries that this node has
+	isAhead chan struct{}              // a node that asked for consent to replace the dead leader lacks entries that this node has
 
 	snapshotSize atomic.Int64  // size of the latest snapshot, as last read by needsSnapshot
 	wasLoading   bool          // the Machine was loading after the previous entry; only checkLogSize uses it

@@ -24,16 +24,16 @@ import (
 
 const (
 	// probeTimeout is the timeout for one attempt to connect to a leader that may have exited. A follower keeps
-	// retrying for maxProbeTime, because a process can be slow to exit when the CPUs are busy. The backoff grows
-	// from minProbePause to maxProbePause, because a live leader that has too many connections makes the attempts
-	// fail in the same way.
+	// retrying for maxProbeTime, because a process can be slow to exit when the CPUs are busy. A live leader that has
+	// too many connections makes the attempts fail in the same way as an exiting one. To limit the load on such a
+	// leader, the backoff grows from minProbePause to maxProbePause.
 	probeTimeout  = 100 * time.Millisecond
 	maxProbeTime  = 200 * time.Millisecond
 	minProbePause = time.Millisecond
 	maxProbePause = 8 * time.Millisecond
 
-	// campaignStagger is how long a voter waits for each voter with a lower id, so that only one of them starts
-	// an election.
+	// campaignStagger is the delay that a voter adds before campaigning for each voter that has a lower id. The
+	// different delays ensure that only one voter starts an election.
 	campaignStagger = 15 * time.Millisecond
 
 	// askInterval is the time between consent requests. They are repeated because the other voters may notice the
@@ -43,12 +43,12 @@ const (
 	// maxCampaignDelay is how long a node tries to get the consent of a majority.
 	maxCampaignDelay = 100 * time.Millisecond
 
-	// maxAlarmAge is how long a node assumes that the leader's process has exited. The assumption must expire, so
-	// that a false alarm cannot later help to depose a healthy leader.
+	// maxAlarmAge is how long a node keeps assuming that the leader's process has exited after detecting the exit.
+	// The assumption must expire, so that a false alarm cannot later help to depose a healthy leader.
 	maxAlarmAge = 300 * time.Millisecond
 )
 
-// A deadLeader identifies a leader whose process this node has found to have exited.
+// A deadLeader identifies a leader whose process has exited, as detected by this node.
 type deadLeader struct {
 	id    raft.ServerID
 	term  uint64
@@ -182,8 +182,8 @@ func (e *Engine) countConsents(dead deadLeader, others []raft.Server) (n int) {
 	return n
 }
 
-// consents responds to a request from countConsents. If the requester lacks entries and so cannot win, this
-// node stops waiting for its own turn to start an election.
+// consents reports whether this node grants a consent request from another node's countConsents. If the requester
+// lacks entries and therefore cannot win, this node stops waiting for its own turn to start an election.
 func (e *Engine) consents(c *raft.RequestPreVoteRequest) bool {
 	dead := e.dead.Load()
 	if dead == nil || string(dead.id) != string(c.ID) || dead.term != e.raft.CurrentTerm() || time.Since(dead.found) > maxAlarmAge {

@@ -162,7 +162,7 @@ func checkSegment(path string, s types.SegmentInfo) error {
 		return newerFormat(path+" is", header[7], segmentVersion)
 	}
 	var (
-		found  error // a newer format in the current write
+		found  error // set if an entry in the write being scanned has a newer format
 		begin  int64 // offset of that write
 		buffer []byte
 	)

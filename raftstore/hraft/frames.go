@@ -162,9 +162,8 @@ const (
 	maxSleep = 20 * time.Millisecond
 )
 
-// A throttledWriter sleeps after each write, until unthrottled is closed. It counts all time from
-// the end of one sleep to the end of the next write as busy time, in order to include the work of
-// encoding the snapshot.
+// A throttledWriter sleeps after each write, until the unthrottled channel is closed. It counts all time from the end
+// of one sleep to the end of the next write as busy time, in order to include the work of encoding the snapshot.
 type throttledWriter struct {
 	w           io.Writer
 	unthrottled <-chan struct{}

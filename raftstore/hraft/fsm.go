@@ -142,7 +142,7 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 		return nil, err
 	}
 	if raftstore.IsLoading(f.machine) {
-		return nil, raft.ErrNothingNewToSnapshot // Engine.takeSnapshots retries after the load
+		return nil, raft.ErrNothingNewToSnapshot // Engine.takeSnapshots retries when loading has finished
 	}
 	f.resetGrowth(f.position())
 	return &machineSnapshot{fsm: f, state: f.machine.Snapshot(), restores: f.restores.Load()}, nil
@@ -191,7 +191,7 @@ type machineSnapshot struct {
 func (s *machineSnapshot) Persist(sink raft.SnapshotSink) error {
 	w := newFrameWriter(&throttledWriter{w: sink, unthrottled: s.fsm.unthrottled, isUrgent: s.fsm.isUrgent, busySince: time.Now()})
 	if err := s.state.Persist(w); err != nil {
-		return fmt.Errorf("persist snapshot: %w", cmp.Or(w.err, err)) // the Machine may repeat a write error many times
+		return fmt.Errorf("persist snapshot: %w", cmp.Or(w.err, err)) // prefer w.err, because the Machine's error may repeat it many times
 	}
 	if err := w.finish(); err != nil {
 		return fmt.Errorf("persist snapshot: %w", err)

@@ -16,8 +16,8 @@ import (
 // This file keeps a node running while its disk is full. See "Full disks" in the package documentation.
 
 const (
-	// After rejecting a snapshot, a follower delays the next one for at least minResendDelay, and long enough to
-	// limit the wasted traffic to resendRate bytes per second.
+	// After rejecting a snapshot, a follower keeps the leader from resending it for at least minResendDelay. The
+	// delay is longer for large snapshots, so that the wasted traffic stays below resendRate bytes per second.
 	minResendDelay = time.Minute
 	resendRate     = 1 << 20
 
@@ -65,7 +65,7 @@ type spaceGate struct {
 func (g *spaceGate) admitEntries(a *raft.AppendEntriesRequest, r *raft.Raft) error {
 	switch last := r.LastIndex(); {
 	case a.Term < r.CurrentTerm():
-		return nil // raft rejects it
+		return nil // raft rejects a request from an old term without writing
 	case a.PrevLogEntry > last && len(a.Entries) == 0 && time.Now().Before(g.resendAt):
 		// The leader repeats this probe until it gets a response, and only then sends the snapshot again.
 		return g.admit(g.snapshots, g.snapshotSize, "the leader's snapshot")
@@ -82,7 +82,7 @@ func (g *spaceGate) admitEntries(a *raft.AppendEntriesRequest, r *raft.Raft) err
 // admitSnapshot returns an error if the snapshot must not be passed to raft for lack of space.
 func (g *spaceGate) admitSnapshot(s *raft.InstallSnapshotRequest, r *raft.Raft) error {
 	if s.Term < r.CurrentTerm() {
-		return nil // raft rejects it
+		return nil // raft rejects a request from an old term without writing
 	}
 	g.snapshotSize, g.resendAt = s.Size, time.Time{}
 	err := g.admit(g.snapshots, s.Size, "the leader's snapshot")

@@ -6,7 +6,7 @@ import "sync"
 type gate struct {
 	mu     sync.Mutex
 	inside int
-	empty  chan struct{} // nil while the gate is open; closed once no call is inside
+	empty  chan struct{} // nil while the gate is open; closed once no call is in progress
 }
 
 // enter reports whether a call may begin. If so, the caller must call leave.

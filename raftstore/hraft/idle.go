@@ -26,7 +26,7 @@ const (
 type idleTracker struct {
 	mu        sync.Mutex
 	committed uint64      // the commit index that the follower has acknowledged
-	settled   time.Time   // settleTime after the last failed request or late heartbeat
+	settled   time.Time   // suppression may begin at this time, settleTime after the last failure or late heartbeat
 	deadline  time.Time   // when the next heartbeat response is due
 	overdue   *time.Timer // fires at deadline
 }

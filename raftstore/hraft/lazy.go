@@ -26,8 +26,8 @@ func (s lazyLog) GetLog(index uint64, l *raft.Log) error {
 	return err
 }
 
-// lacksData reports whether lazyLog has omitted the data of l. An entry without a checksum is a
-// proposal, which was not read from the log.
+// lacksData reports whether lazyLog has omitted the data of l. An entry without a checksum is a new proposal that was
+// never read from the log, so nothing was omitted from it.
 func lacksData(l *raft.Log) bool {
 	return l.Type == raft.LogCommand && l.Data == nil && len(l.Extensions) > 0
 }

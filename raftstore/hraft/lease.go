@@ -54,8 +54,8 @@ func (l *leaseTracker) follower(id raft.ServerID, term uint64) *followerLease {
 // returns without an error renews it. While the timeouts are extended, renewLease therefore sends heartbeats
 // in the background, one at a time, and returns nil if the follower has responded within the extended lease.
 //
-// Such a result only keeps the leader from stepping down. It does not set r.Success, heartbeats never
-// commit entries, and Confirm calls sendHeartbeat directly.
+// Returning nil in this way only keeps the leader from stepping down. It is safe because r.Success stays false,
+// heartbeats never commit entries, and Confirm bypasses renewLease by calling sendHeartbeat directly.
 func (t *checkedTransport) renewLease(to raft.Server, a *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
 	extension := t.timeouts.leaseExtension()
 	if extension == 0 {
@@ -67,7 +67,7 @@ func (t *checkedTransport) renewLease(to raft.Server, a *raft.AppendEntriesReque
 		request := *a
 		t.leases.sending.Go(func() {
 			defer f.inFlight.Store(false)
-			_ = t.sendHeartbeat(to, &request, new(raft.AppendEntriesResponse)) // send renews the lease if there is a response
+			_ = t.sendHeartbeat(to, &request, new(raft.AppendEntriesResponse)) // the send method renews the lease if there is a response
 		})
 	}
 	if time.Since(*f.contact.Load()) > t.timeouts.base.LeaderLeaseTimeout+extension {
@@ -76,7 +76,7 @@ func (t *checkedTransport) renewLease(to raft.Server, a *raft.AppendEntriesReque
 	return nil
 }
 
-// sendHeartbeat is like send, but also measures the round-trip time.
+// sendHeartbeat is like the send method, but also measures the round-trip time.
 func (t *checkedTransport) sendHeartbeat(to raft.Server, a *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
 	sent := time.Now()
 	err := t.send(to, a, r)

@@ -53,8 +53,8 @@ func (e *Engine) RemoveMember(ctx context.Context, id string) error {
 	return nil
 }
 
-// bootstrap writes the initial configuration to the log if the stores are empty. log is the wrapped
-// cfg.LogStore.
+// bootstrap writes the initial configuration to the log if the stores are empty. The log argument is cfg.LogStore
+// with this package's wrappers applied.
 func bootstrap(cfg Config, log raft.LogStore) error {
 	if len(cfg.Bootstrap) == 0 {
 		return nil

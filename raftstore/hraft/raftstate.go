@@ -70,8 +70,8 @@ func (s raftState) checkRequest(command any) error {
 // passed checkRequest.
 func (s raftState) corrected(c *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	r := *c
-	// A request proves that the logs agree only up to its last entry. raft would commit up to the end of its own
-	// log, which may contain entries from a deposed leader (fault 16).
+	// A request proves that the two logs agree only up to the request's last entry. raft would commit up to the end
+	// of this node's log, which may contain entries from a deposed leader (fault 16).
 	r.LeaderCommitIndex = min(c.LeaderCommitIndex, c.PrevLogEntry+uint64(len(c.Entries)))
 	// Entries that this node has applied need no comparison. raft would look for them in the log, and reject the
 	// request if they are only in a snapshot. The leader would then resend its snapshot forever (fault 3).

@@ -44,7 +44,7 @@ func (t *checkedTransport) AppendEntries(id raft.ServerID, address raft.ServerAd
 		*r = raft.AppendEntriesResponse{Term: a.Term, Success: true}
 		return nil
 	}
-	committedInTerm := a.PrevLogTerm == a.Term && a.PrevLogEntry <= a.LeaderCommitIndex // if true, the configuration need not be read
+	committedInTerm := a.PrevLogTerm == a.Term && a.PrevLogEntry <= a.LeaderCommitIndex // a shortcut that avoids reading the configuration
 	if !committedInTerm && !t.state.isVoter(id) && !t.awaitFirstCommit(a.Term) {
 		return errDeposed
 	}
@@ -73,14 +73,14 @@ func (t *checkedTransport) InstallSnapshot(id raft.ServerID, address raft.Server
 	r *raft.InstallSnapshotResponse, data io.Reader,
 ) error {
 	<-t.serving
-	if !leadsIn(t.state.raft, a.Term) { // the snapshot may be from a later term; see send
+	if !leadsIn(t.state.raft, a.Term) { // the snapshot may be from a later term; see the send method
 		return errDeposed
 	}
 	t.installs.begin()
 	err := t.Transport.InstallSnapshot(id, address, a, r, data)
 	t.installs.end(err == nil && r.Success)
 	if file, ok := data.(io.Closer); ok {
-		_ = file.Close() // probing can take days, and an open file occupies the disk even after it is deleted
+		_ = file.Close() // the probing below can take days, and an open file uses disk space even after it is deleted
 	}
 	if err == nil {
 		return nil
@@ -124,9 +124,9 @@ func (t *checkedTransport) send(to raft.Server, a *raft.AppendEntriesRequest, r 
 	return err
 }
 
-// sendInParts is like send, but loads the data that lazyLog has omitted, and sends about catchUpBytes
-// at a time. If a later part fails after the first has succeeded, it truncates a.Entries to the
-// entries that the follower has stored, and reports success.
+// sendInParts is like the send method, but loads the data that lazyLog has omitted, and sends about catchUpBytes at a
+// time. If a later part fails after the first has succeeded, it truncates a.Entries to the entries that the follower
+// has stored, and reports success.
 func (t *checkedTransport) sendInParts(to raft.Server, a *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
 	part := *a
 	if err := t.sendPart(to, &part, r); err != nil || !r.Success {
@@ -211,7 +211,7 @@ func (t *checkedTransport) awaitLog(ctx context.Context, to raft.Server, a *raft
 // lack the entry.
 func (t *checkedTransport) awaitRemoval(id raft.ServerID, a *raft.AppendEntriesRequest) bool {
 	for _, l := range slices.Backward(a.Entries) {
-		if l.Type == raft.LogConfiguration && l.Term == a.Term { // a node that an earlier leader removed receives no entries anyway
+		if l.Type == raft.LogConfiguration && l.Term == a.Term { // ignore older terms: a node that an earlier leader removed receives no entries
 			isMember := slices.ContainsFunc(raft.DecodeConfiguration(l.Data).Servers, func(s raft.Server) bool { return s.ID == id })
 			return isMember || t.repeat(a.Term, func() bool { return t.state.raft.CommitIndex() >= l.Index })
 		}

@@ -50,9 +50,9 @@ type segmentWrite struct {
 	crc                 uint32
 }
 
-// repairTail prepares a segment file for further writes, and returns the offset for the next write.
-// base is the index of the file's first entry, and known is an index that the log must contain. If the
-// file ends before that entry, it is corrupt, and repairTail leaves it unchanged for investigation.
+// repairTail prepares a segment file for further writes, and returns the offset for the next write. The base argument
+// is the index of the file's first entry. The known argument is the index of an entry that the log must contain. If
+// the file ends before that entry, the file is corrupt, and repairTail leaves it unchanged for investigation.
 func repairTail(file *os.File, base, known uint64) (end int64, err error) {
 	last, err := lastWrite(file)
 	if err != nil || known >= base+last.entries {
@@ -179,7 +179,7 @@ func zeroFrom(file *os.File, at int64) error {
 // and restricts access to the files.
 type segmentFS struct {
 	*walfs.FS
-	createFailure *failure // why a segment could not be created, which raft-wal only logs
+	createFailure *failure // records why a segment could not be created, because raft-wal only logs the error
 	knownEntry    uint64   // an index that the log must contain, or 0
 
 	free         func() int64  // see freeSpace

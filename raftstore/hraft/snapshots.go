@@ -152,8 +152,8 @@ func (s snapshotFileStore) Create(version raft.SnapshotVersion, index, term uint
 	}
 	sink, err := s.SnapshotStore.Create(version, index, term, configuration, configurationIndex, trans)
 	if err != nil {
-		// raft leaves the temporary directory behind, so remove it. Another snapshot may be in progress, but
-		// not at this position.
+		// raft leaves the temporary directory behind, so remove it. Remove only the directories for this term and
+		// index, because a snapshot at another position may be in progress.
 		return nil, errors.Join(err, removeUnfinished(s.dir, fmt.Sprintf("%d-%d-", term, index)))
 	}
 	dir := filepath.Join(s.dir, sink.ID()+unfinishedSuffix)
@@ -227,7 +227,7 @@ const syncBytes = 1 << 20
 // disk. No entry could be committed during that time.
 type syncingSink struct {
 	raft.SnapshotSink
-	dir      string   // temporary; Close renames it
+	dir      string   // the snapshot's temporary directory, which Close renames
 	file     *os.File // a second handle to the sink's file
 	unsynced int      // bytes since the last sync
 	free     func() int64
@@ -254,7 +254,7 @@ func (s *syncingSink) Write(b []byte) (int, error) {
 
 // Close implements [raft.SnapshotSink].
 func (s *syncingSink) Close() error {
-	defer s.file.Close() // it fails if raft calls both Close and Cancel, which is harmless
+	defer s.file.Close() // fails harmlessly if raft calls both Close and Cancel
 	failpoint.Here(failpoint.SnapshotWritten)
 	err := s.removeOnError(s.SnapshotSink.Close())
 	failpoint.Here(failpoint.SnapshotNamed)
@@ -274,7 +274,7 @@ func (s *syncingSink) removeOnError(err error) error {
 		return nil
 	}
 	if _, named := os.Stat(strings.TrimSuffix(s.dir, unfinishedSuffix)); errors.Is(named, fs.ErrNotExist) {
-		_ = s.file.Truncate(0) // raft has not closed the file, so deleting it would free nothing
+		_ = s.file.Truncate(0) // raft still has the file open, so deleting it alone would not free its space
 	}
 	return errors.Join(err, os.RemoveAll(s.dir))
 }

@@ -73,7 +73,7 @@ func (w *writeTimes) add(d time.Duration) {
 	w.latest = [...]time.Duration{d, w.latest[0], w.latest[1]}
 }
 
-// typical returns the median, which a single slow write does not affect.
+// typical returns the median write duration, which a single slow write does not affect.
 func (w *writeTimes) typical() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()

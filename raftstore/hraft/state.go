@@ -28,8 +28,8 @@ const (
 func (e *Engine) State() (raftstore.State, <-chan struct{}) {
 	state, changed := e.state.Get()
 	if !state.Leader && e.catchUp.mayBeBehind() {
-		// The leader's next message also clears CaughtUp, but it might not arrive, or be published, until after
-		// this call.
+		// Clear CaughtUp here instead of relying on the leader's next message to do so. That message might arrive, or
+		// its effect might be published, only after this call.
 		state.CaughtUp = false
 	}
 	return state, changed
@@ -160,7 +160,7 @@ func (e *Engine) onApplied(size int64) {
 	e.checkRoom(size)
 }
 
-// fellBehind is called when this node rejects what its leader sent.
+// fellBehind marks this node as not caught up. It is called when the node rejects the leader's entries or snapshot.
 func (e *Engine) fellBehind() {
 	e.catchUp.reset()
 	signal(e.progress)
@@ -235,13 +235,14 @@ func (c *catchUpTracker) mayBeBehind() bool {
 	return !c.caughtUp || !c.lastMessage.IsZero() && time.Since(c.lastMessage) > maxLeaderSilence
 }
 
-// update reports whether this node has caught up, given its state and the last entry that it applied.
+// update recomputes whether this node has caught up, given its state and the last entry that it applied, and returns
+// the result.
 func (c *catchUpTracker) update(state raftstore.State, applied position) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
 	case c.caughtUp:
-	case state.Leader: // unless there is a newer leader whose message raft has not handled yet
+	case state.Leader: // a leader is not caught up if it has heard from a newer leader that raft has not noticed yet
 		c.caughtUp = applied.term == state.Term && c.term <= state.Term
 	case c.messages == 2:
 		c.caughtUp = applied.term >= c.term && applied.index >= c.commitIndex

@@ -16,12 +16,12 @@ const (
 	// jitterAllowance is added to the leader lease after a delayed round trip.
 	jitterAllowance = 800 * time.Millisecond
 
-	// crowdAllowance replaces jitterAllowance while Config.Crowded returns true. It still leaves an isolated
-	// leader's clients enough time to renew a default lease on another node.
+	// crowdAllowance replaces jitterAllowance while Config.Crowded returns true. It is short enough that the clients
+	// of an isolated leader can still renew a default session lease on another node in time.
 	crowdAllowance = 2 * time.Second
 
-	// roundTripLifetime is how long a peer's round-trip time remains valid after its last measurement. It
-	// leaves time for an election within the 5 s in which the cluster must recover from a fault.
+	// roundTripLifetime is how long a peer's round-trip time remains valid after its last measurement. The cluster
+	// must recover from a fault within 5 s, and this value leaves time for an election after the measurement expires.
 	roundTripLifetime = 3 * time.Second
 )
 
@@ -35,7 +35,7 @@ type adaptiveTimeouts struct {
 	mu         sync.Mutex
 	raft       *raft.Raft // nil before start and after stop
 	applied    raftTimeouts
-	expiry     *time.Timer // calls update while the timeouts are extended
+	expiry     *time.Timer // calls the update method when a timeout extension expires
 	peers      map[raft.ServerID]roundTrips
 	heartbeat  time.Time // when the last heartbeat arrived
 	delayed    time.Time // when a round trip last took much longer than the ones before it
@@ -90,8 +90,9 @@ func (a *adaptiveTimeouts) observeRoundTrip(id raft.ServerID, sent time.Time) {
 	a.updateLocked()
 }
 
-// observeLeader lets a follower, which sends no requests, measure the round-trip time. The leader sends
-// each heartbeat about a tenth of HeartbeatTimeout after it received the response to the previous one.
+// observeLeader estimates the round-trip time on a follower, which sends no requests, from the interval between
+// heartbeats. This works because the leader sends each heartbeat about a tenth of HeartbeatTimeout after receiving
+// the response to the previous one.
 func (a *adaptiveTimeouts) observeLeader(r *raft.AppendEntriesRequest) {
 	if !isHeartbeat(r) || len(r.Leader) == 0 { //nolint:staticcheck // raft's heartbeats set this field, and those of Confirm do not
 		return
@@ -136,9 +137,10 @@ func (a *adaptiveTimeouts) extension() time.Duration {
 	return a.applied.election - a.base.ElectionTimeout
 }
 
-// leaseExtension is like extension, but also allows for jitter. Jitter usually indicates CPU starvation,
-// and an election would only add to the load. With many clients, a sudden burst of calls can outlast the
-// lease, so a crowded cluster always gets an allowance.
+// leaseExtension returns the time that is currently added to the leader lease. It is like the extension method, but
+// also allows for jitter. Jitter usually indicates CPU starvation, and an election would only add to the load. With
+// many clients, a sudden burst of calls can outlast the lease, so crowdAllowance always applies while Config.Crowded
+// returns true.
 func (a *adaptiveTimeouts) leaseExtension() time.Duration {
 	extension, crowded := a.extension(), a.crowded != nil && a.crowded()
 	a.mu.Lock()
@@ -212,7 +214,7 @@ type raftTimeouts struct{ heartbeat, election time.Duration }
 func (t raftTimeouts) apply(r *raft.Raft) {
 	cfg := r.ReloadableConfig()
 	cfg.HeartbeatTimeout, cfg.ElectionTimeout = t.heartbeat, t.election
-	_ = r.ReloadConfig(cfg) // extending valid timeouts keeps them in a valid order
+	_ = r.ReloadConfig(cfg) // cannot fail, because extending valid timeouts preserves their required order
 }
 
 // setTrailingLogs changes raft's TrailingLogs. raft reloads all of its settings together, so this change
@@ -244,6 +246,6 @@ func (s timedStable) SetUint64(key []byte, value uint64) error {
 	return s.StableStore.SetUint64(key, value)
 }
 
-// observe backs off for long enough to cover the three writes that can follow in an election: the
-// candidate's vote, and a voter's term and vote.
+// observe postpones the next election, based on the duration of the write that started at the given time. The backoff
+// covers the three writes that can follow in an election: the candidate's vote, and a voter's term and vote.
 func (s timedStable) observe(began time.Time) { s.timeouts.backOff(3 * time.Since(began)) }

@@ -62,7 +62,7 @@ func (e *Engine) transfer(ctx context.Context, id raft.ServerID) error {
 	defer e.proposals.open()
 	select {
 	case <-idle:
-	case <-time.After(e.transferTimeout()): // the entries are in the log by now, and only their results are late
+	case <-time.After(e.transferTimeout()): // stop waiting: the entries are in the log by now, and only their results are late
 	case <-ctx.Done():
 	}
 	if _, err := e.awaitUpToDate(ctx, term, []raft.Server{target}); err != nil {

@@ -45,9 +45,9 @@ import (
 type checkedTransport struct {
 	raft.Transport
 	raft.WithPreVote
-	rpcs            chan raft.RPC                    // to raft
-	heartbeats      chan raft.RPC                    // from the connections' goroutines
-	own             chan raft.RPC                    // from this node
+	rpcs            chan raft.RPC                    // checked RPCs, which raft consumes
+	heartbeats      chan raft.RPC                    // heartbeats received by the connections' goroutines
+	own             chan raft.RPC                    // RPCs that this node sends to itself
 	onAppendEntries func(*raft.AppendEntriesRequest) // called before raft receives the message
 	log             *overlappedLog
 	timeouts        *adaptiveTimeouts
@@ -59,17 +59,17 @@ type checkedTransport struct {
 	consents        func(*raft.RequestPreVoteRequest) bool // see isConsentRequest
 
 	preVoted atomic.Pointer[position] // the last log position at the time of the last pre-vote; see RequestVote
-	voted    grantedVote              // the last vote granted; used only by run
+	voted    grantedVote              // the last vote granted; used only by the run goroutine
 
-	serving  chan struct{} // closed when serve has set state, fail and consents
+	serving  chan struct{} // closed when the serve method has set the state, fail and consents fields
 	closing  sync.Once
 	stop     chan struct{}
 	done     chan struct{}
-	discards sync.WaitGroup // goroutines that discard unneeded snapshots; run waits for them
+	discards sync.WaitGroup // goroutines that discard unneeded snapshots; the run goroutine waits for them
 }
 
-// newCheckedTransport returns a checkedTransport. It does not pass RPCs to raft or send entries until serve
-// is called.
+// newCheckedTransport returns a checkedTransport. The transport neither passes RPCs to raft nor sends entries until
+// its serve method is called.
 func newCheckedTransport(t raft.Transport, log *overlappedLog, timeouts *adaptiveTimeouts, space *spaceGate,
 	onAppendEntries func(*raft.AppendEntriesRequest),
 ) *checkedTransport {
@@ -130,8 +130,8 @@ func (t *checkedTransport) run() {
 	}
 }
 
-// handle responds to an RPC, either directly or by passing it to raft. If a heartbeat arrived in the
-// meantime and could not be handled yet, it is returned as next. more is false if the transport has been
+// handle responds to an RPC, either directly or by passing it to raft. The next result is a heartbeat that arrived in
+// the meantime and could not be handled yet, if there is one. The more result is false if the transport has been
 // closed.
 func (t *checkedTransport) handle(rpc raft.RPC, response chan raft.RPCResponse) (next raft.RPC, more bool) {
 	forRaft, ok := t.check(rpc)
@@ -159,9 +159,9 @@ func (t *checkedTransport) handle(rpc raft.RPC, response chan raft.RPCResponse) 
 	return next, true
 }
 
-// check validates an RPC and returns the version to pass to raft. It returns false if raft must not
-// receive the RPC. In that case, check has either responded itself or stopped this node, which closes the
-// connection.
+// check validates an RPC and returns it, possibly modified, for passing to raft. forRaft is false if raft must not
+// receive the RPC. In that case, this method has either responded to the RPC itself or stopped this node, which
+// closes the connection.
 func (t *checkedTransport) check(rpc raft.RPC) (_ raft.RPC, forRaft bool) {
 	if err := t.log.awaitAllWritten(); err != nil {
 		rpc.Respond(nil, err)
@@ -186,7 +186,7 @@ func (t *checkedTransport) check(rpc raft.RPC) (_ raft.RPC, forRaft bool) {
 			rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: c.RPCHeader, Granted: t.consents(c)}, nil)
 			return rpc, false
 		}
-		request := *c // an in-memory transport shares one request among all nodes
+		request := *c // modify a copy, because an in-memory transport shares one request among all nodes
 		request.ID, rpc.Command = t.state.asVoter(c.ID), &request
 		if address, id := t.state.formerLeader(); id != "" {
 			request.Addr = t.EncodePeer(id, address) // pose as the former leader, to which raft grants a pre-vote without storing anything
@@ -215,8 +215,8 @@ func (t *checkedTransport) check(rpc raft.RPC) (_ raft.RPC, forRaft bool) {
 	return rpc, true
 }
 
-// checkInstall implements check for an InstallSnapshot request. It discards unneeded snapshots in the
-// background, so that raft can handle other RPCs in the meantime.
+// checkInstall is the part of [checkedTransport.check] that handles an InstallSnapshot request. It discards unneeded
+// snapshots in the background, so that raft can handle other RPCs in the meantime.
 func (t *checkedTransport) checkInstall(rpc raft.RPC, c *raft.InstallSnapshotRequest) (_ raft.RPC, forRaft bool) {
 	if t.state.hasEntry(c.LastLogIndex, c.LastLogTerm) {
 		t.discards.Go(func() { discardSnapshot(rpc, c, nil) })
@@ -243,9 +243,9 @@ func discardSnapshot(rpc raft.RPC, c *raft.InstallSnapshotRequest, reason error)
 	rpc.Respond(&raft.InstallSnapshotResponse{RPCHeader: c.RPCHeader, Term: c.Term, Success: err == nil}, err)
 }
 
-// awaitResponse waits for raft's response to an RPC, and responds to heartbeats in the meantime. If it
-// encounters a heartbeat that it cannot handle, it returns that heartbeat as next, and later heartbeats
-// wait behind it.
+// awaitResponse waits for raft's response to an RPC, and responds to heartbeats in the meantime. If it encounters a
+// heartbeat that it cannot handle, it returns that heartbeat in the next result, and leaves all later heartbeats
+// queued.
 func (t *checkedTransport) awaitResponse(rpc raft.RPC, response <-chan raft.RPCResponse) (r raft.RPCResponse, next raft.RPC, more bool) {
 	heartbeats := t.heartbeats
 	for {
@@ -312,7 +312,7 @@ func (t *checkedTransport) Consumer() <-chan raft.RPC { return t.rpcs }
 // the serve method.
 func (t *checkedTransport) Close() error {
 	t.closing.Do(func() { close(t.stop) })
-	err := closeTransport(t.Transport) // handle may be reading from one of its connections
+	err := closeTransport(t.Transport) // the handle method may be blocked reading from one of the connections
 	<-t.done
 	return err
 }

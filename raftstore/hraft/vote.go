@@ -43,8 +43,8 @@ type ballot struct {
 	voteFor        []byte // nil if there was no vote
 }
 
-// checkNext returns an error unless next may be written after b: terms never decrease, and each term
-// has only one vote.
+// checkNext returns an error unless the next ballot may be written after b. Terms must never decrease, and each term
+// may have only one vote.
 func (b ballot) checkNext(next ballot) error {
 	switch {
 	case next.term < b.term:
@@ -70,7 +70,7 @@ type voteStore struct {
 
 	mu          sync.Mutex
 	current     ballot
-	pendingTerm uint64 // the term of a vote until raft writes its candidate; 0 if there is none
+	pendingTerm uint64 // the term of a vote whose candidate raft has not written yet; 0 if there is none
 }
 
 // openVoteStore reads the ballot. It returns ErrDamaged if there is none and mustExist is true.
@@ -123,7 +123,7 @@ func decodeBallot(e []byte) (ballot, error) {
 	return b, nil
 }
 
-// save writes a ballot. If that fails, current does not change.
+// save writes a ballot. If the write fails, v.current does not change.
 func (v *voteStore) save(b ballot) error {
 	if err := v.current.checkNext(b); err != nil {
 		return err // failStopStable adds the context

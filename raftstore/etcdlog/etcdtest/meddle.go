@@ -55,7 +55,7 @@ func (t *txn) Commit() (*clientv3.TxnResponse, error) {
 	})
 }
 
-// faultRate makes each of Lossy's three faults affect one in this many transactions.
+// Each of the three faults that Lossy injects affects one in faultRate transactions.
 const faultRate = 50
 
 // Lossy injects random faults into c's transactions: dropped requests, dropped responses and delayed

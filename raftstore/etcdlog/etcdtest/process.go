@@ -26,10 +26,10 @@ func startProcess(t testing.TB, binary string) *Server {
 	running, exited := context.WithCancel(context.Background())
 	go func() {
 		defer exited()
-		_ = cmd.Wait() // the log has the reason
+		_ = cmd.Wait() // if etcd fails, its log output shows why
 	}()
 	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // it may have exited
+		_ = cmd.Process.Kill() // the process may have exited already
 		<-running.Done()
 		if t.Failed() {
 			t.Logf("etcdtest: log of %s:\n%s", binary, &log)

@@ -101,10 +101,10 @@ type segment struct {
 	arrives time.Time
 }
 
-// A wait determines when to retry a read or write.
+// A wait value holds the events after which a blocked read or write should be retried.
 type wait struct {
-	changed, linked <-chan struct{} // closed when the pipe or the partitions change
-	until           time.Time       // zero if there is no timeout
+	changed, linked <-chan struct{} // closed when the pipe's state or the network's partitions change, respectively
+	until           time.Time       // when to retry at the latest; zero if there is no timeout
 }
 
 func (w wait) do() {
@@ -119,7 +119,7 @@ func (w wait) do() {
 	}
 }
 
-// A deadline is the time at which reads or writes fail.
+// A deadline holds the state of a read or write deadline. Operations fail once it has passed.
 type deadline struct {
 	timer  *time.Timer
 	passed bool
@@ -133,7 +133,8 @@ func (p *pipe) change() {
 	}
 }
 
-// waitFor returns a wait that also ends when the pipe changes. The caller must hold mu.
+// waitFor returns a [wait] whose do method blocks until the pipe's state changes, the linked channel is closed, or
+// the given time is reached. The caller must hold mu.
 func (p *pipe) waitFor(linked <-chan struct{}, until time.Time) wait {
 	if p.changed == nil {
 		p.changed = make(chan struct{})
@@ -181,9 +182,9 @@ func (p *pipe) read(b []byte) (int, error) {
 	}
 }
 
-// tryRead reads without blocking. If there is nothing to read, it returns a wait for the retry. It
-// checks for a partition while holding mu. Otherwise, data written after a partition began could still
-// reach a reader that had checked earlier.
+// tryRead reads without blocking. If there is nothing to read, the again result tells the caller when to retry.
+// tryRead checks for a partition while holding mu. Otherwise, data written after a partition began could still reach
+// a reader that had checked earlier.
 func (p *pipe) tryRead(b []byte) (n int, again wait, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -224,7 +225,7 @@ func (p *pipe) arrived() int {
 	return n
 }
 
-// tryWrite writes without blocking. If it cannot write everything, it returns a wait for the retry.
+// tryWrite writes without blocking. If it cannot write everything, the again result tells the caller when to retry.
 // informed is true if the writer could have learned by now that the reader has closed the connection.
 func (p *pipe) tryWrite(b []byte, informed bool) (n int, again wait, err error) {
 	p.mu.Lock()

@@ -20,7 +20,7 @@ var errCrashed = errors.New("disk: the node that wrote has crashed")
 // zero value is an empty disk.
 type Disk struct {
 	mu           sync.Mutex
-	current      *Stores // the current node's stores; only they can write
+	current      *Stores // the most recently opened stores; only they may write to the disk
 	logs         []*raft.Log
 	stable       map[string][]byte
 	snapshots    []snapshot // oldest first

@@ -9,9 +9,9 @@ package trigger
 import "time"
 
 const (
-	// bytesPerThreshold is the snapshot size above which the entry threshold scales with the snapshot. Even a
-	// small entry costs a 4 KiB page write, so the default threshold of 16,384 entries corresponds to at
-	// least this many bytes written.
+	// bytesPerThreshold is the snapshot size above which Thresholds.Entries is scaled up in proportion to the
+	// snapshot's size. Even a small entry costs a 4 KiB page write, so the default threshold of 16,384 entries
+	// corresponds to at least this many bytes written.
 	bytesPerThreshold = 64 << 20
 
 	// maxReplayTime limits how much a postponed snapshot can slow down a restart. It matters for logs
