@@ -21,7 +21,7 @@ const (
 	// waitTimeout is how long a method waits for the cluster before it fails the test.
 	waitTimeout = time.Minute
 
-	// searchInterval is how often the leader search restarts to include newly started nodes.
+	// searchInterval is how often findLeader restarts its search, so that the search includes newly started nodes.
 	searchInterval = time.Second
 )
 

@@ -33,14 +33,14 @@ type engineOption struct{ engine Engine }
 
 func (o engineOption) cluster(c *Cluster) { c.engine = o.engine }
 
-// commitTimeout is how often an idle leader sends the commit index to its followers. It is longer than
-// the hashicorp/raft default, because that default triples the time needed to simulate an hour.
+// commitTimeout is how often an idle leader sends the commit index to its followers. It is longer than the
+// hashicorp/raft default, which would triple the real time that a test needs to simulate an hour.
 const commitTimeout = 100 * time.Millisecond
 
 // raftEngine runs hashicorp/raft on in-memory disks.
 type raftEngine struct {
 	network *hrafttest.Network
-	disks   map[string]*hrafttest.Disk // by node
+	disks   map[string]*hrafttest.Disk // keyed by node name
 }
 
 func newRaftEngine(network *hrafttest.Network, members []raftstore.Member) *raftEngine {

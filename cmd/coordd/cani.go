@@ -67,7 +67,7 @@ func askRights(ctx context.Context, file, principal, tokenFile, verb, resource s
 	}
 	token, err := input.ReadFile(tokenFile)
 	if cause, ok := errors.AsType[*fs.PathError](err); ok {
-		err = cause.Err // the argument might be the token itself
+		err = cause.Err // omit the path from the error, because the user might have passed the token instead of a file name
 	}
 	if err != nil {
 		return node.RightsAnswer{}, fmt.Errorf("read --token-file: %w", err)

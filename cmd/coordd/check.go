@@ -30,7 +30,7 @@ var errInvalidConfig = errors.New("the configuration has errors")
 func checkCommand(environ []string) *cobra.Command {
 	var cfg node.Config
 	var strict bool
-	settings := pflag.NewFlagSet("", pflag.ContinueOnError) // without --strict, which a node would refuse in its file
+	settings := pflag.NewFlagSet("", pflag.ContinueOnError) // excludes --strict, which is invalid in a node's config file
 	cfg.AddFlags(settings)
 	cmd := &cobra.Command{
 		Use:   "check",

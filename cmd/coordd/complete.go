@@ -18,7 +18,7 @@ func registerCompletions(cmd *cobra.Command) {
 		case strings.Contains(placeholder, "|"):
 			complete = cobra.FixedCompletions(strings.Split(placeholder, "|"), cobra.ShellCompDirectiveNoFileComp)
 		}
-		_ = cmd.RegisterFlagCompletionFunc(f.Name, complete) // fails only for an unknown flag, or the second time
+		_ = cmd.RegisterFlagCompletionFunc(f.Name, complete) // fails only if the flag is unknown or already registered
 	})
 	for _, sub := range cmd.Commands() {
 		registerCompletions(sub)

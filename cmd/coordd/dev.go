@@ -24,8 +24,8 @@ import (
 
 const (
 	devPort     = 7600 // client port of the first node
-	devPortStep = 10   // from the ports of one node to those of the next
-	devTries    = 100  // sets of ports to try for each node
+	devPortStep = 10   // offset between the ports of consecutive nodes
+	devTries    = 100  // maximum number of port ranges to try for each node
 	devMaxNodes = 7
 
 	// devStallLimit is higher than the default, because all nodes are in one process and share a
@@ -36,12 +36,12 @@ const (
 // A devConfig holds the settings of coordd dev.
 type devConfig struct {
 	nodes    int
-	dataDir  string // empty: a temporary directory
+	dataDir  string // if empty, a temporary directory is used
 	port     int
 	engine   string
 	logLevel slog.Level
-	program  string            // path by which coordd was called
-	memory   node.MemoryBudget // of each node
+	program  string            // the path with which coordd was invoked
+	memory   node.MemoryBudget // the memory budget of each node
 }
 
 // A devNode is one node of the cluster, with the settings and ports that it was given.
@@ -72,7 +72,7 @@ is deleted when the command exits, unless you set --data-dir.`,
 			if most := 65535 - devPortStep*(cfg.nodes-1) - 2; cfg.port < 1 || cfg.port > most {
 				return &usageError{fmt.Errorf("--port %d: must be from 1 to %d for %d nodes", cfg.port, most, cfg.nodes)}
 			}
-			signal.Ignore(syscall.SIGPIPE) // the reader of the log may go away
+			signal.Ignore(syscall.SIGPIPE) // keep running if the program that reads the log output exits
 			log := new(node.Config).LogQueue(cmd.ErrOrStderr())
 			defer log.Flush()
 			memory, stopManaging := node.ManageMemory()
@@ -132,9 +132,8 @@ func dev(ctx context.Context, cfg devConfig, stdout, stderr io.Writer) (err erro
 	return err
 }
 
-// devDir returns the data directory, and whether to keep it. It has a subdirectory for each node. An
-// existing directory can only be used with the same number of nodes as before, because it stores
-// the cluster's configuration.
+// devDir returns the data directory, which has one subdirectory per node, and whether to keep the directory on exit.
+// An existing directory stores the cluster's configuration, so it can only be reused with the same number of nodes.
 func devDir(cfg devConfig) (dir string, keep bool, err error) {
 	if cfg.dataDir == "" {
 		dir, err = os.MkdirTemp("", "coordd-dev-")
@@ -171,7 +170,7 @@ func devNodes(cfg devConfig, dir string, keep bool, stderr io.Writer) (nodes []d
 	for i := range configs {
 		tries := devTries
 		if keep {
-			tries = 1 // the data contain the addresses
+			tries = 1 // the data directory stores the nodes' addresses, so the ports must not change
 		}
 		configs[i], port, err = devOpenPorts(&ports, port, tries)
 		if err != nil {
@@ -198,8 +197,9 @@ func devNodes(cfg devConfig, dir string, keep bool, stderr io.Writer) (nodes []d
 	return nodes, nil
 }
 
-// devOpenPorts opens the first three free ports, starting at port. It also returns the port at
-// which to start the search for the next node.
+// devOpenPorts opens three consecutive ports for one node, starting at port. If one of them is in use, it moves on by
+// devPortStep, making at most tries attempts. It also returns the port at which to start the search for the next
+// node.
 func devOpenPorts(ports *[]*node.Ports, port, tries int) (node.Config, int, error) {
 	for {
 		address := func(offset int) string { return net.JoinHostPort("127.0.0.1", fmt.Sprint(port+offset)) }

@@ -26,10 +26,10 @@ import (
 const (
 	exitFailed = 1
 	exitUsage  = 2
-	exitSignal = 128 // plus the number of the signal
+	exitSignal = 128 // after a signal, the exit code is exitSignal plus the signal number
 
-	// sameSignalWindow is the time in which several signals count as one. For example, timeout(1)
-	// sends one to the process and one to its process group.
+	// sameSignalWindow is the interval within which several signals count as one. For example, timeout(1) sends one
+	// signal to the process and another to its process group.
 	sameSignalWindow = 200 * time.Millisecond
 )
 
@@ -115,8 +115,8 @@ func (e *usageError) Error() string {
 
 func (e *usageError) Unwrap() error { return e.err }
 
-// rootCommand returns coordd, which without a subcommand is the same as coordd serve. program is
-// the name by which it was called.
+// rootCommand returns the top-level command. Without a subcommand, it behaves like "coordd serve". program is the
+// path with which coordd was invoked.
 func rootCommand(program string, environ []string) *cobra.Command {
 	root := serveCommand(environ)
 	root.Use = "coordd"
@@ -154,11 +154,11 @@ func noArguments(cmd *cobra.Command, args []string) error {
 	return &usageError{fmt.Errorf("%s takes no arguments, but got %q", cmd.Name(), args[0])}
 }
 
-// suggestionDistance is how many characters a mistyped word may differ from the one that is suggested.
+// suggestionDistance is the maximum edit distance between a mistyped word and a suggested correction.
 const suggestionDistance = 2
 
-// similarFlags returns the names of the flags that are like name. cobra only searches commands, so each flag
-// becomes one.
+// similarFlags returns the names of the flags that are similar to name. cobra can only suggest commands, so
+// similarFlags creates a dummy command for each flag.
 func similarFlags(flags *pflag.FlagSet, name string) []string {
 	all := &cobra.Command{SuggestionsMinimumDistance: suggestionDistance}
 	flags.VisitAll(func(f *pflag.Flag) {

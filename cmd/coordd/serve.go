@@ -55,12 +55,12 @@ func serveCommand(environ []string) *cobra.Command {
 		Example: serveExample,
 		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			signal.Ignore(syscall.SIGPIPE) // the reader of the log may go away
+			signal.Ignore(syscall.SIGPIPE) // keep running if the program that reads the log output exits
 			if err := cfg.Load(cmd.Flags(), environ); err != nil {
 				return &usageError{err}
 			}
 			hangups := make(chan os.Signal, 1)
-			signal.Notify(hangups, syscall.SIGHUP) // before the node starts, because SIGHUP would otherwise end the process
+			signal.Notify(hangups, syscall.SIGHUP) // register before the node starts, because SIGHUP would otherwise kill the process
 			defer signal.Stop(hangups)
 			return node.Serve(cmd.Context(), cfg, hangups, cmd.ErrOrStderr())
 		},

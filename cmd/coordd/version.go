@@ -9,11 +9,11 @@ import (
 	"coordd.dev/internal/buildinfo"
 )
 
-// version is the version of this program for users, other nodes and telemetry. Build scripts may set it
-// with -ldflags "-X main.version=VERSION"; otherwise setVersion does.
+// version is the version that this program reports to users, other nodes and telemetry. Build scripts may set it with
+// -ldflags "-X main.version=VERSION"; otherwise setVersion sets it.
 var version = buildinfo.Unknown
 
-// setVersion asks package buildinfo for the version, unless the linker has set it here.
+// setVersion sets version from package buildinfo, unless the linker has already set the variable.
 func setVersion() {
 	if version == buildinfo.Unknown {
 		version = buildinfo.Version()

@@ -31,7 +31,7 @@ import (
 
 const (
 	prefix       = "/coordtest/"
-	leaseTTL     = time.Second // the shortest that etcd supports
+	leaseTTL     = time.Second // the shortest TTL that etcd supports
 	startTimeout = 30 * time.Second
 )
 

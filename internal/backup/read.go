@@ -85,7 +85,7 @@ func (h *Header) decode(text []byte) error {
 	return fmt.Errorf("%w: the header is missing", ErrDamaged)
 }
 
-// isLaterFormat reports whether the first bytes of a file indicate a later format.
+// isLaterFormat reports whether the first bytes of a file indicate a newer format than this build supports.
 func isLaterFormat(first []byte) bool {
 	var format int
 	_, err := fmt.Sscanf(string(first), "coordd backup %d", &format)
@@ -96,7 +96,7 @@ func isLaterFormat(first []byte) bool {
 // trailing SHA-256 matches. Otherwise, it returns ErrDamaged, because the format number itself may be corrupt.
 func (r *Reader) verifyLaterFormat(first []byte) error {
 	r.add(first)
-	var tail []byte // the last bytes so far, which may be the SHA-256
+	var tail []byte // the last bytes read so far, which are the SHA-256 if the file ends here
 	for {
 		n, err := r.r.Read(r.buf)
 		tail = append(tail, r.buf[:n]...)
@@ -180,7 +180,7 @@ func (r *Reader) verifyEnd() error {
 	return io.EOF
 }
 
-// readFull fills b. A file that ends before that is damaged.
+// readFull fills b. It reports the file as damaged if the file ends before b is full.
 func (r *Reader) readFull(b []byte) error {
 	n, err := io.ReadFull(r.r, b)
 	switch {

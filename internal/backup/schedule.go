@@ -97,7 +97,8 @@ func (s *Schedule) attempt(ctx context.Context) time.Duration {
 	next := min(s.cfg.Interval, retryInterval)
 	err := s.write(ctx, began)
 	if err == nil {
-		// If only the cleanup fails, do not retry early, because that would fill the directory faster.
+		// The backup counts as successful even if deleting old backups fails, because an early retry would only fill
+		// the directory faster.
 		err = removeFiles(s.list(began, ""), s.cfg.Keep)
 		status.Last, next = began, s.cfg.Interval-time.Since(began)
 	}
@@ -136,8 +137,9 @@ type scheduledFile struct {
 	taken time.Time
 }
 
-// list returns this schedule's files whose names end in extension, newest first. It omits files that are dated
-// after now. Those were named by a wrong clock, and would displace the backups that really are the newest.
+// list returns this schedule's files whose names end in extension, newest first. It omits files with a timestamp in
+// the future. Such files were written while the clock was wrong, and would displace the backups that really are the
+// newest.
 func (s *Schedule) list(now time.Time, extension string) (files []scheduledFile) {
 	entries, _ := os.ReadDir(s.cfg.Dir) // the write method reports this error
 	for _, e := range slices.Backward(entries) {

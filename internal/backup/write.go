@@ -82,7 +82,7 @@ func writePartial(path string, write func(io.Writer) error, verified io.Writer) 
 // the log of a node on the same disk for so long that the node exits.
 type syncingWriter struct {
 	file     *os.File
-	unsynced int // bytes
+	unsynced int // bytes written since the last sync
 }
 
 func (w *syncingWriter) Write(b []byte) (int, error) {

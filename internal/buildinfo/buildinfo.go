@@ -17,7 +17,7 @@ const Unknown = "devel"
 //go:embed release.txt
 var latestRelease string
 
-// linked is set by the linker, for releases and packages:
+// linked is the version that the linker sets when building releases and packages:
 //
 //	go build -ldflags "-X coordd.dev/internal/buildinfo.linked=v1.2.3" ./cmd/...
 var linked string //nolint:gochecknoglobals // the linker can set only package-level variables
@@ -56,7 +56,7 @@ func fromBuild(info *debug.BuildInfo, release string) string {
 // numbers returns the major, minor and patch numbers of a version.
 func numbers(version string) []int {
 	n := make([]int, 3)
-	_, _ = fmt.Sscanf(version, "v%d.%d.%d", &n[0], &n[1], &n[2]) // Go and the tests have validated the version
+	_, _ = fmt.Sscanf(version, "v%d.%d.%d", &n[0], &n[1], &n[2]) // cannot fail, because Go or the tests have validated the version
 	return n
 }
 

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// maxExpiryWarning limits how long before its expiry a certificate triggers a warning.
+// maxExpiryWarning is the longest time before a certificate's expiry at which its renewal can count as overdue.
 const maxExpiryWarning = 14 * 24 * time.Hour
 
 // A Validity is the validity period of the certificate that expires first in a chain.

@@ -20,7 +20,7 @@ func (f Files) stat() (infos fileInfos) {
 		if path == "" {
 			continue
 		}
-		if info, err := os.Stat(path); err == nil { // load reports the error
+		if info, err := os.Stat(path); err == nil { // ignore the error here; Files.load reports it
 			infos[i] = info
 		}
 	}
@@ -83,7 +83,7 @@ func readKeyPair(certFile, keyFile string) (tls.Certificate, []byte, error) {
 	if err != nil {
 		return pair, nil, err
 	}
-	// Either file may contain further blocks, so encode only what is in use.
+	// Either file may contain other PEM blocks, so encode only the certificate chain and the key that are in use.
 	der, err := x509.MarshalPKCS8PrivateKey(pair.PrivateKey)
 	encoded := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})
 	for _, der := range pair.Certificate {

@@ -78,10 +78,11 @@ func ParseFault(message string) Fault {
 	if strings.Contains(message, "error reading server preface") && strings.Contains(message, "frame too large") {
 		return FaultOtherProtocol // HTTP/2 parsed the start of a text response as a frame length
 	}
-	// The alert that says why the server closed the connection may have been lost.
+	// A closed connection may also indicate a rejected handshake, because the server's TLS alert can get lost.
 	closed := strings.Contains(message, "EOF") || strings.Contains(message, "connection reset")
 	inHandshake := strings.Contains(message, "error reading server preface") || strings.Contains(message, "authentication handshake failed")
-	// gRPC reports a failed write only while it opens the connection.
+	// gRPC reports a failed write only while opening the connection, so a write error also implies a failed
+	// handshake.
 	if closed && inHandshake || strings.Contains(message, "broken pipe") || strings.Contains(message, "write: connection reset") {
 		return FaultConnectionClosed
 	}

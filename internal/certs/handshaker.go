@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// handshakeTimeout is generous, and excludes the time in the queue: a client that is disconnected because either
-// side is overloaded starts over, which adds to the load.
+// handshakeTimeout limits the duration of a handshake, excluding the time that it spends in the queue. The limit is
+// generous because a client that times out under overload reconnects, which adds to the load.
 const handshakeTimeout = 30 * time.Second
 
 // A Handshaker performs the server side of TLS handshakes on a limited number of CPUs. Go's scheduler has no
@@ -46,7 +46,7 @@ func (h *Handshaker) Handshake(ctx context.Context, raw net.Conn, conf *tls.Conf
 		SessionTicketsDisabled: true,
 		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 			if err := c.begin(ctx); err != nil {
-				_ = raw.Close() // an alert would look like a configuration error, which clients do not retry
+				_ = raw.Close() // close without a TLS alert: clients would treat it as a configuration error and not retry
 				return nil, err
 			}
 			offered, hello.Conn = hello.SupportedProtos, raw // CloseOnExpiry needs to see the connection that it created
@@ -81,7 +81,7 @@ func (h *Handshaker) request(queue *list.List) *list.Element {
 
 func granted(place *list.Element) chan struct{} { return place.Value.(chan struct{}) }
 
-// withdraw removes place from the queue of new handshakes. If place was already granted a slot, it
+// withdraw removes an element from the queue of new handshakes. If the element was already granted a slot, withdraw
 // releases the slot.
 func (h *Handshaker) withdraw(place *list.Element) {
 	h.mu.Lock()
@@ -113,13 +113,14 @@ func (h *Handshaker) release() {
 	close(granted(next))
 }
 
-// A slotConn gives up its handshake's slot during each read and write. Its fields do not change after the handshake.
+// A slotConn is a connection that releases its handshake's slot during each read and write. Its fields do not change
+// after the handshake.
 type slotConn struct {
 	net.Conn
 	handshaker *Handshaker
 	deadline   time.Time
 	holding    bool
-	ahead      []byte // read while queued
+	ahead      []byte // data that was read while the handshake was queued; Read returns it first
 }
 
 // begin waits for the handshake's first slot. It reads from the connection while it waits, to detect a
@@ -148,7 +149,7 @@ func (c *slotConn) begin(ctx context.Context) error {
 	}
 	_ = c.SetReadDeadline(time.Now())
 	reading.Wait()
-	_ = c.SetDeadline(time.Now().Add(remaining)) // the next read reports a closed connection
+	_ = c.SetDeadline(time.Now().Add(remaining)) // fails only if the connection is closed, which the next read reports
 	if err := ctx.Err(); err != nil {
 		c.handshaker.withdraw(place)
 		return fmt.Errorf("wait for other TLS handshakes: %w", err)

@@ -40,12 +40,12 @@ type Source struct {
 	paths  Files // the same files, with absolute paths
 	logger *slog.Logger
 
-	validity atomic.Pointer[Validity] // validity of current; readable even while a slow disk blocks mu
+	validity atomic.Pointer[Validity] // validity of the current field's certificate; readable even while a slow disk blocks mu
 
 	mu      sync.Mutex
 	infos   fileInfos // metadata of the files last read, even if they were unusable
 	current loaded    // the last usable content
-	retryAt time.Time // when to reread unchanged files that could not be used; zero if they are in use
+	retryAt time.Time // when to reread unusable files even if they are unchanged; zero if the files are usable
 }
 
 // retryInterval is the minimum time between attempts to load the same unusable files.
@@ -55,7 +55,7 @@ const retryInterval = time.Second
 // file.
 type fileInfos [3]os.FileInfo
 
-// loaded is the content of the files.
+// A loaded value holds the parsed content of the certificate, key and CA files.
 type loaded struct {
 	cert *tls.Certificate // nil if there is none
 	cas  *x509.CertPool   // nil if there is none
@@ -171,9 +171,9 @@ func (l loaded) chains(usage x509.ExtKeyUsage) ([][]*x509.Certificate, error) {
 	return l.cert.Leaf.Verify(x509.VerifyOptions{Roots: l.cas, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{usage}})
 }
 
-// findValidity returns the validity of the certificate's chain. If the CA file does not verify the
-// certificate, only the certificate and a bundled issuer count. Clients might ignore the rest of the
-// bundle, such as an expired cross-signature.
+// findValidity returns the validity period of the certificate's chain. If the CA file does not verify the
+// certificate, findValidity considers only the certificate and, if the certificate file includes it, its issuer.
+// Clients might ignore the rest of that file, such as an expired cross-signature.
 func (l loaded) findValidity() Validity {
 	if l.cert == nil {
 		return Validity{}
@@ -215,7 +215,7 @@ func (s *Source) load() loaded {
 		s.read(changed)
 	}
 	if s.Validity().Expired() {
-		if v, ok := s.current.verifiedValidity(); ok { // a renewed CA was not valid yet when it was read
+		if v, ok := s.current.verifiedValidity(); ok { // a renewed CA may have become valid since the files were read
 			s.validity.Store(&v)
 		}
 	}
@@ -224,7 +224,7 @@ func (s *Source) load() loaded {
 
 // read replaces the current content if the files are usable. The caller holds mu.
 func (s *Source) read(logFailure bool) {
-	level := slog.LevelWarn // perhaps not all files have been replaced yet
+	level := slog.LevelWarn // only a warning, because a rotation may not have replaced all files yet
 	l, err := s.paths.load()
 	if err == nil && s.files.check(s.current) == nil {
 		level, err = slog.LevelError, s.files.check(l)

@@ -33,7 +33,7 @@ func install(dir string, files map[string][]byte) error {
 	if err := removeEarlier(root, slices.Concat(names, slices.Sorted(maps.Keys(earlier))), earlier); err != nil {
 		return err
 	}
-	// The manifest comes first, so that the next run recognizes the output of an interrupted one.
+	// Write the manifest first, so that the next run recognizes the files even if this run is interrupted.
 	var manifest []byte
 	for _, name := range names {
 		manifest = fmt.Appendf(manifest, "%s  %s\n", checksum(files[name]), name)
@@ -68,8 +68,8 @@ func readManifest(root *os.Root) (map[string]string, error) {
 	return sums, err
 }
 
-// removeEarlier removes the named files and the directories that become empty. If one of the files does not have its
-// earlier checksum, it removes nothing.
+// removeEarlier removes the named files, and any directories that become empty as a result. If one of the files no
+// longer matches the checksum that the earlier run recorded, removeEarlier removes nothing.
 func removeEarlier(root *os.Root, names []string, earlier map[string]string) error {
 	for _, name := range names {
 		content, err := root.ReadFile(name)

@@ -40,7 +40,7 @@ func run(root, dir string, stdout io.Writer) error {
 		return fmt.Errorf("read sources: %w", err)
 	}
 	if isInside(dir, root) {
-		files[".gitignore"] = []byte("*\n") // outside the source tree, users may want to commit the module
+		files[".gitignore"] = []byte("*\n") // only inside the source tree; elsewhere, users may want to commit the module
 	}
 	if err := install(dir, files); err != nil {
 		return fmt.Errorf("write %s: %w", dir, err)
@@ -50,7 +50,8 @@ func run(root, dir string, stdout io.Writer) error {
 	return nil
 }
 
-// absolute is [filepath.Abs], but also expands ~/, which sh and zsh leave alone in make's arguments.
+// absolute is like [filepath.Abs], but also expands a leading ~/, because sh and zsh do not expand it in the
+// arguments of make.
 func absolute(dir string) (string, error) {
 	if rest, ok := strings.CutPrefix(dir+"/", "~/"); ok {
 		home, err := os.UserHomeDir()
@@ -61,7 +62,7 @@ func absolute(dir string) (string, error) {
 
 // isInside reports whether the absolute path dir, which need not exist, is below root.
 func isInside(dir, root string) bool {
-	top, _ := os.Stat(root) // SameFile reports false for a failed Stat
+	top, _ := os.Stat(root) // if Stat fails, os.SameFile returns false below
 	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		if info, _ := os.Stat(dir); os.SameFile(info, top) {
 			return true

@@ -43,7 +43,7 @@ func Here(point Name) {
 			continue
 		}
 		_ = syscall.Kill(os.Getpid(), syscall.SIGKILL) // a process may always signal itself
-		select {}                                      // until the signal arrives
+		select {}                                      // block until the signal arrives
 	}
 }
 

@@ -41,6 +41,6 @@ func FileHint(err error, create string) string {
 	case filepath.IsAbs(path.Path):
 		return "check the path, or " + create
 	}
-	dir, _ := os.Getwd() // the hint is still true without it
+	dir, _ := os.Getwd() // after an error, the hint merely omits the directory
 	return strings.TrimSpace("check the path, which is relative to the working directory " + dir)
 }

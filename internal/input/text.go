@@ -19,7 +19,8 @@ import (
 // it can read the first byte of r.
 func NewReader(r io.Reader) io.Reader {
 	in := bufio.NewReader(r)
-	// The transformer waits for three bytes, which would delay a short first line in a pipe.
+	// Skip the transformer if the input cannot start with a byte order mark. The transformer waits for three bytes,
+	// which would delay a short first line from a pipe.
 	if first, err := in.Peek(1); err == nil && first[0] < 0xef {
 		return in
 	}

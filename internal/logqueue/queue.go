@@ -17,8 +17,8 @@ type queue struct {
 
 	mu         sync.Mutex
 	lines      []func() error
-	idle       chan struct{} // closed when the goroutine exits; nil while no goroutine is running
-	stalled    bool          // a caller has given up waiting since the goroutine started
+	idle       chan struct{} // closed when the run goroutine exits; nil while it is not running
+	stalled    bool          // a caller timed out or the queue overflowed; callers do not wait until the queue drains
 	dropped    int64
 	unreported int64 // dropped lines that have not been reported yet
 }
@@ -67,7 +67,7 @@ func (q *queue) run() {
 	q.idle, q.stalled = nil, false
 }
 
-// call calls write with q.mu released, and reports whether the write succeeded.
+// call runs the write function with q.mu released, and reports whether it succeeded.
 func (q *queue) call(write func() error) bool {
 	q.mu.Unlock()
 	defer q.mu.Lock()
@@ -91,7 +91,7 @@ func (q *queue) Dropped() int64 {
 	return q.dropped
 }
 
-// await reports whether done is closed within limit.
+// await reports whether the done channel is closed within the time limit.
 func await(done <-chan struct{}, limit time.Duration) bool {
 	t := time.NewTimer(limit)
 	defer t.Stop()

@@ -22,7 +22,7 @@ func UnmarshalRequest(b []byte, m *coordv1.AttachRequest) error {
 // decodeOps is the fast path of UnmarshalRequest. It returns nil if the protobuf library must decode the message.
 func decodeOps(b []byte) *coordv1.AttachRequest_Ops {
 	elements := reader{rest: onlyField(b, requestOps)}
-	m := new(struct { // a single allocation for all three
+	m := new(struct { // allocate the three values together
 		frame coordv1.AttachRequest_Ops
 		ops   coordv1.Ops
 		first [1]*coordv1.Op

@@ -21,8 +21,8 @@ const (
 	// message sent may exceed the window.
 	windowBytes = 1 << 20
 
-	// batchBytes is the maximum size of a batch of parts. A larger part is sent by itself, so that message size
-	// limits need no allowance for other streams.
+	// batchBytes is the maximum size of a batch of parts. A larger part is sent in a batch of its own, so that gRPC's
+	// message size limits need no extra room for the parts of other streams.
 	batchBytes = 256 << 10
 
 	// maxQueueBytes limits the bytes that all streams together may queue. When it is reached, senders wait
@@ -80,7 +80,8 @@ func (l *Link) Write(send func([]*coordv1.StreamPart) error) error {
 	return nil
 }
 
-// nextBatch runs the callbacks of ready streams until a batch is full or none is left, and returns the batch.
+// nextBatch runs the SendWith callbacks of ready streams until a batch is full or no ready stream is left. It then
+// returns the batch.
 func (l *Link) nextBatch() []*coordv1.StreamPart {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -91,7 +92,7 @@ func (l *Link) nextBatch() []*coordv1.StreamPart {
 		} else {
 			l.ready = l.ready[:0]
 		}
-		s.woken.Store(false) // clear the flag before send checks for work
+		s.woken.Store(false) // clear the flag before the callback checks for work, so that no wakeup is lost
 		switch {
 		case s.send == nil || s.err != nil:
 		case s.credit <= 0:

@@ -37,13 +37,14 @@ type Stream struct {
 	finished  bool        // the other end has finished sending
 	err       error       // why the stream ended; nil while it is open
 	receive   func() bool // the ReceiveWith callback, or nil
-	receiving bool        // receive is running or about to run; otherwise, if receive is set, the inbox is empty
+	receiving bool        // the receive callback is running or about to; if a callback is set but idle, the inbox is empty
 	send      func() bool // the SendWith callback, or nil
-	sending   bool        // send is running
-	starved   bool        // send must be called when credit is available again
+	sending   bool        // the send callback is running
+	starved   bool        // the send callback must be called when credit is available again
 }
 
-// deliver handles a part for the stream, and reports whether receive must be called. The caller must hold s.link.mu.
+// deliver handles a part for the stream, and reports whether the ReceiveWith callback must be called. The caller must
+// hold s.link.mu.
 func (s *Stream) deliver(p *coordv1.StreamPart) (receives bool) {
 	if m := p.GetMessage(); len(m) > 0 && s.err == nil {
 		if s.held >= windowBytes {
@@ -248,7 +249,8 @@ func (s *Stream) ReceiveWith(receive func() bool) error {
 	}
 }
 
-// receiveAll calls receive until it has read all messages. The caller must have set s.receiving.
+// receiveAll calls the ReceiveWith callback until the callback has read all messages. The caller must have set
+// s.receiving.
 func (s *Stream) receiveAll() {
 	for more := true; ; {
 		s.link.mu.Lock()

@@ -99,7 +99,7 @@ func parseReleased(message string) *Error {
 	message, hint, _ := strings.Cut(message, "; ")
 	op, cause, ok := strings.Cut(message, ": ")
 	switch {
-	case !ok, op == "node", strings.HasPrefix(op, "forward to leader"): // not the caller's operation
+	case !ok, op == "node", strings.HasPrefix(op, "forward to leader"): // the message does not start with the caller's operation
 		return New("", message, hint)
 	case strings.HasPrefix(cause, "kind 9 is not known"):
 		return &Error{op, errors.ErrUnsupported, hint}

@@ -75,7 +75,7 @@ func Classify(err error) error {
 		return err
 	}
 	info := operror.Info(err)
-	if info == nil { // from the network or a proxy
+	if info == nil { // the error comes from the network or a proxy, not from a node
 		return ErrUnavailable
 	}
 	switch coordv1.Reason(coordv1.Reason_value["REASON_"+info.GetReason()]) {

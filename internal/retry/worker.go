@@ -27,8 +27,8 @@ const (
 type WorkerBackoff struct {
 	Max time.Duration // maximum delay; 0 disables the backoff
 
-	pause time.Duration // 0 unless the worker is failing
-	limit time.Duration // 0 until the first job has ended
+	pause time.Duration // the next delay; 0 unless the worker is failing
+	limit time.Duration // current upper bound on the delay; 0 until the first job has ended
 }
 
 // Succeeded resets the backoff after a job succeeds.

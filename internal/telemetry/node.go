@@ -155,7 +155,7 @@ func oneIf(is bool) int64 {
 	return 0
 }
 
-// unixTime returns 0 for the zero time.
+// unixTime returns t as a Unix time in seconds, or 0 if t is the zero time.
 func unixTime(t time.Time) int64 {
 	if t.IsZero() {
 		return 0

@@ -397,7 +397,7 @@ func newOptions(k core.Kind, m Mode, last attribute.KeyValue) []metric.RecordOpt
 	))}
 }
 
-// index returns v, or 0 if v is not below n.
+// index returns the array index for the enum value v, given n values. Unknown values map to index 0.
 func index[T ~uint8](v, n T) T {
 	if v < n {
 		return v

@@ -7,7 +7,8 @@ import (
 	"go.opentelemetry.io/otel/metric"
 )
 
-// The values of keyClient and keyChannel are names that users chose. Package internal/server/redact knows these keys.
+// The values of keyClient and keyChannel are names that users chose, so package internal/server/redact redacts them
+// in debug output. That package hard-codes these two keys.
 const (
 	keyClient   = attribute.Key("client")
 	keyResource = attribute.Key("resource")

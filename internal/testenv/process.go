@@ -45,7 +45,7 @@ func TryStart(t testing.TB, cmd *exec.Cmd) (*Process, error) {
 	}
 	p := &Process{Cmd: cmd, In: in, Out: bufio.NewScanner(out), t: t}
 	t.Cleanup(func() {
-		if cmd.Process.Kill() == nil { // otherwise the test has already waited for it
+		if cmd.Process.Kill() == nil { // Kill fails if the test has already waited for the process
 			_ = p.Close() // the error only reports the signal
 		}
 	})

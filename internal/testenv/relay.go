@@ -21,7 +21,8 @@ func StartRelay(t testing.TB, target string) *Relay {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	Must(t, err)
-	// t.Context would be cancelled before the cleanup functions that shut down servers through the relay.
+	// Do not use t.Context. It is cancelled before the cleanup functions run, and some of them need the relay to shut
+	// down servers.
 	ctx, cancel := context.WithCancel(context.Background())
 	r := &Relay{Addr: listener.Addr().String(), disconnect: cancel}
 	var running sync.WaitGroup
@@ -65,7 +66,7 @@ func (r *Relay) forward(dst, src net.Conn, hangUp func()) {
 	buf := make([]byte, 32<<10)
 	for n, err := src.Read(buf); err == nil; n, err = src.Read(buf) {
 		if !r.partitioned.Load() {
-			_, _ = dst.Write(buf[:n]) // the other direction notices a failure
+			_, _ = dst.Write(buf[:n]) // if the write fails, the goroutine that reads from dst fails too
 		}
 	}
 	if !r.partitioned.Load() {

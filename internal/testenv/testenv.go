@@ -49,7 +49,7 @@ func Eventually(t testing.TB, check func() error) {
 	t.Helper()
 	deadline := time.Now().Add(Patience)
 	for pause := time.Millisecond; ; pause = min(2*pause, 50*time.Millisecond) {
-		late := time.Now().After(deadline) // read the clock first, so that check runs once more after a stall
+		late := time.Now().After(deadline) // read the clock first, so that the condition is checked once more after a stall
 		err := check()
 		if err == nil {
 			return

@@ -77,15 +77,15 @@ const (
   PROGRAM completion fish > ~/.config/fish/completions/PROGRAM.fish`
 )
 
-// A script says how to write the script for a shell.
+// A script describes how to generate the completion script for one shell.
 type script struct {
 	program  string
 	shell    string
-	install  string // help text
+	install  string // help text that explains how to install the script
 	generate func(w io.Writer, descriptions bool) error
-	function string // line before which nothing of the function runs
-	start    string // lines to insert there
-	end      string // lines to append
+	function string // opening lines of the main function in cobra's script
+	start    string // lines to insert at the start of that function
+	end      string // lines to append to the script
 }
 
 // ImproveScripts changes the scripts that the commands completion bash, zsh and fish print. Their help texts
@@ -123,7 +123,7 @@ func ImproveScripts(root *cobra.Command, completes string) {
 	}
 }
 
-// named inserts the program's name into a text.
+// named replaces the PROGRAM placeholder in text with the program's name.
 func (s script) named(text string) string { return strings.ReplaceAll(text, "PROGRAM", s.program) }
 
 func (s script) write(w io.Writer, descriptions bool) error {

@@ -51,7 +51,7 @@ func (m Manual) page(cmd *cobra.Command) string {
 	cmd.InitDefaultHelpFlag()
 	r := new(roff)
 	r.macro(".TH", strings.ToUpper(pageName(cmd)), strconv.Itoa(m.Section), "", cmd.Root().Name()+" "+m.Version, "coordd manual")
-	r.WriteString(".nr HY 0\n.nh\n.ad l\n") // a name that is hyphenated cannot be searched for, nor pasted
+	r.WriteString(".nr HY 0\n.nh\n.ad l\n") // disable hyphenation, which breaks searching for and pasting names
 	r.macro(".SH", "NAME")
 	r.line(pageName(cmd) + " - " + cmd.Short)
 	r.macro(".SH", "SYNOPSIS")
@@ -93,7 +93,7 @@ func synopsis(cmd *cobra.Command) (lines []string) {
 	return lines
 }
 
-// related returns the pages of the parent and the subcommands.
+// related returns a comma-separated list of the manual pages for cmd's parent and subcommands.
 func (m Manual) related(cmd *cobra.Command) string {
 	var pages []string
 	add := func(c *cobra.Command) { pages = append(pages, fmt.Sprintf("%s(%d)", pageName(c), m.Section)) }

@@ -5,8 +5,8 @@ import "strings"
 // A roff builds a page in man(7) format.
 type roff struct{ strings.Builder }
 
-// escape protects characters that have a meaning in roff, or that it would replace by typographic ones,
-// which a reader could not paste into a shell.
+// escape escapes the characters that are special in roff. It also escapes those that roff would replace with
+// typographic variants, because users could not paste the variants into a shell.
 func escape(text string) string {
 	return strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "^", `\(ha`, "~", `\(ti`).Replace(text)
 }
@@ -14,12 +14,12 @@ func escape(text string) string {
 // line adds a line of text.
 func (r *roff) line(text string) {
 	if strings.HasPrefix(text, ".") {
-		r.WriteString(`\&`) // else it would be a macro
+		r.WriteString(`\&`) // otherwise roff would treat the line as a macro call
 	}
 	r.WriteString(escape(text) + "\n")
 }
 
-// macro adds a line that begins with the name of a macro.
+// macro adds a line that calls the named macro with the given arguments.
 func (r *roff) macro(name string, args ...string) {
 	r.WriteString(name)
 	for _, arg := range args {
@@ -35,7 +35,7 @@ func (r *roff) item(term, text string) {
 	r.line(text)
 }
 
-// text adds paragraphs, and literal lines where the text is indented.
+// text adds the given text as paragraphs. Indented lines become literal blocks.
 func (r *roff) text(text string) {
 	var indented []string
 	flush := func() {

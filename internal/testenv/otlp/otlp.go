@@ -79,7 +79,7 @@ func (c *Collector) Environ() []string {
 		"OTEL_TRACES_EXPORTER=otlp",
 		"OTEL_EXPORTER_OTLP_PROTOCOL=grpc",
 		"OTEL_EXPORTER_OTLP_ENDPOINT=http://" + c.address,
-		"OTEL_BSP_SCHEDULE_DELAY=50", // ms
+		"OTEL_BSP_SCHEDULE_DELAY=50", // in milliseconds
 	}
 }
 

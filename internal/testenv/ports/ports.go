@@ -20,7 +20,7 @@ import (
 const (
 	firstPort = 20000
 	lastPort  = 31999
-	blockSize = 16 // includes the first port, which guards the block
+	blockSize = 16 // includes the first port, on which Block.guard listens to reserve the block
 	numBlocks = (lastPort + 1 - firstPort) / blockSize
 
 	// MaxPorts is the maximum number of ports that Reserve returns.

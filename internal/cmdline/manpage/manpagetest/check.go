@@ -22,12 +22,12 @@ func Check(t *testing.T, root *cobra.Command, dir string) {
 		t.Fatalf("there are no pages: %v", err)
 	}
 	testenv.Needs(t, "man", "lexgrog")
-	output(t, "lexgrog", pages...) // reads the names for apropos
+	output(t, "lexgrog", pages...) // checks that apropos can parse each page's NAME section
 	text := output(t, "man", append([]string{"--warnings", "--local-file"}, pages...)...)
 	checkLiteralLines(t, root, text)
 }
 
-// output runs a program, and fails the test if it reports anything.
+// output runs a program and returns its standard output. The test fails if the program fails or writes to stderr.
 func output(t *testing.T, program string, args ...string) string {
 	t.Helper()
 	cmd := exec.Command(program, args...)
@@ -40,8 +40,8 @@ func output(t *testing.T, program string, args ...string) string {
 	return stdout.String()
 }
 
-// checkLiteralLines looks in the text of all pages for the examples and the indented lines of each help
-// text.
+// checkLiteralLines checks that the rendered pages contain, verbatim, every indented line from the help text and
+// examples of cmd and its subcommands.
 func checkLiteralLines(t *testing.T, cmd *cobra.Command, text string) {
 	t.Helper()
 	for line := range strings.Lines(cmd.Long + "\n" + cmd.Example) {
