@@ -18,7 +18,8 @@ import (
 // such source has two backlogs: one with its codec, and one with anyCodec.
 type backlog struct{ deadLetter, codec, source string }
 
-// anyCodec is a control character, so it cannot collide with the name of a real codec.
+// anyCodec is the codec of the backlog that lists a source channel regardless of its real codec. The value
+// is a control character, so it cannot collide with the name of a real codec.
 const anyCodec = "\x00"
 
 func (a backlog) Compare(b backlog) int {
@@ -58,7 +59,7 @@ func (t *Table) setAside(obj core.Object, c channel, d delivery, reason string) 
 	t.putWithBacklog(obj, c)
 }
 
-// takeAside removes the first element that is set aside. The caller stores the channel.
+// takeAside removes and returns the channel's first set-aside dead letter. The caller must store the channel.
 func (t *Table) takeAside(c *channel) withheldElement {
 	w := t.takeWithheld(*c, core.Never)
 	c.aside--
@@ -66,7 +67,7 @@ func (t *Table) takeAside(c *channel) withheldElement {
 	return w
 }
 
-// reviveAside moves the first element that is set aside into the buffer, as a new element.
+// reviveAside moves the channel's first set-aside dead letter into the buffer, as a new element.
 func (t *Table) reviveAside(c *channel) {
 	w := t.takeAside(c)
 	t.add(c, w.priority, w.revived())
@@ -74,7 +75,8 @@ func (t *Table) reviveAside(c *channel) {
 
 // openDeadLetter returns a dead-letter channel, and reports whether it can accept elements with the given
 // codec. If the channel does not exist, openDeadLetter creates it and charges it to owner, even if that
-// exceeds owner's quota. Like a resized channel, it is kept when it becomes empty.
+// exceeds owner's quota. A channel that can accept the elements is marked as resized, so that it is not
+// removed when it becomes empty.
 func (t *Table) openDeadLetter(obj core.Object, codec string, owner quota.Client) (c channel, fits bool) {
 	c, exists := t.channels.Get(obj)
 	if !exists {
@@ -114,7 +116,8 @@ func (t *Table) moveDeadLetters(to core.Object, hasRoom func(channel) bool) (sou
 	}
 	c, _ := t.channels.Get(Named(first.source))
 	dead, _ := t.openDeadLetter(to, c.codec, c.owner)
-	for key := range t.backlogs.From(backlog{deadLetter: to.Name, codec: dead.codec}) { // From allows the index to change during iteration
+	// Unlike Scan, From allows the loop to modify the index.
+	for key := range t.backlogs.From(backlog{deadLetter: to.Name, codec: dead.codec}) {
 		if key.deadLetter != to.Name || key.codec != dead.codec || !dead.mayStore() || !hasRoom(dead) {
 			break
 		}
@@ -175,8 +178,8 @@ func (t *Table) Redrive(obj, from core.Object, n int64) (core.Code, int64) {
 	return core.Done, moved
 }
 
-// takeBack moves up to n of c's dead letters from the dead-letter channel's buffer back to c's buffer.
-// full reports whether a dead letter did not fit. The caller must store both channels.
+// takeBack moves up to n of c's dead letters from the dead-letter channel's buffer back to c's buffer. It
+// also reports whether it stopped because a dead letter did not fit. The caller must store both channels.
 func (t *Table) takeBack(obj core.Object, c, dead *channel, n int64) (moved int64, full bool) {
 	var letters []position
 	for at, e := range t.buffered.Scan(firstPosition(dead.number)) {

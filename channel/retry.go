@@ -105,7 +105,7 @@ func (t *Table) Postpone(id core.ID, obj core.Object) {
 	t.putBack(obj, c, d)
 }
 
-// backoff returns the delay after an attempt, in nanoseconds.
+// backoff returns how long to delay an element after the given attempt has failed, in nanoseconds.
 func backoff(p core.RetryPolicy, attempt int64) int64 {
 	longest := p.MaxBackoff
 	if longest == 0 {
@@ -154,7 +154,7 @@ func (t *Table) EndDelay(obj core.Object) {
 	t.channels.Put(obj, c)
 }
 
-// takeWithheld removes and returns a channel's first withheld element whose due time is at or after until.
+// takeWithheld removes and returns a channel's first withheld element whose due time is at or after the given time.
 func (t *Table) takeWithheld(c channel, until core.Clock) withheldElement {
 	key, ok := t.withheld.First(withheldKey{channel: c.number, until: until})
 	if !ok || key.channel != c.number {

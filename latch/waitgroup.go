@@ -32,9 +32,9 @@ type Groups struct {
 	cut      cow.Table[core.Object, cutShort]
 	ledger   *quota.Ledger
 
-	// These fields are derived from balances. Snapshots do not contain them.
-	counters    cow.Index[core.Object, int64]   // the sum of the balances of a group
-	orders      cow.Index[sessionGroup, uint64] // the order of each session's balance in a group
+	// These fields are derived from the balances table. Snapshots do not contain them.
+	counters    cow.Index[core.Object, int64]   // the sum of each group's balances
+	orders      cow.Index[sessionGroup, uint64] // balanceKey.order of each session's balance in each group
 	numBalances cow.Index[sessionKey, int]
 }
 
@@ -78,8 +78,8 @@ type sessionKey core.SessionID
 // Compare orders keys by id.
 func (a sessionKey) Compare(b sessionKey) int { return cmp.Compare(a, b) }
 
-// cutShort records that a session ended with unfinished tasks in a group. The record is charged to the
-// client that owned the session. A group has at most one such record, so if several sessions end this
+// A cutShort value records that a session ended with unfinished tasks in a group. The record is charged to
+// the client that owned the session. A group has at most one such record, so if several sessions end this
 // way, only the first session's client is charged.
 type cutShort struct{ owner quota.Client }
 
@@ -157,7 +157,7 @@ func (g *Groups) increase(s core.SessionID, group core.Object, n int64, order ui
 		return limit
 	}
 	if !positive {
-		g.Delete(group) // a new round clears the "cut short" mark
+		g.Delete(group) // the group is being reused, so remove its cutShort record
 	}
 	if _, taken := g.balances.Put(balanceKey{group, order}, balance{s, n}); taken {
 		panic("latch: two balances of a group have the same order")
@@ -169,8 +169,8 @@ func (g *Groups) increase(s core.SessionID, group core.Object, n int64, order ui
 	return 0
 }
 
-// settle subtracts n from a group, starting with the session's own balance and continuing with the oldest
-// of the others. n must not exceed the group's counter.
+// settle subtracts n from a group's counter. It takes the amount from the session's own balance first, and
+// then from the other sessions' balances, oldest first. n must not exceed the group's counter.
 func (g *Groups) settle(s core.SessionID, group core.Object, n int64) {
 	if order, ok := g.orders.Get(sessionGroup{s, group}); ok && n > 0 {
 		n -= g.decrease(balanceKey{group, order}, n)

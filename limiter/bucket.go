@@ -12,13 +12,13 @@ import (
 // cluster clock cannot overflow.
 const maxRefill = 1 << 61
 
-// A bucket is the record of one limiter.
+// A bucket is the stored state of one limiter: its token bucket and its settings.
 type bucket struct {
 	rate     core.Rate
 	burst    int64
-	changed  bool // Set was called, so requests may specify different settings
+	changed  bool // Set was called, so the limiter accepts requests that specify other settings
 	tokens   float64
-	at       core.Clock // when tokens was last updated
+	at       core.Clock // when the tokens field was last updated
 	reserved int64      // tokens that pending reservations have yet to take
 	owner    quota.Client
 }
@@ -35,8 +35,8 @@ func (b *bucket) allows(n int64) bool { return n <= b.burst || b.rate == core.In
 // refill adds the tokens that have accrued by now.
 func (b *bucket) refill(now core.Clock) {
 	now = max(now, b.at)
-	// The outer conversion keeps the compiler from fusing this multiplication with the addition in add. It
-	// would do so only on some CPU architectures, so the nodes would diverge.
+	// The outer conversion keeps the compiler from fusing this multiplication with the addition in b.add.
+	// The compiler fuses them only on some CPU architectures, so the nodes' results would diverge.
 	b.add(float64(float64(now-b.at) / float64(time.Second) * b.rate.PerSecond()))
 	b.at = now
 }
@@ -52,7 +52,8 @@ func (b *bucket) add(tokens float64) {
 // timeOf returns the time at which the bucket will contain n tokens, or Never.
 func (b *bucket) timeOf(n int64) core.Clock { return b.after(b.at, float64(n)-b.tokens) }
 
-// after returns the time at which the given number of tokens will have accrued since start, or Never.
+// after returns the time at which the given number of tokens will have accrued, counting from start. It
+// returns Never if that takes longer than maxRefill.
 func (b *bucket) after(start core.Clock, tokens float64) core.Clock {
 	if tokens <= 0 {
 		return start

@@ -27,7 +27,7 @@ type Table struct {
 	reservations cow.Table[reservationKey, reservation]
 	ledger       *quota.Ledger
 
-	now core.Clock // not saved here: snapshots store the state machine's clock
+	now core.Clock // the cluster clock; saved in snapshots by the state machine, not by this table
 }
 
 // NewTable returns an empty table.
@@ -77,7 +77,7 @@ func (t *Table) Admit(a core.Arm) (core.Code, int64) {
 }
 
 // open returns the bucket that an arm refers to. If there is none, it returns a new bucket, which the
-// caller must store. The bucket is valid even if the code is Mismatch.
+// caller must store. The returned bucket is valid even if the error code is Mismatch.
 func (t *Table) open(a core.Arm) (bucket, core.Code, int64) {
 	b, exists := t.buckets.Get(a.On)
 	named := a.Limit != core.AnyCapacity
@@ -170,7 +170,7 @@ func (t *Table) Set(a core.Arm, rate *core.Rate, burst *int64) (core.Code, int64
 		b.burst = *burst
 	}
 	b.changed = true
-	b.add(0) // applies the new burst
+	b.add(0) // caps the tokens at the new burst
 	t.put(a.On, b)
 	return core.Done, b.burst
 }

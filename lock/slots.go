@@ -52,7 +52,7 @@ func (set slotSet) numbers() (numbers []int64) {
 	return numbers
 }
 
-// without yields the ranges of set for which other has no identical range.
+// without yields each range in set, unless the other set contains an identical range.
 func (set slotSet) without(other slotSet) iter.Seq[SlotRange] {
 	return func(yield func(SlotRange) bool) {
 		for _, s := range set {
@@ -70,8 +70,9 @@ func (set slotSet) without(other slotSet) iter.Seq[SlotRange] {
 type slotTable struct {
 	held cow.Table[holderKey, slotSet]
 
-	// taken is derived from held. It joins neighbouring ranges of all holds, so that finding the
-	// lowest free slot takes O(log n). It maps the first slot of a run to the slot after its last.
+	// The taken index is derived from the held table. It merges the adjacent ranges of all holds, so that
+	// finding the lowest free slot takes O(log n). The key is the first slot of a merged range, and the
+	// value is its last slot plus 1.
 	taken cow.Index[slotKey, int64]
 }
 

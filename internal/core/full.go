@@ -2,8 +2,8 @@ package core
 
 import "strings"
 
-// Every rejection for lack of capacity contains one of these phrases. The state machine looks for them,
-// so changing one needs a new state machine version.
+// The error message of every rejection for lack of capacity contains one of these phrases. The state
+// machine searches for them in ReportsFullCluster, so changing one requires a new state machine version.
 const (
 	ClusterIsFull = "the cluster is low on" // followed by the resource
 	EtcdIsFull    = "etcd is low on space"

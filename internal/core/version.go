@@ -1,8 +1,8 @@
 package core
 
-// These constants give the state machine version that introduced each feature or rule. A cluster
-// starts using a version when it applies the corresponding Upgrade command (rule H2). Stored logs
-// depend on the behaviour of every released version, so its branches can never be deleted.
+// These constants give the state machine version that introduced each feature or rule. A cluster starts
+// using a version when it applies the corresponding Upgrade command (rule H2). Stored logs depend on the
+// behaviour of every released version, so the code for an older version can never be deleted.
 const (
 	FirstVersion = 1 // used until the first Upgrade
 

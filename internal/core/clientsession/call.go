@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// A call tracks an operation from the time that a Start method or Close begins it until its final
+// A call tracks one operation. It is created by a Start method or by Close, and exists until its final
 // event is emitted.
 type call struct {
 	id    CallID
@@ -14,19 +14,19 @@ type call struct {
 	body  any
 
 	hold       *call // the hold that the call operates on, or nil
-	endsHold   bool  // a successful call also ends hold
-	relockBody any   // set by StartCondWait: the body to send if hold is gone
-	oneSession bool  // set by StartInSession
+	endsHold   bool  // if the call succeeds, it also ends that hold
+	relockBody any   // set by StartCondWait: the body to send instead if that hold has ended
+	oneSession bool  // the call must not move to a new session; set by StartInSession
 
-	seq    uint64 // in phases sent, held and inDoubt
-	endSeq uint64 // seq of the End; 0 if it was not sent in the current session
+	seq    uint64 // seq of the call's op; valid in the sent, held and inDoubt phases
+	endSeq uint64 // seq of the End op; 0 if no End was sent in the current session
 
 	ending       bool   // the user called End
 	used         bool   // the user received Granted and has not called EndUnused
 	hasSlots     bool   // the user has received the hold's slots
-	delegated    bool   // the user may keep the hold idle
+	delegated    bool   // the cluster delegated the lock, so the user may keep the hold idle
 	recalled     bool   // the user has received Recalled
-	overOnServer bool   // the server reported the hold as over; an outstanding call may have ended it
+	overOnServer bool   // the server reported that the hold has ended; an in-flight call may be the cause
 	reason       Reason // why the hold was lost
 
 	list       *list // the list that contains the call, or nil
@@ -37,9 +37,9 @@ type phase uint8
 
 const (
 	queued   phase = iota // waiting to be sent or resent
-	sent                  // has a seq and no result
+	sent                  // sent with a seq, and waiting for its result
 	held                  // the user has received Granted
-	inDoubt               // sent in the lost session: a change, or a hold that was being released
+	inDoubt               // a ClassChange call or a release that was in flight when the session was lost
 	lost                  // the user has received Lost and must call End
 	finished              // the user has received the final event
 )
@@ -50,8 +50,7 @@ func (c *call) needsCurrent() bool { return c.oneSession || c.hold != nil && c.r
 
 func (c *call) isHeld() bool { return c != nil && c.phase == held }
 
-// lostEvent returns the Lost event for a call that tried to use hold c after the hold ended. The
-// receiver may be nil.
+// lostEvent returns the Lost event for a call that tried to use the hold c after it ended. c may be nil.
 func (c *call) lostEvent() Event {
 	e := Event{Status: Lost, Reason: ReasonEnded}
 	if c != nil && c.reason != 0 {
@@ -210,7 +209,7 @@ func (s *Session) End(id CallID) {
 	case c.phase == queued, c.phase == lost, c.phase == sent && (c.class == ClassRead || s.neverArrived(c)):
 		s.finish(c, Event{Status: Ended})
 	case c.phase == inDoubt, s.closeCall != nil:
-		c.ending = true // the next Attach, or the end of the session, will settle the call
+		c.ending = true // the call finishes at the next Attach, or when the session ends
 	default:
 		c.ending = true
 		s.queue.push(c)
@@ -263,7 +262,7 @@ func (s *Session) forgetSeqs(c *call) {
 	}
 	if c.phase == held || c.phase == sent {
 		delete(s.current.bySeq, c.seq)
-		delete(s.current.bySeq, c.endSeq) // no op has seq 0
+		delete(s.current.bySeq, c.endSeq) // does nothing if endSeq is 0, because no op has that seq
 	}
 	c.seq, c.endSeq = 0, 0
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// acks collects the seqs of results that the next frame acknowledges.
+// An acks value collects the seqs of the results that the next frame will acknowledge.
 type acks struct {
 	seqs      ranges
 	n         int

@@ -4,7 +4,7 @@ import "time"
 
 const (
 	minMargin     = 50 * time.Millisecond
-	marginDivisor = 10 // the margin is TTL/10, which tolerates clock rates that differ by up to 5%
+	marginDivisor = 10 // the safety margin is TTL/10, which tolerates clock rates that differ by up to 5%
 	maxRest       = time.Second
 
 	renewDivisor      = 3 // a lease is renewed every TTL/3
@@ -24,13 +24,13 @@ type Session struct {
 
 	lastCall CallID
 	calls    map[CallID]*call // unfinished calls
-	events   []Event          // for TakeEvents
+	events   []Event          // events that TakeEvents has not returned yet
 
 	// A call is in at most one of these lists.
 	queue           list // new calls and Ends, in the order in which the user made them
-	retries         list // calls to resend ahead of queue, in ID order
-	retriesUnsorted bool // retries needs sorting
-	deferred        list // calls for the next session, because the current one is revoked
+	retries         list // calls to resend before those in queue, in ID order
+	retriesUnsorted bool // the retries list must be sorted before its next use
+	deferred        list // calls that wait for the next session, because the current one is revoked
 
 	current    currentSession
 	stream     stream
@@ -40,14 +40,14 @@ type Session struct {
 	inDoubt  []*call    // that session's unresolved calls, in ID order
 
 	notBefore     time.Duration // no session is opened before this time
-	restsForLease bool          // notBefore is the old lease's expiry; a new call cancels that delay
+	restsForLease bool          // notBefore is when the old lease expires; a new call cancels this delay
 	closeCall     *call         // the Close call, or nil
 	closed        bool          // Close is complete
 }
 
 // A sessionKey identifies a session and proves that the client owns it.
 type sessionKey struct {
-	id     uint64 // 0: none
+	id     uint64 // 0 if there is no session
 	secret Secret
 }
 
@@ -58,9 +58,9 @@ type currentSession struct {
 	renewedAt time.Duration // start of the Attach or Renew call that the deadline is based on
 	triedAt   time.Duration // start of the latest Renew call
 	revoked   bool
-	numHeld   int // calls in phase held
+	numHeld   int // number of calls in the held phase
 	lastSeq   uint64
-	bySeq     map[uint64]*call // outstanding and held calls; a call with an End has two seqs
+	bySeq     map[uint64]*call // in-flight and held calls; a call whose End was sent appears under both seqs
 }
 
 // New returns a Session that has not been opened yet. The TTL must exceed the safety margin plus
@@ -108,7 +108,7 @@ func (s *Session) Advance(now time.Duration) time.Duration {
 	if s.isOpen() && now >= s.current.deadline {
 		reason := ReasonExpired
 		if due, _ := s.NextDue(); now-max(due, s.now) > s.margin {
-			reason = ReasonPaused // this input arrived long after the time that NextDue requested
+			reason = ReasonPaused // this input arrived long after the time that NextDue returned
 		}
 		s.loseSession(now, reason)
 	}
@@ -189,7 +189,7 @@ func (s *Session) tryRenewal(now time.Duration) Lease {
 
 func (s *Session) renewDue() time.Duration {
 	due := s.current.renewedAt + s.cfg.TTL/renewDivisor
-	if s.current.triedAt > s.current.renewedAt { // no response yet
+	if s.current.triedAt > s.current.renewedAt { // the latest Renew call has not succeeded yet
 		due = max(due, s.current.triedAt+s.cfg.TTL/renewRetryDivisor)
 	}
 	return due
@@ -270,10 +270,10 @@ func (s *Session) loseSession(now time.Duration, reason Reason) {
 	lostHold := s.carryCallsOver(reason)
 	s.restsForLease = s.cfg.EndEarly > 0 && len(s.calls) == 0
 	switch {
-	case lostHold: // the work that it protected needs time to stop
+	case lostHold: // give the program time to stop the work that the lost holds protected
 		s.notBefore = now + s.StopTime()
 	case s.restsForLease:
-		s.notBefore = max(now, s.current.deadline) + s.cfg.EndEarly + s.margin // the end of the lease
+		s.notBefore = max(now, s.current.deadline) + s.cfg.EndEarly + s.margin // when the old lease expires
 	}
 	s.replaced = s.current.sessionKey
 	clear(s.current.bySeq)

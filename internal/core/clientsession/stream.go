@@ -7,7 +7,7 @@ type stream struct {
 	epoch     uint64
 	state     streamState
 	startedAt time.Duration // when Connect was called
-	secret    Secret        // for the session that this stream may open
+	secret    Secret        // used if this stream opens a new session
 	nextSeq   uint64        // next seq to send on this stream
 	acks      acks
 }
@@ -21,8 +21,8 @@ const (
 	streamUp
 )
 
-// Acknowledgements are normally piggybacked on the next op. They are sent in their own frame once this
-// many are pending, or their results contain this much data.
+// Acknowledgements are normally piggybacked on the next op. They are sent in their own frame once
+// minOwnAcks of them are pending, or once their results contain minOwnAckBytes of data.
 const (
 	minOwnAcks     = 1024
 	minOwnAckBytes = 128 << 10
@@ -45,7 +45,7 @@ func (s *Session) Connect(now time.Duration, secret Secret) (a Attach, ok bool) 
 	if s.isOpen() {
 		s.stream.state = streamResuming
 		a.Session, a.Secret = s.current.id, s.current.secret
-		// order-free: merge sorts
+		// order-free: wanted.merge sorts the ranges
 		for seq := range s.current.bySeq {
 			wanted = append(wanted, Range{seq, seq})
 		}
@@ -305,7 +305,7 @@ func (s *Session) Receive(now time.Duration, epoch uint64, answers []Answer) {
 		}
 		c := s.current.bySeq[a.Seq]
 		switch {
-		case c == nil: // already settled
+		case c == nil: // the call has already finished
 		case c == s.closeCall:
 			if isFinal(a.Status) {
 				s.loseSession(now, ReasonClosed)
@@ -344,7 +344,7 @@ func (s *Session) receiveForHold(c *call, a Answer) {
 	case a.Status == Lost:
 		s.stream.acks.add(a.Seq)
 		s.loseOneHold(c, ReasonRevoked)
-	case isFinal(a.Status) && !c.ending: // after an End, this would merely confirm the release
+	case isFinal(a.Status) && !c.ending: // after an End, a final status would only confirm the release
 		c.overOnServer = true
 		s.loseIfOverOnServer(c)
 	}
@@ -352,7 +352,7 @@ func (s *Session) receiveForHold(c *call, a Answer) {
 
 // receiveForCall handles the response to a call that has no hold yet.
 func (s *Session) receiveForCall(c *call, a Answer) {
-	ignored := c.ending && c.class != ClassChange // the response to the End follows
+	ignored := c.ending && c.class != ClassChange // such a call finishes with the response to its End instead
 	switch a.Status {
 	case Granted:
 		if !c.ending {
@@ -374,7 +374,7 @@ func (s *Session) receiveForCall(c *call, a Answer) {
 		if !c.ending {
 			s.retry(c)
 		}
-	case Lost: // granted and revoked before the user knew of the hold
+	case Lost: // the hold was granted and then revoked before the user learned of it
 		s.stream.acks.add(a.Seq)
 		if !c.ending {
 			s.retry(c)

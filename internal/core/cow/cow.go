@@ -70,12 +70,12 @@ func Fill[K Key[K], V any](x *Index[K, V], n int, entries iter.Seq2[K, V]) bool 
 	return true
 }
 
-// A tree implements the methods of an Index on top of btree.BTreeG. It is an interface to save
-// compile time. Otherwise the compiler would instantiate all sixty methods of btree.BTreeG again in
-// every package that uses a table, and each package that depends on the primitives would take 18 s
-// of CPU time instead of 4 s. The cost is that a Lock and Unlock take 10% longer in the state
-// machine. The frequently called methods take no callback, because it would have to be
-// heap-allocated.
+// A tree implements the methods of an Index on top of btree.BTreeG. It is an interface to save compile time. With a
+// concrete type, the compiler would instantiate all sixty methods of btree.BTreeG again in every package that uses
+// a table. Each package that depends on the primitives would then take 18 s of CPU time to compile instead of 4 s.
+//
+// The interface makes a lock/unlock cycle 10% slower in the state machine. The frequently called methods
+// take no callback, because a callback passed through an interface is heap-allocated.
 type tree[K Key[K], V any] interface {
 	// Get returns the value of k.
 	Get(k K) (V, bool)
@@ -100,8 +100,7 @@ type tree[K Key[K], V any] interface {
 	scan(from K, yield func(K, V) bool)
 	copy() tree[K, V]
 
-	// load adds k if it is higher than all other keys, which is faster than put. Otherwise it
-	// returns false.
+	// load adds k if it is higher than all other keys, and otherwise returns false. It is faster than Put.
 	load(k K, v V) bool
 }
 
@@ -219,7 +218,7 @@ type Table[K RecordKey[K], V Record] struct {
 	index    Index[K, V]
 	sum      uint64
 	contents Size   // total size of all records
-	scratch  []byte // for hash; copies do not share it
+	scratch  []byte // buffer for the hash method; not shared with copies of the table
 }
 
 // NewTable returns an empty table.
@@ -314,7 +313,7 @@ func (t *Table[K, V]) Copy() Table[K, V] {
 // count adds a record to the running hash and size if sign is 1, and subtracts it if sign is -1.
 func (t *Table[K, V]) count(k K, v V, sign int64) {
 	t.sum += uint64(sign) * t.hash(k, v)
-	n := int64(len(t.scratch)) // hash leaves the encoding there
+	n := int64(len(t.scratch)) // t.hash leaves the encoded record in t.scratch
 	t.contents.Memory += sign * Allocated(n)
 	t.contents.Encoded += sign * n
 }

@@ -11,7 +11,7 @@ import (
 const (
 	maxUint = 1<<64 - 1
 
-	// usualSize is enough for the encoding of most ops and results, so that it can be built on the stack.
+	// usualSize is the size of a stack-allocated encoding buffer. It is large enough for most ops and results.
 	usualSize = 256
 )
 

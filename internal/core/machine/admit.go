@@ -20,7 +20,7 @@ func (m *Machine) checkFeatures(id core.ID, op *Wait) (core.Code, int64) {
 	case !m.mayDelegate(id, op), !m.mayNotify(id, op):
 		return core.Invalid, 0
 	case slices.ContainsFunc(op.Arms, isCond):
-		return core.Invalid, 0 // must go through condWait, which releases the associated lock
+		return core.Invalid, 0 // a wait on a condition variable must use condWait, which releases the lock
 	}
 	return checkWait(op)
 }
@@ -103,7 +103,7 @@ func ascending(arms []core.Arm) bool {
 	return true
 }
 
-// A rejection is an error code and the limit that was exceeded. The zero value accepts the call.
+// A rejection is an error code and the limit that was exceeded. The zero value means that the call is accepted.
 type rejection struct {
 	code  core.Code
 	value int64
@@ -112,9 +112,9 @@ type rejection struct {
 // admit checks a well-formed request against the requested objects and the client's quotas. It returns
 // the arms to try, or nil if the call is rejected.
 //
-// If an arm of a select exceeds a limit, admit returns both arms and a rejection. That arm is replaced
-// by the zero Arm, which is never ready. The rejection applies unless another arm can proceed
-// immediately (rule Q5).
+// If an arm of a select exceeds a limit, admit returns a rejection in addition to the arms, and replaces
+// that arm with the zero Arm, which is never ready. The call is then rejected unless another arm can
+// proceed immediately (rule Q5).
 func (m *Machine) admit(id core.ID, op *Wait) (arms []core.Arm, r rejection) {
 	arms = op.Arms
 	exact := m.version >= core.VersionOfExactLimits
@@ -139,7 +139,9 @@ func (m *Machine) admit(id core.ID, op *Wait) (arms []core.Arm, r rejection) {
 			return nil, rejection{code, limit}
 		}
 	}
-	for _, a := range arms { // recheck: a later arm may have created an earlier arm's channel with a different capacity
+	// Check the channel arms again, because a later arm may have created an earlier arm's channel with a
+	// different capacity.
+	for _, a := range arms {
 		if a.On.Kind != core.Channel {
 			continue
 		}
@@ -150,8 +152,8 @@ func (m *Machine) admit(id core.ID, op *Wait) (arms []core.Arm, r rejection) {
 	return arms, r
 }
 
-// admitArm validates an arm by calling Admit on the table that stores the arm's object. For a receive,
-// it also checks that the element fits in the session.
+// admitArm validates an arm by calling Admit on the table that stores the arm's object. For a receive, it
+// also checks that the session's data limit leaves room for the element.
 func (m *Machine) admitArm(s core.SessionID, a core.Arm) (core.Code, int64) {
 	if a.On.Kind == core.Lock {
 		return m.locks.Admit(a)
@@ -185,7 +187,7 @@ func (m *Machine) admitWaiter(hasLineage bool) (code core.Code, limit int64) {
 }
 
 // mayPark reports whether a call that has to wait is within the limits on waiting calls. If not, it
-// rejects the call. released is the hold that the call releases before it waits, if any.
+// rejects the call. If the call releases a hold before it waits, the last argument identifies that hold.
 func (m *Machine) mayPark(id core.ID, op *Wait, released core.ID) bool {
 	keeps := func(n waitqueue.NamedHold) bool {
 		_, live := m.sessions.Hold(n.ID)

@@ -7,16 +7,16 @@ import (
 	"coordd.dev/internal/core/waitqueue"
 )
 
-// An op on one object can mark a select or a LockAll that has up to core.MaxArms arms. This file avoids
-// rechecking all of them (rule H4): it looks up only the few arms needed to show that the waiter is still
-// blocked.
+// A select or a LockAll can have up to core.MaxArms arms, and an op on any one of its objects can mark it
+// as runnable. The code in this file avoids rechecking all those arms (rule H4). It looks up only the few
+// arms needed to show that the waiter is still blocked.
 
-// smallLockAll is the maximum number of arms for which checking them all is cheaper than tracking the
-// unchecked ones.
+// smallLockAll is the size up to which all of a LockAll's arms are checked every time. For so few arms,
+// that is cheaper than tracking which ones are unchecked.
 const smallLockAll = 8
 
-// stillBlocked checks a few of a marked waiter's arms, and reports whether they prove that it cannot
-// proceed. on is the object recorded in the mark.
+// stillBlocked checks a few arms of a waiter that is marked as runnable, and reports whether they prove
+// that the waiter cannot proceed. The given object is the one recorded in the mark.
 func (m *Machine) stillBlocked(id core.ID, w *waitqueue.Waiter, on core.Object) bool {
 	if w.Commit == core.CommitAll {
 		return len(w.Arms) > smallLockAll && m.lockAllBlocked(id, w)
@@ -41,7 +41,8 @@ func (m *Machine) selectBlockedOn(id core.ID, w *waitqueue.Waiter, on core.Objec
 	return true
 }
 
-// asksForLess orders the arms in one queue by the size of their request. If any arm is ready, so is the smallest.
+// asksForLess reports whether arm a makes a smaller request than arm b in the same queue. If any of a
+// waiter's arms in a queue is ready, the arm with the smallest request is ready too.
 func asksForLess(a, b *core.Arm) bool {
 	if a.Shared != b.Shared {
 		return a.Shared
@@ -77,7 +78,7 @@ func (m *Machine) recheckArm(id core.ID, on core.Object) {
 		return
 	}
 	w, _ := m.queues.Get(id)
-	if len(arms) >= 2*len(w.Arms) { // mostly duplicates
+	if len(arms) >= 2*len(w.Arms) { // the list consists mostly of duplicates, so start over
 		delete(m.uncheckedArms, id)
 		return
 	}

@@ -27,15 +27,15 @@ func (m *Machine) rendezvousPeer(id core.ID, a *core.Arm) (peer core.ID, w waitq
 	return peer, w, ok
 }
 
-// rendezvous commits an arm together with an arm of the first waiter on the opposite side. This is
-// how an unbuffered channel passes an element from a sender to a receiver. It delivers the waiter's
-// result, and returns the arm's result.
+// rendezvous commits an arm together with an arm of the first waiter on the opposite side. This is how an
+// unbuffered channel passes an element from a sender to a receiver. rendezvous delivers the result of the
+// opposite waiter, and returns the result of the given arm.
 //
-// Only the heads of the queues need to be tried, because a new call that can pair with a waiter
-// does so immediately. If both sides of an unbuffered channel have waiters, they must therefore be
-// a single select that both sends and receives, and it pairs with the next call to arrive. The
-// exception is a channel that is created while calls are already waiting for it. In that case, the
-// heads are paired until one side is empty or only one waiter remains.
+// Only the heads of the queues need to be tried, because a new call that can pair with a waiter does so
+// immediately. An unbuffered channel therefore has waiters on both sides only if a single select both
+// sends and receives, and that select pairs with the next call to arrive. The exception is a channel that
+// is created while calls are already waiting for it. In that case, the heads are paired until one side is
+// empty or only one waiter remains.
 func (m *Machine) rendezvous(id core.ID, w *waitqueue.Waiter, arm int) core.Result {
 	a := w.Arms[arm]
 	peerID, peer, ok := m.rendezvousPeer(id, &a)
@@ -52,8 +52,8 @@ func (m *Machine) rendezvous(id core.ID, w *waitqueue.Waiter, arm int) core.Resu
 	return result
 }
 
-// channelCreated must be called when an op may have created a channel. Calls that accept any
-// capacity may already be waiting for it. It rejects those that are incompatible with the new
+// channelCreated must be called when an op may have created a channel. Calls that accept any capacity may
+// already be waiting for that channel. channelCreated rejects those that are incompatible with the new
 // channel, and marks the others as runnable.
 func (m *Machine) channelCreated(on core.Object) {
 	if m.queues.NumArmsOn(on) == 0 {
@@ -79,8 +79,8 @@ func (m *Machine) channelCreated(on core.Object) {
 	m.markAllRunnable(on)
 }
 
-// closeChannel closes a channel. Waiting senders are rejected, and receivers get the remaining
-// elements. Closing frees resources, so it is allowed in sessions with up to twice MaxOpenCalls.
+// closeChannel closes a channel. Waiting senders are rejected, and receivers get the remaining elements.
+// Because closing frees resources, the limit on the session's open calls is raised to twice MaxOpenCalls.
 func (m *Machine) closeChannel(id core.ID, on core.Object, capacity int64, codec string) {
 	if m.tooManyCalls(id, 2*session.MaxOpenCalls) {
 		return
@@ -125,10 +125,11 @@ func (m *Machine) ack(id core.ID, to core.Seq) {
 	}
 }
 
-// heldElement looks up the target call in the same session, and returns its ID and the channel whose
-// element it holds. If the target holds no element, heldElement responds to the requesting call. A
-// session may release an element as long as its open calls are within twice the usual limit
-// (MaxOpenCalls).
+// heldElement looks up the target of an op that releases a channel element. It returns the ID of the
+// target call, which is in the same session, and the channel whose element that call holds.
+//
+// If the target holds no element or the session has too many open calls, heldElement rejects the op and
+// returns false. Because releasing frees resources, the limit on open calls is twice MaxOpenCalls.
 func (m *Machine) heldElement(id core.ID, to core.Seq) (target core.ID, on core.Object, ok bool) {
 	target = core.ID{Session: id.Session, Seq: to}
 	switch h, holds := m.activeHold(target); {

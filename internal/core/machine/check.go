@@ -46,7 +46,8 @@ func (c *checker) failf(rule int, format string, args ...any) {
 	c.faults = append(c.faults, fmt.Errorf("J%d: %w", rule, fmt.Errorf(format, args...)))
 }
 
-// sessions checks leases against the clock (J8) and against recalls (J13), and the calls of each session (J7).
+// The sessions method checks each lease against the clock (J8) and against the deadlines of recalled holds
+// (J13). It also checks each session's calls (J7).
 func (c *checker) sessions() {
 	m, live, overdue := c.m, int64(0), 0
 	for s, st := range m.sessions.Sessions() {
@@ -100,7 +101,7 @@ func (c *checker) keySession(s core.SessionID, l session.Lease, st session.State
 	}
 }
 
-// calls checks that each of a session's calls is in exactly one state (J7).
+// The calls method checks that each of a session's calls is in exactly one state (J7).
 func (c *checker) calls(s core.SessionID, st session.State) {
 	seen, released := map[core.Seq]string{}, 0
 	note := func(id core.ID, what string) {
@@ -141,7 +142,7 @@ func (c *checker) calls(s core.SessionID, st session.State) {
 	}
 }
 
-// requests checks that, in a session without a stream, the unfinished requests match the open calls.
+// The requests method checks that, in a session without a stream, the unfinished requests match the open calls.
 func (c *checker) requests(s core.SessionID, open map[core.Seq]string) {
 	n := 0
 	for seq, a := range c.m.sessions.Requests(s) {
@@ -157,7 +158,7 @@ func (c *checker) requests(s core.SessionID, open map[core.Seq]string) {
 	}
 }
 
-// holds checks tokens (J5), and collects the holds of each object (J1).
+// The holds method checks the fencing tokens (J5), and collects the holds of each object (J1).
 func (c *checker) holds() {
 	for id, h := range c.m.sessions.Holds() {
 		if _, ok := c.m.sessions.State(id.Session); !ok {
@@ -196,8 +197,8 @@ func (c *checker) holds() {
 	}
 }
 
-// objects checks that each object's holds are compatible, and that the object tables are consistent
-// with the holds (J1, J2).
+// The objects method checks that each object's holds are compatible, and that the object tables are
+// consistent with the holds (J1, J2).
 func (c *checker) objects() {
 	// order-free: any fault may be reported first
 	for on, holds := range c.held {
@@ -246,7 +247,7 @@ func (c *checker) countArms(of core.Kind) int {
 	return n
 }
 
-// waiters checks that no waiter could proceed (J3), and that the queues are consistent (J4).
+// The waiters method checks that no waiter could proceed (J3), and that the queues are consistent (J4).
 func (c *checker) waiters() {
 	for id, w := range c.m.queues.All() {
 		if st, live := c.m.sessions.Live(id.Session); !live || id.Seq > st.LastSeq {
@@ -283,14 +284,15 @@ func (c *checker) condWaits(id core.ID, w *waitqueue.Waiter) {
 func (c *checker) couldProceed(id core.ID, w *waitqueue.Waiter) bool {
 	n := 0
 	for i := range w.Arms {
-		if c.m.canProceed(id, w, i) && c.m.timers.get(w.Arms[i].On) > c.m.clock { // see MaxTimersPerEntry
+		// If the object's timer is due, the timer was deferred (see MaxTimersPerEntry), so the arm may still wait.
+		if c.m.canProceed(id, w, i) && c.m.timers.get(w.Arms[i].On) > c.m.clock {
 			n++
 		}
 	}
 	return n == len(w.Arms) || n > 0 && w.Commit != core.CommitAll
 }
 
-// derived compares timers, indexes and running hashes with the values recomputed from the records (J10).
+// The derived method compares timers, indexes and running hashes with the values recomputed from the records (J10).
 func (c *checker) derived() {
 	want := map[core.ID]core.Clock{}
 	for id, w := range c.m.queues.All() {
@@ -322,7 +324,7 @@ func (c *checker) derived() {
 	}
 }
 
-// timers compares the object timers with freshly computed ones (J10).
+// The timers method compares the object timers with freshly computed ones (J10).
 func (c *checker) timers() {
 	for on := range c.m.idle.All() {
 		if !c.m.exists(on) {
@@ -335,8 +337,8 @@ func (c *checker) timers() {
 	}
 }
 
-// channels checks that channels are consistent with the holds (J1), and that each channel's queues
-// are consistent with its state (J3, J6, J10). It examines every waiter, and is independent of the
+// The channels method checks that channels are consistent with the holds (J1), and that each channel's
+// queues are consistent with its state (J3, J6, J10). It examines every waiter, and is independent of the
 // code that decides which waiters can proceed.
 func (c *checker) channels() {
 	m := c.m
@@ -372,7 +374,7 @@ func (c *checker) channels() {
 
 // channelWaiters summarizes the waiters on one channel.
 type channelWaiters struct {
-	senders, receivers int // numbers of arms
+	senders, receivers int // number of arms on each side
 	ids                map[core.ID]bool
 	firstSender        waitqueue.Waiter
 	firstValue         string // what the first sender wants to send

@@ -11,7 +11,8 @@ import (
 
 // This file implements the operators' bulk cleanup commands (rule H5).
 
-// The work done by a step is measured in bytes, like the sizes of entries and elements.
+// The work done by a cleanup step is measured in bytes, so that it can be added to the sizes of the map
+// entries and channel elements that the step deletes.
 const (
 	stepBytes   = 16 << 10 // work limit for one step
 	recordBytes = 1 << 10  // cost of an object, a session or a call
@@ -77,7 +78,7 @@ func (m *Machine) deleteObjects(c *DeleteObjects) (r StepResult) {
 			r.Left++
 			continue
 		}
-		if on.Kind == core.Channel { // a large channel takes several steps
+		if on.Kind == core.Channel { // purging a large channel takes several steps
 			_, bytes := m.purgeElements(&Purge{Name: on.Name, Last: m.channels.LastElement(on)})
 			if work += bytes; m.Traits(on).Held > 0 {
 				return StepResult{r.Removed, r.Left, &DeleteObjects{on, c.Prefix}}
@@ -97,7 +98,8 @@ func (m *Machine) inUse(on core.Object) bool {
 	return held || m.queues.NumArmsOn(on) > 0 || m.heldShards(on) > 0
 }
 
-// deleteWork returns the cost of deleting an object's contents. A limiter has at most one reservation per reserved token.
+// deleteWork returns the cost of deleting an object's contents. For a limiter, it uses the number of
+// reserved tokens as an upper bound on the number of reservations.
 func (m *Machine) deleteWork(on core.Object) int64 {
 	t := m.Traits(on)
 	return t.Bytes + t.Held*table.Overhead + min(t.Reserved, stepBytes)*recordBytes

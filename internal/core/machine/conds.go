@@ -63,7 +63,8 @@ func (m *Machine) wakeWaiters(on core.Object, n int64) (woken int64) {
 		if !ok {
 			break
 		}
-		w, _ := m.queues.Remove(id, func(core.Object, core.Side) {}) // the waiters behind it still need their own signal
+		// The callback marks nothing as runnable, because each remaining waiter needs its own signal.
+		w, _ := m.queues.Remove(id, func(core.Object, core.Side) {})
 		a := lock.Woken(w.Arms[0])
 		if n == 1 {
 			a = lock.Signalled(w.Arms[0])

@@ -60,12 +60,13 @@ import (
 // Search limits, measured in edges of the wait-for graph. They are fixed for a given state machine
 // version (rule H1).
 const (
-	minSearchEdges = 64    // per direction, on the first attempt
-	maxSearchEdges = 4_096 // per direction, on the last attempt
+	minSearchEdges = 64    // budget of the first attempt, in each direction
+	maxSearchEdges = 4_096 // budget of the last attempt, in each direction
 
 	// Once the searches in an entry have followed longEntryEdges edges, each further search makes a single
 	// attempt with a budget of shortSearchEdges. That is enough for a cycle of three waits that are alone
-	// in their queues. After maxEntryEdges, a search checks only whether a wait blocks itself.
+	// in their queues. Once the total reaches maxEntryEdges, a search checks only whether a wait is
+	// blocked by a hold that the wait itself promises to keep.
 	longEntryEdges   = 8_192
 	maxEntryEdges    = 24_576
 	shortSearchEdges = 16
@@ -116,7 +117,8 @@ func (m *Machine) findDeadlock(id core.ID, w *waitqueue.Waiter) []CycleWait {
 func (m *Machine) mayBlockOthers(w *waitqueue.Waiter) bool {
 	limit, looked := m.searchLimit(), 0
 	tooMany := func() bool {
-		if looked++; looked <= shortSearchEdges { // the first few are free, so that many cheap waits do not use up the budget
+		// The first few lookups do not count against the entry's budget, so that many cheap waits do not use it up.
+		if looked++; looked <= shortSearchEdges {
 			return false
 		}
 		m.searched++
@@ -237,7 +239,7 @@ func (g *graph) cycle(id core.ID) []CycleWait {
 	if !w.seen[root] {
 		return nil
 	}
-	path := []pathStep{w.cameFrom[root]} // backwards, from the last wait to the first
+	path := []pathStep{w.cameFrom[root]} // built in reverse, from the last wait to the first
 	for at := w.cameFrom[root].wait; at != root; at = w.cameFrom[at].wait {
 		path = append(path, w.cameFrom[at])
 	}

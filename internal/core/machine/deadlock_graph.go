@@ -16,23 +16,25 @@ type graph struct {
 	budget  int             // remaining number of edges that the search may follow; negative if the budget was exceeded
 }
 
-// A nodeKey identifies a node. It is a wait unless hold or on is set.
+// A nodeKey identifies a node in a graph. The node is a wait unless one of the fields below makes it a
+// hold or a place.
 type nodeKey struct {
 	id   core.ID
-	hold bool        // the node is the hold of id
-	on   core.Object // the node is id's place in one of this object's queues
+	hold bool        // if set, the node is the hold that the call acquired
+	on   core.Object // if set, the node is the call's place in one of this object's queues
 	side core.Side
 }
 
-// A node is stuck if all of its arms are stuck or, if needsAll is set, if any of them is. A hold or
-// a place has a single arm, which is stuck if it depends on a stuck node.
+// A node is a wait, a hold or a place in a graph. If needsAll is set, the node is stuck if any of its arms
+// is stuck. Otherwise it is stuck only if all its arms are stuck. A hold or a place has a single arm,
+// which is stuck if it depends on a stuck node.
 type node struct {
 	nodeKey
 	w        waitqueue.Waiter // set if the node is a wait
 	needsAll bool
-	cleared  bool       // the node is not stuck
+	cleared  bool       // the search has shown that the node is not stuck
 	arms     []armState // nil if the node is never stuck
-	out, in  []int      // indexes of edges
+	out, in  []int      // outgoing and incoming edges, as indexes into graph.edges
 }
 
 // isWait reports whether the node is a wait.
@@ -49,7 +51,7 @@ type armState struct {
 // An edge records that one of a node's arms depends on another node.
 type edge struct {
 	from, arm, to int
-	permits       int64 // permits of a hold; 0 if the edge does not lead to a hold
+	permits       int64 // the conflictWeight of the hold that the edge leads to; 0 if the target is not a hold
 }
 
 func (a *armState) stuck() bool {
@@ -71,13 +73,13 @@ func (n *node) stuck() bool {
 	return !n.needsAll && len(n.arms) > 0
 }
 
-// search explores either all dependencies of the given waits or all their dependents. Either
-// direction is sufficient, and one often needs only a few edges while the other needs thousands.
-// The search therefore tries both with a small budget before raising the budget. If both exceed the
-// final budget, whole is false, and the graph shows only whether each wait blocks itself.
+// search explores either all dependencies of the given waits or all their dependents. Either direction is
+// sufficient, and one often needs only a few edges while the other needs thousands. The search therefore
+// tries both with a small budget before raising the budget. If both exceed the final budget, search
+// returns false, and the graph shows only whether each wait blocks itself.
 //
-// If there is a single root, arms holds its arms; otherwise it is nil. If isAcyclic rules out a
-// cycle for these arms, the graph is empty.
+// If there is a single root, the caller can pass its arms; otherwise arms must be nil. If isAcyclic rules
+// out a cycle for these arms, the returned graph is empty.
 func (m *Machine) search(roots []core.ID, arms []core.Arm) (g *graph, whole bool) {
 	limit := m.searchLimit()
 	for left := min(minSearchEdges, limit); 0 < left && left <= limit; left *= 8 {
@@ -93,9 +95,8 @@ func (m *Machine) search(roots []core.ID, arms []core.Arm) (g *graph, whole bool
 	return m.buildGraph(roots, (*graph).addOwnHolds, max(limit, shortSearchEdges)), false
 }
 
-// buildGraph explores the graph from the given waits and clears all nodes that are not stuck. The
-// from callback adds the edges for one node. If the budget runs out, unexplored nodes are treated
-// as not stuck.
+// buildGraph explores the graph from the given waits and clears all nodes that are not stuck. It calls the given
+// function to add the edges of each node. If the budget runs out, unexplored nodes are treated as not stuck.
 func (m *Machine) buildGraph(roots []core.ID, from func(*graph, int), left int) *graph {
 	g := &graph{m: m, nodes: make([]node, 0, left/2), indexOf: make(map[nodeKey]int, left/2), budget: left}
 	for i := 0; i < len(roots) && g.budget >= 0; i++ {
@@ -127,7 +128,7 @@ func (g *graph) node(r nodeKey) int {
 	return i
 }
 
-// arms returns the arms of a wait, or nil if the wait is never stuck.
+// The arms method returns the initial state of a wait's arms, or nil if the wait can never be stuck.
 func (g *graph) arms(n *node) []armState {
 	if g.budget -= len(n.w.Arms); g.budget < 0 {
 		return nil
@@ -158,8 +159,8 @@ func (g *graph) addEdge(from, arm, to int, held int64) {
 	}
 }
 
-// conflictWeight returns how much the held arm "of" blocks the waiting arm a. The result is 0 if
-// the two are compatible, the number of held permits for a semaphore, and 1 otherwise.
+// conflictWeight returns how much a held arm (the second argument) blocks a waiting arm (the first). The
+// result is 0 if the two are compatible, the number of held permits for a semaphore, and 1 otherwise.
 func conflictWeight(a, of core.Arm) int64 {
 	switch {
 	case a.Shared && of.Shared:

@@ -6,9 +6,9 @@ import "coordd.dev/internal/core"
 // searches the object graph instead, whose size does not depend on queue length. That graph has an edge from
 // object A to object B if a waiter has arms on both, or if a waiter for B has promised to keep a hold on A.
 //
-// Every cycle of waits passes through a hold, because waiters with several arms have the same relative order
-// in all their queues. A wait can therefore be in a cycle only if there is a path from its objects back to
-// one of them through a hold.
+// Queue order alone cannot form a cycle, because waiters with several arms have the same relative order in all
+// their queues. Every cycle of waits therefore passes through a hold. It follows that a wait can be in a cycle only
+// if some path starts at one of its objects, passes through a hold, and returns to one of its objects.
 
 // An objectSearch explores the object graph.
 type objectSearch struct {
@@ -23,11 +23,11 @@ type objectSearch struct {
 type visit struct {
 	on       core.Object
 	wait     core.ID
-	pastHold bool // the path to it passes through a hold
+	pastHold bool // the search reached this object or wait through a hold
 }
 
-// isAcyclic reports whether it can prove, within the given budget of edges, that a wait with these arms is
-// not in a cycle.
+// isAcyclic tries to prove that a wait with these arms is not in a cycle, and reports whether it
+// succeeded. The budget is the number of edges that it may follow.
 func (m *Machine) isAcyclic(arms []core.Arm, budget int) bool {
 	if len(arms) > budget {
 		return false
@@ -44,8 +44,8 @@ func (m *Machine) isAcyclic(arms []core.Arm, budget int) bool {
 	return ok
 }
 
-// addArms adds the arms' objects to the search. Like the other methods, it returns false if the search has
-// returned to its start through a hold, or has used up its budget.
+// addArms adds the arms' objects to the search. Like the other methods of objectSearch, it returns false
+// if the search has reached one of its starting objects through a hold, or has used up its budget.
 func (s *objectSearch) addArms(arms []core.Arm, pastHold bool) bool {
 	for i := range arms {
 		v := visit{on: arms[i].On, pastHold: pastHold}
@@ -82,8 +82,9 @@ func (s *objectSearch) addJointWaiters(v visit) bool {
 	return true
 }
 
-// addNamedHolds adds the waits that have promised to keep a hold on an object. It intersects the holders
-// with the promised holds by seeking in each in turn, so it is fast if either set is small.
+// addNamedHolds adds the waits that have promised to keep a hold on an object. To find those holds, it
+// intersects two sorted sets: the object's holders and all promised holds. It alternates between seeking
+// in one set and in the other, so it is fast if either set is small.
 func (s *objectSearch) addNamedHolds(on core.Object) bool {
 	for from := (core.ID{}); s.budget >= 0; s.budget-- {
 		holder, ok := s.m.nextHolder(on, from)

@@ -16,10 +16,10 @@ import (
 const (
 	maxParties     = 100       // limit on each of a Description's holder and waiter lists
 	busyParties    = 8         // holders listed in a Busy result
-	maxDeadLetters = 10        // channel elements that a Description examines
+	maxDeadLetters = 10        // channel elements that a Description examines to find dead letters
 	slotRangeBytes = 16        // size of a slot range, counted against maxTextBytes
 	maxListed      = 1_000     // objects returned by a List
-	maxTextBytes   = 256 << 10 // metadata, notes and values; the last party may exceed it
+	maxTextBytes   = 256 << 10 // total size of metadata, notes and values; the last Party listed may exceed it
 )
 
 // A Description describes an object as of a log entry.
@@ -224,8 +224,8 @@ func armOn(arms []core.Arm, on core.Object) int {
 	return -1
 }
 
-// sideOf returns which of an object's queues a waiter is in. If the waiter is in two of them, again
-// selects the second.
+// sideOf returns which of an object's queues a waiter is in. If the waiter is in two of them, sideOf
+// returns the first, or the second if the again argument is true.
 func sideOf(arms []core.Arm, on core.Object, again bool) core.Side {
 	first, last := core.SideRecv, core.SideNone
 	for i := range arms {

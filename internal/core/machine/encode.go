@@ -324,7 +324,8 @@ func decodeHashReport(d *wire.Decoder) *HashReport {
 	return c
 }
 
-// decodeUpgrade fails if this build does not support the version, so that the node stops.
+// decodeUpgrade decodes an Upgrade command. If this build does not support the new version, decoding
+// fails, which stops the node.
 func decodeUpgrade(d *wire.Decoder) *Upgrade {
 	c := &Upgrade{Version: d.Uint(maxUint)}
 	if c.Version > Version && !d.Failed() {

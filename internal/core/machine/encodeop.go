@@ -96,7 +96,7 @@ func appendTable(b []byte, op *table.Op) []byte {
 	return wire.AppendString(wire.AppendString(wire.AppendString(b, op.Value), op.Old), op.Codec)
 }
 
-// These flags of an encoded wait say which optional fields follow.
+// These flags are part of an encoded Wait. Some of them indicate that optional fields follow.
 const (
 	flagTry         = 1 << iota
 	flagTrace       // a trace follows

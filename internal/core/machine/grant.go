@@ -78,7 +78,7 @@ func (m *Machine) serveRunnable() {
 		return
 	}
 	m.grantRunnable()
-	for i := 0; i < len(m.changed); i++ { // the loop may add more
+	for i := 0; i < len(m.changed); i++ { // the loop body may append to m.changed
 		on := m.changed[i]
 		if m.queues.NumArmsOn(on) == 0 {
 			m.objects(on.Kind).Tidy(on)
@@ -102,7 +102,8 @@ func (m *Machine) grantRunnable() {
 			continue // the call is no longer waiting, or has moved to another queue
 		}
 		if m.stillBlocked(id, &w, first.on) {
-			m.opCount++ // count this as a call to try
+			// Increment opCount as m.try would, so that skipping m.try does not change any later result.
+			m.opCount++
 			continue
 		}
 		arm, ok := m.try(id, &w)
@@ -155,7 +156,8 @@ func (m *Machine) commit(id core.ID, w *waitqueue.Waiter, arm int, parked bool) 
 // counter might increase again before the client retries. A Once already stores its own result, so a
 // copy is needed only if that result can expire.
 func (m *Machine) deliver(id core.ID, w *waitqueue.Waiter, arm int, r core.Result, parked bool) {
-	stored := session.StoredResult{Code: r.Code, Value: r.Value, ArmIndex: uint16(arm), Data: r.Data} // below core.MaxArms
+	// The conversion is safe, because arm is less than core.MaxArms.
+	stored := session.StoredResult{Code: r.Code, Value: r.Value, ArmIndex: uint16(arm), Data: r.Data}
 	switch {
 	case r.Code == core.Granted:
 		m.grant(id, w, arm, r, parked)
@@ -186,7 +188,7 @@ func (m *Machine) storesOnceResults(s core.SessionID) bool {
 func (m *Machine) grant(id core.ID, w *waitqueue.Waiter, arm int, r core.Result, parked bool) {
 	h := session.Hold{Arms: w.Arms, Since: m.clock, Options: w.Options.Held()}
 	if arm != allArms {
-		h.Arms, h.ArmIndex = m.armForHold(w.Arms, arm), uint16(arm) // below core.MaxArms
+		h.Arms, h.ArmIndex = m.armForHold(w.Arms, arm), uint16(arm) // safe: arm is less than core.MaxArms
 	}
 	if slices.ContainsFunc(h.Arms, m.isExclusive) {
 		if m.lastToken == maxToken {
@@ -214,7 +216,7 @@ func (m *Machine) grant(id core.ID, w *waitqueue.Waiter, arm int, r core.Result,
 	}
 	m.emitGrant(id, h, r, waitedFor)
 	if st, _ := m.sessions.State(id.Session); st.Revoked {
-		m.answer(id, core.Recalled, 0) // the session's other holds were recalled when it was revoked (rule A6)
+		m.answer(id, core.Recalled, 0) // recall the new hold too, because the session is revoked (rule A6)
 	}
 }
 
@@ -243,7 +245,7 @@ func (m *Machine) armForHold(arms []core.Arm, arm int) []core.Arm {
 	}
 	granted := slices.Clone(arms[arm : arm+1])
 	if signalled {
-		granted[0].Value = "" // was the name of the signalled condition variable
+		granted[0].Value = "" // Value held the name of the signalled condition variable
 	}
 	if wanted {
 		granted[0].Delegated, granted[0].Notify = false, false
@@ -273,7 +275,7 @@ func (m *Machine) emitHold(id core.ID, h session.Hold) {
 // elementBytes returns the size of the data delivered with a hold. Only holds on channel elements
 // carry data.
 func (m *Machine) elementBytes(id core.ID, h *session.Hold) int {
-	if h.Arms[0].On.Kind != core.Channel { // a LockAll has no channels
+	if h.Arms[0].On.Kind != core.Channel { // the first arm is enough, because a LockAll cannot include a channel
 		return 0
 	}
 	r := m.channels.Held(id, h.Arms[0])

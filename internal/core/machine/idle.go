@@ -7,7 +7,7 @@ import (
 
 // This file deletes semaphores and maps whose idle timeout has expired (rule E12).
 
-// An idleTimer is the record of an object that has an idle timeout.
+// An idleTimer is the stored timer state of an object that has an idle timeout.
 type idleTimer struct {
 	timeout int64 // nanoseconds
 	at      core.Clock
@@ -19,7 +19,8 @@ func decodeIdleTimer(d *wire.Decoder) (core.Object, idleTimer) {
 	return core.DecodeObject(d), idleTimer{d.Int(), core.Clock(d.Int())}
 }
 
-// executeWithIdleTimeout executes an op, and sets its idle timeout on any semaphores or map that it creates.
+// executeWithIdleTimeout executes an op, and applies the op's idle timeout to each semaphore or map that
+// the op creates.
 func (m *Machine) executeWithIdleTimeout(id core.ID, op *Op) {
 	if op.IdleTimeout < int64(core.MinIdleTimeout) || op.IdleTimeout > int64(core.MaxKeep) {
 		m.answer(id, core.Invalid, int64(core.MaxKeep))

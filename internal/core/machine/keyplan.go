@@ -15,7 +15,8 @@ import (
 // This file plans the effect of a Redis client's op. It never modifies the state, so the leader can use
 // it to reject an op without writing a log entry (rule R7).
 
-// twinAge is the maximum age at which a key counts as the twin of a rejected Take; see keyop.Key.Twin.
+// twinAge is the maximum age of a key that is reported in keyop.Key.Twin when a Take is rejected. A twin
+// is a key that holds the lock and has the same owner and value as the Take.
 const twinAge = int64(time.Second)
 
 // A KeyCheck predicts the outcome of a Redis client's op.
@@ -90,7 +91,7 @@ func (m *Machine) planKeyOp(op *keyop.Op, elapsed int64) keyop.Result {
 		if refused || !k.Applied {
 			k.Applied, k.Created, k.Token = false, false, 0
 		}
-		if !refused && op.Verb != keyop.Read { // a stored result must be small
+		if !refused && op.Verb != keyop.Read { // this result will be stored, so keep it small
 			k.Value, k.Metadata, k.Twin = "", "", ""
 		}
 		if k.Created && k.Holder == keyop.HolderNone {
@@ -107,7 +108,8 @@ func (m *Machine) planKeyOp(op *keyop.Op, elapsed int64) keyop.Result {
 func (m *Machine) checkKeyLimits(op *keyop.Op, n int64) keyop.Result {
 	client, status := quota.Client(op.Client), keyop.OverQuota
 	u, exceeds := m.ledger.Exceeds(client, quota.RedisKeys, n)
-	if !exceeds || m.version < core.VersionOfQuotas && u.Limit != keyop.MaxKeysPerClient { // older versions had no other limit on keys
+	// Before VersionOfQuotas, MaxKeysPerClient is the only limit on Redis keys, so any other limit is ignored.
+	if !exceeds || m.version < core.VersionOfQuotas && u.Limit != keyop.MaxKeysPerClient {
 		u, exceeds = m.ledger.Exceeds(client, quota.Holds, min(n, 1))
 		status = keyop.ClusterIsFull
 	}

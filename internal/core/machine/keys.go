@@ -99,7 +99,7 @@ func (m *Machine) openKey(l session.Lease) core.SessionID {
 	return id.Session
 }
 
-// openKeySession opens a key session and returns its call.
+// openKeySession opens a key session and returns the ID of its only call.
 func (m *Machine) openKeySession(l session.Lease) core.ID {
 	id := core.ID{Session: m.sessions.Open(l, 0, m.clock), Seq: keySeq}
 	m.sessions.UseSeq(id)
@@ -178,8 +178,9 @@ func (m *Machine) leaveKeys(op *keyop.Op, keys []keyop.Key) {
 	}
 }
 
-// confirms reports whether the response to an op that changes no key could tell a client that it holds
-// the key k. This matters if the response to the client's Take was lost (rule R6).
+// confirms reports whether the response to an op could tell a client that it holds the key k. The op must
+// be one that changes no key. If the response to the client's Take was lost, the client can still learn in
+// this way that it holds the key (rule R6).
 func (m *Machine) confirms(op *keyop.Op, k *keyop.Key) bool {
 	return k.Holder == keyop.HolderKey && (k.Applied || op.Reveal) && !m.sessions.Key(k.Session).Confirmed
 }
@@ -193,8 +194,8 @@ func (m *Machine) undoTake(sessions []core.SessionID) {
 	}
 }
 
-// mayHavePlace reports whether a rejected Take may join the queue: it must not have a place yet, and
-// must be within all limits.
+// mayHavePlace reports whether a rejected Take may join the lock's queue. The client must not have a place
+// in that queue yet, and joining must not exceed any limit.
 func (m *Machine) mayHavePlace(op *keyop.Op) bool {
 	name := op.Names[0]
 	_, tooManyWaits := m.ledger.Exceeds(quota.Client(op.Client), quota.Waits, 1)
@@ -202,15 +203,16 @@ func (m *Machine) mayHavePlace(op *keyop.Op) bool {
 		m.queues.NumArmsOn(lockNamed(name)) < MaxWaiters && !tooManyWaits
 }
 
-// startTurn starts the lease of a place that was granted its lock. The client must claim the lock
-// before that lease expires (rule R9).
+// startTurn starts the lease of a queued Redis client's session (a place) once the lock is granted to it.
+// The client must claim the lock before that lease expires (rule R9).
 func (m *Machine) startTurn(place core.SessionID) {
 	l, _ := m.sessions.Lease(place)
 	l.TTL = int64(keyop.PlaceTTL)
 	m.sessions.RestartKey(place, l, m.clock)
 }
 
-// endPlaces ends the listed sessions if they are still places.
+// endPlaces ends each listed session that is still a place, that is, a queued Redis client that has not
+// claimed its lock.
 func (m *Machine) endPlaces(c *EndPlaces) core.Code {
 	for _, s := range c.Sessions {
 		if key := m.sessions.Key(s); key != nil && key.Place {

@@ -105,8 +105,8 @@ func (m *Machine) limiterDueAt(on core.Object) core.Clock {
 	return min(at, m.limiters.ReadyAt(least))
 }
 
-// fireLimiter settles a reservation that is due. If there is none, serveRunnable will serve the waiters
-// or remove the limiter, and set the timer again.
+// fireLimiter handles a limiter's timer. If a reservation is due, fireLimiter consumes its tokens. Otherwise it
+// marks the limiter, and serveRunnable then serves the waiters or removes the limiter, and sets the timer again.
 func (m *Machine) fireLimiter(on core.Object) {
 	if m.limiters.Settle(on) {
 		m.updateTimer(on)

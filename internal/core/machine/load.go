@@ -401,10 +401,10 @@ func (s *chunkReader) readFull(b []byte) error {
 	return err
 }
 
-// chunk returns the next chunk, which is valid until the next call.
+// chunk returns a decoder for the next chunk. The decoder is valid until chunk is called again.
 func (s *chunkReader) chunk() (*wire.Decoder, error) {
 	head, err := s.r.Peek(binary.MaxVarintLen64)
-	size, n := binary.Uvarint(head) // head is shorter only at the end of the snapshot
+	size, n := binary.Uvarint(head) // Peek returns fewer bytes only at the end of the snapshot
 	switch {
 	case n <= 0 && err != nil:
 		return nil, err

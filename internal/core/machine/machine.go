@@ -28,8 +28,8 @@ const (
 	MaxWaiters      = 100_000                     // waiting arms per object
 	MaxEndsPerEntry = 4_096                       // session expirations per entry; the rest are deferred
 
-	// maxExpiryChanges is the number of changes after which an entry defers further expirations. Each
-	// object of an expired hold causes one change.
+	// maxExpiryChanges limits the changes that expirations cause in one entry. Once an entry reaches the limit, it
+	// defers the remaining expirations. An expired hold causes one change for each of its objects.
 	maxExpiryChanges = 8_192
 
 	// MaxTimersPerEntry limits how many object timers fire in one entry. The rest are deferred to the
@@ -67,7 +67,7 @@ type Machine struct {
 	cluster string     // cluster ID; empty before Bootstrap
 	version uint64     // active state machine version
 
-	tokenFloor core.Token // from Bootstrap or a restore
+	tokenFloor core.Token // lower bound for fencing tokens, set by Bootstrap or a restore
 	lastToken  core.Token // last token that was granted, at least tokenFloor
 	revision   uint64     // revision of the last change
 	opCount    uint64     // counts ops and grant attempts; seeds the fair choice between arms
@@ -92,17 +92,19 @@ type Machine struct {
 	timers objectTimers
 	ledger *quota.Ledger // shared with all tables
 
-	wallOrigin int64 // the last WallTime minus the clock at that time, in milliseconds; 0 before the first
+	// wallOrigin is the wall-clock time, in Unix milliseconds, at which the cluster clock would have been
+	// 0. Each WallTime command recomputes it. It is 0 until the first such command.
+	wallOrigin int64
 
 	// Scratch state, used only during Apply.
 	runnable  cow.Index[mark, core.ID]    // waiters that may be able to proceed
 	releases  map[core.Object]releaseInfo // last release of each object; never iterated over
-	changed   []core.Object               // objects for serveRunnable to look at; see markChanged
+	changed   []core.Object               // objects that serveRunnable must clean up; see markChanged
 	shortened []waitqueue.Group           // groups that have lost a waiter
 	searched  int                         // edges followed by deadlock searches
 
 	// These caches never affect results and are never iterated over.
-	uncheckedArms map[core.ID][]int             // for large waiting LockAlls; see blocked.go
+	uncheckedArms map[core.ID][]int             // arms still to check in each large LockAll; see blocked.go
 	resumed       map[core.SessionID]listedSeqs // the last Attach of each session in this entry
 
 	events  []Event  // produced by the last entry
@@ -271,8 +273,8 @@ func (m *Machine) bootstrap(b *Bootstrap) core.Code {
 	return core.Done
 }
 
-// renew renews session leases, starting from the current cluster time. The clock has already been
-// advanced for this log entry (rule A2); the before parameter is its previous value.
+// renew renews session leases, starting from the current cluster time. The clock has already been advanced
+// for this log entry (rule A2); the before parameter is the clock's previous value.
 //
 // An expired session cannot be renewed, even if it has not been cleaned up yet. Cleanup can lag behind
 // because each log entry processes a limited number of expirations.

@@ -45,7 +45,7 @@ func (m *Machine) useLedger(l *quota.Ledger) {
 	}
 }
 
-// charges passes the charges of all records to add.
+// The charges method calls add to report the quota usage of every record.
 func (m *Machine) charges(add func(quota.Charge)) {
 	for _, t := range m.countedTables() {
 		t.Charges(add)
@@ -53,7 +53,7 @@ func (m *Machine) charges(add func(quota.Charge)) {
 }
 
 // admitSession returns the client to charge for a new session. If that client may not open another
-// session, limit is the encoded quota.Usage that prevents it.
+// session, admitSession also returns an encoded quota.Usage that describes the exceeded limit.
 func (m *Machine) admitSession(c quota.Client) (_ quota.Client, limit string) {
 	if m.version < core.VersionOfQuotas {
 		c = quota.Nobody
@@ -65,7 +65,7 @@ func (m *Machine) admitSession(c quota.Client) (_ quota.Client, limit string) {
 }
 
 // answerLimit rejects a call that exceeds a limit. If the limit is a quota, the outcome's data is the
-// encoded quota.Usage. Older versions do not store this data for retries.
+// encoded quota.Usage. Before core.VersionOfQuotas, this data is sent but not stored for retries.
 func (m *Machine) answerLimit(id core.ID, limit int64) {
 	r := session.StoredResult{Code: core.Limit, Value: limit}
 	usage := m.ledger.Refusal()

@@ -46,7 +46,7 @@ func (m *Machine) keptUntil(id core.ID, h *session.Hold, why Ending) core.Clock 
 	o := h.Options.Get()
 	until := h.Since + core.Clock(o.MinHold)
 	switch {
-	case why == EndRevoked: // with immediate effect
+	case why == EndRevoked: // an immediate revocation skips the lock-delay and the minimum hold time
 		return m.clock
 	case why == EndExpired, why == EndReplaced, o.Delay > 0 && m.version >= core.VersionOfLockDelays && m.isRevoked(id):
 		return max(until, m.clock+core.Clock(o.Delay))
@@ -70,8 +70,8 @@ func (m *Machine) startLockDelay(id core.ID, h session.Hold, why Ending) {
 // release releases every object that a call holds, and records the reason.
 func (m *Machine) release(id core.ID, why Ending) { m.endHold(id, why, attempt{}) }
 
-// endHold is like release, but also takes the outcome of a delivery attempt, which is used if the call
-// holds a channel element. It reports whether that element became a dead letter.
+// endHold is like [Machine.release], but also takes the outcome of a delivery attempt, which is used if
+// the call holds a channel element. It reports whether that element became a dead letter.
 func (m *Machine) endHold(id core.ID, why Ending, how attempt) (dead bool) {
 	h, ok := m.sessions.RemoveHold(id)
 	if !ok {

@@ -28,10 +28,10 @@ const (
 	// (rule C1).
 	floorShift = 20
 
-	// numberShift is log2 of the number of session ids and revisions that a restore reserves per
-	// millisecond. After a restore, both counters continue from the current wall-clock time, so that two
-	// clusters restored from one backup never issue the same values. No cluster consumes them that fast,
-	// and the values fit in 53 bits until 2039.
+	// numberShift is log2 of the number of session IDs and revisions that a restore reserves per millisecond. After
+	// a restore, both counters continue from the current wall-clock time shifted left by numberShift, so that two
+	// clusters restored from one backup never issue the same values. No cluster issues more than the reserved
+	// number per millisecond, and the values fit in 53 bits until 2039.
 	numberShift = 12
 
 	// restoredGap is the minimum amount by which a restore advances session IDs and revisions,
@@ -257,7 +257,9 @@ func (m *Machine) finishRestore(c *RestoreFinish) RestoreResult {
 	if from.cluster == "" {
 		return RestoreResult{Code: RestoreDamaged, Reason: "it was taken before the cluster had an id"}
 	}
-	if from.version > m.version { // nodes that support only the cluster's version could not read it either
+	// Reject a newer backup even if this node can read it. Nodes that support only the cluster's version
+	// cannot, and all nodes must compute the same result.
+	if from.version > m.version {
 		return RestoreResult{Code: RestoreDamaged, Reason: "its version is newer than the one that this cluster uses"}
 	}
 	out := RestoreResult{Code: RestoreDone, From: from.cluster, OpensIn: from.LongestHold(), Replaced: true}
@@ -272,12 +274,12 @@ func (m *Machine) finishRestore(c *RestoreFinish) RestoreResult {
 	return out
 }
 
-// tokenGap returns how many tokens a restore skips after the backup's last token, because the old
-// cluster might have issued them later. The new token floor normally covers those tokens, but not if a
-// fast clock had already pushed them into the future.
+// tokenGap returns how many tokens a restore skips after the backup's last token. The old cluster might
+// have issued those tokens after the backup was taken. The new token floor is normally higher than all of
+// them, but not if the old cluster's tokens were ahead of real time because a wall clock ran fast.
 //
-// The gap grows with the backup's age, so two restores of one backup issue different tokens. It grows
-// much more slowly than the floor, so the clock eventually catches up.
+// The gap grows with the backup's age, so two restores of one backup issue different tokens. The gap grows
+// much more slowly than the floor, so the floor eventually overtakes the tokens again.
 func tokenGap(last core.Token, c *RestoreFinish) core.Token {
 	takenAt := max(c.TakenAt, 0)
 	if int64(last>>floorShift) <= takenAt {
@@ -334,10 +336,10 @@ func (m *Machine) endAllSessions() (ended int64) {
 	return ended
 }
 
-// takeOver adopts the objects from a backup, whose sessions must already have ended. The cluster
-// keeps its own id, clock and index. It also keeps its own ended sessions, whose clients may still
-// ask for results. Every counter continues from the higher of the two values. now is the wall-clock
-// time in Unix milliseconds.
+// takeOver adopts the objects from a backup, whose sessions must already have ended. The cluster keeps its
+// own ID, clock and index. It also keeps its own ended sessions, whose clients may still ask for results.
+// Every counter continues from at least the higher of the cluster's and the backup's value. The now
+// argument is the wall-clock time in Unix milliseconds.
 func (m *Machine) takeOver(from *Machine, now uint64, wait int64) {
 	numbers := now << numberShift
 	if m.version < core.VersionOfNumbers {

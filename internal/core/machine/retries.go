@@ -19,9 +19,9 @@ const (
 
 // An attempt describes the outcome of processing an element that was not acknowledged.
 type attempt struct {
-	reason    string // "" if the receiver gave none
+	reason    string // why the attempt failed; "" if the receiver gave no reason
 	permanent bool   // further attempts would fail too
-	unused    bool   // no program has seen the element, or its worker is shutting down
+	unused    bool   // do not count the attempt: the program never saw the element, or is shutting down
 	revoked   bool   // an operator has revoked the hold
 }
 
@@ -42,8 +42,8 @@ func (m *Machine) returnElement(id core.ID, a core.Arm, why Ending, how attempt)
 	return false
 }
 
-// defaultReason returns a dead letter's reason if the receiver gave none. These strings are part of
-// the replicated state, so changing one requires a new state machine version.
+// defaultReason returns the failure reason to record in a dead letter if the receiver gave no reason.
+// These strings are part of the replicated state, so changing one requires a new state machine version.
 func defaultReason(why Ending) string {
 	switch why {
 	case EndReleased:
@@ -84,7 +84,7 @@ func (m *Machine) setPolicy(id core.ID, op *Op) {
 	_, existed := m.channels.Traits(op.On)
 	_, deadExisted := m.channels.Traits(dead)
 	code, value := m.channels.SetPolicy(op.On, op.N, op.Codec, *op.Policy)
-	_, exists := m.channels.Traits(op.On) // can be true even if the dead-letter channel was rejected
+	_, exists := m.channels.Traits(op.On) // SetPolicy can create the channel even if it rejects the policy
 	m.channelChanged(op.On, exists && !existed)
 	if code != core.Done {
 		m.answer(id, code, value)
@@ -109,13 +109,13 @@ func (m *Machine) redrive(id core.ID, on, from core.Object, n int64) {
 	m.channelChanged(on, false)
 	m.channelChanged(from, false)
 	if name := m.Traits(on).Policy.DeadLetter; name != "" {
-		m.markChanged(channel.Named(name)) // the first dead letter that is set aside may now be a smaller one
+		// The first set-aside dead letter may now be a smaller one, which might fit in the dead-letter channel.
+		m.markChanged(channel.Named(name))
 	}
 	m.answerAndStore(id, session.StoredResult{Code: core.Done, Value: value})
 }
 
-// moveDeadLetters moves dead letters that were set aside into their dead-letter channel, as long as
-// it has room.
+// moveDeadLetters moves set-aside dead letters into the given dead-letter channel until that channel is full.
 func (m *Machine) moveDeadLetters(to core.Object) {
 	channels := m.channels.Len()
 	move := m.channels.MoveDeadLettersQuickly
@@ -131,7 +131,8 @@ func (m *Machine) moveDeadLetters(to core.Object) {
 	}
 }
 
-// channelChanged marks a channel and its waiters. created indicates that the channel is new.
+// channelChanged marks a channel's first waiters as runnable, and schedules the channel for cleanup by
+// serveRunnable. The caller must set created if the channel is new.
 func (m *Machine) channelChanged(on core.Object, created bool) {
 	if created {
 		m.channelCreated(on)

@@ -18,8 +18,8 @@ type SlotRange struct {
 
 func isSemaphore(a core.Arm) bool { return a.On.Kind == core.Semaphore }
 
-// assignSlots numbers the permits of a hold (rule E2). An arm that would bring the hold above
-// core.MaxSlots gets no slots.
+// assignSlots assigns slot numbers to the permits of a hold (rule E2). An arm gets no slots if they would
+// bring the hold's total above core.MaxSlots.
 func (m *Machine) assignSlots(id core.ID, arms []core.Arm) {
 	left := int64(core.MaxSlots)
 	for _, a := range arms {
@@ -94,7 +94,9 @@ func (m *Machine) releasePart(id core.ID, to core.Seq, n int64, slots []int64) {
 // closeGaps promotes the first waiter in each group that has lost a waiter (rule D6), unless overtaking other
 // waiters would cause a deadlock.
 func (m *Machine) closeGaps() {
-	var heldBack map[waitqueue.Group]bool // groups held back since the last move; retrying them would give the same result
+	// heldBack contains the groups whose promotion was undone since the last successful promotion. Trying
+	// them again would give the same result.
+	var heldBack map[waitqueue.Group]bool
 	for _, g := range m.shortened {
 		if heldBack[g] {
 			continue
@@ -116,8 +118,9 @@ func (m *Machine) closeGaps() {
 	m.shortened = reuse(m.shortened)
 }
 
-// mayStayAhead reports whether a promoted waiter may keep its new position. Before core.VersionOfBounds, it
-// also loses the position if the deadlock search exceeds its budget.
+// mayStayAhead reports whether a promoted waiter may keep its new position. The waiter loses the position
+// if the promotion causes a deadlock. Before core.VersionOfBounds, it also loses the position if the
+// deadlock search exceeds its budget.
 func (m *Machine) mayStayAhead(id core.ID, w *waitqueue.Waiter) bool {
 	if m.queues.NumNamed() == 0 {
 		return true
@@ -164,7 +167,8 @@ func (m *Machine) resize(id core.ID, on core.Object, limit int64) {
 	m.answerAndStore(id, session.StoredResult{Code: core.Done, Value: value})
 }
 
-// heldShards returns how many shards are held or in their lock-delay, if on is a shard set's semaphore (rule E13).
+// heldShards returns how many shards are held or in their lock-delay, if the given object is a shard set's
+// semaphore (rule E13).
 func (m *Machine) heldShards(on core.Object) (held int64) {
 	if on.Kind != core.Semaphore || m.version < core.VersionOfShardGuard {
 		return 0

@@ -32,8 +32,8 @@ func (b *Batch) Bytes() (n int) {
 	return n
 }
 
-// sendAll sends the longest prefix of a batch that can be sent now, and stores its length as the
-// call's result. The call is rejected only if its first element is.
+// sendAll sends the longest prefix of a batch that can be sent now, and stores the number of elements sent
+// as the call's result. The call is rejected only if its first element is rejected.
 func (m *Machine) sendAll(id core.ID, b *Batch) {
 	switch {
 	case m.tooManyCalls(id, m.maxCallsForResult()):

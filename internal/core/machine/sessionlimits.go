@@ -62,7 +62,7 @@ func (m *Machine) resultsFull(s core.SessionID) bool {
 	return m.version >= core.VersionOfReplaced && st.Epoch != 0 && st.ResultBytes()+replacedOverhead*int64(st.OpenCalls) > maxReplacedBytes
 }
 
-// needsResultSpace reports whether a map op is rejected while its session's results are full.
+// needsResultSpace reports whether a map op must be rejected if its session has no room for more result data.
 func (m *Machine) needsResultSpace(v table.Verb) bool {
 	switch {
 	case v == table.LoadOrStore, v == table.LoadAndDelete, v == table.Swap: // the result contains the old value
@@ -75,7 +75,7 @@ func (m *Machine) needsResultSpace(v table.Verb) bool {
 	return m.version < core.VersionOfExactLimits
 }
 
-// cannotReceive reports whether an arm is a receive whose element does not fit in the session.
+// cannotReceive reports whether an arm is a receive that the session's data limit leaves no room for.
 func (m *Machine) cannotReceive(s core.SessionID, a *core.Arm) bool {
 	switch {
 	case !receives(*a):

@@ -85,7 +85,7 @@ func (m *Machine) openSession(a *Attach) Refusal {
 	if a.TTL < MinTTL || a.TTL > MaxTTL || len(a.Metadata) > core.MaxMetadata || a.Epoch == 0 {
 		return RefusedInvalid
 	}
-	old, known := m.sessions.State(a.Replaces) // session 0 does not exist
+	old, known := m.sessions.State(a.Replaces) // known is false if a.Replaces is 0
 	if known && !m.owns(a.Replaces, a.ReplacesSecret, a.Instance) {
 		return RefusedNotYours
 	}
@@ -252,10 +252,10 @@ func (m *Machine) endSession(s core.SessionID, why Ending) {
 	}
 	m.returnBalances(s)
 	holds := unlisted(m.sessions.HoldsOf(s), nil)
-	m.changes = slices.Grow(m.changes, len(holds)) // changes are large, so repeated growth is expensive
+	m.changes = slices.Grow(m.changes, len(holds)) // a Change is large, so grow the slice only once
 	for _, id := range holds {
 		switch h, active := m.activeHold(id); {
-		case !active && why != EndRevoked: // already retained for its minimum hold time
+		case !active && why != EndRevoked: // already released, but retained for its minimum hold time or lock-delay
 		case m.keptUntil(id, &h, why) > m.clock:
 			m.startLockDelay(id, h, why)
 		default:

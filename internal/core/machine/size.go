@@ -11,8 +11,8 @@ import (
 	"coordd.dev/table"
 )
 
-// This file tells the leader how large the state is and how an op would grow it, so that the leader can
-// reject the op before proposing it. Apply uses none of it, so the estimates can differ between builds.
+// This file tells the leader how large the state is and how an op would grow it, so that the leader can reject the
+// op before proposing it. Apply does not use these estimates, so they can differ between builds.
 
 // A Size is the space that the state occupies.
 type Size struct {
@@ -62,7 +62,7 @@ func (op *Op) Demand() Demand {
 			return Demand{Payload: quota.MapBytes, Records: 1, Bytes: int64(len(op.MapOp.Key) + len(op.MapOp.Value))}
 		}
 	case OpComplete:
-		if len(op.Value) > RecordSize { // a smaller result fits in the space of the hold that it ends
+		if len(op.Value) > RecordSize { // a smaller result needs no more space than the hold that it replaces
 			return Demand{Payload: quota.OnceBytes, Records: 1, Bytes: int64(len(op.Value)), Finishes: true}
 		}
 	case OpClose, OpSetPolicy, OpResize:
@@ -137,7 +137,7 @@ func (m *Machine) Forecast(s core.SessionID, request string, op *Op) Forecast {
 		f.Grows, charge = m.forecastStore(op.On, op.MapOp)
 	case OpClose, OpSetPolicy, OpResize:
 		f.Grows = !m.exists(op.On)
-	case OpKey: // taking a key that is held either fails or extends it
+	case OpKey: // a Take of a held lock either fails or extends the key, so it adds nothing
 		f.Grows, f.Client = false, quota.Client(op.KeyOp.Client)
 		for _, name := range op.KeyOp.Names {
 			_, held := m.locks.NextHolder(core.Object{Kind: core.Lock, Name: name}, core.ID{})
@@ -163,7 +163,7 @@ func (m *Machine) forecastArm(a core.Arm) (grows bool, charge int) {
 	switch {
 	case t.State != 0: // the channel is closed or the once has a result, so the call returns immediately
 		return false, 0
-	case receives(a): // receivers must be able to drain a backlog
+	case receives(a): // a receive that can proceed never counts as growth, so that a backlog can be drained
 		return t.Held <= t.Unacked+t.Delayed+t.Aside, 0
 	case a.Side == core.SideSend && (t.Limit > 0 || !exists && a.Limit > 0):
 		return true, len(a.Value)

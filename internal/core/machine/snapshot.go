@@ -13,19 +13,21 @@ import (
 	"coordd.dev/internal/core/wire"
 )
 
-// A snapshot begins with a line that names its format. It continues with chunks, each prefixed with
-// its length as a uvarint. They contain the machine's scalar fields, the records of each table, and
+// A snapshot begins with a line that names its format. The line is followed by chunks, each prefixed with
+// its length as a uvarint. The chunks contain the machine's scalar fields, the records of each table, and
 // the state hash. The last eight bytes are the xxHash64 of everything before them, little-endian.
+//
+// In the comments below, "version" means the state machine version.
 const (
 	magic1 = "coordd snapshot 1\n"
 	magic2 = "coordd snapshot 2\n" // adds requests and revisions
 	magic3 = "coordd snapshot 3\n" // adds wait groups, onces, maps and channels
-	magic4 = "coordd snapshot 4\n" // adds a restore in progress, for state machine version 1
-	magic5 = "coordd snapshot 5\n" // adds the version, for versions 2 and 3
-	magic6 = "coordd snapshot 6\n" // adds the sources, for versions 4 and 5
-	magic7 = "coordd snapshot 7\n" // adds limiters, slots, rounds and withheld elements, for version 6
-	magic8 = "coordd snapshot 8\n" // adds keys to leases, for versions 7 and 8
-	magic9 = "coordd snapshot 9\n" // adds owners to records, quotas and idle timeouts, for version 9
+	magic4 = "coordd snapshot 4\n" // adds a restore in progress; used by version 1
+	magic5 = "coordd snapshot 5\n" // adds the version number; used by versions 2 and 3
+	magic6 = "coordd snapshot 6\n" // adds Machine.sources; used by versions 4 and 5
+	magic7 = "coordd snapshot 7\n" // adds limiters, slots, rounds and withheld elements; used by version 6
+	magic8 = "coordd snapshot 8\n" // adds Redis keys to leases; used by versions 7 and 8
+	magic9 = "coordd snapshot 9\n" // adds record owners, quotas and idle timeouts; used from version 9
 
 	latestFormat = 9
 
@@ -169,7 +171,7 @@ func (m *Machine) appendSources(b []byte) []byte {
 	return b
 }
 
-// saveSources emits the sources if the format includes them.
+// saveSources emits the IDs of the clusters that the state was restored from, if the format includes them.
 func (m *Machine) saveSources(emit func([]byte) error) error {
 	if m.version < core.VersionOfSources {
 		return nil
@@ -185,8 +187,9 @@ func (m *Machine) saveFormat7(emit func([]byte) error) error {
 	return errors.Join(m.limiters.Save(emit), m.locks.SaveSlots(emit), m.queues.SaveRounds(emit), m.channels.SaveWithheld(emit))
 }
 
-// saveRecalls emits the table that version 8 adds. It needs no new format, because the version
-// comes earlier in the snapshot, and an older coordd stops reading there.
+// saveRecalls emits the table of recalled holds, which state machine version 8 adds. The table needs no
+// new snapshot format: the version number comes earlier in the snapshot, and a coordd that does not
+// support that version stops reading there.
 func (m *Machine) saveRecalls(emit func([]byte) error) error {
 	if m.version < core.VersionOfRevokeHold {
 		return nil
@@ -202,7 +205,8 @@ func (m *Machine) saveFormat9(emit func([]byte) error) error {
 	return errors.Join(emit(wire.AppendInt(nil, m.wallOrigin)), m.ledger.Save(emit), m.idle.Save(emit))
 }
 
-// saveResultData emits the table that version 11 adds. Like saveRecalls, it needs no new format.
+// saveResultData emits the data of the stored results, a table that state machine version 11 adds. The
+// table needs no new snapshot format; see saveRecalls.
 func (m *Machine) saveResultData(emit func([]byte) error) error {
 	if m.version < core.VersionOfResultData {
 		return nil

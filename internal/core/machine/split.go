@@ -1,10 +1,10 @@
 package machine
 
-// Split cuts a frame at these limits, so that it fits in a log entry together with renewals.
+// Split divides a frame that exceeds these limits, so that each part fits in a log entry together with renewals.
 const (
 	maxFrameWeight = 128 << 10
-	maxFrameBytes  = 256 << 10 // total size of its ops
-	maxFrameAcks   = 4_096     // ranges, of up to 20 bytes each
+	maxFrameBytes  = 256 << 10 // total size of the frame's ops
+	maxFrameAcks   = 4_096     // acknowledged ranges, each of which takes up to 20 bytes
 )
 
 // Split shortens a frame that is too heavy or too large, and returns the rest as another frame. It
@@ -34,7 +34,7 @@ func (f *Frame) Split() (rest *Frame) {
 
 // SizeBound returns an upper bound on the size of the encoded op. It avoids encoding the common ops.
 func (op *Op) SizeBound() int {
-	const fixed, perArm, perHold, perElement = 128, 64, 24, 4 // numbers, flags and string lengths
+	const fixed, perArm, perHold, perElement = 128, 64, 24, 4 // bytes for numbers, flags and string lengths
 	switch op.Type {
 	case OpEnd, OpAck, OpRelease, OpNoop:
 		return fixed

@@ -24,7 +24,7 @@ func (m *Machine) Hash() uint64 {
 	return sum
 }
 
-// scalars appends the encoding of the scalar fields.
+// The scalars method appends the encoding of the machine's scalar fields to b.
 func (m *Machine) scalars(b []byte) []byte {
 	b = wire.AppendUint(b, m.index)
 	b = wire.AppendInt(b, m.clock)

@@ -25,8 +25,8 @@ type CallResult struct {
 	Code    core.Code
 }
 
-// openUnary opens a session without a stream. If the client does not receive the response, the session
-// expires.
+// openUnary opens a session without a stream. If the response is lost, no client renews the session, and
+// it expires.
 func (m *Machine) openUnary(o *Open) OpenResult {
 	client, limit := m.admitSession(o.Client)
 	switch {
@@ -56,7 +56,7 @@ func (m *Machine) applyCall(c *Call) CallResult {
 	}
 	was, known := m.sessions.Request(c.Session, c.Request)
 	if c.Op.Type == OpEnd {
-		if was.Code == core.Revoked { // its client may not know yet
+		if was.Code == core.Revoked { // the client may not know yet that its hold was revoked
 			return CallResult{Code: core.Revoked}
 		}
 		m.endRequest(c, was, known)
@@ -139,8 +139,8 @@ func (m *Machine) endRequest(c *Call, was session.RequestRecord, known bool) {
 	m.giveUp(id, c.Op.Unused)
 }
 
-// isRetryOf reports whether op can be a retry of the given call, judging by what the call is waiting for
-// or holds. A completed call leaves nothing to compare with, so any op counts as its retry.
+// isRetryOf reports whether op can be a retry of the given call. It compares op with the objects that the call is
+// waiting for or holds. A completed call leaves nothing to compare with, so any op counts as its retry.
 func (m *Machine) isRetryOf(id core.ID, op *Op) bool {
 	w, waits := m.queues.Get(id)
 	h, holds := m.activeHold(id)
@@ -165,7 +165,7 @@ func asksFor(retry, stored core.Arm) bool {
 		if isCond(stored) {
 			return retry.On == stored.On && retry.Value == stored.Value // Value is the lock's name
 		}
-		retry = lock.Woken(retry) // a signal has moved the call to the lock
+		retry = lock.Woken(retry) // a signal has moved the call to the lock's queue
 	}
 	return retry.On == stored.On && retry.Side == stored.Side && retry.Shared == stored.Shared
 }

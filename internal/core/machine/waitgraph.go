@@ -119,8 +119,8 @@ func (m *Machine) WaitGraph(on core.Object, most int) WaitGraph {
 	return s.graph
 }
 
-// addCall adds a call that is not in the graph yet. It limits the number of calls too, because a wait
-// without blockers has no edges.
+// addCall adds a call to the graph unless it is already there. It applies maxEdges to the number of calls
+// too, because a wait without blockers adds no edges and would otherwise escape the limit.
 func (s *graphBuilder) addCall(id core.ID, waits bool) {
 	if s.seen[id] {
 		return

@@ -14,8 +14,8 @@ const (
 	// OpWeight is the weight of a simple op, such as a Lock. An entry therefore has at most 2,048 ops.
 	OpWeight = 256
 
-	// maxWeight caps a command's weight. Two commands of this weight do not fit in one entry, but one leaves
-	// room for renewals, which go first.
+	// maxWeight caps a command's weight. Two commands of this weight do not fit in one entry. A single one
+	// leaves room for renewals, which are added to the entry first.
 	maxWeight = 257 << 10
 )
 
@@ -65,7 +65,7 @@ func (op *Op) cost() int64 {
 		return op.Wait.cost()
 	case OpRelease, OpReleaseSlots:
 		return slotsCost + int64(len(op.Slots)/8)
-	case OpDescribe, OpResize: // a resize may look up all shards of a set
+	case OpDescribe, OpResize: // a resize may look up every shard of a shard set
 		return describeCost
 	case OpMap:
 		return mapCost(op.MapOp)
@@ -83,7 +83,7 @@ func (op *Op) cost() int64 {
 }
 
 func (w *Wait) cost() int64 {
-	slots := int64(0) // each slot may need its own range
+	slots := int64(0) // slots add to the cost, because each one may need its own range
 	for i := range w.Arms {
 		if a := &w.Arms[i]; a.On.Kind == core.Semaphore && a.N > 0 && a.N <= core.MaxSlots {
 			slots += a.N

@@ -35,16 +35,16 @@ type clientGraph struct {
 	queueInfo []graphObject // parallel to queues
 	waitArms  []int32       // indexes into arms, grouped by wait
 
-	mayBeKept int // number of holds with mayBeKept set; if 0, no wait is stuck
+	mayBeKept int // number of graphHolds whose mayBeKept flag is set; if 0, no wait is stuck
 
 	todo []int32 // queues whose arms might no longer be stuck
 	cut  bool    // the search reached its step limit, so no cycles are reported
 }
 
 type graphClient struct {
-	firstWait, firstHold int32 // linked list heads; only holds with mayBeKept set are linked
+	firstWait, firstHold int32 // heads of the client's linked lists; only holds with mayBeKept set are linked
 	stuckWaits           int32
-	ownPermits           int64 // permits in the client's kept holds on the object under review
+	ownPermits           int64 // permits in the client's kept holds on the object that review is checking
 	ownHolds             int32 // number of the client's holds on that object, kept or not
 }
 
@@ -58,7 +58,7 @@ type graphWait struct {
 type graphArm struct {
 	permits       int64
 	queue         int32
-	ahead         int32 // the earlier arm that blocks this one, or none if it is blocked by holds
+	ahead         int32 // the arm ahead in the queue that blocks this one, or none if holds block it
 	shared, stuck bool
 }
 
@@ -70,9 +70,9 @@ type graphHold struct {
 }
 
 type graphObject struct {
-	first, end int32 // range in clientGraph.holds
+	first, end int32 // the object's holds are clientGraph.holds[first:end]
 	shared     bool  // the holds are read locks
-	pending    bool  // the queue is in todo
+	pending    bool  // the object's queue is in clientGraph.todo
 }
 
 // buildClientGraph builds the graph for the waiting calls in l. Every call is initially marked as

@@ -10,9 +10,9 @@ import (
 
 // These limits keep the contention graph readable and its encoded size below 3 MiB.
 const (
-	maxContended  = 30 // objects
-	maxSideEdges  = 6  // holders per object; the same limit applies to waiters
-	maxPlainEdges = 3  // how many of those may be outside any cycle or chain
+	maxContended  = 30 // objects displayed
+	maxSideEdges  = 6  // holders displayed per object; the same limit applies to waiters
+	maxPlainEdges = 3  // how many of those holders or waiters may be outside any cycle or chain of waits
 )
 
 // Contention is a graph that shows which clients hold contended objects and which clients are waiting
@@ -140,10 +140,10 @@ func (b *contentionBuilder) addObject(queue int32) {
 	})
 }
 
-// addEdges adds an edge between an object and each client that is displayed for it. These clients are
-// the object's holders if holds is true, and its waiters otherwise. call(i) returns the holder or
-// waiter at index i. The caller must append the object to the result afterwards, because the edges
-// already refer to its index.
+// addEdges adds an edge between an object and each client that is displayed for it. These clients are the
+// object's holders if the holds argument is true, and its waiters otherwise. call(i) returns the holder or
+// waiter at index i. The caller must append the object to the result afterwards, because the edges already
+// refer to the object's future index.
 func (b *contentionBuilder) addEdges(first, end int32, holds bool, call func(int32) candidate) {
 	chosen := b.chooseClients(first, end, holds, call)
 	edges := make([]ContentionEdge, len(chosen))

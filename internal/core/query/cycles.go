@@ -14,7 +14,7 @@ import "slices"
 // cycle's members.
 type cycleGraph struct {
 	*clientGraph
-	starts    []int32 // offset of each node's first edge, followed by len(edges)
+	starts    []int32 // index in edges of each node's first edge; the last element is len(edges)
 	edges     []int32
 	component []int32 // the representative of each node's component
 }
@@ -52,7 +52,7 @@ func (g *clientGraph) findCycles(queues []int32) cycleSet {
 	c.findComponents()
 	groups := newUnionFind(len(c.component))
 	c.mark(&set, groups)
-	numbers := make([]int32, len(c.component)) // by group
+	numbers := make([]int32, len(c.component)) // cycle number of each group
 	queues = slices.DeleteFunc(slices.Clone(queues), func(queue int32) bool { return set.ofQueue[queue] == 0 })
 	for _, queue := range g.longestWaits(queues, len(queues)+1) {
 		if group := groups.find(c.objectNode(queue)); numbers[group] == 0 {
@@ -119,7 +119,7 @@ func (g *cycleGraph) findComponents() {
 	order, low := make([]int32, n), make([]int32, n) // order is 0 until a node is visited
 	g.component = make([]int32, n)
 	var path []step
-	var open []int32 // visited nodes without a component
+	var open []int32 // visited nodes that have not been assigned to a component yet
 	visited := int32(0)
 	visit := func(node int32) {
 		visited++
@@ -181,7 +181,7 @@ func (g *cycleGraph) mark(set *cycleSet, groups unionFind) {
 // componentsOfSeveralClients reports which components contain waiting calls from two or more clients.
 func (g *cycleGraph) componentsOfSeveralClients() []bool {
 	several := make([]bool, len(g.component))
-	last := make([]int32, len(g.component)) // client index of the last wait seen, plus 1
+	last := make([]int32, len(g.component)) // for each component, 1 plus the client index of the last wait seen
 	for wait := range int32(len(g.waits)) {
 		c, client := g.component[g.waitNode(wait)], g.waitInfo[wait].client+1
 		several[c] = several[c] || last[c] != 0 && last[c] != client

@@ -215,7 +215,7 @@ func (v view) objectsOfSession(s core.SessionID) (own sessionObjects) {
 	return own
 }
 
-// held returns the list in which objects of the given kind are recorded if the session holds them.
+// The held method returns the list of held objects that covers the given kind.
 func (o *sessionObjects) held(kind core.Kind) []core.Object {
 	if kind == core.Lock {
 		return o.heldLocks

@@ -29,7 +29,7 @@ type ShardCounts struct {
 // shardGroups tracks the shard sets in a search. Each set is collapsed into a single result.
 type shardGroups struct {
 	byName  map[string]*ShardCounts // worker counts are filled in later; never iterated over
-	unowned []core.Object           // sorted semaphores of the sets that have an unowned shard
+	unowned []core.Object           // semaphores of the sets that have an unowned shard, in sorted order
 }
 
 // groupShards returns the shard sets that match the search. A set's summary combines data from two

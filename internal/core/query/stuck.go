@@ -31,7 +31,8 @@ const maxStuckSteps = 1 << 20
 
 // findStuck determines which waiting calls are stuck, and clears the stuck flag on all others.
 func (g *clientGraph) findStuck() {
-	for i, a := range g.arms { // a separate loop lets the cache misses overlap
+	// Copy these fields in a separate tight loop, so that the CPU can overlap the cache misses.
+	for i, a := range g.arms {
 		arm := &g.waits[a.wait].arms[a.arm]
 		g.armInfo[i].permits, g.armInfo[i].shared = arm.N, arm.Shared
 	}

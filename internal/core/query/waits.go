@@ -42,7 +42,7 @@ type listedArm struct{ wait, arm int32 }
 // A listedQueue describes the arms that are waiting for one object.
 type listedQueue struct {
 	on         core.Object
-	first, end int32 // range in waitList.arms
+	first, end int32 // the queue's arms are waitList.arms[first:end]
 	oldest     waitStart
 	idle       bool // all waiters are receivers waiting for work, so long waits are normal
 }

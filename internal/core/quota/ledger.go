@@ -21,16 +21,16 @@ type SessionTable interface {
 // It is not safe for concurrent use, even for reads, because reads may update the cache. Use NewLedger
 // to create one.
 type Ledger struct {
-	quotas   cow.Table[Client, Quota] // zero values are omitted
+	quotas   cow.Table[Client, Quota] // clients with the zero Quota are omitted
 	reserve  bool
 	exact    bool
 	sessions SessionTable // nil if all sessions belong to Nobody
 
 	// These fields are derived.
-	used   cow.Index[Client, Amounts] // zero values are omitted
+	used   cow.Index[Client, Amounts] // clients that use nothing are omitted
 	total  Amounts
 	limits Amounts // cluster-wide limits
-	cached account // write-back cache for used; consecutive ops usually share a client
+	cached account // write-back cache for one entry of the used index; consecutive ops usually share a client
 
 	// These fields are valid only during an op.
 	caller  Client
@@ -175,7 +175,7 @@ func (l *Ledger) Exceeds(c Client, r Resource, n int64) (Usage, bool) {
 
 // A demand describes how a call would change the usage of a resource.
 type demand struct {
-	own, total int64 // growth of the client's and the cluster's usage
+	own, total int64 // how much the client's usage (own) and the cluster's usage (total) would grow
 	overdraft  int64 // amount by which the call may exceed the limits
 }
 

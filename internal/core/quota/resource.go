@@ -36,7 +36,8 @@ const (
 	end // one above the last resource
 )
 
-// Default per-client shares. If the ledger has no reserve, they are also the cluster limits.
+// These shares are the default quotas of each client. Until AddReserve is called, they are also the limits
+// for the whole cluster.
 const (
 	SessionShare      = 100_000
 	HoldShare         = 1<<20 + 1<<16

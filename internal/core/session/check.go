@@ -129,8 +129,8 @@ func (t *Table) checkRequests() error {
 	return r.records.Check()
 }
 
-// checkTimer verifies a session's timer. A live session's timer may be early, but an ended
-// session's timer must be exact.
+// checkTimer verifies a session's timer. A live session's timer may fire before the lease expires, but an
+// ended session's timer must fire exactly when the session is due to be removed.
 func (t *Table) checkTimer(a timer) error {
 	s := a.id.Session
 	st, ok := t.State(s)

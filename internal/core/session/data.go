@@ -15,12 +15,12 @@ import (
 // sharedData indexes the results that have data. It is derived from the results.
 type sharedData struct {
 	uses     cow.Index[dataUse, struct{}]
-	distinct cow.Size // counts duplicate data once
-	bytes    int64    // counts the data of every result
+	distinct cow.Size // total size of the data, counting duplicates once
+	bytes    int64    // total size of the data, counting it again for every result that contains it
 }
 
-// A dataUse records that a call's result contains the given data. Uses of the same data are adjacent
-// in the index, and the first one is charged for the data.
+// A dataUse records that a call's result contains the given data. Uses of the same data are adjacent in
+// the index, and the session of the first use is charged for the data.
 type dataUse struct {
 	data string
 	id   core.ID
@@ -40,7 +40,8 @@ func (s *sharedData) firstUse(data string) (dataUse, bool) {
 // calls it at version 11.
 func (t *Table) EnableDataLimits() { t.limitsData = true }
 
-// addData records that a call's result contains data. It returns the copy that the result must use.
+// addData records that a call's result contains data. It returns the deduplicated string, which the result
+// must store in place of the argument.
 func (t *Table) addData(id core.ID, data string) string {
 	if data == "" {
 		return ""
@@ -64,8 +65,8 @@ func (t *Table) removeData(id core.ID, data string) {
 	t.countUse(dataUse{data, id}, first.id, shared, -1)
 }
 
-// countUse updates the sizes and the ledger when a use is added (sign is 1) or removed (sign is -1).
-// If the data is shared, other is the first of its other uses.
+// countUse updates the sizes and the ledger when a use is added (sign is 1) or removed (sign is -1). The
+// shared flag is set if the data has further uses, and the ID then identifies the first of them.
 func (t *Table) countUse(u dataUse, other core.ID, shared bool, sign int64) {
 	n := int64(len(u.data))
 	t.data.bytes += sign * n
@@ -80,7 +81,7 @@ func (t *Table) countUse(u dataUse, other core.ID, shared bool, sign int64) {
 	}
 }
 
-// dataCharges calls add once for each distinct value.
+// dataCharges calls add to report the quota usage of the results' data. Duplicate data is reported once.
 func (t *Table) dataCharges(add func(quota.Charge)) {
 	previous := ""
 	for u := range t.data.uses.All() {
@@ -91,8 +92,8 @@ func (t *Table) dataCharges(add func(quota.Charge)) {
 	}
 }
 
-// saved returns a result in the form that Save and SaveRequests write. If data limits are enabled, it
-// omits the data, which SaveData writes instead.
+// The saved method returns a result in the form that Save and SaveRequests write. If data limits are
+// enabled, it omits the data, which SaveData writes instead.
 func (t *Table) saved(k StoredResult) StoredResult {
 	if t.limitsData {
 		k.Data = ""

@@ -15,12 +15,12 @@ import (
 // affects results.
 type holdTable struct {
 	table     cow.Table[core.ID, Hold]
-	recent    []recentHold // cacheSize slots, indexed by session; nil before the first add
+	recent    []recentHold // the cache: cacheSize slots, indexed by session; nil until a hold is added
 	numRecent int
 }
 
 type recentHold struct {
-	id   core.ID // its session is 0 if the slot is empty
+	id   core.ID // id.Session is 0 if the slot is empty
 	hold Hold
 }
 
@@ -66,8 +66,8 @@ func (t *holdTable) remove(id core.ID) (Hold, bool) {
 
 func (t *holdTable) len() int { return t.table.Len() + t.numRecent }
 
-// of yields a session's holds, ordered by sequence number. It does not flush the cache, so it is safe
-// to call during another iteration.
+// The of method yields a session's holds, ordered by sequence number. It does not flush the cache, so it
+// is safe to call during another iteration.
 func (t *holdTable) of(s core.SessionID) iter.Seq2[core.ID, Hold] {
 	return func(yield func(core.ID, Hold) bool) {
 		r := t.recentOf(s)
@@ -108,7 +108,7 @@ func (t *holdTable) write(r *recentHold) {
 	}
 }
 
-// take empties a slot.
+// take empties a cache slot and returns its previous contents.
 func (t *holdTable) take(r *recentHold) (taken recentHold) {
 	taken, *r = *r, recentHold{}
 	t.numRecent--

@@ -61,7 +61,8 @@ func decodeKey(name string, d *wire.Decoder) *Key {
 	return k
 }
 
-// A keyIndex is derived from the leases of the key sessions.
+// A keyIndex counts the key sessions, and indexes those that are places in a queue. It is derived from
+// their leases.
 type keyIndex struct {
 	n      int64
 	places cow.Index[placeKey, core.SessionID]

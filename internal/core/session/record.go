@@ -43,12 +43,12 @@ type State struct {
 	Revoked   bool
 	Ended     bool
 
-	// These are derived, and not encoded.
+	// These fields are derived. Snapshots do not contain them.
 	timerAt     core.Clock // when the session's timer fires
-	resultBytes int32      // data of the stored results; not much more than MaxDataBytes
+	resultBytes int32      // size of the stored results' data; never much more than MaxDataBytes
 	oldBytes    int32      // the part of resultBytes that TrimData may drop
-	heldBytes   int64      // data delivered with the session's holds
-	lease       *Lease     // saves a lookup on each renewal
+	heldBytes   int64      // size of the data delivered with the session's holds
+	lease       *Lease     // cached to save a lookup on each renewal
 }
 
 // Lease returns the session's lease. The caller must not modify it.
@@ -106,7 +106,7 @@ func (l Lease) Append(b []byte) []byte {
 	case l.Key != nil:
 		b = l.Key.append(b)
 	case l.Client != quota.Nobody:
-		b = l.Client.Append(wire.AppendString(b, "")) // no key has an empty name
+		b = l.Client.Append(wire.AppendString(b, "")) // an empty key name means that there is no key
 	}
 	return b
 }
@@ -184,7 +184,7 @@ func decodeHold(d *wire.Decoder) Hold {
 	return h
 }
 
-// flagMore is set in the encoded code if an arm index and data follow. Results that have neither
+// flagMore is set in a result's encoded code if an arm index and data follow. Results that have neither
 // are encoded as in the first version, which had no such fields.
 const flagMore core.Code = 1 << 7
 
@@ -305,8 +305,8 @@ func (t *Table) Restore(take func() (*wire.Decoder, error)) error {
 	return nil
 }
 
-// restoreResult decodes a stored result. It shares the data immediately, because a snapshot from before
-// version 11 can contain many copies.
+// restoreResult decodes a stored result. It deduplicates the result's data immediately, because a snapshot
+// from before version 11 can contain many copies of the same data.
 func (t *Table) restoreResult(d *wire.Decoder) (core.ID, StoredResult) {
 	id, k := core.DecodeID(d), decodeResult(d)
 	k.Data = t.addData(id, k.Data)

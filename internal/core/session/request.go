@@ -22,17 +22,17 @@ const (
 	MaxEndedRequests = 128
 )
 
-// requests stores the calls of sessions without a stream, keyed by client-chosen request ID.
+// The requests type stores the calls of sessions without a stream, keyed by client-chosen request ID.
 type requests struct {
 	records cow.Table[requestKey, RequestRecord]
 
-	// These are derived from records.
+	// These fields are derived from the records table.
 	ids   cow.Index[core.ID, string] // request id of each call
 	byEnd cow.Index[endKey, string]  // request ids of the ended calls
 
 	withData  cow.Index[endKey, core.Seq]     // the ended calls whose results have data
-	byOldData cow.Index[oldDataKey, struct{}] // the sessions that have old data
-	oldBytes  int64                           // sum over byOldData
+	byOldData cow.Index[oldDataKey, struct{}] // the sessions that have old data, as defined in trim.go
+	oldBytes  int64                           // total size of all sessions' old data
 }
 
 type requestKey struct {
@@ -209,7 +209,7 @@ func (t *Table) RestoreRequests(take func() (*wire.Decoder, error)) error {
 	r := &t.requests
 	err := r.records.Restore(take, func(d *wire.Decoder) (requestKey, RequestRecord) {
 		at, a := decodeRequest(d)
-		a.Data = t.addData(core.ID{Session: at.session, Seq: a.Seq}, a.Data) // as in restoreResult
+		a.Data = t.addData(core.ID{Session: at.session, Seq: a.Seq}, a.Data) // deduplicate; see restoreResult
 		return at, a
 	})
 	if err != nil {

@@ -21,7 +21,8 @@ func (t *Table) Size() (sessions, results cow.Size) {
 	)
 	sessions.Memory += int64(t.leases.Len())*int64(unsafe.Sizeof(Lease{})) + keys*int64(unsafe.Sizeof(Key{}))
 
-	// The tables count a copy of the data for each result.
+	// The tables' sizes include a copy of the data for each result. Subtract those copies, because the
+	// data is reported separately.
 	records := cow.Total(t.results.Contents(), r.records.Contents())
 	sessions.Memory -= records.Memory - (records.Encoded - t.data.bytes)
 	sessions.Encoded -= t.data.bytes

@@ -212,7 +212,7 @@ func (t *Table) End(s core.SessionID, clock core.Clock) {
 	t.charge(t.load(s).state.lease, -1)
 	if k := t.Key(s); k != nil {
 		t.keys.remove(k)
-		t.remove(s) // it has no stored results
+		t.remove(s) // a key session has no stored results to keep
 		return
 	}
 	forget := clock + core.Clock(GracePeriod)

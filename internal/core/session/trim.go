@@ -49,7 +49,8 @@ func (t *Table) TrimData() {
 func (t *Table) dropOldestData(s core.SessionID) {
 	r := &t.requests
 	oldest, seq, _ := r.withData.Last(endKey{s, 0})
-	if st, _ := t.State(s); seq == st.LastSeq { // skip the most recent call, which ended before some earlier calls
+	// The most recent call must keep its data, even if it ended before the session's earlier calls.
+	if st, _ := t.State(s); seq == st.LastSeq {
 		_, seq, _ = r.withData.Last(endKey{s, oldest.number + 1})
 	}
 	id := core.ID{Session: s, Seq: seq}

@@ -12,16 +12,16 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// Some ops affect only a few of a queue's waiters. An index by class finds those waiters without
-// scanning the others. Most waiters are not in any class.
+// Some ops affect only a few of a queue's waiters. To find those waiters without scanning the others,
+// Queues indexes them by class. Most waiters are not in any class.
 
 type class uint8
 
 const (
-	classLarge     class = iota + 1 // requests more than one permit or token; the value is the amount
-	classCandidate                  // can receive a leadership transfer; the value is its session
+	classLarge     class = iota + 1 // requests more than one permit or token; classKey.value is the amount
+	classCandidate                  // can receive a leadership transfer; classKey.value is the waiter's session
 	classJoint                      // has several arms, so that a deadlock can pass through it to another queue
-	classDemanding                  // accepts any channel capacity, but specifies a codec or needs a buffer (value 1)
+	classDemanding                  // accepts any capacity, but specifies a codec or needs a buffer (classKey.value 1)
 )
 
 // A classKey sorts an object's waiters within a class by codec and value, and then by priority and ticket.
@@ -41,7 +41,7 @@ func (a classKey) Compare(b classKey) int {
 	return cmp.Or(cmp.Compare(a.value, b.value), cmp.Compare(b.priority, a.priority), cmp.Compare(a.ticket, b.ticket))
 }
 
-// classKeys yields the keys of a waiter. Arms in the same queue may have the same key.
+// classKeys yields a waiter's keys in the class index. Arms in the same queue may yield the same key.
 func (w *Waiter) classKeys(id core.ID) iter.Seq[classKey] {
 	return func(yield func(classKey) bool) {
 		several := len(w.Arms) > 1
@@ -106,7 +106,8 @@ func (q *Queues) Unfit(obj core.Object, fits func(core.Arm) bool) (ids []core.ID
 	return q.inOrder(obj, ids)
 }
 
-// inOrder sorts waiters by their first positions in the queues of an object, and removes duplicates.
+// inOrder sorts waiters by their position in an object's queues, and removes duplicates. If a waiter has
+// several positions there, the first one counts.
 func (q *Queues) inOrder(obj core.Object, ids []core.ID) []core.ID {
 	slices.SortFunc(ids, core.ID.Compare)
 	ids = slices.Compact(ids)

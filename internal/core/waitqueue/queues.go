@@ -14,7 +14,7 @@ import (
 type Queues struct {
 	waiters    cow.Table[core.ID, Waiter]
 	lastTicket uint64
-	served     cow.Table[level, Round] // highest round served so far; kept while the level has waiters
+	served     cow.Table[level, Round] // highest round served at each level; kept while the level has waiters
 
 	// These indexes are derived from waiters. Snapshots omit them, and Restore rebuilds them.
 	positions cow.Index[position, core.ID]
@@ -35,7 +35,7 @@ type position struct {
 	priority int32
 	round    Round
 	ticket   uint64
-	arm      int // index in Waiter.Arms, for a waiter with several arms in one queue
+	arm      int // index in Waiter.Arms; distinguishes a waiter's arms in the same queue
 }
 
 // Compare runs many times per tree lookup, so it avoids cmp.Or, which does not short-circuit.

@@ -19,8 +19,10 @@ import (
 //	round    1         2     3
 //	waiter   a#1 b#4   a#2   a#3
 //
-// Within a group, rounds increase with tickets. Waiters with several arms have no group, so any two
-// of them are in the same order in all their queues, which LockAll relies on.
+// Within a group, a waiter with a higher ticket is always in a later round. A waiter with several arms
+// cannot specify a group, so all such waiters belong to the default group, where they are ordered by
+// ticket. Any two of these waiters therefore have the same relative order in every queue that they share.
+// LockAll relies on this to avoid deadlocks.
 
 // A level is the part of a semaphore's queue that has one priority. Each level counts its own rounds.
 type level struct {
@@ -129,7 +131,8 @@ func (q *Queues) setRound(id core.ID, obj core.Object, round Round) {
 	q.waiters.Put(id, w)
 }
 
-// leaveGroups removes a waiter from its groups. When a level has no waiters left, it restarts at round 1.
+// leaveGroups removes a waiter from its groups. If that leaves a level without waiters, the level restarts
+// at round 1.
 func (q *Queues) leaveGroups(w *Waiter) {
 	for _, g := range w.Groups() {
 		q.members.Delete(member{g, w.Ticket})

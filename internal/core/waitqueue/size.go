@@ -21,13 +21,15 @@ func (q *Queues) Size() (others, backlog cow.Size) {
 	return cow.Size{Memory: all.Memory - backlog.Memory, Encoded: all.Encoded - backlog.Encoded}, backlog
 }
 
-// A backlogSize describes the waiters that belong to a backlog.
+// A backlogSize is the total size of the waiters that count as backlog: waiting senders, and calls that
+// are waiting for a Once.
 type backlogSize struct {
 	arms     int64
 	contents cow.Size
 }
 
-// add counts a waiter that is added (n is 1) or removed (n is -1), if it belongs to a backlog.
+// The add method updates the size when a waiter is added (n is 1) or removed (n is -1). It ignores waiters
+// that do not count as backlog.
 func (s *backlogSize) add(w *Waiter, n int64) {
 	if !slices.ContainsFunc(w.Arms, core.Arm.AddsPayload) {
 		return

@@ -55,7 +55,7 @@ func AppendBool(b []byte, v bool) []byte {
 type Decoder struct {
 	rest   []byte
 	err    error
-	shared map[string]string // results of Shared
+	shared map[string]string // strings that the Shared method has interned
 }
 
 // NewDecoder returns a decoder that reads from b without modifying it.
