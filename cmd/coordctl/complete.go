@@ -162,7 +162,7 @@ func kindNamesAndAll(ctx context.Context, n *app.Nodes, before []string, prefix 
 	return append(names, "all"), err
 }
 
-// prefixes offers the names of objects up to their next slash or colon.
+// prefixes offers the prefixes of object names, each ending at the first slash or colon after the typed text.
 func prefixes(ctx context.Context, n *app.Nodes, before []string, prefix string) (found []string, err error) {
 	names, err := objectsOf(coordv1.Kind_KIND_UNSPECIFIED)(ctx, n, before, prefix)
 	for _, name := range names {

@@ -37,7 +37,7 @@ func Diagnose(x *coordv1.ExplainObjectResponse, g Graphs) (all []Finding) {
 	}
 	all = append(all, g.chain(d)...)
 	_, _, shards := ShardOfObject(d, nil)
-	inSet := shards > 0 || ShardParts{Semaphore: d}.InUse() // workers hold on for as long as they can
+	inSet := shards > 0 || ShardParts{Semaphore: d}.InUse() // long holds are normal in a shard set
 	for _, p := range d.GetHolders() {
 		add := func(s Severity, text string) { all = append(all, Finding{Severity: s, Text: text, Holder: p}) }
 		add(liveness(p))

@@ -134,7 +134,8 @@ func (g Graphs) likelyLinks(d *coordv1.Description, on object) (all []Finding) {
 		switch {
 		case e.GetHolds() || hold == nil || hold.GetDelayed() != nil:
 		case waited < time.Second: // short waits are normal
-		case waited > hold.GetFor().AsDuration() && next.kind != coordv1.Kind_KIND_LOCK: // an idle worker or a standby in another thread
+		// A wait that is older than the hold probably belongs to an idle worker or a standby in another thread.
+		case waited > hold.GetFor().AsDuration() && next.kind != coordv1.Kind_KIND_LOCK:
 		default:
 			refs := []*coordv1.Ref{{Kind: on.kind, Name: on.name}, {Kind: next.kind, Name: next.name}}
 			text := fmt.Sprintf("The holder of %s, %s, has itself waited %s for %s.",

@@ -26,5 +26,6 @@ func SessionMayBeDead(s *coordv1.Session) bool {
 	return missedRenewal(s.GetTtl().AsDuration(), s.GetRemaining().AsDuration())
 }
 
-// missedRenewal reports whether less than half of a lease is left. Clients renew after a third of the TTL.
+// missedRenewal reports whether a client has missed a lease renewal. Clients renew after a third of the TTL,
+// so a renewal is overdue if less than half of the TTL is left.
 func missedRenewal(ttl, left time.Duration) bool { return left < ttl/2 }

@@ -40,7 +40,7 @@ func State(d *coordv1.Description) string {
 	return fmt.Sprintf("%s, %d waiting", s, n)
 }
 
-// channelWaiters returns how many wait to send, and how many to receive.
+// channelWaiters describes how many calls are waiting to send, and how many to receive.
 func channelWaiters(d *coordv1.Description) string {
 	count := map[coordv1.Side]int{}
 	for _, p := range d.GetWaiters() {
@@ -159,7 +159,7 @@ func onceText(d *coordv1.Description) string {
 }
 
 func limiterText(d *coordv1.Description) string {
-	if d.GetBucket() == nil { // a watched limiter may have been forgotten
+	if d.GetBucket() == nil { // the cluster may have removed a watched limiter
 		return notCreated
 	}
 	s := Bucket(d.GetBucket().GetRate(), d.GetBucket().GetBurst(), d.GetTokens())

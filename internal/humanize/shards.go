@@ -68,7 +68,7 @@ func (p ShardParts) InUse() bool {
 
 func isWorker(p *coordv1.Party) bool { return p.GetGroup() == core.ShardsGroup }
 
-// notedCount returns the number of shards according to the first owner, or 0.
+// notedCount returns the number of shards recorded in the first owner's note, or 0 if there is no such note.
 func (p ShardParts) notedCount() int {
 	for _, e := range p.Elections {
 		if set, _, n := ShardOf(e.GetName(), e.GetHolder().GetNote()); n > 0 && set == p.Name {
@@ -118,7 +118,8 @@ func NewShardSet(p ShardParts) *ShardSet {
 		return nil
 	}
 	s := &ShardSet{Name: p.Name, Count: int(n), Owners: make([]*coordv1.Party, n), WorkersHidden: p.SemaphoreHidden, OwnersHidden: p.ElectionsHidden}
-	s.Standbys = int(p.Semaphore.GetHeld() + p.Semaphore.GetWaiting()) // less the listed calls of others
+	// Start with all holders and waiters. The loops below subtract the listed calls that are not standbys.
+	s.Standbys = int(p.Semaphore.GetHeld() + p.Semaphore.GetWaiting())
 	for _, h := range p.Semaphore.GetHolders() {
 		role := ShardForeign
 		if isWorker(h) {
@@ -161,8 +162,8 @@ func (s *ShardSet) addOwners(elections []*coordv1.ObjectSummary) {
 	}
 }
 
-// memberFor returns the member that holds a leadership, and adds one if the leader has no permit. Workers
-// with the same session and value are indistinguishable, so their shards are divided evenly.
+// memberFor returns the member that corresponds to a shard's leader, and adds a member if the leader holds no permit.
+// Workers with the same session and value are indistinguishable, so their shards are divided evenly among them.
 func (s *ShardSet) memberFor(leader *coordv1.Party) (found *ShardMember) {
 	role := ShardLeaving
 	if leader.GetNote() != core.ShardNote(s.Count) {

@@ -9,7 +9,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 )
 
-// rangesInSentence is how many ranges of shards a sentence names.
+// rangesInSentence is the maximum number of shard ranges listed in a sentence.
 const rangesInSentence = 12
 
 // Summary describes a set in a few words: "16 shards, 2 without an owner, 3 workers, 1 standby".
@@ -104,7 +104,8 @@ func (s *ShardSet) Findings() (all []Finding) {
 	return all
 }
 
-// shares returns the lowest and the highest number of shards that a worker owns. Without workers, most is below least.
+// shares returns the lowest and the highest number of shards that any worker owns. If there are no workers,
+// the first result is greater than the second.
 func (s *ShardSet) shares() (least, most int) {
 	least = s.Count
 	for _, m := range s.Members {
@@ -115,12 +116,12 @@ func (s *ShardSet) shares() (least, most int) {
 	return least, most
 }
 
-// A memberGroup stands for the members that one finding is about.
+// A memberGroup summarizes the members to which one finding applies.
 type memberGroup struct {
 	first     ShardMember
 	size      int
 	shards    []int
-	leaseLeft time.Duration // the longest
+	leaseLeft time.Duration // the longest remaining lease among the members
 }
 
 func (s *ShardSet) group(has func(ShardMember) bool) (g memberGroup) {
@@ -144,7 +145,7 @@ func (g memberGroup) String() string {
 	return name
 }
 
-// about returns the shards of the group after some words, or "" if it has none.
+// about returns the given words followed by a list of the group's shards, or "" if the group has no shards.
 func (g memberGroup) about(words string) string {
 	if len(g.shards) == 0 {
 		return ""

@@ -248,7 +248,7 @@ func (c *certIssuer) printInstructions(hosts []string, client string) error {
 	if c.Output == app.FormatJSON {
 		return c.PrintResult(files, nil)
 	}
-	// Exported paths are absolute, because commands in other directories inherit them.
+	// The paths in exported environment variables must be absolute, because commands in other directories inherit them.
 	exported := func(path string) string { return shell.Quote(input.AbsPath(path)) }
 	nodeFiles := certJSON{CA: shell.Quote(files.Node.CA), Cert: shell.Quote(files.Node.Cert), Key: shell.Quote(files.Node.Key)}
 	clientFiles := certJSON{CA: exported(files.Client.CA), Cert: exported(files.Client.Cert), Key: exported(files.Client.Key)}

@@ -211,7 +211,7 @@ func (c *debugCollector) showNode(v *debugNodeJSON) {
 	fmt.Fprintf(c.Stderr, "coordctl: %s: %s\n", humanize.Quote(v.Node), text)
 }
 
-// report says where the archive is.
+// report prints the location of the archive.
 func (c *debugCollector) report(result debugJSON) error {
 	if c.Output == app.FormatJSON {
 		return c.PrintResult(result, nil)

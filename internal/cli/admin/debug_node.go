@@ -20,7 +20,7 @@ import (
 
 const (
 	debugRoundTrips = 3
-	maxDebugFile    = 16 << 20 // more than a node ever sends
+	maxDebugFile    = 16 << 20 // in bytes; larger than any file that a node sends
 	maxDebugFiles   = 100
 )
 
@@ -111,8 +111,8 @@ func (c *debugCollector) receiveFiles(ctx context.Context, service coordv1.Clust
 	}
 }
 
-// clockDifference estimates how far the node's clock is ahead of the local clock. text is the node's time,
-// which the node read between the local times before and after.
+// clockDifference estimates how far the node's clock is ahead of the local clock. text is the node's
+// timestamp. The before and after arguments are the local times between which the node took it.
 func clockDifference(text string, before, after time.Time) string {
 	at, err := time.Parse(time.RFC3339Nano+"\n", text)
 	if err != nil {

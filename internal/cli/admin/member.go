@@ -186,7 +186,8 @@ func findMember(ctx context.Context, a *app.App, action, name, replacement strin
 	if err != nil {
 		return "", "", err
 	}
-	// If two members share the address, the one that has vacated it is the one to replace.
+	// Two members can share an address: the old member, marked as having vacated it, and its replacement.
+	// When replacing a member, prefer the old one.
 	addresses := []string{name, name + replacedMark}
 	if replacement != "" {
 		slices.Reverse(addresses)
@@ -202,9 +203,9 @@ func findMember(ctx context.Context, a *app.App, action, name, replacement strin
 	return m.GetId(), m.GetPeerAddress(), err
 }
 
-// findMemberByName finds the only member with the given name. It queries all members, because two of them
-// can share a name, such as their host name. It fails if a member's name is unknown, because that member
-// might match too. A replacement that is still starting is exempt.
+// findMemberByName finds the only member with the given name. It queries all members, because two of them can
+// share a name, such as their host name. It fails if a member's name is unknown, because that member might
+// match too. The exception is a replacement node that is still starting.
 func findMemberByName(ctx context.Context, a *app.App, action, name, replacement string) (*coordv1.Member, error) {
 	nodes, err := surveyMembers(ctx, a)
 	if err != nil {
@@ -213,7 +214,7 @@ func findMemberByName(ctx context.Context, a *app.App, action, name, replacement
 	var named, nameless []*coordv1.Member
 	for _, v := range nodes {
 		switch {
-		case name == "": // such as an unset shell variable, which must not match an unknown name
+		case name == "": // an empty name, as from an unset shell variable, must not match members whose name is unknown
 		case v.Node == name:
 			named = append(named, v.member)
 		case v.Node == "" && (v.member.GetPeerAddress() != replacement || v.member.GetVoter()): // a replacement may still be starting

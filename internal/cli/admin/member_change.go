@@ -94,7 +94,8 @@ func requestRemove(ctx context.Context, a *app.App, action, id string) error {
 		_, err := coordv1.NewClusterServiceClient(conn).RemoveMember(ctx, &coordv1.RemoveMemberRequest{NodeId: id})
 		return err
 	})
-	// The caller has just seen the member. If it is gone, an earlier attempt or the leader has removed it.
+	// Treat "not found" as success. The caller has just seen the member, so an earlier attempt or the leader
+	// must have removed it.
 	if err != nil && app.AsFailure(err).Code != app.ExitNotFound {
 		return app.WithOutcomeHint(err)
 	}

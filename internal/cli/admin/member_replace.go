@@ -93,9 +93,10 @@ func findReplacement(ctx context.Context, a *app.App, action, address string) (*
 	}
 }
 
-// checkNoLeftover returns an error if a replacement seems to have left the old member behind. The cluster keeps no
-// record of former members, so a mistyped name looks like that of a removed member. However, an unfinished
-// replacement of a failed node leaves an even number of members, one of which is down.
+// checkNoLeftover returns an error if a replacement seems to have left the old member in the cluster. The
+// cluster keeps no record of former members, so a mistyped name is indistinguishable from the name of a
+// removed member. checkNoLeftover therefore looks for the signs of an unfinished replacement of a failed
+// node: an even number of members, one of which is down.
 func checkNoLeftover(ctx context.Context, a *app.App, action string, added *coordv1.Member) error {
 	nodes, err := surveyMembers(ctx, a)
 	if err != nil {

@@ -95,7 +95,7 @@ func verifyBackup(a *app.App, verb string, from io.Reader) (backup.Header, int64
 	return backup.Inspect(io.TeeReader(from, p))
 }
 
-// backupJSON is a verified backup.
+// backupJSON describes a verified backup.
 type backupJSON struct {
 	File     string `json:"file"`
 	Bytes    int64  `json:"bytes"`
@@ -257,7 +257,7 @@ type saveReader struct {
 	idle     *time.Timer // runs only during Recv, so that a slow local disk causes no timeout
 	timeout  time.Duration
 	buffered []byte
-	err      error // from the stream
+	err      error // the error from the last Recv
 }
 
 // Read implements io.Reader. It blocks until data is available, even if b is empty.

@@ -19,7 +19,7 @@ import (
 const (
 	restoreMessage    = 64 << 10    // bytes per message
 	minRestoreTimeout = time.Minute // time for the cluster to restore a fully uploaded backup
-	slowestLoad       = 4 << 20     // in bytes per second; extends the timeout for large backups
+	slowestLoad       = 4 << 20     // the slowest expected restore rate, in bytes per second; used to extend the timeout
 )
 
 func snapshotRestoreCommand(a *app.App) *cobra.Command {
@@ -108,8 +108,8 @@ func skipRestoreWait(ctx context.Context, a *app.App, action string) (skipped ti
 	return skipped, err
 }
 
-// restoreFile verifies a backup and uploads it to the cluster. gone means that the old cluster and its
-// clients have stopped.
+// restoreFile verifies a backup and uploads it to the cluster. If gone is true, the user has confirmed that
+// the old cluster and its clients have stopped.
 func restoreFile(ctx context.Context, a *app.App, path string, gone bool) error {
 	f, err := os.Open(path)
 	if err != nil {

@@ -107,7 +107,8 @@ func noAnswerFailure(action string, nodes []nodeJSON, targets []string) error {
 	if slices.ContainsFunc(nodes, func(v nodeJSON) bool { return v.response != nil }) {
 		return nil
 	}
-	worst := slices.MaxFunc(nodes[:len(targets)], func(a, b nodeJSON) int { return cmp.Compare(app.ErrorRank(a.err), app.ErrorRank(b.err)) }) // on a tie, the first
+	// Among errors of equal rank, MaxFunc returns the first.
+	worst := slices.MaxFunc(nodes[:len(targets)], func(a, b nodeJSON) int { return cmp.Compare(app.ErrorRank(a.err), app.ErrorRank(b.err)) })
 	fail := app.CallError(action, strings.Join(targets, ","), worst.err)
 	if app.ReasonOf(worst.err) != coordv1.Reason_REASON_UNAUTHENTICATED {
 		fail.Code = app.ExitUnavailable // even if a program other than coordd responded

@@ -41,7 +41,8 @@ func (v *nodeJSON) hasExpiredCertificate() bool {
 	return v.err != nil && certs.ParseFault(v.err.Error()) == certs.FaultExpired
 }
 
-// issuerTable writes the age of each node's keys, if there are issuers.
+// issuerTable writes a table of how recently each node fetched each issuer's keys. It writes nothing if there
+// are no issuers.
 func issuerTable(t *app.Table, nodes []nodeJSON) {
 	if !slices.ContainsFunc(nodes, func(v nodeJSON) bool { return len(v.Issuers) > 0 }) {
 		return

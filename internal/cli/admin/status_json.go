@@ -141,7 +141,7 @@ func (v *nodeJSON) fill(s *coordv1.StatusResponse) {
 // setBehind computes how far each node is behind by comparing it with the other nodes in its cluster. A
 // node cannot tell this itself, because its own log may lack the latest entries.
 func setBehind(nodes []nodeJSON) {
-	ends := make(map[string]uint64) // by cluster
+	ends := make(map[string]uint64) // the highest log index in each cluster
 	for _, v := range nodes {
 		if v.Log != nil {
 			ends[v.Cluster] = max(ends[v.Cluster], v.Log.applied, v.Log.last)

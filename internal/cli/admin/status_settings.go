@@ -70,9 +70,10 @@ func bootstrapWarnings(nodes []nodeJSON) (warnings []string) {
 	return warnings
 }
 
-// warnOfBootstrap prints bootstrapWarnings after a membership change. It skips nodes that do not respond.
+// warnOfBootstrap prints the warnings from bootstrapWarnings after a membership change. It skips nodes that
+// do not respond.
 func warnOfBootstrap(ctx context.Context, a *app.App) {
-	nodes, _ := surveyMembers(ctx, a) // fails only for invalid endpoints, and these have just been used
+	nodes, _ := surveyMembers(ctx, a) // fails only for invalid endpoints, and the caller has just used them
 	for _, warning := range bootstrapWarnings(nodes) {
 		fmt.Fprintln(a.Stderr, "coordctl: warning: "+warning)
 	}

@@ -34,18 +34,18 @@ type survey struct {
 	own     endpoint.Cluster // the cluster that the user selected; zero accepts any
 	results chan surveyed
 	pending int
-	known   []*coordv1.Member // from an earlier survey
+	known   []*coordv1.Member // members found by an earlier survey
 
 	patience  time.Duration // how long to wait for the first response
 	responded chan struct{} // closed at the first response
-	latency   time.Duration // of the first response; set before responded is closed
+	latency   time.Duration // the latency of the first response; set before responded is closed
 
 	endpoints []nodeJSON // in command-line order
 	members   []nodeJSON // other nodes, discovered from the responses
 	asked     map[string]bool
 }
 
-// A surveyed is the result of querying one address.
+// A surveyed value holds the result of querying one address.
 type surveyed struct {
 	node  nodeJSON
 	place int // index in endpoints, or -1 for a discovered member
@@ -54,9 +54,9 @@ type surveyed struct {
 // surveyNodes returns the state of each endpoint, followed by the other members in name order. known lists
 // the members found by an earlier survey, which are queried too.
 //
-// patience is the timeout for the first response. Once it arrives, the other endpoints must respond within
-// wait. The remaining timeouts are extended by the latency of the first response, because connecting might
-// be slow.
+// The patience argument is the timeout for the first response. Once that response arrives, the wait argument is
+// the timeout for the other endpoints. The remaining timeouts are extended by the latency of the first response,
+// because connecting might be slow.
 func surveyNodes(ctx context.Context, a *app.App, targets []string, patience, wait time.Duration, known []*coordv1.Member) []nodeJSON {
 	own := a.NamedCluster()
 	s := &survey{App: a, own: own, results: make(chan surveyed), endpoints: make([]nodeJSON, len(targets)), asked: make(map[string]bool), known: known}
@@ -202,7 +202,7 @@ func (s *survey) result() []nodeJSON {
 // A knownMember combines what all nodes know about a member.
 type knownMember struct {
 	*coordv1.Member
-	heardBy  string // name of the node that heard from it most recently; "" if none has
+	heardBy  string // the node that heard from the member most recently; "" if none has
 	byLeader bool   // whether heardBy is the leader
 }
 

@@ -10,8 +10,8 @@ import (
 	"coordd.dev/internal/cli/app"
 )
 
-// watchWait is the timeout for each endpoint with -w, after any node has responded. An endpoint that is
-// down must not delay the others.
+// watchWait is how long status -w waits for the remaining endpoints once any node has responded. It is short,
+// so that an endpoint that is down does not delay the others.
 const watchWait = time.Second
 
 // A statusWatcher implements status -w. It remembers the members, so that it can show them even while no

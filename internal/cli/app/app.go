@@ -27,7 +27,7 @@ type App struct {
 	Environ        []string
 	Version        string // coordctl's version
 
-	// [App.RegisterFlags] binds the other fields to the flags.
+	// [App.RegisterFlags] binds the following fields to the global flags.
 
 	Endpoints  string
 	Output     string // one of the Format constants

@@ -93,7 +93,7 @@ func (a *App) CheckEndpoint(address string) error {
 type tlsFlags struct {
 	files      certs.Files
 	serverName string
-	source     *certs.Source // loaded from files; nil without TLS
+	source     *certs.Source // the certificates loaded from files; nil without TLS
 	cluster    string        // expected cluster ID; "" accepts any
 }
 
@@ -192,7 +192,7 @@ func (a *App) UsesTLS() bool { return a.tls.source != nil }
 // NamedCluster returns the cluster selected by --cluster or COORD_CLUSTER, or the zero value if
 // neither is set.
 func (a *App) NamedCluster() endpoint.Cluster {
-	own, _ := endpoint.ParseCluster(a.tls.cluster) // loadTLS has checked it
+	own, _ := endpoint.ParseCluster(a.tls.cluster) // loadTLS has already validated the ID
 	return own
 }
 

@@ -50,15 +50,15 @@ func connectionHint(fault certs.Fault) string {
 	}
 }
 
-// diagnose improves the hint of f if an endpoint closed a plaintext connection, which is also how a TLS port reacts. It
-// contacts only the configured endpoints, once each, and sends no credentials.
+// diagnose improves f's hint if an endpoint closed a plaintext connection. A TLS port reacts that way too, so
+// diagnose probes for TLS. It contacts only the configured endpoints, once each, and sends no credentials.
 func (a *App) diagnose(ctx context.Context, f *Failure) *Failure {
 	if f.Hint != closedHint || a.UsesTLS() {
 		return f
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	targets, _ := a.Targets() // the command has checked them
+	targets, _ := a.Targets() // the command has already validated the targets
 	hints := make([]string, len(targets))
 	var probes sync.WaitGroup
 	for i, target := range targets {

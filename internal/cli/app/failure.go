@@ -102,7 +102,7 @@ func (f *Failure) print(w io.Writer, asJSON bool) {
 		Next  string `json:"next,omitempty"`
 		Code  int    `json:"exit_code"`
 	}{f.Error(), f.Action, f.Reason, f.Hint, f.Code})
-	if err != nil { // strings and a number always marshal
+	if err != nil { // marshalling strings and a number cannot fail
 		panic(err)
 	}
 	fmt.Fprintln(w, string(line))
@@ -136,7 +136,7 @@ const NotUpgraded = "the cluster has a node that is too old for this operation"
 // cluster if the connection settings could not reach such a cluster.
 func (a *App) WithEndpointsHint(f *Failure) *Failure {
 	if f.Hint == StartClusterHint {
-		targets, _ := a.Targets() // the command has checked them
+		targets, _ := a.Targets() // the command has already validated the targets
 		if f.Hint = endpoint.NoResponseHint(targets); a.UsesTLS() {
 			f.Hint = endpoint.CheckNodesHint
 		}

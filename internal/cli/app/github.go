@@ -48,7 +48,7 @@ type githubTokens struct {
 
 type idToken struct {
 	value        string
-	refreshAfter time.Duration // counted from its arrival
+	refreshAfter time.Duration // measured from when the token was received
 }
 
 func newGitHubTokens(getenv func(string) string, transport http.RoundTripper) (*githubTokens, error) {

@@ -20,7 +20,7 @@ import (
 type Nodes struct {
 	app     *App
 	targets []string
-	conn    *grpc.ClientConn // to the current target, or nil
+	conn    *grpc.ClientConn // the connection to the current target, or nil
 	current int              // index of the target to call next; changes only on failure
 
 	connectTime  time.Duration // how long the first connection took

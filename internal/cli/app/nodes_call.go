@@ -57,7 +57,7 @@ func (n *Nodes) Stream(ctx context.Context, action string, f func(context.Contex
 		if !ok || !isKeyPending(fail.Err) || fail.MaybeDone || try.Final {
 			return err
 		}
-		// Leave time for the last round, because a timeout would make the outcome unknown.
+		// Retry only if there is enough time for another full round, because a timeout would make the outcome unknown.
 		if end, ok := ctx.Deadline(); ok {
 			deadline = end
 		}

@@ -42,7 +42,7 @@ func (n *Nodes) selectCluster(ctx context.Context) error {
 func (n *Nodes) dialAll() map[string]*grpc.ClientConn {
 	conns := make(map[string]*grpc.ClientConn)
 	for _, target := range slices.Compact(slices.Sorted(slices.Values(n.targets))) {
-		if conn, err := n.app.dialNode(target); err == nil { // otherwise the call reports the error
+		if conn, err := n.app.dialNode(target); err == nil { // ignore errors here, because the actual call reports them
 			conns[target] = conn
 		}
 	}

@@ -6,7 +6,7 @@ import (
 )
 
 const (
-	// defaultConnectTimeout allows for a name server that is down, which delays each lookup by 5 s.
+	// defaultConnectTimeout is long enough to tolerate a DNS server that is down, which delays each lookup by 5 s.
 	defaultConnectTimeout = 10 * time.Second
 
 	// recentResponse is how long a node is presumed to be alive after it has responded.

@@ -30,7 +30,7 @@ func (n *Nodes) Watch(ctx context.Context, action string, req *coordv1.WatchRequ
 type watcher struct {
 	*Nodes
 	action string
-	req    *coordv1.WatchRequest // After is the last revision that was handled
+	req    *coordv1.WatchRequest // req.After is the last revision that was handled
 	handle WatchHandler
 
 	retrier  Retrier
@@ -82,7 +82,8 @@ func (w *watcher) clusterReplaced(err error) bool {
 // node. In that case, follow returns nil so that the caller opens a new stream.
 func (w *watcher) follow(ctx context.Context, try *Attempt) error {
 	try.Idle.Reset(w.timeout() / time.Duration(len(w.targets)))
-	if try.Final = w.started; w.started { // run backs off before it tries the next node
+	// Once the watch has started, disable failover, so that [watcher.run] backs off before it tries the next node.
+	if try.Final = w.started; w.started {
 		try.Idle.Reset(watchIdleTimeout)
 	}
 	stream, err := coordv1.NewInspectServiceClient(try.Conn).Watch(ctx, w.req)

@@ -46,7 +46,8 @@ func (r *Retrier) Retry(ctx context.Context, log io.Writer, action string, err e
 	switch {
 	case IsOutage(err):
 	case r.backoff == 0 && ReasonOf(AsFailure(err).Err) == coordv1.Reason_REASON_UNAUTHENTICATED: // expected during a token rotation
-	case errors.Is(classify(err), client.ErrUnknown), r.call.ShouldLog(): // an element might be lost, which must not go unnoticed
+	// Always print an unknown outcome, because it means that an element might have been lost.
+	case errors.Is(classify(err), client.ErrUnknown), r.call.ShouldLog():
 		printRetry(log, action, err)
 	}
 	r.backoff = min(max(2*r.backoff, minRetryBackoff), maxRetryBackoff)

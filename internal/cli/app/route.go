@@ -20,7 +20,7 @@ type Route struct {
 	cluster endpoint.Cluster
 	targets []string // starts with the node that responded most recently
 
-	connectTime time.Duration // see Nodes
+	connectTime time.Duration // copied from Nodes.connectTime
 }
 
 // Discover adds the cluster's members to n's targets and returns a Route that contains all targets. It

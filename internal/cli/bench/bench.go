@@ -22,16 +22,16 @@ import (
 // Limits on a workload. They reject only implausible values.
 const (
 	maxBenchGoroutines = 100_000
-	maxBenchSessions   = 8_192 // what a node allows one client by default
-	maxBenchPrefix     = 200   // bytes, which leaves enough of a name for the id and the number
+	maxBenchSessions   = 8_192 // a node's default session limit per client
+	maxBenchPrefix     = 200   // in bytes; leaves room in a lock name for the random id and the number
 )
 
 const (
 	benchAction = "bench"
-	benchCalls  = 256 // calls that prepare the load and run at the same time
+	benchCalls  = 256 // maximum number of concurrent calls during setup and teardown
 )
 
-// options say which load coordctl bench puts on a cluster.
+// options holds the flags of coordctl bench, which configure the workload.
 type options struct {
 	duration   app.Duration
 	goroutines int
@@ -141,7 +141,7 @@ func (o *options) lockNames() []string {
 // runBench runs the benchmark and prints the result. The first signal stops the workload, and a second one
 // terminates coordctl.
 func runBench(ctx context.Context, a *app.App, o options) error {
-	var failed error // as the result says
+	var failed error // the failure that the benchmark's result reports, if any
 	err := a.WithSession(ctx, benchAction, func(ctx context.Context, c *client.Client) error {
 		stop := context.AfterFunc(ctx, func() { signal.Reset(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP) })
 		defer stop()
@@ -168,8 +168,8 @@ func runBench(ctx context.Context, a *app.App, o options) error {
 	return err
 }
 
-// openSessions opens the sessions on the connection of c. After an error it returns those that
-// are open.
+// openSessions opens the benchmark's sessions, which share c's connection. Even on error, it returns the
+// sessions that it has opened.
 func openSessions(ctx context.Context, a *app.App, c *client.Client, o options) ([]*client.Client, error) {
 	var opts []client.Option
 	if o.delegation {
@@ -188,7 +188,7 @@ func openSessions(ctx context.Context, a *app.App, c *client.Client, o options) 
 	case errors.Is(err, client.ErrLimit):
 		return sessions, app.SessionError(benchAction, err)
 	}
-	targets, _ := a.Targets() // WithSession has checked them
+	targets, _ := a.Targets() // WithSession has already validated the targets
 	return sessions, app.DialError(benchAction, targets, err, time.Duration(a.Timeout), app.ExitUnavailable)
 }
 

@@ -12,7 +12,7 @@ import (
 	"coordd.dev/client"
 )
 
-// A locker is the handle of one goroutine for a lock.
+// A locker is one goroutine's handle to a lock.
 type locker interface {
 	// Lock returns the fencing token, or 0 if the handle does not show it.
 	Lock(ctx context.Context) (client.Token, error)
@@ -54,7 +54,8 @@ func (l delegatedLock) Unlock(context.Context) (err error) {
 	return nil
 }
 
-// recoverError turns a panic of the client that has an error into this error.
+// recoverError recovers from a panic whose value is an error, and stores that error in *err. It panics again
+// for runtime errors and all other values.
 func recoverError(err *error) {
 	v := recover()
 	_, bug := v.(runtime.Error)
@@ -65,15 +66,15 @@ func recoverError(err *error) {
 	}
 }
 
-// A workload lets goroutines lock and unlock in a loop.
+// A workload runs goroutines that lock and unlock in a loop.
 type workload struct {
 	options options
-	locks   []locker       // one for each goroutine
-	checks  []*lockCheck   // also one for each goroutine
-	tallies []latencyTally // which the goroutines share, so that memory does not grow with them
-	limiter *rate.Limiter  // nil: no limit
-	timeout time.Duration  // for calls that have no answer when the load ends
-	left    atomic.Int64   // goroutines that have not ended
+	locks   []locker       // one per goroutine
+	checks  []*lockCheck   // one per goroutine; goroutines that share a lock share its lockCheck
+	tallies []latencyTally // shared among the goroutines, so that memory use does not grow with their number
+	limiter *rate.Limiter  // nil if the rate is unlimited
+	timeout time.Duration  // how long to wait for a call to complete after the load ends
+	left    atomic.Int64   // the number of goroutines that are still running
 }
 
 const (
@@ -83,11 +84,11 @@ const (
 	errorPause = 100 * time.Millisecond
 )
 
-// newWorkload distributes the goroutines evenly over the sessions. names has one lock for each
-// goroutine, or one for all.
+// newWorkload distributes the goroutines evenly over the sessions. names holds either one lock name per
+// goroutine, or a single name that all goroutines share.
 func newWorkload(o options, sessions []*client.Client, names []string, timeout time.Duration) *workload {
 	locks := make([]locker, o.goroutines)
-	mutexes := make([]*client.Mutex, len(sessions)) // of the one lock
+	mutexes := make([]*client.Mutex, len(sessions)) // with --one-lock, the goroutines of a session share one handle
 	for i := range locks {
 		s := i % len(sessions)
 		if !o.oneLock || mutexes[s] == nil {
@@ -102,7 +103,7 @@ func newWorkload(o options, sessions []*client.Client, names []string, timeout t
 	return loadOf(o, locks, timeout)
 }
 
-// loadOf returns a load with the given handles. They are for one lock if o says so.
+// loadOf returns a workload that uses the given handles. If o.oneLock is set, they all refer to the same lock.
 func loadOf(o options, locks []locker, timeout time.Duration) *workload {
 	l := &workload{
 		options: o, locks: locks, timeout: timeout, checks: make([]*lockCheck, len(locks)),
@@ -167,7 +168,7 @@ func (l *workload) loop(load context.Context, i int) {
 	calls := context.WithoutCancel(load)
 	for first := true; first || load.Err() == nil; first = false {
 		if l.limiter != nil && l.limiter.Wait(load) != nil {
-			return // the load ends before the next turn
+			return // the benchmark ends before the rate limit allows another cycle
 		}
 		took, err := l.pass(calls, i)
 		tally.add(took, err)
@@ -197,7 +198,7 @@ func (l *workload) pass(ctx context.Context, i int) (took time.Duration, err err
 	return took, err
 }
 
-// ended returns how many passes have ended, and how many of them without an error.
+// ended returns the total number of completed cycles, and the number that succeeded.
 func (l *workload) ended() (all, passes int64) {
 	for i := range l.tallies {
 		a, p := l.tallies[i].ended()
@@ -209,9 +210,9 @@ func (l *workload) ended() (all, passes int64) {
 // A lockCheck detects whether two goroutines held a lock at the same time. Each holder calls visit once.
 type lockCheck struct {
 	visits   atomic.Int64
-	counter  atomic.Int64  // incremented without atomicity, so two holders at once lose an increment
-	token    atomic.Uint64 // of the last holder
-	repeated atomic.Int64  // tokens that were not greater than the one before
+	counter  atomic.Int64  // incremented non-atomically, so two concurrent holders can lose an increment
+	token    atomic.Uint64 // the last holder's fencing token
+	repeated atomic.Int64  // the number of tokens that were not greater than the previous one
 	lost     atomic.Bool   // a holder lost the lock, and may have overlapped with the next one
 }
 
@@ -235,6 +236,6 @@ func (c *lockCheck) violations() int64 {
 	if c.lost.Load() {
 		return 0
 	}
-	visits := c.visits.Load() // before the counter, which goroutines without an answer may still increment
+	visits := c.visits.Load() // read before counter, which goroutines with abandoned calls may still increment
 	return max(0, visits-c.counter.Load()) + c.repeated.Load()
 }

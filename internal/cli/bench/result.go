@@ -20,13 +20,13 @@ import (
 type latencyTally struct {
 	mu        sync.Mutex
 	passes    int64
-	latencies map[time.Duration]int64 // of the passes
+	latencies map[time.Duration]int64 // the number of successful cycles with each latency
 	failed    int64
-	unknown   int64 // calls that may have taken effect or not
+	unknown   int64 // the number of calls whose outcome is unknown
 	first     error // the first error
 }
 
-// add counts a pass whose Lock took so long, or that ended with an error.
+// add records one cycle. took is the latency of its Lock call, and err is its error, if any.
 func (t *latencyTally) add(took time.Duration, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -81,7 +81,7 @@ func (t *latencyTally) percentile(thousandths int64) time.Duration {
 	return 0
 }
 
-// roundToDigits rounds d to three digits.
+// roundToDigits rounds d to three significant digits.
 func roundToDigits(d time.Duration) time.Duration {
 	unit := time.Duration(1)
 	for d >= 1000*unit {
@@ -90,14 +90,14 @@ func roundToDigits(d time.Duration) time.Duration {
 	return d.Round(unit)
 }
 
-// A loadResult is what a load has measured.
+// A loadResult holds the measurements of a workload.
 type loadResult struct {
 	options    options
 	elapsed    time.Duration
 	tally      latencyTally
-	unanswered int64 // calls that were given up at the end; also counted as unknown
+	unanswered int64 // calls that were abandoned at the end; also counted in tally.unknown
 	violations int64
-	unchecked  bool // a lock was lost, so nothing can be said about the exclusion there
+	unchecked  bool // a lock was lost, so mutual exclusion could not be verified for it
 }
 
 // result returns what was measured so far.
@@ -122,7 +122,7 @@ func (l *workload) result(elapsed time.Duration) *loadResult {
 	return r
 }
 
-// failure returns the error with which coordctl ends, or nil if the cluster works.
+// failure returns the error with which coordctl should exit, or nil if the benchmark found no problem.
 func (r *loadResult) failure() error {
 	switch {
 	case r.violations > 0:
@@ -217,7 +217,7 @@ func printResult(a *app.App, r *loadResult) error {
 	})
 }
 
-// errorText says how many calls had errors. The failure of coordctl says which.
+// errorText summarizes how many calls failed. The error itself is reported by [loadResult.failure].
 func (t *latencyTally) errorText() string {
 	switch {
 	case t.unknown > 0:

@@ -61,7 +61,7 @@ func (c *clientFlags) check(cmd *cobra.Command) error {
 	return nil
 }
 
-// name describes the client in a message. The flag method formats it for a command line.
+// name describes the client for use in a message. See [clientFlags.flag] for the command-line form.
 func (c *clientFlags) name() string {
 	if c.host != "" {
 		return "host " + humanize.Quote(c.host)

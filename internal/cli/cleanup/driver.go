@@ -38,7 +38,7 @@ type task struct {
 	countsLeft bool
 
 	parts []*part
-	find  func(context.Context, *app.Nodes) ([]*part, error) // if non-nil, computes parts
+	find  func(context.Context, *app.Nodes) ([]*part, error) // if non-nil, computes the parts field
 }
 
 // A part is a single UsageService cleanup, which covers one kind, client or channel.
@@ -46,7 +46,7 @@ type part struct {
 	noun, scope string // such as "element" and "of channel jobs"
 	call        partCall
 	plan        *coordv1.CleanupProgress
-	rest        *part // the remaining items, if the plan does not cover all of them
+	rest        *part // the part that covers the remaining items, if the plan does not cover them all
 }
 
 // A partCall returns the plan if token is empty. Otherwise it executes the next steps of the plan.

@@ -13,7 +13,7 @@ const (
 	maxExamples  = 3 // per line
 )
 
-// A result says what a cleanup has done, or would do.
+// A result summarizes what a cleanup has done, or would do.
 type result struct {
 	DryRun   bool     `json:"dry_run"`
 	Complete bool     `json:"complete"`
@@ -73,8 +73,8 @@ func (d *driver) doneText() string {
 	return text
 }
 
-// leftText describes the n items that remain. It starts with the verb changed if the task modifies those
-// items, and with the verb unchanged otherwise.
+// leftText describes the n items that remain. The unchanged and changed arguments are alternative verbs for
+// the start of the text. The second is used if the task modifies the remaining items.
 func (d *driver) leftText(unchanged, changed string, n int64) string {
 	verb := unchanged
 	if d.changesLeft {

@@ -20,8 +20,8 @@ pass --yes. Removal runs in batches to avoid delaying other clients. During a fa
 coordctl waits up to --timeout (default 30s) for a new leader. If interrupted, it reports
 its progress. The exit code is 0 even if nothing matched or some items remain.`
 
-// addForm adds a bulk form to cmd. If any of the given flags is set, cmd skips its own argument check and
-// calls run instead of its own RunE.
+// addForm extends cmd with a bulk mode. If any of the given flags is set, cmd skips its own argument check
+// and calls run instead of its own RunE.
 func (d *driver) addForm(cmd *cobra.Command, flags []string, run func(args []string) error) {
 	checkOne, runOne := cmd.Args, cmd.RunE
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
@@ -92,7 +92,7 @@ func deleteTask(word, noun string, kinds []app.Resource, prefix string) task {
 	return t
 }
 
-// deletePart returns a part that deletes as many objects as one preview can cover, starting at the name from.
+// deletePart returns a part that deletes as many objects as one preview can cover. from is the name at which to start.
 func deletePart(kind app.Resource, prefix, from string) *part {
 	p := &part{noun: kind.Name, scope: "with the prefix " + humanize.QuoteFull(prefix)}
 	p.call = func(ctx context.Context, c coordv1.UsageServiceClient, token string) (answer, error) {

@@ -27,7 +27,7 @@ func Serve(t *testing.T, register func(s *grpc.Server), options ...grpc.ServerOp
 	s := grpc.NewServer(options...)
 	register(s)
 	var serving sync.WaitGroup
-	serving.Go(func() { _ = s.Serve(lis) }) // ends with Stop
+	serving.Go(func() { _ = s.Serve(lis) }) // Serve returns when the server is stopped
 	t.Cleanup(func() { s.Stop(); serving.Wait() })
 	return lis.Addr().String()
 }
@@ -56,7 +56,7 @@ type singleNode struct {
 	coordv1.UnimplementedClusterServiceServer
 	coordv1.UnimplementedSessionServiceServer
 	id    string
-	asked chan string // receives the cluster that each call names
+	asked chan string // receives the cluster ID in the metadata of each ListSessions call
 }
 
 func (n singleNode) Status(context.Context, *coordv1.StatusRequest) (*coordv1.StatusResponse, error) {

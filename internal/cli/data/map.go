@@ -136,7 +136,8 @@ Exit codes: 0 success, 1 the --if or --if-absent condition was not met,
 			}
 		}
 		return m.withMap(cmd, args, func(ctx context.Context) error {
-			if len(value) <= core.MaxElement { // a longer value has been truncated, and is rejected for its size
+			// A longer value was truncated when it was read, and is rejected for its size instead.
+			if len(value) <= core.MaxElement {
 				if err := checkEncoding(m.action, m.codec, "the value", value, jsonValueHint); err != nil {
 					return err
 				}

@@ -174,7 +174,7 @@ type receiver struct {
 	action  string
 	client  *client.Client
 	retrier app.Retrier
-	unknown error // from the last receive that might have lost an element
+	unknown error // the error from the last receive that might have lost an element
 }
 
 func (r *receiver) run(ctx context.Context, c *client.Client) error {
@@ -215,8 +215,8 @@ func (r *receiver) run(ctx context.Context, c *client.Client) error {
 	return nil
 }
 
-// mayRetry reports whether to retry a failed receive that was first attempted at began. With --follow, it
-// applies the error policy for as long as -n and -w allow.
+// mayRetry reports whether to retry a failed receive. began is the time of the first attempt. With --follow,
+// mayRetry applies the error policy for as long as -n and -w allow.
 func (r *receiver) mayRetry(ctx context.Context, capacity *run.Capacity, began time.Time, err error) bool {
 	if errors.Is(app.AsFailure(err).Err, client.ErrMismatch) {
 		return capacity.Forget() || r.follow && capacity.Adopt(r.Log(), r.action, err)

@@ -39,7 +39,7 @@ type sender struct {
 	channel       *client.Chan[[]byte]
 	progress      *app.Progress
 	chunkSize     int
-	sent, unknown int // as in client.SendError
+	sent, unknown int // numbers of values; see client.SendError.Sent and Unknown
 }
 
 // run sends args or, with --raw or --lines, standard input.

@@ -35,8 +35,8 @@ func (f *waitFlags) validate(cmd *cobra.Command) error {
 	return nil
 }
 
-// selectCase waits until c is ready, for as long as the flags allow. During a long wait, it prints the
-// result of obstacle, which returns why c is not ready, or "" if the cluster does not respond.
+// selectCase waits until c is ready, for as long as the flags allow. During a long wait, it prints the result
+// of calling obstacle. That function returns why c is not ready, or "" if the cluster does not respond.
 func (f *waitFlags) selectCase(ctx context.Context, a *app.App, session *client.Client, c client.Case, obstacle func(context.Context) string, action string) error {
 	cases := []client.Case{c}
 	switch {

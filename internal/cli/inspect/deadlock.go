@@ -20,8 +20,8 @@ import (
 // A contention is one node's graph of clients and objects. The zero value is an empty graph.
 type contention struct{ *coordv1.GetContentionResponse }
 
-// fetchContention returns the widest graph around the named object that the user may read. If name is
-// empty, it returns the graph of all objects. The graph is empty if no node responds.
+// fetchContention returns the largest contention graph that covers the named object and that the user may
+// read. If name is empty, it returns the graph of all objects. The graph is empty if no node responds.
 func fetchContention(ctx context.Context, n *app.Nodes, action string, kind coordv1.Kind, name string) (c contention) {
 	scopes := []*coordv1.GetContentionRequest{{}}
 	if team, _, ok := strings.Cut(name, "/"); ok {
@@ -91,7 +91,7 @@ func (d deadlock) object(e *coordv1.ContentionEdge) *coordv1.Ref {
 	return &coordv1.Ref{Kind: o.GetKind(), Name: o.GetName()}
 }
 
-// deadlockWait is one wait of a deadlock.
+// deadlockWait is the JSON form of one waiting call in a deadlock.
 type deadlockWait struct {
 	Session string   `json:"session_id"`
 	On      refJSON  `json:"on"`

@@ -77,7 +77,7 @@ exist and has no recent history.`,
 // An explainer implements the explain command.
 type explainer struct {
 	*app.App
-	resources []app.Resource // kinds in which the name is looked up
+	resources []app.Resource // the kinds to search for the name
 	shards    bool           // name refers to a shard set rather than an object
 	name      string
 	action    string

@@ -14,7 +14,7 @@ import (
 	"coordd.dev/internal/shell"
 )
 
-// findShards implements "explain shards NAME". It trusts the user that the semaphore is a shard set.
+// findShards implements "explain shards NAME". It assumes that the named semaphore is a shard set, without checking.
 func (e *explainer) findShards(ctx context.Context) (*explanation, error) {
 	r, err := e.fetch(ctx, app.Resource{Kind: coordv1.Kind_KIND_SEMAPHORE})
 	if err != nil && !isNotFound(err) && !isRefused(err) {

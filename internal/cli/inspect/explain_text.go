@@ -143,7 +143,7 @@ func (x *explanation) addHolders(d *coordv1.Description, findings []humanize.Fin
 	}
 }
 
-// addNote adds the note in which a non-Redis client says why it holds the object.
+// addNote adds the holder's note, in which a non-Redis client can explain why it holds the object.
 func (x *explanation) addNote(p *coordv1.Party) {
 	if note := p.GetNote(); note != "" {
 		x.addf("The holder's note: %s.", strings.TrimSuffix(humanize.Sanitize(note), "."))
@@ -192,7 +192,7 @@ func (x *explanation) addQueue(d *coordv1.Description) {
 	x.addGroups(d)
 }
 
-// maxGroupsExplained is how many groups explain names.
+// maxGroupsExplained is the maximum number of groups that are described individually.
 const maxGroupsExplained = 5
 
 // addGroups says how many waiters each group has, if several groups take turns.
@@ -217,7 +217,7 @@ func (x *explanation) addGroups(d *coordv1.Description) {
 	x.addf("%d groups take turns. The next %d waiters include %s.", len(groups), len(d.GetWaiters()), strings.Join(counts, ", "))
 }
 
-// addFirstWaiter says how many clients wait to do something, and names the first.
+// addFirstWaiter adds a sentence that gives the number of waiting clients and describes the first one.
 func (x *explanation) addFirstWaiter(n int, toDo string, first *coordv1.Party, what string) {
 	separator := ":"
 	if n > 1 {
@@ -234,7 +234,7 @@ func (x *explanation) addForecast(r *coordv1.ExplainObjectResponse) {
 		x.addHoldTimes(r.GetHoldTimes())
 	}
 	switch waits := expectedWaitsText(r, "acquires it"); {
-	case x.PartOf != "" || !grantedInTurn(r.GetDescription().GetKind()): // past holds predict nothing
+	case x.PartOf != "" || !grantedInTurn(r.GetDescription().GetKind()): // past holds cannot predict these waits
 	case r.GetHoldTimes() == nil:
 		x.addf("There is no hold history, so the wait cannot be estimated.")
 	case overdue(r):

@@ -212,7 +212,7 @@ func notFoundFailure(ctx context.Context, n *app.Nodes, action, name string, res
 	return f
 }
 
-// maxNamesCompared is how many names of a kind notFoundFailure looks at.
+// maxNamesCompared is the maximum number of names per kind that notFoundFailure considers for suggestions.
 const maxNamesCompared = 1_000
 
 // isNotFound reports whether err means that an object does not exist.
@@ -262,9 +262,9 @@ func newObjectJSON(o *coordv1.ObjectSummary) *objectJSON {
 type objectTable struct {
 	*pagedTable
 	app          *app.App
-	showKinds    bool // there are several kinds
-	showPermits  bool // there may be semaphores
-	showContents bool // there may be objects with content, such as channels
+	showKinds    bool // the table lists several kinds
+	showPermits  bool // the table may list semaphores
+	showContents bool // the table may list objects with content, such as channels
 }
 
 func newObjectTable(a *app.App, resources []app.Resource) *objectTable {

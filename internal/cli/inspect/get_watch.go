@@ -109,7 +109,7 @@ func (g *getter) printChange(c *coordv1.ObjectChange) error {
 	return g.PrintText(fmt.Sprintf("#%d %s %s: %s\n", c.GetRevision(), humanize.Kind(c.GetKind()), g.ShortenName(c.GetName()), changeText(g.App, c)))
 }
 
-// changeJSON is a line of get -w -o json.
+// changeJSON is one line of the output of "get -w -o json".
 type changeJSON struct {
 	Type      string            `json:"type"`
 	Revision  string            `json:"revision,omitempty"`

@@ -22,7 +22,7 @@ func newBucketJSON(b *coordv1.TokenBucket, tokens float64) *bucketJSON {
 	if b == nil {
 		return nil
 	}
-	// JSON has no infinity.
+	// Clamp the rate, because JSON cannot represent infinity.
 	return &bucketJSON{humanize.Rate(b.GetRate()), min(b.GetRate(), math.MaxFloat64), b.GetBurst(), tokens}
 }
 

@@ -50,7 +50,7 @@ func (t *pagedTable) flush() error {
 	return app.WriteError(err)
 }
 
-// dropEmpty removes the columns that have "-" in all rows. The first row has the headings.
+// dropEmpty removes the columns in which every cell is "-", not counting the headings in the first row.
 func (t *pagedTable) dropEmpty() {
 	if len(t.rows) < 2 {
 		return

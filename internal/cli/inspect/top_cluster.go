@@ -14,9 +14,8 @@ import (
 	"coordd.dev/internal/cli/top"
 )
 
-// A topCluster implements top.Cluster for coordctl. After the first response, it accepts only nodes of
-// that cluster or of one restored from its backup. An action can therefore affect only the cluster on the
-// screen.
+// A topCluster implements top.Cluster for coordctl. After the first response, it accepts only nodes of the cluster that
+// responded, or of a cluster restored from its backup. An action can therefore affect only the cluster on the screen.
 type topCluster struct {
 	app    *app.App
 	reader *app.Nodes                // used by Read and Discover only
@@ -79,14 +78,14 @@ type unknownOutcomeError struct{ reason string }
 func (e *unknownOutcomeError) Error() string { return e.reason }
 func (e *unknownOutcomeError) Unwrap() error { return top.ErrUnknown }
 
-// actionError rewords a failure for top, which names the action itself.
+// actionError rewords a failure for display in top. It omits the action's name, which top prints itself.
 func actionError(err error, unknown bool) error {
 	f, ok := errors.AsType[*app.Failure](err)
 	if !ok {
 		return err
 	}
 	text := f.Reason
-	if f.Unreachable || f.Reason == "" { // Action has the explanation
+	if f.Unreachable || f.Reason == "" { // in these cases, f.Action contains the explanation
 		text = (&app.Failure{Action: f.Action, Reason: f.Reason}).Error()
 	}
 	switch {

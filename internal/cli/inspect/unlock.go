@@ -75,11 +75,11 @@ type unlocker struct {
 	*app.App
 	force, now  bool
 	sessionText string
-	seq         uint64 // 0 for any
+	seq         uint64 // the hold's sequence number; 0 matches any
 	wait        app.Duration
 
 	limited bool   // -w was given
-	session uint64 // 0 for any
+	session uint64 // the holder's session ID; 0 matches any
 	kind    coordv1.Kind
 	name    string
 	action  string

@@ -21,9 +21,8 @@ const (
 	minHoldersListed = 16
 )
 
-// awaitEnd waits for a revoked hold to end. The cluster has promised that it will end within the given
-// time. After a second, awaitEnd prints what it is waiting for, and it prints an update whenever that
-// changes.
+// awaitEnd waits for a revoked hold to end, which the cluster has promised will happen within the given time.
+// After a second, awaitEnd prints what it is waiting for, and it prints an update whenever that changes.
 func (u *unlocker) awaitEnd(ctx context.Context, p *coordv1.Party, within time.Duration) error {
 	start, answered, reported := time.Now(), time.Now(), ""
 	for pause := firstUnlockPause; ; pause = min(2*pause, maxUnlockPause) {

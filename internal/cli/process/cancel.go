@@ -5,18 +5,17 @@ import (
 	"syscall"
 )
 
-// A cancellation records the termination signals that a job has received. While the command is running, it
-// is up to the command how to react. Once it has exited, coordctl terminates its remaining subprocesses and
-// waits for them.
+// A cancellation records the termination signals that a job has received. While the command is running, it is up to the
+// command how to react. Once the command has exited, coordctl terminates the remaining subprocesses and waits for them.
 type cancellation struct {
-	askedToEnd  bool // coordctl has received such a signal
-	terminated  bool // one was neither INT nor HUP, which may also mean "cancel this query" or "reload"
-	interrupted bool // one was not HUP
-	cancelled   bool // the command has ended, and the rest of the job has to end too
+	askedToEnd  bool // coordctl has received a termination signal
+	terminated  bool // a signal other than INT or HUP arrived; those two can also mean "cancel this query" or "reload"
+	interrupted bool // a termination signal other than HUP arrived
+	cancelled   bool // the command has exited, and the job's other processes must exit too
 
-	before        []process    // the processes that ran at the last signal, without daemons
-	daemonsBefore []process    // the daemons among them
-	unreached     map[int]bool // processes that the signal does not end: pids, and negative ids of groups
+	before        []process    // the non-daemon processes that were running when the last signal arrived
+	daemonsBefore []process    // the daemons that were running at that time
+	unreached     map[int]bool // the pids and negated group ids that the signal did not reach, or that ignore it
 }
 
 // noteSignal records which processes are running when a signal arrives, and which of them it does not
@@ -38,7 +37,7 @@ func (c *Child) noteSignal(sig syscall.Signal, attached, daemons []process) {
 	}
 }
 
-// checkCancelled decides whether a signal has cancelled the job. The command has just ended.
+// checkCancelled reports whether a signal has cancelled the job. It is called right after the command exits.
 func (c *Child) checkCancelled() bool {
 	switch {
 	case c.confined:
@@ -46,7 +45,8 @@ func (c *Child) checkCancelled() bool {
 		if !c.interrupted {
 			c.before, c.unreached = nil, make(map[int]bool)
 		}
-	case c.askedToEnd && !c.terminated && c.ExitStatus() == 0: // it may have handled the signal and finished normally
+	// The command may have handled the signal and finished normally.
+	case c.askedToEnd && !c.terminated && c.ExitStatus() == 0:
 		attached, _ := c.running()
 		c.cancelled = slices.ContainsFunc(attached, func(p process) bool { return slices.ContainsFunc(c.before, p.is) })
 	case c.askedToEnd:
@@ -72,13 +72,14 @@ func (c *cancellation) includes(daemon process) bool {
 		slices.ContainsFunc(c.daemonsBefore, func(p process) bool { return p.session == daemon.session }))
 }
 
-// terminateOrphans sends TERM once to the processes that the signal has not reached. It leaves those alone whose
-// parent still runs, because timeout(1), sudo and an inner coordctl pass the signal on themselves.
+// terminateOrphans sends TERM once to the processes that the signal has not reached. It skips a process whose
+// parent is still running, because timeout(1), sudo and a nested coordctl forward the signal themselves.
 func (c *Child) terminateOrphans(running []process) {
 	if c.confined {
 		c.noteNewGroups(running)
 	}
-	orphaned := map[int]bool{c.root: true} // the children of these have no parent that is cleaning up
+	// A process counts as an orphan if its parent is in this set, because such a parent will not clean up.
+	orphaned := map[int]bool{c.root: true}
 	for _, p := range running {
 		switch {
 		case !orphaned[p.parent]:

@@ -14,15 +14,15 @@ import (
 type Child struct {
 	job
 	launcher *Launcher
-	keeper   *keeperConn // nil when it has ended
+	keeper   *keeperConn // nil once the keeper has exited or been released
 
 	cancellation
 	stopping    bool          // coordctl was asked to stop, and has not forwarded the signal
-	endedBefore bool          // it had already exited when coordctl tried to stop it
-	overrun     time.Duration // how long it kept running after it should have stopped; 0 if it stopped in time
+	endedBefore bool          // the command had already exited when coordctl tried to stop it
+	overrun     time.Duration // how long the job kept running after it should have stopped; 0 if it stopped in time
 }
 
-// reports returns the channel whose results must be passed to note.
+// reports returns the channel of the keeper's reports. Pass the result of each receive to [Child.note].
 func (c *Child) reports() <-chan report {
 	if c.keeper == nil {
 		return nil
@@ -41,7 +41,7 @@ func (c *Child) note(r report, ok bool) {
 	c.keeper.stop()
 	c.keeper = nil
 	if !c.Ended {
-		_ = syscall.Kill(c.PID, syscall.SIGKILL) // Linux has done so already
+		_ = syscall.Kill(c.PID, syscall.SIGKILL) // on Linux, the parent-death signal has already killed it
 		c.Ended, c.Status = true, syscall.WaitStatus(syscall.SIGKILL)
 	}
 }
@@ -59,7 +59,7 @@ func (c *Child) release() {
 	c.keeper = nil
 }
 
-// running returns the processes that have to end if the job is stopped, and the daemons that may stay.
+// running returns the processes that must exit if the job is stopped, and the daemons that may keep running.
 func (c *Child) running() (attached, daemons []process) {
 	attached, others := c.job.running()
 	for _, p := range others {

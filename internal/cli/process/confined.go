@@ -36,7 +36,8 @@ func instantNow() instant {
 	return instant(now.Nano())
 }
 
-// instantOf converts t. A pause during the call makes the result earlier, never later.
+// instantOf converts t to an instant. If the process is paused during the call, the result is too early,
+// never too late.
 func instantOf(t time.Time) instant { return instantNow() + instant(time.Until(t)) }
 
 // extendDeadline periodically sends a confined job's deadline to the keeper, until stop is called or lost
@@ -48,7 +49,7 @@ func (c *Child) extendDeadline(lost <-chan struct{}) (stop func()) {
 		for {
 			deadline := c.launcher.deadline()
 			if keeper.out.Encode(request{Deadline: instantOf(deadline)}) != nil {
-				return // the keeper has ended
+				return // the keeper has exited
 			}
 			select {
 			case <-time.After(max(time.Until(deadline)/2, exitCheckInterval)):
@@ -65,7 +66,8 @@ func (c *Child) extendDeadline(lost <-chan struct{}) (stop func()) {
 	}
 }
 
-// noteNewGroups marks the process groups in the rest of a confined job that have not been asked to end.
+// noteNewGroups finds the process groups among a confined job's remaining processes that have not been
+// signalled yet, and adds them to c.unreached.
 func (c *Child) noteNewGroups(left []process) {
 	for _, p := range left {
 		if !slices.ContainsFunc(c.before, func(b process) bool { return b.group == p.group }) {
@@ -75,8 +77,8 @@ func (c *Child) noteNewGroups(left []process) {
 	}
 }
 
-// stop acts like TERM, unless a signal has already stopped the job. Many programs treat a second signal as
-// a request to exit immediately.
+// stop shuts down the job as if coordctl had received TERM. It does nothing if the job is already stopping,
+// because many programs treat a second signal as a request to exit immediately.
 func (s *shutdown) stop() {
 	for len(s.Signals) > 0 {
 		s.handle(<-s.Signals)

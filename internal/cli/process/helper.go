@@ -35,20 +35,21 @@ func RunHelper() {
 	os.Exit(0)
 }
 
-// A helper is a running helper process. Its end of conn is closed when it dies, and this end when coordctl dies.
+// A helper is a running helper process. conn is coordctl's end of a socket pair that connects the two
+// processes. If either process dies, the other one sees the connection close.
 type helper struct {
 	cmd  *exec.Cmd
 	conn *os.File
 }
 
-// startHelper starts the helper with this name. cmd has its streams and attributes.
+// startHelper starts the named helper. cmd supplies the helper's standard streams and process attributes.
 func startHelper(name string, cmd *exec.Cmd) (*helper, error) {
 	path, err := ownProgram()
 	if err != nil {
 		return nil, fmt.Errorf("find executable: %w", err)
 	}
-	// The helper inherits its end under the number that it has here. ExtraFiles would replace descriptor 3,
-	// which the caller of coordctl may have opened for the command.
+	// The helper inherits its end of the socket pair under the same descriptor number as in this process.
+	// ExtraFiles would replace descriptor 3, which the caller of coordctl may have opened for the command.
 	ends, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", name, err)
@@ -63,10 +64,10 @@ func startHelper(name string, cmd *exec.Cmd) (*helper, error) {
 	return h, nil
 }
 
-// openEnd returns an end of the connection to a helper as a file that no child inherits.
+// openEnd wraps one end of a helper's socket pair in a file that child processes do not inherit.
 func openEnd(fd int) *os.File {
 	syscall.CloseOnExec(fd)
-	_ = syscall.SetNonblock(fd, true) // a read then blocks no thread
+	_ = syscall.SetNonblock(fd, true) // so that a waiting read does not occupy an OS thread
 	return os.NewFile(uintptr(fd), "helper")
 }
 
@@ -86,6 +87,6 @@ func ownProgram() (string, error) {
 // stop kills the helper before closing the connection, so that a keeper does not kill its job.
 func (h *helper) stop() {
 	_ = h.cmd.Process.Kill()
-	_ = h.cmd.Wait() // ReapOrphans may have been first
+	_ = h.cmd.Wait() // fails if ReapOrphans has already reaped the helper
 	_ = h.conn.Close()
 }

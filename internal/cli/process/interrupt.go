@@ -10,7 +10,7 @@ import (
 // An InterruptWatch determines whether SIGINT ended a run. If a command handles the signal, as an
 // editor or a database shell does, the run does not count as interrupted.
 type InterruptWatch struct {
-	received chan os.Signal // holds an element after the first SIGINT
+	received chan os.Signal // nonempty once a SIGINT has arrived
 	killed   atomic.Bool    // SIGINT terminated a command
 	handled  atomic.Bool    // a command ended in some other way after SIGINT
 }

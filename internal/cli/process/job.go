@@ -14,25 +14,25 @@ import (
 // A job is the command and the processes that it has started.
 type job struct {
 	report
-	name     string      // of the command
+	name     string      // the command's name
 	ownGroup bool        // the command leads a process group that may still have members
 	confined bool        // see NewConfinedLauncher
-	scanning *sync.Mutex // shared by the confined jobs of coordctl; otherwise nil
-	session  int         // of coordctl
+	scanning *sync.Mutex // shared by all confined jobs; nil for other jobs
+	session  int         // coordctl's Unix session ID
 	root     int         // the ancestor of the job's processes: the keeper, or coordctl if the keeper was killed
-	since    uint64      // children of root that began before this tick of the kernel are not part of the job
+	since    uint64      // in clock ticks; children of root that started earlier are not part of the job
 	hidden   bool        // in the last scan, the job had processes, but /proc showed none
 }
 
-// A process is the command, or one that the command has started.
+// A process describes the command or one of its descendants.
 type process struct {
 	pid, parent, group, session int
 
 	name    string
 	start   uint64 // in clock ticks; distinguishes processes if a pid is reused
-	ignored uint64 // bit n-1 is set if it ignores signal n
-	stopped bool   // as by ^Z
-	zombie  bool   // it has ended, but its parent has not waited for it
+	ignored uint64 // bit n-1 is set if the process ignores signal n
+	stopped bool   // the process is suspended, for example by ^Z
+	zombie  bool   // the process has exited, but its parent has not reaped it
 }
 
 func (p process) is(other process) bool { return p.pid == other.pid && p.start == other.start }
@@ -52,15 +52,16 @@ func (j *job) running() (attached, daemons []process) {
 		return nil, nil
 	}
 	if j.Ended && !errors.Is(syscall.Kill(j.PID, 0), syscall.ESRCH) {
-		j.ownGroup = false // another process has the id, so the group has ended
+		j.ownGroup = false // the pid has been reused, so the command's group no longer exists
 	}
-	if attached, daemons = j.scan(); len(attached) == 0 { // a scan misses a process that starts another one and ends
+	// Scan again if nothing was found, because a scan can miss a process whose parent forks it and then exits.
+	if attached, daemons = j.scan(); len(attached) == 0 {
 		attached, daemons = j.scan()
 	}
 	return attached, daemons
 }
 
-// scan makes one pass over the process table for running.
+// scan makes one pass over the process table on behalf of [job.running].
 func (j *job) scan() (attached, daemons []process) {
 	all, ok := j.candidates()
 	if !ok || !j.Adopts {
@@ -68,7 +69,8 @@ func (j *job) scan() (attached, daemons []process) {
 	}
 	children := make(map[int][]process)
 	for _, p := range all {
-		otherJob := j.confined && p.name == keeperName && j.since != 0 // this job's keeper was killed
+		// If this job's keeper was killed, root is coordctl, whose children include the keepers of other jobs.
+		otherJob := j.confined && p.name == keeperName && j.since != 0
 		if p.parent != j.root || p.start >= j.since && p.name != witnessName && !otherJob {
 			children[p.parent] = append(children[p.parent], p)
 		}
@@ -80,7 +82,7 @@ func (j *job) scan() (attached, daemons []process) {
 		delete(children, p.pid)
 		shown = shown || p.pid == j.PID || j.ownGroup && p.group == j.PID
 		switch {
-		case p.zombie, p.name == keeperName: // the keeper of an inner coordctl ends with that coordctl and its job
+		case p.zombie, p.name == keeperName: // a nested coordctl's keeper exits with that coordctl and its job
 		case j.confined, p.session == j.session, p.session == j.PID:
 			attached = append(attached, p)
 		default:
@@ -94,9 +96,9 @@ func (j *job) scan() (attached, daemons []process) {
 	return attached, daemons
 }
 
-// candidates returns a superset of the job's processes. Confined jobs avoid listing all processes, because
-// there can be a thousand such jobs. Their faster method may miss a process, so a confined job is finished
-// only when its keeper has no children.
+// candidates returns a superset of the job's processes. For a confined job it avoids listing all processes,
+// because there can be a thousand such jobs. The faster method that it uses instead may miss a process, so a
+// confined job is finished only when its keeper has no children.
 func (j *job) candidates() ([]process, bool) {
 	if j.scanning != nil {
 		j.scanning.Lock()
@@ -110,11 +112,11 @@ func (j *job) candidates() ([]process, bool) {
 	return processes()
 }
 
-// runningGroup is like running, but relies only on kill(2). It returns a single entry that represents the
-// command and its process group.
+// runningGroup is like [job.running], but relies only on kill(2). It returns a single entry that represents
+// the command and its process group.
 func (j *job) runningGroup() []process {
 	if errors.Is(j.signal(0), syscall.ESRCH) {
-		j.ownGroup = false // the id of the group may be used again
+		j.ownGroup = false // the group's id may be reused from now on
 		return nil
 	}
 	p := process{pid: j.PID, parent: j.root, group: j.PID, name: filepath.Base(j.name)}
@@ -144,11 +146,11 @@ func (j *job) signalEach(processes []process, sig syscall.Signal) error {
 	kill := func(witnesses bool) {
 		for _, p := range others {
 			if witnesses == (p.name == witnessName) {
-				_ = syscall.Kill(p.pid, sig) // running reports any survivors
+				_ = syscall.Kill(p.pid, sig) // the next call to job.running finds any survivors
 			}
 		}
 	}
-	kill(true) // first, so that an inner coordctl learns that its command gets the signal too
+	kill(true) // witnesses first, so that a nested coordctl knows that its command also receives the signal
 	err := j.signal(sig)
 	kill(false)
 	if errors.Is(err, syscall.ESRCH) {

@@ -78,7 +78,7 @@ func descendants(root int) (found []process, ok bool) {
 	seen := make(map[int]bool)
 	for queue := []int{root}; len(queue) > 0; queue = queue[1:] {
 		dir := fmt.Sprintf("/proc/%d/task/", queue[0])
-		threads, _ := os.ReadDir(dir) // it may have ended
+		threads, _ := os.ReadDir(dir) // fails if the process has exited
 		for _, thread := range threads {
 			children, err := os.ReadFile(dir + thread.Name() + "/children")
 			ok = ok || err == nil
@@ -101,7 +101,7 @@ func readStat(pid int) (process, bool) {
 		return process{}, false
 	}
 	defer func() { _ = unix.Close(fd) }()
-	var stat [1024]byte // more than the fields that parseStat needs
+	var stat [1024]byte // large enough for all the fields that parseStat needs
 	n, _ := unix.Read(fd, stat[:])
 	return parseStat(stat[:max(n, 0)])
 }
@@ -129,7 +129,7 @@ func parseStat(stat []byte) (process, bool) {
 	return process{
 		pid: number(bytes.TrimSpace(stat[:open])), parent: number(f[parent]), group: number(f[group]), session: number(f[session]),
 		name: string(stat[open+1 : end]), start: large(f[start]), ignored: large(f[ignored]), stopped: string(f[state]) == "T",
-		// If a zombie has threads, only its first thread has ended, and the process still runs.
+		// If a process in state Z still has other threads, only its main thread has exited, so it is not a zombie.
 		zombie: (string(f[state]) == "Z" || string(f[state]) == "X") && number(f[threads]) <= 1,
 	}, true
 }

@@ -7,19 +7,19 @@ import (
 	"syscall"
 )
 
-// dieWithParent does nothing, because not all of these kernels have such a signal.
+// dieWithParent does nothing, because not all of these systems support a parent-death signal.
 func dieWithParent(*syscall.SysProcAttr) {}
 
-// adoptOrphans does nothing: process 1 gets all orphans.
+// adoptOrphans does nothing on these systems, where process 1 adopts all orphans.
 func adoptOrphans() bool { return false }
 
-// setName does nothing: ps shows the arguments.
+// setName does nothing on these systems, where ps shows the command-line arguments instead.
 func setName(string) {}
 
-// endingSignals returns none, because these systems have no further signals that end a process.
+// endingSignals returns nil, because these systems have no additional terminating signals.
 func endingSignals() []os.Signal { return nil }
 
-// startTime returns 0, because the start of a process is not known without /proc.
+// startTime returns 0, because a process's start time is unknown without /proc.
 func startTime(int) uint64 { return 0 }
 
 // descendants reports that there is no /proc.

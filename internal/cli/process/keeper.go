@@ -14,7 +14,7 @@ import (
 	"coordd.dev/internal/cli/app"
 )
 
-// A request asks the keeper to start a command. One without a command only moves the deadline.
+// A request asks the keeper to start a command. A request without a command only updates the deadline.
 type request struct {
 	Command
 	OwnGroup bool    // the command is to lead a process group
@@ -44,10 +44,10 @@ const unreadInputLimit = time.Second
 // no longer needs, so a closed connection means that coordctl has died.
 type keeper struct {
 	job
-	parent     int // coordctl
+	parent     int // coordctl's pid
 	out        *gob.Encoder
 	signals    <-chan os.Signal
-	awaitInput func() // waits until the input of the command is written
+	awaitInput func() // waits until the command's input has been written to its pipe
 }
 
 // keep is the keeper's main loop.
@@ -57,7 +57,7 @@ func keep(conn *os.File, signals <-chan os.Signal) {
 	children := make(chan os.Signal, 1)
 	signal.Notify(children, syscall.SIGCHLD)
 	requests := make(chan request)
-	go func() { // ends with the process
+	go func() { // runs until the connection closes or the process exits
 		defer close(requests)
 		for in := gob.NewDecoder(conn); ; {
 			var r request
@@ -71,7 +71,7 @@ func keep(conn *os.File, signals <-chan os.Signal) {
 	for told := (report{PID: -1}); ; {
 		if told != k.report {
 			told = k.report
-			_ = k.out.Encode(told) // if coordctl has died, requests is closed
+			_ = k.out.Encode(told) // fails if coordctl has died, in which case requests is closed too
 		}
 		select {
 		case sig := <-signals:
@@ -83,7 +83,8 @@ func keep(conn *os.File, signals <-chan os.Signal) {
 		case <-deadline.C:
 			k.Expired = true
 			if k.PID != 0 && !k.Ended {
-				_ = k.signal(syscall.SIGKILL) // before the search for other groups, which all keepers begin now
+				// Kill the command first. The search for its other groups is slow, because all keepers start it now.
+				_ = k.signal(syscall.SIGKILL)
 			}
 			k.killJob("did not renew its lease")
 		case r, ok := <-requests:
@@ -105,7 +106,7 @@ func keep(conn *os.File, signals <-chan os.Signal) {
 	}
 }
 
-// start starts the command of r with the streams of the keeper.
+// start starts the requested command, which inherits the keeper's standard streams.
 func (k *keeper) start(r request) (err error) {
 	attr := &syscall.ProcAttr{
 		Env: r.Env, Files: []uintptr{0, 1, 2},
@@ -131,9 +132,9 @@ func (k *keeper) start(r request) (err error) {
 	if k.PID, err = syscall.ForkExec(r.Path, r.Args, attr); err != nil || r.OwnGroup {
 		return err
 	}
-	// A parent in the same session would look like a shell with job control, and ^Z would stop a job that
-	// nobody can resume. A process group leader cannot leave its session, so the keeper first joins another
-	// group.
+	// Move the keeper out of the command's session. A parent in the same session would look like a shell with
+	// job control, and ^Z would then stop a job that nobody can resume. A process group leader cannot leave
+	// its session, so the keeper first joins another group.
 	if r.Group != 0 {
 		_ = syscall.Setpgid(0, r.Group)
 	}

@@ -30,7 +30,7 @@ type Command struct {
 // LookUp finds the command before coordctl acquires anything for it.
 func LookUp(argv []string) (*Command, *app.Failure) {
 	path, err := exec.LookPath(argv[0])
-	if err != nil && !errors.Is(err, exec.ErrDot) { // it may be in the current directory, if PATH says so
+	if err != nil && !errors.Is(err, exec.ErrDot) { // allow a program in the current directory if PATH includes it
 		return nil, startFailure(argv[0], err)
 	}
 	return &Command{Path: path, Args: argv}, nil
@@ -41,19 +41,19 @@ func LookUp(argv []string) (*Command, *app.Failure) {
 type Launcher struct {
 	app      *app.App
 	terminal bool        // coordctl has a controlling terminal
-	keeper   *keeperConn // for the next command; nil if there is none yet
+	keeper   *keeperConn // the keeper for the next command; nil if none is running yet
 	witness  witness
 	deadline func() time.Time // nil unless the jobs are confined
-	scanning *sync.Mutex      // likewise
+	scanning *sync.Mutex      // nil unless the jobs are confined
 }
 
-// A keeperConn is a keeper as coordctl sees it.
+// A keeperConn is coordctl's connection to a keeper process.
 type keeperConn struct {
 	*helper
-	started uint64 // in ticks of the kernel
+	started uint64 // the keeper's start time, in clock ticks
 	out     *gob.Encoder
-	reports chan report // closed when the keeper has ended
-	ready   bool        // its first report has been read
+	reports chan report // closed when the keeper exits
+	ready   bool        // the keeper's first report has been received
 }
 
 // NewLauncher returns a launcher, which the caller must close. It starts the helpers immediately, so that
@@ -61,7 +61,7 @@ type keeperConn struct {
 func NewLauncher(a *app.App) *Launcher {
 	adoptOrphans() // in case a keeper is killed
 	l := &Launcher{app: a, terminal: hasControllingTerminal()}
-	l.keeper, _ = l.startKeeper() // Start tries again
+	l.keeper, _ = l.startKeeper() // if this fails, Start tries again
 	if l.terminal {
 		l.witness.start()
 	}
@@ -88,7 +88,8 @@ func hasControllingTerminal() bool {
 }
 
 func (l *Launcher) startKeeper() (*keeperConn, error) {
-	// A group whose leader is outside the process namespace has no id, and the command can only inherit it.
+	// If the leader of coordctl's process group is outside the PID namespace, the group has no id here. The
+	// command can then join the group only by inheriting it, so the keeper must stay in that group.
 	ownGroup := !l.terminal || syscall.Getpgrp() != 0
 	cmd := &exec.Cmd{Stdout: l.app.Stdout, Stderr: l.app.Stderr, SysProcAttr: &syscall.SysProcAttr{Setpgid: ownGroup}}
 	if !l.confines() {
@@ -99,7 +100,7 @@ func (l *Launcher) startKeeper() (*keeperConn, error) {
 		return nil, err
 	}
 	k := &keeperConn{helper: h, started: startTime(h.cmd.Process.Pid), out: gob.NewEncoder(h.conn), reports: make(chan report)}
-	go func() { // ends with the keeper
+	go func() { // runs until the keeper exits
 		defer close(k.reports)
 		for in := gob.NewDecoder(h.conn); ; {
 			var r report
@@ -151,7 +152,7 @@ func (l *Launcher) Start(cmd *Command) (*Child, *app.Failure) {
 	return c, nil
 }
 
-// send gives c its keeper, and sends the request. After an error the command has not been started.
+// send assigns a keeper to c and sends it the request. If send returns an error, the command was not started.
 func (l *Launcher) send(c *Child, r request) (err error) {
 	if c.keeper, l.keeper = l.keeper, nil; c.keeper == nil {
 		if c.keeper, err = l.startKeeper(); err != nil {
@@ -161,7 +162,8 @@ func (l *Launcher) send(c *Child, r request) (err error) {
 	if !c.keeper.ready {
 		_, c.keeper.ready = <-c.keeper.reports
 	}
-	if l.terminal { // as late as possible, because the command misses the signals before its start
+	// Reset the witness as late as possible, because the command misses any signal sent before it starts.
+	if l.terminal {
 		l.witness.reset()
 	}
 	if l.confines() {
@@ -173,7 +175,8 @@ func (l *Launcher) send(c *Child, r request) (err error) {
 	return nil
 }
 
-// startFailure returns why a command cannot be started. The exit code tells whether it exists.
+// startFailure converts an error from starting a command into a Failure. The exit code distinguishes a
+// missing command from one that cannot be run.
 func startFailure(name string, err error) *app.Failure {
 	f := &app.Failure{Action: "run " + humanize.Quote(name), Reason: "cannot be run", Code: app.ExitCannotRun}
 	var path *fs.PathError

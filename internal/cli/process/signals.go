@@ -39,8 +39,7 @@ func FlushSignals() {
 	signal.Stop(last) // waits for handlers in other threads
 }
 
-// takeSignals returns the signals for c that were sent before the call, including any that are still
-// pending.
+// takeSignals drains c and returns all signals that were sent before the call, including any that were still pending.
 func takeSignals(c <-chan os.Signal) (sent []os.Signal) {
 	FlushSignals()
 	for len(c) > 0 {

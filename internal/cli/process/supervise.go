@@ -139,16 +139,16 @@ type shutdown struct {
 	graceOver *time.Timer
 	untilKill countdown
 	killed    time.Time   // when KILL was first sent; later than untilKill if coordctl was suspended
-	nextCheck *time.Timer // fires when check is to be called
+	nextCheck *time.Timer // fires when the job's processes should be checked again
 
-	reported StopReason // the reason for which survivors were reported last
+	reported StopReason // the stop reason for which survivors were last reported
 
 	cancelledAt time.Time // when the command of a cancelled job ended
 	noticed     bool      // OnWaiting has been called
 }
 
-// checkHold stops the job if the hold is lost. After a suspension, the job may exit before the client
-// detects the loss.
+// checkHold stops the job if the hold is lost. It checks the deadline even if lost is false, because after a
+// suspension the job may exit before the client detects the loss.
 func (s *shutdown) checkHold(lost bool) {
 	if s.reason < HoldLost && (lost || s.child.Expired || s.HoldErr() != nil) {
 		s.start(HoldLost, s.lostAt())
@@ -158,15 +158,18 @@ func (s *shutdown) checkHold(lost bool) {
 // commandEnded handles the end of the command. It returns true if there is nothing else to wait for.
 func (s *shutdown) commandEnded() (over bool) {
 	c := s.child
-	if c.Adopts && c.Empty && s.Grace == nil && !c.confined { // with a grace period, a TERM that came just before a success counts too
-		if c.ExitStatus() != 0 { // a service manager may have signalled both
+	// Take a shortcut if no processes remain. It does not apply with a grace period, where a TERM that
+	// arrived just before a successful exit must be handled too.
+	if c.Adopts && c.Empty && s.Grace == nil && !c.confined {
+		if c.ExitStatus() != 0 { // a service manager may have signalled both coordctl and the command
 			c.stopping = slices.ContainsFunc(takeSignals(s.Signals), AsksToEnd) || c.stopping
 		}
 		s.checkHold(false)
 		return s.reason == NotStopped
 	}
 	if !c.confined || s.undisturbed() { // takeSignals is slow if hundreds of jobs call it at once
-		for _, sig := range takeSignals(s.Signals) { // the command may have reacted first to a signal that both received
+		// If both processes received a signal, the command may have exited before coordctl handled it.
+		for _, sig := range takeSignals(s.Signals) {
 			s.handle(sig)
 		}
 	}
@@ -185,8 +188,8 @@ func (s *shutdown) undisturbed() bool {
 	return s.reason == NotStopped && !s.child.interrupted && !s.child.stopping && !s.child.Expired
 }
 
-// awaitCancelled is like check, but for a job that a signal has cancelled. Its processes may take as long
-// as they need, because the hold is still valid.
+// awaitCancelled is like [shutdown.check], but for a job that a signal has cancelled. The job's processes may
+// take as long as they need, because the hold is still valid.
 func (s *shutdown) awaitCancelled() (gone bool) {
 	left, _ := s.child.running()
 	if len(left) == 0 && !s.child.hidden {
@@ -211,7 +214,7 @@ func (s *shutdown) start(reason StopReason, from time.Time) {
 	ran := s.child.signalAll(syscall.SIGTERM)
 	s.child.endedBefore = s.child.endedBefore || s.reason == NotStopped && !ran && !s.child.cancelled
 	s.reason, s.untilKill = reason, countdown{from, s.KillAfter}
-	s.child.signalAll(syscall.SIGCONT) // a process that is stopped, as by ^Z, cannot act on TERM
+	s.child.signalAll(syscall.SIGCONT) // a suspended process, as after ^Z, cannot act on TERM
 	s.nextCheck.Reset(exitCheckInterval)
 }
 

@@ -25,12 +25,12 @@ type Survivors struct {
 	cause     remainingCause
 }
 
-// A remainingCause is why processes still run.
+// A remainingCause is the reason why processes are still running.
 type remainingCause int
 
 const (
 	ofOtherUser  remainingCause = iota + 1 // they belong to another user
-	notKilledYet                           // KILL has had no effect yet, because they wait in the kernel
+	notKilledYet                           // KILL has had no effect yet, because they are blocked in the kernel
 	inOwnSession                           // they are daemons, which coordctl does not stop
 	stillEnding                            // a signal has cancelled the job, and they are slow to exit or ignore it
 )

@@ -11,10 +11,11 @@ import (
 // immediately. Go does not report a signal's sender, but a signal that the witness also received must have
 // been sent to the group.
 type witness struct {
-	helper *helper // nil if there is no terminal, or it could not be started
+	helper *helper // nil if there is no terminal, or the witness could not be started
 }
 
-func (w *witness) start() { w.helper, _ = startHelper(witnessName, new(exec.Cmd)) } // at worst, signals come twice
+// start starts the witness process. If that fails, the only consequence is that the command may receive a signal twice.
+func (w *witness) start() { w.helper, _ = startHelper(witnessName, new(exec.Cmd)) }
 
 func (w *witness) stop() {
 	if w.helper != nil {
@@ -23,7 +24,7 @@ func (w *witness) stop() {
 	}
 }
 
-// reset makes the witness forget all signals, and waits until it catches new ones.
+// reset makes the witness forget all signals, and waits until the witness is ready to catch new ones.
 func (w *witness) reset() {
 	if _, ok := w.ask(0); !ok {
 		w.stop()
@@ -38,7 +39,8 @@ func (w *witness) ask(sig syscall.Signal) (seen, ok bool) {
 	if w.helper == nil {
 		return false, false
 	}
-	_ = w.helper.cmd.Process.Signal(syscall.SIGCONT) // the group may have been stopped, and only coordctl continued
+	// The whole group may have been suspended, after which only coordctl was resumed.
+	_ = w.helper.cmd.Process.Signal(syscall.SIGCONT)
 	b := []byte{byte(sig)}
 	_, err := w.helper.conn.Write(b)
 	if err == nil {
@@ -47,11 +49,11 @@ func (w *witness) ask(sig syscall.Signal) (seen, ok bool) {
 	return err == nil && b[0] == 1, err == nil
 }
 
-// testify is the witness's main loop. It responds to each signal number with 1 or 0, until coordctl exits.
-// The number 0 makes it forget all signals.
+// testify is the witness's main loop, which runs until coordctl exits. For each signal number that coordctl sends, it
+// responds with 1 if it has received that signal, and 0 otherwise. The number 0 makes it forget all signals.
 func testify(conn *os.File, signals <-chan os.Signal) {
 	questions := make(chan syscall.Signal)
-	go func() { // ends with the process
+	go func() { // runs until the connection closes or the process exits
 		defer close(questions)
 		for b := make([]byte, 1); ; questions <- syscall.Signal(b[0]) {
 			if _, err := conn.Read(b); err != nil {

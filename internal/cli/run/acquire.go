@@ -43,11 +43,11 @@ func (r *runner) acquire(ctx context.Context, c *client.Client) (*client.Client,
 	return c, hold, err
 }
 
-// cancelOnSignal cancels ctx on the first termination signal. wait blocks until ctx is done, and returns
-// that signal, or nil if ctx was cancelled for another reason first.
+// cancelOnSignal cancels ctx on the first termination signal. The returned function blocks until ctx is done.
+// It then returns that signal, or nil if ctx was cancelled for another reason first.
 func (r *runner) cancelOnSignal(ctx context.Context, cancel context.CancelCauseFunc) (wait func() *app.SignalError) {
 	first := make(chan *app.SignalError, 1)
-	go func() { // ends with ctx
+	go func() { // exits when ctx is done
 		defer close(first)
 		if e := r.awaitSignal(ctx); e != nil {
 			first <- e
@@ -72,7 +72,7 @@ func (r *runner) awaitSignal(ctx context.Context) *app.SignalError {
 	}
 }
 
-// answerLimit returns how long to wait for an answer: --timeout, or d if it is not set.
+// answerLimit returns how long to wait for a response: --timeout if it is set, and d otherwise.
 func (r *runner) answerLimit(d time.Duration) time.Duration {
 	if r.answerTimeout != 0 {
 		return r.answerTimeout
@@ -84,7 +84,8 @@ func (r *runner) answerLimit(d time.Duration) time.Duration {
 // leader, it keeps retrying for as long as -w allows.
 func (r *runner) connect(ctx context.Context) (*client.Client, error) {
 	limit := r.answerLimit(dialTimeout)
-	if r.answerTimeout == 0 && r.wait > 0 { // -w limits the wait for other clients, so the cluster gets a second in any case
+	// -w is meant to limit the wait for other clients, so allow at least a second for connecting.
+	if r.answerTimeout == 0 && r.wait > 0 {
 		limit = min(limit, max(r.wait, app.QuietPeriod))
 	}
 	begin := time.Now()

@@ -26,7 +26,7 @@ type Claim struct {
 	Exposure func(token client.Token) string
 
 	words   wording
-	share   share         // how much of the object it takes
+	share   share         // how much of the object the claim takes
 	minHold time.Duration // minimum time the object stays held, even if released earlier
 	retrier *app.Retrier  // applies the error policy to Acquire; nil unless the command is long-running
 }
@@ -56,7 +56,8 @@ type inputHold interface {
 	passTo(cmd *process.Command)
 }
 
-// asHold converts the results of a client method, because a nil *client.Hold would not be a nil Hold.
+// asHold converts the results of a client method to those of an [AcquireFunc]. It returns a nil interface on
+// error, which a nil *client.Hold would not be.
 func asHold(h *client.Hold, err error) (Hold, error) {
 	if err != nil {
 		return nil, err
@@ -67,9 +68,9 @@ func asHold(h *client.Hold, err error) (Hold, error) {
 // A wording holds the parts of messages that differ between kinds. Unset fields default to the wording for
 // a lock.
 type wording struct {
-	missed   string // "not acquired"
-	question string // "who holds it"
-	freed    string // "it is free"
+	missed   string // such as "not acquired"
+	question string // such as "who holds it"
+	freed    string // such as "it will be free"
 
 	obstacle     func(holders []client.Holder) string          // why coordctl has to wait
 	status       func(d *client.Description, ahead int) string // replaces obstacle during a wait, unless it returns ""
@@ -88,7 +89,7 @@ func (w wording) obstacleText(holders []client.Holder, ahead int) string {
 	return s
 }
 
-// statusText is obstacleText for an object that the cluster has described.
+// statusText is like obstacleText, but uses the cluster's description of the object.
 func (w wording) statusText(d *client.Description, ahead int) string {
 	if w.status != nil {
 		if s := w.status(d, ahead); s != "" {
@@ -121,7 +122,7 @@ func holdersText(held string, holders []client.Holder) string {
 	return s
 }
 
-// keyText continues a sentence that names a Redis client as the holder.
+// keyText returns the clause to append to a sentence that names a Redis client as the holder.
 func keyText(h client.Holder) string {
 	switch {
 	case h.Polling:

@@ -51,7 +51,7 @@ instead, unless COMMAND handled the signal.`
 // depend on it too.
 const cronPrefix = "cron/"
 
-// cronFlags are the flags of cron, before they are checked.
+// cronFlags holds the unvalidated flags of cron.
 type cronFlags struct {
 	*Flags
 	zone, missed      string
@@ -73,7 +73,7 @@ func cronCommand(a *app.App) *cobra.Command {
 		RunE:        func(cmd *cobra.Command, args []string) error { return runCron(a, cmd, &f, args) },
 	}
 	f.Flags = NewFlags(a, cmd)
-	cmd.SetFlagErrorFunc(nil) // --next needs no dashes
+	cmd.SetFlagErrorFunc(nil) // do not report a missing "--", because --next works without one
 	registerZone(cmd, &f.zone)
 	flags := cmd.Flags()
 	flags.StringVar(&f.missed, "missed", "latest", "`RULE` for which missed ticks to run: latest or all")
@@ -113,7 +113,7 @@ func runCron(a *app.App, cmd *cobra.Command, f *cronFlags, args []string) error 
 	})
 }
 
-// check refuses wrong flags, and a wrong number of arguments.
+// check validates the flags and the number of arguments.
 func (f *cronFlags) check(cmd *cobra.Command, args []string) error {
 	switch {
 	case f.missed != "latest" && f.missed != "all":
@@ -132,7 +132,7 @@ func (f *cronFlags) check(cmd *cobra.Command, args []string) error {
 	return fail
 }
 
-// printTicks prints the next n ticks, one in each line.
+// printTicks prints the next n ticks, one per line.
 func printTicks(a *app.App, s *schedule.Schedule, n int) (err error) {
 	for tick := wallClock(); n > 0 && err == nil; n-- {
 		tick = s.Next(tick)

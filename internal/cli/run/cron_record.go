@@ -24,15 +24,15 @@ type cronRecord struct {
 	Host     string       `json:"host,omitempty"`
 	Token    client.Token `json:"token,omitempty,string"`
 
-	stored []byte // as it is in the cluster; nil if it is not there
+	stored []byte // the encoded record as stored in the cluster; nil if it has not been stored
 }
 
-// A tickState says what has become of a tick.
+// A tickState is the progress or outcome of a tick.
 type tickState string
 
 const (
-	tickNew       tickState = "new"     // no tick, but the time at which the first replica started
-	tickRunning   tickState = "running" // or interrupted, if the lock has another holder by now
+	tickNew       tickState = "new"     // no tick has run yet; Tick is when the first replica started
+	tickRunning   tickState = "running" // also means interrupted, if the lock's holder has changed since
 	tickDone      tickState = "done"
 	tickFailed    tickState = "failed"
 	tickSkipped   tickState = "skipped"
@@ -56,8 +56,8 @@ func (r cronRules) over(last cronRecord) time.Time {
 	return last.Tick
 }
 
-// next returns the record that the holder of the lock stores after last. due is false if there is nothing
-// to do before the next tick.
+// next returns the record that should replace last, which the lock's holder then stores. due is false if
+// there is nothing to do before the next tick.
 func (r cronRules) next(last cronRecord, now time.Time) (next cronRecord, due bool) {
 	switch {
 	case last.State == tickRunning && last.Attempt-last.Stops >= r.maxAttempts:
@@ -98,7 +98,8 @@ func newCronStore(c *client.Client, name string) cronStore {
 	return cronStore{client.NewMap[string, []byte](c, name, client.WithCodec(client.Raw()))}
 }
 
-// load returns the record. If there is none, the job begins with the first tick after since.
+// load returns the job's record. If there is none, load creates one, so that the job begins with the first
+// tick after since.
 func (s cronStore) load(ctx context.Context, since time.Time) (cronRecord, error) {
 	data, ok, err := s.entries.LoadContext(ctx, cronKey)
 	if err == nil && !ok {
@@ -116,8 +117,8 @@ func (s cronStore) load(ctx context.Context, since time.Time) (cronRecord, error
 	return record, nil
 }
 
-// replace stores next if the record still equals last, and returns it. Each attempt has a distinct record,
-// so a replica cannot finish a tick that another one has restarted. It is safe to retry after an error.
+// replace stores and returns next, provided that the stored record still equals last. Each attempt has a distinct
+// record, so a replica cannot finish a tick that another replica has restarted. It is safe to retry after an error.
 func (s cronStore) replace(ctx context.Context, last, next cronRecord) (_ cronRecord, err error) {
 	if next.stored, err = json.Marshal(next); err != nil {
 		return next, err
@@ -152,11 +153,12 @@ func (s cronStore) adopt(ctx context.Context, own *schedule.Schedule, last cronR
 	var stored scheduleRecord
 	switch {
 	case found && json.Unmarshal(data, &stored) == nil && stored.Schedule == own.String():
-		if stored.Since.After(started) { // by a clock that is ahead
+		if stored.Since.After(started) { // the replica that stored it has a clock that is ahead
 			return started, nil
 		}
 		return stored.Since, nil
-	case found, last.State != tickNew && !own.Last(last.Tick).Equal(last.Tick): // release 0.2.0 stores no schedule
+	// The schedule has changed. Release 0.2.0 stores no schedule, so also check whether the last tick fits this one.
+	case found, last.State != tickNew && !own.Last(last.Tick).Equal(last.Tick):
 		since = started.UTC().Truncate(time.Second)
 	}
 	if data, err = json.Marshal(scheduleRecord{own.String(), since}); err != nil {

@@ -25,26 +25,27 @@ import (
 //  2. It reads the record. If that says "running", the previous holder was interrupted.
 //  3. It stores "running", runs the command, stores how that ended, and releases the lock.
 //
-// One once per tick would not work, because it cannot distinguish an interrupted tick from a missed one, or
-// a missed tick from one that predates the job.
+// A separate once object per tick would not work, because a replica could not distinguish an interrupted tick
+// from a missed one, or a missed tick from one that predates the job.
 type cronReplica struct {
 	*runner
 	rules  cronRules
 	client *client.Client // nil until the cluster has answered
 	store  cronStore
 
-	// The lock needs its own permission, so reading the record does not establish the call for the lock.
+	// The lock has its own retrier because it needs its own permission. Reading the record successfully
+	// therefore does not show that the cluster will accept the call for the lock.
 	retrier, lockRetrier app.Retrier
 	logLimit             retry.LogLimit
 
 	started  time.Time
 	adopted  bool      // rules.since is known
-	checked  time.Time // when it started, or last found that no tick is due
+	checked  time.Time // when the replica started, or last found that no tick was due
 	trouble  string    // the last reported reason why the replica is blocked, or ""
-	stopping bool      // a signal has come
+	stopping bool      // a termination signal has arrived
 }
 
-// cronRetryPause is the time after a failed call to the cluster.
+// cronRetryPause is the backoff after a failed call to the cluster.
 const cronRetryPause = time.Second
 
 // run runs the replica until it receives a signal or encounters a permanent error.
@@ -139,7 +140,7 @@ func (r *cronReplica) awaitTick(ctx context.Context) error {
 			r.reportf("the last tick, %s, is %s ahead of the local clock, so the job will not run before then. Check this host's clock. If another host's clock was wrong, reset the job with: %sdelete map %s",
 				s.Format(last.Tick), humanize.Duration(ahead), r.CommandPrefix(), shell.Operand(r.claim.Name))
 		}
-		// Timers notice neither that the clock is set nor that the machine is suspended.
+		// Sleep in short steps, because timers do not account for clock adjustments or a suspended machine.
 		for tick := s.Next(now); s.Next(now).Equal(tick); now = wallClock() {
 			if err := app.Sleep(ctx, min(tick.Sub(now), process.SuspendCheckInterval)); err != nil {
 				return err
@@ -167,8 +168,8 @@ func (r *cronReplica) load(ctx context.Context) (cronRecord, error) {
 	return last, err
 }
 
-// advance stores and returns the next record, or returns a zero one if nothing is due. The caller holds the
-// lock.
+// advance stores and returns the next record. It returns the zero record if nothing is due. The caller must
+// hold the lock.
 func (r *cronReplica) advance(ctx context.Context, token client.Token) (cronRecord, error) {
 	last, err := r.load(ctx)
 	if err != nil {
@@ -179,7 +180,7 @@ func (r *cronReplica) advance(ctx context.Context, token client.Token) (cronReco
 		return cronRecord{}, nil
 	}
 	next.Token = token
-	next.Host, _ = os.Hostname() // it is only shown to people
+	next.Host, _ = os.Hostname() // the host name is only informational
 	if next, err = r.store.replace(ctx, last, next); err == nil {
 		r.reportStep(last, next)
 	}
@@ -205,7 +206,7 @@ func (r *cronReplica) reportStep(last, next cronRecord) {
 	}
 }
 
-// runTick runs the command and stores how it ended. If it is interrupted, the record stays "running".
+// runTick runs the command and stores its outcome. If the command is interrupted, the record stays "running".
 func (r *cronReplica) runTick(ctx context.Context, hold *client.Hold, running cronRecord) error {
 	tick := r.rules.schedule.Format(running.Tick)
 	defer func(job string) { r.subject = job }(r.subject)
@@ -239,16 +240,17 @@ func (r *cronReplica) runTick(ctx context.Context, hold *client.Hold, running cr
 	return nil
 }
 
-// giveBack leaves a tick to the next replica, because this one stops. The attempt does not count.
+// giveBack leaves a tick to the next replica, because this replica is shutting down. The attempt does not
+// count against --max-attempts.
 func (r *cronReplica) giveBack(ctx context.Context, running cronRecord) {
 	ctx, cancel := context.WithTimeout(ctx, r.answerLimit(releaseTimeout))
 	defer cancel()
 	stopped := running
 	stopped.Stops++
-	_, _ = r.store.replace(ctx, running, stopped) // without an answer, it is as if the replica had died
+	_, _ = r.store.replace(ctx, running, stopped) // if this fails, the attempt counts as if the replica had crashed
 }
 
-// tickOutcome returns what the results of runCommand mean for a tick.
+// tickOutcome converts the results of runCommand into a tick's state and exit code.
 func tickOutcome(c *process.Child, err error) (state tickState, code int) {
 	exit, exited := errors.AsType[app.ExitCode](err)
 	killed := exited && slices.Contains([]syscall.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGKILL, syscall.SIGTERM}, c.KilledBy())
@@ -305,7 +307,7 @@ func (r *cronReplica) untilSignal(ctx context.Context, grace time.Duration, f fu
 	return <-done
 }
 
-// fatal returns the failure for an error that ends the replica.
+// fatal converts a permanent error into the failure with which the replica exits.
 func (r *cronReplica) fatal(err error) *app.Failure {
 	if fail, ok := errors.AsType[*app.Failure](err); ok {
 		return fail

@@ -65,7 +65,7 @@ changes, or if the cluster is unreachable for more than a second.
 	return cmd
 }
 
-// processName returns the default value of a leader.
+// processName returns this process's host name and pid, which are the default for --value.
 func processName() string {
 	host, err := os.Hostname()
 	if err != nil {
@@ -74,7 +74,7 @@ func processName() string {
 	return fmt.Sprintf("%s pid %d", host, os.Getpid())
 }
 
-// electionClaim returns the claim of a candidate.
+// electionClaim returns a Claim that campaigns in an election.
 func electionClaim(name, value string, priority int) Claim {
 	return Claim{
 		Kind: client.KindElection, Name: name, retrier: new(app.Retrier),

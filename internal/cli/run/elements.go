@@ -48,7 +48,7 @@ func ForElements(ctx context.Context, a *app.App, o *Options, source ElementSour
 // errDrained is returned when the channel will deliver no more elements.
 var errDrained = errors.New("the channel is closed, and all of its elements have been acknowledged")
 
-// An elementHold is an element that a command works on. Unlock gives it back without counting the attempt.
+// An elementHold is an element that a command is processing. Unlock requeues it without counting the attempt.
 type elementHold struct {
 	*client.Delivery[[]byte]
 	rejection app.RejectionFile
@@ -56,7 +56,7 @@ type elementHold struct {
 
 func (h elementHold) Unlock(ctx context.Context) error { return h.Requeue(ctx) }
 
-// passTo puts the element into the standard input and, if possible, the environment of the command.
+// passTo passes the element to the command on standard input and, if possible, in the environment.
 func (h elementHold) passTo(cmd *process.Command) {
 	cmd.Input, cmd.HasInput = h.Value, true
 	cmd.Env = append(cmd.Env, envAttempt+"="+strconv.Itoa(h.Attempt), h.rejection.Env())
@@ -69,11 +69,11 @@ func (h elementHold) passTo(cmd *process.Command) {
 	}
 }
 
-// An elementWorker runs the command for one element after the other, and deals with its failures.
+// An elementWorker runs the command for one element at a time, and handles the command's failures.
 type elementWorker struct {
 	*runner
 	source       ElementSource
-	policyStored bool // the channel has got the policy of source
+	policyStored bool // source.Policy has been stored in the channel
 	capacity     Capacity
 	backoff      retry.WorkerBackoff
 	backoffLog   retry.LogLimit
@@ -83,7 +83,7 @@ type elementWorker struct {
 // run runs the command for one element. With --follow it does so until the channel is closed and empty.
 func (w *elementWorker) run(ctx context.Context, cmd *process.Command) error {
 	var c *client.Client
-	var hold Hold // what to give back at the end
+	var hold Hold // an unprocessed element to requeue on return, or nil
 	defer func() {
 		if c != nil {
 			w.release(ctx, c, hold)
@@ -101,7 +101,8 @@ func (w *elementWorker) run(ctx context.Context, cmd *process.Command) error {
 		case err != nil || !ok:
 			return err
 		}
-		// The channel may not have existed before. After a transient error, the next receive tries again.
+		// Store the policy now, in case the channel did not exist before this receive. After a transient
+		// error, the next receive tries again.
 		if err := w.storePolicy(ctx, c); err != nil && (!w.source.Follow || !w.retrier.Survives(err)) {
 			return err
 		}
@@ -128,7 +129,8 @@ func (w *elementWorker) channel(c *client.Client) *client.Chan[[]byte] {
 	return client.NewChan[[]byte](c, w.claim.Name, w.capacity.Current(), client.WithCodec(w.source.Codec), client.WithPriority(priority))
 }
 
-// storePolicy stores the retry policy of the command line, unless that is done or there is no channel yet.
+// storePolicy stores the retry policy from the command line in the channel. It does nothing if the policy is
+// already stored or the channel does not exist yet.
 func (w *elementWorker) storePolicy(ctx context.Context, c *client.Client) error {
 	if w.source.Policy == nil || w.policyStored {
 		return nil

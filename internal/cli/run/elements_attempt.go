@@ -14,8 +14,8 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// process runs the command for an element, and acknowledges the element or gives it back. If goOn is false,
-// coordctl ends with err.
+// process runs the command for an element, and then acknowledges the element or returns it to the channel. If
+// goOn is false, coordctl exits with err.
 func (w *elementWorker) process(ctx context.Context, c *client.Client, element elementHold, cmd *process.Command) (goOn bool, err error) {
 	child, err := w.runCommand(c, element, cmd)
 	rejection := element.rejection.Take()
@@ -30,7 +30,7 @@ func (w *elementWorker) process(ctx context.Context, c *client.Client, element e
 	case stopping:
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.answerLimit(releaseTimeout))
 		defer cancel()
-		_ = element.Requeue(ctx) // without an answer, the lease gives the element back
+		_ = element.Requeue(ctx) // if this fails, the element is redelivered when the lease expires
 		return false, err
 	}
 	reason := w.failureReason(child, err)
@@ -44,7 +44,9 @@ func (w *elementWorker) process(ctx context.Context, c *client.Client, element e
 	}
 	dead, policy := w.giveBack(ctx, c, element, reason)
 	limited := dead || policy.MaxAttempts > 0 || policy.Backoff > 0
-	goOn = goOn && child != nil && (exited || limited) // without a policy, a job that hangs would take --max-run again and again
+	// After a timeout, continue only if a retry policy applies. Otherwise an element that makes the command
+	// hang would be retried endlessly, and take --max-run each time.
+	goOn = goOn && child != nil && (exited || limited)
 	if goOn || dead {
 		w.warnf("%s: %s %s", w.title(), reason, attemptText(element.Attempt, dead, policy))
 	}
@@ -64,15 +66,16 @@ func (w *elementWorker) survive(ctx context.Context, follow bool, element elemen
 		return follow, err
 	}
 	w.warnf("%s; continuing", err)
-	if isRevoked(element.Err()) { // the cluster waits for the element, and would otherwise end the session
+	// The cluster is waiting for a revoked element to be returned, and would otherwise end the session.
+	if isRevoked(element.Err()) {
 		ctx, cancel := context.WithTimeout(ctx, w.answerLimit(releaseTimeout))
 		defer cancel()
-		_ = element.Nack(ctx) // returns the loss that was just reported
+		_ = element.Nack(ctx) // the error is the loss that was just reported
 	}
 	return true, nil
 }
 
-// failureReason says how the command ended. err comes from runCommand.
+// failureReason describes how the command ended. err is the error from runCommand.
 func (r *runner) failureReason(c *process.Child, err error) string {
 	name := humanize.Quote(r.argv[0])
 	exit, exited := errors.AsType[app.ExitCode](err)
@@ -110,7 +113,8 @@ func (w *elementWorker) reject(ctx context.Context, element elementHold, reason 
 func (w *elementWorker) giveBack(ctx context.Context, c *client.Client, element elementHold, reason string) (dead bool, p client.RetryPolicy) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.answerLimit(releaseTimeout))
 	defer cancel()
-	dead, err := element.Fail(ctx, errors.New(reason)) // after an error, as from an old cluster, it returns without the reason
+	// If Fail returns an error, as it does on an old cluster, the element is still given back, but without the reason.
+	dead, err := element.Fail(ctx, errors.New(reason))
 	if w.source.Policy != nil {
 		p = *w.source.Policy
 	}
@@ -123,7 +127,7 @@ func (w *elementWorker) giveBack(ctx context.Context, c *client.Client, element 
 	return dead, p
 }
 
-// attemptText says which attempt has failed, and what becomes of the element.
+// attemptText describes which attempt failed, and what happens to the element next.
 func attemptText(attempt int, dead bool, p client.RetryPolicy) string {
 	s := "on attempt " + strconv.Itoa(attempt)
 	if p.MaxAttempts >= attempt {

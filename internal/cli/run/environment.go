@@ -11,7 +11,7 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// Environment variables of the command.
+// Environment variables that coordctl sets for the command.
 const (
 	envToken   = "COORD_FENCING_TOKEN"
 	envName    = "COORD_LOCK_NAME"
@@ -22,7 +22,7 @@ const (
 	envAttempt = "COORD_ATTEMPT"
 	envSlot    = "COORD_SLOT"
 
-	// An inner coordctl passes these on, because its command still works for the shard.
+	// A nested coordctl passes these variables on, because its command is still working on the same shard.
 	envShard      = "COORD_SHARD"
 	envShardCount = "COORD_SHARD_COUNT"
 
@@ -53,8 +53,8 @@ func childEnv(environ []string, held ancestor, token client.Token, session clien
 		envLineage+"="+ancestors.with(held).String())
 }
 
-// lookUpCluster fetches the cluster ID for claims that have no hold ID to take it from. That costs a
-// connection, so it is skipped unless --endpoints, which nested commands do not inherit, is set.
+// lookUpCluster fetches the cluster ID if the claim has no hold ID from which to derive it. The lookup costs
+// a connection, so it is done only if --endpoints is set, because nested commands do not inherit that flag.
 func (r *runner) lookUpCluster(ctx context.Context) {
 	if r.Endpoints != "" && len(r.argv) > 0 && !slices.Contains(lineageKinds(), r.claim.Kind) {
 		r.clusterID = r.FetchClusterID(ctx)

@@ -48,7 +48,7 @@ Exit codes: that of COMMAND (0 if omitted), 128+n if signal n terminated it, or:
 
 With --set or --adjust: 0 success, 3 limiter not found, 5 rejected by the cluster.`
 
-// storedBurst is the burst of a handle that uses the stored settings.
+// storedBurst is a special burst value that makes a limiter handle use the settings stored in the cluster.
 const storedBurst = -1
 
 // limitFlags are the flags of limit.
@@ -103,14 +103,14 @@ func limitCommand(a *app.App) *cobra.Command {
 	return cmd
 }
 
-// A tokenRequest names a limiter with its settings, and a number of its tokens.
+// A tokenRequest holds a limiter's name and settings, and the number of tokens to take.
 type tokenRequest struct {
 	name          string
 	rate          tokenRate
 	burst, weight int64
 }
 
-// request returns the tokens and the settings that the flags ask for, without the name.
+// request builds a tokenRequest from the flags. The caller must fill in the name.
 func (f *limitFlags) request(cmd *cobra.Command) (tokenRequest, error) {
 	t := tokenRequest{weight: f.weight, rate: f.rate, burst: f.burst}
 	switch hasRate := cmd.Flags().Changed("rate"); {
@@ -218,7 +218,7 @@ func (t tokenRequest) explainRefusal(ctx context.Context, c *client.Client, caus
 		f.Reason = "not acquired: " + tokensText(d, d.Waiting)
 	case mismatch:
 		stored := humanize.Rate(float64(d.Rate))
-		if stored == t.rate.String() && tokenRate(d.Rate) != t.rate { // they differ in the last digit
+		if stored == t.rate.String() && tokenRate(d.Rate) != t.rate { // the rates differ, but would be printed identically
 			stored = fmt.Sprintf("%v/s", float64(d.Rate))
 		}
 		f.Reason = fmt.Sprintf("the limiter already exists with --rate %s --burst %d", stored, d.Burst)

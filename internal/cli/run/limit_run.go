@@ -31,14 +31,16 @@ func runWithTokens(ctx context.Context, a *app.App, o *Options, t tokenRequest) 
 	}
 	r := &runner{App: a, Options: o, targets: targets}
 	r.claim = r.tokenClaim(t)
-	a.Log() // so that the last message cannot block either
+	a.Log() // makes standard error non-blocking, even for the final error message
 	defer r.catchSignals(ctx)()
 	if cmd != nil {
 		r.launcher = process.NewLauncher(a)
 		defer r.launcher.Close()
 	}
 	c, _, err := r.acquire(ctx, nil)
-	if c != nil { // a slow cluster must not delay the start, or several commands could start together
+	// Close the session in the background. If a slow cluster delayed the command's start, several commands
+	// could start together and exceed the rate.
+	if c != nil {
 		var closing sync.WaitGroup
 		closing.Go(func() { r.release(ctx, c, nil) })
 		defer closing.Wait()
@@ -49,7 +51,7 @@ func runWithTokens(ctx context.Context, a *app.App, o *Options, t tokenRequest) 
 	return r.runWithoutHold(cmd)
 }
 
-// tokenClaim returns the claim of tokens. Nothing is held afterwards, so its hold is nil.
+// tokenClaim returns a Claim that takes tokens from a limiter. Tokens are not held, so its Acquire returns a nil Hold.
 func (r *runner) tokenClaim(t tokenRequest) Claim {
 	return Claim{
 		Kind: client.KindLimiter, Name: t.name, share: share{count: t.weight},
@@ -68,7 +70,7 @@ func (r *runner) takeTokens(ctx context.Context, c *client.Client, t tokenReques
 	var err error
 	if r.nonblock {
 		err = limiter.AllowContext(ctx, n)
-	} else { // unlike WaitN, Select waits to learn whether a cancelled call has got its tokens
+	} else { // unlike WaitN, Select waits to learn whether a cancelled call was granted its tokens
 		tokens := limiter.OnWait(n)
 		if _, err = client.Select(ctx, tokens); err == nil {
 			err = tokens.Err
@@ -82,7 +84,7 @@ func (r *runner) takeTokens(ctx context.Context, c *client.Client, t tokenReques
 	return t.explainRefusal(ctx, c, err, r.refusal(err, ""))
 }
 
-// runWithoutHold runs a command that only --max-run and --grace stop.
+// runWithoutHold runs a command that has no hold to lose, so only --max-run and --grace can make coordctl stop it.
 func (r *runner) runWithoutHold(cmd *process.Command) error {
 	cmd.Env = slices.Concat(r.Environ, r.clusterEnv(""))
 	child, fail := r.launcher.Start(cmd)
@@ -108,7 +110,7 @@ func (r *runner) runWithoutHold(cmd *process.Command) error {
 	return nil
 }
 
-// tokensText returns the state of a limiter for a caller that has waiters ahead of it.
+// tokensText describes a limiter's state, and how many waiters are ahead of the caller.
 func tokensText(d *client.Description, ahead int) string {
 	s := humanize.Bucket(float64(d.Rate), int64(d.Burst), d.Tokens)
 	if ahead > 0 {
@@ -117,7 +119,8 @@ func tokensText(d *client.Description, ahead int) string {
 	return s
 }
 
-// tokenWaitText returns how long the waiter at a place of the queue has yet to wait, or "" if that is unknown.
+// tokenWaitText describes the remaining wait for the waiter at index place in the queue. It returns "" if
+// that is unknown.
 func tokenWaitText(d *client.Description, place int) string {
 	if d.Rate <= 0 || place >= len(d.Waiters) || d.Waiting > len(d.Waiters) {
 		return ""

@@ -20,8 +20,9 @@ import (
 //
 //   - With the ids, the cluster finds deadlocks between nested runs. Another cluster ignores ids that
 //     are not its own.
-//   - With the names, coordctl refuses a run that would wait for its own ancestor. Before that it asks
-//     the cluster whether the ancestor still holds, because a daemon keeps the variable after its coordctl has ended.
+//   - With the names, coordctl refuses a run that would wait for its own ancestor. It first asks the
+//     cluster whether the ancestor's hold still exists, because a daemon keeps the variable after the coordctl
+//     that started it has exited.
 //
 // The text is a list of entries with spaces between them:
 //
@@ -39,11 +40,11 @@ type ancestor struct {
 	id client.HoldID // "" if it is not known
 }
 
-// A share is how much of an object a hold takes. The zero value is all of it.
+// A share specifies how much of an object a hold takes. The zero value means the whole object.
 type share struct {
-	shared bool  // it is a shared lock
+	shared bool  // the hold is a shared lock
 	count  int64 // permits of a semaphore, or tokens of a limiter
-	limit  int64 // of that semaphore; a lineage does not have it
+	limit  int64 // the semaphore's limit; not recorded in a lineage
 }
 
 // lineageKinds returns the kinds that can appear in a lineage. Nobody can wait for a holder of the other
@@ -119,7 +120,7 @@ func (l lineage) String() string {
 	return strings.Join(entries, " ")
 }
 
-// with returns a copy of l with c at its end. It returns l if a lineage cannot have the kind of c.
+// with returns a copy of l with c appended. It returns l unchanged if c's kind cannot appear in a lineage.
 func (l lineage) with(c ancestor) lineage {
 	if !slices.Contains(lineageKinds(), c.kind) {
 		return l
@@ -138,7 +139,7 @@ func (l lineage) ids() []client.HoldID {
 	return ids
 }
 
-// withoutIDs returns the ancestors about which the cluster cannot be asked.
+// withoutIDs returns the ancestors that have no hold ID, and therefore cannot be verified with the cluster.
 func (l lineage) withoutIDs() lineage {
 	return slices.DeleteFunc(slices.Clone(l), func(c ancestor) bool { return c.id != "" })
 }
@@ -156,7 +157,7 @@ func (r *runner) checkAncestors(ctx context.Context, c *client.Client) error {
 		switch holds, known := a.stillHolds(ctx, c); {
 		case holds:
 			possible, certain = append(possible, a), append(certain, a)
-		case !known: // the cluster's search for deadlocks decides
+		case !known: // leave the decision to the cluster's deadlock detection
 			possible = append(possible, a)
 		}
 	}
@@ -176,7 +177,7 @@ func (r *runner) checkNesting(possible, certain lineage) error {
 	return nil
 }
 
-// stillHolds asks the cluster about an ancestor. known is false if the cluster does not tell.
+// stillHolds asks the cluster whether the ancestor's hold still exists. known is false if that could not be determined.
 func (a ancestor) stillHolds(ctx context.Context, c *client.Client) (holds, known bool) {
 	if a.id == "" {
 		return true, true
@@ -191,9 +192,9 @@ func (a ancestor) stillHolds(ctx context.Context, c *client.Client) (holds, know
 	return holds, holds || !d.MoreHolders
 }
 
-// conflict returns why a run that wants c would wait for its own ancestor, or "" if it would not. It
-// only reports what is certain. Two shared locks can be held together, although a writer that queues
-// between them would block the second.
+// conflict returns why a run that wants c would wait for its own ancestor, or "" if it would not. It reports
+// only definite conflicts. For example, it allows two shared holds on a lock, even though a writer that
+// queued between them would block the second.
 func (l lineage) conflict(c ancestor) string {
 	mine := int64(0)
 	for _, held := range l {

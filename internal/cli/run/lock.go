@@ -50,7 +50,7 @@ func lockCommand(a *app.App) *cobra.Command {
 	return cmd
 }
 
-// lockClaim returns the claim of a lock.
+// lockClaim returns a Claim that acquires a lock.
 func lockClaim(name string, shared, nonblock bool, minHold time.Duration) Claim {
 	return Claim{
 		Kind: client.KindLock, Name: name, share: share{shared: shared}, minHold: minHold,

@@ -35,7 +35,8 @@ func observeCommand(a *app.App, cmd *cobra.Command, args []string, follow follow
 	return o.run(cmd.Context(), follow)
 }
 
-// refuseRunFlags returns a failure if a flag is set that needs a command. mode is the flag that runs none.
+// refuseRunFlags returns a failure if the user set a flag that applies only when running a command. mode is
+// the flag that selects a mode without a command, such as --observe.
 func refuseRunFlags(cmd *cobra.Command, mode string) error {
 	for _, name := range []string{"value", "priority", "wait", "conflict-exit-code", "ttl", "kill-after", "max-run", "grace"} {
 		if cmd.Flags().Changed(name) {
@@ -45,7 +46,8 @@ func refuseRunFlags(cmd *cobra.Command, mode string) error {
 	return nil
 }
 
-// plainFlagErrors makes a wrong flag a plainUsageError if the command line has one of the flags in modes.
+// plainFlagErrors makes cmd report flag errors with plainUsageError if the command line contains one of the
+// flags in modes.
 func plainFlagErrors(a *app.App, cmd *cobra.Command, modes ...string) {
 	onFlagError := cmd.FlagErrorFunc()
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
@@ -58,7 +60,8 @@ func plainFlagErrors(a *app.App, cmd *cobra.Command, modes ...string) {
 	})
 }
 
-// plainUsageError is app.UsageError for a mode such as --observe, which runs no command.
+// plainUsageError is like app.UsageError, but always uses the ordinary exit code for usage errors. It is for
+// modes such as --observe, which run no command.
 func plainUsageError(cmd *cobra.Command, reason string) *app.Failure {
 	return app.WithUsageCode(app.UsageError(cmd, reason))
 }
@@ -66,22 +69,22 @@ func plainUsageError(cmd *cobra.Command, reason string) *app.Failure {
 // An observer implements --observe.
 type observer struct {
 	*app.App
-	verb    string // elect or shards
+	verb    string // the subcommand: "elect" or "shards"
 	name    string
 	targets []string
 }
 
-// A followFunc prints the states of an object until ctx ends.
+// A followFunc prints each new state of an object until ctx is done.
 type followFunc func(o *observer, ctx context.Context) error
 
-// run lets follow print until a signal comes or nobody reads stdout any more.
+// run calls follow, and cancels it when a signal arrives or the reader of stdout goes away.
 func (o *observer) run(ctx context.Context, follow followFunc) error {
 	targets, err := o.Targets()
 	if err != nil {
 		return err
 	}
 	o.targets = targets
-	o.Log() // catches SIGPIPE, so that the session is closed if stdout is
+	o.Log() // catches SIGPIPE, so that coordctl still closes its session if stdout is closed
 	return o.Interruptible(ctx, func(ctx context.Context) error {
 		return o.UntilReaderGone(ctx, func(ctx context.Context) error { return follow(o, ctx) })
 	}, syscall.SIGQUIT)
@@ -162,7 +165,7 @@ func (o *observer) leaderText(l client.Leader) string {
 	}
 	if o.Output == app.FormatJSON {
 		b, err := json.Marshal(v)
-		if err != nil { // strings and a number always marshal
+		if err != nil { // marshalling strings and a number cannot fail
 			panic(err)
 		}
 		return string(b)

@@ -29,7 +29,7 @@ With --every, COMMAND runs once per scheduled time (a tick), and {tick} in NAME 
 replaced with the most recent tick. "coordctl once" does not wait for the next tick, so
 start it from a crontab or a timer, or use coordctl cron instead.`
 
-// onceFlags are the flags of once, before they are checked.
+// onceFlags holds the unvalidated flags of once.
 type onceFlags struct {
 	*Flags
 	every, zone     string
@@ -75,14 +75,14 @@ func onceCommand(a *app.App) *cobra.Command {
 	return cmd
 }
 
-// A onceJob is the once under which a command runs.
+// A onceJob describes the once object under which a command runs.
 type onceJob struct {
 	name    string
 	keep    time.Duration // 0 means forever
 	startBy time.Time     // after this time the cluster may have forgotten that the tick is done; zero without a schedule
 }
 
-// claim returns the claim of the right to run the job.
+// claim returns a Claim that acquires the right to run the job.
 func (j *onceJob) claim(nonblock bool) Claim {
 	return Claim{
 		Kind: client.KindOnce, Name: j.name,
@@ -91,7 +91,8 @@ func (j *onceJob) claim(nonblock bool) Claim {
 	}
 }
 
-// applySchedule puts the tick for now into the job and the command, if there is a schedule.
+// applySchedule determines the tick for the time now, and substitutes it into the job's name and the command
+// line. Without a schedule, it only validates the flags.
 func (f *onceFlags) applySchedule(cmd *cobra.Command, o *Options, job *onceJob, now time.Time) error {
 	if err := f.check(cmd, job.name); err != nil || !cmd.Flags().Changed("every") {
 		return err
@@ -102,7 +103,7 @@ func (f *onceFlags) applySchedule(cmd *cobra.Command, o *Options, job *onceJob, 
 	}
 	tick := s.Current(now, time.Duration(f.tolerance))
 	gap := s.LongestGap(tick)
-	// Another host may complete the tick this long before its time on the clock of this one.
+	// lead is how early another host might complete the tick, as measured by this host's clock.
 	lead := time.Duration(f.tolerance) + maxClockDifference
 	least := (gap + lead + time.Minute - 1).Truncate(time.Minute)
 	if job.keep == 0 {
@@ -121,7 +122,7 @@ func (f *onceFlags) applySchedule(cmd *cobra.Command, o *Options, job *onceJob, 
 	return nil
 }
 
-// check refuses flags that do not fit NAME or each other.
+// check rejects flags that are inconsistent with NAME or with each other.
 func (f *onceFlags) check(cmd *cobra.Command, name string) error {
 	given := cmd.Flags().Changed
 	switch hasTick := strings.Contains(name, tickPlaceholder); {

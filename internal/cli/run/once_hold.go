@@ -26,30 +26,32 @@ type onceHold struct {
 	token   client.Token
 	session client.SessionID
 
-	outcome  chan error         // what the function is to return
-	abandon  context.CancelFunc // ends the call
-	returned chan error         // the result of the call; closed afterwards
+	outcome  chan error         // delivers the value that the blocked function should return
+	abandon  context.CancelFunc // cancels the DoContext or TryDoContext call
+	returned chan error         // delivers that call's result, and is then closed
 }
 
-// request waits until this process may run the command. It returns errOnceDone if there is no need to.
+// request waits until this process may run the command. It returns errOnceDone if the once is already done.
 func (j *onceJob) request(ctx context.Context, c *client.Client, nonblock bool) (Hold, error) {
 	once := c.Once(j.name, client.WithKeep(j.keep))
 	do := once.DoContext
 	if nonblock {
 		do = once.TryDoContext
 	}
-	call, cancel := context.WithCancelCause(context.WithoutCancel(ctx)) // ctx ends with the wait
+	call, cancel := context.WithCancelCause(context.WithoutCancel(ctx)) // ctx covers only the wait, not the hold
 	h := &onceHold{client: c, outcome: make(chan error, 1), abandon: func() { cancel(nil) }, returned: make(chan error, 1)}
 	granted := make(chan struct{})
-	go func() { // ends with the outcome and the answer to it, or with abandon
+	go func() { // exits when the cluster responds to the outcome, or when h.abandon is called
 		defer close(h.returned)
 		defer h.abandon()
-		// Without any deadline, TryDoContext would give the cluster a second instead of --timeout.
+		// Set a distant deadline. Without one, TryDoContext would wait only a second for the cluster, instead
+		// of --timeout.
 		call, stop := context.WithTimeout(call, core.MaxKeep)
 		defer stop()
 		h.returned <- do(call, func(ctx context.Context, token client.Token) error {
 			if h.ctx != nil {
-				return nil // the command has succeeded, but the session ended before the cluster knew it
+				// This is a second call: the command succeeded, but the session ended before the cluster recorded that.
+				return nil
 			}
 			h.ctx, h.token, h.session = ctx, token, c.Session().ID
 			close(granted)
@@ -63,7 +65,7 @@ func (j *onceJob) request(ctx context.Context, c *client.Client, nonblock bool) 
 	case err = <-h.returned:
 	case <-ctx.Done():
 		cancel(context.Cause(ctx))
-		h.outcome <- context.Cause(ctx) // in case the grant comes at the same time
+		h.outcome <- context.Cause(ctx) // unblocks the function if the grant races with the cancellation
 		err = <-h.returned
 	}
 	if err == nil {
@@ -83,7 +85,7 @@ func (h *onceHold) Err() error {
 		if s := h.client.Session(); s.ID == h.session && time.Now().Before(s.Deadline) {
 			return nil
 		}
-		_ = app.Sleep(h.ctx, lossCheckInterval) // until the client has noticed it too
+		_ = app.Sleep(h.ctx, lossCheckInterval) // wait for the client to detect the loss too
 	}
 	return context.Cause(h.ctx)
 }

@@ -17,19 +17,19 @@ const defaultTTL = 10 * time.Second
 
 // Options is the validated command line, as returned by [Flags.Parse].
 type Options struct {
-	verb          string // the command of coordctl, for messages
+	verb          string // the coordctl subcommand, for use in messages
 	argv          []string
-	env           []string // further variables for the command
+	env           []string // additional environment variables for the command
 	quiet         bool     // do not report a wait
 	confined      bool     // several commands run side by side, each with its own launcher
 	nonblock      bool
-	wait          time.Duration // 0: without limit
+	wait          time.Duration // 0 means no limit
 	conflictCode  int           // exit code if the claim is not acquired
 	ttl           time.Duration
-	killAfter     time.Duration  // from TERM to KILL
-	maxRun        time.Duration  // 0: without limit
-	grace         *time.Duration // after TERM; nil: TERM is passed on
-	answerTimeout time.Duration  // --timeout; 0: it is not set, and each call has its own limit
+	killAfter     time.Duration  // the delay between TERM and KILL
+	maxRun        time.Duration  // 0 means no limit
+	grace         *time.Duration // how long to delay a received TERM; nil forwards it immediately
+	answerTimeout time.Duration  // --timeout; if 0, each call uses its own default
 }
 
 // Flags holds the unvalidated flags of a subcommand that runs a command. Their names match those of

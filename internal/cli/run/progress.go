@@ -23,7 +23,7 @@ type waitProgress struct {
 	giveUp context.CancelCauseFunc
 	cancel context.CancelFunc
 	done   chan struct{}
-	status string // at the end of -w; may be read once done is closed
+	status string // the object's status when -w expired; safe to read once done is closed
 }
 
 func (r *runner) reportProgress(ctx context.Context, giveUp context.CancelCauseFunc, c *client.Client) *waitProgress {
@@ -47,7 +47,7 @@ func (p *waitProgress) run(ctx context.Context) {
 	waiting := ctx
 	if p.wait > 0 {
 		var cancel context.CancelFunc
-		waiting, cancel = context.WithTimeout(ctx, p.wait) // ends when limit fires
+		waiting, cancel = context.WithTimeout(ctx, p.wait) // expires at the same time as the limit timer
 		defer cancel()
 	}
 	next := app.NewTimer(app.QuietPeriod)
@@ -60,7 +60,7 @@ func (p *waitProgress) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 		case <-limit.C:
-			p.status, _ = p.fetchStatus(ctx) // without a status, confirmConflict finds the cause
+			p.status, _ = p.fetchStatus(ctx) // if the status is empty, confirmConflict determines why the wait failed
 			p.giveUp(errWaitOver)
 		case <-next.C:
 			status, err := p.fetchStatus(waiting)
@@ -90,7 +90,7 @@ func (p *waitProgress) print(line app.StatusLine, status string, first bool) {
 		p.warnf("%s: %s%s", action, status, hint)
 		return
 	}
-	if first && hint != "" { // the status line would truncate it
+	if first && hint != "" { // print the hint separately, because the status line would truncate it
 		p.warnf("%s", strings.TrimPrefix(hint, "; "))
 	}
 	line.Show(action, status)
@@ -104,9 +104,9 @@ func (p *waitProgress) fetchStatus(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	ahead := d.Waiting // if coordctl does not wait yet
+	ahead := d.Waiting // correct if coordctl is not in the queue yet
 	if ahead > len(d.Waiters) {
-		ahead-- // it waits behind those that are listed
+		ahead-- // the list is truncated, so assume that coordctl is the last of the unlisted waiters
 	}
 	me := p.client.Session().ID
 	for i, w := range d.Waiters {

@@ -13,8 +13,8 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// acquireError converts an error from acquiring r.claim into a failure. status describes the holder. It
-// returns nil, errDrained and errOnceDone unchanged.
+// acquireError converts an error from acquiring r.claim into a failure. status describes the holder. The
+// values nil, errDrained and errOnceDone are returned unchanged.
 func (r *runner) acquireError(err error, status string) error {
 	if err == nil || errors.Is(err, errDrained) || errors.Is(err, errOnceDone) {
 		return err
@@ -34,7 +34,7 @@ func (r *runner) refusal(err error, status string) *app.Failure {
 	if dead, ok := errors.AsType[*client.DeadlockError](err); ok {
 		return r.failure("deadlock: "+deadlockText(dead), "acquire them in the same order everywhere", app.ExitCoordctl)
 	}
-	if errors.Is(err, errWaitOver) { // a simultaneous rejection takes precedence
+	if errors.Is(err, errWaitOver) { // a rejection that arrives just as -w expires is reported as a rejection instead
 		return r.waitFailure(cmp.Or(status, r.claim.words.unreportedText()), "", r.conflictCode)
 	}
 	reason, hint := app.Explain(err)
@@ -86,7 +86,7 @@ func deadlockText(err *client.DeadlockError) string {
 	return strings.Join(all, ", while ")
 }
 
-// refText names an object, and the line of the program that asked for it, if it is known.
+// refText formats an object's kind and name, along with the source location that requested it, if known.
 func refText(r client.Ref) string {
 	s := humanize.Kind(coordv1.Kind(r.Kind)) + " " + humanize.Quote(r.Name)
 	if r.At != "" && !app.IsOwnSite(r.At) {

@@ -67,7 +67,7 @@ func withRunner(ctx context.Context, a *app.App, o *Options, claim Claim, run fu
 	if fail != nil {
 		return fail
 	}
-	a.Log() // so that the last message cannot block either
+	a.Log() // makes standard error non-blocking, even for the final error message
 	defer r.catchSignals(ctx)()
 	if !o.confined {
 		r.launcher = process.NewLauncher(a)
@@ -109,7 +109,7 @@ func (r *runner) runCommand(c *client.Client, hold Hold, cmd *process.Command) (
 	return child, r.awaitCommand(r.supervisor(hold), hold, child)
 }
 
-// startCommand starts the command with the variables of hold.
+// startCommand starts the command with environment variables that describe the hold.
 func (r *runner) startCommand(c *client.Client, hold holdState, cmd *process.Command) (*process.Child, error) {
 	if hold.Err() != nil { // the process was paused after the grant
 		return nil, r.lostError(hold, "was not started")
@@ -130,10 +130,10 @@ func (r *runner) startCommand(c *client.Client, hold holdState, cmd *process.Com
 	return child, nil
 }
 
-// awaitCommand supervises the command until it ends, and returns the result of coordctl.
+// awaitCommand supervises the command until it exits, and returns the error that determines coordctl's exit code.
 func (r *runner) awaitCommand(s process.Supervisor, hold holdState, child *process.Child) error {
-	// SIGWINCH is passed on, but must not end a wait. coordctl cannot know what it means to the command:
-	// Apache's httpd, for example, stops.
+	// Subscribe to SIGWINCH only while the command runs, because the signal must not cancel a wait. It is forwarded
+	// because coordctl cannot know what it means to the command: Apache's httpd, for example, stops.
 	resizes := make(chan os.Signal, 1)
 	signal.Notify(resizes, syscall.SIGWINCH)
 	defer signal.Stop(resizes)
@@ -162,10 +162,10 @@ func (r *runner) release(ctx context.Context, c *client.Client, hold Hold) {
 	known := hold == nil || errors.Is(hold.Err(), client.ErrLost) // the user knows about the loss already
 	if hold != nil {
 		err = hold.Unlock(ctx)
-		known = known || errors.Is(err, client.ErrLost) // it was lost during the release
+		known = known || errors.Is(err, client.ErrLost) // the hold was lost during the release
 	}
 	closed := make(chan error, 1)
-	go func() { closed <- c.Close() }() // ends when the session is closed, or with the process
+	go func() { closed <- c.Close() }() // runs until the session is closed or the process exits
 	select {
 	case cerr := <-closed:
 		err = errors.Join(err, cerr)

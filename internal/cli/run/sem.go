@@ -85,7 +85,7 @@ func semCommand(a *app.App) *cobra.Command {
 	return cmd
 }
 
-// semaphoreClaim returns the claim of permits of a semaphore.
+// semaphoreClaim returns a Claim that acquires permits from a semaphore.
 func semaphoreClaim(name string, permits share, nonblock bool, opts ...client.HandleOption) Claim {
 	return Claim{
 		Kind: client.KindSemaphore, Name: name, share: permits,
@@ -108,10 +108,10 @@ func semaphoreClaim(name string, permits share, nonblock bool, opts ...client.Ha
 	}
 }
 
-// A permitHold is a hold of permits of a semaphore.
+// A permitHold is a hold on a semaphore's permits.
 type permitHold struct{ *client.Hold }
 
-// passTo puts the numbers of the permits into the environment of the command, if they are known.
+// passTo passes the permits' slot numbers, if known, to the command in its environment.
 func (h permitHold) passTo(cmd *process.Command) {
 	var numbers []string
 	for _, slot := range h.Slots() {

@@ -118,7 +118,7 @@ func checkShardCount(cmd *cobra.Command, count int) *app.Failure {
 	return nil
 }
 
-// printShardOf implements shards --of. The number is also valid as JSON.
+// printShardOf implements shards --of. It needs no separate JSON format, because a plain number is valid JSON.
 func printShardOf(a *app.App, cmd *cobra.Command, args []string, key string, count int) error {
 	if err := refuseRunFlags(cmd, "--of"); err != nil {
 		return err

@@ -17,19 +17,20 @@ import (
 type shardHold struct {
 	worker *shardWorker
 	shard  int
-	name   string // of the election
+	name   string // the name of the shard's election
 	term   client.Token
 	stop   chan struct{}   // closed when the shard must move, or the worker leaves
 	ctx    context.Context //nolint:containedctx // Context returns it; it ends with a loss
 	lose   context.CancelCauseFunc
 
 	mu      sync.Mutex
-	session client.Session // in which the shard is held, with its latest deadline
+	session client.Session // the session that holds the shard, including its latest known deadline
 
 	reported bool // the worker has reported the loss of all its shards; guarded by worker.mu
 }
 
-// newHold returns the hold for a context from Run. The caller must call forget when the command has ended.
+// newHold returns the hold for a shard. ctx is the context that [client.Shards.Run] passed for that shard.
+// The caller must call forget when the command has exited.
 func (w *shardWorker) newHold(ctx context.Context, shard int, term client.Token) (h *shardHold, forget func()) {
 	h = &shardHold{worker: w, shard: shard, name: core.ShardName(w.claim.Name, shard), term: term, session: w.client.Session(), stop: make(chan struct{})}
 	h.ctx, h.lose = context.WithCancelCause(context.WithoutCancel(ctx))
@@ -63,7 +64,7 @@ func (h *shardHold) Err() error {
 	return context.Cause(h.ctx)
 }
 
-// deadline returns when the shard is lost unless the lease is renewed.
+// deadline returns the time at which the shard will be lost unless the lease is renewed.
 func (h *shardHold) deadline() time.Time {
 	s := h.worker.client.Session()
 	h.mu.Lock()

@@ -33,7 +33,8 @@ type shardObserver struct {
 	unreachable bool   // an outage has been reported
 }
 
-// printShards prints the set now and after changes. Once it has printed something, it outlasts outages.
+// printShards prints the set now and after each change. Once it has printed something, it keeps retrying
+// through outages.
 func (o *observer) printShards(ctx context.Context) error {
 	nodes, err := o.OpenNodes()
 	if err != nil {
@@ -67,7 +68,8 @@ func (o *observer) printShards(ctx context.Context) error {
 	return nil
 }
 
-// follow shows the set after each message of its watches, also the first. It returns nil when a watch ends.
+// follow watches the set's semaphore and elections, and shows the set after each watch message, including the
+// first. It returns nil when either watch ends.
 func (s *shardObserver) follow(ctx context.Context, try *app.Attempt) error {
 	try.Idle.Stop() // the periodic read detects a silent node
 	var watches sync.WaitGroup
@@ -97,7 +99,8 @@ func (s *shardObserver) follow(ctx context.Context, try *app.Attempt) error {
 	}
 }
 
-// notifyChanges sends to changed until the watch ends. If the reason matters, the next reading fails too.
+// notifyChanges signals changed for each message of a watch, until the watch ends. It discards the watch's
+// error, because any error that matters also makes the next read fail.
 func notifyChanges(ctx context.Context, conn grpc.ClientConnInterface, req *coordv1.WatchRequest, changed chan<- struct{}) {
 	stream, err := coordv1.NewInspectServiceClient(conn).Watch(ctx, req)
 	for err == nil {
@@ -109,7 +112,7 @@ func notifyChanges(ctx context.Context, conn grpc.ClientConnInterface, req *coor
 	}
 }
 
-// show reads the set, and prints it if it differs from the last time.
+// show reads the set, and prints it if it has changed since it was last printed.
 func (s *shardObserver) show(ctx context.Context) error {
 	set, err := s.read(ctx)
 	if err != nil {
@@ -131,7 +134,7 @@ func (s *shardObserver) show(ctx context.Context) error {
 	return s.PrintText(text)
 }
 
-// read returns a set without shards if there is none.
+// read fetches the shard set. If the set does not exist, it returns a ShardSet without shards.
 func (s *shardObserver) read(ctx context.Context) (*humanize.ShardSet, error) {
 	parts := humanize.ShardParts{Name: s.name}
 	err := s.nodes.Call(ctx, s.title(), func(ctx context.Context, conn grpc.ClientConnInterface) error {
@@ -166,7 +169,7 @@ func shardsText(set *humanize.ShardSet) (string, error) {
 	return b.String() + "\n", err
 }
 
-// shardsJSON is a set as explain has it, with the owner of each shard.
+// shardsJSON is the JSON form of a set that coordctl explain uses, extended with the owner of each shard.
 type shardsJSON struct {
 	*app.ShardSetJSON
 	Owners []shardOwnerJSON `json:"owners"`

@@ -26,19 +26,19 @@ type shardWorker struct {
 	*runner
 	count       int
 	client      *client.Client
-	leave       context.CancelFunc // ends Run
-	starting    chan struct{}      // has an element while a command starts
-	scanning    sync.Mutex         // for the launchers
+	leave       context.CancelFunc // cancels client.Shards.Run, which leaves the set
+	starting    chan struct{}      // a semaphore that lets only one command start at a time
+	scanning    sync.Mutex         // shared by the launchers; see process.NewConfinedLauncher
 	graceNotice sync.Once
 
 	mu      sync.Mutex
-	holds   map[*shardHold]bool // of the commands that start or run
+	holds   map[*shardHold]bool // the holds of the commands that are starting or running
 	leaving bool
-	decided bool  // result is final
-	result  error // of coordctl
+	decided bool  // the result field is final
+	result  error // the error with which coordctl exits
 }
 
-// forShards works for the set until a signal comes, or a command ends by itself.
+// forShards joins the set as a worker, and runs until a signal arrives or a command exits on its own.
 func forShards(ctx context.Context, a *app.App, o *Options, name string, count int, value string) error {
 	o.confined = true
 	claim := Claim{Kind: client.KindSemaphore, Name: name}
@@ -58,7 +58,8 @@ func forShards(ctx context.Context, a *app.App, o *Options, name string, count i
 	})
 }
 
-// work returns when all commands have ended. Its error counts only if the worker has not chosen to leave.
+// work runs the commands for the worker's shards, and returns when all of them have exited. The caller
+// ignores the error if the worker chose to leave the set.
 func (w *shardWorker) work(ctx context.Context, value string, cmd *process.Command) (err error) {
 	if w.client, err = w.connect(ctx); err != nil {
 		return err
@@ -70,7 +71,8 @@ func (w *shardWorker) work(ctx context.Context, value string, cmd *process.Comma
 	stopNotice := app.RunAfter(app.QuietPeriod, func() { w.reportIdle(ctx) })
 	defer stopNotice()
 	err = w.client.Shards(w.claim.Name, w.count).Run(ctx, value, func(ctx context.Context, shard int, term client.Token) error {
-		// A keeper that got its new deadline too late kills the job of a shard that is not lost.
+		// Restart the command for as long as the worker owns the shard. A keeper that receives its new
+		// deadline too late kills the job even though the shard is not lost.
 		for ctx.Err() == nil {
 			w.runShard(ctx, shard, term, *cmd)
 			_ = app.Sleep(ctx, restartPause)
@@ -83,7 +85,7 @@ func (w *shardWorker) work(ctx context.Context, value string, cmd *process.Comma
 	return w.joinError(err)
 }
 
-// joinError returns the failure for an error of Run.
+// joinError converts an error from [client.Shards.Run] into a failure.
 func (w *shardWorker) joinError(err error) error {
 	if m, ok := errors.AsType[*client.MismatchError](err); ok {
 		return w.failure(fmt.Sprintf("--count is %d, but the set has %s", w.count, humanize.Plural(int(m.Limit), "shard")),
@@ -105,24 +107,27 @@ func (w *shardWorker) idle() bool {
 	return len(w.holds) == 0
 }
 
-// leaveOnSignal leaves the set at the first signal that asks to end. Running commands decide what HUP means.
+// leaveOnSignal leaves the set on the first termination signal. It ignores HUP while commands are running,
+// because they decide what HUP means.
 func (w *shardWorker) leaveOnSignal(ctx context.Context) {
 	for e := w.awaitSignal(ctx); e != nil; e = w.awaitSignal(ctx) {
 		if e.Sig == syscall.SIGHUP && !w.idle() {
 			continue
 		}
-		process.FlushSignals() // a command that has not got the signal would get TERM
+		// Let the supervisors receive the signal first. Otherwise leaving would send TERM to their commands.
+		process.FlushSignals()
 		w.mu.Lock()
 		if !w.leaving {
-			w.leaving, w.result = true, app.ExitCode(app.ExitSignal+int(e.Sig)) // stays if no command runs
+			// If a command is running, its result replaces this one.
+			w.leaving, w.result = true, app.ExitCode(app.ExitSignal+int(e.Sig))
 		}
 		w.mu.Unlock()
 		w.leave()
 	}
 }
 
-// finish leaves the set. result becomes that of coordctl, unless an earlier one was final. finish reports whether
-// the worker leaves because of this call.
+// finish leaves the set, and records result as coordctl's result unless an earlier result was final. It
+// reports whether this call is the one that made the worker leave.
 func (w *shardWorker) finish(result error, final bool) (first bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -134,7 +139,7 @@ func (w *shardWorker) finish(result error, final bool) (first bool) {
 	return first
 }
 
-// runShard runs the command for a shard once. ctx comes from Run.
+// runShard runs the command for a shard once. ctx is the context that [client.Shards.Run] passed for that shard.
 func (w *shardWorker) runShard(ctx context.Context, shard int, term client.Token, cmd process.Command) {
 	hold, forget := w.newHold(ctx, shard, term)
 	defer forget()
@@ -188,7 +193,7 @@ func (w *shardWorker) startInTurn(ctx context.Context, r *runner, hold *shardHol
 	if ctx.Err() != nil {
 		return nil, nil
 	}
-	process.CatchSignals(r.signals) // after an earlier signal, the end of ctx stops the command
+	process.CatchSignals(r.signals) // if a signal arrived earlier, the cancellation of ctx stops the command
 	return r.startCommand(w.client, hold, cmd)
 }
 

@@ -15,11 +15,12 @@ import (
 	"coordd.dev/internal/shell"
 )
 
-// This file has what once and cron share: schedules on the command line, and how a command learns its tick.
+// This file holds the code that the once and cron commands share: parsing a schedule from the command line,
+// and passing the tick to the user's command.
 
 const (
 	tickPlaceholder = "{tick}"
-	envTick         = "COORD_TICK" // an inner coordctl passes it on, unless it has a schedule itself
+	envTick         = "COORD_TICK" // a nested coordctl passes it on, unless that coordctl has its own schedule
 
 	// maxClockDifference is the maximum clock skew between hosts that share a job.
 	maxClockDifference = time.Minute
@@ -73,9 +74,9 @@ func parseSchedule(a *app.App, cmd *cobra.Command, spec, zoneName string) (*sche
 	return s, nil
 }
 
-// warnOfLocalZone warns that the schedule is in UTC if CRON_TZ, TZ or the host's settings specify
-// another time zone. Unlike the system's cron, coordctl ignores those settings, because all hosts must
-// agree on the zone. The host's zone is taken from now.Location().
+// warnOfLocalZone prints a warning if CRON_TZ, TZ or the host's settings specify a time zone other than UTC.
+// Unlike the system's cron, coordctl ignores those settings and uses UTC, because all hosts must agree on the
+// zone. The host's zone is taken from now.Location().
 func warnOfLocalZone(a *app.App, now time.Time) {
 	const warning = "coordctl: the schedule is in UTC, although %s; pass --tz %s, or --tz UTC to silence this warning\n"
 	for _, variable := range []string{"CRON_TZ", "TZ"} {
@@ -97,7 +98,7 @@ func warnOfLocalZone(a *app.App, now time.Time) {
 	}
 }
 
-// argvForTick returns a copy of a command line with the tick in its arguments.
+// argvForTick returns a copy of argv in which {tick} in the arguments is replaced with tick.
 func argvForTick(argv []string, tick string) []string {
 	argv = slices.Clone(argv)
 	for i := 1; i < len(argv); i++ {

@@ -44,7 +44,7 @@ func Parse(spec string, zone *time.Location) (*Schedule, error) {
 	}
 	fields := strings.Fields(expand(spec))
 	switch {
-	case strings.Contains(spec, "tz="): // the library would accept this, or panic
+	case strings.Contains(spec, "tz="): // the cron library would accept a time zone here, or panic on it
 		return nil, errors.New("the time zone is not part of the schedule: use --tz")
 	case spec == "@reboot":
 		return nil, errors.New("@reboot is not supported because hosts do not boot at the same time: use coordctl once without a schedule")

@@ -9,10 +9,10 @@ import (
 
 // A Schedule is an endless series of ticks. Get one from [Parse] or [Every].
 type Schedule struct {
-	fields   *cron.SpecSchedule // nil for an interval
+	fields   *cron.SpecSchedule // nil if the schedule is a fixed interval
 	interval int64              // in seconds
 	zone     *time.Location
-	layout   string // for Format
+	layout   string // the time layout that Format uses
 	text     string
 }
 
@@ -31,7 +31,8 @@ func (s *Schedule) Next(t time.Time) time.Time {
 	}
 	for from := time.Unix(t.Unix()+1, 0).In(s.zone); ; {
 		start, end := from.ZoneBounds()
-		if !end.IsZero() && !end.After(from) { // ZoneBounds may end a leap year one day early
+		// In a leap year, ZoneBounds may return an end that is one day too early.
+		if !end.IsZero() && !end.After(from) {
 			end = end.Add(24 * time.Hour)
 		}
 		if tick := s.firstAtOffset(from, start); end.IsZero() || tick.Before(end) {
@@ -48,13 +49,13 @@ func (s *Schedule) firstAtOffset(from, start time.Time) time.Time {
 	local := localSeconds(from)
 	offset := local - from.Unix()
 	if s.fields.Hour&allHours != allHours && !start.IsZero() {
-		// Resume from the local time that the clocks had reached before the offset changed. This includes
-		// skipped times and excludes repeated ones.
+		// Resume from the local time that the clocks had reached before the offset changed. The search then
+		// includes the local times that the change skipped, and excludes those that it repeated.
 		if reached := localSeconds(start.Add(-time.Second)) + 1; from.Equal(start) || reached > local {
 			local = reached
 		}
 	}
-	match, _ := firstMatch(s.fields, local) // Parse has checked that there is one
+	match, _ := firstMatch(s.fields, local) // Parse has verified that a match exists
 	return time.Unix(max(match-offset, from.Unix()), 0).In(s.zone)
 }
 

@@ -15,7 +15,7 @@ import (
 
 const (
 	selectionMark = "> "
-	// slowRead is how long a read may take before the header says that the data are old.
+	// slowRead is how long a read may take before the header marks the data as stale.
 	slowRead = 2 * time.Second
 )
 
@@ -25,7 +25,7 @@ func (m *model) frame() []line {
 	p := m.viewPage()
 	header, footer := m.header(l), m.footer(l, p)
 	footer = footer[max(0, len(footer)-m.height):]
-	header = header[:max(0, min(len(header), m.height-len(footer)-3))] // the page needs some lines too
+	header = header[:max(0, min(len(header), m.height-len(footer)-3))] // leave three lines for the page
 	room := m.height - len(header) - len(footer)
 
 	var body []line
@@ -44,14 +44,16 @@ func (m *model) frame() []line {
 	return lines
 }
 
-// window returns height lines of a page. It adjusts scroll so that the selected row is among them.
+// window returns the visible part of a page, which is height lines long. It adjusts scroll so that the
+// selected row is visible.
 func window(p *page, selected int, scroll *int, height int) []line {
 	fixed := p.fixed
 	if fixed >= height {
 		fixed = 0
 	}
 	if stops := p.stops(); selected >= 0 {
-		switch selected { // the rows before the first stop and after the last one are shown with it
+		// If the first or last selectable row is selected, scroll all the way, to reveal the rows beyond it.
+		switch selected {
 		case stops[0]:
 			*scroll = 0
 		case stops[len(stops)-1]:
@@ -99,7 +101,7 @@ func (m *model) header(l layout) []line {
 	return append(lines, line{m.tabs(), styleHeading}, line{})
 }
 
-// clusterText names the node, its leader and its cluster.
+// clusterText returns the header line that shows the node, the leader and the cluster ID.
 func clusterText(s *coordv1.StatusResponse) string {
 	leader := "no leader"
 	if id := s.GetLeaderId(); id != "" {
@@ -118,7 +120,7 @@ func countsText(s *coordv1.StatusResponse) string {
 	return capitalize(joinWords(plural(c.GetSessions(), "session"), plural(c.GetHolds(), "hold"), humanize.Count(c.GetWaiters())+" waiting"))
 }
 
-// notice says why the data may be old. It is empty if they are current.
+// notice returns a warning that explains why the data may be stale, or "" if the data is current.
 func (m *model) notice() string {
 	old := "STALE DATA, read " + humanize.Duration(m.now.Sub(m.readAt).Truncate(time.Second)) + " ago: "
 	switch {
@@ -130,7 +132,7 @@ func (m *model) notice() string {
 	return nodeNotice(m.latest)
 }
 
-// nodeNotice says why the state of a node may be behind that of the cluster.
+// nodeNotice returns a warning if the node's state may lag behind the cluster's, and "" otherwise.
 func nodeNotice(s *snapshot) string {
 	switch {
 	case s.current():
@@ -141,7 +143,7 @@ func nodeNotice(s *snapshot) string {
 	return "STALE DATA: the node is not ready: " + s.status.GetNotReadyReason()
 }
 
-// tabs lists the views. If the names do not fit, only the open view has its name.
+// tabs returns the tab bar. If the names do not fit, it shows only the numbers of the inactive tabs.
 func (m *model) tabs() string {
 	var long, short []string
 	for v := viewObjects; v <= viewActivity; v++ {
@@ -158,7 +160,7 @@ func (m *model) tabs() string {
 	return strings.Join(short, " ")
 }
 
-// footer returns the last message and the keys.
+// footer returns the bottom lines of the screen: the latest message, the search field and the key hints.
 func (m *model) footer(l layout, p *page) []line {
 	var lines []line
 	if m.acting != nil {
@@ -174,7 +176,7 @@ func (m *model) footer(l layout, p *page) []line {
 	return append(lines, line{fitKeys(m.keys(p), m.width), styleSelected})
 }
 
-// keys returns the keys that apply now, the most important first.
+// keys returns hints for the keys that currently have an effect, the most important first.
 func (m *model) keys(p *page) []string {
 	switch q := m.question; {
 	case m.searching:
@@ -203,7 +205,7 @@ func (m *model) keys(p *page) []string {
 	}
 }
 
-// fitKeys joins as many keys as fit.
+// fitKeys joins as many key hints as fit in width.
 func fitKeys(keys []string, width int) string {
 	s := ""
 	for _, k := range keys {

@@ -6,7 +6,7 @@ import (
 	"unicode/utf8"
 )
 
-// A key is a typed character, or one of the names below.
+// A key identifies a key press. It is either the typed character or one of the constants below.
 type key string
 
 const (
@@ -26,7 +26,7 @@ const (
 	keyClear     key = "Ctrl-U"
 )
 
-// A request is what a key asks of the loop.
+// A request tells the event loop what to do after a key press.
 type request int
 
 const (
@@ -35,7 +35,7 @@ const (
 	requestAction // carry out model.acting
 )
 
-// maxSearch is the most bytes of a search, which are those of the longest name.
+// maxSearch is the maximum length of the search text, in bytes. It equals the maximum length of a name.
 const maxSearch = 256
 
 // press handles a key.
@@ -59,7 +59,7 @@ func (m *model) press(k key) request {
 	return requestNothing
 }
 
-// pressToMove reports whether k is a key that moves, and handles it.
+// pressToMove handles k if it is a navigation key, and reports whether it is one.
 func (m *model) pressToMove(k key) bool {
 	const far = math.MaxInt16
 	screenful := max(1, m.height-7)
@@ -118,7 +118,8 @@ func (m *model) pressInView(k key) {
 	}
 }
 
-// back dismisses the message, the search or the view, whichever is there first.
+// back handles Esc. It dismisses a sticky message if there is one. Otherwise it clears the search or, if
+// there is no search, returns to the previous view.
 func (m *model) back() {
 	switch {
 	case m.sticky:
@@ -130,8 +131,8 @@ func (m *model) back() {
 	}
 }
 
-// pressInQuestion takes only y for a yes, so that a second press of Enter or of the key that opened the
-// question confirms nothing.
+// pressInQuestion handles a key while a confirmation prompt is open. Only y confirms, so that the user cannot
+// confirm by accidentally repeating Enter or the key that opened the prompt.
 func (m *model) pressInQuestion(k key) request {
 	switch q := m.question; {
 	case k == "y" && q.complete():
@@ -169,7 +170,7 @@ func (m *model) search(text string) {
 	m.turnTo(0, 0)
 }
 
-// helpPage lists the keys.
+// helpPage returns the page that lists the key bindings.
 func helpPage(l layout) *page {
 	p := &page{layout: l}
 	for _, text := range []string{

@@ -14,7 +14,7 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// A style says how a line stands out.
+// A style determines how a line is highlighted.
 type style int
 
 const (
@@ -31,14 +31,14 @@ type line struct {
 	style style
 }
 
-// A layout fits text to a terminal. All widths are in cells, of which a wide character takes two.
+// A layout fits text to a terminal. All widths are in terminal cells; a wide character occupies two cells.
 type layout struct {
 	width int
 	ascii bool
 }
 
-// clean returns s in characters that the terminal shows and does not act on. It drops variation
-// selectors, because terminals disagree about the width of what precedes them.
+// clean sanitizes s so that it contains only printable characters and no terminal control sequences. It drops
+// variation selectors, because terminals disagree about the width of a character that is followed by one.
 func (l layout) clean(s string) string {
 	var b strings.Builder
 	for _, r := range humanize.Sanitize(s) {
@@ -48,7 +48,7 @@ func (l layout) clean(s string) string {
 		case l.ascii:
 			b.WriteString(strings.Trim(strconv.QuoteRuneToASCII(r), "'"))
 		case unicode.Is(unicode.Variation_Selector, r):
-		case b.Len() == 0 && unicode.IsMark(r): // it would join the text before s
+		case b.Len() == 0 && unicode.IsMark(r): // a leading combining mark would attach to the text before s
 			b.WriteRune(unicode.ReplacementChar)
 		default:
 			b.WriteRune(r)
@@ -64,7 +64,7 @@ func (l layout) ellipsis() string {
 	return "…"
 }
 
-// cut shortens a clean text at its end.
+// cut truncates s to width, ending it with an ellipsis. s must already be sanitized.
 func (l layout) cut(s string, width int) string {
 	if width < 1 {
 		return ""
@@ -72,7 +72,8 @@ func (l layout) cut(s string, width int) string {
 	return displaywidth.TruncateString(s, width, l.ellipsis())
 }
 
-// cutMiddle shortens a clean name. The end stays, because similar names usually differ there.
+// cutMiddle shortens a sanitized name to width by removing its middle. It keeps the end, because that is
+// where similar names usually differ.
 func (l layout) cutMiddle(s string, width int) string {
 	excess := displaywidth.String(s) - width/2
 	if displaywidth.String(s) <= width {
@@ -85,8 +86,7 @@ func (l layout) cutMiddle(s string, width int) string {
 	return l.cut(s, width-displaywidth.String(tail)) + tail
 }
 
-// wrap breaks a text into lines, at spaces if possible. Later lines of an indented text are indented
-// further.
+// wrap breaks text into lines, at spaces if possible. If text is indented, its continuation lines are indented further.
 func (l layout) wrap(text string) (lines []string) {
 	rest := l.clean(text)
 	indent := len(rest) - len(strings.TrimLeft(rest, " "))
@@ -104,18 +104,18 @@ func (l layout) wrap(text string) (lines []string) {
 	return append(lines, rest)
 }
 
-// A column is a column of a table.
+// A column describes how to lay out one column of a table.
 type column struct {
 	title    string
-	number   bool // aligned to the right, and never cut
-	name     bool // cut in the middle
-	roomy    bool // it has the text that matters most, and twice the comfortable width
-	optional int  // in a narrow terminal, columns are left out from the highest number down to 1
+	number   bool // right-aligned, and never truncated
+	name     bool // truncated in the middle instead of at the end
+	roomy    bool // holds the most important text, so its comfortableWidth is doubled
+	optional int  // if positive, the column is dropped in a narrow terminal; higher values are dropped first
 }
 
 const (
 	columnGap = 2
-	// A table leaves out optional columns before it cuts texts to less than this.
+	// comfortableWidth is the width to which text columns shrink before a table starts to drop optional columns.
 	comfortableWidth = 18
 )
 
@@ -159,7 +159,8 @@ func (l layout) pad(c column, cell string, width int) string {
 	return cell + space
 }
 
-// columnWidths returns the widths with which a table fits, and 0 for the columns that it leaves out.
+// columnWidths returns column widths that make the table fit the terminal. A dropped column has width 0.
+// natural holds the width of each column's widest cell.
 func (l layout) columnWidths(columns []column, natural []int) []int {
 	for {
 		if widths, fits := l.shrink(columns, natural, comfortableWidth); fits {
@@ -179,7 +180,7 @@ func (l layout) columnWidths(columns []column, natural []int) []int {
 	}
 }
 
-// shrink narrows the widest texts, but not below least, until the table fits.
+// shrink narrows the widest text columns until the table fits. It makes no column narrower than least.
 func (l layout) shrink(columns []column, natural []int, least int) (widths []int, fits bool) {
 	widths = slices.Clone(natural)
 	total := -columnGap
@@ -207,7 +208,7 @@ func (l layout) shrink(columns []column, natural []int, least int) (widths []int
 	return widths, true
 }
 
-// quote returns a name as it is if it is one printable word, and otherwise in quotes with escapes.
+// quote returns name unchanged if it is a single printable word. Otherwise it returns a quoted, escaped string.
 func quote(name string) string {
 	if name == "" || strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsGraphic(r) || unicode.IsSpace(r) }) {
 		return strconv.Quote(name)
@@ -219,7 +220,7 @@ func objectName(kind coordv1.Kind, name string) string {
 	return humanize.Kind(kind) + " " + quote(name)
 }
 
-// duration returns d for people, or "-" if it is not set.
+// duration formats d in human-readable form. It returns "-" if d is nil.
 func duration(d *durationpb.Duration) string {
 	if d == nil {
 		return "-"
@@ -227,7 +228,7 @@ func duration(d *durationpb.Duration) string {
 	return humanize.Duration(d.AsDuration())
 }
 
-// count returns n for a table, in which zeros would hide the other numbers.
+// count formats n for a table cell. It shows zero as "-", so that the other numbers stand out.
 func count(n int64) string {
 	if n == 0 {
 		return "-"
@@ -235,7 +236,7 @@ func count(n int64) string {
 	return humanize.Count(n)
 }
 
-// plural is humanize.Plural with commas between the thousands.
+// plural is like humanize.Plural, but adds thousands separators.
 func plural(n int64, noun string) string {
 	if n < 2 {
 		return humanize.Plural(int(n), noun)

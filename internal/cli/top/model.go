@@ -7,12 +7,12 @@ import (
 	"time"
 )
 
-// A place is an open view, and where the user is in it.
+// A place holds an open view and the user's position in it.
 type place struct {
 	query    query
-	data     *snapshot // the last answer; it belongs to an earlier query after a search or a turn of the page
-	selected string    // the id of the selected row; empty: the selection stays at its position
-	cursor   int       // the position of the selection among the rows that can be selected
+	data     *snapshot // the latest result; after a search or a page change, it may be for an earlier query
+	selected string    // the id of the selected row; if empty, cursor alone determines the selection
+	cursor   int       // the index of the selected row among the selectable rows
 	scroll   int
 }
 
@@ -22,27 +22,27 @@ type model struct {
 	width, height int
 	now           time.Time
 
-	places []*place // a tab, and the views that were opened from it; the last one is shown
+	places []*place // the stack of open views; the first is a tab, and the last is on the screen
 
-	latest  *snapshot // for the header
+	latest  *snapshot // the result of the last successful read, which the header shows
 	readAt  time.Time // when latest arrived
-	readErr error     // of the last read
-	asked   *query    // of the read that is under way; nil: none
+	readErr error     // the error from the last read, or nil
+	asked   *query    // the query of the read in progress, or nil
 	askedAt time.Time
-	lastTry query     // of the last read that has ended
+	lastTry query     // the query of the last read that finished, even if it failed
 	nextAt  time.Time // when the next read is due
 
 	paused    bool
-	searching bool // keys go to the search
+	searching bool // typed keys edit the search text
 	help      bool
 	question  *question
-	overlay   int       // how far the help or the question is scrolled
-	acting    *question // confirmed, and not answered by the cluster yet
-	message   line      // stays until the next key
+	overlay   int       // the scroll position of the help page or the confirmation prompt
+	acting    *question // the confirmed action that is awaiting the cluster's response, or nil
+	message   line      // shown in the footer until the next key press
 	sticky    bool      // the message stays until Esc, because the user must not miss it
 }
 
-// maxPlaces limits how many views Esc can go back.
+// maxPlaces limits the depth of the view stack, and thus how far Esc can go back.
 const maxPlaces = 32
 
 func newModel(c Config, first *snapshot, now time.Time) *model {
@@ -54,7 +54,7 @@ func newModel(c Config, first *snapshot, now time.Time) *model {
 
 func (m *model) place() *place { return m.places[len(m.places)-1] }
 
-// wanted returns what the screen needs to have read.
+// wanted returns the query for the data that the screen currently needs.
 func (m *model) wanted() query {
 	if m.question != nil && !m.question.complete() {
 		q := m.config.newQuery(viewSession)
@@ -64,8 +64,8 @@ func (m *model) wanted() query {
 	return m.place().query
 }
 
-// startRead returns the query to read now, if any. A pause stops repeated reads, but not the first one
-// of a view.
+// startRead reports whether a read is due. If so, it marks the read as in progress and returns its query.
+// While updates are paused, only the first read of a view is due.
 func (m *model) startRead() (q query, due bool) {
 	q = m.wanted()
 	if m.asked != nil || q == m.lastTry && (m.paused || m.now.Before(m.nextAt)) {
@@ -75,7 +75,7 @@ func (m *model) startRead() (q query, due bool) {
 	return q, true
 }
 
-// refresh makes the next read due, also during a pause.
+// refresh makes the next read due immediately, even while updates are paused.
 func (m *model) refresh() { m.lastTry = query{} }
 
 func (m *model) finishRead(q query, s *snapshot, err error) {
@@ -124,7 +124,7 @@ func (m *model) say(st style, text string) {
 	}
 }
 
-// pageLayout leaves room for the mark of the selected row.
+// pageLayout returns the layout for pages, which leaves room for selectionMark.
 func (m *model) pageLayout() layout { return layout{m.width - len(selectionMark), m.config.ASCII} }
 
 // viewPage returns the page of the open view.
@@ -166,7 +166,7 @@ func (pl *place) selectedRow(p *page) int {
 	return stops[at]
 }
 
-// subject returns what the keys act on. It is never nil.
+// subject returns the target of the action keys: the selected row's subject, or else the page's. It never returns nil.
 func (m *model) subject(p *page) *subject {
 	if i := m.place().selectedRow(p); i >= 0 {
 		return p.rows[i].subject
@@ -174,7 +174,8 @@ func (m *model) subject(p *page) *subject {
 	return cmp.Or(p.about, &subject{})
 }
 
-// move moves the selection, or scrolls a page that has none. At the ends of a list it turns the page.
+// move moves the selection by the given number of rows, or scrolls if nothing is selectable. Moving past the
+// first or last row of a list switches to the previous or next page.
 func (m *model) move(by int) {
 	if m.help || m.question != nil {
 		m.overlay += by
@@ -187,7 +188,7 @@ func (m *model) move(by int) {
 		return
 	}
 	switch q := pl.query; {
-	case pl.data.query != q: // the next page is on its way
+	case pl.data.query != q: // the requested page has not arrived yet
 	case q.view != viewObject && by > 0 && pl.cursor == len(stops)-1 && q.offset+pageSize < p.total:
 		m.turnTo(q.offset+pageSize, 0)
 	case q.view != viewObject && by < 0 && pl.cursor == 0 && q.offset > 0:
@@ -198,7 +199,7 @@ func (m *model) move(by int) {
 	}
 }
 
-// turn goes forwards or backwards by pages, as far as there are any.
+// turn moves forwards or backwards by the given number of pages, stopping at the first or last page.
 func (m *model) turn(pages int64) {
 	q := m.place().query
 	if offset := min(max(q.offset+pages*pageSize, 0), lastOffset(m.viewPage().total)); offset != q.offset {
@@ -238,7 +239,7 @@ func (m *model) open() {
 	m.refresh()
 }
 
-// ask opens the question for an action on the selected row.
+// ask opens the confirmation prompt for an action on the selected row.
 func (m *model) ask(v verb) {
 	s := m.subject(m.viewPage())
 	switch {

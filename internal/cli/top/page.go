@@ -12,18 +12,19 @@ import (
 	"coordd.dev/internal/operror"
 )
 
-// A subject is what a row stands for. The keys act on the subject of the selected row.
+// A subject identifies the object, session or hold that a row represents. The action keys apply to the
+// subject of the selected row.
 type subject struct {
 	id    string // identifies the row from one read to the next
-	opens view   // with Enter; zero: nothing
+	opens view   // the view that Enter opens; zero if there is none
 
 	kind coordv1.Kind
 	name string
 
-	session uint64 // that can be revoked; zero: none
-	client  string // of the session
+	session uint64 // the session that the r key revokes; zero if there is none
+	client  string // describes the session's client
 
-	hold *coordv1.Party // that can be released
+	hold *coordv1.Party // the hold that the x key releases, or nil
 
 	deadLetter  string // the channel with the object's dead letters
 	deadLetters int64
@@ -40,11 +41,11 @@ type page struct {
 	layout
 	rows  []row
 	fixed int      // the number of rows at the top that do not scroll
-	total int64    // the length of the list of which the page has a part
-	about *subject // what the whole page stands for, if anything
+	total int64    // the length of the whole list, of which the page may show only a part
+	about *subject // the subject of the page as a whole, or nil
 }
 
-// newPage returns the view of a snapshot.
+// newPage renders a snapshot as a page.
 func newPage(s *snapshot, l layout) *page {
 	p := &page{layout: l}
 	if s.refusal != nil && s.query.view != viewSession {
@@ -74,10 +75,10 @@ func newPage(s *snapshot, l layout) *page {
 	return p
 }
 
-// print adds a text, in as many rows as it needs.
+// print appends text to the page, wrapping it into as many rows as necessary.
 func (p *page) print(st style, text string) { p.item(st, nil, text) }
 
-// item is print for a text that can be selected.
+// item is like [page.print], but makes the first row selectable, with about as its subject.
 func (p *page) item(st style, about *subject, text string) {
 	for _, s := range p.wrap(text) {
 		p.rows = append(p.rows, row{line{s, st}, about})
@@ -93,7 +94,7 @@ func (p *page) heading(text string) {
 	p.print(styleHeading, text)
 }
 
-// A tableRow is a row before the widths of the columns are known.
+// A tableRow holds the cells of a row that has not been laid out yet.
 type tableRow struct {
 	cells   []string
 	style   style
@@ -116,13 +117,13 @@ func (p *page) addTable(columns []column, rows []tableRow) {
 	}
 }
 
-// addList adds the one table of a page. All rows up to its titles stay in place.
+// addList adds a page's only table. The column titles and all rows above them do not scroll.
 func (p *page) addList(columns []column, rows []tableRow) {
 	p.addTable(columns, rows)
 	p.fixed = len(p.rows) - len(rows)
 }
 
-// listTitle says how long a list is, what selects its rows, and which of them the page has.
+// listTitle returns the title of a list, which shows its length, its filters and the range of rows on this page.
 func listTitle(q query, noun string, shown int, total int64) string {
 	s := plural(total, noun)
 	if q.prefix != "" && q.view != viewSessions {
@@ -134,7 +135,7 @@ func listTitle(q query, noun string, shown int, total int64) string {
 	return capitalize(s) + rangeText(q, shown, total)
 }
 
-// rangeText names the rows of a page, unless the page has all.
+// rangeText describes the range of rows on this page. It returns "" if the page shows the whole list.
 func rangeText(q query, shown int, total int64) string {
 	if shown == 0 || int64(shown) == total {
 		return ""
@@ -144,7 +145,7 @@ func rangeText(q query, shown int, total int64) string {
 
 func capitalize(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
 
-// refusal says why a view is missing, and what the user can do.
+// refusal adds text that explains why the node rejected the view's query, and what the user can do.
 func (p *page) refusal(s *snapshot) {
 	reason := operror.Strip(operror.FromStatus(s.refusal)).Error()
 	switch {

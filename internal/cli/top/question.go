@@ -20,18 +20,19 @@ const (
 	verbRedrive
 )
 
-// A question asks whether to carry out an action, and is that action after the answer.
+// A question is a confirmation prompt for an action. Once the user confirms, it represents the action itself.
 type question struct {
 	verb    verb
-	subject subject // a copy, which no later read changes
+	subject subject // a copy, so that later reads cannot change the action's target
 	now     bool    // end the session or the hold without waiting for its client
-	// ends says what a session holds and waits for. A revocation cannot be confirmed until it is read.
+	// ends describes the holds and waits that would end with the session. It is nil until they have been
+	// read, and the user cannot confirm a revocation before then.
 	ends []string
 }
 
 func (q *question) complete() bool { return q.verb != verbRevoke || q.ends != nil }
 
-// name names the action in messages about it.
+// name returns a short description of the action, for use in messages.
 func (q *question) name() string {
 	s := &q.subject
 	switch q.verb {
@@ -46,7 +47,7 @@ func (q *question) name() string {
 
 const fencingWarning = "If the client is still working, only fencing tokens protect your data."
 
-// page returns the question with its consequences.
+// page renders the prompt, including the action's consequences.
 func (q *question) page(l layout) *page {
 	p, s := &page{layout: l}, &q.subject
 	p.print(styleDanger, capitalize(q.name())+when(q.now, " BY FORCE")+"?")
@@ -79,7 +80,7 @@ func (q *question) page(l layout) *page {
 	return p
 }
 
-// effect says when a revocation or a release takes effect, and what it risks.
+// effect explains when a revocation or a release takes effect, and what the risks are.
 func (q *question) effect() string {
 	const withoutStream = "it has no open stream on which to be notified."
 	hold := q.subject.hold
@@ -101,15 +102,15 @@ func (q *question) effect() string {
 		duration(hold.GetTtl()) + ", or if " + withoutStream
 }
 
-// An outcome is how an action ended.
+// An outcome is the result of an action.
 type outcome struct {
-	text string // for the user
+	text string // the message to show to the user
 	err  error
 }
 
-// carryOut does what the question asked.
+// carryOut performs the confirmed action.
 func (q *question) carryOut(ctx context.Context, cluster Cluster) outcome {
-	var done string // what is known to have happened
+	var done string // describes what is known to have happened
 	var err error
 	switch q.verb {
 	case verbRevoke:

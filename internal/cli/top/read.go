@@ -10,7 +10,8 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 )
 
-// A view is one kind of page. Those up to viewActivity are the tabs, and their values are their keys.
+// A view identifies a kind of page. The views up to viewActivity are the tabs, and each tab's value is the
+// number key that selects it.
 type view int
 
 const (
@@ -33,7 +34,7 @@ func (v view) searchable() bool {
 	return v == viewObjects || v == viewLimiters || v == viewQueues || v == viewSessions
 }
 
-// A query says what to read. Equal queries have the same page.
+// A query specifies the data to fetch for a page. Two queries are equal if they request the same page.
 type query struct {
 	view          view
 	kind          coordv1.Kind
@@ -41,13 +42,13 @@ type query struct {
 	name          string // for viewObject
 	session       uint64 // for viewSession
 	search        string
-	offset, limit int64 // of the list, or of the queue of an object
+	offset, limit int64 // the range to fetch from the list, or from an object's wait queue
 }
 
 // pageSize is the number of rows that one read fetches, which is the most that GetObject allows.
 const pageSize = 100
 
-// newQuery returns the first page of a view of the objects that c selects.
+// newQuery returns the query for the first page of view v, filtered by c.Kind and c.Prefix.
 func (c *Config) newQuery(v view) query {
 	q := query{view: v, kind: c.Kind, prefix: c.Prefix, limit: pageSize}
 	switch v {
@@ -60,12 +61,12 @@ func (c *Config) newQuery(v view) query {
 	return q
 }
 
-// A snapshot is what one node answered to a query. Only the fields of its view are set.
+// A snapshot holds one node's response to a query. Only the fields that the query's view needs are set.
 type snapshot struct {
 	query   query
 	status  *coordv1.StatusResponse
-	refusal error // why the view, or a part of it, is missing
-	own     bool  // sessions has only those of the user's principal
+	refusal error // the error with which the node rejected all or part of the query, or nil
+	own     bool  // the sessions field lists only the sessions of the user's principal
 
 	objects    *coordv1.SearchObjectsResponse
 	object     *coordv1.GetObjectResponse
@@ -78,11 +79,11 @@ type snapshot struct {
 
 func (s *snapshot) tooOld() bool { return status.Code(s.refusal) == codes.Unimplemented }
 
-// current reports whether the node follows a leader, so that its state is that of the cluster.
+// current reports whether the node is ready and has a leader, which means that its state is up to date.
 func (s *snapshot) current() bool { return s.status.GetLeaderId() != "" && s.status.GetReady() }
 
-// read answers a query. It prefers a node that has the views and is current. If there is none, it
-// returns the answer of the node that has applied most of the log.
+// read executes a query. It prefers a node that supports the views and is up to date. If there is no such
+// node, it returns the response of the node with the highest applied index.
 func read(ctx context.Context, cluster Cluster, q query) (*snapshot, error) {
 	var best *snapshot
 	err := cluster.Read(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
@@ -108,7 +109,7 @@ func read(ctx context.Context, cluster Cluster, q query) (*snapshot, error) {
 // readFirst performs the initial read. If it fails, top exits.
 func readFirst(ctx context.Context, cluster Cluster, q query) (*snapshot, error) {
 	s, err := read(ctx, cluster, q)
-	if err == nil && s.tooOld() { // the other members are known now, and may have been upgraded
+	if err == nil && s.tooOld() { // retry with the newly discovered members, which may have been upgraded
 		s, err = read(ctx, cluster, q)
 	}
 	if err == nil && s.tooOld() {
@@ -156,7 +157,7 @@ func (s *snapshot) fill(ctx context.Context, node coordv1.OverviewServiceClient)
 		s.contention, err = node.GetContention(ctx, &coordv1.GetContentionRequest{Kind: q.kind, Prefix: q.prefix})
 	case viewSessions:
 		s.sessions, err = s.searchSessions(ctx, node, &coordv1.SearchSessionsRequest{Contains: q.search, Offset: offset, Limit: limit})
-	case viewSession: // the user may have the right to only one of the two parts
+	case viewSession: // the user may have permission to read only the session, or only its objects
 		s.sessions, s.refusal = s.searchSessions(ctx, node, &coordv1.SearchSessionsRequest{SessionId: q.session})
 		if s.refusal != nil && !isRefusal(s.refusal) {
 			return s.refusal
@@ -170,7 +171,7 @@ func (s *snapshot) fill(ctx context.Context, node coordv1.OverviewServiceClient)
 	return err
 }
 
-// searchSessions searches the user's own sessions if it may not read the others.
+// searchSessions searches all sessions. If the user may not read them all, it searches only the user's own.
 func (s *snapshot) searchSessions(ctx context.Context, node coordv1.OverviewServiceClient, req *coordv1.SearchSessionsRequest) (*coordv1.SearchSessionsResponse, error) {
 	all, refusal := node.SearchSessions(ctx, req)
 	if status.Code(refusal) != codes.PermissionDenied {
@@ -178,7 +179,8 @@ func (s *snapshot) searchSessions(ctx context.Context, node coordv1.OverviewServ
 	}
 	req.Own, s.own = true, true
 	own, err := node.SearchSessions(ctx, req)
-	if err == nil && req.GetSessionId() != 0 && own.GetTotal() == 0 { // it may live, and belong to another principal
+	// The session might still exist and belong to another principal, so do not report that it has ended.
+	if err == nil && req.GetSessionId() != 0 && own.GetTotal() == 0 {
 		return nil, refusal
 	}
 	return own, err

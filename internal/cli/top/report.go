@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	reportRows  = 20  // of each list
-	reportWidth = 200 // few names and notes are cut at this width
+	reportRows  = 20  // maximum number of rows per list
+	reportWidth = 200 // wide enough that few names and notes are truncated
 )
 
 // Report returns all tabs as plain text, with the first rows of each list. A view that is forbidden says

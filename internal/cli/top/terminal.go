@@ -40,7 +40,7 @@ func Run(ctx context.Context, c Config) (lastAction string, err error) {
 	if t.screen, err = openScreen(); err != nil {
 		return "", fmt.Errorf("open the terminal: %w", err)
 	}
-	defer t.screen.Fini() // after a panic
+	defer t.screen.Fini() // restores the terminal after a panic
 
 	ctx, cancel := context.WithCancel(ctx)
 	err = t.loop(ctx)
@@ -63,7 +63,7 @@ func interruptGroup() {
 	signal.Notify(own, syscall.SIGINT)
 	defer signal.Stop(own)
 	if syscall.Kill(0, syscall.SIGINT) == nil {
-		<-own // otherwise it could terminate coordctl before the last action has been reported
+		<-own // wait for delivery, or the signal could kill coordctl before it reports the last action
 	}
 }
 
@@ -88,21 +88,22 @@ func openScreen() (tcell.Screen, error) {
 	return screen, nil
 }
 
-// A terminal connects a model to the screen, the signals and the cluster. Only loop uses the model.
+// A terminal connects a model to the screen, the signals and the cluster. Only the goroutine that runs
+// [terminal.loop] accesses the model.
 type terminal struct {
 	model  *model
 	screen tcell.Screen
-	shown  []line // the last frame; nil: the screen must be drawn
+	shown  []line // the last frame that was drawn; nil forces a redraw
 
 	signals  chan os.Signal
-	reads    chan readResult // has room for the one read that is under way
-	outcomes chan outcome    // has room for the one action that is under way
+	reads    chan readResult // buffered, so that the single read in progress never blocks
+	outcomes chan outcome    // buffered, so that the single action in progress never blocks
 	calls    sync.WaitGroup
 
 	ctrlC     bool // the user has pressed Ctrl-C
 	pasting   bool // the keys come from the clipboard, and must not start or confirm an action
-	suspended bool // the shell has the terminal
-	stopping  bool // SIGSTOP is sent, and SIGCONT has not arrived
+	suspended bool // top has handed the terminal back to the shell
+	stopping  bool // top has sent itself SIGSTOP, and SIGCONT has not arrived yet
 }
 
 type readResult struct {
@@ -120,7 +121,7 @@ func (t *terminal) loop(ctx context.Context) error {
 		if err := t.update(ctx); err != nil {
 			return err
 		}
-		wake := time.Second // ages in the header count seconds
+		wake := time.Second // the header shows ages in seconds
 		if until := m.nextAt.Sub(m.now); until > 0 {
 			wake = min(wake, until)
 		}
@@ -146,7 +147,7 @@ func (t *terminal) loop(ctx context.Context) error {
 	}
 }
 
-// update starts the read that is due, and draws the screen.
+// update starts a read if one is due, and draws the screen.
 func (t *terminal) update(ctx context.Context) error {
 	if t.suspended {
 		if t.stopping || !inForeground() {
@@ -166,7 +167,8 @@ func (t *terminal) update(ctx context.Context) error {
 		})
 	}
 	m.width, m.height = t.screen.Size()
-	if len(t.screen.EventQ()) == 0 || m.question != nil { // a slow link gets no frames that are outdated already
+	// Skip drawing while events are pending, so that a slow link is not flooded with outdated frames.
+	if len(t.screen.EventQ()) == 0 || m.question != nil {
 		t.draw(m.frame())
 	}
 	return nil
@@ -193,8 +195,8 @@ func (t *terminal) draw(frame []line) {
 	t.screen.Show()
 }
 
-// cellStyle uses the first colours of the palette, which the user's theme has made readable. tcell leaves
-// them out if NO_COLOR is set.
+// cellStyle converts s to a tcell style. It uses only the basic palette colours, which are readable in the
+// user's theme. tcell omits colours if NO_COLOR is set.
 func cellStyle(s style) tcell.Style {
 	switch s {
 	case styleHeading:
@@ -250,8 +252,8 @@ func (t *terminal) handleKey(ctx context.Context, e *tcell.EventKey) (quit bool,
 	return false, nil
 }
 
-// keysOf translates an event. Esc and a character that arrive together, as they do over a slow link,
-// look like that character with Alt.
+// keysOf translates an event into key presses. If Esc and a character arrive together, as they can over a
+// slow link, tcell reports the character with the Alt modifier. keysOf splits such an event into two keys.
 func keysOf(e *tcell.EventKey) (keys []key) {
 	if e.Modifiers()&tcell.ModAlt != 0 {
 		keys = append(keys, keyEscape)
@@ -278,10 +280,10 @@ func (t *terminal) handleSignal(sig os.Signal) error {
 			return nil
 		}
 		t.suspend()
-		// Go keeps its handler for SIGTSTP, so that signal cannot stop the process any more.
+		// Use SIGSTOP, because Go never removes its SIGTSTP handler, so SIGTSTP can no longer stop the process.
 		t.stopping = syscall.Kill(0, syscall.SIGSTOP) == nil
 	case syscall.SIGCONT:
-		t.suspend() // after SIGSTOP from elsewhere, the shell has changed the screen and the modes
+		t.suspend() // if another process sent SIGSTOP, the shell has changed the screen and terminal modes
 		t.stopping = false
 	default:
 		number, _ := sig.(syscall.Signal)

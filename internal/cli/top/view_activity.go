@@ -13,10 +13,10 @@ import (
 
 const (
 	chartHeight   = 3  // in lines
-	maxChartWidth = 60 // one bar a minute
+	maxChartWidth = 60 // one bar per minute
 )
 
-// A bar is the activity of some neighbouring intervals.
+// A bar aggregates the activity of consecutive intervals, and is drawn as one column of a chart.
 type bar struct {
 	covered, longestWait     time.Duration
 	commits, grants, waiting int64
@@ -50,7 +50,7 @@ func (p *page) activity(s *snapshot) {
 	p.print(stylePlain, fmt.Sprintf("%-*snow", max(width-3, 7), "1h ago"))
 }
 
-// groupIntervals adds up n intervals for each bar. The last bar ends with the last interval.
+// groupIntervals combines every n intervals into one bar. It groups from the end, so only the first bar can be partial.
 func groupIntervals(intervals []*coordv1.Activity, n int) []bar {
 	bars := make([]bar, (len(intervals)+n-1)/n)
 	for i, a := range intervals {
@@ -64,7 +64,8 @@ func groupIntervals(intervals []*coordv1.Activity, n int) []bar {
 	return bars
 }
 
-// chart draws the bars at the right edge of width cells. Zero is a line, and a time without data is blank.
+// chart draws a bar chart that is width cells wide, with the bars aligned to the right. A value of zero is
+// drawn as an underscore, and a period without data is left blank.
 func (p *page) chart(title string, bars []bar, width int, value func(bar) float64, format func(float64) string) {
 	levels := []rune(" ▁▂▃▄▅▆▇█")
 	if p.ascii {

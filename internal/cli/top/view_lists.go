@@ -128,7 +128,7 @@ func holderCount(o *coordv1.ObjectSummary) string {
 	return count(o.GetHolders())
 }
 
-// holderOrState names the only holder of an object, and says what else there is to know about it.
+// holderOrState returns the HOLDER OR STATE cell: the object's state, followed by its holder or the number of holders.
 func holderOrState(f *coordv1.FoundObject) string {
 	if f.GetShards() != nil {
 		return humanize.FoundShards(f)

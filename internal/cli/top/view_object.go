@@ -36,7 +36,7 @@ func (p *page) object(s *snapshot) {
 	p.history(s.object)
 }
 
-// partSubject returns a row of the object that the page is about. session is zero if the row has none.
+// partSubject returns the subject for a row on an object's page. session is zero if the row refers to no session.
 func (p *page) partSubject(id string, session uint64, client string) *subject {
 	about := *p.about
 	about.id, about.session, about.client = id, session, client
@@ -80,7 +80,7 @@ func (p *page) holders(holders []*coordv1.Party) {
 	}, rows)
 }
 
-// partyText names a holder or a waiter, after the words that distinguish its call from an ordinary one.
+// partyText describes a holder or waiter. It begins with the call's special attributes, if any, such as [shared].
 func partyText(party *coordv1.Party) string {
 	details := joinWords(
 		when(party.GetRevoked(), "revoked"),

@@ -37,7 +37,8 @@ func sessionClient(s *coordv1.Session) string {
 	return humanize.Client(s.GetSessionId(), s.GetWho(), "")
 }
 
-// foundSession returns the session of viewSession, or nil if it has ended or may not be read.
+// foundSession returns the session that a viewSession query found. It returns nil if the session has ended or
+// the user may not read it.
 func (s *snapshot) foundSession() *coordv1.Session {
 	if all := s.sessions.GetSessions(); len(all) > 0 {
 		return all[0]
@@ -109,10 +110,10 @@ func (p *page) sessionObjects(s *snapshot) {
 	}, rows)
 }
 
-// maxObjectsInQuestion is how many objects the question before a revocation names.
+// maxObjectsInQuestion is the maximum number of objects listed in the prompt that confirms a revocation.
 const maxObjectsInQuestion = 5
 
-// sessionSummary says what ends with the session of a snapshot.
+// sessionSummary describes the holds and waits that would end if the snapshot's session were revoked.
 func sessionSummary(s *snapshot) []string {
 	var lines []string
 	if x := s.foundSession(); x != nil {

@@ -9,7 +9,7 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// A graph writes who waits for whom.
+// A graph renders the contention graph, which shows who is waiting for whom, onto a page.
 type graph struct {
 	*page
 	clients   []*coordv1.ContendingClient
@@ -18,10 +18,11 @@ type graph struct {
 	followed  map[int32]bool // objects already visited in the current chain
 }
 
-// maxChainDepth is the number of objects after which a chain ends. Each of them has a chain of its own.
+// maxChainDepth is the maximum number of objects in a displayed wait chain. Truncating a chain hides nothing,
+// because each contended object also starts its own chain.
 const maxChainDepth = 4
 
-// waits shows the cycles, then a chain for each object, and then the refused deadlocks.
+// waits renders the Waits view: the cycles, one wait chain per object, and the deadlocks that the cluster prevented.
 func (p *page) waits(s *snapshot) {
 	c := s.contention
 	g := &graph{page: p, clients: c.GetClients(), contended: c.GetObjects()}
@@ -50,7 +51,7 @@ func (p *page) waits(s *snapshot) {
 	}
 }
 
-// edgesOf returns the holds of an object, or the waits for it.
+// edgesOf returns an object's hold edges if holds is true, and its wait edges otherwise.
 func (g *graph) edgesOf(object int32, holds bool) []*coordv1.ContentionEdge {
 	return slices.DeleteFunc(slices.Clone(g.edges), func(e *coordv1.ContentionEdge) bool { return e.GetObject() != object || e.GetHolds() != holds })
 }
@@ -65,7 +66,8 @@ func (g *graph) objectOf(e *coordv1.ContentionEdge) string {
 	return objectName(o.GetKind(), o.GetName())
 }
 
-// edgeItem adds a row that stands for the object and the session of an edge. section makes its id unique.
+// edgeItem adds a selectable row whose subject is the edge's object and session. An edge can appear in
+// several sections, so section is included in the row's id to make it unique.
 func (g *graph) edgeItem(section string, e *coordv1.ContentionEdge, text string) {
 	o, st := g.contended[e.GetObject()], stylePlain
 	if e.GetCycle() > 0 {
@@ -100,7 +102,7 @@ func (g *graph) cycles() {
 	}
 }
 
-// chain shows who waits for an object, who holds it, and what these wait for in turn.
+// chain shows an object's waiters and holders and, recursively, what the holders are waiting for.
 func (g *graph) chain(object int32) {
 	o := g.contended[object]
 	name := objectName(o.GetKind(), o.GetName())
