@@ -16,9 +16,9 @@ import (
 	"coordd.dev/internal/server/rights"
 )
 
-// This file has the pages for signing in and out.
+// This file implements the pages for signing in and out.
 
-// askToSignIn shows the form for a token, unless no token is needed.
+// askToSignIn shows the sign-in form. If the node requires no credentials, it redirects to the next page instead.
 func (c *Console) askToSignIn(w http.ResponseWriter, r *http.Request, v *view) {
 	err := v.User.Check()
 	switch {

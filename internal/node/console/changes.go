@@ -14,22 +14,22 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// This file implements the actions that a user can take, except for the one in letters.go. Each action has
-// a confirmation page and a page that performs it.
+// This file implements the actions that a user can take, except for redriving a single dead letter (see letters.go).
+// Each action has a confirmation page, and a POST handler that performs it.
 
 // changeTimeout is how long a change may take before its outcome is reported as unknown.
 const changeTimeout = 15 * time.Second
 
-// fencingWarning follows a change that did not wait for the client.
+// fencingWarning is shown after a session or hold was ended without waiting for its client to stop.
 const fencingWarning = "The client may still be working. Until it stops, only fencing tokens protect the data."
 
-// A result says what a change has done, and leads to a page that shows it.
+// A result is the content of the page that follows a change. It describes the change and links to a related page.
 type result struct {
 	Text string
 	Next link
 }
 
-// logChange records a change in the log of the node, which may have no audit log.
+// logChange records a change in the node's regular log, because the node may not have an audit log.
 func (c *Console) logChange(ctx context.Context, v *view, what string, err error, args ...any) {
 	outcome := "done"
 	if p := problemOfChange(err); p != nil {
@@ -72,12 +72,12 @@ func (c *Console) revoke(ctx context.Context, v *view) error {
 type releasePage struct {
 	Object  link
 	Holder  partyRow
-	TTL     string // of its session; empty if it has none
-	Delayed bool   // the hold has outlasted its holder
+	TTL     string // the TTL of the holder's session; empty if it has none
+	Delayed bool   // the client has left, but a lock-delay or minimum hold is still in effect
 	Next    *partyRow
 }
 
-// holdOf returns the hold that the query names.
+// holdOf returns a request to revoke the hold that the URL's query parameters identify.
 func holdOf(v *view) (*coordv1.RevokeHoldRequest, error) {
 	kind, err := v.kind()
 	if err != nil {
@@ -157,7 +157,7 @@ func (c *Console) release(ctx context.Context, v *view) error {
 	return nil
 }
 
-// A redrivePage asks whether to send dead letters back.
+// A redrivePage asks the user to confirm redriving dead letters.
 type redrivePage struct {
 	Channel, DeadLetter link
 	From                string // the name of the dead-letter channel, for the form
@@ -205,7 +205,7 @@ func (c *Console) redrive(ctx context.Context, v *view) error {
 	return nil
 }
 
-// moveDeadLetters sends up to count dead letters back, in a session that it opens for this.
+// moveDeadLetters redrives up to count dead letters, using a temporary session.
 func (c *Console) moveDeadLetters(ctx context.Context, channel, from string, count int64) (moved int64, err error) {
 	sessions := coordv1.NewSessionServiceClient(c.cfg.Conn)
 	opened, err := sessions.OpenSession(ctx, &coordv1.OpenSessionRequest{Who: &coordv1.Who{Name: "console of " + c.cfg.NodeName}})
@@ -214,7 +214,8 @@ func (c *Console) moveDeadLetters(ctx context.Context, channel, from string, cou
 		p.Title = "Nothing was done"
 		return 0, p
 	}
-	defer func() { _, _ = sessions.CloseSession(ctx, &coordv1.CloseSessionRequest{Lease: opened.GetLease()}) }() // or its lease ends it
+	// If CloseSession fails, the session ends when its lease expires.
+	defer func() { _, _ = sessions.CloseSession(ctx, &coordv1.CloseSessionRequest{Lease: opened.GetLease()}) }()
 	for moved < count {
 		step := min(count-moved, core.MaxRedrive)
 		r, err := coordv1.NewChannelServiceClient(c.cfg.Conn).Redrive(ctx, &coordv1.RedriveRequest{

@@ -10,13 +10,13 @@ import (
 	"coordd.dev/internal/node/console/figure"
 )
 
-// This file has what pages say about the cluster itself.
+// This file implements the cluster summary, and the Members and Activity pages.
 
 // A clusterSummary is the line at the top of each page.
 type clusterSummary struct {
 	ID, Engine, Version      string
 	Term                     uint64
-	Leader                   string // its name; empty if none is known
+	Leader                   string // the leader's name; empty if no leader is known
 	NotReady                 string // why this node is not ready
 	CredentialProblems       bool   // this node has an overdue certificate or stale issuer keys
 	Sessions, Holds, Waiters int64
@@ -38,19 +38,20 @@ func summarize(s *coordv1.StatusResponse) *clusterSummary {
 
 func memberName(m *coordv1.Member) string { return shorten(cmp.Or(m.GetName(), m.GetId())) }
 
-// A memberList shows the members.
+// A memberList is the content of the Members page.
 type memberList struct {
 	Warnings          []string
 	Rows              []memberRow
-	Voters, Answering int // the second counts voters only
+	Voters, Answering int // Answering is the number of voters that responded
 }
 
-// Spare returns how many more voters may fail. It is negative if no majority answers.
+// Spare returns how many more voters can fail before the cluster loses its quorum. It is negative if no majority has
+// responded.
 func (l *memberList) Spare() int { return l.Answering - (l.Voters/2 + 1) }
 
 type memberRow struct {
 	ID, Name, Role string
-	Own            bool // it is the node of this console
+	Own            bool // the member is the node that serves this console
 	Answers        bool
 	Problem        string
 	Applied, Lag   int64

@@ -18,13 +18,13 @@ import (
 	"coordd.dev/internal/server/rights"
 )
 
-// Path begins the paths of all pages.
+// Path is the path prefix of all console pages.
 const Path = "/console/"
 
 const (
 	maxFormBytes = 16 << 10
-	ioTimeout    = 10 * time.Second // to read a form, and to write a page or an event
-	readTimeout  = 5 * time.Second  // for the calls of one page
+	ioTimeout    = 10 * time.Second // limits reading a form, and writing a page or an event
+	readTimeout  = 5 * time.Second  // limits the API calls that load one page
 )
 
 const securityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
@@ -32,7 +32,7 @@ const securityPolicy = "default-src 'none'; script-src 'self'; style-src 'self';
 
 // Config configures a Console.
 type Config struct {
-	// Conn leads to the server of this node. Its calls get a context from gateway.OnBehalfOf.
+	// Conn is a connection to this node's server. Calls on it use a context from gateway.OnBehalfOf.
 	Conn grpc.ClientConnInterface
 	// Serving returns why the node has no server at the moment, or nil. It must not block.
 	Serving func() error
@@ -52,7 +52,7 @@ type Console struct {
 	guard     *signin.Guard
 	origins   *http.CrossOriginProtection
 	mux       *http.ServeMux
-	files     func() *files // parsed when the first page is asked for
+	files     func() *files // parses the embedded files on first use
 	streams   streamCounter
 	overview  coordv1.OverviewServiceClient
 	stopping  chan struct{}
@@ -82,16 +82,16 @@ func New(cfg Config) *Console {
 	return c
 }
 
-// A page is something that a user who is signed in can ask for.
+// A page describes a route that requires the user to be signed in.
 type page struct {
 	template string
-	title    string // unless load sets another one
-	menu     string // path of the menu item to which the page belongs, after Path
-	live     bool   // it has an event stream
+	title    string // the default title, which load may replace
+	menu     string // path of the page's menu item, relative to Path
+	live     bool   // the page is updated through an event stream
 	load     func(context.Context, *view) error
 }
 
-// pages returns the pages by their patterns.
+// pages returns all pages, keyed by their http.ServeMux pattern.
 func (c *Console) pages() map[string]page {
 	const get, post = "GET " + Path, "POST " + Path
 	return map[string]page{
@@ -133,7 +133,8 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(ioTimeout))
 	}
 	switch {
-	case !c.guard.AllowsHost(r.Host): // the answer goes to a stranger's page, so it says nothing about the node
+	// With DNS rebinding, another site can read this response, so it must not reveal anything about the node.
+	case !c.guard.AllowsHost(r.Host):
 		http.Error(w, "The console does not accept this host name. Use the node's IP address, or add the name to coordd --console-hosts.",
 			http.StatusForbidden)
 	case c.origins.Check(r) != nil:
@@ -150,7 +151,7 @@ type handler func(http.ResponseWriter, *http.Request, *view)
 func (c *Console) handle(next handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		v := &view{NodeName: c.cfg.NodeName, User: c.guard.Identify(w, r), rights: c.cfg.Rights, path: r.URL.Path, input: r.URL.Query(), from: r.RemoteAddr}
-		if !utf8.ValidString(fmt.Sprint(v.input)) { // messages cannot carry it
+		if !utf8.ValidString(fmt.Sprint(v.input)) { // protobuf strings must be valid UTF-8
 			c.writeProblem(w, r, v, badInput("The URL contains invalid UTF-8. Copy it again."))
 			return
 		}
@@ -160,7 +161,7 @@ func (c *Console) handle(next handler) http.Handler {
 				c.writeProblem(w, r, v, badInput("The form is too large or malformed, so nothing was done. Go back and submit it again."))
 				return
 			}
-			_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // otherwise it would cancel a slow change
+			_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // otherwise the deadline would cancel a slow change
 			if !v.User.HasCSRFToken(r.PostForm.Get("csrf")) {
 				c.writeProblem(w, r, v, &problem{http.StatusForbidden, "Nothing was done",
 					"The form is out of date, or does not come from this node's console. Allow cookies, go back, reload the page and try again."})
@@ -172,7 +173,8 @@ func (c *Console) handle(next handler) http.Handler {
 	})
 }
 
-// signedIn serves a page or its event stream, and sends other users to the form for signing in.
+// signedIn returns a handler that serves a page or its event stream. Users who are not signed in are redirected to the
+// sign-in form.
 func (c *Console) signedIn(p page) handler {
 	return func(w http.ResponseWriter, r *http.Request, v *view) {
 		v.Title, v.Live, v.menu = p.title, p.live, p.menu
@@ -180,7 +182,7 @@ func (c *Console) signedIn(p page) handler {
 		case p.live && r.Method == http.MethodGet && r.Header.Get("Accept") == eventStream:
 			c.serveEvents(w, r, v, p)
 		case v.User.Check() != nil:
-			next := r.URL.RequestURI() // for a form, this is the page that asks again
+			next := r.URL.RequestURI() // after a POST, this leads back to the confirmation page
 			http.Redirect(w, r, Path+"signin?"+url.Values{"next": {next}}.Encode(), http.StatusSeeOther)
 		default:
 			v.SignedIn = true

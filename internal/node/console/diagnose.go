@@ -26,7 +26,7 @@ func (v *view) diagnose(x *coordv1.ExplainObjectResponse, graph *coordv1.GetCont
 	return v.notices(humanize.Diagnose(x, humanize.Graphs{Contention: graph, Names: names}))
 }
 
-// notices formats the findings that need attention.
+// notices converts the findings that need attention into notices for the page, and drops the others.
 func (v *view) notices(findings []humanize.Finding) (all []finding) {
 	levels, holders := map[humanize.Severity]string{humanize.Info: "info", humanize.Warning: "warning", humanize.Danger: "danger"}, 0
 	for _, f := range findings {

@@ -8,23 +8,23 @@ import (
 	"time"
 )
 
-// This file has the event streams of pages. The events are:
+// This file implements the server-sent event streams that update live pages. The events are:
 //
-//	page  the data are the new content of the element "live"
-//	same  there is nothing new; the script takes silence for a lost connection
-//	end   the user is not signed in any more
+//	page  the data is the new content of the HTML element "live"
+//	same  nothing has changed; sent because console.js treats silence as a lost connection
+//	end   the user is no longer signed in
 //	full  the node has too many streams
 
 const (
 	eventStream = "text/event-stream"
 
-	// A stream sends at least one event per updateInterval. The delay between updates is pauseFactor times the
-	// duration of an update, within these bounds.
+	// A stream sends at least one event per updateInterval. The delay between page updates is pauseFactor times the
+	// duration of an update, but at least updateInterval and at most maxUpdateInterval.
 	updateInterval    = 2 * time.Second
 	maxUpdateInterval = 30 * time.Second
 	pauseFactor       = 400
 
-	// Limits of the streams of a node.
+	// Limits on the number of open streams per node.
 	maxStreams          = 64
 	streamsPerPrincipal = 32
 )
@@ -33,7 +33,7 @@ const (
 // credentials expire, or the node stops.
 func (c *Console) serveEvents(w http.ResponseWriter, r *http.Request, first *view, p page) {
 	w.Header().Set("Content-Type", eventStream)
-	w.Header().Set("X-Accel-Buffering", "no") // nginx would hold the events back
+	w.Header().Set("X-Accel-Buffering", "no") // otherwise nginx would buffer the events
 	if first.User.Check() != nil {
 		_ = writeEvent(w, "end", nil) // the stream ends either way
 		return
@@ -54,7 +54,7 @@ func (c *Console) serveEvents(w http.ResponseWriter, r *http.Request, first *vie
 			pace.recordDuration(time.Since(began) - v.idle)
 		}
 		switch {
-		case first.User.Check() != nil: // after the load, so that nothing is sent that is newer than the credentials
+		case first.User.Check() != nil: // check after loading, to send no data read after the credentials expired
 			_ = writeEvent(w, "end", nil)
 			return
 		case err != nil:
@@ -80,18 +80,19 @@ func (c *Console) serveEvents(w http.ResponseWriter, r *http.Request, first *vie
 
 // A pacer spaces the updates of a page so that their cost stays small, however large the cluster is.
 type pacer struct {
-	next time.Time     // of the next update
-	took time.Duration // by the last one
+	next time.Time     // when the next update is due
+	took time.Duration // how long the previous update took
 }
 
-// recordDuration records how long an update took. One slow update does not count, since the node may just have
-// been busy.
+// recordDuration records how long an update took, and schedules the next one. It uses the shorter of the last two
+// durations, because a single slow update may only mean that the node was busy.
 func (p *pacer) recordDuration(took time.Duration) {
 	p.next = time.Now().Add(min(max(pauseFactor*min(took, p.took), updateInterval), maxUpdateInterval))
 	p.took = took
 }
 
-// writeEvent sends one event. Each line of data gets a field of its own, so no text in it can end the event.
+// writeEvent sends one event. It writes each line of data as a separate data field, so that an empty line in data
+// cannot terminate the event.
 func writeEvent(w http.ResponseWriter, name string, data []byte) error {
 	event := fmt.Appendf(make([]byte, 0, len(data)+len(data)/4), "event: %s\ndata:\n", name)
 	for line := range bytes.Lines(bytes.ReplaceAll(data, []byte("\r"), []byte("\n"))) {
@@ -100,7 +101,7 @@ func writeEvent(w http.ResponseWriter, name string, data []byte) error {
 		event = append(event, '\n')
 	}
 	control := http.NewResponseController(w)
-	_ = control.SetWriteDeadline(time.Now().Add(ioTimeout)) // a ResponseRecorder has none
+	_ = control.SetWriteDeadline(time.Now().Add(ioTimeout)) // httptest.ResponseRecorder does not support deadlines
 	if _, err := w.Write(append(event, '\n')); err != nil {
 		return fmt.Errorf("send event: %w", err)
 	}
@@ -110,7 +111,7 @@ func writeEvent(w http.ResponseWriter, name string, data []byte) error {
 	return nil
 }
 
-// A streamCounter limits the open event streams. The zero value has none.
+// A streamCounter limits the number of open event streams. The zero value is ready to use.
 type streamCounter struct {
 	mu          sync.Mutex
 	total       int

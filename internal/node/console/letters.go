@@ -13,18 +13,18 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// This file shows dead letters, and sends a single one back.
+// This file implements the pages that list dead letters, show one in full, and redrive it.
 
-// lettersKey is the query parameter for the page number of the dead letters. It is separate because a
-// channel's page also lists waiters.
+// lettersKey is the query parameter for the page number of the dead-letter list. The "page" parameter cannot be used,
+// because it paginates the list of waiters on the same channel page.
 const lettersKey = "letters"
 
-// A letterList is a page of the dead letters that a channel has given up.
+// A letterList is one page of a channel's dead letters.
 type letterList struct {
 	Rows       []letterRow
 	Total      int64
 	Pager      *pager
-	RedriveURL string // empty if the user may not send them back
+	RedriveURL string // empty if the user may not redrive them
 }
 
 type letterRow struct {
@@ -35,7 +35,8 @@ type letterRow struct {
 	Size         string
 }
 
-// listLetters returns the page that the query names, or nil if the channel has none that the user may read.
+// listLetters returns the requested page of a channel's dead letters. It returns nil if the channel has no dead letters
+// that the user may read.
 func (c *Console) listLetters(ctx context.Context, v *view, channel *coordv1.GetObjectResponse) (*letterList, error) {
 	offset, err := v.offsetOf(lettersKey)
 	if err != nil || channel.GetDeadLetters() == 0 {
@@ -89,7 +90,7 @@ func isText(content []byte) bool {
 	return utf8.Valid(content) && !strings.ContainsFunc(string(content), func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) })
 }
 
-// A letterPage shows one dead letter in full, and asks whether to send it back.
+// A letterPage shows one dead letter in full, and offers to redrive it.
 type letterPage struct {
 	letterRow
 	Channel            link
@@ -118,7 +119,8 @@ func (c *Console) loadLetter(ctx context.Context, v *view) error {
 	return nil
 }
 
-// findLetter looks on the page of the list where the user saw the dead letter, and on the one before it.
+// findLetter returns the requested dead letter. It searches the page of the list on which the user saw it, and then the
+// previous page, in case earlier dead letters have been removed since.
 func (c *Console) findLetter(ctx context.Context, v *view) (*coordv1.DeadLetterContent, error) {
 	seen, err := v.offsetOf(lettersKey)
 	if err != nil {

@@ -12,13 +12,15 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// A detail is a cell of the Members page. The text conveys a problem even without the class's colour.
+// A detail is a table cell on the Members page. Its text must convey any problem without relying on the colour that
+// Class selects.
 type detail struct {
 	Text, Note string
 	Class      string // "bad", "late", "remark" or empty
 }
 
-// setDetails fills in what a member reports about itself. d is nil for an older release.
+// setDetails fills in what a member reports about itself. d is nil if the member reported no details, for example
+// because it runs an older release.
 func (r *memberRow) setDetails(d *coordv1.MemberDetails) {
 	if d == nil {
 		unknown := detail{Text: "not reported", Class: "remark"}
@@ -27,7 +29,7 @@ func (r *memberRow) setDetails(d *coordv1.MemberDetails) {
 	}
 	r.Certificate, r.Backup, r.Memory = certificateDetail(d.GetCertificates()), backupDetail(d.GetScheduledBackups()), memoryDetail(d.GetMemory())
 	for _, c := range d.GetCertificates() {
-		if c.GetPort() == "client" && c.GetExpiresIn().AsDuration() < 0 { // as in /readyz
+		if c.GetPort() == "client" && c.GetExpiresIn().AsDuration() < 0 { // /readyz fails in this case too
 			r.Problem = cmp.Or(r.Problem, "clients cannot connect")
 		}
 	}
@@ -76,7 +78,8 @@ func backupDetail(b *coordv1.ScheduledBackups) detail {
 	return d
 }
 
-// memoryDetail warns about the data, not the process, because garbage may legitimately fill the budget.
+// memoryDetail describes a member's memory usage. It warns based on the size of the stored data rather than the
+// process's memory usage, because garbage may legitimately fill the budget.
 func memoryDetail(m *coordv1.MemoryUsage) detail {
 	if m.GetDataLimitBytes() <= 0 {
 		return detail{Text: "unknown", Class: "remark"}

@@ -17,16 +17,17 @@ import (
 type objectPage struct {
 	Findings []finding
 	Facts    []fact
-	Set      *shardsPage // if it is not nil, the following fields are empty
+	Set      *shardsPage // set only for a shard set, in which case the following fields are empty
 	Holders  []partyRow
 	Waiters  []partyRow
 	Waiting  int64
-	Pager    *pager // of the waiters
+	Pager    *pager // paginates Waiters
 	Timeline template.HTML
 	History  []historyRow
 
-	Letters   *letterList
-	Contained []fact // the reason and the channel of each dead letter among the first elements
+	Letters *letterList
+	// Contained lists the dead letters among the channel's first elements, each with its reason and original channel.
+	Contained []fact
 }
 
 // A fact is a property of an object or a session.
@@ -42,9 +43,9 @@ type partyRow struct {
 	Note       string
 	Details    string
 	For        string
-	Lease      string // of a holder
+	Lease      string // the state of the lease; holders only
 	ReleaseURL string
-	Place      int64 // of a waiter, from 1
+	Place      int64 // position in the queue, starting at 1; waiters only
 	Expected   string
 }
 
@@ -55,7 +56,8 @@ type historyRow struct {
 	Lost             bool
 }
 
-// getObject returns the object that the query names. With groupShards, a semaphore may stand for a set of shards.
+// getObject returns the object that the URL's query parameters identify. If groupShards is true and the object is the
+// semaphore of a shard set, the response describes the set.
 func (c *Console) getObject(ctx context.Context, v *view, groupShards bool) (*coordv1.GetObjectResponse, error) {
 	kind, err := v.kind()
 	if err != nil {
@@ -88,7 +90,7 @@ func (c *Console) loadObject(ctx context.Context, v *view) error {
 	for _, p := range d.GetHolders() {
 		page.Holders = append(page.Holders, v.newHolderRow(d, p))
 	}
-	offset, _ := v.offset() // getObject has checked it
+	offset, _ := v.offset() // getObject has already validated the offset
 	page.Pager = v.newPager(offset, len(d.GetWaiters()), d.GetWaiting())
 	for i, p := range d.GetWaiters() {
 		row := v.newPartyRow(d.GetKind(), p)
@@ -112,8 +114,8 @@ func (c *Console) loadObject(ctx context.Context, v *view) error {
 	return err
 }
 
-// contentionAround returns the graph of waits for the first scope that has the object and that the user
-// may list. It returns nil if there is none, or if nobody waits for the object.
+// contentionAround returns the contention graph for the first scope that contains the object and that the user may
+// list. It returns nil if there is no such scope, or if the object has no waiters or no holders.
 func (c *Console) contentionAround(ctx context.Context, v *view, d *coordv1.Description) (*coordv1.GetContentionResponse, error) {
 	if d.GetWaiting() == 0 || len(d.GetHolders()) == 0 {
 		return nil, nil
@@ -131,7 +133,7 @@ func objectText(kind coordv1.Kind, name string) string {
 	return humanize.Kind(kind) + " " + humanize.Sanitize(name)
 }
 
-// factsOf returns the properties that an object of this kind has.
+// factsOf returns the properties to show for an object. They depend on its kind and state.
 func (v *view) factsOf(x *coordv1.ExplainObjectResponse) []fact {
 	var facts []fact
 	add := func(when bool, name, value string) {
@@ -140,7 +142,7 @@ func (v *view) factsOf(x *coordv1.ExplainObjectResponse) []fact {
 		}
 	}
 	d, times := x.GetDescription(), x.GetHoldTimes()
-	state := humanize.Condition(&coordv1.Description{ // without the numbers that are facts of their own
+	state := humanize.Condition(&coordv1.Description{ // omits the numbers that are shown as separate facts
 		Kind: d.GetKind(), Holders: d.GetHolders(), Limit: d.GetLimit(), Held: d.GetHeld(), State: d.GetState(),
 		Stored: d.GetStored(), Bucket: d.GetBucket(), Tokens: d.GetTokens(),
 	})
@@ -190,7 +192,7 @@ func (v *view) newPartyRow(kind coordv1.Kind, p *coordv1.Party) partyRow {
 
 func (v *view) newHolderRow(d *coordv1.Description, p *coordv1.Party) partyRow {
 	row := v.newPartyRow(d.GetKind(), p)
-	row.Note = humanize.Sanitize(p.GetNote()) // in full, because it says why the others wait
+	row.Note = humanize.Sanitize(p.GetNote()) // not truncated, because the note explains why others have to wait
 	switch {
 	case p.GetDelayed() != nil:
 		row.Lease = "stays locked for " + humanize.Duration(p.GetDelayed().AsDuration())

@@ -12,15 +12,15 @@ import (
 	"coordd.dev/internal/server/rights"
 )
 
-// This file has the pages about many objects: the lists, and the graph of waits.
+// This file implements the pages that show many objects: the object lists and the contention graph.
 
-// An objectList is a page of objects.
+// An objectList is one page of a list of objects.
 type objectList struct {
 	Rows             []objectRow
 	Total, Contended int64
 	Pager            *pager
 
-	Deadlocks int64 // in the scope of the list
+	Deadlocks int64 // the number of deadlocks within the list's scope
 	GraphURL  string
 	Warnings  [][]textPart // about limits that are nearly reached
 }
@@ -30,18 +30,18 @@ type objectRow struct {
 	ID          string
 	Name        link
 	Kind        string
-	Role        string // of the session whose objects are listed; see humanize.Role
-	Holder      link   // the oldest one
+	Role        string // in the list of a session's objects, what the session does with this one; see humanize.Role
+	Holder      link   // the oldest holder
 	Note        string
 	HeldFor     string
 	State       string // see stateCell
 	Waiting     int64
 	LongestWait string
 	Deadlocked  bool
-	Unowned     bool // it is a set in which a shard has no owner
+	Unowned     bool // the object is a shard set in which some shard has no owner
 
-	Rate, Tokens string // of a limiter
-	Limit, Held  int64  // burst of a limiter; capacity and elements of a channel
+	Rate, Tokens string // limiters only
+	Limit, Held  int64  // Limit is a limiter's burst or a channel's capacity; Held counts a channel's elements
 	Delayed      int64
 	DeadLetter   link
 	DeadLetters  int64
@@ -91,7 +91,7 @@ func (c *Console) searchObjects(ctx context.Context, v *view, kind coordv1.Kind)
 	return list, err
 }
 
-// listObjects returns the page of a search that the query names.
+// listObjects runs a search, and returns the page of results that the URL selects.
 func (c *Console) listObjects(ctx context.Context, v *view, req *coordv1.SearchObjectsRequest) (*objectList, error) {
 	offset, err := v.offset()
 	if err != nil {
@@ -134,7 +134,8 @@ func (v *view) newObjectRow(o *coordv1.FoundObject) objectRow {
 	return row
 }
 
-// redriveURL returns the address of the page that sends dead letters back, or "" if the user may not do that.
+// redriveURL returns the URL of the confirmation page for redriving a channel's dead letters, or "" if the user may not
+// redrive them.
 func (v *view) redriveURL(channel, deadLetter string) string {
 	for _, name := range []string{channel, deadLetter} {
 		if !v.may(rights.Acquire, objectResource(coordv1.Kind_KIND_CHAN, name)) {
@@ -144,7 +145,8 @@ func (v *view) redriveURL(channel, deadLetter string) string {
 	return pageURL("redrive", "name", channel)
 }
 
-// stateCell describes an object apart from its oldest holder. It is empty for a lock with one holder.
+// stateCell describes an object's state for a list, without the oldest holder, which has its own column. It returns ""
+// for a lock with one holder.
 func stateCell(s *coordv1.ObjectSummary) string {
 	state := humanize.Summary(s)
 	switch {
@@ -156,13 +158,13 @@ func stateCell(s *coordv1.ObjectSummary) string {
 	return humanize.Holders(s.GetHolders()) + ", " + state
 }
 
-// maxRefused is how many refused deadlocks are drawn.
+// maxRefused is the maximum number of refused deadlocks that the Waits page draws.
 const maxRefused = 5
 
 // A graphPage shows who waits for whom.
 type graphPage struct {
 	Drawing          template.HTML
-	Shown, Contended int64 // objects
+	Shown, Contended int64 // numbers of objects: those drawn, and all that have waiters
 	Cut              bool
 	WorkerWaits      string
 	Refused          []refusedDeadlock

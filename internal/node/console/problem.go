@@ -11,9 +11,9 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// A problem is an error as a page shows it, in place of its content.
+// A problem is an error message that a page shows instead of its content.
 type problem struct {
-	status int // of HTTP
+	status int // HTTP status code
 	Title  string
 	Text   string
 }
@@ -44,7 +44,8 @@ func problemOf(err error) *problem {
 	return p
 }
 
-// problemOfChange is problemOf for a change. It says that nothing was done only if that is certain.
+// problemOfChange is like problemOf, but for a request that changes the cluster's state. It reports "Nothing was done"
+// only if the change certainly had no effect.
 func problemOfChange(err error) *problem {
 	p := problemOf(err)
 	if _, own := errors.AsType[*problem](err); own || err == nil {
@@ -54,8 +55,8 @@ func problemOfChange(err error) *problem {
 	switch code := st.Code(); {
 	case code == codes.Unimplemented:
 		p.status, p.Title, p.Text = http.StatusConflict, "Nothing was done", "The leader runs an older release that does not support this operation. Upgrade all nodes."
-	case code == codes.Unavailable, // also NO_LEADER, which a change may get after it took effect
-		code == codes.Unknown, code == codes.Internal, len(st.Details()) == 0: // the server's refusals have details
+	case code == codes.Unavailable, // includes NO_LEADER, which can be returned after a change took effect
+		code == codes.Unknown, code == codes.Internal, len(st.Details()) == 0: // the server's rejections always have details
 		p.status, p.Title = http.StatusGatewayTimeout, "The outcome is unknown"
 		p.Text = "The change may already have been applied, or may be applied later. Check the current state before you retry. The node reported: " + p.Text
 	case code == codes.Aborted || code == codes.FailedPrecondition:

@@ -22,11 +22,11 @@ import (
 //go:embed templates static
 var embedded embed.FS
 
-// files has the embedded files, ready to use.
+// A files value holds the parsed templates and the static files.
 type files struct {
-	templates map[string]*template.Template // by the name of the page's file, without .html
-	static    map[string][]byte             // by name
-	version   string                        // a hash of the static files, which their URLs have
+	templates map[string]*template.Template // keyed by file name, without .html
+	static    map[string][]byte             // keyed by file name
+	version   string                        // a hash of the static files, added to their URLs for cache busting
 }
 
 // loadFiles parses the embedded files. It panics if one is invalid, which any page test would detect.
@@ -34,7 +34,7 @@ func loadFiles() *files {
 	f := &files{templates: map[string]*template.Template{}, static: map[string][]byte{}}
 	sum := sha256.New()
 	for _, name := range embeddedNames("static/*") {
-		data, _ := embedded.ReadFile(name) // it was just listed
+		data, _ := embedded.ReadFile(name) // cannot fail, because the name comes from the same file system
 		if path.Ext(name) == ".css" {
 			data = slices.Concat(data, figure.Stylesheet())
 		}
@@ -80,7 +80,7 @@ func (c *Console) render(v *view, page, part string) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// write answers with a whole page.
+// write renders a whole page and sends it as the response.
 func (c *Console) write(w http.ResponseWriter, r *http.Request, v *view, page string) {
 	document, err := c.render(v, page, "page")
 	if err != nil {
@@ -89,14 +89,15 @@ func (c *Console) write(w http.ResponseWriter, r *http.Request, v *view, page st
 		return
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(ioTimeout)) // a ResponseRecorder has none
+	// The error is ignored because httptest.ResponseRecorder does not support deadlines.
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(ioTimeout))
 	if v.Problem != nil {
 		w.WriteHeader(cmp.Or(v.Problem.status, http.StatusOK))
 	}
-	_, _ = w.Write(document) // fails if the browser has gone
+	_, _ = w.Write(document) // fails if the browser has disconnected
 }
 
-// writeProblem answers with a page that has nothing but a problem.
+// writeProblem responds with a page that shows only a problem.
 func (c *Console) writeProblem(w http.ResponseWriter, r *http.Request, v *view, p *problem) {
 	v.Title, v.Problem, v.SignedIn, v.menu = http.StatusText(p.status), p, v.User.Check() == nil, noMenuItem
 	c.write(w, r, v, "done")

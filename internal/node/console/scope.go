@@ -11,13 +11,14 @@ import (
 	"coordd.dev/internal/server/rights"
 )
 
-// A user may open a list only with the right to read every object that it could contain. This file finds
-// the lists that a user with fewer rights can open.
+// To open a list, a user needs permission to read every object that the list could contain. This file finds the
+// narrower lists that a user with limited permissions can open.
 
-// maxReadable is how many prefixes and names a page offers.
+// maxReadable is the maximum number of readable prefixes and names that a page suggests.
 const maxReadable = 100
 
-// A scope is what a list may contain: the objects of a kind, or of all kinds, whose names begin with a prefix.
+// A scope is the set of objects that a list may contain: those whose names begin with a prefix, of one kind or of all
+// kinds.
 type scope struct {
 	kind   coordv1.Kind
 	prefix string
@@ -38,14 +39,14 @@ func scopeOf(r rights.Resource) scope {
 	return scope{coordv1.Kind(r.Kind), r.Name}
 }
 
-// intersect returns the objects that are in both scopes. ok is false if there are none.
+// intersect returns the scope of the objects that are in both s and other. ok is false if the scopes are disjoint.
 func (s scope) intersect(other scope) (both scope, ok bool) {
 	both = scope{max(s.kind, other.kind), max(s.prefix, other.prefix)}
 	return both, (s.kind == both.kind || s.kind == 0) && (other.kind == both.kind || other.kind == 0) &&
 		strings.HasPrefix(both.prefix, s.prefix) && strings.HasPrefix(both.prefix, other.prefix)
 }
 
-// url returns the address of a page with this scope.
+// url returns the URL of the given page, restricted to this scope.
 func (s scope) url(page string) string {
 	kind := ""
 	if s.kind != coordv1.Kind_KIND_UNSPECIFIED {
@@ -54,7 +55,7 @@ func (s scope) url(page string) string {
 	return pageURL(page, "kind", kind, "prefix", s.prefix)
 }
 
-// readableParts returns the parts of a scope that the user may list: the scope itself, if it is allowed.
+// readableParts returns the parts of s that the user may list. If the user may list all of s, that is the only part.
 func (v *view) readableParts(s scope) []scope {
 	if v.may(rights.Read, s.resource()) {
 		return []scope{s}
@@ -72,7 +73,7 @@ func (v *view) readableParts(s scope) []scope {
 // If the user may list only one part of that scope, it returns that part. If the user may list nothing, the
 // server rejects the request.
 func (v *view) chooseScope(kind coordv1.Kind) (s scope, err error) {
-	s = scope{kind, strings.TrimSuffix(v.input.Get("prefix"), "*")} // people copy prefixes from rules
+	s = scope{kind, strings.TrimSuffix(v.input.Get("prefix"), "*")} // users copy patterns such as "jobs/*" from permission rules
 	if kind == coordv1.Kind_KIND_UNSPECIFIED {
 		if s.kind, err = v.kind(); err != nil {
 			return s, err
@@ -112,7 +113,8 @@ func (v *view) Kinds() []option {
 	return options
 }
 
-// Readable returns links to what the user may read, for a page that the user may not open as a whole.
+// Readable returns links to the prefixes and objects that the user may read. They are shown when the user lacks
+// permission for the whole of the requested page.
 func (v *view) Readable() []link {
 	if v.rights == nil || v.Cluster == nil || v.Problem.status != http.StatusOK && v.Problem.status != http.StatusForbidden {
 		return nil

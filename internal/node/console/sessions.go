@@ -12,7 +12,7 @@ import (
 	"coordd.dev/internal/server/rights"
 )
 
-// A sessionList is a page of sessions.
+// A sessionList is one page of a list of sessions.
 type sessionList struct {
 	Rows  []sessionRow
 	Total int64
@@ -25,9 +25,9 @@ type sessionRow struct {
 	ID           link
 	Client       string
 	Holds, Waits int64
-	Remaining    string // of the lease; empty for the key of a Redis client that has no TTL
+	Remaining    string // time left on the lease; empty for a Redis key without a TTL
 	TTL          string
-	Late         bool // its renewal is overdue
+	Late         bool // the lease renewal is overdue
 	Revoked      bool
 	RevokeURL    string
 }
@@ -36,7 +36,7 @@ type sessionRow struct {
 type sessionPage struct {
 	sessionRow
 	Metadata []fact
-	Objects  *objectList // that it holds or waits for; nil if the user may not list them
+	Objects  *objectList // the objects that it holds or waits for; nil if the user may not list them
 	Partial  bool        // the user may list only some objects
 }
 
@@ -87,11 +87,13 @@ func (c *Console) loadSession(ctx context.Context, v *view) error {
 	return err
 }
 
-// describeSession returns a session with what it holds and waits for.
+// describeSession returns the page for a session, including the objects that the session holds or waits for.
 func (c *Console) describeSession(ctx context.Context, v *view, id uint64) (*sessionPage, error) {
 	own := !v.may(rights.Read, sessionResource(id))
 	r, err := c.overview.SearchSessions(ctx, &coordv1.SearchSessionsRequest{SessionId: id, Own: own})
-	if err == nil && own && r.GetTotal() == 0 { // it may belong to another principal, so let the server name the missing right
+	// The session may belong to another principal. Search again without Own, so that the server's error names the
+	// missing permission.
+	if err == nil && own && r.GetTotal() == 0 {
 		r, err = c.overview.SearchSessions(ctx, &coordv1.SearchSessionsRequest{SessionId: id})
 	}
 	if err != nil {

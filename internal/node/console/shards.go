@@ -9,7 +9,7 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// A shardsPage shows a set of shards, in place of its semaphore.
+// A shardsPage shows a shard set. It replaces the page of the set's semaphore.
 type shardsPage struct {
 	Members      []shardMemberRow
 	Cells        []shardCell // nil if the owners are hidden
@@ -26,10 +26,10 @@ type shardMemberRow struct {
 	Owns        int
 }
 
-// A shardCell is one shard in the map of its set.
+// A shardCell is one cell in the grid of a set's shards.
 type shardCell struct {
 	link
-	Level, Problem string // a class of the stylesheet, and its meaning; both are empty for a shard with a live owner
+	Level, Problem string // a CSS class and its explanation; both are empty if the shard has a live owner
 }
 
 func (v *view) newShardsPage(s *humanize.ShardSet) *objectPage {
@@ -71,7 +71,8 @@ func (v *view) newShardCells(s *humanize.ShardSet) []shardCell {
 	return cells
 }
 
-// findSet returns a finding that leads from the election of a shard to its set, or none.
+// findSet returns a notice that links from a shard's election to its shard set. It returns nil if the object is not a
+// shard.
 func (v *view) findSet(r *coordv1.GetObjectResponse) []finding {
 	set, shard, n := humanize.ShardOfObject(r.GetExplanation().GetDescription(), r.GetHistory())
 	if n == 0 {

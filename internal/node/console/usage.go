@@ -12,22 +12,22 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// A usagePage shows who uses the limits of the cluster. It has no event stream, because the node reads its
-// whole state for it.
+// A usagePage shows how much of the cluster's limits each client and prefix uses. It has no event stream, because each
+// update would scan the node's entire state.
 type usagePage struct {
 	Warnings                  [][]textPart
 	QuotasApply               bool
 	Cluster                   []share
 	Clients, Prefixes         []usageRow
 	MoreClients, MorePrefixes int64
-	Path                      []link   // from all names down to the chosen prefix
-	PrefixProblem             *problem // why there are no prefixes
+	Path                      []link   // breadcrumbs from "All names" to the selected prefix
+	PrefixProblem             *problem // why Prefixes could not be loaded
 }
 
-// A textPart is some text, and the command that follows it.
+// A textPart is a piece of a warning: plain text, followed by an optional command to format as code.
 type textPart struct{ Text, Command string }
 
-// A usageRow is a client or a prefix.
+// A usageRow shows the usage of one client or one prefix.
 type usageRow struct {
 	Name   link
 	Shares []share
@@ -58,7 +58,8 @@ func (c *Console) loadUsage(ctx context.Context, v *view) error {
 		}
 		page.Clients = append(page.Clients, usageRow{name, newShares(u.GetResources())})
 	}
-	// This is a call of its own, so that the rest is shown even if the state is too large to read in time.
+	// Request the prefixes separately, so that the rest of the page is shown even if the state is too large to scan in
+	// time.
 	r, err = service.GetUsage(ctx, &coordv1.GetUsageRequest{Principal: principal, Host: host, Stale: true, ByPrefix: true, Prefix: prefix})
 	page.PrefixProblem = problemOf(err)
 	page.addPrefixes(r, prefix, func(to string) string {
@@ -69,7 +70,7 @@ func (c *Console) loadUsage(ctx context.Context, v *view) error {
 }
 
 func (p *usagePage) addPrefixes(r *coordv1.GetUsageResponse, chosen string, urlOf func(prefix string) string) {
-	const maxPath = 16 // the address may have any length
+	const maxPath = 16 // limits the breadcrumbs, because the prefix in the URL can be arbitrarily long
 	p.MorePrefixes, p.Path = r.GetMorePrefixes(), []link{{"All names", urlOf("")}}
 	for from := 0; from < len(chosen); {
 		to := from + strings.IndexAny(chosen[from:], "/:") + 1
@@ -95,7 +96,7 @@ func warningsOf(r *coordv1.GetUsageResponse) (warnings [][]textPart) {
 	return warnings
 }
 
-// splitCommands finds the commands that the server has put between backquotes.
+// splitCommands splits a warning into plain text and commands. The server encloses commands in backquotes.
 func splitCommands(text string) (parts []textPart) {
 	for text != "" {
 		var p textPart
@@ -106,7 +107,7 @@ func splitCommands(text string) (parts []textPart) {
 	return parts
 }
 
-// newShares leaves out the resources of which nothing is used.
+// newShares formats the usage of each resource. It omits unused resources.
 func newShares(resources []*coordv1.ResourceUsage) (shares []share) {
 	for _, r := range resources {
 		u := quota.Usage{Used: r.GetUsed(), Limit: r.GetLimit()}

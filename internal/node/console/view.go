@@ -20,31 +20,31 @@ import (
 // pageSize is the number of rows on one page of a list.
 const pageSize = 50
 
-// noMenuItem is the menu item of pages that belong to none.
+// noMenuItem is the value of view.menu for a page that highlights no menu item.
 const noMenuItem = "-"
 
-// A view is a request together with what its template shows.
+// A view holds the parameters of one request, and the data that the page's template renders.
 type view struct {
 	NodeName string
 	User     *signin.User
 	SignedIn bool
 	Title    string
 	Live     bool
-	Cluster  *clusterSummary // nil if the node cannot tell
-	Content  any             // of the page's own type; not shown if there is a Problem
+	Cluster  *clusterSummary // nil if the cluster's status was not loaded
+	Content  any             // its type depends on the page; not shown if there is a Problem
 	Problem  *problem
 
 	rights *rights.Rights // nil allows everything
 	path   string
-	input  url.Values // the query, which names what the page is about
-	form   url.Values // of a POST; it has the choices of the user, which a link must not be able to make
+	input  url.Values // the URL's query parameters, which identify what the page is about
+	form   url.Values // the POST body; kept apart from input, so that a link cannot make the user's choices
 	from   string     // address of the browser
 	menu   string
-	idle   time.Duration // for which the page waited for other nodes
-	scope  *scope        // of a list, once it is known
+	idle   time.Duration // time spent waiting for other nodes, which does not count as the cost of an update
+	scope  *scope        // the scope of a list page; nil until it is known
 }
 
-// A link is an element of a page that leads to another one. Without a URL it is only text.
+// A link is a hyperlink to another page. If URL is empty, it is rendered as plain text.
 type link struct{ Text, URL string }
 
 // A menuItem is a link in the header.
@@ -53,7 +53,7 @@ type menuItem struct {
 	Current bool
 }
 
-// Menu returns the links to the main pages. Those to lists of objects keep the prefix that the user chose.
+// Menu returns the links to the main pages. Links to object lists keep the prefix that the user has selected.
 func (v *view) Menu() []menuItem {
 	var items []menuItem
 	add := func(text, page string, query ...string) {
@@ -73,7 +73,7 @@ func (v *view) Menu() []menuItem {
 	return items
 }
 
-// Input returns a value of the query, for the fields of forms.
+// Input returns the value of a query parameter, to prefill a form field.
 func (v *view) Input(key string) string { return v.input.Get(key) }
 
 // URL returns the address of the page itself.
@@ -101,7 +101,7 @@ func sessionResource(id uint64) rights.Resource {
 	return rights.Resource{Kind: rights.Session, Name: humanize.SessionID(id)}
 }
 
-// pageURL returns the address of a page. query has keys and values in turn; empty values are left out.
+// pageURL returns the URL of a page. query consists of alternating keys and values. Empty values are omitted.
 func pageURL(page string, query ...string) string {
 	values := url.Values{}
 	for i := 0; i < len(query); i += 2 {
@@ -132,12 +132,13 @@ func (v *view) objectLink(kind coordv1.Kind, name string) link {
 	return link{humanize.Sanitize(name), v.objectURL(kind, name)}
 }
 
-// clientLink names a client, and leads to its session.
+// clientLink returns a link that shows a client's name and points to its session's page.
 func (v *view) clientLink(session uint64, who *coordv1.Who) link {
 	return link{shorten(humanize.Client(session, who, "")), v.clientURL(session, who)}
 }
 
-// clientURL is sessionURL for a session that may be one of the user's own.
+// clientURL is like sessionURL, but also returns the URL if the session belongs to the user's principal and the user
+// may list their own sessions.
 func (v *view) clientURL(id uint64, who *coordv1.Who) string {
 	if v.rights != nil && who.GetPrincipal() == v.User.Principal && v.rights.MayListOwnSessions(v.User.Principal) {
 		return pageURL("session", "id", humanize.SessionID(id))
@@ -158,8 +159,8 @@ func shorten(text string) string {
 	return humanize.Sanitize(text)
 }
 
-// rowID returns the id of a row's element. The script moves a row with its id, so that the focus stays on
-// the same object when the order changes.
+// rowID returns a stable HTML id for a table row. console.js matches rows by id when it updates the page, so that the
+// focus stays on the same object when the order changes.
 func rowID(parts ...string) string {
 	h := fnv.New64a()
 	for _, p := range parts {
@@ -182,7 +183,7 @@ func (v *view) kind() (coordv1.Kind, error) {
 	return coordv1.Kind_KIND_UNSPECIFIED, nil
 }
 
-// sessionID returns the id of a session in the query.
+// sessionID parses the query parameter with the given key as a session id.
 func (v *view) sessionID(key string) (uint64, error) {
 	id, err := humanize.ParseSessionID(v.input.Get(key))
 	if err != nil {
@@ -191,10 +192,10 @@ func (v *view) sessionID(key string) (uint64, error) {
 	return id, nil
 }
 
-// offset returns the number of rows before the page that the query names.
+// offset returns the number of rows that precede the page selected by the "page" query parameter.
 func (v *view) offset() (int32, error) { return v.offsetOf("page") }
 
-// offsetOf is offset for the list whose page has this key in the query.
+// offsetOf is like offset, but reads the page number from the query parameter with the given key.
 func (v *view) offsetOf(key string) (int32, error) {
 	n, err := strconv.ParseInt(cmp.Or(v.input.Get(key), "1"), 10, 32)
 	if err != nil || n < 1 || n > math.MaxInt32/pageSize {
@@ -203,11 +204,11 @@ func (v *view) offsetOf(key string) (int32, error) {
 	return int32(n-1) * pageSize, nil
 }
 
-// A pager says which rows of a list a page has, and leads to the other pages.
+// A pager holds the range of rows on the current page of a list, and the URLs of the other pages.
 type pager struct {
-	From, To, Total             int64 // From is above To if the page is beyond the end
+	From, To, Total             int64 // From is greater than To if the page is past the end of the list
 	First, Previous, Next, Last string
-	IDPrefix                    string // for the elements of a second pager
+	IDPrefix                    string // keeps the HTML ids unique if a page has a second pager
 }
 
 // newPager returns the pager for a list of total rows, or nil if they all are on this page.
@@ -215,7 +216,7 @@ func (v *view) newPager(offset int32, rows int, total int64) *pager {
 	return v.newPagerOf("page", offset, rows, total)
 }
 
-// newPagerOf is newPager for the list whose page has this key in the query.
+// newPagerOf is like newPager, but uses the query parameter with the given key for the page number.
 func (v *view) newPagerOf(key string, offset int32, rows int, total int64) *pager {
 	if offset == 0 && int64(rows) >= total {
 		return nil

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// plotSize is the width and the height of the coordinates of a chart's lines. It must match the template.
+	// plotSize is the width and height of the coordinate system for a chart's lines. It must match the template.
 	plotSize = 1000
 	// minCovered is the shortest time that gives a meaningful rate.
 	minCovered = 5 * time.Second
@@ -39,12 +39,13 @@ func Activity(r *coordv1.GetActivityResponse) (template.HTML, error) {
 	})
 }
 
-// A period is one or more intervals.
+// A period holds the activity statistics for one interval of the response, or for several adjacent intervals that have
+// been merged.
 type period struct {
 	start                    time.Time
 	covered                  time.Duration
 	commits, grants, waiting float64
-	waited                   float64 // the sum over all grants, in nanoseconds
+	waited                   float64 // the total wait time of all grants, in nanoseconds
 	longestWait              time.Duration
 }
 
@@ -60,8 +61,8 @@ func (p period) meanWait() float64   { return p.waited / max(p.grants, 1) }
 func (p period) grantRate() float64  { return p.grants / max(p.covered.Seconds(), 1) }
 func (p period) commitRate() float64 { return p.commits / max(p.covered.Seconds(), 1) }
 
-// activityPeriods returns the intervals. It merges one that is too short for a rate with its neighbour, because
-// the end of a chart would otherwise jump whenever an interval begins.
+// activityPeriods converts the response's intervals to periods. An interval that is too short to give a meaningful rate
+// is merged with its neighbour. Otherwise, the end of a chart would jump whenever a new interval begins.
 func activityPeriods(r *coordv1.GetActivityResponse) []period {
 	var periods []period
 	for _, a := range r.GetIntervals() {
@@ -84,7 +85,7 @@ func activityPeriods(r *coordv1.GetActivityResponse) []period {
 }
 
 type measure struct {
-	name  string // empty if the chart has only one
+	name  string // empty if this is the chart's only measure
 	value func(period) float64
 }
 
@@ -124,7 +125,8 @@ func newChart(title, explanation string, u unit, periods []period, measures ...m
 	return c
 }
 
-// plot draws a line from now to the left, through the middle of each period.
+// plot returns the SVG paths for a series' line and the area below it. The line starts at the right edge, which is the
+// current time, and passes through the middle of each period.
 func plot(periods []period, values []float64, span time.Duration, top float64) (line, area template.HTMLAttr) {
 	x := func(age time.Duration) float64 { return math.Round(plotSize * max(0, 1-float64(age)/float64(span))) }
 	y := func(i int) float64 { return math.Round(plotSize * (1 - values[i]/top)) }

@@ -16,7 +16,8 @@ type tick struct {
 	Position, Line template.HTMLAttr
 }
 
-// timeTick returns the tick of an age at x percent. Labels at the edges stay inside.
+// timeTick returns a tick for the given age, at x percent of the axis. Labels near the edges are aligned so that they
+// stay inside the figure.
 func timeTick(age time.Duration, x float64) tick {
 	t := tick{ago(age), attributes(`x="%.2f%%"`, x), attributes(`x1="%.2f%%" x2="%.2f%%"`, x, x)}
 	switch {
@@ -29,8 +30,8 @@ func timeTick(age time.Duration, x float64) tick {
 	return t
 }
 
-// timeTicks returns round ages for an axis from span ago until now. They are at least a third of it apart, because
-// more labels do not fit on a phone.
+// timeTicks returns ticks at round ages, for an axis that covers the given span and ends now. The ticks are at least a
+// third of the span apart, because more labels would not fit on a phone.
 func timeTicks(span time.Duration) []tick {
 	step := durationStep(span, 3)
 	var ticks []tick
@@ -40,7 +41,7 @@ func timeTicks(span time.Duration) []tick {
 	return ticks
 }
 
-// durationStep returns the shortest round duration of which n reach span. It is at least a millisecond.
+// durationStep returns the shortest round duration such that n steps cover span. It is at least a millisecond.
 func durationStep(span time.Duration, n int) time.Duration {
 	const day = 24 * time.Hour
 	least := (span + time.Duration(n) - 1) / time.Duration(n)
@@ -62,7 +63,8 @@ func durationStep(span time.Duration, n int) time.Duration {
 	return (least + day - 1) / day * day
 }
 
-// numberStep returns the smallest of 1, 2, 5, 10, 20 and so on, or of their fractions, of which n reach highest.
+// numberStep returns the smallest round number such that n steps reach highest. A round number is 1, 2 or 5 times a
+// power of ten.
 func numberStep(highest float64, n int) float64 {
 	least := highest / float64(n)
 	power := math.Pow(10, math.Floor(math.Log10(least)))
@@ -77,7 +79,7 @@ func numberStep(highest float64, n int) float64 {
 // maxValueSteps is the highest number of steps on the vertical axis of a chart.
 const maxValueSteps = 4
 
-// A unit says how the values of a chart are written and which of them are round.
+// A unit determines how a chart formats its values, and how it chooses the step between ticks.
 type unit struct {
 	step        func(highest float64) float64
 	tick, value func(float64) string
@@ -99,7 +101,7 @@ func rateUnit() unit {
 	}
 }
 
-// durationUnit is for values in nanoseconds.
+// durationUnit returns the unit for durations, which are given in nanoseconds.
 func durationUnit() unit {
 	text := func(v float64) string { return duration(time.Duration(v)) }
 	return unit{
@@ -108,7 +110,8 @@ func durationUnit() unit {
 	}
 }
 
-// axis returns round ticks from 0 to top, which is at least highest.
+// axis returns the ticks for a vertical axis that starts at 0. top is the value of the last tick, and is at least
+// highest.
 func (u unit) axis(highest float64) (ticks []tick, top float64) {
 	step := u.step(highest)
 	steps := max(2, math.Ceil(highest/step))
@@ -120,7 +123,7 @@ func (u unit) axis(highest float64) (ticks []tick, top float64) {
 	return ticks, steps * step
 }
 
-// shortNumber writes a round number with few characters.
+// shortNumber formats a round number compactly, for example as 2k or 1.5M.
 func shortNumber(v float64) string {
 	suffix := ""
 	switch {
@@ -132,7 +135,7 @@ func shortNumber(v float64) string {
 	return strconv.FormatFloat(v, 'g', 3, 64) + suffix
 }
 
-// rate writes v with at least two significant digits.
+// rate rounds v to a whole number, or to two significant digits if it is below 10, and formats it.
 func rate(v float64) string {
 	if v >= 9.95 {
 		return humanize.Count(int64(math.Round(v)))

@@ -11,9 +11,10 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// Contention draws who waits for whom: one figure for each connected part of the graph, each with the same facts
-// in sentences. Parts with a cycle come first and have the class "deadlock". The result is empty if there is no
-// object. It leaves out the refused deadlocks, and does not say whether the answer is complete.
+// Contention draws who waits for whom. It returns one figure for each connected component of the graph, along with a
+// text description of the same facts. Components with a cycle come first and have the class "deadlock". The result is
+// empty if the response has no objects. It omits refused deadlocks, and does not indicate whether the response is
+// complete.
 func Contention(r *coordv1.GetContentionResponse, links Links) (template.HTML, error) {
 	parts := contentionParts(r, links)
 	if len(parts) == 0 {
@@ -25,14 +26,14 @@ func Contention(r *coordv1.GetContentionResponse, links Links) (template.HTML, e
 	return render("contention", parts)
 }
 
-// A part is a connected part of the graph.
+// A part is a connected component of the graph.
 type part struct {
 	graph
 	Objects []*contended
 	Drawing drawing
 }
 
-// contended is an object with its edges, and the sentences about it.
+// A contended value holds an object's node, its edges, and its text description.
 type contended struct {
 	*node
 	Calls                    []call
@@ -42,12 +43,12 @@ type contended struct {
 	drawn  []*edge
 }
 
-// A call is a hold or a wait in a sentence.
+// A call is the text description of one hold or one waiting call.
 type call struct {
 	Client, Link, Text string
 }
 
-// ID lets the console's script recognize the figure when others come and go.
+// ID returns a stable HTML id, so that console.js can match the figure when other figures appear or disappear.
 func (p *part) ID() string {
 	h := fnv.New64a()
 	fmt.Fprint(h, int32(p.Objects[0].source.GetKind()), " ", p.Objects[0].source.GetName())
@@ -75,8 +76,8 @@ func (p *part) Subject() string {
 	}
 }
 
-// contentionParts builds the graph and splits it. Everything is sorted by names, because the order of the answer
-// depends on ages.
+// contentionParts builds the graph and splits it into connected components. It sorts everything by name to keep the
+// layout stable, because the order in the response depends on how long calls have held or waited.
 func contentionParts(r *coordv1.GetContentionResponse, links Links) []*part {
 	objects := contendedObjects(r, links)
 	slices.SortStableFunc(objects, func(a, b *contended) int {
@@ -165,7 +166,8 @@ func (o *contended) addCall(e *coordv1.ContentionEdge, client *node, links Links
 	o.Calls, o.drawn = append(o.Calls, c), append(o.drawn, drawn)
 }
 
-// addOmitted adds a node for the holds that have no edge, and one for such waits.
+// addOmitted adds a placeholder node for the holds that have no edge in the response, and another for the waiting calls
+// that have none.
 func (o *contended) addOmitted() {
 	holds, waits := o.source.GetHolders(), o.source.GetWaiting()
 	for _, e := range o.drawn {
@@ -181,7 +183,7 @@ func (o *contended) addOmitted() {
 			name, title = counted(n, noun), counted(n, noun)
 		}
 		more := newNode(omittedShape, name, "", title, o.Link)
-		more.width = 140 // The number changes often, and should not move other nodes.
+		more.width = 140 // The width is fixed, so that a changing count does not move other nodes.
 		return more
 	}
 	if holds > 0 {

@@ -26,7 +26,7 @@ var templates = sync.OnceValues(func() (*template.Template, error) {
 // Stylesheet returns the CSS of all figures. It uses the console's colour variables.
 func Stylesheet() []byte { return []byte(stylesheet) }
 
-// Links gives the addresses of the pages to which a figure links. A nil function or an empty result means no link.
+// Links provides the URLs of the pages that a figure links to. A nil function or an empty result means no link.
 type Links struct {
 	Object  func(coordv1.Kind, string) string
 	Session func(uint64) string

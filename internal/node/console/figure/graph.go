@@ -16,7 +16,7 @@ const (
 	nodePadding  = 14 // at each side of the text
 	minNodeWidth = 104
 	maxTextWidth = 190
-	lineHeight   = 16 // of a label
+	lineHeight   = 16 // height of one line of an edge's label
 	arrowLength  = 10
 )
 
@@ -28,14 +28,14 @@ const (
 	omittedShape shape = "omitted" // stands for clients or objects that are not drawn
 )
 
-// A graph is connected, and bipartite: each edge joins a client and an object. The order of its nodes and
-// edges decides between layouts that are equally good.
+// A graph is a connected, bipartite graph: each edge joins a client and an object. The order of its nodes and edges
+// breaks ties between equally good layouts.
 type graph struct {
 	nodes []*node
 	edges []*edge
 }
 
-// A box is a rectangle, given by the middle of its upper side.
+// A box is a rectangle. x and y are the coordinates of the middle of its top side.
 type box struct{ x, y, width, height int }
 
 type node struct {
@@ -47,21 +47,21 @@ type node struct {
 	box
 	shape        shape
 	edges        []*edge
-	above, below []*node // its neighbours, once for each edge
+	above, below []*node // neighbours in the adjacent rows, with one entry per edge
 	row, column  int
 }
 
 type edge struct {
-	Verb, Age, Site string // the label; the site is a second line
+	Verb, Age, Site string // the label's text; Site, a source code location, is shown on a second line
 	Title           string
 	InCycle         bool
 	Refused         bool
-	Position        template.HTMLAttr // of the label; set by draw
+	Position        template.HTMLAttr // the label's position; set by draw
 
 	from, to       *node
 	label          box
-	labelRowEnd    int // the y below the tallest label of its row
-	upperX, lowerX int // where it meets its nodes
+	labelRowEnd    int // y coordinate of the bottom of the tallest label in this label's row
+	upperX, lowerX int // x coordinates at which the edge meets its upper and lower nodes
 }
 
 func newNode(s shape, name, detail, title, link string) *node {
@@ -88,7 +88,8 @@ func objectNode(kind coordv1.Kind, name string, links Links) *node {
 	return newNode(objectShape, text, humanize.Kind(kind), humanize.Kind(kind)+" "+text, links.object(kind, name))
 }
 
-// connect adds an edge. The size of its label does not depend on the age, so that the layout stays as time passes.
+// connect adds the edge e between two nodes. The size of its label does not depend on e.Age, so that the layout stays
+// the same as time passes.
 func connect(from, to *node, e *edge) *edge {
 	const widestAge = " · 59m59s"
 	e.from, e.to = from, to
@@ -97,7 +98,7 @@ func connect(from, to *node, e *edge) *edge {
 		e.label.width += textWidth(widestAge, detailSize)
 	}
 	if e.Site != "" {
-		e.Site = shorten(e.Site[strings.LastIndexByte(e.Site, '/')+1:], detailSize, maxTextWidth) // the title has the directory
+		e.Site = shorten(e.Site[strings.LastIndexByte(e.Site, '/')+1:], detailSize, maxTextWidth) // e.Title has the full path
 		e.label.width = max(e.label.width, textWidth(e.Site, detailSize))
 		e.label.height += lineHeight
 	}
@@ -122,7 +123,7 @@ func (e *edge) ends() (upper, lower *node) {
 	return e.to, e.from
 }
 
-// A drawing is a graph as the template needs it.
+// A drawing is a graph that has been laid out and is ready for the template.
 type drawing struct {
 	Label   string // for screen readers
 	Size    template.HTMLAttr
@@ -132,7 +133,7 @@ type drawing struct {
 	Edges   []*edge
 }
 
-// A stroke has all arrows of one style.
+// A stroke holds the SVG paths for all arrows of one style.
 type stroke struct {
 	Class        string
 	Lines, Heads template.HTMLAttr
@@ -174,8 +175,8 @@ func (g *graph) draw(label string) drawing {
 	return d
 }
 
-// trace adds the arrow of e, which its label interrupts. Each half stays between a row of nodes and a row of
-// labels, so it crosses neither.
+// trace adds the edge's arrow to the given paths. The arrow has two halves, one on each side of the label. Each half
+// stays between a row of nodes and a row of labels, so it cannot cross a node or a label.
 func (e *edge) trace(lines, heads *path) {
 	upper, lower := e.ends()
 	half := func(n *node, portX, portY, labelY int) {
@@ -200,7 +201,8 @@ func (e *edge) trace(lines, heads *path) {
 	lines.add('V', float64(e.label.y+e.label.height))
 }
 
-// focus returns the x that a narrow window shows first: the middle of the cycles, or else the busiest node.
+// focus returns the x coordinate that a narrow window initially scrolls to. This is the centre of the nodes that are in
+// cycles or, if there is no cycle, the node with the most edges.
 func (g *graph) focus() int {
 	sum, count := 0, 0
 	for _, n := range g.nodes {

@@ -10,7 +10,7 @@ import (
 const (
 	margin      = 4
 	nodeGap     = 18
-	ringGap     = 56 // between the two sides of a ring
+	ringGap     = 56 // between the two sides of a ring, which is how a cycle is drawn (see rows.go)
 	labelGap    = 8
 	portGap     = 20 // between arrows at one side of a node
 	minEdgeDrop = 26 // between a row of nodes and a row of labels
@@ -20,11 +20,12 @@ const (
 // placingSweeps is the number of times that each node is moved towards its neighbours.
 const placingSweeps = 4
 
-// ringWeight lets the slots of a ring stay in place when others collide with them.
+// ringWeight is the weight of a slot that belongs to a ring. It is high, so that the ring stays in place and colliding
+// slots move instead.
 const ringWeight = 1000
 
-// layOut gives all nodes and labels their place, and returns the size of the drawing. The labels have rows of
-// their own between the rows of nodes, so nothing can overlap.
+// layOut positions all nodes and labels, and returns the size of the drawing. The labels are in separate rows between
+// the rows of nodes, so nothing can overlap.
 func (g *graph) layOut() (width, height int) {
 	rows := g.arrange()
 	placeRows(rows)
@@ -50,8 +51,9 @@ func (g *graph) layOut() (width, height int) {
 	return width, height + margin
 }
 
-// placeRows alternates between following the rows above and the rows below. In the end, a node follows the side
-// with more edges, and a ring follows its top.
+// placeRows sets the x coordinates of all nodes. It alternates between aligning each node with its neighbours above and
+// with those below. The last sweep aligns each node with the side on which it has more edges. Finally, the nodes of
+// each ring are aligned from the top down.
 func placeRows(rows [][]*node) {
 	for sweep := range placingSweeps {
 		for _, row := range rows {
@@ -76,8 +78,9 @@ func placeRows(rows [][]*node) {
 	}
 }
 
-// placeRow moves the nodes of a row towards the middle of their neighbours. A node without any stays beside
-// the others. The nodes of a ring follow only each other, and push the others aside, so that it stays symmetrical.
+// placeRow moves each node of a row towards the midpoint of its neighbours. A node without neighbours moves only to
+// make room for others. To keep a ring symmetrical, its nodes ignore neighbours outside the ring, and push other nodes
+// aside.
 func placeRow(row []*node, neighbours func(*node) []*node) {
 	slots := make([]slot, len(row))
 	for i, n := range row {
@@ -120,7 +123,8 @@ func (n *node) turnsRing() bool {
 	return n.InCycle && slices.ContainsFunc(n.above, inCycle) != slices.ContainsFunc(n.below, inCycle)
 }
 
-// placeLabels puts each label in line with the side of its ring, or with the end of its edge that has fewer edges.
+// placeLabels sets the x coordinates of one row of labels. A label in a ring is aligned with the side of the ring. Any
+// other label is aligned with whichever of its two nodes has fewer edges in this row.
 func placeLabels(edges []*edge) {
 	for _, e := range edges {
 		upper, lower := e.ends()
@@ -174,7 +178,8 @@ func (g *graph) boxes() []*box {
 	return boxes
 }
 
-// placePorts decides where the edges meet n: on the straight part of its outline, in the order of their labels.
+// placePorts chooses the points (ports) at which edges meet n. The ports are on the straight part of n's outline, in
+// the same order as the edges' labels.
 func placePorts(n *node) {
 	edges := slices.Clone(n.edges)
 	slices.SortStableFunc(edges, func(a, b *edge) int { return a.label.x - b.label.x })
@@ -200,8 +205,8 @@ func placePorts(n *node) {
 	}
 }
 
-// stackLabels puts a row of labels below y, and returns where the next row of nodes begins. Edges that go far
-// sideways get more height.
+// stackLabels places a row of labels below y, and returns the y coordinate of the next row of nodes. It adds vertical
+// space if edges run far sideways.
 func stackLabels(edges []*edge, y int) int {
 	if len(edges) == 0 {
 		return y
@@ -219,15 +224,16 @@ func stackLabels(edges []*edge, y int) int {
 	return y + height + min(minEdgeDrop+after/6, maxEdgeDrop)
 }
 
-// A slot is the room that a box needs in its row.
+// A slot is the horizontal space that a box needs in its row.
 type slot struct {
-	x      *int // its middle
+	x      *int // the centre of the box
 	width  int
-	weight float64 // how much it matters that x stays
+	weight float64 // the cost of moving the slot; heavier slots move less
 }
 
-// spread moves slots apart until none overlap. It keeps their order and minimizes the weighted squares of the
-// moves, by pooling adjacent violators: slots that collide become a block, which moves as one.
+// spread moves slots apart until none overlap. It preserves their order and minimizes the weighted sum of the squared
+// displacements. It uses the pool adjacent violators algorithm: slots that collide are merged into a block, which then
+// moves as a unit.
 func spread(slots []slot) {
 	type block struct {
 		first       int

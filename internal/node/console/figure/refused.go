@@ -8,8 +8,8 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// Refused draws a deadlock that the cluster has refused as a cycle, with the lines of code that hold and wait.
-// It does not say when that was. The result is empty if the deadlock has no waits.
+// Refused draws the cycle of a deadlock that the cluster prevented by rejecting a call, with the source code location
+// of each hold and wait. It does not show when the call was rejected. The result is empty if the deadlock has no waits.
 func Refused(r *coordv1.RefusedDeadlock, links Links) (template.HTML, error) {
 	if len(r.GetWaits()) == 0 {
 		return "", nil
@@ -21,7 +21,7 @@ func Refused(r *coordv1.RefusedDeadlock, links Links) (template.HTML, error) {
 	}{waits, g.draw("The cycle that would have deadlocked")})
 }
 
-// A cycleWait is the sentence about one wait of a refused deadlock.
+// A cycleWait is the text description of one waiting call in a refused deadlock.
 type cycleWait struct {
 	Client, Link string
 	Holds        []reference
@@ -76,7 +76,8 @@ func refusedCycle(waits []*coordv1.CycleWait, links Links) (*graph, []cycleWait)
 	return g, sentences
 }
 
-// blockingEdge says why next keeps others from an object: it holds the object, or is ahead in its queue.
+// blockingEdge returns the edge from the wanted object to next, the following client in the cycle. Its label explains
+// why that client blocks the object: it either holds the object or is ahead in the object's queue.
 func blockingEdge(wanted *coordv1.Ref, next *coordv1.CycleWait) *edge {
 	if wanted.GetName() == "" {
 		return &edge{Verb: "blocked by"}

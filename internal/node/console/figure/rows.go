@@ -17,10 +17,10 @@ import (
 //	       ↖        ↙
 //	        client b
 
-// orderingSweeps is the number of attempts to reduce crossings.
+// orderingSweeps is the number of passes that reduceCrossings makes over the rows.
 const orderingSweeps = 6
 
-// arrange returns the rows from top to bottom.
+// arrange assigns each node a row and a column, and returns the rows from top to bottom.
 func (g *graph) arrange() [][]*node {
 	root := g.nodes[0]
 	if i := slices.IndexFunc(g.nodes, func(n *node) bool { return n.InCycle && n.shape == clientShape }); i >= 0 {
@@ -59,8 +59,8 @@ func (s *rowSearch) assign(n *node, row int) {
 	s.order = append(s.order, n)
 }
 
-// visit assigns a row to start and to all new nodes that it leads to. If start is in a cycle, both halves of that
-// cycle lead away from it, downwards if direction is 1 and upwards if it is -1.
+// visit assigns a row to start and to all unvisited nodes that are reachable from it. If start is in a cycle, both
+// halves of the cycle extend in the same direction: downwards if direction is 1, and upwards if it is -1.
 func (s *rowSearch) visit(start *node, row, direction int) {
 	s.assign(start, row)
 	ring := []*node{start}
@@ -88,8 +88,9 @@ func (s *rowSearch) visit(start *node, row, direction int) {
 	}
 }
 
-// shortenEdges moves nodes up until the edges outside the spanning tree also join adjacent rows. It ends because
-// no node passes the top row. No edge ends up within a row, because a node always moves by an even number of rows.
+// shortenEdges moves nodes up until the edges outside the spanning tree also join adjacent rows. The loop terminates
+// because no node moves above the top row. An edge never joins two nodes in the same row, because a node always moves
+// by an even number of rows.
 func (g *graph) shortenEdges() {
 	for moved := true; moved; {
 		moved = false
@@ -101,8 +102,8 @@ func (g *graph) shortenEdges() {
 	}
 }
 
-// reduceCrossings sorts each row by the mean column of its neighbours, alternately of those above and those
-// below, and keeps the best result.
+// reduceCrossings sorts the nodes of each row by the mean column of their neighbours. It alternates between using the
+// neighbours below and those above, and keeps the order with the fewest edge crossings.
 func reduceCrossings(rows [][]*node) {
 	var best [][]*node
 	fewest := 0
@@ -132,7 +133,8 @@ func reduceCrossings(rows [][]*node) {
 	}
 }
 
-// sortRow sorts the nodes that have neighbours. Each other node stays beside the node to its left.
+// sortRow sorts a row by the mean column of each node's neighbours. A node without neighbours stays next to the node on
+// its left.
 func sortRow(row []*node, neighbours func(*node) []*node) {
 	keys := make([]float64, len(row))
 	for i, n := range row {
@@ -153,7 +155,7 @@ func sortRow(row []*node, neighbours func(*node) []*node) {
 
 func crossings(rows [][]*node) int {
 	count := 0
-	var earlier []int // the columns at which the edges of the nodes to the left end
+	var earlier []int // the lower columns of the edges that start to the left of the current node
 	for _, row := range rows {
 		earlier = earlier[:0]
 		for _, n := range row {

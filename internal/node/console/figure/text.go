@@ -17,8 +17,8 @@ const (
 	detailSize = 12
 )
 
-// runeWidth estimates the width of r in hundredths of the font size. The server does not know the browser's
-// font, so the numbers are those of a wide one, DejaVu Sans.
+// runeWidth estimates the width of r in hundredths of the font size. The server does not know the browser's font, so
+// the estimates are based on a wide font, DejaVu Sans.
 func runeWidth(r rune) int {
 	switch {
 	case r >= '0' && r <= '9':
@@ -26,7 +26,7 @@ func runeWidth(r rune) int {
 	case r <= unicode.MaxASCII:
 		return asciiWidth(byte(r))
 	case unicode.Is(unicode.Mn, r):
-		return 20 // A combining mark has no width, but this limits their number.
+		return 20 // A combining mark has no width, but counting one limits how many marks a label can have.
 	case unicode.IsSymbol(r):
 		return 130
 	}
@@ -62,8 +62,8 @@ func textWidth(s string, size int) int {
 	return (sum*size + 99) / 100
 }
 
-// shorten replaces the middle of s by an ellipsis if it is wider than limit pixels. The end stays, because that
-// is where names, process ids and lines of code differ.
+// shorten replaces the middle of s with an ellipsis if s is wider than limit pixels. It keeps the end, because names,
+// process ids and source code locations usually differ there.
 func shorten(s string, size, limit int) string {
 	if textWidth(s, size) <= limit {
 		return s
@@ -83,7 +83,7 @@ func shorten(s string, size, limit int) string {
 	return string(runes[:head]) + "…" + string(runes[tail:])
 }
 
-// clientLines splits the name of a client into its process, and the name that its program chose.
+// clientLines returns the two lines of a client's node: its process, and the name that its program chose.
 func clientLines(session uint64, who *coordv1.Who, redis bool) (process, name string) {
 	process = humanize.Holder(session, &coordv1.Who{Metadata: who.GetMetadata()}, "", redis)
 	if !redis {
@@ -93,7 +93,7 @@ func clientLines(session uint64, who *coordv1.Who, redis bool) (process, name st
 	return process, "Redis client"
 }
 
-// duration is humanize.Duration, except that it does not round a short time down to nothing.
+// duration is like humanize.Duration, but formats a positive duration below a millisecond as "<1ms".
 func duration(d time.Duration) string {
 	if d > 0 && d < time.Millisecond {
 		return "<1ms"
@@ -108,7 +108,7 @@ func ago(d time.Duration) string {
 	return duration(d) + " ago"
 }
 
-// counted returns for example "1 call" or "9,997 calls".
+// counted formats a count with its noun, such as "1 call" or "9,997 calls".
 func counted(n int64, noun string) string {
 	if n != 1 {
 		noun += "s"

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	maxLanes = 12 // further clients share one more lane
+	maxLanes = 12 // any further clients share one additional lane
 
 	// Widths in percent of a lane.
 	thinBar     = 0.35 // a narrower bar is drawn with a fixed width, so that it stays visible
@@ -22,7 +22,7 @@ const (
 	maxAge = 50 * 365 * 24 * time.Hour
 )
 
-// barKind is the kind of a bar, and the end of its class.
+// A barKind is the kind of a bar. Its value is the suffix of the bar's CSS class.
 type barKind string
 
 const (
@@ -32,17 +32,17 @@ const (
 	presentWait barKind = "wait"
 )
 
-// A bar is a hold or a wait.
+// A bar represents one hold or one waiting call on the timeline.
 type bar struct {
 	Kind        barKind
 	Title, Text string
 	Outline     template.HTMLAttr
 	Middle, End template.HTMLAttr
 
-	from, to time.Duration // before now
+	from, to time.Duration // how long ago the bar begins and ends
 }
 
-// A lane has the bars of one client.
+// A lane is one row of the timeline, with the bars of one client.
 type lane struct {
 	Client, Link string
 	Summary      string // for screen readers
@@ -98,7 +98,8 @@ func timelineLanes(r *coordv1.GetObjectResponse, links Links) []*lane {
 			add(p.GetSessionId(), p.GetWho(), p.GetRedis(), p.GetNote(), &bar{Kind: kind, Title: verb + duration(age), from: age})
 		}
 	}
-	// Only the first clients get lanes of their own, so a long queue must leave some lanes for past holds.
+	// Only the first maxLanes clients get their own lanes. Add a limited number of holders and waiters first, so that a
+	// long queue leaves some lanes for past holds.
 	d := r.GetExplanation().GetDescription()
 	holders, waiters := min(len(d.GetHolders()), maxLanes/2), min(len(d.GetWaiters()), maxLanes/3)
 	present(d.GetHolders()[:holders], presentHold, "Has held for ")
@@ -128,8 +129,8 @@ func pastBar(kind coordv1.Kind, h *coordv1.PastHold, now time.Time) *bar {
 	return b
 }
 
-// limitLanes keeps the first lanes and merges the others. It sorts by name, so that a lane stays in its place
-// when the holder changes.
+// limitLanes keeps the first maxLanes lanes and merges the rest into one. It sorts the lanes by client name, so that
+// they do not move when the holder changes.
 func limitLanes(lanes []*lane) []*lane {
 	own := len(lanes)
 	if own > maxLanes+1 {
@@ -150,7 +151,7 @@ func limitLanes(lanes []*lane) []*lane {
 			return cmp.Or(slices.Index(order, a.Kind)-slices.Index(order, b.Kind), cmp.Compare(b.from, a.from))
 		})
 		l.Summary = summarize(l.Bars)
-		// All waits end now, so the longest stands for the others.
+		// All wait bars end at the current time, so the longest one covers the others.
 		l.Bars = slices.CompactFunc(l.Bars, func(a, b *bar) bool { return a.Kind == presentWait && b.Kind == presentWait })
 	}
 	return lanes

@@ -9,23 +9,24 @@ import (
 
 const (
 	maxBreaks = 3
-	// A period is shortened only if it is this many times as long as all that remains to scale.
+	// A period is shortened only if it is more than breakRatio times as long as all the remaining, unshortened periods
+	// together.
 	breakRatio = 3
 
 	// Widths in percent of a lane.
-	narrowHold = 1.0 // a linear scale is good enough if no hold is narrower
+	narrowHold = 1.0 // a linear scale is used if no hold would be narrower than this
 	breakWidth = 20.0
-	tickRoom   = 33.0 // for the label of a tick at the edge and half of the next one, on a phone
+	tickRoom   = 33.0 // minimum tick distance: on a phone, fits an edge label and half of the next label
 )
 
-// A timeScale maps ages to percent of a lane's width. It is linear, except that it may shorten a few long
-// periods in which no hold begins or ends. That keeps holds of milliseconds apart beside a hold of an hour. A
-// logarithmic scale would do that only for the most recent ones.
+// A timeScale maps an age to a position, as a percentage of a lane's width. It is linear, except that it may shorten a
+// few long periods in which no hold begins or ends. This keeps holds that last milliseconds distinguishable next to a
+// hold that lasts an hour. A logarithmic scale would do that only for the most recent holds.
 type timeScale []section
 
 // A section is a linear piece of a timeScale. Sections are in order from left to right.
 type section struct {
-	from, to    time.Duration // before now
+	from, to    time.Duration // how long ago the section begins and ends
 	left, width float64
 	shortened   bool
 }
@@ -35,7 +36,7 @@ func newTimeScale(bars []*bar) timeScale {
 	shortest, span := maxAge, time.Millisecond
 	for _, b := range bars {
 		span = max(span, b.from)
-		if b.Kind != presentWait { // A queue would divide a long hold into many periods.
+		if b.Kind != presentWait { // Ignore waiters, which would split a long hold into many short periods.
 			events, shortest = append(events, b.from, b.to), min(shortest, b.from-b.to)
 		}
 	}
@@ -73,7 +74,8 @@ func newTimeScale(bars []*bar) timeScale {
 	return scale
 }
 
-// longPeriods returns the periods between sorted events that should be shortened, the oldest first.
+// longPeriods returns the periods between consecutive events that should be shortened, oldest first. events must be
+// sorted.
 func longPeriods(events []time.Duration) []section {
 	var periods []section
 	for i := 1; i < len(events); i++ {
@@ -100,8 +102,8 @@ func (t timeScale) x(age time.Duration) float64 {
 	return 100
 }
 
-// ticks returns round ages for a linear scale, and otherwise the ages at the borders of its sections, as far as
-// they have room.
+// ticks returns the ticks of the time axis. A linear scale has ticks at round ages. Any other scale has ticks at the
+// boundaries of its sections, wherever there is room for a label.
 func (t timeScale) ticks() []tick {
 	if len(t) == 1 {
 		return timeTicks(t[0].from)
@@ -116,7 +118,7 @@ func (t timeScale) ticks() []tick {
 	return append(ticks, timeTick(0, 100))
 }
 
-// A sectionLabel says how long a section of a scale with breaks is.
+// A sectionLabel shows the duration of a section. Only scales with shortened sections have these labels.
 type sectionLabel struct {
 	Text            string
 	Shortened       bool

@@ -2,7 +2,8 @@ package signin
 
 import "coordd.dev/internal/node/gateway"
 
-// AllowsHost reports whether the console may answer a request with this Host header. [gateway.Hosts] gives the reason.
+// AllowsHost reports whether the console may respond to a request with this Host header. See [gateway.Hosts] for why
+// host names are restricted.
 func (g *Guard) AllowsHost(header string) bool {
 	name := gateway.HostName(header)
 	return gateway.Hosts(g.cfg.Hosts).Allow(header) || name != "" && g.cfg.InCertificate != nil && g.cfg.InCertificate(name)

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	lifetime             = 12 * time.Hour // of a console session, unless its token ends before
+	lifetime             = 12 * time.Hour // maximum duration of a console session; it ends sooner if its token expires
 	sessionsPerPrincipal = 64
 )
 
@@ -26,11 +26,11 @@ var ErrSignedOut = errors.New("not signed in")
 
 // Config configures a Guard.
 type Config struct {
-	Rights *rights.Rights // nil lets everybody in
-	Hosts  []string       // names by which browsers may ask for the console; ports are ignored
+	Rights *rights.Rights // nil disables authentication
+	Hosts  []string       // host names that browsers may use to reach the console; ports are ignored
 
-	// InCertificate reports whether the certificate of the node is valid for a host, which is then allowed
-	// too. It is nil without TLS.
+	// InCertificate reports whether the node's certificate is valid for a host. Such hosts are allowed in addition to
+	// Hosts. It is nil without TLS.
 	InCertificate func(host string) bool
 
 	// CookieName must differ between the nodes on one host, because cookies ignore the port.
@@ -38,14 +38,14 @@ type Config struct {
 	CookiePath string
 }
 
-// A Guard identifies the users of the console. Several goroutines may use it at once.
+// A Guard identifies the users of the console. It is safe for concurrent use.
 type Guard struct {
 	cfg Config
-	key []byte // of CSRF tokens
+	key []byte // HMAC key for CSRF tokens
 
 	mu          sync.Mutex
 	sessions    map[cookieHash]*session
-	byPrincipal map[string][]cookieHash // the oldest first
+	byPrincipal map[string][]cookieHash // each principal's sessions, oldest first
 }
 
 // A cookieHash is the key of a session. Hashing prevents timing attacks on the lookup.
@@ -62,14 +62,14 @@ func New(cfg Config) *Guard {
 	return &Guard{cfg: cfg, key: []byte(rand.Text()), sessions: map[cookieHash]*session{}, byPrincipal: map[string][]cookieHash{}}
 }
 
-// A User is the sender of a request. Check says whether the user is signed in.
+// A User is the sender of a request. Use [User.Check] to find out whether the user is signed in.
 type User struct {
-	Principal string // empty if the user has neither a token nor a certificate that counts
-	Token     string // with which the user signed in; empty for all others
+	Principal string // empty if the user has neither a token nor a recognized certificate
+	Token     string // the token that the user signed in with, if any
 
 	guard       *Guard
 	cookie      string
-	certificate string // the name in it
+	certificate string // the name in the client certificate, if any
 }
 
 // Identify returns the sender of a request. If the browser has no cookie yet, the response to a GET sets
@@ -115,20 +115,21 @@ func (u *User) Check() error {
 	return err
 }
 
-// CSRFToken returns the value that the user's forms must have.
+// CSRFToken returns the CSRF token that the user's forms must include.
 func (u *User) CSRFToken() string {
 	mac := hmac.New(sha256.New, u.guard.key)
 	fmt.Fprintf(mac, "%q %q", u.cookie, u.certificate)
 	return base64.RawURLEncoding.EncodeToString(mac.Sum(nil))
 }
 
-// HasCSRFToken reports whether a form with this value comes from a page that the user got from this process.
+// HasCSRFToken reports whether value is the user's CSRF token, which proves that the form comes from a page that this
+// process served to the user.
 func (u *User) HasCSRFToken(value string) bool {
 	return u.cookie != "" && hmac.Equal([]byte(value), []byte(u.CSRFToken()))
 }
 
-// SignIn begins a console session for the owner of a token, in place of the user's present one. The errors
-// are those of [rights.Rights.AuthenticateToken]. The Guard must have rights.
+// SignIn starts a console session for the owner of a token, and ends the user's current session. It returns the errors
+// of [rights.Rights.AuthenticateToken]. Config.Rights must not be nil.
 func (u *User) SignIn(w http.ResponseWriter, r *http.Request, token string) error {
 	g := u.guard
 	id, err := g.cfg.Rights.AuthenticateToken(token)
@@ -155,8 +156,8 @@ func (u *User) SignOut(w http.ResponseWriter, r *http.Request) {
 	u.guard.end(hashOf(u.cookie))
 }
 
-// newCookie gives the browser a new cookie, and returns its value. The cookie is Lax, so that a link in an
-// alert finds the user signed in; no GET changes anything.
+// newCookie sets a new cookie and returns its value. The cookie uses SameSite=Lax, so that a user who follows a link in
+// an alert is still signed in. This is safe because GET requests have no side effects.
 func (g *Guard) newCookie(w http.ResponseWriter, r *http.Request) string {
 	value := rand.Text()
 	http.SetCookie(w, &http.Cookie{
@@ -169,7 +170,7 @@ func (g *Guard) newCookie(w http.ResponseWriter, r *http.Request) string {
 
 func hashOf(cookie string) cookieHash { return sha256.Sum256([]byte(cookie)) }
 
-// session returns the console session of a cookie, or nil. It may have run out.
+// session returns the console session for a cookie, or nil. The session may have expired.
 func (g *Guard) session(cookie string) *session {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -192,7 +193,7 @@ func (g *Guard) checkSession(cookie string) error {
 	return err
 }
 
-// end forgets a session, if it exists. It requires mu.
+// end deletes a session, if it exists. The caller must hold g.mu.
 func (g *Guard) end(key cookieHash) {
 	s := g.sessions[key]
 	if s == nil {
