@@ -26,7 +26,7 @@ type access struct {
 	audit  *audit.Log
 	keys   *oidc.Keyring
 
-	stop    chan struct{}  // closed by close
+	stop    chan struct{}  // closed by the close method
 	running sync.WaitGroup // the goroutine that waits for SIGHUP
 }
 

@@ -62,7 +62,7 @@ func (a *httpServer) close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	err := a.http.Shutdown(ctx)
-	if errors.Is(err, context.DeadlineExceeded) { // for example, a request for a profile
+	if errors.Is(err, context.DeadlineExceeded) { // a slow request, such as a profile, is still running
 		err = a.http.Close()
 	}
 	a.serving.Wait()

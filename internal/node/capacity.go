@@ -49,7 +49,9 @@ func (n *Node) updateCapacity() {
 	}
 	n.capacity.SetLimits(capacity.Enforced(voters))
 	for _, u := range n.capacity.Usages() {
-		if u.Resource == capacity.Memory { // the guard does not count spare memory, so it never causes a rejection
+		// Lend unused memory to the journal. The capacity guard does not count that memory as used, so the loan never
+		// causes a request to be rejected.
+		if u.Resource == capacity.Memory {
 			n.replica.Journal.SetSpareMemory(u.Max - u.Used)
 		}
 	}

@@ -68,9 +68,9 @@ func (c *Config) Check(flags *pflag.FlagSet, environ []string) Findings {
 // checkAdvertised returns the address that the node would advertise for a port, or "" if there is none.
 func (f *Findings) checkAdvertised(port, advertise, listen string) string {
 	if _, _, err := net.SplitHostPort(listen); err != nil {
-		return advertise // Validate reports it
+		return advertise // Validate reports the malformed address
 	}
-	address, err := advertisedAddress(port, advertise, listen, &net.TCPAddr{Port: 1}) // any number will do for port 0
+	address, err := advertisedAddress(port, advertise, listen, &net.TCPAddr{Port: 1}) // any port number can stand in for port 0
 	f.addErrors(err)
 	return address
 }
@@ -85,7 +85,7 @@ func (f *Findings) checkPorts(c *Config) {
 	} {
 		host, service, err := net.SplitHostPort(l.address)
 		if err != nil {
-			continue // Validate reports it
+			continue // Validate reports the malformed address
 		}
 		port, err := net.LookupPort("tcp", service)
 		if err != nil {
@@ -152,7 +152,7 @@ func (f *Findings) checkPaths(c *Config) {
 	if c.AuditLog != "" && c.AuditLog != "stderr" {
 		if info, err := os.Stat(c.AuditLog); err == nil && info.IsDir() {
 			f.addErrors(fmt.Errorf("--audit-log %s: must be a file, not a directory", c.AuditLog))
-		} else if !dirExists(filepath.Dir(c.AuditLog)) { // systemd may create it
+		} else if !dirExists(filepath.Dir(c.AuditLog)) { // only a warning, because systemd may create the directory
 			f.warn("--audit-log %s: the parent directory is missing; create it before the node starts", c.AuditLog)
 		}
 	}

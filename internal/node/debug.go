@@ -129,7 +129,7 @@ func (n *Node) describeSettings() settingFacts {
 	var c Config
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	c.AddFlags(flags)
-	c = n.cfg // the flags point into c
+	c = n.cfg // the flags point to c's fields, so they now report the node's settings
 	flags.VisitAll(func(f *pflag.Flag) { s.Flags[f.Name] = f.Value.String() })
 	delete(s.Flags, "config") // Config has no field for this flag
 	for _, kv := range os.Environ() {
@@ -144,8 +144,8 @@ func (n *Node) describeSettings() settingFacts {
 	return s
 }
 
-// isHarmlessVariable reports whether an environment variable is useful for debugging and safe to include. It is
-// safe if a Redactor would find any secret that it can contain.
+// isHarmlessVariable reports whether an environment variable is useful for debugging and safe to include. A variable is
+// safe if a Redactor would detect any secret that its value might contain.
 func isHarmlessVariable(key string) bool {
 	if slices.Contains([]string{"GOGC", "GOMEMLIMIT", "GOMAXPROCS", "GODEBUG", "GOTRACEBACK", "NOTIFY_SOCKET"}, key) {
 		return true

@@ -90,7 +90,7 @@ func writeLogLine(out *bytes.Buffer, line []byte, r *redact.Redactor) error {
 			value = r.Text(value)
 		case key == "client" && strings.Contains(value, " "), // a principal or a host, as opposed to this node's address
 			key == "principal", key == "detail", // the detail of a usage warning names a client in free text
-			key == "err" && aboutCredentials: // the error can quote the file
+			key == "err" && aboutCredentials: // the error can quote the credentials file
 			value = r.Name(value)
 		default:
 			value = r.Text(value)

@@ -57,7 +57,9 @@ func (n *Node) openExternalEtcd(ctx context.Context) (raftstore.Engine, io.Close
 	if len(n.join) > 0 {
 		n.logger.Info("--join has no effect with --etcd-endpoints, because the nodes find each other in etcd")
 	}
-	lastIndex := uint64(math.MaxUint64) // the log is stored elsewhere, so an old copy of the data directory loses no entries
+	// Disable the detection of old copies of the data directory. The log is stored in the external etcd, so an old copy
+	// is not missing any entries.
+	lastIndex := uint64(math.MaxUint64)
 	n.lastIndex.Store(&lastIndex)
 	client, err := n.connectEtcd(ctx)
 	if err != nil || client == nil {
@@ -151,9 +153,9 @@ func (n *Node) joinEtcdCluster(ctx context.Context, client *etcdclient.Client) e
 	return n.identity.Adopt(cluster)
 }
 
-// checkEtcdCompaction checks that etcd's history will be compacted. An existing member only logs a warning, so
-// that it can always restart. A new node of an existing cluster also only warns if etcd has never compacted,
-// because the first compaction may not be due yet.
+// checkEtcdCompaction checks that etcd's history will be compacted. If it will not, an existing member only logs a
+// warning, so that it can always restart. If etcd has never compacted, a new node that joins an existing cluster also
+// only logs a warning, because the first compaction may not be due yet.
 func (n *Node) checkEtcdCompaction(ctx context.Context, client *clientv3.Client, logExists bool) error {
 	check := etcdlog.CheckCompaction
 	if n.cfg.Etcd.Compact {

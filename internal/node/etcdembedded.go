@@ -40,7 +40,9 @@ func (n *Node) openEmbeddedEtcd(ctx context.Context) (raftstore.Engine, io.Close
 	if err != nil || ctx.Err() != nil {
 		return nil, nil, err
 	}
-	lastIndex := uint64(math.MaxUint64) // etcd's connections carry no last seen index, so old copies are not detected
+	// Disable the detection of old copies of the data directory, because etcd's connections do not carry the last seen
+	// index that it relies on.
+	lastIndex := uint64(math.MaxUint64)
 	n.lastIndex.Store(&lastIndex)
 	member, err := n.startEtcdMember(ctx, initial)
 	if err != nil || member == nil {
@@ -98,8 +100,9 @@ func (n *Node) awaitEtcdLog(ctx context.Context, member *etcd.Member) error {
 	}
 }
 
-// reportEtcdWait reports why the embedded etcd is unusable, and returns the time until the next attempt. A removed
-// etcd member stops as soon as it reaches the others, usually before the engine is open.
+// reportEtcdWait reports why the embedded etcd is unusable, and returns the time until the next attempt. It also
+// reports that this node was removed, because a removed etcd member stops as soon as it reaches the others, which is
+// usually before the engine is open.
 func (n *Node) reportEtcdWait(err error) time.Duration {
 	if !n.mux.Removed() {
 		n.health.setEngine(fmt.Errorf("waiting for etcd quorum: %w", err))
@@ -215,7 +218,7 @@ func (n *Node) readEtcdHistory(ctx context.Context) clusterHistory {
 		return clusterHistory{}
 	}
 	unused := etcdIsUnused(ctx, member, n.identity.NodeID(), n.cfg.Etcd.Prefix)
-	alwaysSingle := member.AlwaysAlone() // checked last, when etcd has applied all membership changes
+	alwaysSingle := member.AlwaysAlone() // call this last, after etcd has applied all membership changes
 	if err := member.Close(); err != nil {
 		return clusterHistory{}
 	}

@@ -12,7 +12,7 @@ import (
 // apiHosts returns the host names that JSON clients may use to reach this node on loopback. They include the
 // machine's host name, because Debian resolves it to 127.0.1.1.
 func (n *Node) apiHosts() gateway.Hosts {
-	machine, _ := os.Hostname() // an empty name allows nothing
+	machine, _ := os.Hostname() // after an error, the name is empty and matches no host
 	short, _, _ := strings.Cut(machine, ".")
 	return append(gateway.Hosts{machine, short, n.clientAddress, n.cfg.ListenClient, n.cfg.ListenAdmin}, n.cfg.APIHosts...)
 }

@@ -212,7 +212,7 @@ type recentLine struct {
 	began   time.Time // first occurrence in the current series
 	last    time.Time // most recent occurrence
 	logged  time.Time // when the message was last logged
-	dropped int       // occurrences dropped since then
+	dropped int       // occurrences dropped since the message was last logged
 }
 
 // allow reports whether to log a message now, and if so, how many duplicates were dropped since it was last

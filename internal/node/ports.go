@@ -108,7 +108,7 @@ type loggedListener struct {
 
 	mu     sync.Mutex
 	logged time.Time // when a failure was last logged
-	failed int       // number of failures since then
+	failed int       // number of failures since the last log message
 }
 
 // Accept implements net.Listener.

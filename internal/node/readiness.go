@@ -21,8 +21,8 @@ import (
 // A health tracks whether the node is ready, and if not, why. The node's components update it, and the admin
 // port and the readiness log read it.
 type health struct {
-	// certificate is the client port's, or nil. An expired peer certificate does not affect readiness,
-	// because the node keeps working over its existing peer connections.
+	// certificate is the client port's certificate, or nil without TLS. The peer certificate is not checked, because a
+	// node keeps working over its existing peer connections after that certificate expires.
 	certificate *certs.Source
 
 	mu       sync.Mutex
@@ -32,7 +32,7 @@ type health struct {
 	stopping bool
 }
 
-// The initial errors of a health.
+// The reasons that a health value reports until the node's components update it.
 var (
 	errStarting   = errors.New("starting")
 	errNotStarted = errors.New("not started")
@@ -80,7 +80,7 @@ type check struct {
 	err  error
 }
 
-// checks returns all conditions. Except for the certificate, each one depends on those before it.
+// checks returns all conditions for readiness. Except for the certificate check, each depends on those before it.
 func (h *health) checks() []check {
 	h.mu.Lock()
 	server, checks := h.server, []check{{"cluster", h.cluster}, {"engine", h.engine}}
@@ -125,7 +125,7 @@ const (
 	unreadyInterval = 250 * time.Millisecond
 
 	repeatAfter = 30 * time.Second // how often an unchanged state is logged again
-	settleTime  = time.Second      // shorter states, such as an election, are not logged
+	settleTime  = time.Second      // states that last less than this, such as an election, are not logged
 )
 
 const stateReady = "ready"
@@ -189,14 +189,14 @@ func isMember(engine raftstore.Engine, identity *peer.Identity) bool {
 	return slices.ContainsFunc(engine.Members(), func(m raftstore.Member) bool { return m.ID == identity.NodeID() })
 }
 
-// wasRemoved reports whether the leader has said that this node is not a member. With an external etcd, a removed
-// node rejoins when it starts.
+// wasRemoved reports whether the leader has said that this node is not a member. It always returns false with an
+// external etcd, because a removed node then rejoins when it starts.
 func (n *Node) wasRemoved() bool {
 	if n.cfg.usesExternalEtcd() || !n.mux.Removed() {
 		return false
 	}
 	state, _ := (*n.engine.Load()).State()
-	return state.LeaderID == "" // a node that never became a voter can be added again
+	return state.LeaderID == "" // a removed non-voter can be added again, and then has a leader
 }
 
 // A statusLog decides when to log the state of the node.

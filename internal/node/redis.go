@@ -47,5 +47,6 @@ func (r *redisPort) stop(ctx context.Context) error {
 	return r.port.Stop(ctx)
 }
 
-// wait waits for any commands that were still running when stop returned. They finish when the server stops.
+// wait blocks until the commands that were still running when the stop method returned have finished. They finish when
+// the server stops.
 func (r *redisPort) wait() { r.serving.Wait() }

@@ -70,7 +70,7 @@ func newRaftSpace(dir string, used func() int64) *raftSpace {
 		available, total := diskSpace(dir)
 		return available + used(), total > 0
 	}}
-	s.budget.Store(math.MaxInt64) // until it is known
+	s.budget.Store(math.MaxInt64) // unlimited until the first measurement
 	return s
 }
 
@@ -80,7 +80,8 @@ func (s *raftSpace) limits() []capacity.Limit {
 	if !known {
 		return nil
 	}
-	// A file that is being allocated or deleted is neither free nor used, so one low reading is ignored.
+	// The space of a file that is being allocated or deleted counts as neither free nor used, which makes the budget
+	// appear smaller. Use the larger of the last two measurements.
 	budget, s.lastBudget = max(budget, s.lastBudget), budget
 	s.budget.Store(budget)
 	return []capacity.Limit{DiskLimit(budget)}
@@ -89,7 +90,8 @@ func (s *raftSpace) limits() []capacity.Limit {
 // snapshotBytes returns SnapshotBytes for the current budget.
 func (s *raftSpace) snapshotBytes() int64 { return SnapshotBytes(s.budget.Load()) }
 
-// isDiskFull reports whether a write failed for lack of space. etcd and bbolt do not always wrap that error.
+// isDiskFull reports whether a write failed for lack of space. It matches the error text, because etcd and bbolt do not
+// always wrap the system's error.
 func isDiskFull(err error) bool {
 	return err != nil && strings.Contains(err.Error(), syscall.ENOSPC.Error())
 }
@@ -128,9 +130,9 @@ func (n *Node) checkRoom(size int64) error {
 	return nil
 }
 
-// A reservingWriter writes a backup to the same file system as the node's data. It fails rather than use the
-// space that is needed for the log and the next snapshot, because the node would stop without that space. The
-// snapshot is as large as the backup.
+// A reservingWriter writes a backup to the same file system as the node's data. It fails rather than use the space that
+// is needed for the log and the next snapshot, because the node would stop without that space. It assumes that the next
+// snapshot will be as large as the backup.
 type reservingWriter struct {
 	to      io.Writer
 	dataDir string

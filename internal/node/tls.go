@@ -18,7 +18,8 @@ type portTLS struct {
 	client, admin, redis *tls.Config
 	peer                 *peer.TLS
 
-	// handshaker is shared by the client and Redis ports. Peers and health checks must not queue behind clients.
+	// handshaker is shared by the client and Redis ports. The peer and admin ports do not use it, because peers and
+	// health checks must not queue behind clients.
 	handshaker *certs.Handshaker
 
 	certificates map[telemetry.Port]*certs.Source
@@ -87,7 +88,7 @@ func (c *Config) clientTLS(source *certs.Source) (client, admin, redis *tls.Conf
 func hostOf(address string) string {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
-		return address // no certificate is valid for it
+		return address // a malformed address matches no certificate
 	}
 	return host
 }

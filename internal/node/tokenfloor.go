@@ -38,7 +38,7 @@ func (f *tokenFloor) Command(ctx context.Context) []byte {
 	now := time.Now().Add(offset).UnixMilli()
 	if !agreed || now <= 0 || now > int64(machine.MaxTokenFloor>>replica.TokensPerMilli) {
 		select {
-		case <-f.node.stopping: // the shutdown has interrupted the requests, and the next leader asks again
+		case <-f.node.stopping: // no warning: the shutdown interrupted askClocks, and the next leader will retry
 		default:
 			f.node.logger.Warn("cannot find a majority of members whose clocks agree, so fencing tokens are not " +
 				"protected against a storage rollback; synchronize the clocks, and upgrade all members")
@@ -60,7 +60,7 @@ func (f *tokenFloor) askClocks(ctx context.Context) (offset time.Duration, agree
 	clocks := make(chan int64, len(others))
 	for _, m := range others {
 		asking.Go(func() {
-			info, _ := n.mux.NodeInfo(ctx, m.Address, m.ID) // after an error, its clock is 0
+			info, _ := n.mux.NodeInfo(ctx, m.Address, m.ID) // after an error, info.Clock is 0
 			clocks <- info.Clock
 		})
 	}
@@ -69,7 +69,9 @@ func (f *tokenFloor) askClocks(ctx context.Context) (offset time.Duration, agree
 		if clock := <-clocks; clock != 0 {
 			offsets = append(offsets, time.Until(time.UnixMilli(clock)))
 		} else if n.cfg.usesExternalEtcd() {
-			voters-- // only running nodes are members, but a restored etcd lists others for a while
+			// Do not count a node that does not respond. With an external etcd, only running nodes are members, but a
+			// restored etcd still lists stopped nodes for a while.
+			voters--
 		}
 		if _, agreed := agreedOffset(offsets, voters); agreed {
 			break

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	minSnapshotInterval = 5 * time.Millisecond   // raft's own limit
-	minStallLimit       = 100 * time.Millisecond // a healthy disk writes faster
+	minSnapshotInterval = 5 * time.Millisecond   // the minimum that the raft library accepts
+	minStallLimit       = 100 * time.Millisecond // a write to a healthy disk takes less time than this
 
 	minElectionTimeout = 100 * time.Millisecond
 	maxElectionTimeout = 10 * time.Second

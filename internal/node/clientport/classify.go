@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	detectTimeout = 5 * time.Second // begins after the TLS handshake
+	detectTimeout = 5 * time.Second // limits protocol detection, not including the TLS handshake
 
 	// maxAhead limits how much of an HTTP/2 connection is read ahead. Before a client has received the
 	// server's settings, it may send headers and 64 KiB of data.

@@ -10,7 +10,7 @@ const readsPerTurn = 32
 // became readable together, Raft's messages would otherwise wait for all of their requests, and the leader would lose its
 // term. Instead, the readers wait at the gate in FIFO order. They wait only while other goroutines are runnable.
 type gate struct {
-	passed chan uint // holds the number of callers so far; empty while a caller is passing
+	passed chan uint // acts as a lock, and holds the number of calls to pass; empty while one is running
 }
 
 func newGate() gate {

@@ -21,8 +21,9 @@ import (
 )
 
 const (
-	// The heartbeat interval is also the unit in which etcd randomizes its election timeout. It does not grow
-	// with the timeout, because members that draw the same value split the vote.
+	// The heartbeat interval is also the unit in which etcd randomizes its election timeout. It stays fixed when the
+	// election timeout grows, because a coarser unit would make members more likely to pick the same timeout and split
+	// the vote.
 	heartbeatMS = 50
 
 	// etcd's minimum lease TTL is 1.5 election timeouts, rounded up to whole seconds. With this timeout, the
@@ -32,8 +33,8 @@ const (
 	// DefaultQuota is the largest quota that etcd recommends, in bytes.
 	DefaultQuota = 8 << 30
 
-	// snapshotCount is the number of entries after which etcd can delete old WAL files. Its default would
-	// keep several gigabytes.
+	// snapshotCount is the number of entries after which etcd can delete old WAL files. With etcd's default, the WAL
+	// would grow to several gigabytes.
 	snapshotCount = 2_000
 
 	// etcd keeps its most recent entries in memory, and must send its whole database to a member that is

@@ -12,8 +12,8 @@ import (
 const (
 	maintenanceInterval = time.Second
 
-	// turnLease is the id of the etcd lease that a member holds during its turn. The ids that etcd
-	// generates contain a timestamp, so they are much larger.
+	// turnLease is the id of the etcd lease that a member holds during its maintenance turn (see takeTurn). It cannot
+	// collide with the ids that etcd generates, which contain a timestamp and are much larger.
 	turnLease = 1
 	// If a member crashes during its turn, the lease expires after minTurnSeconds, plus the time needed to
 	// process the database at turnBytesPerSecond.

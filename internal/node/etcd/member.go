@@ -20,8 +20,9 @@ import (
 )
 
 const (
-	// Raft aborts a leadership transfer after one election timeout. etcd itself would wait longer, which is pointless
-	// if all members are stopping. maxTransferTime keeps a long election timeout from delaying a shutdown.
+	// A leadership transfer is abandoned after one election timeout, when Raft aborts it. etcd itself would wait
+	// longer, which is pointless if all members are stopping. maxTransferTime caps the wait, so that a long election
+	// timeout does not delay a shutdown.
 	maxTransferTime = 3 * time.Second
 
 	// closeTimeout limits how long Close waits for a failed member. The goroutine that reported the failure may
@@ -40,7 +41,7 @@ type Member struct {
 
 	leaderChanged *notify.Notifier
 
-	background     sync.WaitGroup // maintain, replaceDeadLeaders and updateAddressAsLeader
+	background     sync.WaitGroup // the goroutines that run maintain, replaceDeadLeaders and updateAddressAsLeader
 	stopBackground context.CancelFunc
 
 	mu     sync.Mutex
@@ -83,7 +84,7 @@ func Start(cfg Config) (*Member, error) {
 func StartNewCluster(cfg Config) (*Member, error) {
 	cfg.newCluster = true
 	if db, err := os.Stat(datadir.ToBackendFileName(cfg.Dir)); err == nil {
-		cfg.Quota = max(cfg.Quota, DefaultQuota, 2*db.Size()) // the member may have run with any quota
+		cfg.Quota = max(cfg.Quota, DefaultQuota, 2*db.Size()) // the original quota is unknown, so make sure that the database fits
 	}
 	return StartOffline(cfg)
 }

@@ -97,7 +97,7 @@ func installDatabase(dir string, logger *zap.Logger) error {
 	if err != nil {
 		return fmt.Errorf("read log snapshots: %w", err)
 	}
-	// A database whose snapshot is not in the log was received but never installed.
+	// Consider only databases whose snapshot is recorded in the log. Any others were received but never installed.
 	for _, s := range slices.Backward(snapshots) {
 		database := filepath.Join(datadir.ToSnapDir(dir), fmt.Sprintf("%016x.snap.db", s.GetIndex()))
 		if !slices.Contains(received, database) {

@@ -26,7 +26,7 @@ type server struct {
 	pb.MaintenanceServer
 
 	running  context.Context    //nolint:containedctx // cancels the calls in progress
-	cancel   context.CancelFunc // cancels running; requires Member.mu
+	cancel   context.CancelFunc // cancels the running context; the caller must hold Member.mu
 	calls    sync.WaitGroup     // client calls in progress, which must return before the database is closed
 	database sync.RWMutex       // locked forever when etcd stops, because reading its closed database panics
 	replaced chan struct{}      // closed when the next server is running
@@ -108,7 +108,7 @@ func (m *Member) startServer() error {
 		m.relayLeaderChanges(e.Server)
 		disconnect()
 	})
-	if m.stopped() { // GoAttach may have done nothing
+	if m.stopped() { // GoAttach does not run the function if the server is already stopping
 		disconnect()
 	}
 	return nil

@@ -29,7 +29,7 @@ const (
 	followerDefragAbove = 50 // a follower defragments its database
 	leaderDefragAbove   = 75 // a leader transfers its leadership, or defragments if there is no other voter
 	largeDefragAbove    = 95 // replaces both thresholds if more than largeDatabase is in use
-	disarmBelow         = 90 // there is room for writes again
+	disarmBelow         = 90 // the leader disarms the alarm, because there is room for writes again
 )
 
 const largeDatabase = 128 << 20 // bytes

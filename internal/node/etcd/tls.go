@@ -19,8 +19,8 @@ import (
 // rotation, so etcd reads private copies of their last valid content. When the CAs change, the member
 // restarts its server.
 
-// leaderRestartDelay is how long the leader waits before it restarts. The followers then usually go first, so the leader changes only
-// once. If it does change again, clients have had time to renew their sessions.
+// leaderRestartDelay is how long the leader waits before it restarts. The followers then usually restart first, so the
+// leader changes only once. If the leader does change again, clients have had time to renew their sessions.
 const leaderRestartDelay = 5 * time.Second
 
 // tlsFiles holds the private copies of the TLS files that etcd reads.
@@ -50,14 +50,14 @@ func (m *Member) reloadTLS(ctx context.Context) error {
 		select {
 		case <-time.After(leaderRestartDelay):
 		case <-changed:
-			return nil // maintain retries
+			return nil // the maintain loop retries
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
 	return m.takeTurn(ctx, func() error {
 		if leader, _ := m.Leads(); leader && !wasLeader {
-			return nil // elected while waiting for the turn; maintain retries
+			return nil // this member became the leader while it waited; the maintain loop retries
 		}
 		m.cfg.Logger.Warn("the trusted peer CAs have changed; restarting the embedded etcd member to load them")
 		m.restartServer()

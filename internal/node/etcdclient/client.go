@@ -25,15 +25,15 @@ import (
 // A Client is an etcd client that stays on one healthy member. All calls go to that member, including
 // calls on ActiveConnection and maintenance calls that name an endpoint.
 type Client struct {
-	*clientv3.Client // never connects, because its interceptors divert every call to current
+	*clientv3.Client // never connects, because its interceptors divert every call to the current field
 
 	cfg       Config
 	endpoints []*endpoint
 	current   atomic.Pointer[conn]
 	lastTLS   atomic.Pointer[tls.Config] // the last configuration that was read successfully
 
-	cluster    atomic.Uint64          // 0 until the first response
-	probeValue atomic.Pointer[string] // nil until a probe finds Config.ProbeKey
+	cluster    atomic.Uint64          // etcd's cluster id, from Config.Cluster or else from the first response
+	probeValue atomic.Pointer[string] // the value of Config.ProbeKey; nil until a probe finds that key
 	foreign    sync.Map               // endpoints that have been logged as belonging to another cluster
 
 	stop    context.CancelFunc

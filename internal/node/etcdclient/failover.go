@@ -24,14 +24,16 @@ const (
 	minPatience, maxPatience = 250 * time.Millisecond, 4 * time.Second
 	calmPeriod               = 5 * time.Second
 
-	// A search opens a connection to each endpoint at these intervals.
+	// A search opens a new connection to each endpoint periodically. The interval grows from the minimum to the
+	// maximum.
 	minSearchInterval, maxSearchInterval = 200 * time.Millisecond, time.Second
 
 	// attemptTimeout limits a connection attempt, a probe or a login. It can be generous, because a search
 	// does not wait for one attempt before it starts the next.
 	attemptTimeout = 10 * time.Second
 
-	// A client that is on a follower looks for the leader at these intervals.
+	// A client that is connected to a follower looks for the leader periodically. The interval grows from the minimum
+	// to the maximum.
 	minLeaderInterval, maxLeaderInterval = 500 * time.Millisecond, 30 * time.Second
 	leaderTimeout                        = 2 * time.Second
 
@@ -66,8 +68,8 @@ func (c *Client) monitor(ctx context.Context) {
 	}
 }
 
-// findReplacement probes old until a probe succeeds, and then returns nil. If a new connection proves healthy
-// first, findReplacement returns that connection and the reason for abandoning old.
+// findReplacement probes the old connection until a probe succeeds, and then returns nil. If a new connection proves
+// healthy first, findReplacement returns that connection and the reason for abandoning the old one.
 func (c *Client) findReplacement(ctx context.Context, old *conn, patience time.Duration) (next *conn, reason error) {
 	var probing sync.WaitGroup
 	defer probing.Wait()
@@ -91,7 +93,7 @@ func (c *Client) findReplacement(ctx context.Context, old *conn, patience time.D
 		return nil, nil
 	}
 	next, err := c.search(ctx, (*conn).admitReplacement)
-	if err != nil { // calls on old report their own errors
+	if err != nil { // calls on the old connection report their own errors
 		sleep(ctx, maxSearchInterval)
 	}
 	return next, reason
@@ -106,8 +108,8 @@ func (c *Client) replace(old, next *conn) bool {
 	return replaced
 }
 
-// followLeader moves the client to etcd's leader until ctx is cancelled. Within one Raft term it backs off,
-// because the leader may be unreachable, or so unreliable that monitor keeps leaving it.
+// followLeader keeps the client connected to etcd's leader until ctx is cancelled. Repeated attempts within one Raft
+// term back off, because the leader may be unreachable, or so unreliable that the monitor method keeps abandoning it.
 func (c *Client) followLeader(ctx context.Context) {
 	var term, leader uint64
 	var interval time.Duration

@@ -36,11 +36,11 @@ type loginAttempt struct {
 	done    chan struct{} // closed once the following fields are set
 	token   string        // empty if etcd has authentication disabled
 	err     error
-	retryAt time.Time // until then, calls get err without a new attempt
+	retryAt time.Time // before this time, calls fail with err instead of starting a new attempt
 }
 
-// usableBy reports whether a call on c should use the result of a instead of logging in. A slow login
-// on another connection is not usable, because that connection may lead to a member that has failed.
+// usableBy reports whether a call on c should use this attempt's result instead of logging in. A slow login on another
+// connection is not usable, because that connection may lead to a member that has failed.
 func (a *loginAttempt) usableBy(c *conn) bool {
 	select {
 	case <-a.done:
@@ -50,7 +50,7 @@ func (a *loginAttempt) usableBy(c *conn) bool {
 	}
 }
 
-// finish publishes the result of a. If a succeeded, it supersedes any attempt that has started in the meantime.
+// finish publishes the result of a login attempt. A successful attempt supersedes any that has started in the meantime.
 func (l *login) finish(a *loginAttempt) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -62,7 +62,7 @@ func (l *login) finish(a *loginAttempt) {
 	close(a.done)
 }
 
-// forget makes the next call log in again, unless there is already a newer attempt than a.
+// forget makes the next call log in again, unless a newer attempt has already replaced the given one.
 func (l *login) forget(a *loginAttempt) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

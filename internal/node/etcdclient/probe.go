@@ -14,7 +14,7 @@ var errFollower = errors.New("the member is not etcd's leader")
 
 // probe returns nil if the member can serve this client.
 func (c *conn) probe(ctx context.Context) error {
-	want := c.client.probeValue.Load() // load before reading, because the key may be created at any time
+	want := c.client.probeValue.Load() // load this before the read, because the key may be created at any time
 	res, err := c.readProbeKey(ctx, c)
 	if err != nil {
 		return err
@@ -37,8 +37,8 @@ func (c *conn) readProbeKey(ctx context.Context, via grpc.ClientConnInterface) (
 	return etcdserverpb.NewKVClient(via).Range(ctx, &etcdserverpb.RangeRequest{Key: []byte(c.client.cfg.ProbeKey)})
 }
 
-// admit probes a new connection. Other connections to the endpoint may have to wait for its login, so it
-// logs in only after the member has responded to a read without a token.
+// admit probes a new connection. It logs in only after the member has responded to a read without a token, because
+// other connections to the endpoint may have to wait for that login.
 func (c *conn) admit(ctx context.Context) error {
 	if c.client.cfg.Username != "" {
 		if _, err := c.readProbeKey(ctx, c.grpc); err != nil && !IsPermanent(err) && !rejectsToken(err.Error()) {
@@ -48,8 +48,8 @@ func (c *conn) admit(ctx context.Context) error {
 	return c.probe(ctx)
 }
 
-// admitReplacement probes a new connection twice. When all of etcd resumes after a stall, the delay lets
-// the current member respond first.
+// admitReplacement probes a new connection twice, with a delay in between. If the whole etcd cluster is resuming after
+// a stall, the delay lets the current member respond first, which avoids a needless failover.
 func (c *conn) admitReplacement(ctx context.Context) error {
 	if err := c.admit(ctx); err != nil {
 		return err

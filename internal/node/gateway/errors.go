@@ -76,8 +76,8 @@ func defaultReason(code codes.Code) string {
 	}
 }
 
-// shouldRepeat reports whether the client should retry. This is the case if the error is not the call's
-// result, so that the same request can still get a result without any correction.
+// shouldRepeat reports whether the client should retry the same request unchanged. This is the case if the error is
+// transient, rather than the final result of the call.
 func shouldRepeat(code codes.Code, reason, limit string) bool {
 	switch reason {
 	case "NO_LEADER", "STOPPING", "RESTORED", "OVERLOADED", "UNKNOWN_OUTCOME", reasonWaiting:

@@ -139,7 +139,9 @@ func (g *Gateway) serveStream(ctx context.Context, w http.ResponseWriter, rpc st
 	if err != nil {
 		st := status.Convert(err)
 		body, httpCode := newErrorBody(st), runtime.HTTPStatusFromCode(st.Code())
-		if body.Reason == "LIMIT" { // a resumed watch gets UNAVAILABLE, but status 503 would make clients switch nodes
+		// A resumed watch that exceeds a limit gets the code UNAVAILABLE. Do not map that to status 503, which would
+		// make clients switch nodes.
+		if body.Reason == "LIMIT" {
 			httpCode = http.StatusTooManyRequests
 		}
 		begin(httpCode)

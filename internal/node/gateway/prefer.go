@@ -95,7 +95,7 @@ func (g *Gateway) callWithin(ctx context.Context, wait time.Duration, rpc string
 	if status.Code(err) != codes.Canceled || !errors.Is(context.Cause(ctx), errPreferredWaitOver) {
 		return response, err
 	}
-	if _, known := g.server().Leader(); !known { // WAITING would keep the client on a partitioned node
+	if _, known := g.server().Leader(); !known { // the reason WAITING would make the client retry on a partitioned node
 		return nil, newStatus(codes.Unavailable, "NO_LEADER", "call", "no leader is known at this node", "send the same request to another node").Err()
 	}
 	return nil, newStatus(codes.Aborted, reasonWaiting,

@@ -13,7 +13,7 @@ import (
 	v1 "coordd.dev/api/coord/v1"
 )
 
-// A route says how to serve a path. TestPaths checks the routes against api/coord/v1/http.yaml.
+// A route maps an HTTP path to a gRPC method. TestPaths checks the routes against api/coord/v1/http.yaml.
 type route struct {
 	method  string // GET or POST
 	rpc     string // full name of the gRPC method

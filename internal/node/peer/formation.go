@@ -265,8 +265,8 @@ func (f *formation) adopt(replies []reply) (found bool, err error) {
 	return false, nil
 }
 
-// excludes reports whether r shows that this node's cluster has a configuration without it. The
-// cluster might have formed with this node while the replies were arriving.
+// excludes reports whether r shows that this node's cluster has a configuration that does not include this node. It has
+// to check the member lists, because the cluster might have formed with this node while the replies were arriving.
 func (f *formation) excludes(r reply) bool {
 	isSelf := func(m raftstore.Member) bool { return m.ID == f.Identity.NodeID() }
 	return r.formed() && r.info.ClusterID == f.Identity.ClusterID() &&

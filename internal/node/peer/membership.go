@@ -208,8 +208,8 @@ func (m *Mux) findConflict(ctx context.Context, address string) (*Conflict, erro
 	info, err := m.fetchInfo(ctx, handshakeRequest{Purpose: purposeInfo}, address)
 	var refused *RefusedError
 	if errors.As(err, &refused) && refused.code == refusedSameNode {
-		// The first release rejects requests from a node that has the same id. This process would have
-		// responded, so the other node must be a copy.
+		// Only the first release of coordd rejects this request from a node that has the same id. The rejection
+		// therefore did not come from this process, so the other node must be a copy.
 		return &Conflict{Address: address, Kind: ConflictCopy}, nil
 	}
 	if err != nil {
@@ -220,7 +220,7 @@ func (m *Mux) findConflict(ctx context.Context, address string) (*Conflict, erro
 	c := &Conflict{Address: address, Members: len(info.Members), Cluster: info.ClusterID, HasLeader: info.LeaderID != ""}
 	switch {
 	case info.NodeID == self && info.ProcessID == m.cfg.SelfInfo().ProcessID:
-		return nil, nil // this process, reached at another address of its host
+		return nil, nil // the address is another address of this same process
 	case info.NodeID == self:
 		c.Kind = ConflictCopy
 	case info.ClusterID != "" && info.ClusterID != cluster:

@@ -91,7 +91,7 @@ type Mux struct {
 	cfg   MuxConfig
 	raft  *RaftLayer
 	calls *connListener
-	wg    sync.WaitGroup // accept, and one goroutine for each handshake and measurement
+	wg    sync.WaitGroup // the accept loop, and one goroutine per handshake and setup measurement
 	stop  chan struct{}  // closed by Close
 
 	failed chan struct{} // closed when err is set
@@ -173,7 +173,7 @@ func (m *Mux) accept() {
 		case errors.Is(err, net.ErrClosed):
 			return
 		default:
-			m.cfg.Logger.Debug("peer port cannot accept a connection", "err", err) // coordd's listener logs it as an error
+			m.cfg.Logger.Debug("peer port cannot accept a connection", "err", err) // the node's listener already logs this as an error
 			select {
 			case <-m.stop:
 				return

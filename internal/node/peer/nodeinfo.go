@@ -148,7 +148,7 @@ func (m *Mux) askAll(ctx context.Context, members []raftstore.Member, received f
 		asking.Go(func() {
 			req := m.newRequest(purposeInfo, member.ID)
 			if member.ID == "" {
-				req.Cluster = "" // a fresh node at the address would adopt it, even if this node is stale
+				req.Cluster = "" // otherwise a fresh node there would adopt this cluster id, which may be stale
 			}
 			info, err := m.fetchInfo(ctx, req, member.Address)
 			if err != nil || member.ID == "" && info.ClusterID != m.cfg.Identity.ClusterID() {

@@ -74,7 +74,7 @@ func (m *Mux) measureSetup(address string) {
 		if err != nil {
 			break
 		}
-		_ = conn.Close() // connect has recorded the duration
+		_ = conn.Close() // the connect method has already recorded the duration
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -176,7 +176,7 @@ func (m *Mux) findMember(cert *peerCert, matches func(raftstore.Member) bool) (m
 		if m.cfg.Identity.Phase() == PhaseMember {
 			return member, refusedStarting, "this node is starting and has not loaded the member list yet"
 		}
-		return member, accepted, "" // this node has only a cluster id, which it got from a node with a valid certificate
+		return member, accepted, "" // no members are known yet, and the cluster id came from a node with a valid certificate
 	}
 	if i := slices.IndexFunc(members, matches); i >= 0 {
 		return members[i], accepted, ""

@@ -28,7 +28,7 @@ const (
 	authTimeout = 30 * time.Second
 
 	flushSize    = 16 << 10               // replies are flushed at this size, even if more commands are pending
-	writeTimeout = 10 * time.Second       // for a client that does not read its replies
+	writeTimeout = 10 * time.Second       // limits how long a write may block if the client does not read
 	lingerTime   = time.Second            // how long a client has to read the last reply and close the connection
 	resetTime    = 100 * time.Millisecond // how long to wait for a TCP reset from a client that may have disconnected
 )
@@ -43,7 +43,7 @@ var (
 type conn struct {
 	port   *Port
 	raw    net.Conn
-	stream net.Conn // raw, or TLS on top of it
+	stream net.Conn // the same as raw, or a TLS connection that wraps it
 	client *keys.Client
 
 	in       *input

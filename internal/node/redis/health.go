@@ -11,8 +11,8 @@ import (
 // The intervals for rule R19.
 const (
 	monitorInterval = 250 * time.Millisecond
-	failAfter       = time.Second     // longer than a typical election
-	dismissAfter    = 2 * time.Second // matches how long a command waits for a leader
+	failAfter       = time.Second     // when an unready node counts as unavailable; longer than a typical election
+	dismissAfter    = 2 * time.Second // when an unready node closes connections; equals a command's wait for a leader
 	loginInterval   = time.Second     // interval between credential checks, and a client's time to reauthenticate
 )
 
@@ -58,8 +58,8 @@ func (p *Port) monitor(ctx context.Context) {
 	}
 }
 
-// dismissLapsed returns the connections whose credentials are no longer valid. It closes those that are also in
-// before, which is the result of the previous call.
+// dismissLapsed returns the connections whose credentials are no longer valid. before is the result of the previous
+// call. A connection that is in both sets has had time to reauthenticate, so dismissLapsed closes it.
 func (p *Port) dismissLapsed(before map[*conn]bool) map[*conn]bool {
 	lapsed := make(map[*conn]bool)
 	for _, c := range p.conns.all() {

@@ -58,7 +58,7 @@ type Port struct {
 	stop     context.CancelFunc
 	closeAll context.CancelFunc
 
-	mu      sync.Mutex // orders the beginning of Serve relative to Stop
+	mu      sync.Mutex // prevents a call to Serve from starting concurrently with Stop
 	serving sync.WaitGroup
 }
 

@@ -77,8 +77,8 @@ func (c *conn) discard(context.Context, []string) error {
 	return nil
 }
 
-// watchKey implements WATCH key [key ...]. If it fails, the next EXEC fails too, because the client may already
-// have sent it.
+// watchKey implements WATCH key [key ...]. If WATCH fails, the next EXEC fails too, because the client may have sent
+// EXEC without waiting for the reply to WATCH.
 func (c *conn) watchKey(ctx context.Context, args []string) error {
 	if c.tx != nil {
 		return errorReply("ERR WATCH inside MULTI is not allowed")

@@ -2,9 +2,10 @@ package script
 
 import "coordd.dev/internal/core/keyop"
 
-// This file computes the replies of scripts from their op's result for each key. There is always at least one key.
+// This file computes a script's reply from the per-key results of its op. There is always at least one key.
 
-// either replies with yes if the op was applied to all keys, and with no otherwise.
+// either returns a function that replies with the yes argument if the op was applied to all keys, and with the no
+// argument otherwise.
 func either(yes, no Reply) func([]keyop.Key) Reply {
 	return func(keys []keyop.Key) Reply {
 		if numApplied(keys) == len(keys) {

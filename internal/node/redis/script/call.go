@@ -84,7 +84,7 @@ func (c *call) integer(i int) int64 {
 	return n
 }
 
-// duration returns n units, or 0 if n is not positive.
+// duration returns n times unit, or 0 if n is not positive.
 func (c *call) duration(n int64, unit time.Duration) time.Duration {
 	if n > int64(keyop.MaxTTL/unit) {
 		c.fail(errTTL)

@@ -251,9 +251,9 @@ func (r *renamer) chain() {
 				r.expressions()
 			}
 			r.expect(")")
-		case r.accept("{"): // the only argument of a call
+		case r.accept("{"): // a call whose only argument is a table
 			r.table()
-		case r.atKind(literal): // likewise
+		case r.atKind(literal): // a call whose only argument is a literal
 			r.rest = r.rest[1:]
 		default:
 			return
@@ -269,7 +269,7 @@ func (r *renamer) table() {
 			r.expect("]")
 			r.expect("=")
 		} else if r.atKind(name) && len(r.rest) > 1 && r.rest[1].text == "=" {
-			r.rest = r.rest[2:] // a field
+			r.rest = r.rest[2:] // skip a field name and its "="; field names are not renamed
 		}
 		r.expression()
 	}

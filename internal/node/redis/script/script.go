@@ -13,7 +13,7 @@ type Script struct {
 	op     func(*call) keyop.Op
 	answer func([]keyop.Key) Reply
 
-	// selects specifies that ARGV[1] is the database number. op then sees only the remaining arguments.
+	// selects is true if ARGV[1] is the database number. The op function then sees only the remaining arguments.
 	selects bool
 }
 

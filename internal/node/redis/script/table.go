@@ -2,7 +2,7 @@ package script
 
 import "slices"
 
-// A meaning pairs a Script with the known Lua sources that behave that way.
+// A meaning pairs a Script with the known Lua sources whose behavior it implements.
 type meaning struct {
 	script Script
 	texts  []text
@@ -15,7 +15,7 @@ type text struct {
 	source string // the library, and the versions that are known to use this script
 }
 
-// table lists all known scripts. ops.go and answers.go explain the names.
+// table lists all known scripts. The functions that it refers to are in ops.go and answers.go.
 func table() []meaning {
 	return slices.Concat(scriptsThatTake(), scriptsThatExtend(), scriptsThatRead(), scriptsThatFree())
 }
